@@ -1,7 +1,6 @@
 //! Many seeds: on all cores, of all levels, with everything counted, and a failing one shrunk to what it needs.
 
-use crate::cluster::{self, Feature, Plan, Violation};
-use crate::{logs, nodes};
+use crate::{Finding, Plan, Summary, Violation, logs, simulate};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
@@ -10,13 +9,16 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+#[expect(deprecated, reason = "the paths of earlier releases")]
+pub use crate::cluster::{caught_plan, shrink};
+
 /// Every so many seeds one is for the logs by themselves.
 const LOGS_EVERY: u64 = 5;
 
 /// Which part of the product a run drives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// The whole node with its clients.
+    /// One node.
     Cluster,
     /// One shard's logs.
     Logs,
@@ -26,6 +28,19 @@ pub enum Level {
     Garbled,
     /// Two clusters, of which one follows the other.
     Regions,
+}
+
+impl Level {
+    /// The plan of a seed; `None` for the logs, which have no nodes.
+    pub fn plan(self, seed: u64) -> Option<Plan> {
+        match self {
+            Level::Logs => None,
+            Level::Cluster => Some(Plan::of_one_node(seed)),
+            Level::Nodes => Some(Plan::draw(seed)),
+            Level::Garbled => Some(Plan { is_garbled: true, ..Plan::draw(seed) }),
+            Level::Regions => Some(Plan::of_regions(seed)),
+        }
+    }
 }
 
 /// What a finished run adds to a campaign.
@@ -73,20 +88,9 @@ pub struct Tally {
 
 /// Runs a seed, a cluster's for `seconds` if they are given; an assertion that fails in the node counts as found.
 pub fn caught(level: Level, seed: u64, seconds: Option<u64>) -> Result<Done, Found> {
-    match level {
-        Level::Cluster => {
-            let drawn = Plan::draw(seed);
-            caught_plan(&Plan { seconds: seconds.unwrap_or(drawn.seconds), ..drawn })
-        }
-        Level::Nodes | Level::Garbled => {
-            let drawn = nodes::Plan { is_garbled: level == Level::Garbled, ..nodes::Plan::draw(seed) };
-            caught_nodes(&nodes::Plan { seconds: seconds.unwrap_or(drawn.seconds), ..drawn })
-        }
-        Level::Regions => {
-            let drawn = nodes::Plan::of_regions(seed);
-            caught_nodes(&nodes::Plan { seconds: seconds.unwrap_or(drawn.seconds), ..drawn })
-        }
-        Level::Logs => guarded(|| {
+    match level.plan(seed) {
+        Some(drawn) => caught_nodes(&Plan { seconds: seconds.unwrap_or(drawn.seconds), ..drawn }),
+        None => guarded(|| {
             let found = |finding: Box<logs::Finding>| Found {
                 kind: "Logs".to_owned(),
                 at: Duration::ZERO,
@@ -100,23 +104,16 @@ pub fn caught(level: Level, seed: u64, seconds: Option<u64>) -> Result<Done, Fou
     }
 }
 
-/// Runs a plan of the cluster.
-pub fn caught_plan(plan: &Plan) -> Result<Done, Found> {
-    guarded(|| {
-        let summary = cluster::run(plan, &mut |_| ()).map_err(|finding| Found {
-            kind: finding.violation.kind(),
-            at: finding.at,
-            text: finding.to_string(),
-        })?;
-        let crashes = summary.kills + summary.power_cuts;
-        let (time, ops, faults, trace) = (summary.time, summary.answers, summary.faults, summary.trace);
-        Ok(Done { time, crashes, ops, faults, trace, ..Done::default() })
-    })
+/// Runs a plan, and returns what a campaign counts of it.
+pub fn run(plan: &Plan) -> Result<Done, Found> {
+    let found = |it: Box<Finding>| Found { kind: it.violation.kind(), at: it.at, text: it.to_string() };
+    let Summary { time, kills, power_cuts, answers, faults, trace, .. } = simulate(plan, &mut |_| ()).map_err(found)?;
+    Ok(Done { time, crashes: kills + power_cuts, ops: answers, faults, trace, ..Done::default() })
 }
 
-/// Runs a plan of several nodes.
-pub fn caught_nodes(plan: &nodes::Plan) -> Result<Done, Found> {
-    guarded(|| nodes::run(plan))
+/// As [`run`], and a panic is a finding.
+pub fn caught_nodes(plan: &Plan) -> Result<Done, Found> {
+    guarded(|| run(plan))
 }
 
 fn guarded(run: impl FnOnce() -> Result<Done, Found>) -> Result<Done, Found> {
@@ -158,7 +155,7 @@ pub fn campaign(plan: &Campaign, tell: &(dyn Fn(&str) + Sync)) -> Tally {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed >= seeds.end {
                 return;
-            } else if size.is_some_and(|size| size != nodes::Plan::draw(seed).nodes) {
+            } else if size.is_some_and(|size| size != Plan::draw(seed).nodes) {
                 continue;
             }
             let level = level.unwrap_or(if seed.is_multiple_of(LOGS_EVERY) { Level::Logs } else { Level::Cluster });
@@ -193,7 +190,8 @@ fn repeat(level: Level, seed: u64, seconds: Option<u64>, once: &Done) -> Result<
     Err(Found { kind: violation.kind(), at: again.time, text: format!("seed {seed}: {violation}") })
 }
 
-fn command(level: Level, seed: u64) -> String {
+/// The command line that repeats a seed.
+pub fn command(level: Level, seed: u64) -> String {
     let level = match level {
         Level::Cluster => "",
         Level::Logs => " --logs",
@@ -232,9 +230,9 @@ impl fmt::Display for Found {
 
 /// Takes away from a failing plan what it does not need to fail in the same way: features one after the other, then
 /// clients, shards and time. Each try is a run; what is left is the smallest plan that was seen to fail.
-pub fn shrink(plan: &Plan, tell: &dyn Fn(&str)) -> Option<(Plan, Found)> {
-    let mut best = (plan.clone(), caught_plan(plan).err()?);
-    let attempt = |best: &mut (Plan, Found), smaller: Plan, what: &str| match caught_plan(&smaller) {
+pub fn minimize(plan: &Plan, tell: &dyn Fn(&str)) -> Option<(Plan, Found)> {
+    let mut best = (plan.clone(), caught_nodes(plan).err()?);
+    let attempt = |best: &mut (Plan, Found), smaller: Plan, what: &str| match caught_nodes(&smaller) {
         Err(again) if again.kind == best.1.kind => {
             tell(&format!("{what}: {again}"));
             *best = (smaller, again);
@@ -242,8 +240,9 @@ pub fn shrink(plan: &Plan, tell: &dyn Fn(&str)) -> Option<(Plan, Found)> {
         }
         _ => false,
     };
-    for feature in Feature::ALL.into_iter().rev().filter(|feature| plan.has(*feature)) {
-        let smaller = best.0.without(feature);
+    for feature in plan.features.iter().rev() {
+        let mut smaller = best.0.clone();
+        smaller.features.remove(feature);
         attempt(&mut best, smaller, &format!("without {feature}"));
     }
     while best.0.clients > 1 {
@@ -252,8 +251,8 @@ pub fn shrink(plan: &Plan, tell: &dyn Fn(&str)) -> Option<(Plan, Found)> {
             break;
         }
     }
-    while best.0.shards > 1 {
-        let smaller = Plan { shards: best.0.shards - 1, ..best.0.clone() };
+    while let Some(shards @ 2..) = best.0.shards {
+        let smaller = Plan { shards: Some(shards - 1), ..best.0.clone() };
         if !attempt(&mut best, smaller, "one shard less") {
             break;
         }

@@ -1,13 +1,33 @@
-//! The simulator: Ringlog's own code on a disk, a network and a clock that misbehave, from one seed.
+//! The simulator: Ringlog's own code on a disk, a network and a clock that misbehave, in one thread, from one seed.
 //!
-//! Three levels: [`nodes`] is several nodes, [`cluster`] one with clients of every kind, [`logs`] one shard's logs by
-//! themselves, driven harder than any client could. A seed says everything about a run of each. [`campaign`] runs many,
-//! [`planted`] examines whether they would notice, [`reach`] whether they came everywhere. [`quic`] is QUIC that a seed repeats.
+//! [`simulate`] runs a [`Plan`] for one node, a cluster, or two regions. `run` is the loop, `node` one machine with its process, and
+//! `scene` all of them. `clients` and `faults` are async scripts in virtual time, each played by an `actor`; `story` starts them and
+//! ends the run. `checks` holds what must be true.
+//!
+//! [`logs`] drives one shard's logs directly, harder than any client could. [`campaign`] runs many seeds, [`planted`] examines whether
+//! they would notice a bug, and [`reach`] whether they reach rare states. [`quic`] is deterministic QUIC.
 
+mod actor;
 pub mod campaign;
+mod checks;
+mod clients;
 pub mod cluster;
+mod faults;
 pub mod logs;
+mod net;
+mod node;
 pub mod nodes;
+mod plan;
 pub mod planted;
 pub mod quic;
 pub mod reach;
+mod regions;
+mod run;
+#[cfg(test)]
+mod scenarios;
+mod scene;
+mod story;
+
+pub use checks::{BatchKey, Place, Violation};
+pub use plan::{Feature, Links, Plan};
+pub use run::{Finding, Summary, print_events, simulate};

@@ -1,21 +1,22 @@
 //! `sim`: runs seeds, prints what they did, and for a violation the seed that shows it again.
 
-use clap::{ArgGroup, Parser};
-use sim::campaign::{Campaign, Level, Tally, campaign, caught_plan, shrink};
-use sim::cluster::{self, Feature, Plan};
+use clap::error::ErrorKind;
+use clap::{ArgGroup, CommandFactory, Parser};
+use sim::campaign::{Campaign, Level, Tally, campaign, caught_nodes, command, minimize, run};
 use sim::planted::{self, PLANTED};
-use sim::{logs, nodes, reach};
+use sim::{Feature, Links, Plan, logs, print_events, reach, simulate};
 use std::num::NonZero;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
+use tracing::subscriber::NoSubscriber;
 
 /// Runs are many small allocations, as the node's are.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Simulates Ringlog with its clients on disks, networks and clocks that misbehave. Without --minutes or --seeds it runs one
-/// seed, twice.
+/// seed, on a single node twice.
 #[derive(Parser)]
 #[command(group(ArgGroup::new("campaign").args(["minutes", "seeds"]).multiple(true)))]
 struct Options {
@@ -38,7 +39,7 @@ struct Options {
     #[arg(long)]
     logs: bool,
     /// A cluster of several nodes instead of one node.
-    #[arg(long, conflicts_with_all = ["logs", "with", "without", "clients", "shards", "shrink"])]
+    #[arg(long, conflicts_with = "logs")]
     nodes: bool,
     /// Of the seeds of a campaign, only those with so many nodes: 3 or 5.
     #[arg(long, value_name = "NODES", requires_all = ["nodes", "campaign"])]
@@ -49,12 +50,12 @@ struct Options {
     /// Two clusters, of which one follows the other over a line that is cut while both live.
     #[arg(long, requires = "nodes", conflicts_with_all = ["garbled", "size"])]
     regions: bool,
-    /// The features of a seed of --nodes, in place of its own, e.g. --only kill,reassignments.
-    #[arg(long, value_delimiter = ',', value_name = "FEATURE", requires = "nodes", conflicts_with = "campaign")]
-    only: Vec<nodes::Feature>,
+    /// The features of the seed, in place of its own, e.g. --only kill,reassignments.
+    #[arg(long, value_delimiter = ',', value_name = "FEATURE", conflicts_with = "campaign")]
+    only: Vec<Feature>,
     /// What the nodes of a seed of --nodes reach each other over, in place of its own choice.
     #[arg(long, requires = "nodes", conflicts_with = "campaign")]
-    links: Option<nodes::Links>,
+    links: Option<Links>,
     /// Writes what a campaign ran as lines of seed and trace hash. Two such files are equal when a change kept behaviour.
     #[arg(long, value_name = "FILE", requires = "campaign")]
     traces: Option<PathBuf>,
@@ -67,13 +68,13 @@ struct Options {
     /// Virtual seconds until the faults stop.
     #[arg(long)]
     seconds: Option<u64>,
-    /// Clients at most.
+    /// The size of the workload, in clients.
     #[arg(long)]
     clients: Option<usize>,
-    /// Shards of the node.
+    /// Shards of each node.
     #[arg(long)]
     shards: Option<usize>,
-    /// Prints what happens to the node.
+    /// Prints the faults and the nodes' logs.
     #[arg(long)]
     trace: bool,
     /// Takes away from a failing seed what it does not need to fail.
@@ -97,7 +98,6 @@ fn main() -> ExitCode {
     let ok = match &options.planted {
         Some(name) => examine(name, &options),
         None if options.minutes.is_some() || options.seeds.is_some() => search(&options),
-        None if options.nodes => one_of_nodes(&options),
         None => one(&options),
     };
     if ok { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -107,65 +107,67 @@ fn threads(options: &Options) -> usize {
     options.threads.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, NonZero::get))
 }
 
-/// One seed, twice, because a seed that does not repeat its run proves nothing.
-fn one(options: &Options) -> bool {
-    if options.logs {
-        return one_of_logs(options);
-    }
-    let mut plan = Plan::draw(options.seed);
-    plan.features.extend(&options.with);
-    options.without.iter().for_each(|feature| plan = plan.without(*feature));
-    plan.seconds = options.seconds.unwrap_or(plan.seconds);
-    plan.clients = options.clients.unwrap_or(plan.clients);
-    plan.shards = options.shards.unwrap_or(plan.shards);
-    let names: Vec<String> = plan.features.iter().map(Feature::to_string).collect();
-    println!(
-        "seed {}: {} s, {} clients, {} shards, {}",
-        plan.seed,
-        plan.seconds,
-        plan.clients,
-        plan.shards,
-        names.join(" ")
-    );
-    if options.shrink {
-        return shrunk(&plan);
-    }
-    let began = Instant::now();
-    let once = cluster::run(&plan, &mut |line| {
-        if options.trace {
-            println!("{line}");
-        }
-    });
-    let real = began.elapsed();
-    match (once, caught_plan(&plan)) {
-        (Err(finding), _) => {
-            println!("{finding}");
-            false
-        }
-        (Ok(once), Ok(again)) if once.trace == again.trace => {
-            println!("{once:#?}\n{:.0} x real time", once.time.as_secs_f64() / real.as_secs_f64());
-            true
-        }
-        (Ok(once), again) => {
-            println!("the second run differs: trace {:016x}, then {again:?}", once.trace);
-            false
-        }
+fn level(options: &Options) -> Level {
+    match options {
+        Options { logs: true, .. } => Level::Logs,
+        Options { garbled: true, .. } => Level::Garbled,
+        Options { regions: true, .. } => Level::Regions,
+        Options { nodes: true, .. } => Level::Nodes,
+        _ => Level::Cluster,
     }
 }
 
-fn one_of_nodes(options: &Options) -> bool {
-    let draw = if options.regions { nodes::Plan::of_regions } else { nodes::Plan::draw };
-    let mut plan = nodes::Plan { is_garbled: options.garbled, ..draw(options.seed) };
-    plan.seconds = options.seconds.unwrap_or(plan.seconds);
-    plan.links = options.links.unwrap_or(plan.links);
+fn names<'a>(features: impl IntoIterator<Item = &'a Feature>, separator: &str) -> String {
+    Vec::from_iter(features.into_iter().map(Feature::to_string)).join(separator)
+}
+
+fn one(options: &Options) -> bool {
+    let Some(mut plan) = level(options).plan(options.seed) else { return one_of_logs(options) };
     if !options.only.is_empty() {
-        plan.features = options.only.iter().copied().collect();
+        plan.features.clear();
     }
-    println!("{plan:?}");
-    if options.trace {
-        nodes::print_events();
+    plan.features.extend(options.only.iter().chain(&options.with));
+    plan.features.retain(|feature| !options.without.contains(feature));
+    plan.seconds = options.seconds.unwrap_or(plan.seconds);
+    plan.clients = options.clients.unwrap_or(plan.clients);
+    plan.shards = options.shards.or(plan.shards);
+    plan.links = options.links.unwrap_or(plan.links);
+    if let Some(feature) = plan.features.iter().find(|it| !it.applies_to(plan.nodes)) {
+        let needs = if options.nodes { "a single node: leave out" } else { "several nodes: add" };
+        Options::command().error(ErrorKind::InvalidValue, format!("{feature} needs {needs} --nodes")).exit();
     }
-    nodes::run(&plan).inspect(|done| println!("{done:?}")).inspect_err(|found| println!("{found}")).is_ok()
+
+    if let Plan { nodes: 1, seed, seconds, clients, shards: Some(shards), features, .. } = &plan {
+        println!("seed {seed}: {seconds} s, {clients} clients, {shards} shards, {}", names(features, " "));
+    } else {
+        println!("{plan:?}");
+    }
+    if options.shrink {
+        return shrunk(&plan, options);
+    } else if options.trace {
+        print_events();
+    }
+    if options.nodes {
+        run(&plan).inspect(|done| println!("{done:?}")).inspect_err(|found| println!("{found}")).is_ok()
+    } else {
+        twice(&plan)
+    }
+}
+
+/// A seed that does not repeat its run proves nothing.
+fn twice(plan: &Plan) -> bool {
+    let began = Instant::now();
+    let Ok(once) = simulate(plan, &mut |_| ()).inspect_err(|finding| println!("{finding}")) else { return false };
+    let real = began.elapsed();
+
+    let again = tracing::subscriber::with_default(NoSubscriber::new(), || caught_nodes(plan));
+    let is_same = again.as_ref().is_ok_and(|again| again.trace == once.trace);
+    if is_same {
+        println!("{once:#?}\n{:.0} x real time", once.time.as_secs_f64() / real.as_secs_f64());
+    } else {
+        println!("the second run differs: trace {:016x}, then {again:?}", once.trace);
+    }
+    is_same
 }
 
 fn one_of_logs(options: &Options) -> bool {
@@ -181,19 +183,21 @@ fn one_of_logs(options: &Options) -> bool {
     logs::run_drawn(options.seed, logs::STEPS_DEFAULT, |_| ()).is_ok()
 }
 
-fn shrunk(plan: &Plan) -> bool {
+fn shrunk(plan: &Plan, options: &Options) -> bool {
     quiet();
-    let Some((least, found)) = shrink(plan, &|line| println!("{line}")) else {
+    let Some((least, found)) = minimize(plan, &|line| println!("{line}")) else {
         println!("this seed finds nothing");
         return true;
     };
-    let left_out: Vec<String> =
-        Plan::draw(plan.seed).features.difference(&least.features).map(Feature::to_string).collect();
-    let without = if left_out.is_empty() { String::new() } else { format!(" --without {}", left_out.join(",")) };
-    println!(
-        "{found}\n  again: cargo run --release -p sim -- --seed {} --seconds {} --clients {} --shards {}{without} --trace",
-        least.seed, least.seconds, least.clients, least.shards
-    );
+    let mut again =
+        format!("{} --seconds {} --clients {}", command(level(options), least.seed), least.seconds, least.clients);
+    again.extend(least.shards.map(|shards| format!(" --shards {shards}")));
+    again.extend(options.links.map(|links| format!(" --links {links:?}").to_lowercase()));
+    let drawn = level(options).plan(least.seed).map(|plan| plan.features).unwrap_or_default();
+    for (option, features) in [("with", &least.features - &drawn), ("without", &drawn - &least.features)] {
+        again.extend((!features.is_empty()).then(|| format!(" --{option} {}", names(&features, ","))));
+    }
+    println!("{found}\n  again: {again}");
     false
 }
 
@@ -211,11 +215,7 @@ fn search(options: &Options) -> bool {
         threads,
         twice: options.twice,
         seconds: options.seconds,
-        level: options.nodes.then_some(match (options.garbled, options.regions) {
-            (true, _) => Level::Garbled,
-            (_, true) => Level::Regions,
-            _ => Level::Nodes,
-        }),
+        level: options.nodes.then(|| level(options)),
         size: options.size,
     };
     let tally = campaign(&plan, &|line| eprintln!("{line}"));

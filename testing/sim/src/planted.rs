@@ -3,7 +3,7 @@
 //! Without it a campaign that finds nothing says nothing. Each bug gets seeds until one of them finds it.
 
 use crate::campaign::{Found, Level, caught, caught_nodes};
-use crate::nodes::{self, Feature};
+use crate::{Feature, Links};
 use std::time::{Duration, Instant};
 
 /// Every bug that is planted. A test holds the list against the sources.
@@ -151,10 +151,44 @@ pub const PLANTED: &[&str] = &[
     "region: compact what a failover may revoke",
 ];
 
-/// The features that bring a bug of several nodes about. Few seeds have all of them, and other faults then get in the way.
+/// The features that bring a bug about. Few seeds have all of them, and other faults then get in the way.
 const SETTINGS: &[(&str, &[Feature])] = {
     use Feature::*;
     &[
+        ("engine: cut rot like a torn tail", &[Restart, Rot]),
+        ("engine: leave a moved log unflushed in its new folder", &[Folders, PowerCut]),
+        ("engine: append while a log changes its folder", &[Folders, Restart]),
+        ("engine: compaction takes the newest record of a key too", &[Compaction]),
+        ("engine: compaction drops tombstones at once", &[Compaction]),
+        ("engine: compaction learns aborted records", &[Compaction, Transactions]),
+        ("engine: swap what compaction has not flushed", &[Compaction, PowerCut]),
+        ("engine: remove what compaction read before its swap is durable", &[Compaction, PowerCut]),
+        ("engine: forget where compaction leaves gaps", &[Compaction, Kill]),
+        ("engine: put the journal over what was compacted", &[Compaction, Kill]),
+        ("engine: take a missing segment for the log's end", &[Restart, Hands]),
+        ("engine: pass over folders that are links", &[Restart, Hands]),
+        ("broker: store a repeated batch again", &[Kill]),
+        ("broker: forget the producers at a start", &[Kill]),
+        ("broker: forget the batches behind a snapshot", &[Kill, Restart]),
+        ("broker: answer a change before it is durable", &[TopicChanges, ConfigChanges, PowerCut]),
+        ("broker: take a commit of an old generation", &[Groups]),
+        ("broker: answer a commit before it is durable", &[Groups, Commits, PowerCut]),
+        ("broker: forget committed offsets at a start", &[Groups, Restart]),
+        ("broker: count generations anew", &[Groups, Restart]),
+        ("broker: serve groups while they are read", &[Groups, Commits, Restart]),
+        ("broker: give two members one share", &[Groups]),
+        ("broker: forget a deletion", &[TopicChanges]),
+        ("broker: forget which topics were deleted", &[TopicChanges, Kill, PowerCut]),
+        ("broker: leave the logs of deleted topics", &[TopicChanges, Kill, PowerCut]),
+        ("broker: take a partition for given up before its owner says so", &[Groups, Migration]),
+        ("broker: assign a partition that another member holds", &[Groups]),
+        ("broker: listen to a member of an old epoch", &[Groups]),
+        ("broker: forget who holds what at a start", &[Groups, Migration, Kill]),
+        ("broker: take a commit of a former owner", &[Groups, Migration]),
+        ("broker: record half of an alteration", &[ConfigChanges]),
+        ("broker: record an alteration that is refused", &[ConfigChanges]),
+        ("broker: leave configurations out of snapshots", &[ConfigChanges, TopicChanges, Restart]),
+        ("broker: keep the settings of logs as they were", &[ConfigChanges, WeakDurability, PowerCut]),
         ("controller: elect any replica rather than none", &[Kill, Relay, Partitions]),
         ("controller: keep replicas eligible while commits go on", &[MinIsr, Kill, Relay]),
         ("controller: keep a replica eligible that lost its disk", &[Relay, Wipe, Yesterday]),
@@ -250,22 +284,29 @@ pub fn examine_runs(bug: &'static str, runs_max: u64) -> Verdict {
 fn hunt(bug: &'static str, patience: Duration, runs_max: u64) -> Verdict {
     let began = Instant::now();
     let mut verdict = Verdict { bug, found: None, runs: 0, simulated: Duration::ZERO, real: Duration::ZERO };
+    let only = SETTINGS.iter().find(|(name, _)| *name == bug).map(|(_, only)| *only);
     marks::plant(Some(bug));
     for seed in 1.. {
         // What only a broker can do wrong, logs by themselves do not show.
         let levels = match bug.split(':').next() {
-            Some("engine") => &[Level::Cluster, Level::Logs][..],
+            Some("engine") => &[Level::Logs, Level::Cluster][..],
+            Some("broker") if only.is_some_and(|only| only.contains(&Feature::Groups)) => {
+                &[Level::Nodes, Level::Cluster]
+            }
             Some("broker") => &[Level::Cluster],
             Some("region") => &[Level::Regions],
             _ => &[Level::Nodes],
         };
         for &level in levels {
             verdict.runs += 1;
-            let outcome = if level == Level::Nodes {
+            let outcome = if let Some(mut plan) = level.plan(seed) {
                 // No bug is in a transport, and runs over QUIC take longer.
-                let mut plan = nodes::Plan { links: nodes::Links::Tcp, ..nodes::Plan::draw(seed) };
-                if let Some((_, only)) = SETTINGS.iter().find(|(name, _)| *name == bug && seed % 3 != 0) {
-                    plan.features = only.iter().copied().collect();
+                if level == Level::Nodes {
+                    plan.links = Links::Tcp;
+                }
+                if let Some(only) = only.filter(|_| seed % 3 != 0) {
+                    plan.features = only.iter().copied().chain([Feature::Idempotent, Feature::Consumers]).collect();
+                    plan.seconds = plan.seconds.min(30);
                 }
                 caught_nodes(&plan)
             } else {

@@ -1,39 +1,66 @@
-//! The whole node with its clients: boot, shards, transport, broker and engine as they are in production, over a simulated
-//! disk, network and clock, in one thread, from one seed.
-//!
-//! Producers, consumers and an administrator speak Kafka's protocol to it while a nemesis kills it, cuts its power, breaks
-//! its disk and its network and moves its clock. What they were told and what they read must fit together; when the
-//! faults have stopped, everything must be answered.
-//!
-//! Reading order: `plan` is what a seed comes to, `truth` what must be true, `run` the loop; `process` brings the node up,
-//! `producer`, `consumer`, `admin`, `operator`, `auditor` and `heir` are its clients, `gateways` their way over QUIC.
-//! Several nodes are in [`nodes`](crate::nodes).
+//! The interface under which earlier releases had the simulation of one node.
 
-mod admin;
-mod auditor;
-mod client;
-mod configs;
-mod consumer;
-mod gateways;
-mod groups;
-mod heir;
-mod holders;
-mod keyed;
-mod member;
-mod nemesis;
-mod old;
-mod operator;
-pub(crate) mod peer;
-pub(crate) mod plan;
+#![expect(deprecated, reason = "the wrappers use each other")]
+
 pub mod process;
-mod producer;
-mod remote;
-mod run;
-mod truth;
-mod violation;
-pub(crate) mod wire;
 
-pub use plan::{Feature, Plan};
-pub use run::{Finding, Summary, run};
-pub use truth::BatchKey;
-pub use violation::{Place, Violation};
+pub use crate::{BatchKey, Feature, Finding, Place, Summary, Violation};
+
+use crate::campaign::{self, Done, Found};
+use std::collections::BTreeSet;
+
+/// The fields of a [`crate::Plan`] that apply to one node.
+#[deprecated = "use `sim::Plan::of_one_node`"]
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "see the fields of the same names")]
+pub struct Plan {
+    pub seed: u64,
+    pub features: BTreeSet<Feature>,
+    pub seconds: u64,
+    pub clients: usize,
+    pub shards: usize,
+}
+
+impl Plan {
+    /// The plan of a seed.
+    pub fn draw(seed: u64) -> Plan {
+        Plan::narrow(crate::Plan::of_one_node(seed))
+    }
+
+    /// The same run without a feature.
+    pub fn without(&self, feature: Feature) -> Plan {
+        Plan { features: &self.features - &[feature].into(), ..*self }
+    }
+
+    /// Whether the run has it.
+    pub fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    fn narrow(crate::Plan { seed, features, seconds, clients, shards, .. }: crate::Plan) -> Plan {
+        Plan { seed, features, seconds, clients, shards: shards.unwrap_or(1) }
+    }
+
+    fn widen(&self) -> crate::Plan {
+        let Plan { seed, features, seconds, clients, shards } = self.clone();
+        crate::Plan { features, seconds, clients, shards: Some(shards), ..crate::Plan::of_one_node(seed) }
+    }
+}
+
+/// Runs a plan to its end.
+#[deprecated = "use `sim::simulate`"]
+pub fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> Result<Summary, Box<Finding>> {
+    crate::simulate(&plan.widen(), tell)
+}
+
+/// Runs a plan; a panic is a finding.
+#[deprecated = "use `sim::campaign::caught_nodes`"]
+pub fn caught_plan(plan: &Plan) -> Result<Done, Found> {
+    campaign::caught_nodes(&plan.widen())
+}
+
+/// The smallest plan that fails in the same way.
+#[deprecated = "use `sim::campaign::minimize`"]
+pub fn shrink(plan: &Plan, tell: &dyn Fn(&str)) -> Option<(Plan, Found)> {
+    campaign::minimize(&plan.widen(), tell).map(|(least, found)| (Plan::narrow(least), found))
+}

@@ -1,12 +1,12 @@
 //! A few seeds of the whole node. What would break without it: what clients were promised, under faults that nobody chose;
 //! and the simulator's own promise, that a seed says everything.
 
-use sim::campaign::caught_plan;
-use sim::cluster::{Feature, Plan, run};
+use sim::campaign::caught_nodes;
+use sim::{Feature, Plan, simulate};
 
 /// Short enough for a debug build.
 fn brief(seed: u64) -> Plan {
-    let plan = Plan::draw(seed);
+    let plan = Plan::of_one_node(seed);
     Plan { seconds: if plan.has(Feature::Quic) { 6 } else { 12 }, ..plan }
 }
 
@@ -22,14 +22,14 @@ fn more_seeds_run_the_same_way_twice() {
 }
 
 fn run_twice(plan: &Plan) {
-    let outcome = || run(plan, &mut |_| ()).map_err(|finding| finding.to_string());
+    let outcome = || simulate(plan, &mut |_| ()).map_err(|finding| finding.to_string());
     assert_eq!(outcome(), outcome(), "seed {}", plan.seed);
 }
 
 #[test]
 fn other_seeds_run_other_ways() {
     let trace = |seed| {
-        run(&Plan { seconds: 2, ..brief(seed) }, &mut |_| ())
+        simulate(&Plan { seconds: 2, ..brief(seed) }, &mut |_| ())
             .map(|summary| summary.trace)
             .map_err(|finding| finding.to_string())
     };
@@ -39,7 +39,7 @@ fn other_seeds_run_other_ways() {
 #[test]
 #[ignore = "full tier: the quick tier's simulator run has the first seeds"]
 fn a_dozen_seeds_break_no_promise() {
-    let findings: Vec<String> = (1..=12).filter_map(|seed| caught_plan(&brief(seed)).err()).map(|f| f.text).collect();
+    let findings: Vec<String> = (1..=12).filter_map(|seed| caught_nodes(&brief(seed)).err()).map(|f| f.text).collect();
     assert!(findings.is_empty(), "{}", findings.join("\n"));
 }
 
@@ -47,7 +47,7 @@ fn a_dozen_seeds_break_no_promise() {
 fn a_run_without_faults_does_work() {
     let mut plan = brief(3);
     plan.features = [Feature::Idempotent, Feature::Consumers, Feature::Groups].into();
-    let done = run(&plan, &mut |_| ()).expect("nothing goes wrong");
+    let done = simulate(&plan, &mut |_| ()).expect("nothing goes wrong");
     assert!(done.acknowledged > 100 && done.read > done.acknowledged, "{done:?}");
     assert_eq!((done.kills, done.power_cuts), (0, 0));
 }
@@ -55,12 +55,19 @@ fn a_run_without_faults_does_work() {
 /// Few clients, of which all come over QUIC to several shards, and no other faults than `faults`.
 fn over_quic(faults: &[Feature]) -> Plan {
     let load = [Feature::Idempotent, Feature::Consumers, Feature::Quic];
-    Plan { seed: 1, features: load.iter().chain(faults).copied().collect(), seconds: 6, clients: 3, shards: 3 }
+    Plan {
+        features: load.iter().chain(faults).copied().collect(),
+        seconds: 6,
+        clients: 3,
+        shards: Some(3),
+        ..Plan::of_one_node(1)
+    }
 }
 
 #[test]
 fn quic_keeps_its_connections_through_bad_datagrams_and_new_addresses() {
-    let done = run(&over_quic(&[Feature::BadDatagrams, Feature::AddressChanges]), &mut |_| ()).expect("no finding");
+    let done =
+        simulate(&over_quic(&[Feature::BadDatagrams, Feature::AddressChanges]), &mut |_| ()).expect("no finding");
     let has = |fault| done.faults.contains_key(fault);
     assert!(done.acknowledged > 100 && has("CutDatagram") && has("AddressChange") && !has("QuicTimeout"), "{done:?}");
     for mark in
@@ -73,7 +80,7 @@ fn quic_keeps_its_connections_through_bad_datagrams_and_new_addresses() {
 #[test]
 fn quic_is_reset_after_a_crash_and_runs_the_same_way_twice() {
     let plan = over_quic(&[Feature::BadDatagrams, Feature::AddressChanges, Feature::Kill]);
-    let [once, again] = [(); 2].map(|()| run(&plan, &mut |_| ()).expect("no finding"));
+    let [once, again] = [(); 2].map(|()| simulate(&plan, &mut |_| ()).expect("no finding"));
     assert!(once.kills > 0 && once.faults.contains_key("QuicReset"), "{once:?}");
     assert_eq!(once, again);
 }
@@ -81,7 +88,15 @@ fn quic_is_reset_after_a_crash_and_runs_the_same_way_twice() {
 #[test]
 fn the_first_seeds_have_both_transports() {
     let all = [Feature::Quic, Feature::BadDatagrams, Feature::AddressChanges];
-    let plans: Vec<Plan> = (1..=12).map(Plan::draw).collect();
-    assert!(plans.iter().any(|plan| plan.shards > 1 && all.iter().all(|feature| plan.has(*feature))));
+    let plans: Vec<Plan> = (1..=12).map(Plan::of_one_node).collect();
+    assert!(plans.iter().any(|plan| plan.shards > Some(1) && all.iter().all(|feature| plan.has(*feature))));
     assert!(plans.iter().any(|plan| !plan.has(Feature::Quic)));
+}
+
+#[test]
+#[expect(deprecated, reason = "the interface of earlier releases")]
+fn the_single_node_interface_runs_the_same_plan() {
+    let old = sim::cluster::Plan { seconds: 0, ..sim::cluster::Plan::draw(2) };
+    let new = Plan { seconds: 0, ..Plan::of_one_node(2) };
+    assert_eq!(sim::campaign::caught_plan(&old).unwrap(), caught_nodes(&new).unwrap());
 }

@@ -1,0 +1,276 @@
+//! A script's means: virtual time, random numbers of its own, and one connection at a time.
+
+use crate::checks::{Checked, Violation, ensure, name_of};
+use crate::net::peer::Peer;
+use crate::net::wire::{Answer, Link};
+use crate::plan::pick;
+use crate::scene::Scene;
+use broker::PartitionKey;
+use broker::metadata::PartitionImage;
+use engine::io::ConnId;
+use engine::io::sim::Rng;
+use engine::time::Mono;
+use protocol::ErrorCode;
+use protocol::client::Api;
+use protocol::messages::FindCoordinatorRequest;
+use std::cell::Cell;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::Poll;
+
+/// A client gives up a connection after so many milliseconds without an answer.
+const REQUEST_MS: u64 = 3_000;
+/// The same for a client whose checks assume that no request takes effect after it has given up: longer than any stall.
+pub(crate) const LONG_REQUEST_MS: u64 = 30_000;
+/// What has to come true without faults has so many milliseconds: longer than `replica.socket.timeout.ms`.
+pub(crate) const PATIENCE_MS: u64 = 45_000;
+
+/// Until when a script waits, and at which connection.
+type Wait = Rc<Cell<(Mono, Option<ConnId>)>>;
+
+/// A script under way.
+pub(crate) struct Task {
+    pub(crate) name: String,
+    pub(crate) wait: Wait,
+    pub(crate) script: Pin<Box<dyn Future<Output = Checked>>>,
+}
+
+pub(crate) struct Actor {
+    pub(crate) name: String,
+    pub(crate) scene: Rc<Scene>,
+    pub(crate) rng: Rng,
+    /// It comes to the listener that asks for a login.
+    pub(crate) is_guest: bool,
+    /// How long it waits for a response.
+    pub(crate) request_ms: u64,
+    /// When the last request was sent, all shards of its node had the newest metadata.
+    pub(crate) was_current: bool,
+    wait: Wait,
+    /// With the node that it leads to.
+    link: Option<(i32, Link)>,
+    /// How often that node had started when the connection was opened.
+    starts: u64,
+    /// The gateway whose handshake it waits for.
+    gateway: Option<usize>,
+}
+
+impl Actor {
+    pub(crate) fn spawn<F: Future<Output = Checked> + 'static>(
+        scene: &Rc<Scene>,
+        name: &str,
+        script: impl FnOnce(Actor) -> F,
+    ) {
+        let wait = Wait::default();
+        let actor = Actor {
+            scene: Rc::clone(scene),
+            rng: scene.plan.rng(name),
+            is_guest: false,
+            request_ms: if scene.plan.is_single() { LONG_REQUEST_MS } else { REQUEST_MS },
+            name: name.to_owned(),
+            was_current: false,
+            starts: 0,
+            gateway: None,
+            wait: Rc::clone(&wait),
+            link: None,
+        };
+        scene.running.borrow_mut().push(name.to_owned());
+        scene.spawned.borrow_mut().push(Task { name: name.to_owned(), wait, script: Box::pin(script(actor)) });
+    }
+
+    pub(crate) fn now(&self) -> Mono {
+        self.scene.world.now()
+    }
+
+    pub(crate) fn pick<T: Clone>(&mut self, values: &[T]) -> T {
+        pick(&mut self.rng, values)
+    }
+
+    pub(crate) fn any_node(&mut self) -> i32 {
+        pick(&mut self.rng, &self.scene.ids())
+    }
+
+    /// On several nodes it is the first half of the time, so that clients, changes and faults meet there.
+    pub(crate) fn any_partition(&mut self) -> PartitionKey {
+        let all = self.scene.partitions();
+        if self.rng.coin() && !self.scene.plan.is_single() { all[0] } else { self.pick(&all) }
+    }
+
+    /// A partition as any of the nodes would describe it, however far behind that is.
+    pub(crate) fn look_up(&mut self, key: PartitionKey) -> Option<PartitionImage> {
+        let id = self.any_node();
+        self.scene.node(id).image()?.topic_by_id(key.topic)?.partition(key.index).cloned()
+    }
+
+    pub(crate) fn leader_of(&mut self, key: PartitionKey) -> Option<i32> {
+        self.look_up(key).map(|state| state.leader).filter(|id| *id >= 0)
+    }
+
+    /// Sends FindCoordinator to any node.
+    pub(crate) async fn find_coordinator(&mut self, key: &str, key_type: i8) -> Checked<Option<i32>> {
+        let (to, request) =
+            (self.any_node(), FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() });
+        let Some(answer) = self.ask(to, 3, &request).await? else { return Ok(None) };
+        let response = answer.read::<FindCoordinatorRequest<'_>>(&self.name)?;
+        Ok(self.succeeded(&answer, response.error_code)?.then_some(response.node_id))
+    }
+
+    /// Whether the last response must reflect all that was acknowledged before its request.
+    pub(crate) fn must_be_current(&self) -> bool {
+        self.was_current || self.scene.plan.is_single()
+    }
+
+    /// Whether `code` is a success. An error that no fault explains is a violation.
+    pub(crate) fn succeeded(&self, answer: &Answer, code: i16) -> Checked<bool> {
+        use ErrorCode as Code;
+        let is_troubled = self.scene.nodes.borrow().iter().any(|node| node.may_be_damaged);
+        let may_be_unavailable = is_troubled || !self.was_current || !self.scene.plan.is_single();
+        let calm_for = |ms| self.scene.calm_since.get().is_some_and(|since| since.plus_millis(ms) <= self.now());
+        let is_explained = match Code::try_from(code) {
+            Ok(Code::None) => return Ok(true),
+            Ok(Code::CorruptMessage | Code::UnknownServerError) => is_troubled,
+            Ok(code) if may_be_unavailable => code.is_retriable(),
+            Ok(Code::RequestTimedOut) => !calm_for(0),
+            Ok(Code::CoordinatorLoadInProgress | Code::CoordinatorNotAvailable | Code::NotCoordinator) => {
+                !calm_for(10_000)
+            }
+            _ => false,
+        };
+        ensure!(
+            is_explained,
+            Violation::Code { who: self.name.clone(), what: answer.asked.key.name(), code: name_of(code) }
+        );
+        Ok(false)
+    }
+
+    /// The same for a request about a partition, which may have been deleted meanwhile.
+    pub(crate) fn succeeded_for(&self, key: PartitionKey, answer: &Answer, code: i16) -> Checked<bool> {
+        let is_gone = [
+            ErrorCode::UnknownTopicOrPartition,
+            ErrorCode::UnknownTopicId,
+            ErrorCode::NotLeaderOrFollower,
+            ErrorCode::ReplicaNotAvailable,
+        ]
+        .iter()
+        .any(|it| it.code() == code);
+        if is_gone && !self.scene.exists(key) { Ok(false) } else { self.succeeded(answer, code) }
+    }
+
+    pub(crate) async fn sleep(&self, ms: u64) {
+        self.wait(self.now().plus_millis(ms), None).await;
+    }
+
+    /// Sleeps for so many milliseconds on average.
+    pub(crate) async fn sleep_about(&mut self, ms: u64) {
+        let ms = 1 + self.rng.below(2 * ms);
+        self.sleep(ms).await;
+    }
+
+    /// Waits until `check` passes, for at most so many milliseconds.
+    pub(crate) async fn until(&self, ms: u64, check: impl Fn(&Scene) -> Checked) -> Checked {
+        let end = self.now().plus_millis(ms);
+        while let Err(missing) = check(&self.scene) {
+            ensure!(self.now() < end, "stuck: {missing}");
+            self.sleep(100).await;
+        }
+        Ok(())
+    }
+
+    /// Sends a request to a node, over the connection that it has there or a new one.
+    pub(crate) fn send<Q: Api>(&mut self, to: i32, version: i16, request: &Q) {
+        if let Some(link) = self.link_to(to) {
+            link.ask(version, request);
+        }
+    }
+
+    /// The connection for the next request; `None` if the node cannot be reached.
+    pub(crate) fn link_to(&mut self, to: i32) -> Option<&mut Link> {
+        if !self.is_connected_to(to) {
+            self.hang_up();
+            self.starts = self.scene.node(to).starts;
+            self.link = self.connect(to).map(|peer| (to, Link::new(peer)));
+        }
+        self.was_current = self.scene.node(to).version() >= self.scene.image().version();
+
+        let (_, link) = self.link.as_mut()?;
+        if let Some((to_node, to_client)) = self.scene.stall.take() {
+            link.peer().hold(to_node, to_client);
+        }
+        Some(link)
+    }
+
+    fn connect(&mut self, to: i32) -> Option<Peer> {
+        let (node, gateways) = (self.scene.node(to), &self.scene.gateways);
+        let process = node.process.as_ref()?;
+        if let Some(gateway) = self.gateway.take().or_else(|| gateways.choose(&mut self.rng)).filter(|_| !self.is_guest)
+        {
+            let stream = gateways.open(gateway);
+            self.gateway = stream.is_none().then_some(gateway);
+            return stream.map(Peer::Quic);
+        }
+        let listener = pick(&mut self.rng, if self.is_guest { &process.other_listeners } else { &process.listeners });
+        self.scene.world.connect(listener).ok().map(Peer::Tcp)
+    }
+
+    pub(crate) fn is_connected_to(&self, id: i32) -> bool {
+        self.link.as_ref().is_some_and(|(to, _)| *to == id)
+    }
+
+    pub(crate) fn is_connected(&self) -> bool {
+        self.link.is_some()
+    }
+
+    /// The next answer; `None` if the connection is lost or given up.
+    pub(crate) async fn receive(&mut self) -> Checked<Option<Answer>> {
+        let began = self.now();
+        while let Some((to, link)) = &mut self.link {
+            let calm_since = self.scene.calm_since.get().filter(|_| self.request_ms >= LONG_REQUEST_MS);
+            let end = began.max(calm_since.unwrap_or(began)).plus_millis(self.request_ms);
+            if let Some(answer) = link.poll(&self.name)? {
+                // The checks have accounted for what the restart of a single node may lose, and this predates it.
+                if self.scene.plan.is_single() && self.scene.node(*to).starts != self.starts {
+                    break;
+                }
+                self.scene.summary.borrow_mut().answers += 1;
+                return Ok(Some(answer));
+            } else if link.is_dead() {
+                break;
+            } else if self.scene.world.now() >= end {
+                let who = format!("{}, which waits for {:?} at node {to}", self.name, link.waits_for());
+                ensure!(calm_since.is_none(), Violation::Stuck { who, seconds: self.request_ms / 1_000 });
+                break;
+            }
+            let conn = link.id();
+            self.wait(end, Some(conn)).await;
+        }
+        self.hang_up();
+        Ok(None)
+    }
+
+    pub(crate) async fn ask<Q: Api>(&mut self, to: i32, version: i16, request: &Q) -> Checked<Option<Answer>> {
+        self.send(to, version, request);
+        self.receive().await
+    }
+
+    /// What was sent may still arrive.
+    pub(crate) fn hang_up(&mut self) {
+        self.link.take().into_iter().for_each(|(_, link)| link.peer().close());
+    }
+
+    /// Closes the connection, resets it, or drops it without notice.
+    pub(crate) fn vanish(&mut self) {
+        match (self.link.take(), self.rng.below(3)) {
+            (Some((_, link)), 0) => link.peer().close(),
+            (Some((_, link)), 1) => link.peer().reset(),
+            _ => {}
+        }
+    }
+
+    async fn wait(&self, until: Mono, conn: Option<ConnId>) {
+        self.wait.set((until, conn));
+        let mut has_waited = false;
+        std::future::poll_fn(
+            |_| if std::mem::replace(&mut has_waited, true) { Poll::Ready(()) } else { Poll::Pending },
+        )
+        .await;
+    }
+}

@@ -1,0 +1,333 @@
+//! The one log that all replicas of a partition are copies of, as producers and consumers have seen it.
+
+use super::compaction::Keys;
+use super::{BatchKey, Checked, Place, RecordId, Violation, ensure};
+use crate::clients::admin::{FOREVER, PASSING_TOPIC};
+use crate::node::Ended;
+use broker::metadata::TopicImage;
+use protocol::batch::{BatchView, Limits};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::Path;
+
+#[derive(Default)]
+pub(crate) struct Log {
+    pub(crate) topic: String,
+    index: i32,
+    /// As its directory is named.
+    pub(crate) name: String,
+    pub(crate) compacts: bool,
+    /// Records below may be deleted.
+    pub(crate) deletable: i64,
+    /// The highest start of any replica.
+    pub(crate) start: i64,
+    /// Everything below was acknowledged, read, or below a high watermark.
+    pub(crate) committed: i64,
+    /// Offsets that were corrupt on every replica.
+    pub(crate) given_up: Vec<i64>,
+    sent: BTreeMap<BatchKey, Sent>,
+    /// By base offset.
+    stored: BTreeMap<i64, Stored>,
+    bases: BTreeMap<BatchKey, i64>,
+    keys: Keys,
+    /// By leader epoch.
+    leaders: BTreeMap<i32, i32>,
+
+    /// It is on a single node. The remaining fields apply only then.
+    pub(crate) is_only_copy: bool,
+    /// Its files are corrupt: it may return errors and lose records, but never serve wrong ones.
+    pub(crate) is_damaged: bool,
+    /// The worst way in which a process has ended since the log was last in service.
+    pub(super) recovers_from: Option<Ended>,
+    /// Its durability may be weaker than `fsync` now.
+    pub(crate) is_weak: bool,
+    /// It has been so, and only the records below `flushed` must survive a power cut.
+    pub(crate) was_weak: bool,
+    flushed: i64,
+    /// The node knew everything below to be flushed when it was damaged, and must not reuse those offsets.
+    kept_below: i64,
+    /// The log directory of the last accepted move, and how often the node had started then.
+    pub(crate) moves_to: Option<(&'static str, u64)>,
+}
+
+struct Sent {
+    count: u32,
+    value_bytes: usize,
+    /// The durability has been `fsync` ever since the first attempt.
+    is_flushed: bool,
+}
+
+struct Stored {
+    batch: BatchKey,
+    end: i64,
+    /// Its leader epoch and its records' timestamp, once it was read.
+    read: Option<(i32, i64)>,
+}
+
+/// What was known of a log when a request was sent. The response must not be older.
+pub(crate) struct Bounds {
+    pub(crate) start: i64,
+    pub(crate) end: i64,
+    expired_count: usize,
+}
+
+impl Log {
+    pub(super) fn new(topic: &TopicImage, index: i32) -> Log {
+        let setting = |key: &str| topic.overrides.get(key).map(String::as_str);
+        let is_weak = setting("durability").is_some_and(|it| it != "fsync");
+        let mut keys = Keys::default();
+        keys.drops_tombstones = setting("delete.retention.ms") != Some(FOREVER);
+        Log {
+            topic: topic.name.to_string(),
+            index,
+            name: format!("{}-{index}", topic.name),
+            compacts: setting("cleanup.policy") == Some("compact"),
+            deletable: if setting("retention.bytes").is_some() { i64::MAX } else { 0 },
+            keys,
+            is_weak,
+            was_weak: is_weak,
+            ..Log::default()
+        }
+    }
+
+    pub(crate) fn place(&self) -> Place {
+        Place(self.topic.clone(), self.index)
+    }
+
+    /// False if a delayed request that has only the topic's name could reach a later topic.
+    pub(crate) fn has_unique_name(&self) -> bool {
+        self.topic != PASSING_TOPIC
+    }
+
+    pub(crate) fn bounds(&self) -> Bounds {
+        Bounds { start: self.start, end: self.committed, expired_count: self.keys.expired.len() }
+    }
+
+    /// The newest that any node has known of.
+    pub(crate) fn leader_epoch(&self) -> i32 {
+        self.leaders.last_key_value().map_or(-1, |(epoch, _)| *epoch)
+    }
+
+    pub(super) fn is_led(&mut self, epoch: i32, id: i32) -> Checked {
+        let first = *self.leaders.entry(epoch).or_insert(id);
+        ensure!(first == id, "two leaders: {} has {first} and {id} in epoch {epoch}", self.name);
+        Ok(())
+    }
+
+    /// A batch is sent for the first time.
+    pub(crate) fn sends(&mut self, batch: BatchKey, count: u32, value_bytes: usize) {
+        self.sent.insert(batch, Sent { count, value_bytes, is_flushed: !self.is_weak });
+    }
+
+    /// All in-sync replicas have acknowledged a batch. Returns the offset after it.
+    pub(crate) fn acknowledges(&mut self, batch: BatchKey, base: i64) -> Checked<i64> {
+        let is_retry = self.bases.get(&batch) == Some(&base);
+        ensure!(
+            base >= self.kept_below || is_retry,
+            Violation::Replaced { at: self.place(), kept_below: self.kept_below, base }
+        );
+        let end = self.has_batch(batch, base)?;
+        if self.sent[&batch].is_flushed {
+            self.flushed = self.flushed.max(end);
+        }
+        Ok(end)
+    }
+
+    /// A fetch has returned this batch where offset `next` was due.
+    pub(crate) fn reads(&mut self, mut next: i64, view: &BatchView<'_>, known: &Bounds) -> Checked {
+        let (base, end) = (view.base_offset(), view.next_offset());
+        view.check_crc().map_err(|error| self.phantom(base, error))?;
+        let mut time_ms = None;
+        for record in view.records(&Limits::default())?.iter() {
+            let record = record?;
+            let (offset, header) = (record.offset, record.headers().next().and_then(|header| header.value));
+            let id = self.has_record(offset, if self.compacts { header } else { record.key }, record.value)?;
+            if self.compacts {
+                let key = id.keyed().0;
+                ensure!(record.key == Some(&[key]), self.phantom(offset, "another key"));
+                // Replicas compact independently, so one may have a value whose tombstone another has dropped.
+                let mut expired =
+                    self.keys.expired.iter().take(if self.is_only_copy { known.expired_count } else { 0 });
+                if let Some(&(_, deleted)) = expired.find(|it| it.0 == key && it.1 > offset && !self.is_damaged) {
+                    return Err(Violation::ValueBack { at: self.place(), key, deleted, offset }.into());
+                }
+            }
+            self.lacks(next..offset)?;
+            (next, time_ms) = (next.max(offset + 1), time_ms.max(Some(record.timestamp)));
+        }
+        self.lacks(next..end)?;
+
+        // Compaction keeps a batch's offset range. A repair may fill a whole gap with one empty batch.
+        let is_exact = !self.is_damaged && (time_ms.is_some() || self.is_only_copy);
+        if let Some((first, stored)) = self.stored.range_mut(..end).next_back().filter(|it| is_exact && it.1.end > base)
+        {
+            let read = time_ms.map(|time_ms| (view.leader_epoch(), time_ms));
+            stored.read = stored.read.or(read);
+            let (before, now) = ((*first..stored.end, stored.read), (base..end, read.or(stored.read)));
+            ensure!(
+                before == now,
+                "diverged: {} had the offsets, epoch and time {before:?}, and has {now:?}",
+                self.name
+            );
+        }
+        Ok(())
+    }
+
+    /// A record was read, which must be one that was sent to this partition.
+    pub(crate) fn has_record(&mut self, offset: i64, id: Option<&[u8]>, value: Option<&[u8]>) -> Checked<RecordId> {
+        let id = id.and_then(RecordId::from_bytes).ok_or_else(|| self.phantom(offset, "a record without an id"))?;
+        let sent = self.sent.get(&id.batch).filter(|sent| id.index < sent.count);
+        let sent = sent.ok_or_else(|| self.phantom(offset, format!("{id:?} was not sent here")))?;
+        let expected = (!self.compacts || !id.keyed().1).then(|| id.value(sent.value_bytes));
+        ensure!(value == expected.as_deref(), self.phantom(offset, format!("{id:?} has another value")));
+        self.has_batch(id.batch, offset - i64::from(id.index)).map(|_| id)
+    }
+
+    /// A replica has no records at these offsets.
+    pub(crate) fn lacks(&mut self, offsets: Range<i64>) -> Checked {
+        for offset in offsets.clone().filter(|offset| !self.given_up.contains(offset)) {
+            ensure!(
+                self.compacts,
+                Violation::Skipped { at: Place(self.topic.clone(), self.index), expected: offset, got: offsets.end }
+            );
+            self.keys.lacks(offset, || {
+                let (base, stored) = self.stored.range(..=offset).next_back().filter(|it| it.1.end > offset)?;
+                Some(RecordId { batch: stored.batch, index: (offset - base) as u32 }.keyed().0)
+            });
+        }
+        Ok(())
+    }
+
+    /// The current leader has reported its high watermark.
+    pub(crate) fn ends_at(&self, end: i64, known: &Bounds) -> Checked {
+        // A recovery since the request may have taken back what a topic without `fsync` had committed.
+        let from = known.end.min(self.committed);
+        ensure!(end >= from || self.is_in_doubt(), Violation::WatermarkWentBack { at: self.place(), from, to: end });
+        Ok(())
+    }
+
+    /// A replica has reported its log start offset. Each replica has its own.
+    pub(crate) fn starts_at(&mut self, start: i64, known: &Bounds) -> Checked {
+        let (from, allowed) = (if self.is_only_copy { known.start.min(self.start) } else { 0 }, self.deletable);
+        let is_right = (from..=allowed).contains(&start) || self.is_in_doubt();
+        ensure!(is_right, Violation::Start { at: self.place(), from, to: start, allowed });
+        self.start = self.start.max(start);
+        Ok(())
+    }
+
+    /// The offsets and timestamps of the batches from `from` on that were read and cannot have been deleted.
+    pub(crate) fn times(&self, from: i64) -> impl Iterator<Item = (i64, i64)> {
+        let lasts = !self.compacts && !self.is_in_doubt() && self.given_up.is_empty();
+        let stored = self.stored.range(from.max(self.deletable)..).take_while(move |_| lasts);
+        stored.filter_map(|(base, stored)| Some((*base, stored.read?.1)))
+    }
+
+    /// Keys whose newest known record a fetch has passed over, with its offset.
+    pub(crate) fn lost_keys(&self) -> Vec<(u8, i64)> {
+        // A tombstone without an acknowledgement may have deleted the key, and expired before any consumer read it.
+        let may_be_deleted = |key| {
+            let mut unseen = self.sent.iter().filter(|(batch, _)| !self.bases.contains_key(batch));
+            self.keys.drops_tombstones
+                && unseen
+                    .any(|(&batch, sent)| (0..sent.count).any(|index| RecordId { batch, index }.keyed() == (key, true)))
+        };
+        self.keys.lost().filter(|(key, _)| !self.is_damaged && !may_be_deleted(*key)).collect()
+    }
+
+    /// Once all was read: no replica has lacked the newest record of a key.
+    pub(crate) fn check_compacted(&self) -> Checked {
+        let lost = self.lost_keys().pop();
+        lost.map_or(Ok(()), |(key, offset)| Err(Violation::ValueLost { at: self.place(), key, offset }.into()))
+    }
+
+    /// Batches and offsets map one to one, in the order in which each producer sent. Returns the offset after the batch.
+    fn has_batch(&mut self, batch: BatchKey, base: i64) -> Checked<i64> {
+        let end = base + i64::from(self.sent[&batch].count);
+        self.committed = self.committed.max(end);
+        let before = self.bases.insert(batch, base);
+        if before == Some(base) || self.is_damaged {
+            return Ok(end);
+        }
+
+        // As in Kafka, a replica knows nothing of batches that were deleted before it copied the log.
+        let is_remembered = |other: i64| self.is_only_copy || other.min(base) >= self.start;
+        if let Some(first) = before.filter(|first| is_remembered(*first)) {
+            return Err(Violation::Duplicate { at: self.place(), batch, first, second: base }.into());
+        }
+        if let Some((&offset, other)) = self.stored.range(..end).next_back().filter(|it| it.1.end > base) {
+            let first = other.batch;
+            ensure!(
+                (offset, first) == (base, batch),
+                Violation::Conflict { at: self.place(), offset, first, second: batch }
+            );
+        }
+        for (other, at) in self.bases.range(..batch).next_back().into_iter().chain(self.bases.range(batch..).nth(1)) {
+            let is_in_order = other.producer != batch.producer || (*other < batch) == (*at < base);
+            ensure!(is_in_order || !is_remembered(*at), Violation::Reordered { at: self.place(), batch, base });
+        }
+
+        self.stored.entry(base).or_insert(Stored { batch, end, read: None });
+        self.learn_keys(base..end);
+        Ok(end)
+    }
+
+    fn learn_keys(&mut self, bases: Range<i64>) {
+        for (&base, &Stored { batch, end, .. }) in self.stored.range(bases).take_while(|_| self.compacts) {
+            (base..end).zip(0..).for_each(|(offset, index)| self.keys.has(offset, RecordId { batch, index }.keyed()));
+        }
+    }
+
+    fn phantom(&self, offset: i64, what: impl ToString) -> Violation {
+        Violation::Phantom { at: self.place(), offset, what: what.to_string() }
+    }
+}
+
+/// What the only copy of a log may lose.
+impl Log {
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.is_damaged || self.recovers_from.is_some()
+    }
+
+    /// From now on the durability may be weaker than `fsync`, also for batches that are in flight.
+    pub(crate) fn weaken(&mut self) {
+        (self.is_weak, self.was_weak) = (true, true);
+        self.sent.values_mut().for_each(|sent| sent.is_flushed = false);
+    }
+
+    pub(crate) fn damage_at_rest(&mut self, file: &Path) {
+        // After a crash, damage to the last writes cannot be told from a torn write.
+        let is_segment = file.extension().is_some_and(|kind| kind == "log");
+        if is_segment && self.recovers_from == Some(Ended::Cleanly) && !self.is_damaged {
+            self.kept_below = self.committed;
+        }
+        self.is_damaged = true;
+    }
+
+    /// Also true for a copy in another log directory, whose name has an id appended and the topic truncated to fit.
+    pub(super) fn has_file(&self, file: &Path) -> bool {
+        file.iter().map(|part| part.to_string_lossy()).any(|part| {
+            let copy_of = part.split_once(&format!("-{}.", self.index)).map(|(topic, _)| topic);
+            part == self.name
+                || copy_of
+                    .is_some_and(|topic| topic == self.topic || (part.len() == 255 && self.topic.starts_with(topic)))
+        })
+    }
+
+    /// The log is back in service after a restart, and ends at `end`.
+    pub(super) fn recovered(&mut self, end: i64) -> Checked {
+        let ended = self.recovers_from.take();
+        let promised = if ended == Some(Ended::PowerCut) && self.was_weak { self.flushed } else { self.committed };
+        ensure!(end >= promised || self.is_damaged, Violation::Lost { at: self.place(), promised, end });
+
+        if end < self.committed {
+            self.stored.retain(|_, stored| stored.end <= end);
+            self.bases.retain(|_, base| *base < end);
+            self.keys.truncate(end);
+            self.learn_keys(0..end);
+            (self.committed, self.flushed) = (end, self.flushed.min(end));
+        }
+        // As in Kafka, the log start offset is checkpointed asynchronously, so deleted records may come back.
+        self.start = if ended == Some(Ended::Cleanly) { self.start.min(end) } else { 0 };
+        Ok(())
+    }
+}

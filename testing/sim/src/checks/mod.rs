@@ -1,0 +1,34 @@
+//! What must be true. Clients report what they send and receive, and two observations that cannot both hold are a violation.
+
+mod catalog;
+mod compaction;
+mod group;
+mod log;
+mod record;
+mod truth;
+mod violation;
+
+pub(crate) use catalog::{Alteration, Catalog, Config, Resource, Topic, TopicState};
+pub(crate) use group::Group;
+pub(crate) use log::Log;
+pub use record::BatchKey;
+pub(crate) use record::RecordId;
+pub(crate) use truth::{Truth, key_of};
+pub(crate) use violation::name_of;
+pub use violation::{Place, Violation};
+
+/// The error is a [`Violation`], or the text of a [`Violation::Invariant`].
+pub(crate) type Checked<T = ()> = Result<T, Box<dyn std::error::Error>>;
+
+macro_rules! ensure {
+    ($holds:expr, $text:literal $($arguments:tt)*) => {
+        $crate::checks::ensure!($holds, format!($text $($arguments)*));
+    };
+    ($holds:expr, $violation:expr) => {
+        let holds: bool = $holds;
+        if !holds {
+            return Err($violation.into());
+        }
+    };
+}
+pub(crate) use ensure;

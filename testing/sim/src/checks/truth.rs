@@ -1,0 +1,185 @@
+//! What must be true of a cluster. It learns from what clients are told and, to see a fault before a second one makes a loss of it,
+//! from the nodes' metadata and the offsets of their replicas.
+
+use super::{Catalog, Checked, Group, Log, ensure};
+use crate::node::{Ended, Node};
+use crate::plan::Plan;
+use broker::PartitionKey;
+use broker::metadata::image::directory_of;
+use broker::metadata::{MetadataImage, PartitionImage};
+use engine::io::sim::Chance;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+#[derive(Default)]
+pub(crate) struct Truth {
+    /// The newest metadata that any node has acted on.
+    pub(crate) newest: Arc<MetadataImage>,
+    pub(crate) producer_ids: BTreeSet<i64>,
+    images: BTreeMap<i64, Arc<MetadataImage>>,
+    /// The version that each node was last seen with.
+    versions: BTreeMap<i32, i64>,
+    /// By the quorum's epoch.
+    controllers: BTreeMap<i32, i32>,
+    logs: BTreeMap<PartitionKey, Log>,
+    pub(crate) groups: BTreeMap<String, Group>,
+    pub(crate) catalog: Catalog,
+    /// Numbers the producers' sessions.
+    pub(crate) session_count: u32,
+    is_single: bool,
+    /// Logs that the single node has not recovered since its process ended.
+    recovering: Vec<PartitionKey>,
+    /// Its flushes that had failed when it last ended.
+    failed_flushes: u64,
+}
+
+pub(crate) fn key_of(state: &PartitionImage) -> PartitionKey {
+    PartitionKey { topic: state.topic_id, index: state.partition_id }
+}
+
+impl Truth {
+    pub(crate) fn new(plan: &Plan) -> Truth {
+        Truth { is_single: plan.is_single(), ..Truth::default() }
+    }
+
+    /// The single node's process has ended. Each log is checked as soon as it is back, before it takes a write.
+    pub(crate) fn expect_recovery(&mut self, node: &Node, ended: Ended) {
+        // A failed flush loses what it covered, as a power cut does.
+        let failed = node.machine.struck().into_iter().find(|it| it.0 == Chance::SyncError).map_or(0, |it| it.1);
+        let ended = if std::mem::replace(&mut self.failed_flushes, failed) < failed { Ended::PowerCut } else { ended };
+
+        self.recovering = self.newest.topics().flat_map(|topic| &topic.partitions).map(key_of).collect();
+        self.logs.values_mut().for_each(|log| log.recovers_from = log.recovers_from.max(Some(ended)));
+        self.note_damage(node);
+    }
+
+    /// Marks the logs whose files the disk has silently corrupted.
+    pub(crate) fn note_damage(&mut self, node: &Node) {
+        for path in node.machine.damaged() {
+            self.logs_with(&path).for_each(|log| log.is_damaged = true);
+        }
+    }
+
+    pub(crate) fn logs_with(&mut self, file: &Path) -> impl Iterator<Item = &mut Log> {
+        self.logs.values_mut().filter(move |log| log.has_file(file))
+    }
+
+    pub(crate) fn has_damage(&self) -> bool {
+        self.logs.values().any(|log| log.is_damaged)
+    }
+
+    pub(crate) fn log(&mut self, key: PartitionKey) -> &mut Log {
+        self.logs.entry(key).or_default()
+    }
+
+    /// A node has had a turn: an epoch has one leader, and a version of the metadata one content.
+    pub(crate) fn observe(&mut self, node: &Node) -> Checked {
+        let id = node.id;
+        if !self.recovering.is_empty() && node.is_serving() {
+            for key in std::mem::take(&mut self.recovering) {
+                match node.replica(key).filter(|it| it.is_well) {
+                    Some(replica) => {
+                        self.note_damage(node);
+                        self.log(key).recovered(replica.offsets.end)?;
+                    }
+                    None => self.recovering.push(key),
+                }
+            }
+        }
+
+        if let Some(epoch) = node.process.as_ref().and_then(|process| process.brokers().next()?.controller_epoch()) {
+            let first = *self.controllers.entry(epoch).or_insert(id);
+            ensure!(first == id, "two controllers: {first} and {id} in epoch {epoch}");
+        }
+        let Some(image) = node.image().filter(|it| self.versions.insert(id, it.version()) != Some(it.version())) else {
+            return Ok(());
+        };
+        let (version, first) =
+            (image.version(), self.images.entry(image.version()).or_insert_with(|| Arc::clone(image)));
+        let is_same = first.members() == image.members()
+            && first.quorum().epoch == image.quorum().epoch
+            && first
+                .topics()
+                .map(|it| (&it.partitions, &it.overrides))
+                .eq(image.topics().map(|it| (&it.partitions, &it.overrides)));
+        ensure!(is_same, "metadata differs: node {id} at version {version}");
+        if version <= self.newest.version() {
+            return Ok(());
+        }
+        let old = std::mem::replace(&mut self.newest, Arc::clone(image));
+        for (topic, state) in image.topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
+            let before = old.topic_by_id(topic.id).and_then(|topic| topic.partition(state.partition_id));
+            if before == Some(state) {
+                continue;
+            }
+            let mut new = Log::new(topic, state.partition_id);
+            new.is_only_copy = self.is_single;
+            // A damaged directory may outlive its topic, because the node cannot tell whose it is.
+            new.is_damaged = self.logs.values().any(|log| log.is_damaged && log.name == new.name);
+            let log = self.logs.entry(key_of(state)).or_insert(new);
+            let PartitionImage { leader, leader_epoch, replicas, isr, eligible_leader_replicas: elr, .. } = state;
+            let (name, committed, offline) = (&log.name, log.committed, image.offline_replicas(state));
+            tracing::info!(
+                leader,
+                leader_epoch,
+                ?replicas,
+                ?isr,
+                ?elr,
+                ?offline,
+                min_isr = topic.min_isr(state),
+                committed,
+                "{name}"
+            );
+            ensure!(before.is_none_or(|it| it.partition_epoch < state.partition_epoch), "metadata went back: {name}");
+            log.is_led(*leader_epoch, *leader)?;
+        }
+        Ok(())
+    }
+
+    /// Every replica that can be elected has flushed all that is committed, and none has deleted more than it may.
+    pub(crate) fn inspect(&mut self, key: PartitionKey, nodes: &[Node]) -> Checked {
+        let Some(state) = self.newest.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index)) else {
+            return Ok(());
+        };
+        let log = self.logs.entry(key).or_default();
+        // The cluster would copy it anew, and so hide the fault.
+        for node in nodes.iter().filter(|node| !node.may_be_damaged) {
+            ensure!(
+                node.replica(key).is_none_or(|it| it.is_well) && !node.lacks_start(key),
+                "damaged: {} on node {}, whose disk works",
+                log.name,
+                node.id
+            );
+        }
+        if log.is_damaged || log.recovers_from.is_some() {
+            return Ok(());
+        }
+
+        let replicas: Vec<_> =
+            nodes.iter().filter_map(|node| Some((node, node.replica(key).filter(|it| it.is_well)?))).collect();
+        log.committed = replicas.iter().map(|(_, it)| it.high_watermark).fold(log.committed, i64::max);
+        for (node, replica) in replicas {
+            let (id, Log { name, committed, .. }) = (node.id, &*log);
+            if node.has_lost_data && !state.isr.contains(&id) {
+                continue;
+            }
+            let is_eligible =
+                state.isr.iter().chain(state.eligible_leader_replicas.iter().flatten()).any(|it| *it == id)
+                    && (self.is_single || node.directories.contains(&directory_of(state, id)));
+            ensure!(
+                !is_eligible || replica.offsets.durable >= *committed,
+                "not replicated: {name} is committed up to {committed}, and node {id}, which can be elected, has {replica:?}"
+            );
+            ensure!(
+                replica.offsets.start <= log.deletable.min(*committed),
+                "deleted: {name} on node {id} has {replica:?}"
+            );
+            log.start = log.start.max(replica.offsets.start);
+            if replica.leads {
+                log.is_led(replica.leader_epoch, id)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,139 @@
+//! A user who logs in at a listener of its own, and whose rights come and go: nothing is served after a session's end, nor by a rule that
+//! was withdrawn.
+
+use crate::actor::Actor;
+use crate::checks::{Checked, ensure};
+use crate::plan::{GUEST, SESSION_MS};
+use crate::scene::Scene;
+use engine::time::Mono;
+use protocol::ErrorCode;
+use protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
+use protocol::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
+use protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
+use protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use security::acl::{Operation, Pattern, Permission, Resource};
+use std::cell::RefCell;
+use std::rc::Rc;
+
+const WHO: &str = "the guest";
+/// For which a change of the rules is looked for in the metadata, in milliseconds.
+const CHANGE_MS: u64 = 2_000;
+
+/// The right to see a topic, after it was taken away. As in Kafka, a node that is behind may not have heard of that yet.
+#[derive(Clone)]
+struct Withdrawn {
+    topic: String,
+    /// The node that has acknowledged it.
+    by: i32,
+    /// A version of the metadata that is without it.
+    version: i64,
+    /// How often each node had been started by then.
+    starts: Vec<u64>,
+}
+
+/// Makes and withdraws rules as a super user. Each has a topic of its own, because a request without an answer may arrive at any time.
+pub(crate) async fn host(mut me: Actor) -> Checked {
+    let (scene, all) = (Rc::clone(&me.scene), Rc::new(RefCell::new(Vec::new())));
+    let withdrawn = Rc::clone(&all);
+    Actor::spawn(&scene, WHO, |me| visit(me, withdrawn));
+    let (resource, pattern, operation, permission_type) =
+        (Resource::Topic as i8, Pattern::Literal as i8, Operation::Describe as i8, Permission::Allow as i8);
+    for topic in (0..).map(|n| format!("secret-{n}")).take_while(|_| !scene.is_ending.get()) {
+        me.sleep_about(200).await;
+        let rule = AclCreation {
+            resource_type: resource,
+            resource_name: topic.as_str().into(),
+            resource_pattern_type: pattern,
+            principal: format!("User:{GUEST}").into(),
+            host: "*".into(),
+            operation,
+            permission_type,
+        };
+        let to = me.any_node();
+        let Some(answer) = me.ask(to, 3, &CreateAclsRequest { creations: vec![rule] }).await? else { continue };
+        if answer.read::<CreateAclsRequest<'_>>(WHO)?.results[0].error_code != 0 {
+            continue;
+        }
+        let is_there = |is_wanted: bool, scene: &Scene| {
+            ensure!(scene.image().clients().acls.iter().any(|(_, acl)| acl.name == topic) == is_wanted, "not yet");
+            Ok(())
+        };
+        if me.until(CHANGE_MS, |scene| is_there(true, scene)).await.is_err() {
+            continue;
+        }
+        me.sleep_about(300).await;
+        let filter = DeleteAclsFilter {
+            resource_type_filter: resource,
+            resource_name_filter: Some(topic.as_str().into()),
+            pattern_type_filter: pattern,
+            principal_filter: None,
+            host_filter: None,
+            operation,
+            permission_type,
+        };
+        let by = me.any_node();
+        let Some(answer) = me.ask(by, 3, &DeleteAclsRequest { filters: vec![filter] }).await? else { continue };
+        if answer.read::<DeleteAclsRequest<'_>>(WHO)?.filter_results[0].error_code == 0 {
+            let starts = scene.nodes.borrow().iter().map(|node| node.starts).collect();
+            let is_gone = me.until(CHANGE_MS, |scene| is_there(false, scene)).await.is_ok();
+            let version = if is_gone { scene.image().version() } else { i64::MAX };
+            all.borrow_mut().push(Withdrawn { topic: topic.clone(), by, version, starts });
+        }
+    }
+    Ok(())
+}
+
+async fn visit(mut me: Actor, withdrawn: Rc<RefCell<Vec<Withdrawn>>>) -> Checked {
+    me.is_guest = true;
+    while !me.scene.is_ending.get() {
+        me.hang_up();
+        me.sleep_about(50).await;
+        let to = me.any_node();
+        let Some(end) = log_in(&mut me, to).await? else { continue };
+        while me.is_connected() && me.rng.below(10) > 0 {
+            let (node_starts, node_version) = {
+                let node = me.scene.node(to);
+                (node.starts, node.version())
+            };
+            let all = withdrawn.borrow().clone();
+            let is_known =
+                |it: &&Withdrawn| it.by == to || node_version >= it.version || node_starts > it.starts[to as usize - 1];
+            let closed = Vec::from_iter(all.iter().filter(is_known).map(|it| it.topic.clone()));
+            let open = Vec::from_iter(me.scene.image().clients().acls.iter().map(|(_, acl)| acl.name.clone()));
+            let topics = closed
+                .iter()
+                .chain(&open)
+                .map(|name| MetadataRequestTopic { name: Some(name.as_str().into()), ..Default::default() });
+            let request = MetadataRequest {
+                topics: Some(topics.collect()),
+                allow_auto_topic_creation: false,
+                ..Default::default()
+            };
+            let asked_at = me.now();
+            let Some(answer) = me.ask(to, 12, &request).await? else { break };
+            ensure!(asked_at <= end, "served without a session: by node {to}");
+            for topic in &answer.read::<MetadataRequest<'_>>(WHO)?.topics {
+                let name = topic.name.as_deref().unwrap_or_default();
+                let is_served = topic.error_code != ErrorCode::TopicAuthorizationFailed.code();
+                ensure!(
+                    !is_served || !closed.iter().any(|it| it == name),
+                    "served by a withdrawn rule: {name} at node {to}"
+                );
+            }
+            me.sleep_about(200).await;
+        }
+    }
+    Ok(())
+}
+
+/// When the session ends at the latest.
+async fn log_in(me: &mut Actor, to: i32) -> Checked<Option<Mono>> {
+    if me.ask(to, 1, &SaslHandshakeRequest { mechanism: "PLAIN".into() }).await?.is_none() {
+        return Ok(None);
+    }
+    let proof = SaslAuthenticateRequest { auth_bytes: format!("\0{GUEST}\0{GUEST}").into_bytes().into() };
+    let Some(answer) = me.ask(to, 2, &proof).await? else { return Ok(None) };
+    let code = answer.read::<SaslAuthenticateRequest<'_>>(WHO)?.error_code;
+    ensure!(code == 0, "login refused: {code} from node {to}");
+    Ok(Some(me.now().plus_millis(SESSION_MS)))
+}

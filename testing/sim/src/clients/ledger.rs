@@ -1,0 +1,150 @@
+//! What must be true of transactions: each is read whole or not at all, with its offset; one that nobody tried to commit is never read,
+//! and one whose commit was answered always is.
+//!
+//! Each transactional id counts. Its transaction number n writes to every partition of the ledger and commits the offset n + 1, so
+//! that exactly once shows as every number exactly once. A record's value names its attempt.
+
+use crate::actor::{Actor, PATIENCE_MS};
+use crate::checks::{Checked, ensure, key_of};
+use broker::PartitionKey;
+use protocol::Reader;
+use protocol::batch::{Limits, Marker, iter_batches};
+use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The topic that transactions write to, and nobody else.
+pub(crate) const LEDGER_TOPIC: &str = "ledger";
+
+/// One try at a transaction.
+#[derive(Clone, Debug)]
+pub(crate) struct Attempt {
+    pub(crate) id: &'static str,
+    pub(crate) number: i64,
+    /// Its commit was sent.
+    pub(crate) may_count: bool,
+    /// That was answered, or a record of it was read.
+    pub(crate) counts: bool,
+}
+
+/// Each attempt writes so many batches to a partition, each with one record under a key of its own.
+pub(crate) const BATCHES: i64 = 2;
+
+/// What a fetch of committed records has brought.
+struct Read {
+    /// Attempt and batch of each record that has a key of its own.
+    records: Vec<(usize, i64)>,
+    /// The attempt of the last record under each id's key.
+    newest: BTreeMap<&'static str, usize>,
+    next: i64,
+    last_stable_offset: i64,
+    high_watermark: i64,
+}
+
+pub(crate) fn partitions(me: &Actor) -> Vec<PartitionKey> {
+    me.scene.image().topic(LEDGER_TOPIC).iter().flat_map(|topic| &topic.partitions).map(key_of).collect()
+}
+
+/// Reads from any replica, mostly near the end.
+pub(crate) async fn roam(mut me: Actor) -> Checked {
+    while !me.scene.is_ending.get() {
+        me.sleep_about(100).await;
+        let key = me.pick(&partitions(&me));
+        let Some(state) = me.look_up(key) else { continue };
+        let (from, back) = (me.pick(&state.replicas), me.pick(&[1, 4, 12, 200]));
+        let offset = (me.scene.log(key).committed - back).max(0);
+        fetch(&mut me, from, key, offset).await?;
+    }
+    Ok(())
+}
+
+/// When all transactions have ended: every replica serves all that count, once and in order, and `offsets` says so.
+pub(crate) async fn audit(me: &mut Actor, offsets: &BTreeMap<&'static str, i64>) -> Checked {
+    let (deadline, mut logs) = (me.now().plus_millis(PATIENCE_MS), Vec::new());
+    for (key, id) in partitions(me)
+        .into_iter()
+        .flat_map(|key| me.scene.ids().into_iter().map(move |id| (key, id)))
+        .collect::<Vec<_>>()
+    {
+        let (mut offset, mut records, mut newest) = (0, Vec::new(), BTreeMap::new());
+        while me.scene.replica(id, key).is_some_and(|replica| offset < replica.high_watermark) {
+            ensure!(me.now() < deadline, "stuck: node {id} does not serve ledger-{} from {offset}", key.index);
+            let Some(read) = fetch(me, id, key, offset).await? else {
+                me.sleep(100).await;
+                continue;
+            };
+            let Read { last_stable_offset: stable, high_watermark: end, .. } = read;
+            ensure!(stable == end, "hanging: ledger-{} on node {id} is stable up to {stable} of {end}", key.index);
+            records.extend(read.records);
+            newest.extend(read.newest);
+            offset = read.next;
+        }
+        logs.extend(me.scene.replica(id, key).map(|_| (format!("ledger-{} on node {id}", key.index), records, newest)));
+    }
+    let attempts = me.scene.attempts.borrow();
+    for (name, offset) in offsets {
+        let counted: Vec<_> =
+            (0..attempts.len()).filter(|at| attempts[*at].counts && attempts[*at].id == *name).collect();
+        let numbers: Vec<i64> = counted.iter().map(|at| attempts[*at].number).collect();
+        ensure!(
+            numbers.iter().copied().eq(0..*offset),
+            "not once: {name} is at offset {offset}, and has committed {numbers:?}"
+        );
+        let wanted: Vec<_> = counted.iter().flat_map(|at| (0..BATCHES).map(|batch| (*at, batch))).collect();
+        for (log, records, newest) in &logs {
+            let found: Vec<_> = records.iter().copied().filter(|(at, _)| attempts[*at].id == *name).collect();
+            ensure!(found == wanted, "torn: {log} has {found:?} of {name}, for {wanted:?}");
+            ensure!(newest.get(name) == counted.last(), "lost: {log} lacks the newest record of {name}");
+        }
+    }
+    Ok(())
+}
+
+/// Takes the committed records out of an answer, as Kafka's consumer does. `None` after an error.
+async fn fetch(me: &mut Actor, from: i32, key: PartitionKey, offset: i64) -> Checked<Option<Read>> {
+    let partition_max_bytes = me.pick(&[1, 2 << 10, 32 << 10]);
+    let partition =
+        FetchPartition { partition: key.index, fetch_offset: offset, partition_max_bytes, ..Default::default() };
+    let topics = vec![FetchTopic { topic_id: key.topic, partitions: vec![partition], ..Default::default() }];
+    let request = FetchRequest { max_wait_ms: 200, min_bytes: 1, isolation_level: 1, topics, ..Default::default() };
+    let Some(answer) = me.ask(from, 13, &request).await? else { return Ok(None) };
+    let part = &answer.read::<FetchRequest<'_>>("a reader of committed records")?.responses[0].partitions[0];
+    if part.error_code != 0 {
+        return Ok(None);
+    }
+    let (last_stable_offset, high_watermark) = (part.last_stable_offset, part.high_watermark);
+    let mut read =
+        Read { records: Vec::new(), newest: BTreeMap::new(), next: offset, last_stable_offset, high_watermark };
+    let (mut told, mut aborting) = (part.aborted_transactions.iter().flatten().peekable(), BTreeSet::new());
+    for batch in iter_batches(part.records.bytes().unwrap_or_default()) {
+        let batch = batch?;
+        read.next = batch.next_offset();
+        while let Some(aborted) = told.next_if(|aborted| aborted.first_offset <= batch.last_offset()) {
+            aborting.insert(aborted.producer_id);
+        }
+        if Marker::of(&batch).is_some_and(|marker| !marker.is_commit) {
+            aborting.remove(&batch.producer_id());
+        }
+        if batch.is_control() || aborting.contains(&batch.producer_id()) {
+            continue;
+        }
+        for record in batch.records(&Limits::default())?.iter() {
+            let record = record?;
+            let mut value = Reader::new(record.value.unwrap_or_default());
+            let (at, number) = (value.i64()? as usize, value.i64()?);
+            let attempt = &mut me.scene.attempts.borrow_mut()[at];
+            ensure!(
+                attempt.may_count,
+                "dirty read: node {from} shows attempt {at} at {} of ledger-{}",
+                record.offset,
+                key.index
+            );
+            attempt.counts = true;
+            if record.key == Some(attempt.id.as_bytes()) {
+                read.newest.insert(attempt.id, at);
+            } else {
+                read.records.push((at, number));
+            }
+        }
+    }
+    Ok(Some(read))
+}

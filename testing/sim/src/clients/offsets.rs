@@ -1,0 +1,138 @@
+//! Commits and deletes the offsets of groups without members, and reads them back from whichever node coordinates them then.
+
+use crate::actor::{Actor, LONG_REQUEST_MS};
+use crate::checks::{Checked, Violation, ensure};
+use broker::PartitionKey;
+use protocol::ErrorCode;
+use protocol::messages::DeleteGroupsRequest;
+use protocol::messages::offset_commit::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::offset_delete::{OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
+use protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Copy, Debug)]
+enum Change {
+    Commit(PartitionKey, i64),
+    Delete(PartitionKey),
+    DeleteGroup,
+}
+
+struct Offsets {
+    group: &'static str,
+    acknowledged: BTreeMap<PartitionKey, i64>,
+    /// It is retried until it succeeds, and may have taken effect already.
+    pending: Option<Change>,
+}
+
+pub(crate) async fn commit_and_delete(mut me: Actor) -> Checked {
+    me.request_ms = LONG_REQUEST_MS;
+    let mut groups =
+        Vec::from(["l0", "l1"].map(|group| Offsets { group, acknowledged: BTreeMap::new(), pending: None }));
+    while !groups.is_empty() {
+        me.sleep_about(150).await;
+        let (at, is_last) = (me.rng.below(groups.len() as u64) as usize, me.scene.calm_since.get().is_some());
+        let Some(to) = me.find_coordinator(groups[at].group, 0).await? else { continue };
+        if groups[at].verify(&mut me, to).await? && is_last && groups[at].pending.is_none() {
+            groups.remove(at);
+        } else {
+            groups[at].change(&mut me, to).await?;
+        }
+    }
+    Ok(())
+}
+
+impl Change {
+    fn apply(self, offsets: &mut BTreeMap<PartitionKey, i64>) {
+        match self {
+            Change::Commit(key, offset) => _ = offsets.insert(key, offset),
+            Change::Delete(key) => _ = offsets.remove(&key),
+            Change::DeleteGroup => offsets.clear(),
+        }
+    }
+}
+
+impl Offsets {
+    async fn change(&mut self, me: &mut Actor, to: i32) -> Checked {
+        let (key, is_retry) = (me.pick(&me.scene.named_partitions()), self.pending.is_some());
+        let change = *self.pending.get_or_insert(match me.rng.below(16) {
+            0 => Change::DeleteGroup,
+            1..4 => Change::Delete(key),
+            _ => Change::Commit(key, me.rng.below(1 << 20) as i64),
+        });
+        let key = if let Change::Commit(key, _) | Change::Delete(key) = change { key } else { key };
+        let (group_id, name, partition_index) = (self.group.into(), me.scene.log(key).topic.clone().into(), key.index);
+        match change {
+            Change::Commit(_, committed_offset) => {
+                let partitions =
+                    vec![OffsetCommitRequestPartition { partition_index, committed_offset, ..Default::default() }];
+                let topics = vec![OffsetCommitRequestTopic { name, partitions, ..Default::default() }];
+                me.send(to, 8, &OffsetCommitRequest { group_id, topics, ..Default::default() });
+            }
+            Change::Delete(_) => {
+                let topics = vec![OffsetDeleteRequestTopic {
+                    name,
+                    partitions: vec![OffsetDeleteRequestPartition { partition_index }],
+                }];
+                me.send(to, 0, &OffsetDeleteRequest { group_id, topics });
+            }
+            Change::DeleteGroup => me.send(to, 2, &DeleteGroupsRequest { groups_names: vec![group_id] }),
+        }
+        let (is_commit, coordinates) = (matches!(change, Change::Commit(..)), me.scene.coordinates(to, self.group));
+        if !is_commit {
+            change.apply(&mut me.scene.group(self.group).acknowledged);
+        }
+
+        // A deposed coordinator may find nothing to delete.
+        let Some(answer) = me.receive().await?.filter(|_| is_commit || coordinates) else { return Ok(()) };
+        let code = match change {
+            Change::Commit(..) => answer.read::<OffsetCommitRequest<'_>>(&me.name)?.topics[0].partitions[0].error_code,
+            Change::Delete(_) => {
+                let response = answer.read::<OffsetDeleteRequest<'_>>(&me.name)?;
+                if response.error_code == 0 { response.topics[0].partitions[0].error_code } else { response.error_code }
+            }
+            Change::DeleteGroup => answer.read::<DeleteGroupsRequest<'_>>(&me.name)?.results[0].error_code,
+        };
+        tracing::info!("{change:?} of {} at node {to}: {code}", self.group);
+
+        // Offsets are deleted with their topic.
+        self.acknowledged.retain(|key, _| me.scene.exists(*key));
+        let is_done = match ErrorCode::try_from(code) {
+            Ok(ErrorCode::GroupIdNotFound) => !is_commit && (is_retry || self.acknowledged.is_empty()),
+            Ok(ErrorCode::UnknownTopicOrPartition) => !me.scene.exists(key),
+            _ => false,
+        };
+        if is_done || me.succeeded(&answer, code)? {
+            change.apply(&mut self.acknowledged);
+            me.scene.group(self.group).acknowledged.clone_from(&self.acknowledged);
+            self.pending = None;
+        }
+        Ok(())
+    }
+
+    /// False if the node does not respond as the coordinator.
+    async fn verify(&self, me: &mut Actor, to: i32) -> Checked<bool> {
+        let groups = vec![OffsetFetchRequestGroup { group_id: self.group.into(), topics: None, ..Default::default() }];
+        let coordinates = me.scene.coordinates(to, self.group);
+        let Some(answer) = me.ask(to, 8, &OffsetFetchRequest { groups, ..Default::default() }).await? else {
+            return Ok(false);
+        };
+        let response = &answer.read::<OffsetFetchRequest<'_>>(&me.name)?.groups[0];
+        if !me.succeeded(&answer, response.error_code)? || !coordinates {
+            return Ok(false);
+        }
+
+        let mut changed = self.acknowledged.clone();
+        self.pending.iter().for_each(|change| change.apply(&mut changed));
+        for key in me.scene.named_partitions() {
+            let at = me.scene.log(key).place();
+            let mut partitions = response.topics.iter().filter(|it| *it.name == *at.0).flat_map(|it| &it.partitions);
+            let got = partitions
+                .find(|it| it.partition_index == key.index)
+                .map(|it| it.committed_offset)
+                .filter(|it| *it >= 0);
+            let known = vec![self.acknowledged.get(&key).copied(), changed.get(&key).copied()];
+            ensure!(known.contains(&got), Violation::Ledger { group: self.group.to_owned(), at, known, got });
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,126 @@
+//! Changes topics and moves replicas through any node. What has come of a request, the metadata says.
+
+use super::admin::{self, PASSING_TOPIC};
+use super::log_dirs;
+use crate::actor::Actor;
+use crate::checks::{Checked, key_of};
+use crate::plan::Feature;
+use broker::PartitionKey;
+use protocol::ErrorCode;
+use protocol::Str;
+use protocol::messages::alter_partition_reassignments::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
+use protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use protocol::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use protocol::messages::{DeleteTopicsRequest, ElectLeadersRequest};
+
+const TIMEOUT_MS: i32 = 2_000;
+/// Kinds of resources that have settings.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+
+pub(crate) async fn operate(mut me: Actor) -> Checked {
+    let duties: Vec<_> = me.scene.plan.features.range(Feature::TopicChanges..=Feature::MinIsr).copied().collect();
+    let gap_ms = me.pick(&[30, 150, 700]) * if me.scene.plan.is_single() { 4 } else { 1 };
+    while !duties.is_empty() && !me.scene.is_ending.get() {
+        if !me.scene.is_held.get() {
+            let duty = me.pick(&duties);
+            me.scene.deeds.update(|count| count + 1);
+            change(&mut me, duty).await?;
+            me.scene.deeds.update(|count| count - 1);
+        }
+        me.sleep_about(gap_ms).await;
+    }
+    Ok(())
+}
+
+async fn change(me: &mut Actor, duty: Feature) -> Checked {
+    let (image, to) = (me.scene.image(), me.any_node());
+    let mut all: Vec<_> =
+        image.topics().flat_map(|topic| topic.partitions.iter().map(move |state| (topic, state))).collect();
+    if me.rng.coin() {
+        all.retain(|(_, state)| key_of(state) == me.scene.partitions()[0]);
+    }
+    let (topic, state) = me.pick(&all);
+    let name: Str<'_> = topic.name.to_string().into();
+    let (partition_index, timeout_ms) = (state.partition_id, TIMEOUT_MS);
+    match duty {
+        Feature::TopicChanges if image.topic(PASSING_TOPIC).is_none() => {
+            let spec = admin::draw_topic(me, PASSING_TOPIC);
+            return admin::create(me, &spec).await.map(drop);
+        }
+        Feature::TopicChanges if me.rng.below(3) == 0 => {
+            me.send(
+                to,
+                5,
+                &DeleteTopicsRequest { topic_names: vec![PASSING_TOPIC.into()], timeout_ms, ..Default::default() },
+            );
+        }
+        Feature::Reassignments => {
+            let mut ids = me.scene.ids();
+            let target =
+                (0..me.pick(&[2, 3, 3])).map(|_| ids.remove(me.rng.below(ids.len() as u64) as usize)).collect();
+            let replicas = (state.adding_replicas.is_empty() || me.rng.coin()).then_some(target);
+            tracing::info!("{name}-{partition_index} is to move to {replicas:?}");
+            let topics =
+                vec![ReassignableTopic { name, partitions: vec![ReassignablePartition { partition_index, replicas }] }];
+            me.send(to, 0, &AlterPartitionReassignmentsRequest { timeout_ms, topics, ..Default::default() });
+        }
+        Feature::Elections => {
+            me.send(to, 2, &ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms })
+        }
+        Feature::DeleteRecords if state.leader >= 0 => return delete_records(me, state.leader, key_of(state)).await,
+        Feature::Folders => return log_dirs::move_replica(me, to, key_of(state)).await,
+        Feature::Throttles => {
+            let (side, replicas) = (me.pick(&["leader", "follower"]), me.pick(&["*", "*", ""]));
+            let resources = vec![
+                setting((TOPIC, name), format!("{side}.replication.throttled.replicas"), replicas),
+                setting((BROKER, to.to_string().into()), format!("{side}.replication.throttled.rate"), "500000"),
+            ];
+            me.send(to, 1, &IncrementalAlterConfigsRequest { resources, validate_only: false });
+        }
+        Feature::MinIsr => {
+            let count = me.pick(&["1", "2", "3"]);
+            // Of the topic, or the default of all brokers.
+            let resource = if me.rng.below(4) > 0 { (TOPIC, name) } else { (BROKER, "".into()) };
+            let resources = vec![setting(resource, "min.insync.replicas".to_owned(), count)];
+            me.send(to, 1, &IncrementalAlterConfigsRequest { resources, validate_only: false });
+        }
+        _ => return Ok(()),
+    }
+    me.receive().await.map(drop)
+}
+
+async fn delete_records(me: &mut Actor, leader: i32, key: PartitionKey) -> Checked {
+    // As in Kafka, records of a compacted topic cannot be deleted.
+    if !me.scene.named_partitions().contains(&key) || me.scene.log(key).compacts {
+        return Ok(());
+    }
+
+    let (back, known) = (me.pick(&[0, 1, 10, 50, 500]), me.scene.log(key).bounds());
+    let (name, offset) = (me.scene.log(key).topic.clone(), (known.end - back).max(0));
+    let deletable = me.scene.log(key).deletable.max(offset);
+    me.scene.log(key).deletable = deletable;
+    tracing::info!("{name}-{} is to start at {offset}", key.index);
+
+    let partitions = vec![DeleteRecordsPartition { partition_index: key.index, offset }];
+    let topics = vec![DeleteRecordsTopic { name: name.into(), partitions }];
+    let Some(answer) = me.ask(leader, 2, &DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS }).await? else {
+        return Ok(());
+    };
+    let result = &answer.read::<DeleteRecordsRequest<'_>>(&me.name)?.topics[0].partitions[0];
+    // A new leader's high watermark may be behind, and a restart may have lost the records.
+    if result.error_code != ErrorCode::OffsetOutOfRange.code() && me.succeeded_for(key, &answer, result.error_code)? {
+        me.scene.log(key).starts_at(result.low_watermark, &known)?;
+    }
+    Ok(())
+}
+
+fn setting<'a>((resource_type, resource_name): (i8, Str<'a>), key: String, value: &'a str) -> AlterConfigsResource<'a> {
+    tracing::info!("{resource_name:?} is to have {key}={value}");
+    let configs = vec![AlterableConfig { name: key.into(), config_operation: 0, value: Some(value.into()) }];
+    AlterConfigsResource { resource_type, resource_name, configs }
+}

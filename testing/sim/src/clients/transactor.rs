@@ -1,0 +1,327 @@
+//! Transactional producers of both protocols that count as `ledger` says. Two of them have each id, and fence each other.
+
+use crate::actor::Actor;
+use crate::checks::{Checked, ensure};
+use crate::clients::admin::LASTING_TOPIC;
+use crate::clients::ledger::{self, Attempt, BATCHES, LEDGER_TOPIC};
+use crate::plan::Feature;
+use broker::PartitionKey;
+use protocol::batch::BatchBuilder;
+use protocol::client::Api;
+use protocol::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
+use protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::offset_fetch::OffsetFetchRequestTopic;
+use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
+use protocol::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+use protocol::messages::*;
+use protocol::{ErrorCode, Records};
+use std::collections::BTreeMap;
+
+/// Each is the name of its group, too.
+pub(crate) const IDS: [&str; 2] = ["left", "right"];
+const WHO: &str = "a transactional producer";
+const TIMEOUT_MS: i32 = 1_500;
+/// Tries of one request before the producer begins anew.
+const TRIES: usize = 8;
+
+/// Whom a request is for.
+#[derive(Clone, Copy)]
+enum To {
+    Coordinator,
+    Group,
+    Leader(PartitionKey),
+}
+
+struct Producer {
+    me: Actor,
+    id: &'static str,
+    /// It speaks the second protocol.
+    bumps: bool,
+    producer_id: i64,
+    epoch: i16,
+    sequences: BTreeMap<PartitionKey, i32>,
+    /// Requests may arrive long after their senders have given up.
+    may_be_late: bool,
+    /// An offset of its last transaction that a plain commit has replaced.
+    replaced: Option<i64>,
+}
+
+/// Runs until the end of the story, and leaves no transaction open.
+pub(crate) async fn count(me: Actor, id: &'static str) -> Checked {
+    let may_be_late = [Feature::Pause, Feature::Partitions, Feature::OneWay, Feature::Resets]
+        .into_iter()
+        .any(|fault| me.scene.plan.has(fault));
+    let sequences = BTreeMap::new();
+    let mut it = Producer { me, id, bumps: true, producer_id: -1, epoch: -1, sequences, may_be_late, replaced: None };
+    loop {
+        let pause_ms = it.me.pick(&[50, 1_500]);
+        it.me.sleep_about(pause_ms).await;
+        it.bumps = it.me.rng.below(3) > 0;
+        let is_ending = it.me.scene.is_ending.get();
+        if !it.init().await? {
+            continue;
+        } else if is_ending {
+            return Ok(());
+        }
+        // In the first protocol a marker that comes late ends the next transaction of its epoch, in Kafka too.
+        while !it.me.scene.is_ending.get() && it.transact().await? && (it.bumps || !may_be_late) {
+            let gap_ms = it.me.pick(&[1, 200]);
+            it.me.sleep_about(gap_ms).await;
+        }
+    }
+}
+
+/// The offsets of all ids, when no transaction is open.
+pub(crate) async fn offsets(me: &mut Actor) -> Checked<BTreeMap<&'static str, i64>> {
+    let mut offsets = BTreeMap::new();
+    for id in IDS {
+        for _ in 0..100 {
+            if let Some(offset) = read_offset(me, id, LEDGER_TOPIC).await? {
+                offsets.insert(id, offset);
+                break;
+            }
+            me.sleep(100).await;
+        }
+        ensure!(offsets.contains_key(id), "hanging: the offset of {id} is not stable");
+    }
+    Ok(offsets)
+}
+
+/// `None` where it cannot be said now.
+async fn read_offset(me: &mut Actor, id: &'static str, topic: &'static str) -> Checked<Option<i64>> {
+    let Some(from) = find(me, id, To::Group).await? else { return Ok(None) };
+    // As in Kafka, a coordinator that has not heard of its successor answers with what it has.
+    let is_current = me.scene.node(from).version() >= me.scene.image().version();
+    let topics = Some(vec![OffsetFetchRequestTopic { name: topic.into(), partition_indexes: vec![0] }]);
+    let request = OffsetFetchRequest { group_id: id.into(), topics, require_stable: true, ..Default::default() };
+    let Some(answer) = me.ask(from, 7, &request).await? else { return Ok(None) };
+    let answer = answer.read::<OffsetFetchRequest<'_>>(WHO)?;
+    let part = answer.topics.first().and_then(|topic| topic.partitions.first());
+    Ok(part
+        .filter(|part| is_current && answer.error_code == 0 && part.error_code == 0)
+        .map(|part| part.committed_offset.max(0)))
+}
+
+async fn find(me: &mut Actor, id: &'static str, to: To) -> Checked<Option<i32>> {
+    match to {
+        To::Leader(key) => Ok(me.leader_of(key)),
+        To::Group => me.find_coordinator(id, 0).await,
+        To::Coordinator => me.find_coordinator(id, 1).await,
+    }
+}
+
+impl Producer {
+    /// Sends a request until it succeeds; false if the producer has to begin anew. `read` takes the code out of an answer.
+    async fn call<Q: Api>(
+        &mut self,
+        to: To,
+        version: i16,
+        request: &Q,
+        mut read: impl FnMut(Q::Response<'_>) -> i16,
+    ) -> Checked<bool> {
+        use ErrorCode as Code;
+        for tried in 0..TRIES {
+            // As if a broker that is cut off had named the coordinator of yesterday.
+            let is_misled = tried == 0 && matches!(to, To::Coordinator) && self.me.rng.coin();
+            let node = if is_misled { Some(self.me.any_node()) } else { find(&mut self.me, self.id, to).await? };
+            if let Some(node) = node {
+                let answer = self.me.ask(node, version, request).await?;
+                let code = answer.map(|answer| answer.read::<Q>(WHO).map(&mut read)).transpose()?;
+                let code = code.map(|code| Code::try_from(code).unwrap_or(Code::UnknownServerError));
+                tracing::info!(
+                    "{} with {}/{}: {:?} at node {node}: {code:?}",
+                    self.id,
+                    self.producer_id,
+                    self.epoch,
+                    Q::KEY
+                );
+                match code {
+                    Some(Code::None) => return Ok(true),
+                    Some(Code::ProducerFenced | Code::InvalidProducerEpoch | Code::InvalidProducerIdMapping) => {
+                        return Ok(false);
+                    }
+                    // In the first protocol what is still under way could fall into the next transaction.
+                    None if !self.bumps => return Ok(false),
+                    Some(
+                        code @ (Code::UnknownServerError
+                        | Code::InvalidRequest
+                        | Code::InvalidTxnState
+                        | Code::TransactionAbortable),
+                    ) => {
+                        return Err(
+                            format!("refused: node {node} answers {code} to {:?} of {}", Q::KEY, self.id).into()
+                        );
+                    }
+                    _ => {}
+                }
+            }
+            self.me.sleep_about(50).await;
+        }
+        Ok(false)
+    }
+
+    async fn init(&mut self) -> Checked<bool> {
+        let (producer_id, producer_epoch) =
+            if self.me.rng.below(3) == 0 { (self.producer_id, self.epoch) } else { (-1, -1) };
+        let transactional_id = Some(self.id.into());
+        let request = InitProducerIdRequest {
+            transactional_id,
+            transaction_timeout_ms: TIMEOUT_MS,
+            producer_id,
+            producer_epoch,
+            ..Default::default()
+        };
+        let mut given = (-1, -1);
+        let read = |answer: InitProducerIdResponse| {
+            given = (answer.producer_id, answer.producer_epoch);
+            answer.error_code
+        };
+        let is_given = self.call(To::Coordinator, 5, &request, read).await?;
+        (self.producer_id, self.epoch) = given;
+        self.sequences.clear();
+        Ok(is_given)
+    }
+
+    /// One transaction; false if the producer has to begin anew.
+    async fn transact(&mut self) -> Checked<bool> {
+        let Some(number) = read_offset(&mut self.me, self.id, LEDGER_TOPIC).await? else {
+            self.me.sleep_about(20).await;
+            return Ok(self.me.rng.below(20) > 0);
+        };
+        if let Some(replaced) = self.replaced.take() {
+            let read = read_offset(&mut self.me, self.id, LASTING_TOPIC).await?;
+            ensure!(read != Some(replaced), "commit lost: {} has {replaced} again, which was replaced", self.id);
+        }
+        let attempt = self.me.scene.attempts.borrow().len();
+        self.me.scene.attempts.borrow_mut().push(Attempt { id: self.id, number, may_count: false, counts: false });
+        tracing::info!("{} tries number {number} as attempt {attempt}", self.id);
+        for key in ledger::partitions(&self.me) {
+            if self.me.rng.below(30) == 0 {
+                self.me.sleep_about(TIMEOUT_MS as u64).await;
+            }
+            if !self.bumps && !self.add(key).await? {
+                return Ok(false);
+            }
+            for batch in 0..BATCHES {
+                // Only in the first protocol and on a slow line can a marker of the same epoch overtake the coordinator's word.
+                let may_be_overtaken = !self.bumps && batch == 0 && self.me.scene.plan.has(Feature::OneWay);
+                let is_impatient = self.me.rng.below(if may_be_overtaken { 2 } else { 30 }) == 0;
+                if !self.write(key, attempt, batch, is_impatient).await? {
+                    return Ok(false);
+                } else if is_impatient {
+                    return Ok(self.end(false).await? && self.bumps);
+                }
+            }
+        }
+        if !self.commit_offset(LEDGER_TOPIC, number + 1).await? {
+            return Ok(false);
+        }
+        if !self.may_be_late && self.me.rng.below(4) == 0 && !self.replace_offset(2 * attempt as i64 + 1).await? {
+            return Ok(false);
+        }
+        let is_commit = self.me.rng.below(3) > 0;
+        self.me.scene.attempts.borrow_mut()[attempt].may_count = is_commit;
+        let has_ended = self.end(is_commit).await?;
+        self.me.scene.attempts.borrow_mut()[attempt].counts |= has_ended && is_commit;
+        Ok(has_ended)
+    }
+
+    async fn add(&mut self, key: PartitionKey) -> Checked<bool> {
+        let request = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: self.id.into(),
+            v3_and_below_producer_id: self.producer_id,
+            v3_and_below_producer_epoch: self.epoch,
+            v3_and_below_topics: vec![AddPartitionsToTxnTopic {
+                name: LEDGER_TOPIC.into(),
+                partitions: vec![key.index],
+            }],
+            ..Default::default()
+        };
+        self.call(To::Coordinator, 3, &request, |it| {
+            it.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
+        })
+        .await
+    }
+
+    /// Who `is_impatient` hangs up without waiting for the answer.
+    async fn write(&mut self, key: PartitionKey, attempt: usize, batch: i64, is_impatient: bool) -> Checked<bool> {
+        let sequence = self.sequences.entry(key).or_default();
+        let mut builder = BatchBuilder::new().producer(self.producer_id, self.epoch, *sequence).transactional();
+        *sequence += 2;
+        let value = [&(attempt as i64).to_be_bytes()[..], &batch.to_be_bytes(), &vec![7; self.me.pick(&[0, 100, 900])]]
+            .concat();
+        for name in [&format!("{attempt}/{batch}"), self.id] {
+            builder.append(self.me.scene.world.wall_ms(), Some(name.as_bytes()), Some(&value), &[]);
+        }
+        let bytes = builder.build();
+        let partition_data =
+            vec![PartitionProduceData { index: key.index, records: Records::Bytes(&bytes), mirror_at: -1 }];
+        let topic_data = vec![TopicProduceData { name: LEDGER_TOPIC.into(), partition_data, ..Default::default() }];
+        let request =
+            ProduceRequest { transactional_id: Some(self.id.into()), acks: -1, timeout_ms: 5_000, topic_data };
+        let version = if self.bumps { 12 } else { 11 };
+        if !is_impatient {
+            return self
+                .call(To::Leader(key), version, &request, |it| it.responses[0].partition_responses[0].error_code)
+                .await;
+        }
+        if let Some(to) = find(&mut self.me, self.id, To::Leader(key)).await? {
+            self.me.send(to, version, &request);
+            self.me.sleep_about(2).await;
+            self.me.hang_up();
+        }
+        Ok(true)
+    }
+
+    /// Commits an offset in the transaction, and then the next one outside of it. The later one counts, whenever the marker comes.
+    async fn replace_offset(&mut self, staged: i64) -> Checked<bool> {
+        let partitions = vec![OffsetCommitRequestPartition { committed_offset: staged + 1, ..Default::default() }];
+        let topics = vec![OffsetCommitRequestTopic { name: LASTING_TOPIC.into(), partitions, ..Default::default() }];
+        let request = OffsetCommitRequest { group_id: self.id.into(), topics, ..Default::default() };
+        let is_replaced = self.commit_offset(LASTING_TOPIC, staged).await?
+            && self.call(To::Group, 8, &request, |it| it.topics[0].partitions[0].error_code).await?;
+        self.replaced = is_replaced.then_some(staged);
+        Ok(is_replaced)
+    }
+
+    async fn commit_offset(&mut self, topic: &'static str, committed_offset: i64) -> Checked<bool> {
+        let (transactional_id, group_id, producer_id, producer_epoch) =
+            (self.id.into(), self.id.into(), self.producer_id, self.epoch);
+        let add = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
+        if !self.bumps && !self.call(To::Coordinator, 4, &add, |it| it.error_code).await? {
+            return Ok(false);
+        }
+        let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() }];
+        let topics = vec![TxnOffsetCommitRequestTopic { name: topic.into(), partitions }];
+        let AddOffsetsToTxnRequest { transactional_id, group_id, .. } = add;
+        let request = TxnOffsetCommitRequest {
+            transactional_id,
+            group_id,
+            producer_id,
+            producer_epoch,
+            topics,
+            ..Default::default()
+        };
+        self.call(To::Group, if self.bumps { 5 } else { 4 }, &request, |it| it.topics[0].partitions[0].error_code).await
+    }
+
+    async fn end(&mut self, committed: bool) -> Checked<bool> {
+        let request = EndTxnRequest {
+            transactional_id: self.id.into(),
+            producer_id: self.producer_id,
+            producer_epoch: self.epoch,
+            committed,
+        };
+        let mut next = (-1, -1);
+        let read = |answer: EndTxnResponse| {
+            next = (answer.producer_id, answer.producer_epoch);
+            answer.error_code
+        };
+        let has_ended = self.call(To::Coordinator, if self.bumps { 5 } else { 4 }, &request, read).await?;
+        if has_ended && self.bumps {
+            (self.producer_id, self.epoch) = next;
+            self.sequences.clear();
+        }
+        Ok(has_ended)
+    }
+}

@@ -1,0 +1,246 @@
+//! Faults that destroy committed records on some replicas while at least one good copy remains. The cluster must keep that copy.
+//!
+//! `story` calls these while all replicas are in sync and no other fault is active.
+
+use crate::actor::{Actor, PATIENCE_MS};
+use crate::checks::{Checked, ensure};
+use crate::cluster::process::NEVER;
+use engine::io::sim::SimWorld;
+use engine::log::is_log_folder;
+use protocol::batch::iter_batches;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+/// Milliseconds until every node has checkpointed a committed offset and its high watermark.
+pub(crate) const CHECKPOINTED_MS: u64 = 6_500;
+
+/// All machines lose power. On one of them, a recent batch of every partition is corrupt, which recovery takes for a torn write.
+pub(crate) async fn corrupt_tails(me: &mut Actor) -> Checked {
+    let victim = me.any_node();
+    blackout(me).await?;
+
+    let machine = me.scene.node(victim).machine.clone();
+    for last in segments(&machine).values().filter_map(|segments| segments.last()) {
+        let bytes = machine.read_file(last)?;
+        let (mut batches, mut ends) = (iter_batches(&bytes), Vec::new());
+        while let Some(Ok(_)) = batches.next() {
+            ends.push(batches.position() as u64);
+        }
+        if !ends.is_empty() {
+            let position = me.pick(&ends[ends.len().saturating_sub(3)..]) - 1;
+            tracing::info!("byte {position} of {} is corrupt on node {victim}", last.display());
+            machine.flip_bit(last, position, 0)?;
+        }
+    }
+    me.scene.node(victim).note_data_loss();
+
+    // The others may stay down for longer than the controller waits for a log to compare.
+    let spread_ms = me.pick(&[1, 2_000, 10_000]);
+    for id in me.scene.ids() {
+        let delay_ms = if id == victim { 0 } else { me.rng.below(spread_ms) };
+        me.scene.node(id).down_until = me.now().plus_millis(delay_ms);
+    }
+    Ok(())
+}
+
+/// All machines lose power, and the cluster has to elect leaders and take writes without one of them.
+pub(crate) async fn leave_one_down(me: &mut Actor) -> Checked {
+    let (absent, before) = (me.any_node(), me.scene.image());
+    blackout(me).await?;
+    for id in me.scene.ids().into_iter().filter(|id| *id != absent) {
+        me.scene.node(id).down_until = me.now().plus_millis(me.rng.below(5_000));
+    }
+
+    // A single survivor may have a torn write, and then rightly waits for a second log.
+    me.until(PATIENCE_MS, |scene| {
+        let image = scene.image();
+        for state in image.topics().flat_map(|topic| &topic.partitions) {
+            let has_new_leader =
+                state.leader >= 0 && image.broker_epoch(state.leader) != before.broker_epoch(state.leader);
+            let survivors = state.replicas.iter().filter(|id| **id != absent).count();
+            ensure!(has_new_leader || survivors < 2, "no leader without node {absent}: {state:?}");
+        }
+        Ok(())
+    })
+    .await?;
+    // New records make any committed ones that the leaders lack a conflict.
+    crate::faults::sickness::write_where(me, (absent, 2), PATIENCE_MS, 1_000, "the absence").await?;
+    me.scene.node(absent).down_until = me.now();
+    Ok(())
+}
+
+/// An operator stops a node and deletes its oldest segment files.
+pub(crate) async fn delete_oldest_segments(me: &mut Actor) -> Checked {
+    let victim = me.any_node();
+    me.scene.node(victim).down_until = NEVER;
+    me.scene.node(victim).request_stop();
+    await_stop(me, victim).await?;
+
+    let machine = me.scene.node(victim).machine.clone();
+    for segments in segments(&machine).values() {
+        for path in &segments[..me.rng.below(segments.len() as u64) as usize] {
+            tracing::info!("{} is deleted on node {victim}", path.display());
+            machine.remove_file(path)?;
+        }
+    }
+    me.scene.node(victim).note_data_loss();
+    me.scene.node(victim).down_until = me.now();
+    Ok(())
+}
+
+/// Damages the segments of all nodes, after a clean shutdown or a power cut. No offset is damaged twice.
+pub(crate) async fn damage_all_replicas(me: &mut Actor) -> Checked {
+    // Above its last checkpoint, recovery takes damage for a torn write. `corrupt_tails` covers that.
+    let mut checkpointed = Vec::new();
+    for key in me.scene.partitions() {
+        let replicas = me.scene.ids().into_iter().filter_map(|id| me.scene.replica(id, key)).count();
+        checkpointed.extend((replicas > 1).then(|| (key, me.scene.log(key).committed)));
+    }
+    me.sleep(CHECKPOINTED_MS).await;
+    if me.rng.coin() {
+        for node in me.scene.nodes.borrow_mut().iter_mut() {
+            node.down_until = NEVER;
+            node.request_stop();
+        }
+        for id in me.scene.ids() {
+            await_stop(me, id).await?;
+        }
+    }
+    blackout(me).await?;
+
+    for (key, end) in checkpointed {
+        let (name, start) = {
+            let mut truth = me.scene.truth.borrow_mut();
+            (truth.log(key).name.clone(), truth.log(key).start)
+        };
+        let mut avoided = vec![i64::MIN..start, end..i64::MAX];
+        for id in [me.scene.ids(), me.scene.ids()].concat() {
+            let machine = me.scene.node(id).machine.clone();
+            let Some((_, files)) = segments(&machine).into_iter().find(|(directory, _)| directory.ends_with(&name))
+            else {
+                continue;
+            };
+            let path = me.pick(&files);
+            let may_delete = Some(&path) != files.last();
+            avoided.extend(damage_segment(me, id, &path, may_delete, &avoided)?);
+        }
+    }
+
+    for id in me.scene.ids() {
+        me.scene.node(id).note_data_loss();
+        me.scene.node(id).down_until = me.now().plus_millis(me.rng.below(4_000));
+    }
+    Ok(())
+}
+
+/// Deletes a segment, zeroes a run of its batches, or flips a bit. Returns the offsets that this may make unreadable.
+fn damage_segment(
+    me: &mut Actor,
+    id: i32,
+    path: &Path,
+    may_delete: bool,
+    avoided: &[Range<i64>],
+) -> Checked<Option<Range<i64>>> {
+    let machine = me.scene.node(id).machine.clone();
+    let bytes = machine.read_file(path)?;
+    let base: i64 = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default().parse()?;
+    let (mut batches, mut bounds) = (iter_batches(&bytes), vec![(0, base)]);
+    while let Some(Ok(batch)) = batches.next().filter(|batch| batch.as_ref().is_ok_and(|it| it.base_offset() >= base)) {
+        bounds.push((batches.position(), batch.next_offset()));
+    }
+    let count = bounds.len() - 1;
+    if count == 0 {
+        return Ok(None);
+    }
+
+    let deletes = may_delete && bounds[count].0 == bytes.len() && me.rng.below(3) == 0;
+    let first = if deletes { 0 } else { me.rng.below(count as u64) as usize };
+    let last = if deletes { count } else { count.min(first + me.pick(&[1, 1, 4])) };
+    // A hole takes in the gaps around it, and a neighbour whose header it contradicts.
+    let offsets = bounds[first.saturating_sub(1)].1..bounds[count.min(last + 1)].1;
+    if avoided.iter().any(|other| other.start < offsets.end && offsets.start < other.end) {
+        return Ok(None);
+    }
+
+    tracing::info!(deletes, "offsets {offsets:?} of {} are damaged on node {id}", path.display());
+    let positions = bounds[first].0..bounds[last].0;
+    if deletes {
+        machine.remove_file(path)?;
+    } else if me.rng.coin() {
+        machine.flip_bit(path, positions.end as u64 - 1, 0)?;
+    } else {
+        for position in positions {
+            (0..8)
+                .filter(|bit| bytes[position] >> bit & 1 == 1)
+                .try_for_each(|bit| machine.flip_bit(path, position as u64, bit))?;
+        }
+    }
+    Ok(Some(offsets))
+}
+
+/// All machines lose power, and up to two disks come back empty. The first keeps its directory ids, which restores a lost quorum.
+pub(crate) async fn lose_disks(me: &mut Actor) -> Checked {
+    let (image, mut others, mut victims) = (me.scene.image(), me.scene.ids(), Vec::new());
+    while victims.len() < 2 && !others.is_empty() {
+        victims.push(others.remove(me.rng.below(others.len() as u64) as usize));
+        let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+        if partitions.any(|partition| partition.replicas.iter().all(|id| victims.contains(id))) {
+            victims.pop();
+        }
+    }
+    blackout(me).await?;
+
+    tracing::info!("the disks of {victims:?} are lost");
+    for (nth, id) in victims.iter().enumerate() {
+        let mut node = me.scene.node(*id);
+        if nth == 0 { node.erase() } else { node.wipe() }
+    }
+    for id in me.scene.ids().into_iter().filter(|id| victims.get(1) != Some(id)) {
+        me.scene.node(id).down_until = me.now().plus_millis(me.rng.below(3_000));
+    }
+
+    // Simulated nodes are always formatted, so two empty ones could elect each other. A real one waits until it has joined.
+    if let [first, second] = victims[..] {
+        me.until(PATIENCE_MS, |scene| {
+            ensure!(scene.image().broker_epoch(first) != image.broker_epoch(first), "node {first} does not register");
+            Ok(())
+        })
+        .await?;
+        me.scene.node(second).down_until = me.now();
+    }
+    Ok(())
+}
+
+pub(crate) async fn blackout(me: &Actor) -> Checked {
+    for node in me.scene.nodes.borrow_mut().iter_mut() {
+        node.machine.crash();
+        node.down_until = NEVER;
+    }
+    for id in me.scene.ids() {
+        await_stop(me, id).await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn await_stop(me: &Actor, id: i32) -> Checked {
+    me.until(PATIENCE_MS, |scene| {
+        ensure!(scene.node(id).process.is_none(), "node {id} does not stop");
+        Ok(())
+    })
+    .await
+}
+
+/// The segment files of the clients' plain topics by partition directory, oldest first.
+pub(crate) fn segments(machine: &SimWorld) -> BTreeMap<PathBuf, Vec<PathBuf>> {
+    let mut found: BTreeMap<PathBuf, Vec<PathBuf>> = BTreeMap::new();
+    for (path, _) in machine.fs_list() {
+        let directory = path.parent().unwrap_or(Path::new("")).to_owned();
+        let name = directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        if name.starts_with('t') && is_log_folder(name) && path.extension().is_some_and(|kind| kind == "log") {
+            found.entry(directory).or_default().push(path);
+        }
+    }
+    found.values_mut().for_each(|segments| segments.sort());
+    found
+}

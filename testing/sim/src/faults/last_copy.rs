@@ -1,0 +1,266 @@
+//! Faults after which a reassignment or an election could discard the best copy of a partition.
+//!
+//! `story` calls these while all replicas are in sync and no other fault is active.
+
+use crate::actor::{Actor, PATIENCE_MS};
+use crate::checks::{Checked, ensure};
+use crate::clients::consumer;
+use crate::clients::router::Router;
+use crate::cluster::process::NEVER;
+use crate::faults::disasters::{await_stop, blackout, segments};
+use crate::scene::Scene;
+use broker::PartitionKey;
+use broker::metadata::{MetadataImage, PartitionImage};
+use protocol::batch::layout::MAGIC;
+use protocol::batch::{BatchView, iter_batches};
+use protocol::messages::alter_partition_reassignments::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
+use protocol::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+/// More batches than fill the largest segment.
+const WRITES_MAX: usize = 400;
+/// Milliseconds for which a replica stays down: longer than the controller waits for its log.
+const ABSENCE_MS: u64 = 10_000;
+
+/// A partition is reassigned to one of its replicas, whose oldest segment has a corrupt batch that no read has found.
+pub(crate) async fn move_to_damaged_replica(me: &mut Actor) -> Checked {
+    let Some((key, replicas)) = plain_partition(&me.scene) else { return Ok(()) };
+    let victim = me.pick(&replicas);
+    roll(me, key, victim).await?;
+    // A running node may still have the batch in memory.
+    let stopped = if me.rng.coin() { vec![victim] } else { Vec::new() };
+    stop(me, &stopped).await?;
+
+    let (machine, start) = (me.scene.node(victim).machine.clone(), me.scene.log(key).start);
+    let committed = me.scene.log(key).committed;
+    let is_served = |batch: &BatchView<'_>| (start..committed).contains(&batch.base_offset());
+    let (oldest, active) =
+        (find_batches(&me.scene, victim, key, is_served)?.into_iter().next(), files(&me.scene, victim, key).pop());
+    if let Some((path, bytes, offset)) = oldest.filter(|(path, ..)| Some(path) != active.as_ref()) {
+        tracing::info!("offset {offset} of {} is corrupt on node {victim}", path.display());
+        machine.flip_bit(path, bytes.end - 1, 0)?;
+    }
+    me.scene.node(victim).note_data_loss();
+    restart(me, &stopped).await?;
+    me.until(PATIENCE_MS, Scene::check_whole).await?;
+
+    reassign(me, key, &[victim]).await?;
+    stop(me, &[victim]).await?;
+    restart(me, &[victim]).await?;
+    consumer::audit(me).await?;
+    reassign(me, key, &replicas).await
+}
+
+/// Only two replicas are in sync when all machines lose power. The first to return has lost the segment that it had just begun.
+pub(crate) async fn lose_newest_segment(me: &mut Actor) -> Checked {
+    let Some((key, mut stale)) = plain_partition(&me.scene) else { return Ok(()) };
+    let [victim, witness] = [(); 2].map(|()| stale.remove(me.rng.below(stale.len() as u64) as usize));
+    stop(me, &stale).await?;
+    let has_rolled = roll(me, key, victim).await?;
+    blackout(me).await?;
+
+    let is_witnessed = state(&me.scene, key)?.isr.contains(&witness);
+    if let Some(newest) = files(&me.scene, victim, key).pop().filter(|_| has_rolled && is_witnessed) {
+        tracing::info!("{} is lost on node {victim}", newest.display());
+        me.scene.node(victim).machine.remove_file(newest)?;
+        me.scene.node(victim).note_data_loss();
+    }
+    let before = me.scene.image();
+    for id in me.scene.ids() {
+        me.scene.node(id).down_until = me.now().plus_millis(if id == witness { ABSENCE_MS } else { 0 });
+    }
+    await_registration(me, &me.scene.ids(), &before).await?;
+
+    // If the victim had the only whole copy of a batch, and the witness a torn one, no node can tell that it was never committed.
+    let end = |id: i32| me.scene.replica(id, key).map(|replica| replica.offsets.end);
+    let is_offline = me.until(ABSENCE_MS, |scene| check_led(scene, key)).await.is_err();
+    if is_offline && end(victim) > end(witness) {
+        elect_unclean(me, key).await?;
+    }
+    Ok(())
+}
+
+/// Startup finds the same batch corrupt on every replica that still has its segments. The operator runs an unclean election.
+/// Sometimes an intact replica is down until after that.
+pub(crate) async fn damage_last_copy(me: &mut Actor) -> Checked {
+    let Some((key, replicas)) = plain_partition(&me.scene) else { return Ok(()) };
+    let mut router = Router::new(me.any_node());
+    for _ in 0..3 {
+        router.write(me, key, 1_000).await?;
+    }
+    let committed = me.scene.log(key).committed;
+    let survivor = me.rng.coin().then(|| me.pick(&replicas));
+    stop(me, &me.scene.ids()).await?;
+
+    // No idempotent producer depends on a batch of the router's.
+    let is_routers =
+        |it: &BatchView<'_>| it.header().producer_id < 0 && it.record_count() == 1 && it.base_offset() < committed;
+    let found = find_batches(&me.scene, replicas[0], key, is_routers)?;
+    let Some(&(_, _, offset)) = found.get(found.len().wrapping_sub(me.pick(&[1, 2, 3]))) else {
+        return restart(me, &me.scene.ids()).await;
+    };
+    let ends = replicas.iter().map(|id| Ok(find_batches(&me.scene, *id, key, |_| true)?.pop().map(|(.., last)| last)));
+    let ends = ends.collect::<Checked<Vec<_>>>()?;
+    // The stop may have left replicas with different ends, and then not every one can be the last copy.
+    let survivor = survivor.filter(|_| ends.iter().all(|end| *end == ends[0]));
+    let absent = (survivor.is_none() && replicas.len() > 2 && me.rng.coin()).then(|| me.pick(&replicas));
+    let absent = absent.filter(|_| ends.iter().all(|end| *end == ends[0]));
+    tracing::info!(?survivor, ?absent, "offset {offset} is corrupt");
+
+    for &id in replicas.iter().filter(|id| Some(**id) != absent) {
+        let machine = me.scene.node(id).machine.clone();
+        me.scene.node(id).note_data_loss();
+        if survivor.is_some_and(|survivor| survivor != id) {
+            files(&me.scene, id, key).into_iter().try_for_each(|path| machine.remove_file(path))?;
+        }
+        for (path, bytes, _) in find_batches(&me.scene, id, key, |batch| batch.base_offset() == offset)? {
+            machine.flip_bit(&path, me.pick(&[bytes.start + MAGIC as u64, bytes.end - 1]), 2)?;
+            // Startup reads a segment that has no index. After a crash, it may have none already.
+            let index = path.with_extension("ridx");
+            if machine.read_file(&index).is_ok() {
+                machine.remove_file(index)?;
+            }
+        }
+    }
+    me.scene.log(key).given_up.push(offset);
+    let running: Vec<i32> = me.scene.ids().into_iter().filter(|id| Some(*id) != absent).collect();
+    restart(me, &running).await?;
+    elect_unclean(me, key).await?;
+    let Some(id) = absent else { return Ok(()) };
+
+    // All replicas must serve the same records, and the one that was given up must stay on some disk.
+    restart(me, &[id]).await?;
+    let is_given_up = |batch: &BatchView<'_>| batch.base_offset() == offset && batch.record_count() > 0;
+    me.until(PATIENCE_MS, |scene| {
+        ensure!(find_batches(scene, id, key, is_given_up)?.is_empty(), "node {id} still serves offset {offset}");
+        let machine = scene.node(id).machine.clone();
+        let strays = machine.fs_list().into_iter().filter(|(path, _)| path.to_string_lossy().contains("-stray/"));
+        let mut files = strays.filter_map(|(path, _)| machine.read_file(path).ok());
+        let is_kept = files.any(|bytes| iter_batches(&bytes).map_while(Result::ok).any(|batch| is_given_up(&batch)));
+        ensure!(is_kept, "node {id} has not set offset {offset} aside");
+        Ok(())
+    })
+    .await
+}
+
+/// A partition that keeps all its records until they are deleted by request, and its replicas.
+fn plain_partition(scene: &Scene) -> Option<(PartitionKey, Vec<i32>)> {
+    let key = scene.partitions().into_iter().find(|key| {
+        let mut truth = scene.truth.borrow_mut();
+        !truth.log(*key).compacts && truth.log(*key).deletable < i64::MAX
+    })?;
+    Some((key, state(scene, key).ok()?.replicas))
+}
+
+fn state(scene: &Scene, key: PartitionKey) -> Checked<PartitionImage> {
+    let state = scene.image().topic_by_id(key.topic).and_then(|topic| topic.partition(key.index)).cloned();
+    Ok(state.ok_or("a partition is deleted while the operator is held")?)
+}
+
+fn topic_name(scene: &Scene, key: PartitionKey) -> Checked<String> {
+    Ok(scene.image().topic_by_id(key.topic).ok_or("a topic is deleted while the operator is held")?.name.to_string())
+}
+
+/// Writes until node `id` has committed a batch in a new segment. False if the ISR is too small for that.
+async fn roll(me: &mut Actor, key: PartitionKey, id: i32) -> Checked<bool> {
+    let (mut router, before) = (Router::new(id), files(&me.scene, id, key).pop());
+    for _ in 0..WRITES_MAX {
+        let has_rolled = files(&me.scene, id, key).pop() != before;
+        if router.write(me, key, 1_000).await? && has_rolled {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+async fn stop(me: &Actor, ids: &[i32]) -> Checked {
+    for id in ids {
+        me.scene.node(*id).down_until = NEVER;
+        me.scene.node(*id).request_stop();
+    }
+    for id in ids {
+        await_stop(me, *id).await?;
+    }
+    Ok(())
+}
+
+async fn restart(me: &Actor, ids: &[i32]) -> Checked {
+    let before = me.scene.image();
+    ids.iter().for_each(|id| me.scene.node(*id).down_until = me.now());
+    await_registration(me, ids, &before).await
+}
+
+async fn await_registration(me: &Actor, ids: &[i32], before: &MetadataImage) -> Checked {
+    me.until(PATIENCE_MS, |scene| {
+        let image = scene.image();
+        let is_back = |id: &i32| image.broker_epoch(*id) != before.broker_epoch(*id) && image.is_active(*id);
+        ensure!(ids.iter().all(is_back), "not all of {ids:?} register");
+        Ok(())
+    })
+    .await
+}
+
+fn check_led(scene: &Scene, key: PartitionKey) -> Checked {
+    let leads = |id: &i32| scene.replica(*id, key).is_some_and(|it| it.leads && it.is_well);
+    ensure!(scene.ids().iter().any(leads), "{key:?} has no leader");
+    Ok(())
+}
+
+/// Asks for an unclean election until the partition has a leader. The checks of committed records stay in force.
+async fn elect_unclean(me: &mut Actor, key: PartitionKey) -> Checked {
+    let topic = topic_name(&me.scene, key)?;
+    let topic_partitions = Some(vec![TopicPartitions { topic: topic.into(), partitions: vec![key.index] }]);
+    let request = ElectLeadersRequest { election_type: 1, topic_partitions, timeout_ms: 2_000 };
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    while check_led(&me.scene, key).is_err() {
+        ensure!(me.now() < deadline, "stuck: no unclean election gives {key:?} a leader");
+        let to = me.any_node();
+        me.ask(to, 2, &request).await?;
+        me.sleep(500).await;
+    }
+    Ok(())
+}
+
+async fn reassign(me: &mut Actor, key: PartitionKey, target: &[i32]) -> Checked {
+    let partitions = vec![ReassignablePartition { partition_index: key.index, replicas: Some(target.to_vec()) }];
+    let topics = vec![ReassignableTopic { name: topic_name(&me.scene, key)?.into(), partitions }];
+    let request = AlterPartitionReassignmentsRequest { timeout_ms: 2_000, topics, ..Default::default() };
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    while state(&me.scene, key)?.replicas != target {
+        ensure!(me.now() < deadline, "stuck: {:?} does not move to {target:?}", state(&me.scene, key)?);
+        let to = me.any_node();
+        me.ask(to, 0, &request).await?;
+        me.sleep(500).await;
+    }
+    Ok(())
+}
+
+/// A replica's segment files, oldest first.
+fn files(scene: &Scene, id: i32, key: PartitionKey) -> Vec<PathBuf> {
+    let name = scene.log(key).name.clone();
+    let found =
+        segments(&scene.node(id).machine).into_iter().find(|(directory, _)| directory.ends_with(Path::new(&name)));
+    found.map(|(_, files)| files).unwrap_or_default()
+}
+
+/// The file, bytes and base offset of each wanted batch of a replica, oldest first.
+fn find_batches(
+    scene: &Scene,
+    id: i32,
+    key: PartitionKey,
+    is_wanted: impl Fn(&BatchView<'_>) -> bool,
+) -> Checked<Vec<(PathBuf, Range<u64>, i64)>> {
+    let mut found = Vec::new();
+    for path in files(scene, id, key) {
+        let (bytes, mut position) = (scene.node(id).machine.read_file(&path)?, 0);
+        for batch in iter_batches(&bytes).map_while(Result::ok) {
+            let end = position + batch.size_bytes() as u64;
+            found.extend(is_wanted(&batch).then(|| (path.clone(), position..end, batch.base_offset())));
+            position = end;
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,280 @@
+//! Faults that destroy copies of the metadata log: one node's, which it fetches again, or a majority's or all, which needs
+//! `ringlog cluster recover`. Committed metadata and records must survive each.
+//!
+//! `story` calls these while all replicas are in sync and no other fault is active.
+
+use crate::actor::{Actor, PATIENCE_MS};
+use crate::checks::{Checked, ensure};
+use crate::cluster::process::{DATA, NEVER};
+use crate::faults::disasters::blackout;
+use engine::io::sim::{End, SimWorld};
+use engine::shard::Io;
+use node::cluster::lost_quorum::Survivor;
+use node::cluster::quorum_log::Merged;
+use node::metadata_log::FOLDER;
+use protocol::batch::iter_batches;
+use raft::{Endpoints, KRAFT_VERSIONS, ReplicaKey, Voter};
+use std::cell::Cell;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+#[derive(Clone, Copy, Debug)]
+enum Damage {
+    /// One of the last batches, which looks like a torn write.
+    CorruptTail,
+    CorruptFile,
+    MissingFile,
+    MissingDirectory,
+}
+
+/// A minority of the voters falls behind, all machines lose power, and one up-to-date metadata log is damaged.
+///
+/// The damaged node and those that are behind return first. Together they can be a majority, which must not elect a leader.
+pub(crate) async fn damage_log(me: &mut Actor) -> Checked {
+    let victim = me.any_node();
+    let behind = pick_voters(me, me.scene.plan.voters / 2, victim);
+    for id in &behind {
+        me.scene.node(*id).machine.crash();
+        me.scene.node(*id).down_until = NEVER;
+    }
+    me.until(PATIENCE_MS, |scene| {
+        ensure!(behind.iter().all(|id| !scene.image().is_alive(*id)), "not all of {behind:?} are fenced");
+        Ok(())
+    })
+    .await?;
+    blackout(me).await?;
+
+    let machine = me.scene.node(victim).machine.clone();
+    damage(me, &machine)?;
+    for id in behind.iter().chain([&victim]) {
+        me.scene.node(*id).down_until = me.now();
+    }
+    interrupt(me, &machine, 4).await;
+    me.sleep(3_000).await;
+
+    me.scene.nodes.borrow_mut().iter_mut().for_each(|node| node.down_until = me.now());
+    interrupt(me, &machine, 8).await;
+    await_registrations(me).await
+}
+
+/// All machines lose power, and each voter has another corrupt batch. The operator merges their logs, perhaps after a failed start.
+pub(crate) async fn damage_all_logs(me: &mut Actor) -> Checked {
+    blackout(me).await?;
+    let voters: Vec<SimWorld> = (1..=me.scene.plan.voters as i32).map(|id| me.scene.node(id).machine.clone()).collect();
+    let logs = voters.iter().map(batches).collect::<Checked<Vec<_>>>()?;
+    let mut shared: Vec<&Vec<u8>> = logs[0].iter().map(|(.., batch)| batch).collect();
+    shared.retain(|batch| logs.iter().all(|log| log.iter().any(|(.., other)| other == *batch)));
+    // Only a later batch that two logs share shows that they have not diverged.
+    shared.pop();
+    for (machine, log) in voters.iter().zip(&logs).take(shared.len()) {
+        let victim = shared.remove(me.rng.below(shared.len() as u64) as usize);
+        for (path, end, _) in log.iter().filter(|(.., batch)| batch == victim) {
+            machine.flip_bit(path, end - 1, 0)?;
+        }
+    }
+    if me.rng.coin() {
+        me.scene.nodes.borrow_mut().iter_mut().for_each(|node| node.down_until = me.now());
+        me.sleep(3_000).await;
+        blackout(me).await?;
+    }
+
+    let copies: Vec<PathBuf> = (0..voters.len()).map(|nth| format!("/copy-{nth}").into()).collect();
+    for (from, copy) in voters.iter().zip(&copies) {
+        for (path, _) in from.fs_list() {
+            let Some(name) = path.strip_prefix(DATA[0]).ok().filter(|it| it.to_string_lossy().starts_with(FOLDER))
+            else {
+                continue;
+            };
+            voters.iter().try_for_each(|to| to.write_file(copy.join(name), &from.read_file(&path)?))?;
+        }
+    }
+    for machine in &voters {
+        loop {
+            machine.end_after(1 + me.rng.below(400), me.pick(&[End::Kill, End::PowerCut]));
+            let copies = copies.clone();
+            let merge = async move |io: Io| match Merged::read(&io, Path::new(DATA[0]), &copies).await? {
+                Some(merged) => merged.write(&io).await,
+                None => Ok(()),
+            };
+            if run_command(me, machine, merge).await? {
+                break;
+            }
+        }
+        machine.end_not();
+        machine.crash();
+    }
+    me.scene.nodes.borrow_mut().iter_mut().for_each(|node| node.down_until = me.now());
+    await_registrations(me).await
+}
+
+/// A cleanup job removes the metadata log's segments, or all its files, on every node at once. They must be back before a power cut.
+pub(crate) async fn delete_while_running(me: &mut Actor) -> Checked {
+    let (dir, takes_all) = (Path::new(DATA[0]).join(FOLDER), me.rng.coin());
+    let machines: Vec<SimWorld> = me.scene.nodes.borrow().iter().map(|node| node.machine.clone()).collect();
+    for _ in 0..me.pick(&[1, 2]) {
+        for machine in &machines {
+            for (path, _) in machine.fs_list().into_iter().filter(|(path, _)| path.starts_with(&dir)) {
+                let kind = path.extension().unwrap_or_default();
+                if kind == "log" || (takes_all && (kind == "checkpoint" || path.ends_with("quorum-state"))) {
+                    machine.remove_file(&path)?;
+                }
+            }
+        }
+        me.sleep(5_000).await;
+    }
+
+    blackout(me).await?;
+    me.scene.nodes.borrow_mut().iter_mut().for_each(|node| node.down_until = me.now());
+    await_registrations(me).await
+}
+
+/// The file, end position and bytes of each batch in a stopped node's metadata log.
+fn batches(machine: &SimWorld) -> Checked<Vec<(PathBuf, u64, Vec<u8>)>> {
+    let (dir, mut found) = (Path::new(DATA[0]).join(FOLDER), Vec::new());
+    for (path, _) in machine.fs_list() {
+        if path.starts_with(&dir) && path.extension().is_some_and(|kind| kind == "log") {
+            let (bytes, mut end) = (machine.read_file(&path)?, 0);
+            for batch in iter_batches(&bytes).map_while(Result::ok) {
+                end += batch.size_bytes() as u64;
+                found.push((path.clone(), end, batch.bytes().to_vec()));
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// All machines lose power, and a majority of the voters come back with empty disks. Nothing happens if every such loss would take
+/// the last copy of a partition.
+pub(crate) async fn lose_quorum(me: &mut Actor) -> Checked {
+    let (image, voters) = (me.scene.image(), 1..=me.scene.plan.voters as i32);
+    let keeps_all = |survivor: &i32| {
+        let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+        partitions.all(|partition| partition.replicas.iter().any(|id| id == survivor || !voters.contains(id)))
+    };
+    let candidates: Vec<i32> = voters.clone().filter(keeps_all).collect();
+    if candidates.is_empty() {
+        return Ok(());
+    }
+    let survivor = me.pick(&candidates);
+    blackout(me).await?;
+
+    tracing::info!("of the voters, only node {survivor} keeps its disk");
+    for id in voters.filter(|id| *id != survivor) {
+        let mut node = me.scene.node(id);
+        node.wipe();
+        // A real node learns this when it joins.
+        node.cluster_settings()?.voters_are_in_log = true;
+    }
+
+    // The operator repeats the command until it reports success. From then on a power cut must not undo it.
+    let machine = me.scene.node(survivor).machine.clone();
+    loop {
+        machine.end_after(1 + me.rng.below(50), me.pick(&[End::Kill, End::PowerCut]));
+        let has_succeeded = recover(me, survivor).await?;
+        let outcome = if has_succeeded { "RecoverSucceeded" } else { "RecoverInterrupted" };
+        tracing::info!("{outcome}");
+        me.scene.count_fault(outcome.to_owned());
+        if has_succeeded {
+            break;
+        }
+    }
+    machine.end_not();
+    machine.crash();
+
+    for id in me.scene.ids() {
+        me.scene.node(id).down_until = me.now().plus_millis(me.rng.below(3_000));
+    }
+    await_registrations(me).await
+}
+
+/// Runs the core of `ringlog cluster recover` on a stopped node; false if its process was ended meanwhile.
+async fn recover(me: &Actor, id: i32) -> Checked<bool> {
+    let (machine, voter) = {
+        let mut node = me.scene.node(id);
+        let key = ReplicaKey { id, directory_id: node.directories[0] };
+        let cluster = node.cluster_settings()?;
+        let at = &cluster.voters[&id];
+        let endpoints = Endpoints::new([(cluster.controller_listener_name.as_str(), at.host.as_str(), at.port)])?;
+        (node.machine.clone(), Voter { key, endpoints, kraft_versions: KRAFT_VERSIONS })
+    };
+
+    let lost: Vec<i32> = (1..=me.scene.plan.voters as i32).filter(|other| *other != id).collect();
+    let command = async move |io: Io| Survivor::read(&io, Path::new(DATA[0])).await?.force(&io, voter, &lost).await;
+    run_command(me, &machine, command).await
+}
+
+/// Runs a command as a process of a machine whose node is stopped; false if that was ended meanwhile.
+async fn run_command(
+    me: &Actor,
+    machine: &SimWorld,
+    command: impl AsyncFnOnce(Io) -> std::io::Result<()> + 'static,
+) -> Checked<bool> {
+    let driver = machine.driver();
+    let (number, io, outcome) = (driver.number(), Io::new(Box::new(driver)), Rc::new(Cell::new(None)));
+    let (task_io, slot) = (io.clone(), Rc::clone(&outcome));
+    io.spawn(async move { slot.set(Some(command(task_io).await)) });
+    while machine.is_alive(number) && io.tasks_running() > 0 {
+        io.turn(&mut Vec::new());
+        me.sleep(1).await;
+    }
+    io.abandon_tasks();
+
+    let outcome =
+        outcome.take().transpose().map_err(|error| format!("recover failed: {}: {error}", machine.address()))?;
+    Ok(outcome.is_some())
+}
+
+fn damage(me: &mut Actor, machine: &SimWorld) -> Checked {
+    use Damage::*;
+    let dir = Path::new(DATA[0]).join(FOLDER);
+    let files: Vec<(PathBuf, u64)> =
+        machine.fs_list().into_iter().filter(|(path, size)| path.starts_with(&dir) && *size > 0).collect();
+    let (damage, (path, size_bytes)) =
+        (me.pick(&[CorruptTail, CorruptFile, MissingFile, MissingDirectory]), me.pick(&files));
+    tracing::info!("{damage:?} in the metadata log of {}, by choice {}", machine.address(), path.display());
+
+    match damage {
+        CorruptTail => {
+            let last = files.iter().rfind(|(path, _)| path.extension().is_some_and(|kind| kind == "log"));
+            let path = last.map_or(&path, |(path, _)| path);
+            let bytes = machine.read_file(path)?;
+            let (mut batches, mut ends) = (iter_batches(&bytes), vec![1]);
+            while let Some(Ok(_)) = batches.next() {
+                ends.push(batches.position() as u64);
+            }
+            machine.flip_bit(path, me.pick(&ends[ends.len().saturating_sub(3)..]) - 1, 0)?;
+        }
+        CorruptFile => machine.flip_bit(path, me.rng.below(size_bytes), me.rng.below(8) as u8)?,
+        MissingFile => machine.remove_file(path)?,
+        MissingDirectory => files.iter().try_for_each(|(path, _)| machine.remove_file(path))?,
+    }
+    Ok(())
+}
+
+/// In some of so many short rounds, ends the machine's process in the middle of its work. Its supervisor starts it again.
+async fn interrupt(me: &mut Actor, machine: &SimWorld, rounds: u32) {
+    for _ in 0..rounds {
+        let end = me.pick(&[End::Kill, End::PowerCut]);
+        match me.rng.below(4) {
+            0 => machine.end_after(1 + me.rng.below(200), end),
+            1 => machine.end_after_names(1 + me.rng.below(8), end),
+            _ => {}
+        }
+        me.sleep(300).await;
+        machine.end_not();
+    }
+}
+
+fn pick_voters(me: &mut Actor, count: usize, except: i32) -> Vec<i32> {
+    let mut voters: Vec<i32> = (1..=me.scene.plan.voters as i32).filter(|id| *id != except).collect();
+    (0..count).map(|_| voters.remove(me.rng.below(voters.len() as u64) as usize)).collect()
+}
+
+async fn await_registrations(me: &Actor) -> Checked {
+    me.until(PATIENCE_MS, |scene| {
+        let waiting = scene.ids().into_iter().find(|id| scene.node(*id).image().is_none());
+        ensure!(waiting.is_none(), "node {waiting:?} does not register");
+        Ok(())
+    })
+    .await
+}

@@ -1,0 +1,11 @@
+//! Faults. Those of the `nemesis` overlap, and destroy nothing that was flushed. `single_node` damages the only copy of a log.
+//! `story` injects the others one at a time into a healthy cluster.
+
+pub(crate) mod disasters;
+pub(crate) mod last_copy;
+pub(crate) mod metadata_loss;
+pub(crate) mod nemesis;
+pub(crate) mod sickness;
+pub(crate) mod single_node;
+pub(crate) mod slowness;
+pub(crate) mod unlinking;

@@ -1,0 +1,200 @@
+//! Faults that destroy nothing which was flushed. They come in any number and overlap, since several of these scripts run at once.
+//! Those that destroy a copy are in `story`.
+
+use super::single_node;
+use crate::actor::Actor;
+use crate::checks::Checked;
+use crate::plan::Feature;
+use engine::io::sim::{Chance, End, SimFaults, SimLink};
+
+const ENOMEM: i32 = 12;
+const EMFILE: i32 = 24;
+
+pub(crate) async fn strike(mut me: Actor) -> Checked {
+    let is_single = me.scene.plan.is_single();
+    let mut faults: Vec<_> = me.scene.plan.features.range(Feature::Kill..Feature::Rot).copied().collect();
+    // A single node has these throughout the run.
+    faults.retain(|fault| !(is_single && matches!(fault, Feature::DiskErrors | Feature::Resets)));
+    let gap_ms = me.pick(&[200, 700, 1_500]);
+    while !faults.is_empty() && !me.scene.is_ending.get() {
+        me.sleep_about(gap_ms).await;
+        let ambushed = if me.rng.coin() { ambush(&mut me).await } else { None };
+        if is_single {
+            single_node::await_start(&me).await?;
+        }
+        if me.scene.is_held.get() {
+            continue;
+        }
+        let (fault, any, scale_ms) = (me.pick(&faults), me.any_node(), me.pick(&[200, 2_000, 5_000]));
+        let id = ambushed.or(me.scene.image().controller_id().filter(|_| me.rng.below(3) == 0)).unwrap_or(any);
+        let ms = 1 + me.rng.below(scale_ms);
+        tracing::info!("{fault:?} of node {id} for {ms} ms");
+        me.scene.count_fault(format!("{fault:?}"));
+        me.scene.deeds.update(|count| count + 1);
+        match fault {
+            Feature::Relay => relay(&mut me, id).await,
+            Feature::Partitions if is_single => stall_client(&mut me, 4 * ms).await,
+            Feature::StuckDisk => trouble_disk(&mut me, fault, id, 4 * ms).await,
+            Feature::Partitions | Feature::OneWay => cut(&mut me, fault, id, ms).await,
+            Feature::DiskErrors if me.scene.plan.has(Feature::OneWay) && me.rng.coin() => {
+                fail_unheard(&mut me, id).await
+            }
+            Feature::SlowDisk | Feature::FullDisk | Feature::DiskErrors => trouble_disk(&mut me, fault, id, ms).await,
+            _ => trouble_machine(&mut me, fault, id, ms).await,
+        }
+        me.scene.deeds.update(|count| count - 1);
+    }
+    Ok(())
+}
+
+/// Waits a while for a node that has just become a leader, a replica or a member of an ISR: that is when a fault finds most.
+async fn ambush(me: &mut Actor) -> Option<i32> {
+    let old = me.scene.image();
+    for _ in 0..100 {
+        me.sleep(10).await;
+        let (new, mut ids) = (me.scene.image(), Vec::new());
+        for state in new.topics().flat_map(|topic| &topic.partitions) {
+            let Some(before) = old.topic_by_id(state.topic_id).and_then(|topic| topic.partition(state.partition_id))
+            else {
+                continue;
+            };
+            ids.extend(Some(state.leader).filter(|id| ![-1, before.leader].contains(id)));
+            ids.extend(state.replicas.iter().filter(|id| !before.replicas.contains(id)));
+            ids.extend(state.isr.iter().filter(|id| !before.isr.contains(id)));
+        }
+        if !ids.is_empty() {
+            return Some(me.pick(&ids));
+        }
+    }
+    None
+}
+
+async fn relay(me: &mut Actor, mut id: i32) {
+    for _ in 0..3 {
+        let ms = 700 + me.rng.below(1_000);
+        me.scene.node(id).machine.kill();
+        me.scene.node(id).down_until = me.now().plus_millis(ms);
+        let overlap_ms = me.rng.below(200);
+        me.sleep(ms - 100 + overlap_ms).await;
+        let key = me.any_partition();
+        let leader = me.look_up(key).map(|state| state.leader).filter(|id| *id >= 0 && me.rng.coin());
+        id = leader.or(me.scene.image().controller_id()).unwrap_or(id);
+    }
+}
+
+async fn trouble_machine(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
+    let (machine, until) = (me.scene.node(id).machine.clone(), me.now().plus_millis(ms));
+    let end = if fault == Feature::Kill { End::Kill } else { End::PowerCut };
+    match fault {
+        Feature::Kill | Feature::PowerCut if ms > 500 && me.rng.coin() => {
+            machine.end_after_names(1 + me.rng.below(4), end)
+        }
+        Feature::Kill | Feature::PowerCut => machine.end_after(1 + me.rng.below(100), end),
+        Feature::Blackout => {
+            for node in me.scene.nodes.borrow_mut().iter_mut() {
+                node.machine.crash();
+                node.down_until = node.machine.now().plus_millis(me.rng.below(ms));
+            }
+        }
+        Feature::Restart => me.scene.node(id).request_stop(),
+        Feature::Pause => {
+            machine.forget_deadlines();
+            me.scene.node(id).paused_until = until;
+        }
+        Feature::Resets => machine.faults(|faults| set_odds(faults, &[Chance::Reset, Chance::PacketLoss], 10_000)),
+        _ => {
+            if fault != Feature::ClockDrift {
+                machine.jump_wall(me.pick(&[1_000, 60_000, 3_600_000, 86_400_000]) * me.pick(&[-1, 1]));
+            }
+            if fault != Feature::ClockJumps {
+                machine.drift_wall(me.pick(&[-100_000, -100, 0, 100, 100_000]));
+            }
+            return;
+        }
+    }
+    // Nothing happens while a single node is down.
+    if fault <= Feature::Restart && !me.scene.plan.is_single() {
+        me.scene.node(id).down_until = until;
+    }
+    me.sleep(ms).await;
+    match fault {
+        Feature::Kill | Feature::PowerCut => _ = machine.end_not(),
+        Feature::Resets => machine.faults(|faults| set_odds(faults, &[Chance::Reset, Chance::PacketLoss], 0)),
+        _ => {}
+    }
+}
+
+async fn trouble_disk(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
+    const ERRORS: [Chance; 3] = [Chance::ReadError, Chance::WriteError, Chance::SyncError];
+    let (machine, until) = (me.scene.node(id).machine.clone(), me.now().plus_millis(ms));
+    let (used_bytes, is_single) = (machine.used_bytes(), me.scene.plan.is_single());
+    // The disk of a single node gets so slow that requests and stops may time out.
+    let fails = fault != Feature::SlowDisk || is_single;
+    machine.faults(|faults| match fault {
+        Feature::SlowDisk if me.rng.coin() => faults.disk_stuck_until = until,
+        Feature::StuckDisk => faults.disk_stuck_until = until,
+        Feature::SlowDisk => faults.disk_slowness = if is_single { 100 } else { 50 },
+        Feature::FullDisk if me.rng.coin() => faults.short_of = me.pick(&[EMFILE, ENOMEM]),
+        Feature::FullDisk => faults.capacity = used_bytes + me.rng.below(10_000) * me.pick(&[1, 1, 10]),
+        _ => faults.set_odds(me.pick(&ERRORS), me.pick(&[30_000, 300_000, 1_000_000])),
+    });
+    me.scene.node(id).disk_faults += u32::from(fails);
+    me.scene.node(id).is_troubled |= fails;
+    me.scene.node(id).may_be_damaged |= fails;
+    me.sleep(ms).await;
+    machine.faults(|faults| match fault {
+        Feature::SlowDisk => faults.disk_slowness = 1,
+        Feature::FullDisk => (faults.short_of, faults.capacity) = (0, u64::MAX),
+        Feature::StuckDisk => {}
+        _ => set_odds(faults, &ERRORS, 0),
+    });
+    me.scene.node(id).disk_faults -= u32::from(fails);
+}
+
+/// A disk fails for a moment while its node's words take a second to another: they tell of a log that has been replaced by then.
+async fn fail_unheard(me: &mut Actor, id: i32) {
+    let other = me.any_node();
+    let [from, to] = [id, other].map(|id| me.scene.node(id).machine.clone());
+    from.link(&to, |link| link.latency_ns = 900_000_000..1_000_000_000);
+    trouble_disk(me, Feature::DiskErrors, id, 300).await;
+    me.sleep(700).await;
+    from.link(&to, |link| link.latency_ns = 200_000..1_000_000);
+}
+
+/// Nothing passes between the node and one client, in one or both directions.
+async fn stall_client(me: &mut Actor, ms: u64) {
+    let (now, until) = (me.now(), me.now().plus_millis(ms));
+    let stall = me.pick(&[(until, until), (until, now), (now, until)]);
+    me.scene.stall.set(Some(stall));
+    me.sleep(ms).await;
+}
+
+fn set_odds(faults: &mut SimFaults, chances: &[Chance], per_million: u64) {
+    chances.iter().for_each(|chance| faults.set_odds(*chance, per_million));
+}
+
+/// Parts the node `id`, perhaps with a second one, from all others or from one. Clients reach both sides.
+async fn cut(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
+    let mut near = vec![id, if me.rng.coin() { id } else { me.any_node() }];
+    let mut far: Vec<i32> = me.scene.ids().into_iter().filter(|other| !near.contains(other)).collect();
+    if me.rng.below(3) == 0 {
+        far = vec![me.pick(&far)];
+    }
+    if me.rng.coin() {
+        std::mem::swap(&mut near, &mut far);
+    }
+    let change: fn(&mut SimLink, bool) = match fault {
+        Feature::Partitions => |link, is_on| link.is_cut = is_on,
+        _ if me.rng.coin() => |link, is_on| link.blocks_calls = is_on,
+        _ => |link, is_on| link.latency_ns = 50_000..if is_on { 2_000_000_000 } else { 1_000_000 },
+    };
+    tracing::info!("from {near:?} to {far:?}");
+    let machine = |id: &i32| me.scene.node(*id).machine.clone();
+    let switch = |is_on| {
+        near.iter()
+            .for_each(|from| far.iter().for_each(|to| machine(from).link(&machine(to), |link| change(link, is_on))))
+    };
+    switch(true);
+    me.sleep(ms).await;
+    switch(false);
+}

@@ -1,0 +1,145 @@
+//! The progress check: while one node is sick and all others are healthy, `acks=all` writes resume within a deadline.
+//!
+//! `story` calls this while all replicas are in sync and no other fault is active.
+
+use crate::actor::Actor;
+use crate::checks::{Checked, ensure, key_of};
+use crate::clients::router::Router;
+use engine::io::sim::{Chance, SimWorld};
+use protocol::sickness::Sickness as Cause;
+
+/// What is wrong with the node. Its process keeps running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sickness {
+    DeadDisk,
+    FullDisk,
+    HangingDisk,
+    /// Nothing passes between it and the other nodes.
+    Isolated,
+    /// It can connect to the other nodes, which cannot connect to it.
+    Unreachable,
+    /// The other nodes can connect to it, and it cannot connect to them.
+    Mute,
+}
+
+impl Sickness {
+    /// How long writes may stall, in milliseconds.
+    fn deadline_ms(self) -> u64 {
+        if matches!(self, Sickness::DeadDisk | Sickness::FullDisk) { 3_000 } else { 10_000 }
+    }
+}
+
+/// Within this time a node with a network fault says so and has handed its partitions over, and no other node says so.
+const DIAGNOSIS_MS: u64 = 15_000;
+
+/// A hanging disk stays so for this many milliseconds, which is longer than any deadline.
+const HANG_MS: u64 = 12_000;
+
+/// Makes one node sick, writes to every partition that can do without it, and cures the node.
+pub(crate) async fn check_progress(me: &mut Actor) -> Checked {
+    use Sickness::*;
+    let (sickness, image) = (me.pick(&[DeadDisk, FullDisk, HangingDisk, Isolated, Unreachable]), me.scene.image());
+    let sickness = if sickness == Unreachable && me.rng.coin() { Mute } else { sickness };
+    let any = me.any_node();
+    let id = image.controller_id().filter(|_| me.rng.below(3) == 0).unwrap_or(any);
+    tracing::info!("{sickness:?} of node {id}");
+    me.scene.count_fault(format!("{sickness:?}"));
+
+    let began = me.now();
+    switch(me, id, sickness, true);
+    write_everywhere(me, id, sickness.deadline_ms(), 1_000, &format!("{sickness:?}")).await?;
+
+    if matches!(sickness, Isolated | Unreachable | Mute) {
+        me.until(DIAGNOSIS_MS, |scene| {
+            for node in scene.nodes.borrow().iter() {
+                let causes = [Cause::CutOff, Cause::NoController];
+                let is_sick = node.image().is_some_and(|image| causes.iter().any(|it| image.health().suffers(*it)));
+                ensure!(is_sick == (node.id == id), "node {} has the wrong diagnosis of {sickness:?}", node.id);
+            }
+            let image = scene.image();
+            let mut partitions = image.topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+            let kept =
+                partitions.find(|(topic, it)| it.leader == id && it.isr.len() > topic.min_isr(it)).map(|(_, it)| it);
+            ensure!(kept.is_none(), "node {id} still leads despite {sickness:?}: {kept:?}");
+            Ok(())
+        })
+        .await?;
+    }
+    if sickness == HangingDisk {
+        // Other timeouts can move the leaders too, so progress alone does not show that the node knows.
+        me.until(sickness.deadline_ms().saturating_sub(me.now().since(began).as_millis() as u64), |scene| {
+            let knows = scene.node(id).image().is_some_and(|image| image.health().suffers(Cause::DiskHanging));
+            ensure!(knows, "node {id} does not say that its disk hangs");
+            Ok(())
+        })
+        .await?;
+        me.sleep(HANG_MS.saturating_sub(me.now().since(began).as_millis() as u64)).await;
+    }
+    switch(me, id, sickness, false);
+    // Operations that are still in flight fail after the cure, and the cluster looks whole until then.
+    me.sleep(1_000).await;
+    Ok(())
+}
+
+/// Writes to every partition that can do without node `id`, as a client that was connected to that node.
+pub(crate) async fn write_everywhere(me: &mut Actor, id: i32, within_ms: u64, timeout_ms: i32, fault: &str) -> Checked {
+    write_where(me, (id, 1), within_ms, timeout_ms, fault).await
+}
+
+/// The same, only where at least `others_min` other replicas exist.
+pub(crate) async fn write_where(
+    me: &mut Actor,
+    (id, others_min): (i32, usize),
+    within_ms: u64,
+    timeout_ms: i32,
+    fault: &str,
+) -> Checked {
+    let (image, plain, mut router) = (me.scene.image(), me.scene.partitions(), Router::new(id));
+    let deadline = me.now().plus_millis(within_ms);
+    for (topic, state) in image.topics().flat_map(|topic| topic.partitions.iter().map(move |state| (topic, state))) {
+        let healthy = state.replicas.iter().filter(|replica| **replica != id).count();
+        // Flushes that outlast replica.lag.time.max.ms can shrink the ISR to that node. No other may lead then.
+        let has_only_copy = state.leader < 0 && state.eligible_leader_replicas.as_deref() == Some(&[id]);
+        if healthy < topic.min_isr(state).max(others_min) || has_only_copy || !plain.contains(&key_of(state)) {
+            continue;
+        }
+        while !router.write(me, key_of(state), timeout_ms).await? {
+            ensure!(
+                me.now() < deadline,
+                "no progress: {}-{} takes no writes during {fault} of node {id}",
+                topic.name,
+                state.partition_id
+            );
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn switch(me: &Actor, id: i32, sickness: Sickness, is_on: bool) {
+    let machine = me.scene.node(id).machine.clone();
+    let others = me.scene.ids().into_iter().filter(|other| *other != id);
+    let others: Vec<SimWorld> = others.map(|other| me.scene.node(other).machine.clone()).collect();
+    let (used_bytes, now) = (machine.used_bytes(), me.now());
+    match sickness {
+        Sickness::DeadDisk => machine.faults(|faults| {
+            for chance in [Chance::ReadError, Chance::WriteError, Chance::SyncError] {
+                faults.set_odds(chance, if is_on { 1_000_000 } else { 0 });
+            }
+        }),
+        Sickness::FullDisk => machine.faults(|faults| faults.capacity = if is_on { used_bytes } else { u64::MAX }),
+        Sickness::HangingDisk if is_on => machine.faults(|faults| faults.disk_stuck_until = now.plus_millis(HANG_MS)),
+        Sickness::HangingDisk => {}
+        Sickness::Isolated => others.iter().for_each(|other| {
+            other.link(&machine, |link| link.is_cut = is_on);
+            machine.link(other, |link| link.is_cut = is_on);
+        }),
+        Sickness::Mute => others.iter().for_each(|other| machine.link(other, |link| link.blocks_calls = is_on)),
+        Sickness::Unreachable => others.iter().for_each(|other| other.link(&machine, |link| link.blocks_calls = is_on)),
+    }
+
+    if matches!(sickness, Sickness::DeadDisk | Sickness::FullDisk) {
+        let mut node = me.scene.node(id);
+        node.disk_faults = u32::from(is_on);
+        (node.is_troubled, node.may_be_damaged) = (true, true);
+    }
+}

@@ -1,0 +1,168 @@
+//! Faults of a single node. No replica can repair them, so the checks learn which logs may refuse requests or lose records.
+
+use super::disasters::{blackout, segments};
+use crate::actor::Actor;
+use crate::checks::{Checked, Truth, ensure};
+use crate::clients::ledger::LEDGER_TOPIC;
+use crate::cluster::process::{DATA, NEVER};
+use crate::node::Ended;
+use crate::plan::{Feature, pick};
+use crate::scene::Scene;
+use engine::io::sim::{Chance, End, Rng};
+use std::path::Path;
+
+/// How long a start may take on a disk that works.
+const START_MS: u64 = 120_000;
+/// Half of the bit flips hit so many bytes at the end of a file, which recovery examines.
+const TAIL_BYTES: u64 = 2_000;
+
+/// Sets the odds of the faults that strike by chance throughout the run.
+pub(crate) fn begin_faults(scene: &Scene) {
+    use Chance::*;
+    let (rng, mut node) = (&mut scene.plan.rng("chances"), scene.node(1));
+    scene.world.spare(&[".ringlog/cluster", "__", LEDGER_TOPIC, ".rckp", ".rjnl"]);
+    for (feature, chances, per_million) in [
+        (Feature::DiskErrors, &[ReadError, WriteError, SyncError][..], [30, 300]),
+        (Feature::DiskDamage, &[LatentSector, BitFlip, Misdirected, Phantom], [30, 300]),
+        (Feature::PacketLoss, &[PacketLoss], [1_000, 20_000]),
+        (Feature::Resets, &[Reset], [20, 300]),
+    ] {
+        for &chance in chances {
+            let odds = pick(rng, &per_million);
+            if rng.coin() && scene.plan.has(feature) {
+                scene.world.faults(|faults| faults.set_odds(chance, odds));
+                node.disk_faults += u32::from(!matches!(chance, PacketLoss | Reset));
+            }
+        }
+    }
+    (node.is_troubled, node.may_be_damaged) = (node.disk_faults > 0, node.disk_faults > 0);
+    scene.world.faults(|faults| faults.net_latency_ns = pick(rng, &[1_000..50_000, 100_000..3_000_000]));
+}
+
+/// Ends all faults. If the disk has had any, restarts the node as an operator would. From then on only damage explains an error.
+pub(crate) async fn end_faults(me: &Actor) -> Checked {
+    let scene = &me.scene;
+    scene.world.end_not();
+    scene.world.faults(|faults| faults.end_all());
+    scene.world.drift_wall(0);
+    scene.gateways.calm();
+    scene.node(1).disk_faults = 0;
+    if scene.node(1).may_be_damaged {
+        scene.world.kill();
+    }
+
+    await_start(me).await?;
+    let (mut node, has_damage) = (scene.node(1), scene.truth.borrow().has_damage());
+    (node.is_troubled, node.may_be_damaged) = (has_damage, has_damage);
+    Ok(())
+}
+
+/// Waits until the node serves, so that no later fault hides a start that hangs.
+pub(crate) async fn await_start(me: &Actor) -> Checked {
+    me.until(START_MS, |scene| {
+        let node = scene.node(1);
+        ensure!(node.is_serving() || (node.disk_faults > 0 && scene.is_ending.get()), "the node does not start");
+        Ok(())
+    })
+    .await
+}
+
+/// The loop calls this between the end of a process and the next start.
+pub(crate) fn while_down(scene: &Scene, mut ended: Ended) -> Checked {
+    let (plan, starts) = (&scene.plan, scene.node(1).starts);
+    let (rng, is_active) = (&mut plan.rng(&format!("end {starts}")), !scene.is_held.get());
+    if is_active && ended < Ended::Killed && plan.has(Feature::PowerCut) && rng.coin() {
+        scene.world.crash();
+        // A clean stop has flushed everything, whatever the topics' durability.
+        ended = if ended == Ended::Cleanly { ended } else { Ended::PowerCut };
+    }
+    scene.truth.borrow_mut().expect_recovery(&scene.node(1), ended);
+    if !is_active {
+        return Ok(());
+    }
+
+    if plan.has(Feature::Rot) && rng.below(3) == 0 {
+        flip_bit(scene, rng)?;
+    }
+    let logs =
+        if plan.has(Feature::Hands) && rng.below(3) == 0 { Vec::from_iter(segments(&scene.world)) } else { Vec::new() };
+    if !logs.is_empty() {
+        let (directory, files) = pick(rng, &logs);
+        if let Some(newest) = files.last().filter(|_| rng.coin()) {
+            note_damage(scene, Feature::Hands, newest);
+            scene.world.remove_file(newest)?;
+        } else if scene.world.link_folder(&directory, format!("/elsewhere/{starts}/log")).is_ok() {
+            tracing::info!("{} is a symbolic link now", directory.display());
+        }
+    }
+    crash_soon(scene, rng, 400);
+    Ok(())
+}
+
+/// One time in three, ends the process within so many I/O completions.
+pub(crate) fn crash_soon(scene: &Scene, rng: &mut Rng, completions: u64) {
+    let mut ends = vec![(Feature::Kill, End::Kill), (Feature::PowerCut, End::PowerCut)];
+    ends.retain(|(feature, _)| scene.plan.has(*feature));
+    if !ends.is_empty() && rng.below(3) == 0 {
+        scene.world.end_after(1 + rng.below(completions), pick(rng, &ends).1);
+    }
+}
+
+/// A clean stop must be quick, and a power cut after it must lose nothing.
+pub(crate) async fn restart_cleanly(me: &mut Actor) -> Checked {
+    let mut is_slow = false;
+    me.scene.world.faults(|faults| is_slow = faults.disk_latency_ns.start >= 1_000_000);
+    me.hang_up();
+    me.scene.node(1).down_until = NEVER;
+    me.scene.node(1).request_stop();
+    me.until(if is_slow { 600_000 } else { 10_000 }, |scene| {
+        ensure!(scene.node(1).process.is_none(), "the node does not stop");
+        Ok(())
+    })
+    .await?;
+
+    me.scene.world.crash();
+    me.scene.node(1).down_until = me.now();
+    await_start(me).await?;
+    me.scene.calm_since.set(Some(me.now()));
+    Ok(())
+}
+
+/// Replaces the disk after a finished workload, which makes the node a new cluster.
+pub(crate) async fn wipe(me: &mut Actor) -> Checked {
+    blackout(me).await?;
+    let scene = &me.scene;
+    scene.count_fault("Wipe".to_owned());
+    scene.node(1).wipe();
+    scene.node(1).down_until = me.now();
+
+    scene.truth.replace(Truth::new(&scene.plan));
+    scene.attempts.take();
+    scene.calm_since.take();
+    scene.is_held.set(false);
+    scene.is_ending.set(false);
+    Ok(())
+}
+
+/// In any file of a client's topic.
+fn flip_bit(scene: &Scene, rng: &mut Rng) -> Checked {
+    let mut files = scene.world.fs_list();
+    files.retain(|(path, size)| {
+        *size > 0 && DATA.iter().any(|dir| path.to_string_lossy().starts_with(&format!("{dir}/t")))
+    });
+    if !files.is_empty() {
+        let (path, size) = pick(rng, &files);
+        let span = pick(rng, &[size, TAIL_BYTES.min(size)]);
+        scene.world.flip_bit(&path, size - 1 - rng.below(span), rng.below(8) as u8)?;
+        note_damage(scene, Feature::Rot, &path);
+    }
+    Ok(())
+}
+
+fn note_damage(scene: &Scene, fault: Feature, file: &Path) {
+    tracing::info!("{fault:?} in {}", file.display());
+    scene.count_fault(format!("{fault:?}"));
+    scene.node(1).may_be_damaged = true;
+    scene.node(1).disk_faults += 1;
+    scene.truth.borrow_mut().logs_with(file).for_each(|log| log.damage_at_rest(file));
+}

@@ -1,0 +1,119 @@
+//! What a run is made of. Each seed has only some of the features, so that no fault is always hidden behind another.
+
+mod feature;
+mod settings;
+
+pub use feature::Feature;
+pub(crate) use settings::{GUEST, SESSION_MS};
+
+use clap::ValueEnum;
+use engine::io::sim::Rng;
+use std::collections::BTreeSet;
+
+/// What nodes reach each other over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Links {
+    /// TCP.
+    Tcp,
+    /// QUIC.
+    Quic,
+    /// Each start of a node has one or the other.
+    Changing,
+}
+
+/// A run before it begins.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// Everything else follows from it.
+    pub seed: u64,
+    /// What the run has.
+    pub features: BTreeSet<Feature>,
+    /// Virtual time until the faults stop, in seconds.
+    pub seconds: u64,
+    /// Brokers, with ids from 1.
+    pub nodes: usize,
+    /// So many of the first are controllers too.
+    pub voters: usize,
+    /// So many of the last are another cluster, which follows the first; all of them are controllers.
+    pub far_nodes: usize,
+    /// Between the nodes.
+    pub links: Links,
+    /// What nodes send each other is garbled. No promise holds then, but that no node panics or spins.
+    pub is_garbled: bool,
+    /// The size of the workload: half as many producers, a quarter as many consumers, and at most so many members in a group.
+    pub clients: usize,
+    /// Of every node. Otherwise each draws its own number.
+    pub shards: Option<usize>,
+}
+
+impl Plan {
+    /// The plan of a seed for one node.
+    pub fn of_one_node(seed: u64) -> Plan {
+        let mut rng = stream(seed, "plan");
+        let features = feature::draw_for_one_node(seed, &mut rng);
+        // A second with packets takes up to three times as long to simulate.
+        let seconds = (20 + rng.below(100)) / if features.contains(&Feature::Quic) { 2 } else { 1 };
+        let (clients, shards) = (6 + rng.below(11) as usize, Some(1 + rng.below(4) as usize));
+        Plan { features, seconds, clients, shards, nodes: 1, voters: 1, links: Links::Tcp, ..Plan::draw(seed) }
+    }
+
+    /// The plan of a seed for three or five nodes.
+    pub fn draw(seed: u64) -> Plan {
+        let mut rng = stream(seed, "nodes");
+        let features = feature::draw_for_several_nodes(seed, &mut rng);
+        let (nodes, voters) = pick(&mut rng, &[(3, 3), (3, 3), (3, 3), (3, 3), (3, 3), (3, 3), (5, 3), (5, 5)]);
+        let links = pick(
+            &mut stream(seed, "links"),
+            &[Links::Tcp, Links::Tcp, Links::Tcp, Links::Tcp, Links::Quic, Links::Changing],
+        );
+        let (seconds, clients) = (10 + rng.below(20), pick(&mut rng, &[4, 6]));
+        Plan { seed, features, seconds, nodes, voters, far_nodes: 0, links, is_garbled: false, clients, shards: None }
+    }
+
+    /// The plan of a seed for two regions. Its faults are those that need nobody's care afterwards.
+    pub fn of_regions(seed: u64) -> Plan {
+        use Feature::*;
+        let (mut plan, mut rng) = (Plan::draw(seed), stream(seed, "regions"));
+        plan.features
+            .retain(|it| [Resharding, Kill, PowerCut, Blackout, Restart, Pause, Resets, SlowDisk].contains(it));
+        (plan.voters, plan.far_nodes) = pick(&mut rng, &[(1, 1), (1, 3), (3, 1), (3, 3)]);
+        Plan {
+            nodes: plan.voters + plan.far_nodes,
+            links: pick(&mut rng, &[Links::Quic, Links::Quic, Links::Tcp]),
+            ..plan
+        }
+    }
+
+    /// With one node no response is stale and no error is due to an election, but a fault can destroy the only copy of a record.
+    pub(crate) fn is_single(&self) -> bool {
+        self.nodes == 1
+    }
+
+    /// 1 for a node of the second region, else 0.
+    pub(crate) fn region_of(&self, id: i32) -> usize {
+        usize::from(id as usize > self.nodes - self.far_nodes)
+    }
+
+    /// Whether the run has it.
+    pub fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    /// The rng of one part of the run.
+    pub(crate) fn rng(&self, part: &str) -> Rng {
+        stream(self.seed, part)
+    }
+}
+
+/// One of `values`, which is not empty.
+pub(crate) fn pick<T: Clone>(rng: &mut Rng, values: &[T]) -> T {
+    values[rng.below(values.len() as u64) as usize].clone()
+}
+
+fn stream(seed: u64, part: &str) -> Rng {
+    let mut hash = 0xCBF2_9CE4_8422_2325_u64;
+    for byte in part.bytes() {
+        hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01B3);
+    }
+    Rng::new(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ hash)
+}

@@ -1,0 +1,260 @@
+//! What a run may have, and how often a seed selects it.
+
+use super::stream;
+use clap::ValueEnum;
+use engine::io::sim::Rng;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::str::FromStr;
+
+/// A part of the workload, or a fault. The order matters: ranges of it select the operator's changes and the kinds of faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Feature {
+    /// Producers that send each batch once, with any `acks`.
+    Plain,
+    /// Idempotent producers. Several nodes always have them.
+    Idempotent,
+    /// Consumers without a group. Several nodes always have them.
+    Consumers,
+    /// Consumer groups of both protocols.
+    Groups,
+    /// Groups whose members change between the protocols.
+    Migration,
+    /// Protocol versions that Kafka 4.0 removed.
+    OldClients,
+    /// Topics whose batches the broker rebuilds.
+    Rewriting,
+    /// Batches of up to 40 kB.
+    LargeBatches,
+    /// Configurations are altered and described.
+    ConfigChanges,
+    /// Connections move to the shard that does their work.
+    Moves,
+    /// Describe and list requests, in addition to `commits`.
+    Operator,
+    /// Topics with a weaker durability than `fsync`.
+    WeakDurability,
+    /// Some or all client connections are QUIC streams.
+    Quic,
+    /// The clients' datagrams are lost, duplicated, reordered and truncated.
+    BadDatagrams,
+    /// QUIC clients change their port or address.
+    AddressChanges,
+    /// TCP segments are lost throughout the run.
+    PacketLoss,
+    /// Writes are silently corrupted, misdirected or dropped.
+    DiskDamage,
+    /// While the node is down, a newest segment is deleted or a partition's directory is replaced by a symbolic link.
+    Hands,
+    /// Producers with acks=1, which leave tails that no follower has.
+    Tails,
+    /// Offsets of groups without members are committed, deleted and read back.
+    Commits,
+    /// Transactions of both protocols, with offsets in them.
+    Transactions,
+    /// An authorizer, and a user who logs in and whose rights come and go.
+    Rules,
+    /// Topics with retention by size or time.
+    Retention,
+    /// Topics that keep the newest record of each key.
+    Compaction,
+    /// Topics are created, extended, deleted, and created again under their names.
+    TopicChanges,
+    /// Replicas are moved away and back, and moves are cancelled.
+    Reassignments,
+    /// Preferred leaders are elected.
+    Elections,
+    /// Records are deleted by request.
+    DeleteRecords,
+    /// Replicas are moved between the data folders of their nodes.
+    Folders,
+    /// Replicas outside the ISR are copied at a limited rate.
+    Throttles,
+    /// `min.insync.replicas` is altered.
+    MinIsr,
+    /// A start has another number of shards.
+    Resharding,
+    /// A process is killed.
+    Kill,
+    /// A machine loses its power.
+    PowerCut,
+    /// All machines do.
+    Blackout,
+    /// A clean stop.
+    Restart,
+    /// A node that has fallen behind returns just as a leader is killed, several times in a row.
+    Relay,
+    /// A process stands still.
+    Pause,
+    /// Nothing passes between some nodes and the others, or between a single node and a client.
+    Partitions,
+    /// A node cannot call others, which can call it, or the reverse; or one direction is seconds late.
+    OneWay,
+    /// Connections break, and packets are lost.
+    Resets,
+    /// A wall clock jumps and drifts.
+    Clocks,
+    /// A wall clock only jumps.
+    ClockJumps,
+    /// A wall clock only drifts.
+    ClockDrift,
+    /// A disk completes nothing for up to 20 s.
+    StuckDisk,
+    /// A disk is slow or stuck.
+    SlowDisk,
+    /// A disk is full, or descriptors run out.
+    FullDisk,
+    /// Reads, writes and flushes fail.
+    DiskErrors,
+    /// A bit of a segment flips at rest.
+    Rot,
+    /// A disk is replaced by an empty one.
+    Wipe,
+    /// A disk is replaced by an earlier copy of itself.
+    Yesterday,
+    /// All machines lose power, and one has corrupt batches at the end of its logs.
+    CorruptTails,
+    /// The oldest segment files of a stopped node are deleted.
+    LostSegments,
+    /// Every replica has corrupt blocks or lost segment files, each at other offsets.
+    BadBlocks,
+    /// All machines lose power, and one stays down until every partition that can have a leader has one.
+    NoReturn,
+    /// All machines lose power, and up to two disks come back empty.
+    LostDisks,
+    /// A partition is reassigned to a single replica, which has damage that no read has found.
+    DamagedTarget,
+    /// All machines lose power, and the first to return has lost a segment that is newer than its checkpoint.
+    LostTail,
+    /// A batch is corrupt on every replica, or on the only one that has any records. An unclean election must give up no more than it.
+    DamagedLastCopy,
+    /// The active segment files of a running node are deleted.
+    UnlinkedSegments,
+    /// One node's disk is dead, full or hanging, or the other nodes cannot reach it. Writes must resume in time.
+    SickNode,
+    /// All machines lose power, and one has a damaged metadata log while other voters are behind.
+    DamagedMetadata,
+    /// Every voter has another corrupt batch in its metadata log, and `ringlog cluster recover --merge` runs.
+    DamagedVoters,
+    /// Files of the metadata log are deleted under all running nodes, which later lose power.
+    UnlinkedMetadata,
+    /// A majority of the voters lose their disks, and `ringlog cluster recover` runs on a survivor.
+    LostQuorum,
+    /// Every flush on every node is slow. No node may be fenced, and a killed controller must be replaced.
+    SlowFlushes,
+    /// Nodes have host names, and lookups are slow or fail. The same must hold.
+    SlowDns,
+}
+
+impl Feature {
+    /// The features of single-node seeds, apart from `transactions`, `rules` and `resharding`.
+    pub const ALL: [Feature; 36] = [
+        Feature::Plain,
+        Feature::Idempotent,
+        Feature::Consumers,
+        Feature::Groups,
+        Feature::TopicChanges,
+        Feature::DeleteRecords,
+        Feature::Retention,
+        Feature::WeakDurability,
+        Feature::Rewriting,
+        Feature::LargeBatches,
+        Feature::Kill,
+        Feature::PowerCut,
+        Feature::Restart,
+        Feature::SlowDisk,
+        Feature::StuckDisk,
+        Feature::FullDisk,
+        Feature::DiskErrors,
+        Feature::DiskDamage,
+        Feature::Rot,
+        Feature::Wipe,
+        Feature::PacketLoss,
+        Feature::Resets,
+        Feature::Partitions,
+        Feature::ClockJumps,
+        Feature::ClockDrift,
+        Feature::Moves,
+        Feature::Compaction,
+        Feature::ConfigChanges,
+        Feature::Operator,
+        Feature::Folders,
+        Feature::Migration,
+        Feature::OldClients,
+        Feature::Hands,
+        Feature::Quic,
+        Feature::BadDatagrams,
+        Feature::AddressChanges,
+    ];
+
+    /// Whether the checks hold with this feature on so many nodes.
+    pub fn applies_to(self, nodes: usize) -> bool {
+        use Feature::*;
+        match self {
+            WeakDurability | Quic | BadDatagrams | AddressChanges | PacketLoss | DiskDamage | Hands | StuckDisk => {
+                nodes == 1
+            }
+            Reassignments | Throttles | MinIsr | Relay | OneWay => nodes > 1,
+            _ => self < Yesterday || nodes > 1,
+        }
+    }
+}
+
+/// A feature with a random stream of its own can be added without changing what else a seed selects.
+fn has_own_draw(seed: u64, name: &str, percent: u64) -> bool {
+    stream(seed, name).below(100) < percent
+}
+
+pub(super) fn draw_for_one_node(seed: u64, rng: &mut Rng) -> BTreeSet<Feature> {
+    use Feature::*;
+    let percent = |feature: &Feature| match feature {
+        Plain | Idempotent | Consumers | BadDatagrams | AddressChanges => 80,
+        Kill | PowerCut | Operator => 60,
+        DiskErrors | FullDisk | StuckDisk | Transactions => 25,
+        Hands | Rules | Resharding => 20,
+        DiskDamage | Rot => 15,
+        Quic => 12,
+        Wipe => 4,
+        _ => 40,
+    };
+    let shared = Feature::ALL.into_iter().take_while(|it| *it != Moves);
+    let own = Feature::ALL.into_iter().skip_while(|it| *it != Moves).chain([Transactions, Rules, Resharding]);
+    let mut features = BTreeSet::from_iter(shared.filter(|it| rng.below(100) < percent(it)));
+    features.extend(own.filter(|it| has_own_draw(seed, &it.to_string().replace('-', " "), percent(it))));
+
+    if !features.contains(&Plain) {
+        features.insert(Idempotent);
+    }
+    if !features.contains(&Quic) {
+        features.retain(|it| !matches!(it, BadDatagrams | AddressChanges));
+    }
+    features
+}
+
+pub(super) fn draw_for_several_nodes(seed: u64, rng: &mut Rng) -> BTreeSet<Feature> {
+    use Feature::*;
+    let is_drawn = |it: &Feature| match *it {
+        Idempotent | Consumers | ClockJumps | ClockDrift => false,
+        Rules => stream(seed, "rules").below(3) == 0,
+        Groups | Migration => has_own_draw(seed, &format!("{it:?}"), 55),
+        it if !(Tails..=Yesterday).contains(&it) => has_own_draw(seed, &format!("{it:?}"), 15),
+        it if it < Kill => rng.below(100) < 55,
+        it if it < Rot => rng.below(100) < 35,
+        _ => rng.below(100) < 15,
+    };
+    Feature::value_variants().iter().copied().filter(|it| it.applies_to(3)).filter(is_drawn).collect()
+}
+
+impl fmt::Display for Feature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
+    }
+}
+
+impl FromStr for Feature {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Feature, String> {
+        ValueEnum::from_str(text, false).map_err(|_| format!("{text:?} is not a feature; `sim --help` lists them"))
+    }
+}

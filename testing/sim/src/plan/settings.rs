@@ -1,0 +1,189 @@
+//! The settings that a seed gives each node. Limits are small, so that much happens with little data.
+
+use super::{Feature, Plan, pick, stream};
+use crate::cluster::process::{PORT, Setup};
+use broker::BrokerSettings;
+use broker::config::Values;
+use broker::settings::{ClusterSettings, ControllerListener, ListenerSettings};
+use engine::log::LogLimits;
+use raft::Address;
+use security::acl::ANONYMOUS;
+use security::{Keys, ListenerSecurity, Protocol};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use transport_quic::congestion::Congestion;
+
+const CONTROLLER_PORT: u16 = 9093;
+const GUESTS_PORT: u16 = 9094;
+/// The name and the password of the one who logs in there.
+pub(crate) const GUEST: &str = "guest";
+/// Of a login, in milliseconds.
+pub(crate) const SESSION_MS: u64 = 1_000;
+
+impl Plan {
+    /// How the node `id` is started, but for its directory id and its shards.
+    pub(crate) fn setup(&self, id: i32, addresses: &[IpAddr]) -> Setup {
+        let rng = &mut self.rng("settings");
+        let voters = if self.region_of(id) == 0 { 0..self.voters } else { self.voters..self.nodes };
+        let numbers = [
+            ("offsets.topic.num.partitions", pick(rng, if self.is_single() { &[1, 3, 8] } else { &[1, 2] })),
+            ("offsets.topic.replication.factor", voters.len().min(3)),
+            // Clocks jump by days here.
+            ("offsets.retention.minutes", 1_000_000),
+            ("transaction.state.log.num.partitions", pick(rng, &[1, 2])),
+            ("transaction.abort.timed.out.transaction.cleanup.interval.ms", 300),
+            ("transaction.remove.expired.transaction.cleanup.interval.ms", 1_000),
+            ("transactional.id.expiration.ms", pick(rng, &[1_000, 600_000_000, 600_000_000])),
+            ("min.insync.replicas", pick(rng, &[1, 2, 2]).min(self.nodes)),
+            ("replica.lag.time.max.ms", pick(rng, &[1_000, 2_000, 30_000])),
+            ("replica.fetch.max.bytes", pick(rng, &[2 << 10, 1 << 20])),
+            ("replica.high.watermark.checkpoint.interval.ms", pick(rng, &[500, 5_000])),
+            ("leader.imbalance.check.interval.seconds", pick(rng, &[2, 300])),
+            ("metadata.log.max.record.bytes.between.snapshots", pick(rng, &[500, 4 << 10, 1 << 20])),
+            ("controller.quorum.fetch.max.bytes", pick(rng, &[300, 1 << 20])),
+            (
+                "max.incremental.fetch.session.cache.slots",
+                pick(rng, &[if self.is_single() { 2 } else { 0 }, 1_000, 1_000]),
+            ),
+        ];
+        let mut statics: Values = numbers.into_iter().map(|(key, value)| (key.to_owned(), value.to_string())).collect();
+        if self.has(Feature::Groups) || self.has(Feature::ConfigChanges) {
+            let rng = &mut self.rng("groups");
+            let numbers = [
+                ("group.initial.rebalance.delay.ms", pick(rng, &[0, 500])),
+                ("group.min.session.timeout.ms", 1_000),
+                ("group.heartbeat.hold.ms", 5_000),
+                ("group.consumer.session.timeout.ms", crate::clients::member::SESSION_MS),
+                ("group.consumer.min.session.timeout.ms", 1_000),
+                ("group.consumer.heartbeat.interval.ms", 1_000),
+                ("group.consumer.min.heartbeat.interval.ms", 100),
+                ("group.consumer.assignment.interval.ms", pick(rng, &[0, 1_000])),
+            ];
+            statics.extend(numbers.map(|(key, value)| (key.to_owned(), value.to_string())));
+        }
+        if self.has(Feature::Moves) {
+            let bytes = pick(&mut self.rng("moves after"), &["1", "16384"]);
+            statics.insert("core.connection.moves".to_owned(), "true".to_owned());
+            statics.insert("core.connection.moves.bytes".to_owned(), bytes.to_owned());
+        }
+        if self.far_nodes > 0 || self.is_single() {
+            statics.insert("transaction.state.log.replication.factor".to_owned(), voters.len().to_string());
+        }
+        // All nodes are anonymous. Several would have to be super users to form a quorum, and then nothing could be denied.
+        if self.far_nodes > 0 && voters.len() == 1 {
+            statics.insert(
+                "authorizer.class.name".to_owned(),
+                "org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned(),
+            );
+            statics.insert("allow.everyone.if.no.acl.found".to_owned(), "true".to_owned());
+        }
+        if self.has(Feature::Rules) {
+            statics.extend(
+                [
+                    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+                    ("super.users", ANONYMOUS),
+                ]
+                .map(|(key, value)| (key.to_owned(), value.to_owned())),
+            );
+        }
+        let host =
+            |ip: &IpAddr| format!("{ip}{}", if self.has(Feature::SlowDns) { crate::net::dns::SUFFIX } else { "" });
+        let (ip, at) = (addresses[id as usize - 1], |ip: &IpAddr| Address { host: host(ip), port: CONTROLLER_PORT });
+        let controller = ControllerListener { bind: SocketAddr::new(ip, CONTROLLER_PORT), advertised: at(&ip) };
+        let is_voter = voters.contains(&(id as usize - 1));
+        let cluster = ClusterSettings {
+            controller: is_voter.then_some(controller),
+            voters: voters.map(|index| (index as i32 + 1, at(&addresses[index]))).collect(),
+            auto_join: is_voter,
+            num_replica_fetchers: pick(&mut self.rng("fetchers"), &[None, None, None, Some(2)]),
+            selects_by_rack: rng.below(4) == 0,
+            ..ClusterSettings::new(&statics)
+        };
+        let advertised = self.has(Feature::SlowDns).then(|| (host(&ip), PORT));
+        let listener = ListenerSettings { name: "PLAINTEXT".to_owned(), bind: SocketAddr::new(ip, PORT), advertised };
+        let mut broker = BrokerSettings::new(id, vec![listener], statics);
+        broker.cluster_id = Some(format!("a-simulated-cluster-0{}", self.region_of(id)));
+        // A single node starts as its users start it, without quorum settings.
+        broker.cluster = (!self.is_single()).then_some(cluster);
+        if self.has(Feature::Rules) {
+            add_guests(&mut broker, SocketAddr::new(ip, GUESTS_PORT));
+        }
+        broker.producer_epoch_max = pick(rng, &[5, broker.producer_epoch_max]);
+        // Each node has limits of its own, so the segments of replicas end at different offsets.
+        let own = &mut self.rng(&format!("limits of {id}"));
+        let (mut log_limits, network_bytes) = limits(own.next_u64());
+        if !self.is_single() {
+            log_limits.segment_bytes_max = pick(own, &[8 << 10, 16 << 10, 64 << 10]);
+            log_limits.checkpoint_ms = pick(own, &[300, 5_000]);
+            log_limits.clean_backoff_ms = Some(pick(own, &[200, 2_000]));
+        }
+        let folders = if self.has(Feature::Folders) { pick(own, &[2, 3]) } else { 1 };
+        let quic = self.has(Feature::Quic).then(|| self.congestion());
+        Setup { shards: 1, log_limits, folders, network_bytes, quic, broker }
+    }
+
+    /// The congestion controller of QUIC clients and their node.
+    pub(crate) fn congestion(&self) -> Congestion {
+        if self.rng("congestion").coin() { Congestion::Rate } else { Congestion::Cubic }
+    }
+}
+
+/// A second listener, which asks for a login.
+fn add_guests(broker: &mut BrokerSettings, bind: SocketAddr) {
+    let users = format!("org.apache.kafka.common.security.plain.PlainLoginModule required user_{GUEST}={GUEST};");
+    let settings = [
+        ("sasl.enabled.mechanisms", "PLAIN".to_owned()),
+        ("listener.name.guests.plain.sasl.jaas.config", users),
+        ("connections.max.reauth.ms", SESSION_MS.to_string()),
+    ];
+    let (name, values) = ("GUESTS".to_owned(), Values::from(settings.map(|(key, value)| (key.to_owned(), value))));
+    #[expect(clippy::expect_used, reason = "they are constant")]
+    let guests = ListenerSecurity::read(
+        Keys::of_listener(&values, &name),
+        Protocol::SaslPlaintext,
+        false,
+        None,
+        &mut Vec::new(),
+    )
+    .expect("sound settings");
+    let open =
+        broker.listeners.iter().map(|it| &it.name).chain(broker.cluster.iter().map(|it| &it.controller_listener_name));
+    broker.security.listeners =
+        open.map(|name| (name.clone(), Arc::default())).chain([(name.clone(), Arc::new(guests))]).collect();
+    broker.listeners.push(ListenerSettings { name, bind, advertised: None });
+}
+
+/// The limits of a node's logs, and the bytes that a shard's connections may hold.
+fn limits(seed: u64) -> (LogLimits, usize) {
+    let [rng, journal, passes] = &mut ["setup", "journal", "passes"].map(|part| stream(seed, part));
+    let segment_bytes_max = pick(rng, &[8 << 10, 64 << 10, 1 << 20, 1 << 30]);
+    // Most journals are so small that they wrap constantly.
+    let (journal_bytes, journal_flushes_min) = match journal.below(5) {
+        0 => (0, 1),
+        1 => (1 << 20, 20),
+        _ => (128 << 10, 1 + journal.below(5) as u32),
+    };
+    let log_limits = LogLimits {
+        tail_cache_bytes: pick(rng, &[64 << 10, 1 << 20, 64 << 20]),
+        unwritten_bytes_max: pick(rng, &[512 << 10, 64 << 20]),
+        write_bytes_max: pick(rng, &[8 << 10, 4 << 20]),
+        writes_in_flight_max: pick(rng, &[1, 4]),
+        read_files_max: pick(rng, &[2, 256]),
+        idle_ms: pick(rng, &[200, 10_000]),
+        retention_check_ms: pick(rng, &[200, 5_000]),
+        checkpoint_ms: pick(rng, &[20, 500, 5_000]),
+        spares_max: pick(rng, &[0, 2]),
+        spare_rate_min: if segment_bytes_max <= 64 << 10 { 1_000 } else { 8 << 20 },
+        segment_bytes_max,
+        relocate_bytes_per_s: pick(&mut stream(seed, "relocation"), &[1 << 20, 8 << 20, u64::MAX]),
+        journal_bytes,
+        journal_flushes_min,
+        synced_writes: journal.coin(),
+        clean_backoff_ms: Some(pick(passes, &[20, 200, 2_000])),
+        clean_keys_bytes: pick(passes, &[0, 4 << 10, 1 << 20]),
+        ..LogLimits::default()
+    };
+    // Skipping three draws keeps the limits of the recorded regression seeds.
+    (0..3).for_each(|_| _ = rng.next_u64());
+    (log_limits, pick(rng, &[4 << 20, 64 << 20]))
+}

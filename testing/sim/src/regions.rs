@@ -1,0 +1,570 @@
+//! Two clusters and the line between them. One follows the other; the line is cut with both alive; the follower is promoted, and both
+//! take records; the line returns, and the old region keeps its tail until that is cut. Then the same the other way round,
+//! in long runs all of it twice, and last a change of parts with the line whole.
+
+mod job;
+mod pipeline;
+mod refusal;
+
+use crate::actor::{Actor, PATIENCE_MS};
+use crate::checks::{Checked, ensure};
+use crate::cluster::process::PORT;
+use crate::faults::nemesis;
+use crate::scene::Scene;
+use broker::metadata::MetadataImage;
+use broker::metadata::region::{CUT, PEER, ROLE, RegionRole, generation_of};
+use protocol::Records;
+use protocol::batch::{BatchBuilder, iter_batches};
+use protocol::messages::FindCoordinatorRequest;
+use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use protocol::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use protocol::messages::offset_commit::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
+use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use protocol::region::{CUT_CONSISTENT, CUT_PENDING, SHADOW_TRANSACTIONS};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+const TOPIC: &str = "t";
+const PARTITIONS: i32 = 2;
+const GROUP: &str = "group";
+const WHO: &str = "a client of the regions";
+
+/// Leader epoch and checksum of each batch, by partition and offset. A batch has one record.
+type Log = BTreeMap<(i32, i64), (i32, u32)>;
+
+/// What the story and the writers share, by region.
+#[derive(Default)]
+struct Shared {
+    /// The checksum of each acknowledged batch, by partition and offset.
+    acknowledged: [RefCell<BTreeMap<(i32, i64), u32>>; 2],
+    /// All its nodes know that it follows, and nobody has asked for a promotion.
+    is_read_only: [Cell<bool>; 2],
+    /// No write begins, and so many are under way.
+    is_paused: Cell<bool>,
+    writing: Cell<u32>,
+    /// Where the exactly-once job runs.
+    job_side: Cell<Option<usize>>,
+    pipeline_side: Cell<Option<usize>>,
+}
+
+pub(crate) async fn tell(mut me: Actor) -> Checked {
+    let (scene, shared) = (Rc::clone(&me.scene), Rc::new(Shared::default()));
+    let (latency_ms, lost_ppm) = (me.pick(&[1, 20, 50]), me.pick(&[0, 0, 10_000, 20_000]));
+    line(&scene, |link| (link.latency_ns, link.lost_ppm) = (latency_ms * 1_000_000..latency_ms * 1_050_000, lost_ppm));
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    while image(&scene, 0)
+        .is_none_or(|image| [TOPIC, pipeline::STREAM, pipeline::STATE].iter().any(|name| image.topic(name).is_none()))
+    {
+        ensure!(me.now() < deadline, "stuck: no topic can be made");
+        me.sleep(200).await;
+        let replication_factor = ids(&scene, 0).len() as i16;
+        let topic = |name: &'static str, num_partitions| CreatableTopic {
+            name: name.into(),
+            num_partitions,
+            replication_factor,
+            ..Default::default()
+        };
+        let configs = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")]
+            .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
+        let topics = vec![
+            topic(TOPIC, PARTITIONS),
+            topic(pipeline::STREAM, pipeline::STREAM_PARTITIONS),
+            CreatableTopic { configs: configs.into(), ..topic(pipeline::STATE, 1) },
+        ];
+        me.ask(1, 5, &CreateTopicsRequest { topics, timeout_ms: 2_000, validate_only: false }).await?;
+    }
+    for side in [0, 1] {
+        Actor::spawn(&scene, &format!("the writer of region {side}"), |me| write(me, side, Rc::clone(&shared)));
+    }
+    Actor::spawn(&scene, "the job", |me| job::run(me, Rc::clone(&shared)));
+    Actor::spawn(&scene, "the auditor", |me| job::audit(me, Rc::clone(&shared)));
+    // Every drawn plan is that long. The quick tier's shorter runs make the cut with the first job alone.
+    for job in pipeline::JOBS.into_iter().filter(|_| scene.plan.seconds >= 10) {
+        Actor::spawn(&scene, &format!("job {}", job.id), |me| pipeline::run(me, job, Rc::clone(&shared)));
+    }
+    Actor::spawn(&scene, "the nemesis", nemesis::strike);
+    me.sleep_about(1_000).await;
+    set(&mut me, 1, &[(ROLE, "follower"), (PEER, &addresses(&scene, 0))], RegionRole::follows).await?;
+    for first in [0, 1].repeat(if scene.plan.seconds >= 25 { 2 } else { 1 }) {
+        follow(&mut me, first, &shared).await?;
+        change_parts(&mut me, first, &shared).await?;
+    }
+    hand_over(&mut me, &shared).await?;
+    scene.is_ending.set(true);
+    Ok(())
+}
+
+/// The first region yields, and its follower is promoted once it has all: nothing is lost, and no tail is left.
+async fn hand_over(me: &mut Actor, shared: &Shared) -> Checked {
+    let scene = Rc::clone(&me.scene);
+    me.sleep_about(1_000).await;
+    set(me, 0, &[(ROLE, "yielding"), (PEER, &addresses(&scene, 1))], |role| role == RegionRole::Yielding).await?;
+    rest(me, shared).await;
+    has_all(&level(me).await?, shared, 0)?;
+    shared.is_read_only[0].set(true);
+    shared.is_read_only[1].set(false);
+    go_on(&scene, shared);
+    set(me, 1, &[(ROLE, "promoted")], |role| !role.follows()).await?;
+    me.sleep_about(2_000).await;
+    rest(me, shared).await;
+    let log = level(me).await?;
+    has_all(&log, shared, 0).and(has_all(&log, shared, 1))
+}
+
+fn addresses(scene: &Scene, side: usize) -> String {
+    let all = ids(scene, side).into_iter().map(|id| format!("{}:{PORT}", scene.node(id).machine.address()));
+    all.collect::<Vec<_>>().join(",")
+}
+
+/// The region `first` is followed, through faults and an outage of the line.
+async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
+    let (scene, second) = (Rc::clone(&me.scene), 1 - first);
+    shared.job_side.set(Some(first));
+    shared.pipeline_side.set(Some(first));
+    change_retention(me, first).await?;
+    me.sleep(scene.plan.seconds * 100).await;
+    line(&scene, |link| link.is_cut = true);
+    let outage_ms = me.pick(&[100, 2_000, 12_000]);
+    change_retention(me, first).await?;
+    me.sleep(outage_ms).await;
+    line(&scene, |link| link.is_cut = false);
+    me.sleep_about(1_000).await;
+    rest(me, shared).await;
+    let log = level(me).await?;
+    has_all(&log, shared, first)?;
+    me.until(PATIENCE_MS, |scene| {
+        let retention = [0, 1].map(|side| Some(image(scene, side)?.topic(TOPIC)?.settings.retention_ms));
+        ensure!(retention[0] == retention[1], "settings differ: retention.ms is {retention:?}");
+        Ok(())
+    })
+    .await?;
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    loop {
+        let offsets = [committed(me, first).await?, committed(me, second).await?];
+        if offsets[0].is_some() && (offsets[0] == offsets[1] || offsets[0] == Some(-1)) {
+            break;
+        }
+        ensure!(me.now() < deadline, "offsets differ: the group has {offsets:?}");
+        me.sleep(300).await;
+    }
+    // To the follower, an offset beyond the end is like one whose records are still on their way.
+    for step in 0..3 {
+        loop {
+            // The marker of a transaction that times out can still move the end.
+            let end = whole(me, first).await?.keys().filter(|(partition, _)| *partition == 0).count() as i64;
+            let (offset, copy) = [(0, 0), (end + 1_000, end), (end, end)][step];
+            if committed(me, first).await? == Some(offset) && committed(me, second).await? == Some(copy) {
+                break;
+            }
+            ensure!(me.now() < deadline, "offset ahead: region {second} does not come to {copy} for {offset}");
+            commit(me, first, offset).await?;
+            me.sleep(500).await;
+        }
+    }
+    let is_denied = ids(&scene, first).len() == 1 && me.rng.coin();
+    if is_denied {
+        refusal::deny(me, first).await?;
+    }
+    let before = image(&scene, second).map(|image| image.version());
+    set(me, second, &[(ROLE, "promoting")], |_| true).await?;
+    me.until(PATIENCE_MS, |scene| {
+        let is_decided = image(scene, second)
+            .is_some_and(|it| Some(it.version()) > before && it.region_role() != RegionRole::Promoting);
+        ensure!(is_decided, "the promotion is not decided");
+        Ok(())
+    })
+    .await?;
+    ensure!(
+        role(&scene, second) == Some(RegionRole::Follower),
+        "split: region {second} is promoted while the other's quorum answers"
+    );
+    if is_denied {
+        refusal::allow(me, first).await?;
+    }
+    shared.is_read_only[second].set(true);
+    go_on(&scene, shared);
+    Ok(())
+}
+
+/// The line is cut, and the follower of `old` is promoted.
+async fn change_parts(me: &mut Actor, old: usize, shared: &Shared) -> Checked {
+    let (scene, new) = (Rc::clone(&me.scene), 1 - old);
+    outlast(me, |scene| {
+        let shadow = image(scene, new).and_then(|image| image.topic(SHADOW_TRANSACTIONS).cloned());
+        ensure!(shadow.is_some_and(|it| it.overrides.contains_key("region.baselines")), "region {new} has no baseline");
+        Ok(())
+    })
+    .await?;
+    me.sleep_about(2_000).await;
+    // The link fails node by node, so that partitions end at different times.
+    let side = me.pick(&[old, new]);
+    for near in ids(&scene, side) {
+        for far in ids(&scene, 1 - side) {
+            let [near, far] = [near, far].map(|id| scene.node(id).machine.clone());
+            near.link(&far, |link| link.is_cut = true);
+            far.link(&near, |link| link.is_cut = true);
+        }
+        me.sleep_about(1_000).await;
+    }
+    shared.pipeline_side.set(None);
+    if let (Some(offset), Some(log)) = (committed(me, new).await?, read(me, new).await?) {
+        let is_committed = |id: i32| {
+            image(&scene, new).and_then(|it| scene.replica(id, crate::checks::key_of(&it.topic(TOPIC)?.partitions[0])))
+        };
+        let end =
+            ids(&scene, new).into_iter().filter_map(is_committed).map(|it| it.offsets.end).max().unwrap_or(i64::MAX);
+        ensure!(
+            offset <= end,
+            "offset ahead: region {new} has {offset} for a log that ends at {end}, with {} batches",
+            log.len()
+        );
+    }
+    // A packet that was still in flight would rightly count as a sign of life.
+    me.sleep(200).await;
+    shared.is_read_only[new].set(false);
+    fail_over(me, new).await?;
+    shared.pipeline_side.set(Some(new));
+    me.sleep(scene.plan.seconds * 100).await;
+    line(&scene, |link| link.is_cut = false);
+    outlast(me, |scene| {
+        ensure!(role(scene, old).is_some_and(RegionRole::follows), "split: region {old} stays writable");
+        Ok(())
+    })
+    .await?;
+    shared.job_side.set(None);
+    me.sleep(4_000).await;
+    rest(me, shared).await;
+    let (kept, taken) = (whole(me, old).await?, whole(me, new).await?);
+    has_all(&kept, shared, old)?;
+    has_all(&taken, shared, new)?;
+    let generation = image(&scene, new).map_or(0, |image| image.generation());
+    for (at, batch) in taken.iter().filter(|(_, (epoch, _))| generation_of(*epoch) < generation) {
+        ensure!(
+            kept.get(at) == Some(batch),
+            "copy differs: region {new} has {batch:?} at {at:?}, and the other {:?}",
+            kept.get(at)
+        );
+    }
+    go_on(&scene, shared);
+    set(me, old, &[(ROLE, "cutting")], |role| role == RegionRole::Cutting).await?;
+    me.sleep_about(1_000).await;
+    rest(me, shared).await;
+    has_all(&level(me).await?, shared, new)?;
+    let (mut least_lag, mut deadline) = (u64::MAX, me.now().plus_millis(PATIENCE_MS));
+    while let Err(violation) = pipeline::check(me, new).await?.and(pipeline::check(me, old).await?) {
+        let reports = Vec::from_iter(ids(&scene, old).into_iter().flat_map(|id| scene.node(id).region_reports()));
+        // A log that is replicated from scratch, one batch per fetch, can take longer than the timeout.
+        if let Some(report) = reports.iter().find(|report| report.lag_records < least_lag) {
+            (least_lag, deadline) = (report.lag_records, me.now().plus_millis(PATIENCE_MS));
+        }
+        ensure!(me.now() < deadline, "after failback: {violation}; the follower reports {reports:?}");
+        me.sleep(1_000).await;
+    }
+    set(me, old, &[(ROLE, "follower")], |role| role == RegionRole::Follower).await?;
+    shared.acknowledged[old].take();
+    shared.is_read_only[old].set(true);
+    go_on(&scene, shared);
+    Ok(())
+}
+
+/// Promotes the region through the faults, with or without `--force`, and checks its cut.
+async fn fail_over(me: &mut Actor, side: usize) -> Checked {
+    let count = me.pick(&[1, 2]);
+    set(me, side, &[(ROLE, "promoting"), (CUT, CUT_PENDING)][..count], |role| !role.follows()).await?;
+    let was_held = me.scene.is_held.replace(true);
+    pipeline::check(me, side).await??;
+    me.scene.is_held.set(was_held);
+
+    let image = image(&me.scene, side).unwrap_or_default();
+    let outcome = image.region_value(CUT);
+    ensure!(outcome == Some(CUT_CONSISTENT), "no cut: region {side} reports {outcome:?}");
+    Ok(())
+}
+
+/// The value is too large for anything to expire.
+async fn change_retention(me: &mut Actor, side: usize) -> Checked {
+    let value = Some(((1 << 40) + me.rng.below(1_000)).to_string().into());
+    let configs = vec![AlterableConfig { name: "retention.ms".into(), config_operation: 0, value }];
+    let resources = vec![AlterConfigsResource { resource_type: 2, resource_name: TOPIC.into(), configs }];
+    let to = me.pick(&ids(&me.scene, side));
+    me.ask(to, 1, &IncrementalAlterConfigsRequest { resources, validate_only: false }).await.map(drop)
+}
+
+/// Writes to a region whatever its role is, and commits how far that has got.
+async fn write(mut me: Actor, side: usize, shared: Rc<Shared>) -> Checked {
+    for serial in 0_u64.. {
+        me.sleep_about(if shared.is_read_only[side].get() { 500 } else { 80 }).await;
+        if me.scene.is_ending.get() {
+            break;
+        }
+        let index = me.rng.below(PARTITIONS as u64) as i32;
+        let Some(to) = leader(&me.scene, side, index).filter(|_| !shared.is_paused.get()) else { continue };
+        let mut builder = BatchBuilder::new();
+        builder.append(
+            me.scene.world.wall_ms(),
+            None,
+            Some(format!("{side} {serial:0>width$}", width = me.pick(&[1, 2_000])).as_bytes()),
+            &[],
+        );
+        let (batch, was_read_only) = (builder.build(), shared.is_read_only[side].get());
+        let partition_data = vec![PartitionProduceData { index, records: Records::Bytes(&batch), mirror_at: -1 }];
+        let topic_data = vec![TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() }];
+        shared.writing.update(|count| count + 1);
+        if let Some(answer) =
+            me.ask(to, 9, &ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 2_000, topic_data }).await?
+        {
+            let part = answer.read::<ProduceRequest<'_>>(WHO)?.responses[0].partition_responses[0].clone();
+            if part.error_code == 0 {
+                ensure!(
+                    !(was_read_only && shared.is_read_only[side].get()),
+                    "split: region {side} takes a record while it follows"
+                );
+                let crc = iter_batches(&batch).flatten().next().map_or(0, |batch| batch.crc());
+                shared.acknowledged[side].borrow_mut().insert((index, part.base_offset), crc);
+                if index == 0 {
+                    commit(&mut me, side, part.base_offset + 1).await?;
+                }
+            }
+        }
+        shared.writing.update(|count| count - 1);
+    }
+    Ok(())
+}
+
+fn ids(scene: &Scene, side: usize) -> Vec<i32> {
+    scene.ids().into_iter().filter(|id| scene.plan.region_of(*id) == side).collect()
+}
+
+/// Changes both directions of every link between the regions.
+fn line(scene: &Scene, change: impl Fn(&mut engine::io::sim::SimLink)) {
+    for (near, far) in ids(scene, 0).into_iter().flat_map(|near| ids(scene, 1).into_iter().map(move |far| (near, far)))
+    {
+        let [near, far] = [near, far].map(|id| scene.node(id).machine.clone());
+        near.link(&far, &change);
+        far.link(&near, &change);
+    }
+}
+
+/// The newest metadata that a node of the region acts on.
+fn image(scene: &Scene, side: usize) -> Option<Arc<MetadataImage>> {
+    ids(scene, side).into_iter().filter_map(|id| scene.node(id).image().cloned()).max_by_key(|image| image.version())
+}
+
+fn role(scene: &Scene, side: usize) -> Option<RegionRole> {
+    image(scene, side).map(|image| image.region_role())
+}
+
+fn leader(scene: &Scene, side: usize, index: i32) -> Option<i32> {
+    Some(image(scene, side)?.topic(TOPIC)?.partition(index)?.leader).filter(|id| *id >= 0)
+}
+
+/// Sets keys of a region until that is answered, and waits until its role `is_right`.
+async fn set(me: &mut Actor, side: usize, values: &[(&str, &str)], is_right: fn(RegionRole) -> bool) -> Checked {
+    tracing::info!("region {side} gets {values:?}");
+    let config = |(name, value): &(&str, &str)| AlterableConfig {
+        name: name.to_string().into(),
+        config_operation: 0,
+        value: Some(value.to_string().into()),
+    };
+    let resource = AlterConfigsResource {
+        resource_type: 4,
+        resource_name: "".into(),
+        configs: values.iter().map(config).collect(),
+    };
+    let (request, deadline) = (
+        IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false },
+        me.now().plus_millis(PATIENCE_MS),
+    );
+    // An operator's request that is answered late, or twice, is not what is tested here.
+    let was_held = me.scene.is_held.replace(true);
+    while me.scene.deeds.get() > 0 {
+        me.sleep(100).await;
+    }
+    me.until(PATIENCE_MS, |scene| check_whole(scene, side)).await?;
+    loop {
+        let to = me.pick(&ids(&me.scene, side));
+        let answer = me.ask(to, 1, &request).await?;
+        if answer
+            .map(|it| it.read::<IncrementalAlterConfigsRequest<'_>>(WHO).map(|it| it.responses[0].error_code))
+            .transpose()?
+            == Some(0)
+        {
+            break;
+        }
+        ensure!(me.now() < deadline, "stuck: region {side} takes no {values:?}");
+        me.sleep(200).await;
+    }
+    me.scene.is_held.set(was_held);
+    outlast(me, |scene| {
+        ensure!(role(scene, side).is_some_and(is_right), "region {side} is {:?} after {values:?}", role(scene, side));
+        Ok(())
+    })
+    .await
+}
+
+/// Waits for something through the faults. It needs some seconds without them, which they may never leave.
+async fn outlast(me: &mut Actor, check: impl Fn(&Scene) -> Checked) -> Checked {
+    if me.until(10_000, &check).await.is_ok() {
+        return Ok(());
+    }
+    let was_held = me.scene.is_held.replace(true);
+    let checked = me.until(PATIENCE_MS, &check).await;
+    me.scene.is_held.set(was_held);
+    checked
+}
+
+/// Whether all nodes of a region serve, and know the same.
+fn check_whole(scene: &Scene, side: usize) -> Checked {
+    let newest = image(scene, side).unwrap_or_default();
+    for id in ids(scene, side) {
+        ensure!(newest.is_active(id) && scene.node(id).version() == newest.version(), "node {id} does not serve");
+    }
+    Ok(())
+}
+
+/// Ends faults and writes.
+async fn rest(me: &Actor, shared: &Shared) {
+    me.scene.is_held.set(true);
+    shared.is_paused.set(true);
+    while me.scene.deeds.get() + shared.writing.get() > 0 {
+        me.sleep(100).await;
+    }
+    // What the faults have delayed still has its effects.
+    me.sleep(2_000).await;
+}
+
+fn go_on(scene: &Scene, shared: &Shared) {
+    scene.is_held.set(false);
+    shared.is_paused.set(false);
+}
+
+/// Waits until both regions serve the same log.
+async fn level(me: &mut Actor) -> Checked<Log> {
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    loop {
+        let (one, other) = (whole(me, 0).await?, whole(me, 1).await?);
+        if one == other {
+            return Ok(one);
+        }
+        let parts_at = one.iter().zip(&other).find(|(one, other)| one != other);
+        ensure!(
+            me.now() < deadline,
+            "not level: the regions have {} and {} batches, and part at {parts_at:?}",
+            one.len(),
+            other.len()
+        );
+        me.sleep(500).await;
+    }
+}
+
+fn has_all(log: &Log, shared: &Shared, side: usize) -> Checked {
+    for (at, crc) in shared.acknowledged[side].borrow().iter() {
+        ensure!(
+            log.get(at).is_some_and(|(_, found)| found == crc),
+            "lost: what region {side} has acknowledged at {at:?}"
+        );
+    }
+    Ok(())
+}
+
+/// All that a region has, once its replicas are level with each other.
+async fn whole(me: &mut Actor, side: usize) -> Checked<Log> {
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    let is_level = |scene: &Scene| {
+        check_whole(scene, side)?;
+        let image = image(scene, side).unwrap_or_default();
+        ensure!(image.topic(TOPIC).is_some(), "region {side} lacks the topic");
+        for state in image.topic(TOPIC).iter().flat_map(|topic| &topic.partitions) {
+            let replicas: Vec<_> =
+                state.replicas.iter().map(|id| scene.replica(*id, crate::checks::key_of(state))).collect();
+            let ends: Vec<_> =
+                replicas.iter().flat_map(|it| [it.map(|it| it.offsets.end), it.map(|it| it.high_watermark)]).collect();
+            ensure!(
+                ends.iter().all(|end| end.is_some() && *end == ends[0]),
+                "region {side} has {state:?} with {replicas:?}"
+            );
+        }
+        Ok(())
+    };
+    loop {
+        me.until(PATIENCE_MS, is_level).await?;
+        if let Some(log) = read(me, side).await? {
+            return Ok(log);
+        }
+        ensure!(me.now() < deadline, "stuck: region {side} cannot be read");
+        me.sleep(200).await;
+    }
+}
+
+/// What a region's leaders serve; `None` after an error.
+async fn read(me: &mut Actor, side: usize) -> Checked<Option<Log>> {
+    let mut log = Log::new();
+    for partition in 0..PARTITIONS {
+        let mut fetch_offset = 0;
+        loop {
+            let Some(to) = leader(&me.scene, side, partition) else { return Ok(None) };
+            let partitions =
+                vec![FetchPartition { partition, fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() }];
+            let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
+            let Some(answer) = me.ask(to, 12, &FetchRequest { topics, ..Default::default() }).await? else {
+                return Ok(None);
+            };
+            let part = &answer.read::<FetchRequest<'_>>(WHO)?.responses[0].partitions[0];
+            if part.error_code != 0 {
+                return Ok(None);
+            }
+            for batch in iter_batches(part.records.bytes().unwrap_or_default()) {
+                let batch = batch?;
+                ensure!(
+                    batch.base_offset() == fetch_offset,
+                    "gap: region {side} has {} for {fetch_offset}",
+                    batch.base_offset()
+                );
+                log.insert((partition, fetch_offset), (batch.leader_epoch(), batch.crc()));
+                fetch_offset = batch.next_offset();
+            }
+            if fetch_offset >= part.high_watermark {
+                break;
+            }
+        }
+    }
+    Ok(Some(log))
+}
+
+async fn find_coordinator(me: &mut Actor, side: usize, key: &str, key_type: i8) -> Checked<Option<i32>> {
+    let to = me.pick(&ids(&me.scene, side));
+    let Some(answer) =
+        me.ask(to, 3, &FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() }).await?
+    else {
+        return Ok(None);
+    };
+    let found = answer.read::<FindCoordinatorRequest<'_>>(WHO)?;
+    Ok((found.error_code == 0).then_some(found.node_id))
+}
+
+async fn commit(me: &mut Actor, side: usize, committed_offset: i64) -> Checked {
+    let Some(to) = find_coordinator(me, side, GROUP, 0).await? else { return Ok(()) };
+    let partitions = vec![OffsetCommitRequestPartition { committed_offset, ..Default::default() }];
+    let topics = vec![OffsetCommitRequestTopic { name: TOPIC.into(), partitions, ..Default::default() }];
+    me.ask(to, 8, &OffsetCommitRequest { group_id: GROUP.into(), topics, ..Default::default() }).await.map(drop)
+}
+
+/// The group's offset in a region, if its coordinator says it.
+async fn committed(me: &mut Actor, side: usize) -> Checked<Option<i64>> {
+    let Some(to) = find_coordinator(me, side, GROUP, 0).await? else { return Ok(None) };
+    let topics = Some(vec![OffsetFetchRequestTopic { name: TOPIC.into(), partition_indexes: vec![0] }]);
+    let Some(answer) =
+        me.ask(to, 7, &OffsetFetchRequest { group_id: GROUP.into(), topics, ..Default::default() }).await?
+    else {
+        return Ok(None);
+    };
+    let answer = answer.read::<OffsetFetchRequest<'_>>(WHO)?;
+    let part = answer.topics.first().and_then(|topic| topic.partitions.first());
+    Ok(part.filter(|part| answer.error_code == 0 && part.error_code == 0).map(|part| part.committed_offset))
+}

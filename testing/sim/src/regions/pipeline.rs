@@ -1,0 +1,315 @@
+//! Three exactly-once jobs that never pause, and the check of a failover's cut. Two jobs share their output partitions, and the third
+//! consumes one of those. Each also writes its input offset to a compacted topic.
+//!
+//! ```text
+//! 0 ─ a ─► 2 and 3        1 ─ b ─► 2 and 3        2 ─ c ─► 4 and 5
+//! ```
+
+use super::{Shared, WHO, find_coordinator, image};
+use crate::actor::{Actor, PATIENCE_MS};
+use crate::checks::{Checked, ensure};
+use protocol::Records;
+use protocol::batch::{BatchBuilder, Limits, Marker, iter_batches};
+use protocol::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
+use protocol::messages::fetch::{FetchPartition, FetchTopic};
+use protocol::messages::offset_fetch::OffsetFetchRequestTopic;
+use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
+use protocol::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+use protocol::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, FetchRequest, InitProducerIdRequest,
+    OffsetFetchRequest, ProduceRequest, TxnOffsetCommitRequest,
+};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+pub(super) const STREAM: &str = "stream";
+pub(super) const STREAM_PARTITIONS: i32 = 6;
+pub(super) const STATE: &str = "state";
+pub(super) const JOBS: [Job; 3] = [
+    Job { id: "a", input: 0, outputs: [2, 3] },
+    Job { id: "b", input: 1, outputs: [2, 3] },
+    Job { id: "c", input: 2, outputs: [4, 5] },
+];
+/// The state is padded, so that its segments roll and are compacted.
+const STATE_BYTES: usize = 3_000;
+
+#[derive(Clone, Copy)]
+pub(super) struct Job {
+    /// Its group id, transactional id and record key.
+    pub(super) id: &'static str,
+    input: i32,
+    outputs: [i32; 2],
+}
+
+struct Record {
+    offset: i64,
+    key: String,
+    value: String,
+}
+
+/// A job's producer, until its first error.
+struct Session {
+    job: Job,
+    side: usize,
+    /// Of its transactions and of its group.
+    coordinators: (i32, i32),
+    producer: (i64, i16),
+    sequence: i32,
+    /// It uses transaction protocol 2.
+    bumps: bool,
+    position: i64,
+}
+
+pub(super) async fn run(mut me: Actor, job: Job, shared: Rc<Shared>) -> Checked {
+    let mut session: Option<Session> = None;
+    while !me.scene.is_ending.get() {
+        me.sleep_about(200).await;
+        let Some(side) = shared.pipeline_side.get().filter(|_| !shared.is_paused.get()) else {
+            session = None;
+            continue;
+        };
+        shared.writing.update(|count| count + 1);
+        session = match session.filter(|it| it.side == side) {
+            Some(session) => session.transact(&mut me).await?,
+            None => Session::begin(&mut me, job, side).await?,
+        };
+        shared.writing.update(|count| count - 1);
+    }
+    Ok(())
+}
+
+/// Checks a region in which no job is running. `Ok(Err(_))` is a violation that replication may still fix.
+pub(super) async fn check(me: &mut Actor, side: usize) -> Checked<Checked> {
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    for job in JOBS {
+        loop {
+            let mut logs = Vec::new();
+            for at in [(STREAM, job.input), (STREAM, job.outputs[0]), (STREAM, job.outputs[1]), (STATE, 0)] {
+                logs.extend(read_all(me, side, at).await?);
+            }
+            if let (Some(position), Ok(logs)) = (position(me, side, job).await?, logs.try_into()) {
+                match check_job(job, position, &logs) {
+                    Ok(()) => break,
+                    violation => return Ok(violation),
+                }
+            }
+            ensure!(
+                me.now() < deadline,
+                "stuck: job {} is unreadable or has an open transaction in region {side}",
+                job.id
+            );
+            me.sleep(300).await;
+        }
+    }
+    Ok(Ok(()))
+}
+
+fn check_job(Job { id, .. }: Job, position: i64, [input, one, other, state]: &[Vec<Record>; 4]) -> Checked {
+    let [one, other, state] = [one, other, state].map(|log| {
+        log.iter()
+            .filter(|record| record.key == id)
+            .flat_map(|record| record.value.split_whitespace())
+            .collect::<Vec<_>>()
+    });
+    ensure!(one == other, "torn: job {id} has {} results in one partition and {} in the other", one.len(), other.len());
+
+    let consumed = input.iter().filter(|record| record.offset < position);
+    let consumed: Vec<_> = consumed.flat_map(|record| record.value.split_whitespace()).collect();
+    ensure!(
+        consumed == one,
+        "not exactly once: job {id} has {} results for {} inputs below offset {position}",
+        one.len(),
+        consumed.len()
+    );
+
+    let stored = state.last().copied().unwrap_or("0");
+    ensure!(stored == position.to_string(), "state differs: job {id} has stored {stored} at offset {position}");
+    Ok(())
+}
+
+impl Session {
+    async fn begin(me: &mut Actor, job: Job, side: usize) -> Checked<Option<Session>> {
+        let found = find_coordinator(me, side, job.id, 1).await?.zip(find_coordinator(me, side, job.id, 0).await?);
+        let Some(coordinators) = found else { return Ok(None) };
+        let init = InitProducerIdRequest {
+            transactional_id: Some(job.id.into()),
+            transaction_timeout_ms: 5_000,
+            ..Default::default()
+        };
+        let Some(answer) = me.ask(coordinators.0, 2, &init).await? else { return Ok(None) };
+        let response = answer.read::<InitProducerIdRequest<'_>>(WHO)?;
+
+        let (producer, bumps) = ((response.producer_id, response.producer_epoch), me.rng.coin());
+        let position = position(me, side, job).await?.filter(|_| response.error_code == 0);
+        Ok(position.map(|position| Session { job, side, coordinators, producer, sequence: 0, bumps, position }))
+    }
+
+    async fn transact(mut self, me: &mut Actor) -> Checked<Option<Session>> {
+        let Session { job: Job { id, input, outputs }, side, producer: (producer_id, producer_epoch), .. } = self;
+        if JOBS.iter().all(|job| !job.outputs.contains(&input)) {
+            let value = me.rng.next_u64().to_string();
+            produce(me, side, (STREAM, input), None, &value).await?;
+        }
+        let Some((records, next, _)) = read(me, side, (STREAM, input), self.position).await? else { return Ok(None) };
+        if records.is_empty() {
+            self.position = next;
+            return Ok(Some(self));
+        } else if !self.bumps && !self.add_partitions(me).await? {
+            return Ok(None);
+        }
+
+        let output = records.iter().map(|record| &*record.value).collect::<Vec<_>>().join(" ");
+        let state = format!("{next:STATE_BYTES$}");
+        for (at, value) in [((STREAM, outputs[0]), &output), ((STREAM, outputs[1]), &output), ((STATE, 0), &state)] {
+            if !produce(me, side, at, Some(&self), value).await? {
+                return Ok(None);
+            }
+        }
+        let partitions = vec![TxnOffsetCommitRequestPartition {
+            partition_index: input,
+            committed_offset: next,
+            ..Default::default()
+        }];
+        let topics = vec![TxnOffsetCommitRequestTopic { name: STREAM.into(), partitions }];
+        let commit = TxnOffsetCommitRequest {
+            transactional_id: id.into(),
+            group_id: id.into(),
+            producer_id,
+            producer_epoch,
+            topics,
+            ..Default::default()
+        };
+        let version = if self.bumps { 5 } else { 3 };
+        let Some(answer) = me.ask(self.coordinators.1, version, &commit).await? else { return Ok(None) };
+        if answer.read::<TxnOffsetCommitRequest<'_>>(WHO)?.topics[0].partitions[0].error_code != 0 {
+            return Ok(None);
+        }
+
+        me.sleep_about(30).await;
+        let committed = me.rng.below(4) > 0;
+        let end = EndTxnRequest { transactional_id: id.into(), producer_id, producer_epoch, committed };
+        let Some(answer) = me.ask(self.coordinators.0, version, &end).await? else { return Ok(None) };
+        let ended = answer.read::<EndTxnRequest<'_>>(WHO)?;
+        if self.bumps {
+            self.producer = (ended.producer_id, ended.producer_epoch);
+        } else {
+            self.sequence += 1;
+        }
+        self.position = if committed { next } else { self.position };
+        Ok((ended.error_code == 0).then_some(self))
+    }
+
+    /// False unless all were added. A write could otherwise join the last transaction, where its marker is still to come.
+    async fn add_partitions(&self, me: &mut Actor) -> Checked<bool> {
+        let (id, (producer_id, producer_epoch)) = (self.job.id, self.producer);
+        let topics = [(STREAM, self.job.outputs.to_vec()), (STATE, vec![0])];
+        let add = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: id.into(),
+            v3_and_below_producer_id: producer_id,
+            v3_and_below_producer_epoch: producer_epoch,
+            v3_and_below_topics: topics
+                .map(|(name, partitions)| AddPartitionsToTxnTopic { name: name.into(), partitions })
+                .into(),
+            ..Default::default()
+        };
+        let Some(answer) = me.ask(self.coordinators.0, 3, &add).await? else { return Ok(false) };
+        let results = answer.read::<AddPartitionsToTxnRequest<'_>>(WHO)?.results_by_topic_v3_and_below;
+        let are_added = results.iter().flat_map(|it| &it.results_by_partition).all(|it| it.partition_error_code == 0);
+
+        let add =
+            AddOffsetsToTxnRequest { transactional_id: id.into(), producer_id, producer_epoch, group_id: id.into() };
+        let Some(answer) = me.ask(self.coordinators.0, 3, &add).await? else { return Ok(false) };
+        Ok(are_added && answer.read::<AddOffsetsToTxnRequest<'_>>(WHO)?.error_code == 0)
+    }
+}
+
+fn leader(me: &Actor, side: usize, (topic, index): (&str, i32)) -> Option<i32> {
+    Some(image(&me.scene, side)?.topic(topic)?.partition(index)?.leader).filter(|id| *id >= 0)
+}
+
+async fn produce(
+    me: &mut Actor,
+    side: usize,
+    at: (&str, i32),
+    session: Option<&Session>,
+    value: &str,
+) -> Checked<bool> {
+    let (Some(to), id) = (leader(me, side, at), session.map(|it| it.job.id)) else { return Ok(false) };
+    let mut builder = session.map_or_else(BatchBuilder::new, |it| {
+        BatchBuilder::new().producer(it.producer.0, it.producer.1, it.sequence).transactional()
+    });
+    builder.append(me.scene.world.wall_ms(), id.map(str::as_bytes), Some(value.as_bytes()), &[]);
+    let batch = builder.build();
+    let partition_data = vec![PartitionProduceData { index: at.1, records: Records::Bytes(&batch), mirror_at: -1 }];
+    let topic_data = vec![TopicProduceData { name: at.0.into(), partition_data, ..Default::default() }];
+    let request = ProduceRequest { transactional_id: id.map(Into::into), acks: -1, timeout_ms: 2_000, topic_data };
+    let version = if session.is_some_and(|it| it.bumps) { 12 } else { 9 };
+    let Some(answer) = me.ask(to, version, &request).await? else { return Ok(false) };
+    Ok(answer.read::<ProduceRequest<'_>>(WHO)?.responses[0].partition_responses[0].error_code == 0)
+}
+
+/// The job's stable offset, or 0.
+async fn position(me: &mut Actor, side: usize, job: Job) -> Checked<Option<i64>> {
+    let Some(to) = find_coordinator(me, side, job.id, 0).await? else { return Ok(None) };
+    // A deposed coordinator would return an old offset. A real consumer joins its group first.
+    let home = image(&me.scene, side)
+        .and_then(|image| Some(broker::metadata::Coordinated::Groups.home(&image, job.id)?.leader));
+    let topics = Some(vec![OffsetFetchRequestTopic { name: STREAM.into(), partition_indexes: vec![job.input] }]);
+    let request = OffsetFetchRequest { group_id: job.id.into(), topics, require_stable: true, ..Default::default() };
+    let Some(answer) = me.ask(to, 7, &request).await?.filter(|_| home == Some(to)) else { return Ok(None) };
+    let response = answer.read::<OffsetFetchRequest<'_>>(WHO)?;
+    let found = response.topics.first().and_then(|topic| topic.partitions.first());
+    Ok(found.filter(|it| response.error_code == 0 && it.error_code == 0).map(|it| it.committed_offset.max(0)))
+}
+
+/// `None` after an error, or while a transaction is open.
+async fn read_all(me: &mut Actor, side: usize, at: (&str, i32)) -> Checked<Option<Vec<Record>>> {
+    let (mut all, mut offset) = (Vec::new(), 0);
+    while let Some((records, next, end)) = read(me, side, at, offset).await? {
+        all.extend(records);
+        if next >= end {
+            return Ok(Some(all));
+        } else if std::mem::replace(&mut offset, next) == next {
+            break;
+        }
+    }
+    Ok(None)
+}
+
+/// One read_committed fetch, filtered as the Java consumer does: the records, the next offset, and the leader's log end.
+async fn read(
+    me: &mut Actor,
+    side: usize,
+    at: (&str, i32),
+    mut offset: i64,
+) -> Checked<Option<(Vec<Record>, i64, i64)>> {
+    let Some(to) = leader(me, side, at) else { return Ok(None) };
+    let partition_max_bytes = me.pick(&[1 << 10, 1 << 20]);
+    let partitions =
+        vec![FetchPartition { partition: at.1, fetch_offset: offset, partition_max_bytes, ..Default::default() }];
+    let topics = vec![FetchTopic { topic: at.0.into(), partitions, ..Default::default() }];
+    let Some(answer) = me.ask(to, 12, &FetchRequest { isolation_level: 1, topics, ..Default::default() }).await? else {
+        return Ok(None);
+    };
+    let part = &answer.read::<FetchRequest<'_>>(WHO)?.responses[0].partitions[0];
+
+    let mut aborted = part.aborted_transactions.clone().unwrap_or_default();
+    let (mut skipped, mut records) = (BTreeSet::new(), Vec::new());
+    for batch in iter_batches(part.records.bytes().unwrap_or_default()).map_while(Result::ok) {
+        offset = batch.next_offset();
+        skipped.extend(aborted.extract_if(.., |it| it.first_offset < offset).map(|it| it.producer_id));
+        if Marker::of(&batch).is_some_and(|marker| !marker.is_commit) {
+            skipped.remove(&batch.producer_id());
+        } else if !batch.is_control() && !skipped.contains(&batch.producer_id()) {
+            for record in batch.records(&Limits::default())?.iter() {
+                let record = record?;
+                let [key, value] =
+                    [record.key, record.value].map(|it| String::from_utf8_lossy(it.unwrap_or_default()).into());
+                records.push(Record { offset: batch.base_offset(), key, value });
+            }
+        }
+    }
+    let key = image(&me.scene, side).and_then(|image| Some(crate::checks::key_of(image.topic(at.0)?.partition(at.1)?)));
+    let replica = key.and_then(|key| me.scene.replica(to, key)).filter(|_| part.error_code == 0);
+    Ok(replica.map(|replica| (records, offset, replica.offsets.end)))
+}

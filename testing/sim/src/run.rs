@@ -1,0 +1,187 @@
+//! The loop: nodes and scripts take turns, and time passes when all of them wait.
+
+use crate::actor::{Actor, Task};
+use crate::checks::{Checked, Violation, ensure, key_of};
+use crate::faults::single_node;
+use crate::node::{Ended, Step};
+use crate::plan::{Plan, pick};
+use crate::scene::Scene;
+use crate::{regions, story};
+use engine::time::Mono;
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+use tracing_subscriber::fmt::format::Writer;
+
+/// Milliseconds between two looks at all replicas.
+const INSPECT_MS: u64 = 50;
+/// Turns of a node within a virtual second before it counts as spinning.
+const TURNS_MAX: u64 = 20_000;
+
+/// The same for a single node, whose clients send far more.
+const SINGLE_TURNS_MAX: u64 = 1_000_000;
+
+/// What a run did.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    /// Virtual time that passed.
+    pub time: Duration,
+    /// Kills, those during a start included.
+    pub kills: u64,
+    /// Power cuts, those during a start included.
+    pub power_cuts: u64,
+    /// Kills and power cuts before the node served again.
+    pub crashes_at_start: u64,
+    /// Clean restarts.
+    pub restarts: u64,
+    /// Requests of clients that were answered.
+    pub answers: u64,
+    /// Batches acknowledged.
+    pub acknowledged: u64,
+    /// Batches read and checked.
+    pub read: u64,
+    /// Faults by kind.
+    pub faults: BTreeMap<String, u64>,
+    /// Hash over everything that happened.
+    pub trace: u64,
+}
+
+/// A violation, and when it showed.
+#[derive(Debug, thiserror::Error)]
+#[error("seed {seed} at {at:.3?}: {violation}")]
+pub struct Finding {
+    /// The run's seed.
+    pub seed: u64,
+    /// Virtual time.
+    pub at: Duration,
+    /// What was wrong.
+    pub violation: Violation,
+}
+
+thread_local! {
+    /// The time and the node that acts, 0 for a script.
+    static ACTING: Cell<(Mono, i32)> = const { Cell::new((Mono(0), 0)) };
+}
+
+/// From now on the process prints what nodes log and what is done to them, with virtual times.
+pub fn print_events() {
+    let stamp: fn(&mut Writer<'_>) -> fmt::Result = |w| {
+        let (now, id) = ACTING.get();
+        write!(w, "{:8.4} [{id}]", Duration::from_nanos(now.0).as_secs_f64())
+    };
+    tracing_subscriber::fmt().with_timer(stamp).with_target(false).with_ansi(false).init();
+}
+
+/// Runs a plan to its end. `tell` gets a line whenever a process ends.
+pub fn simulate(plan: &Plan, tell: &mut dyn FnMut(&str)) -> Result<Summary, Box<Finding>> {
+    let features = plan.features.iter().copied().filter(|it| it.applies_to(plan.nodes)).collect();
+    let plan = &Plan { features, ..plan.clone() };
+    let scene = Rc::new(Scene::new(plan));
+    if plan.far_nodes > 0 {
+        Actor::spawn(&scene, "the story", regions::tell);
+    } else {
+        Actor::spawn(&scene, "the story", story::tell);
+    }
+    let outcome = play(&scene, tell);
+    let time = Duration::from_nanos(scene.world.now().0);
+    if let Err(error) = outcome {
+        let violation = error.downcast().map_or_else(|other| Violation::Invariant(other.to_string()), |it| *it);
+        return Err(Box::new(Finding { seed: plan.seed, at: time, violation }));
+    }
+
+    let mut summary = Summary { time, trace: scene.world.trace(), ..scene.summary.take() };
+    for (chance, count) in scene.nodes.borrow().iter().flat_map(|node| node.machine.struck()) {
+        *summary.faults.entry(format!("{chance:?}")).or_default() += count;
+    }
+    scene.gateways.count(&mut summary.faults);
+    Ok(summary)
+}
+
+/// With coarse steps a turn has several completions, as on a busy machine, and a run takes fewer turns.
+pub(crate) fn step_ns(plan: &Plan) -> u64 {
+    let steps_ms: &[u64] = if plan.is_single() { &[0, 0, 1] } else { &[0, 1, 2, 3, 4, 5] };
+    (pick(&mut plan.rng("steps"), steps_ms) * 1_000_000).max(1)
+}
+
+pub(crate) fn play(scene: &Scene, tell: &mut dyn FnMut(&str)) -> Checked {
+    let (mut tasks, mut inspect_at, mut second) = (scene.spawned.take(), Mono(0), (Mono(0), vec![0; scene.plan.nodes]));
+    let step_ns = step_ns(&scene.plan);
+    let turns_max = if scene.plan.is_single() { SINGLE_TURNS_MAX } else { TURNS_MAX };
+    let end = scene.plan.is_garbled.then(|| Mono(0).plus_millis(scene.plan.seconds * 1_000));
+    while !tasks.is_empty() && end.is_none_or(|end| scene.world.now() < end) {
+        let (now, mut ran, mut last_end) = (scene.world.now(), false, None);
+        if now >= second.0 {
+            second = (now.plus_millis(1_000), scene.nodes.borrow().iter().map(|node| node.turns).collect());
+        }
+        for (node, before) in scene.nodes.borrow_mut().iter_mut().zip(&second.1) {
+            ACTING.set((now, node.id));
+            node.is_troubled |= scene.plan.is_garbled;
+            match node.step(now)? {
+                Step::Idle => continue,
+                Step::Ran => {}
+                Step::Ended(ended) => {
+                    tell(&format!("{now:?} node {} ended: {ended:?}", node.id));
+                    let summary = &mut *scene.summary.borrow_mut();
+                    summary.crashes_at_start += u64::from(ended >= Ended::Killed && !node.has_served);
+                    match ended {
+                        Ended::Cleanly | Ended::Failed => summary.restarts += 1,
+                        Ended::Killed => summary.kills += 1,
+                        Ended::PowerCut => summary.power_cuts += 1,
+                    }
+                    last_end = Some(ended);
+                }
+            }
+            ran = true;
+            // The truth is that of one cluster.
+            if scene.plan.far_nodes == 0 {
+                promised(scene, scene.truth.borrow_mut().observe(node))?;
+            }
+            ensure!(node.turns - before < turns_max, "spinning: node {}", node.id);
+        }
+        ACTING.set((now, 0));
+        if let Some(ended) = last_end.filter(|_| scene.plan.is_single()) {
+            single_node::while_down(scene, ended)?;
+        }
+        ran |= resume(scene, &mut tasks)?;
+        if now >= inspect_at && !scene.plan.is_garbled {
+            inspect_at = now.plus_millis(INSPECT_MS);
+            scene.image().topics().flat_map(|topic| &topic.partitions).try_for_each(|it| scene.inspect(key_of(it)))?;
+        }
+        if !ran {
+            let nodes = scene.nodes.borrow();
+            let due = tasks.iter().map(|task| task.wait.get().0).chain(nodes.iter().map(|node| node.due(now)));
+            let next = due.chain(scene.world.next_time()).fold(scene.gateways.due(), Mono::min);
+            scene.world.advance_to(next.max(Mono(now.0 + step_ns)));
+        }
+    }
+    Ok(())
+}
+
+/// Goes on with the scripts whose wait is over; true if there was one.
+fn resume(scene: &Scene, tasks: &mut Vec<Task>) -> Checked<bool> {
+    let (now, mut touched, mut ran) = (scene.world.now(), scene.world.take_touched(), false);
+    scene.gateways.turn(&mut touched)?;
+    for at in (0..tasks.len()).rev() {
+        let (until, conn) = tasks[at].wait.get();
+        if until > now && conn.is_none_or(|conn| !touched.contains(&conn)) {
+            continue;
+        }
+        ran = true;
+        let poll = tasks[at].script.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        tasks.append(&mut scene.spawned.borrow_mut());
+        if let Poll::Ready(outcome) = poll {
+            promised(scene, outcome)?;
+            let name = tasks.remove(at).name;
+            scene.running.borrow_mut().retain(|other| *other != name);
+        }
+    }
+    Ok(ran)
+}
+
+/// A broken promise counts only among nodes that hear each other right.
+fn promised(scene: &Scene, checked: Checked) -> Checked {
+    if scene.plan.is_garbled { Ok(()) } else { checked }
+}

@@ -1,0 +1,6 @@
+//! Scripted runs for cases that seeds seldom draw.
+
+mod idle;
+mod repair;
+mod replica;
+mod wan;

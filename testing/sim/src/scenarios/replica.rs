@@ -1,0 +1,296 @@
+//! Scripted faults that need exact timing or an operator's steps, which seeds seldom draw. Node 1 leads partition `t0-0`.
+
+use super::repair::{create, play, play_with, produce, stop};
+use crate::actor::{Actor, PATIENCE_MS};
+use crate::checks::{Checked, ensure};
+use crate::cluster::process::NEVER;
+use crate::faults::disasters::blackout;
+use crate::faults::sickness::{Sickness, switch, write_everywhere};
+use crate::faults::unlinking::files_of;
+use crate::scene::Scene;
+use broker::metadata::PartitionImage;
+use broker::partition::ReplicaState;
+use protocol::messages::ElectLeadersRequest;
+use protocol::messages::alter_partition_reassignments::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
+use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
+use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use protocol::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+
+/// Records of 900 bytes, which fill several segments.
+const END: i64 = 30;
+
+#[test]
+fn a_forwarded_change_is_applied_before_the_response_although_the_controller_dies() {
+    play(async |mut me| {
+        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        let controller = me.scene.image().controller_id().ok_or("no controller")?;
+        let broker = controller % 3 + 1;
+        let [near, far] = [controller, broker].map(|id| me.scene.node(id).machine.clone());
+        for (from, to) in [(&near, &far), (&far, &near)] {
+            from.link(to, |link| link.latency_ns = 100_000_000..100_000_001);
+        }
+
+        let topic =
+            CreatableTopic { name: "t0".into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
+        me.request_ms = PATIENCE_MS;
+        me.send(broker, 7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, validate_only: false });
+        until_exactly(&me, |scene| scene.image().topic("t0").is_some()).await?;
+        // The response has reached the broker by then, and the commit has not.
+        me.sleep(130).await;
+        let has_topic = |me: &Actor| me.scene.node(broker).image().is_some_and(|image| image.topic("t0").is_some());
+        ensure!(!has_topic(&me), "the commit arrives too early for this test");
+        crash(&me, controller);
+
+        let response = me.receive().await?.ok_or("no response")?;
+        let code = response.read::<CreateTopicsRequest<'_>>("a test")?.topics[0].error_code;
+        ensure!(code == 0 && has_topic(&me), "the broker responds with {code} before it has the topic");
+        Ok(())
+    });
+}
+
+#[test]
+fn repairs_do_not_use_up_the_replication_throttle() {
+    play(async |mut me| {
+        fill(&mut me, &[1, 2], &[("leader.replication.throttled.replicas", "*")]).await?;
+        let (name, value) = ("leader.replication.throttled.rate".into(), Some("1000".into()));
+        let configs = vec![AlterableConfig { name, config_operation: 0, value }];
+        let resources = vec![AlterConfigsResource { resource_type: 4, resource_name: "1".into(), configs }];
+        me.ask(1, 1, &IncrementalAlterConfigsRequest { resources, validate_only: false }).await?;
+        stop(&me, 2).await?;
+        produce(&mut me, END, 0, Some(b"missed")).await?;
+
+        let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
+        let topics = vec![FetchTopic { topic_id: me.scene.partitions()[0].topic, partitions, ..Default::default() }];
+        let repair = FetchRequest { replica_id: -7_001, topics, ..Default::default() };
+        // Charged to the throttle, these would hold the follower back for minutes.
+        for _ in 0..200 {
+            let response = me.ask(1, 13, &repair).await?.ok_or("no response")?;
+            let records = &response.read::<FetchRequest<'_>>("a test")?.responses[0].partitions[0].records;
+            ensure!(records.bytes().is_some_and(|bytes| !bytes.is_empty()), "a repair gets no records");
+        }
+        start(&me, 2);
+        me.until(PATIENCE_MS, Scene::check_whole).await
+    });
+}
+
+#[test]
+fn a_salvage_waits_until_its_epoch_is_durable() {
+    play(async |mut me| {
+        damage_last_replica_in_sync(&mut me).await?;
+        // A directory in the place of the temporary file makes the write fail.
+        let machine = me.scene.node(1).machine.clone();
+        let obstacles = [0, 1, 2].map(|shard| format!("/data/.ringlog/high-watermarks-{shard}.rtmp"));
+        obstacles.iter().try_for_each(|path| machine.write_file(format!("{path}/file"), b""))?;
+        start(&me, 1);
+        until_exactly(&me, |scene| replica(scene, 1).is_some_and(|it| it.leads)).await?;
+        me.sleep(20_000).await;
+        ensure!(replica(&me.scene, 1).is_some_and(|it| it.leads && !it.is_well), "the salvage has not waited");
+
+        for (shard, path) in obstacles.iter().enumerate() {
+            machine.link_folder(path, format!("/elsewhere/{shard}"))?;
+            machine.remove_file(path)?;
+        }
+        until_exactly(&me, |scene| replica(scene, 1).is_some_and(|it| it.leads && it.is_well)).await
+    });
+}
+
+#[test]
+fn a_partial_copy_does_not_lead_while_its_source_is_down() {
+    play(async |mut me| {
+        damage_last_replica_in_sync(&mut me).await?;
+        start(&me, 1);
+        until_exactly(&me, |scene| replica(scene, 1).is_some_and(|it| it.leads && it.is_well)).await?;
+        me.scene.node(2).cluster_settings()?.replica_fetch_max_bytes = 1;
+        start(&me, 2);
+        until_exactly(&me, |scene| replica(scene, 2).is_some_and(|it| (10..END).contains(&it.offsets.end))).await?;
+        crash(&me, 1);
+
+        for _ in ["before a restart", "after it"] {
+            me.sleep(15_000).await;
+            ensure!(state(&me.scene).leader < 0, "a partial copy leads");
+            stop(&me, 2).await?;
+            start(&me, 2);
+        }
+        start(&me, 1);
+        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        ensure!(replica(&me.scene, 2).is_some_and(|it| it.offsets.end == END), "records are lost");
+        Ok(())
+    });
+}
+
+#[test]
+fn only_a_verified_reassignment_deletes_a_replica() {
+    // A cancellation, a new plan without node 2, and a shrink after a plan that completes with it.
+    for plans in [&[None][..], &[Some(vec![1])], &[Some(vec![1, 2]), Some(vec![1])]].map(<[_]>::to_vec) {
+        play(async |mut me| {
+            fill(&mut me, &[1], &[]).await?;
+            stop(&me, 3).await?;
+            reassign(&mut me, Some(vec![1, 2, 3])).await?;
+            until_exactly(&me, |scene| state(scene).isr.contains(&2)).await?;
+
+            let is_verified = plans.len() > 1;
+            for plan in plans {
+                reassign(&mut me, plan.clone()).await?;
+                let target = plan.unwrap_or(vec![1]);
+                until_exactly(&me, |scene| state(scene).replicas == target).await?;
+                me.sleep(2_000).await;
+            }
+            ensure!(replica(&me.scene, 2).is_none(), "node 2 still has its replica");
+            ensure!(has_file(&me.scene, 2, "-stray/") != is_verified, "wrong fate of node 2's log: {is_verified}");
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_restart_removes_the_markers_of_deleted_logs_but_not_of_lost_ones() {
+    play(async |mut me| {
+        // A log has no directory before its first record.
+        create(&mut me, &[1, 2], &[]).await?;
+        stop(&me, 2).await?;
+        let [deleted, lost] = [[9; 16], me.scene.partitions()[0].topic.0]
+            .map(|topic| format!("/data/.ringlog/new-segment-{:032x}-0-0", u128::from_be_bytes(topic)));
+        for marker in [&deleted, &lost] {
+            me.scene.node(2).machine.write_file(marker, b"")?;
+        }
+
+        start(&me, 2);
+        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        ensure!(!has_file(&me.scene, 2, &deleted), "the marker of a deleted log stays");
+        ensure!(has_file(&me.scene, 2, &lost), "a second restart would not know of the loss");
+        Ok(())
+    });
+}
+
+#[test]
+fn a_log_without_a_checkpoint_gets_its_oldest_segment_back() {
+    play_with(
+        |limits| limits.checkpoint_ms = 600_000,
+        async |mut me| {
+            fill(&mut me, &[1, 2], &[]).await?;
+            blackout(&me).await?;
+            let machine = me.scene.node(1).machine.clone();
+            machine.remove_file(&files_of(&machine, "t0-0")[0])?;
+            me.scene.node(1).note_data_loss();
+            restart_all(&me).await?;
+
+            me.sleep(3_000).await;
+            let starts = [1, 2].map(|id| me.scene.replica(id, me.scene.partitions()[0]).map(|it| it.offsets.start));
+            ensure!(starts == [Some(0); 2], "the logs start at {starts:?}");
+            Ok(())
+        },
+    );
+}
+
+#[test]
+fn an_unreachable_node_that_is_elected_after_a_power_cut_steps_aside() {
+    play(async |mut me| {
+        fill(&mut me, &[1, 2, 3], &[("min.insync.replicas", "2")]).await?;
+        blackout(&me).await?;
+        switch(&me, 1, Sickness::Unreachable, true);
+        (1..=3).for_each(|id| start(&me, id));
+        write_everywhere(&mut me, 1, 15_000, 1_000, "a power cut and a firewall").await
+    });
+}
+
+#[test]
+fn an_unreachable_node_that_is_elected_again_steps_aside_again() {
+    play(async |mut me| {
+        fill(&mut me, &[1, 2, 3], &[("min.insync.replicas", "2")]).await?;
+        switch(&me, 1, Sickness::Unreachable, true);
+        write_everywhere(&mut me, 1, 10_000, 1_000, "a firewall").await?;
+        me.sleep(2_000).await;
+
+        let before = state(&me.scene).leader_epoch;
+        let request = ElectLeadersRequest { topic_partitions: None, timeout_ms: 2_000, ..Default::default() };
+        me.ask(1, 2, &request).await?;
+        ensure!(state(&me.scene).leader_epoch > before, "there was no election");
+        write_everywhere(&mut me, 1, 10_000, 1_000, "a preferred election and a firewall").await
+    });
+}
+
+#[test]
+fn the_active_controller_gives_up_its_partitions_when_it_cannot_connect_to_its_peers() {
+    play(async |mut me| {
+        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        let mute = me.scene.image().controller_id().ok_or("no controller")?;
+        create(&mut me, &[mute, mute % 3 + 1], &[]).await?;
+        switch(&me, mute, Sickness::Mute, true);
+        me.until(10_000, |scene| {
+            ensure!(state(scene).leader == mute % 3 + 1, "node {mute} still leads");
+            Ok(())
+        })
+        .await
+    });
+}
+
+/// Stops both replicas of a topic with unclean elections. Node 2 is intact and out of sync, and startup will find node 1 damaged.
+async fn damage_last_replica_in_sync(me: &mut Actor) -> Checked {
+    fill(me, &[1, 2], &[("unclean.leader.election.enable", "true")]).await?;
+    stop(me, 2).await?;
+    stop(me, 1).await?;
+    let machine = me.scene.node(1).machine.clone();
+    let oldest = &files_of(&machine, "t0-0")[0];
+    machine.flip_bit(oldest, 2_500, 0)?;
+    machine.remove_file(oldest.with_extension("ridx"))?;
+    me.scene.node(1).note_data_loss();
+    Ok(())
+}
+
+async fn restart_all(me: &Actor) -> Checked {
+    (1..=3).for_each(|id| start(me, id));
+    me.sleep(1_000).await;
+    me.until(PATIENCE_MS, Scene::check_whole).await
+}
+
+async fn fill(me: &mut Actor, replicas: &[i32], configs: &[(&'static str, &'static str)]) -> Checked {
+    create(me, replicas, configs).await?;
+    for offset in 0..END {
+        produce(me, offset, 0, Some(&[7; 900])).await?;
+    }
+    Ok(())
+}
+
+pub(super) fn start(me: &Actor, id: i32) {
+    me.scene.node(id).down_until = me.now();
+}
+
+fn crash(me: &Actor, id: i32) {
+    me.scene.node(id).down_until = NEVER;
+    me.scene.node(id).machine.crash();
+}
+
+/// Returns within a millisecond of the condition coming true.
+pub(super) async fn until_exactly(me: &Actor, holds: impl Fn(&Scene) -> bool) -> Checked {
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    while !holds(&me.scene) {
+        ensure!(me.now() < deadline, "stuck: {:?}", me.scene.image().topic("t0").map(|topic| &topic.partitions));
+        me.sleep(1).await;
+    }
+    Ok(())
+}
+
+fn replica(scene: &Scene, id: i32) -> Option<ReplicaState> {
+    scene.replica(id, scene.partitions()[0])
+}
+
+pub(super) fn state(scene: &Scene) -> PartitionImage {
+    scene.image().topic("t0").unwrap().partitions[0].clone()
+}
+
+fn has_file(scene: &Scene, id: i32, part: &str) -> bool {
+    scene.node(id).machine.fs_list().iter().any(|(path, _)| path.to_string_lossy().contains(part))
+}
+
+/// `None` cancels.
+async fn reassign(me: &mut Actor, replicas: Option<Vec<i32>>) -> Checked {
+    let partitions = vec![ReassignablePartition { partition_index: 0, replicas }];
+    let topics = vec![ReassignableTopic { name: "t0".into(), partitions }];
+    me.ask(1, 0, &AlterPartitionReassignmentsRequest { timeout_ms: 2_000, topics, ..Default::default() })
+        .await
+        .map(drop)
+}

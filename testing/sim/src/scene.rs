@@ -1,0 +1,159 @@
+//! What all actors of a run share: the nodes, the truth, and how far the story is.
+
+use crate::actor::Task;
+use crate::checks::{Checked, Group, Log, Truth, ensure, key_of};
+use crate::clients::ledger::{Attempt, LEDGER_TOPIC};
+use crate::cluster::process::Phase;
+use crate::net::gateways::Gateways;
+use crate::node::Node;
+use crate::plan::{Plan, pick};
+use crate::run::Summary;
+use broker::PartitionKey;
+use broker::metadata::Coordinated;
+use broker::metadata::MetadataImage;
+use broker::partition::ReplicaState;
+use engine::io::sim::SimWorld;
+use engine::time::Mono;
+use std::cell::{Cell, RefCell, RefMut};
+use std::sync::Arc;
+
+pub(crate) struct Scene {
+    pub(crate) plan: Plan,
+    pub(crate) world: SimWorld,
+    pub(crate) nodes: RefCell<Vec<Node>>,
+    pub(crate) truth: RefCell<Truth>,
+    /// Of transactions, in the order of their beginnings.
+    pub(crate) attempts: RefCell<Vec<Attempt>>,
+    /// Tasks that the loop has yet to take.
+    pub(crate) spawned: RefCell<Vec<Task>>,
+    /// The names of all that have not ended.
+    pub(crate) running: RefCell<Vec<String>>,
+    /// No fault and no change by the operator begins.
+    pub(crate) is_held: Cell<bool>,
+    /// Those that are under way.
+    pub(crate) deeds: Cell<u32>,
+    /// Clients finish what they have begun.
+    pub(crate) is_ending: Cell<bool>,
+    /// Since when all faults are over for good, so that every request must get a response.
+    pub(crate) calm_since: Cell<Option<Mono>>,
+    /// The next connection that sends a request passes nothing before these times, to the node and from it.
+    pub(crate) stall: Cell<Option<(Mono, Mono)>>,
+    pub(crate) gateways: Gateways,
+    pub(crate) summary: RefCell<Summary>,
+}
+
+impl Scene {
+    pub(crate) fn new(plan: &Plan) -> Scene {
+        let mut rng = plan.rng("world");
+        let world = SimWorld::new(rng.next_u64());
+        world.take_the_clock();
+        let machines: Vec<_> =
+            std::iter::once(world.clone()).chain((1..plan.nodes).map(|_| world.add_machine())).collect();
+        for (from, to) in machines.iter().flat_map(|from| machines.iter().map(move |to| (from, to))) {
+            from.link(to, |link| link.latency_ns = pick(&mut rng, &[50_000..250_000, 200_000..5_000_000]));
+        }
+        let addresses: Vec<_> = machines.iter().map(SimWorld::address).collect();
+        let nodes = (1..).zip(machines).map(|(id, machine)| Node::new(plan, id, machine, &addresses)).collect();
+        Scene {
+            plan: plan.clone(),
+            gateways: Gateways::new(plan, &world),
+            world,
+            nodes: RefCell::new(nodes),
+            truth: RefCell::new(Truth::new(plan)),
+            attempts: RefCell::default(),
+            spawned: RefCell::default(),
+            running: RefCell::default(),
+            is_held: Cell::default(),
+            deeds: Cell::default(),
+            is_ending: Cell::default(),
+            calm_since: Cell::default(),
+            stall: Cell::default(),
+            summary: RefCell::default(),
+        }
+    }
+
+    pub(crate) fn ids(&self) -> Vec<i32> {
+        (1..=self.plan.nodes as i32).collect()
+    }
+
+    pub(crate) fn node(&self, id: i32) -> RefMut<'_, Node> {
+        RefMut::map(self.nodes.borrow_mut(), |nodes| &mut nodes[id as usize - 1])
+    }
+
+    pub(crate) fn log(&self, key: PartitionKey) -> RefMut<'_, Log> {
+        RefMut::map(self.truth.borrow_mut(), |truth| truth.log(key))
+    }
+
+    pub(crate) fn group(&self, name: &str) -> RefMut<'_, Group> {
+        RefMut::map(self.truth.borrow_mut(), |truth| {
+            truth.groups.entry(name.to_owned()).or_insert_with(|| Group::new(name))
+        })
+    }
+
+    /// Whether the node is the group's coordinator. As in Kafka, one that has not heard of its successor responds with what it has.
+    pub(crate) fn coordinates(&self, id: i32, group: &str) -> bool {
+        Coordinated::Groups.home(&self.image(), group).is_some_and(|state| {
+            let is_current = || self.replica(id, key_of(state)).is_some_and(|it| it.leader_epoch == state.leader_epoch);
+            state.leader == id && (self.plan.is_single() || is_current())
+        })
+    }
+
+    pub(crate) fn count_fault(&self, name: String) {
+        *self.summary.borrow_mut().faults.entry(name).or_default() += 1;
+    }
+
+    pub(crate) fn replica(&self, id: i32, key: PartitionKey) -> Option<ReplicaState> {
+        self.node(id).replica(key)
+    }
+
+    /// The newest metadata that any node has acted on.
+    pub(crate) fn image(&self) -> Arc<MetadataImage> {
+        Arc::clone(&self.truth.borrow().newest)
+    }
+
+    /// The partitions of clients without transactions.
+    pub(crate) fn partitions(&self) -> Vec<PartitionKey> {
+        self.image()
+            .topics()
+            .filter(|topic| !topic.internal && &*topic.name != LEDGER_TOPIC)
+            .flat_map(|topic| &topic.partitions)
+            .map(key_of)
+            .collect()
+    }
+
+    /// Those of them that a request may address by name.
+    pub(crate) fn named_partitions(&self) -> Vec<PartitionKey> {
+        self.partitions().into_iter().filter(|key| self.log(*key).has_unique_name()).collect()
+    }
+
+    pub(crate) fn exists(&self, key: PartitionKey) -> bool {
+        self.image().topic_by_id(key.topic).is_some()
+    }
+
+    /// Holds the replicas of a partition against the truth.
+    pub(crate) fn inspect(&self, key: PartitionKey) -> Checked {
+        self.truth.borrow_mut().inspect(key, &self.nodes.borrow())
+    }
+
+    /// Whether every node serves and votes as it should, and every replica is in sync. The error says what is missing.
+    pub(crate) fn check_whole(&self) -> Checked {
+        let (image, nodes) = (self.image(), self.nodes.borrow());
+        for node in nodes.iter() {
+            let (id, phase) = (node.id, node.process.as_ref().map(|process| process.phase()));
+            let is_member = self.plan.is_single() || image.is_active(id);
+            ensure!(phase == Some(Phase::Serving) && is_member, "node {id} does not serve, in {phase:?}");
+            ensure!(node.version() == image.version(), "node {id} has old metadata");
+            let votes = self.plan.is_single() || image.quorum().voters().contains(&(id, node.directories[0]));
+            ensure!(votes == (id as usize <= self.plan.voters), "node {id} is not the voter that it should be");
+        }
+        for (topic, state) in image.topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
+            let replicas: Vec<_> =
+                state.replicas.iter().map(|id| nodes[*id as usize - 1].replica(key_of(state))).collect();
+            let is_whole = state.isr.len() == replicas.len()
+                && state.adding_replicas.len() + state.removing_replicas.len() == 0
+                && replicas.iter().all(|it| it.is_some_and(|it| it.is_well));
+            ensure!(is_whole || self.log(key_of(state)).is_damaged, "{} has {state:?} with {replicas:?}", topic.name);
+        }
+        Ok(())
+    }
+}

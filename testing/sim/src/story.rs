@@ -1,0 +1,339 @@
+//! A run from its first topic to its last look, and the faults that destroy a copy.
+//!
+//! No cluster survives the loss of its last good copy. So a copy is destroyed only while all replicas are in sync and all voters are
+//! known by their disks, and other faults wait until the cluster can know of the loss.
+
+use crate::actor::{Actor, PATIENCE_MS};
+use crate::checks::{Checked, ensure, key_of};
+use crate::clients::{self, admin, consumer, describe, ledger, log_dirs, transactor};
+use crate::cluster::process::NEVER;
+use crate::faults::{disasters, last_copy, metadata_loss, nemesis, sickness, single_node, slowness};
+use crate::node::{Backup, Node};
+use crate::plan::{Feature, Links};
+use crate::scene::Scene;
+use broker::cluster::health::DirHealth;
+use engine::log::is_log_folder;
+use protocol::batch::iter_batches;
+use std::path::Path;
+use std::rc::Rc;
+
+/// Milliseconds until the operator restarts nodes that keep a replica out of service.
+const RESTART_MS: u64 = 5_000;
+/// Turns of a node in a second without clients, at most.
+const IDLE_TURNS_MAX: u64 = 1_500;
+/// A node that is busy for so many seconds in a row without clients is spinning.
+const SECONDS_TO_REST: u32 = 3;
+/// What each end of a line to a controller adds to that over QUIC. A ping is a timer, a send and an answer; so is the other end's.
+const PING_TURNS: u64 = 6 * 1_000 / transport_quic::CONTROLLER_PING_MS;
+
+pub(crate) async fn tell(mut me: Actor) -> Checked {
+    if me.scene.plan.is_single() && me.scene.plan.has(Feature::Wipe) {
+        run_workload(&mut me).await?;
+        single_node::wipe(&mut me).await?;
+    }
+    run_workload(&mut me).await
+}
+
+async fn run_workload(me: &mut Actor) -> Checked {
+    let scene = Rc::clone(&me.scene);
+    let plan = &scene.plan;
+    admin::create_first_topics(me).await?;
+    clients::spawn(me);
+    let overlap = me.pick(if plan.is_single() { &[1, 1, 2] } else { &[1, 2, 3] });
+    (0..overlap).for_each(|n| Actor::spawn(&scene, &format!("nemesis {n}"), nemesis::strike));
+    if plan.is_garbled {
+        return garble(me).await;
+    } else if plan.is_single() {
+        single_node::begin_faults(&scene);
+    }
+
+    let losses: Vec<_> = plan.features.range(Feature::Rot..).copied().filter(|_| !plan.is_single()).collect();
+    let act_ms = plan.seconds * 1_000 / (losses.len() as u64 + 1);
+    for loss in losses {
+        if loss <= Feature::Yesterday {
+            lose_copy(me, loss, act_ms).await?;
+        } else {
+            strike_healthy_cluster(me, loss, act_ms).await?;
+        }
+    }
+    me.sleep(act_ms).await;
+    scene.is_ending.set(true);
+    finish(me).await
+}
+
+/// Each second another node sends nonsense, to itself too.
+async fn garble(me: &mut Actor) -> Checked {
+    let machines: Vec<_> = me.scene.nodes.borrow().iter().map(|node| node.machine.clone()).collect();
+    loop {
+        let (from, ppm) = (me.pick(&machines), me.pick(&[10_000, 100_000, 400_000]));
+        machines.iter().for_each(|to| from.link(to, |link| link.garbled_ppm = ppm));
+        me.sleep(1_000).await;
+        machines.iter().for_each(|to| from.link(to, |link| link.garbled_ppm = 0));
+    }
+}
+
+/// Ends all faults and waits until the cluster is whole.
+async fn heal(me: &Actor) -> Checked {
+    me.scene.is_held.set(true);
+    while me.scene.deeds.get() > 0 {
+        me.sleep(100).await;
+    }
+    if me.scene.plan.is_single() {
+        single_node::end_faults(me).await?;
+    }
+    tracing::info!("the faults have stopped");
+    if me.until(RESTART_MS, Scene::check_whole).await.is_err() {
+        restart_unwell(&me.scene, |_| true);
+    }
+    attend(me, Scene::check_whole).await
+}
+
+/// Waits until `check` passes. What a disk's error has done to a process may show only much later, and needs a restart then.
+async fn attend(me: &Actor, check: impl Fn(&Scene) -> Checked) -> Checked {
+    let mut rounds = 1;
+    while rounds < PATIENCE_MS / RESTART_MS {
+        let lag = total_lag(&me.scene);
+        if me.until(RESTART_MS, &check).await.is_ok() {
+            return Ok(());
+        }
+        restart_unwell(&me.scene, |node| node.is_troubled);
+        // A throttled replica that is catching up is not stuck.
+        rounds += u64::from(total_lag(&me.scene) >= lag);
+    }
+    me.until(RESTART_MS, check).await
+}
+
+/// The committed records that running replicas lack.
+fn total_lag(scene: &Scene) -> i64 {
+    let lag_of = |key| -> i64 {
+        let committed = scene.log(key).committed;
+        let replicas = scene.ids().into_iter().filter_map(|id| scene.replica(id, key));
+        replicas.map(|replica| (committed - replica.offsets.end).max(0)).sum()
+    };
+    scene.partitions().into_iter().map(lag_of).sum()
+}
+
+/// Restarts those among the nodes that keep a replica out of service.
+fn restart_unwell(scene: &Scene, among: fn(&Node) -> bool) {
+    let mut keys: Vec<_> = scene.image().topics().flat_map(|topic| &topic.partitions).map(key_of).collect();
+    keys.retain(|key| !scene.log(*key).is_damaged);
+    let is_unwell = |node: &Node| {
+        node.image().is_some_and(|image| image.health().has(DirHealth::Failed))
+            || keys.iter().any(|key| node.replica(*key).is_some_and(|it| !it.is_well))
+    };
+    for node in scene.nodes.borrow_mut().iter_mut().filter(|node| among(node) && is_unwell(node)) {
+        tracing::info!("the operator restarts node {}", node.id);
+        scene.count_fault("RestartByOperator".to_owned());
+        node.request_stop();
+    }
+}
+
+/// Destroys a copy after so many milliseconds of other faults.
+async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
+    let (id, scene, mut backup) = (me.any_node(), Rc::clone(&me.scene), Backup::new());
+    me.sleep(after_ms / 2).await;
+    if loss == Feature::Yesterday {
+        // A copy of a running node would not be noticed: it knows the process that registered last.
+        scene.node(id).machine.crash();
+        backup = scene.node(id).back_up();
+    }
+    me.sleep(after_ms / 2).await;
+    heal(me).await?;
+    // Heartbeats and packets that the faults have delayed still have their effects.
+    me.sleep(2_000).await;
+    heal(me).await?;
+    tracing::info!("{loss:?} of node {id}");
+    scene.count_fault(format!("{loss:?}"));
+    let epoch = scene.image().broker_epoch(id);
+    scene.node(id).down_until = NEVER;
+    if loss == Feature::Rot {
+        // After a crash, rot in the last writes cannot be told from a torn write.
+        scene.node(id).request_stop();
+    } else {
+        scene.node(id).machine.crash();
+    }
+    me.until(PATIENCE_MS, |scene| {
+        ensure!(scene.node(id).process.is_none(), "node {id} does not stop");
+        // A voter that has forgotten records under its old directory id must not be needed to elect the node that has them.
+        ensure!(loss != Feature::Yesterday || !scene.image().is_alive(id), "node {id} is not fenced");
+        Ok(())
+    })
+    .await?;
+    match loss {
+        Feature::Rot => rot(me, id)?,
+        Feature::Wipe => scene.node(id).wipe(),
+        _ => scene.node(id).restore(&backup),
+    }
+    scene.node(id).down_until = me.now();
+    me.until(PATIENCE_MS, |scene| {
+        ensure!(scene.image().broker_epoch(id) != epoch, "node {id} does not register");
+        Ok(())
+    })
+    .await?;
+    if loss == Feature::Rot {
+        // It is found when it is read.
+        heal(me).await?;
+        consumer::audit(me).await?;
+    }
+    scene.is_held.set(false);
+    Ok(())
+}
+
+/// After so many milliseconds of other faults, strikes with `fault` alone and waits until the cluster has recovered.
+async fn strike_healthy_cluster(me: &mut Actor, fault: Feature, after_ms: u64) -> Checked {
+    me.sleep(after_ms).await;
+    heal(me).await?;
+    // The deadlines hold once timeouts that pauses and slow disks have stretched are back to normal.
+    let is_stretched = fault >= Feature::SickNode
+        && [Feature::Pause, Feature::SlowDisk, Feature::SlowFlushes]
+            .iter()
+            .any(|it| *it < fault && me.scene.plan.has(*it));
+    me.sleep(if is_stretched { 12_000 } else { 2_000 }).await;
+    heal(me).await?;
+
+    tracing::info!("{fault:?}");
+    me.scene.count_fault(format!("{fault:?}"));
+    let before = me.scene.image();
+    match fault {
+        Feature::CorruptTails => disasters::corrupt_tails(me).await?,
+        Feature::BadBlocks => disasters::damage_all_replicas(me).await?,
+        Feature::NoReturn => disasters::leave_one_down(me).await?,
+        Feature::LostSegments => disasters::delete_oldest_segments(me).await?,
+        Feature::LostDisks => disasters::lose_disks(me).await?,
+        Feature::DamagedTarget => last_copy::move_to_damaged_replica(me).await?,
+        Feature::LostTail => last_copy::lose_newest_segment(me).await?,
+        Feature::DamagedLastCopy => last_copy::damage_last_copy(me).await?,
+        Feature::UnlinkedSegments => crate::faults::unlinking::delete_active_segments(me).await?,
+        Feature::DamagedMetadata => metadata_loss::damage_log(me).await?,
+        Feature::DamagedVoters => metadata_loss::damage_all_logs(me).await?,
+        Feature::UnlinkedMetadata => metadata_loss::delete_while_running(me).await?,
+        Feature::LostQuorum => metadata_loss::lose_quorum(me).await?,
+        Feature::SlowFlushes | Feature::SlowDns => slowness::check_progress(me, fault).await?,
+        _ => sickness::check_progress(me).await?,
+    }
+
+    // The metadata shows a whole cluster until the stopped nodes have registered again.
+    let has_stopped = |id: &i32| fault == Feature::LostDisks || me.scene.node(*id).process.is_none();
+    let stopped: Vec<i32> = me.scene.ids().into_iter().filter(has_stopped).collect();
+    me.until(PATIENCE_MS, |scene| {
+        let is_new = |id: &i32| scene.image().broker_epoch(*id) != before.broker_epoch(*id);
+        ensure!(stopped.iter().all(is_new), "not all of {stopped:?} register");
+        Ok(())
+    })
+    .await?;
+    heal(me).await?;
+    consumer::audit(me).await?;
+    heal(me).await?;
+    me.scene.nodes.borrow_mut().iter_mut().for_each(|node| node.has_lost_data = false);
+    me.scene.is_held.set(false);
+    Ok(())
+}
+
+fn rot(me: &mut Actor, id: i32) -> Checked {
+    let machine = me.scene.node(id).machine.clone();
+    me.scene.node(id).may_be_damaged = true;
+    let mut segments = machine.fs_list();
+    segments.retain(|(path, size_bytes)| {
+        let folder = path.parent().and_then(|folder| folder.file_name()?.to_str()).unwrap_or_default();
+        *size_bytes > 0
+            && path.extension().is_some_and(|kind| kind == "log")
+            && folder.starts_with('t')
+            && is_log_folder(folder)
+    });
+    if !segments.is_empty() {
+        let (path, size_bytes) = me.pick(&segments);
+        let position = me.rng.below(size_bytes);
+        if !is_read_for_sure(&me.scene, &path, &machine.read_file(&path)?, position as usize) {
+            return Ok(());
+        }
+        tracing::info!("byte {position} of {} rots", path.display());
+        machine.flip_bit(path, position, me.rng.below(8) as u8)?;
+    }
+    Ok(())
+}
+
+/// Whether a read finds rot at this position of a segment. Only the scrub finds it in a deleted batch, or in an offset that has moved
+/// within its gap.
+fn is_read_for_sure(scene: &Scene, path: &Path, segment: &[u8], position: usize) -> bool {
+    let (mut batches, mut begin) = (iter_batches(segment), 0);
+    while let Some(Ok(batch)) = batches.next() {
+        if position < batches.position() {
+            return scene.partitions().into_iter().any(|key| {
+                let mut truth = scene.truth.borrow_mut();
+                let log = truth.log(key);
+                path.parent().is_some_and(|folder| folder.ends_with(&log.name))
+                    && batch.next_offset() > log.start
+                    && !(log.compacts && position == begin + 7)
+            });
+        }
+        begin = batches.position();
+    }
+    true
+}
+
+/// Every client gets its answers, every replica has and serves the whole log, and the nodes come to rest.
+async fn finish(me: &mut Actor) -> Checked {
+    heal(me).await?;
+    me.scene.calm_since.set(Some(me.now()));
+    attend(me, |scene| {
+        ensure!(
+            scene.running.borrow().len() == 1,
+            "{:?} get no answer; {:?}",
+            &scene.running.borrow()[1..],
+            scene.check_whole()
+        );
+        scene.check_whole()?;
+        for key in scene.image().topics().flat_map(|topic| &topic.partitions).map(key_of) {
+            let mut truth = scene.truth.borrow_mut();
+            let (log, replicas): (_, Vec<_>) =
+                (truth.log(key), scene.nodes.borrow().iter().map(|node| node.replica(key)).collect());
+            let are_level =
+                replicas.iter().flatten().all(|it| [it.offsets.end, it.high_watermark] == [log.committed; 2]);
+            ensure!(
+                are_level || log.is_damaged,
+                "{} is committed up to {}, with {replicas:?}",
+                log.name,
+                log.committed
+            );
+        }
+        Ok(())
+    })
+    .await?;
+    log_dirs::await_moves(me).await?;
+    describe::audit(me).await?;
+    if me.scene.plan.is_single() {
+        single_node::restart_cleanly(me).await?;
+    }
+
+    consumer::audit(me).await?;
+    me.scene.partitions().into_iter().try_for_each(|key| me.scene.log(key).check_compacted())?;
+    if me.scene.plan.has(Feature::Transactions) {
+        let offsets = transactor::offsets(me).await?;
+        ledger::audit(me, &offsets).await?;
+    }
+    admin::audit(me).await?;
+
+    // A replica that was copied last may still be compacting.
+    for _ in 1..SECONDS_TO_REST {
+        if check_idle(me).await.is_ok() {
+            return Ok(());
+        }
+    }
+    check_idle(me).await
+}
+
+async fn check_idle(me: &Actor) -> Checked {
+    let before: Vec<u64> = me.scene.nodes.borrow().iter().map(|node| node.turns).collect();
+    me.sleep(1_000).await;
+    // The leader has a line from every node, its own too, and one to every voter.
+    let line_ends = if me.scene.plan.links == Links::Tcp { 0 } else { 2 * before.len() as u64 };
+    for (node, before) in me.scene.nodes.borrow().iter().zip(before) {
+        ensure!(
+            node.turns - before < IDLE_TURNS_MAX + line_ends * PING_TURNS,
+            "spinning: node {} takes {} turns in an idle second",
+            node.id,
+            node.turns - before
+        );
+    }
+    Ok(())
+}

@@ -60,6 +60,9 @@ pub enum StartError {
     /// `zookeeper.listener`.
     #[error(transparent)]
     ZooKeeper(#[from] ZooKeeperError),
+    /// `zookeeper.connect`.
+    #[error("{0}")]
+    Ensemble(String),
     /// The driver that was asked for.
     #[error("{0}. Choose another with --io, or let --io auto find one")]
     Driver(#[from] OpenError),
@@ -100,7 +103,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
 
 /// As [`start`], with more transports beside the built-in ones. If one has a dialer, it carries the links.
 pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), StartError> {
-    let mut config = Config::load(args)?;
+    let mut config = crate::ensemble::configure(args)?;
     notice::tell(&config.notices);
     let renewal = Renewal::start(&config.security, &config.statics).map_err(system("start a thread"))?;
     let observed = crate::metrics::start(&config, renewal.clone()).map_err(system("start a thread"))?;

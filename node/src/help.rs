@@ -36,6 +36,8 @@ const GROUPS: &[(&str, &[&str])] = &[
             "kafka-producer-perf-test",
             "kafka-consumer-perf-test",
             "kafka-e2e-latency",
+            "zookeeper-shell",
+            "zkCli",
         ],
     ),
     (
@@ -47,6 +49,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "kafka-dump-log",
             "zookeeper-server-start",
             "zookeeper-server-stop",
+            "zkServer",
         ],
     ),
     ("Installation and help", &["install-links", "completions", "manuals", "version", "help"]),

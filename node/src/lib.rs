@@ -13,6 +13,7 @@ pub mod config;
 pub mod counts;
 pub mod data_dir;
 pub mod driver;
+mod ensemble;
 pub mod first_users;
 pub mod hand_back;
 mod help;

@@ -6,6 +6,7 @@ import needs
 import pytest
 import servers
 from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Node
+from installation import Installation
 from ours import command, wait_for
 
 pytestmark = pytest.mark.ours
@@ -49,7 +50,7 @@ def machines(tmp_path):
     needs.root("connect network namespaces")
     needs.network_namespace(), needs.program("ip"), needs.program("nsenter")
     hosts = tmp_path / "hosts"
-    hosts.write_text("127.0.0.1 localhost\n" + "".join(f"10.0.{n}.2 kafka{n}\n" for n in (1, 2, 3)))
+    hosts.write_text("127.0.0.1 localhost\n" + "".join(f"10.0.{n}.2 kafka{n} zookeeper{n}\n" for n in (1, 2, 3)))
     router, *others = everyone = [Machine(hosts) for _ in range(4)]
     router.run("sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward")
     for n, machine in enumerate(others, 1):
@@ -64,7 +65,7 @@ def test_three_machines_make_one_cluster_of_what_their_old_files_are_told(machin
     client = machines[0]
     with Cluster([RemoteNode(tmp_path, n, machines[n]) for n in (1, 2, 3)]) as cluster:
         for node in cluster.nodes:
-            node.file.write_text(TUTORIAL.format(id=node.id, data=f"{node.data}-old") + ZOOKEEPERS)
+            node.file.write_text(TUTORIAL.format(id=node.id, data=f"{node.data}-old") + ZOOKEEPERS + "zookeeper.connection.timeout.ms=1\n")
             node.start().ready()
             node.stop()
             told = re.findall(r"^[a-z.]+=.*\n", node.said(), re.MULTILINE)
@@ -88,6 +89,31 @@ def test_three_machines_make_one_cluster_of_what_their_old_files_are_told(machin
         wait_for(lambda: cluster[1].said().count("broker 1 is unfenced") > 1 or cluster[3].said().count("broker 1 is unfenced") > 1)
         # Until broker 1 has the new metadata too, it serves its own log as the leader.
         wait_for(lambda: client.run(*command("consume", "t", "--exit", "-b", "kafka1:9092")) == "before\nafter\n")
+
+
+@pytest.mark.full
+def test_three_machines_make_one_cluster_of_their_zookeeper_files(machines, tmp_path):
+    """Each host is set up completely before the next, with the usual ports, and 0.0.0.0 in its own server line."""
+    client, connect = machines[0], ZOOKEEPERS.strip().split("=")[1]
+    client.ip(*(f"link set to{n} up" for n in (1, 2, 3)))
+    with Installation(tmp_path) as kafka:
+        for n in (1, 2, 3):
+            lines = {f"server.{m}": f"{'0.0.0.0' if m == n else f'zookeeper{m}'}:2888:3888" for m in (1, 2, 3)}
+            kafka.zookeeper(f"conf/zoo{n}.cfg", {**lines, "clientPort": 2181, "clientPortAddress": ""}, myid=n)
+            (tmp_path / f"{n}.properties").write_text(TUTORIAL.format(id=n, data=tmp_path / f"data{n}") + ZOOKEEPERS)
+
+        for value, order in (("first", (2, 1, 3)), ("restarted", (3, 2, 1))):
+            for n in order:
+                kafka.run("zkServer.sh", "start", f"zoo{n}.cfg", enter=machines[n].enter)
+                kafka.run("kafka-server-start.sh", "-daemon", tmp_path / f"{n}.properties", enter=machines[n].enter)
+            wait_for(lambda: "[1, 2, 3]" in kafka.run("zookeeper-shell.sh", connect, "ls", "/brokers/ids", enter=client.enter, code=None).stdout)
+            wait_for(lambda: kafka.run("cluster", "status", "-b", "kafka1,kafka2,kafka3", enter=client.enter, code=None).returncode == 0)
+            client.run(needs.program("kcat"), "-P", "-t", "t", "-b", f"kafka{order[0]}", "-X", "enable.idempotence=true", stdin=f"{value}\n")
+            read = client.run("kcat", "-C", "-e", "-t", "t", "-b", "kafka1")
+            assert "ReplicationFactor: 3" in client.run(*command("kafka-topics", "--zookeeper", connect, "--describe"))
+            kafka.run("zookeeper-server-stop.sh")
+            kafka.run("kafka-server-stop.sh")
+        assert read == "first\nrestarted\n"
 
 
 def test_a_controller_and_a_broker_as_kafkas_example_files_have_them(machines, tmp_path):

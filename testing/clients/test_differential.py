@@ -52,7 +52,7 @@ def transcript(server, classes):
 SETTINGS = {
     "log.retention.hours": "100", "log.roll.hours": "50", "log.roll.jitter.hours": "1", "log.flush.scheduler.interval.ms": "5000000",
     "offsets.topic.num.partitions": "4", "message.max.bytes": "1048576", "num.io.threads": "4", "group.initial.rebalance.delay.ms": "0",
-    "group.consumer.heartbeat.interval.ms": "6000", "my.own.setting": "hidden", "zookeeper.connect": "localhost:2181",
+    "group.consumer.heartbeat.interval.ms": "6000", "my.own.setting": "hidden", "zookeeper.connect": "127.0.0.1:0",
     "listener.name.plaintext.max.connections": "77",
 }
 

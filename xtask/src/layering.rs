@@ -14,7 +14,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("protocol", &["records"]),
     ("security", &["protocol"]),
     ("client", &["protocol", "security"]),
-    ("cli", &["protocol", "security", "client"]),
+    ("cli", &["protocol", "security", "client", "zookeeper"]),
     ("engine", &["records", "marks"]),
     ("broker", &["protocol", "security", "raft", "marks"]),
     ("raft", &["protocol", "marks"]),

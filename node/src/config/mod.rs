@@ -16,7 +16,7 @@ pub mod notice;
 pub mod protection;
 pub(crate) mod providers;
 pub mod tls;
-mod zookeeper;
+pub(crate) mod zookeeper;
 pub use cli::properties;
 pub use environment::Environment;
 pub use folders::read_by_kafka;
@@ -231,7 +231,7 @@ impl Config {
             }
         };
         let file = file.as_ref().map(|(path, bytes)| (*path, bytes.as_slice()));
-        Self::from_sources(args, file, &Environment::of_process())
+        Self::from_sources(args, file, &zookeeper::environment(file))
     }
 
     /// As [`Config::load`], with the file's bytes at hand, in an environment without a word for a broker.
@@ -278,6 +278,7 @@ impl Config {
         }
         from.add_flags(args, &mut notices)?;
         let mut data_dirs = folders::data_dirs(&from, &mut notices)?;
+        zookeeper::add_membership(&mut from, &data_dirs, &mut notices)?;
         let past = match cluster::past(&from, &data_dirs) {
             Past::Unused if args.is_member => Past::Member,
             past => past,

@@ -1,12 +1,50 @@
-//! `zookeeper.listener`: `HOST:PORT`, and behind it the path that `zookeeper.connect` had, if any.
+//! `zookeeper.listener`, and the settings that [`crate::ensemble`] adds to a ZooKeeper-mode file.
 
-use super::{ConfigError, Gathered, Notice};
+use super::{ConfigError, Environment, Gathered, Notice, Place};
+use crate::ensemble::controller::HEADER;
+use crate::ensemble::membership::Membership;
 use crate::listen;
 use crate::zookeeper::Plan;
+use std::path::{Path, PathBuf};
 use zookeeper::Chroot;
 
 const KEY: &str = "zookeeper.listener";
+pub(crate) const CONNECT: &str = "zookeeper.connect";
+pub(crate) const TIMEOUT: &str = "zookeeper.connection.timeout.ms";
 
+/// With one of these, a file is in KRaft mode even if it has `zookeeper.connect`.
+pub(crate) const KRAFT_KEYS: [&str; 3] =
+    ["controller.listener.names", "controller.quorum.voters", "controller.quorum.bootstrap.servers"];
+
+/// The variables that apply beside `file`. A controller may share a container with a broker, whose variables must not override its own.
+pub(super) fn environment(file: Option<(&Path, &[u8])>) -> Environment {
+    let is_generated = file.is_some_and(|(_, bytes)| bytes.starts_with(HEADER.as_bytes()));
+    if is_generated { Environment::default() } else { Environment::of_process() }
+}
+
+/// Makes a broker that has joined through `zookeeper.connect` a KRaft broker.
+pub(super) fn add_membership(
+    from: &mut Gathered,
+    dirs: &[PathBuf],
+    notices: &mut Vec<Notice>,
+) -> Result<(), ConfigError> {
+    if KRAFT_KEYS.iter().any(|key| from.is_set(key)) {
+        return Ok(());
+    }
+    let Some(membership) = Membership::read(dirs).map_err(|why| from.unfit("log.dirs", why))? else { return Ok(()) };
+    if !from.is_set(CONNECT) {
+        return Err(ConfigError::Missing { key: CONNECT, example: "HOST:2181" });
+    }
+
+    let id = ("node.id", super::node_id(from)?.unwrap_or(membership.node_id).to_string());
+    for (key, value) in membership.settings().into_iter().chain([id]) {
+        from.settings.insert(key.to_owned(), (value, Place::Default));
+    }
+    notices.retain(|notice| ![CONNECT, TIMEOUT].contains(&notice.key.as_str()));
+    Ok(())
+}
+
+/// `HOST:PORT`, followed by the chroot path if there is one.
 pub(super) fn plan(from: &Gathered, notices: &mut Vec<Notice>) -> Result<Option<Plan>, ConfigError> {
     let Some(text) = from.value(KEY).filter(|text| !text.is_empty()) else { return Ok(None) };
     let (address, path) = text.split_at(text.find('/').unwrap_or(text.len()));

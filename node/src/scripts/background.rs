@@ -1,7 +1,11 @@
-//! `-daemon`: the same command line once more, in a session of its own, with its output in a file. Who asked for it waits until
-//! clients can connect or the broker has given up.
+//! `-daemon`: runs a node in a session of its own, with its output in a file. The command returns when the node serves, has failed, or
+//! depends on other nodes, which the calling script may be about to start.
 
+use crate::args::StartArgs;
+use crate::config::Config;
+use crate::ensemble::LOG_PREFIX;
 use crate::sys;
+use cli::client::Address;
 use cli::exit::Exit;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
@@ -13,7 +17,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The variable that names the log's folder, as for Kafka's scripts.
 const FOLDER: &str = "LOG_DIR";
@@ -23,58 +27,140 @@ const FILE: &str = "server.log";
 const HERE: &str = "logs";
 /// How the last line of a start begins.
 const READY: &str = "ready: ";
+/// In the last line of the banner, which a node prints once its ports and logs are open.
+const BANNER_END: &str = "\n  durability ";
+/// In the warning of a node that needs a controller before it can open them.
+const WAITS: &str = "this node waits";
+/// How long a node may take to join controllers that are running.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause between two looks at the log.
 const PAUSE: Duration = Duration::from_millis(20);
 
+/// A node to run in the background.
+pub(super) struct Daemon<'a> {
+    /// For messages.
+    pub(super) role: &'static str,
+    /// This program's arguments.
+    pub(super) line: Vec<OsString>,
+    /// Overrides `LOG_DIR`.
+    pub(super) log_dir: Option<PathBuf>,
+    pub(super) log_name: String,
+    /// What the node boots with.
+    pub(super) args: &'a StartArgs,
+}
+
 /// Starts the broker of this process's own command line.
-pub(super) fn start(io: &mut Io<'_>) -> Outcome {
-    let called = called_as(std::env::var_os(SCRIPT_VARIABLE), std::env::args_os().next());
-    let (path, opened) = match std::env::var_os(FOLDER).filter(|dir| !dir.is_empty()) {
-        Some(named) => open(Path::new(&named)),
-        None => match called.and_then(|script| beside(&script)).map(|folder| open(&folder)) {
-            Some((path, Ok(log))) => (path, Ok(log)),
-            _ => open(Path::new(HERE)),
-        },
-    };
-    let no_log = |error: io::Error| {
-        Failure::failed(format!("the broker's log {}: {error}", path.display()))
-            .hint(format!("name a directory that can be written with {FOLDER}=DIR"))
-    };
-    let mut log = opened.map_err(no_log)?;
-    let before = log.seek(SeekFrom::End(0)).map_err(no_log)?;
-    let program = std::env::current_exe().map_err(|error| Failure::failed(format!("this program: {error}")))?;
-    let mut command = Command::new(program);
-    command.args(foreground(std::env::args_os())).env_remove(SCRIPT_VARIABLE).stdin(Stdio::null());
-    command.stdout(log.try_clone().map_err(no_log)?).stderr(log);
-    let mut broker = sys::spawn_in_session(&mut command)
-        .map_err(|error| Failure::failed(format!("the broker cannot be started: {error}")))?;
-    let _progress = Progress::begin(signs(io), format!("waiting for the broker; its log is {}", path.display()));
-    loop {
-        // In this order, so that the last words of one that has ended are seen.
-        let ended = broker.try_wait().map_err(|error| Failure::failed(format!("the broker: {error}")))?;
-        let said = said_since(&path, before).map_err(no_log)?;
-        if let Some(line) = said.lines().find(|line| line.starts_with(READY)) {
-            return Ok(writeln!(io.out, "{line}\nprocess {}, log {}", broker.id(), path.display())?);
+pub(super) fn start(args: &StartArgs, io: &mut Io<'_>) -> Outcome {
+    let line = foreground(std::env::args_os());
+    let report = Daemon { role: "broker", line, log_dir: None, log_name: FILE.to_owned(), args }.start(io)?;
+    Ok(writeln!(io.out, "{report}")?)
+}
+
+impl Daemon<'_> {
+    /// Returns two lines: the node's state, and its process and log.
+    pub(super) fn start(self, io: &mut Io<'_>) -> Result<String, Failure> {
+        let Daemon { role, line, log_dir, log_name, args } = self;
+        let (path, opened) = match log_dir.or(std::env::var_os(FOLDER).filter(|dir| !dir.is_empty()).map(PathBuf::from))
+        {
+            Some(named) => open(&named, &log_name),
+            None => match script().and_then(|script| beside(&script)).map(|folder| open(&folder, &log_name)) {
+                Some((path, Ok(log))) => (path, Ok(log)),
+                _ => open(Path::new(HERE), &log_name),
+            },
+        };
+        let no_log = |error: io::Error| {
+            Failure::failed(format!("the {role}'s log {}: {error}", path.display()))
+                .hint(format!("name a directory that can be written with {FOLDER}=DIR"))
+        };
+        let mut log = opened.map_err(no_log)?;
+        let before = log.seek(SeekFrom::End(0)).map_err(no_log)?;
+
+        let program = std::env::current_exe().map_err(|error| Failure::failed(format!("this program: {error}")))?;
+        let mut command = Command::new(program);
+        command.args(line).env_remove(SCRIPT_VARIABLE).stdin(Stdio::null());
+        command.stdout(log.try_clone().map_err(no_log)?).stderr(log);
+        let mut node = sys::spawn_in_session(&mut command)
+            .map_err(|error| Failure::failed(format!("the {role} cannot be started: {error}")))?;
+
+        let progress = Progress::begin(signs(io), format!("waiting for the {role}; its log is {}", path.display()));
+        let mut deadline = None;
+        let (state, said) = loop {
+            // In this order, so that the last words of one that has ended are seen.
+            let ended = node.try_wait().map_err(|error| Failure::failed(format!("the {role}: {error}")))?;
+            let said = said_since(&path, before).map_err(no_log)?;
+            if ended.is_some() {
+                io.err.write_all(said.as_bytes())?;
+                return Err(Failure::new(
+                    Exit::Failed,
+                    format!("the {role} did not start; its log is {}", path.display()),
+                ));
+            }
+            if let Some(line) = said.lines().find(|line| line.starts_with(READY)) {
+                break (line.to_owned(), said);
+            }
+
+            let is_overdue = said.contains(BANNER_END)
+                && deadline.get_or_insert_with(|| join_deadline(args)).is_some_and(|at| at <= Instant::now());
+            if is_overdue || said.contains(WAITS) {
+                break (format!("started: the {role} serves once it has reached a controller quorum"), said);
+            }
+            std::thread::sleep(PAUSE);
+        };
+        drop(progress);
+
+        for line in said.lines() {
+            if let Some(start) = line.find(LOG_PREFIX).or(line.find(WAITS)) {
+                io.notice(&line[start..]);
+            }
         }
-        if ended.is_some() {
-            io.err.write_all(said.as_bytes())?;
-            return Err(Failure::new(Exit::Failed, format!("the broker did not start; its log is {}", path.display())));
-        }
-        std::thread::sleep(PAUSE);
+        Ok(format!("{state}\nprocess {}, log {}", node.id(), path.display()))
     }
 }
 
-/// The log in this folder, which is made if it is missing.
-fn open(folder: &Path) -> (PathBuf, io::Result<File>) {
-    let path = std::path::absolute(folder.join(FILE)).unwrap_or_else(|_| folder.join(FILE));
+/// When to stop waiting for a node whose ports are open; never if it needs no other node.
+fn join_deadline(args: &StartArgs) -> Option<Instant> {
+    let Ok(config) = Config::load(args) else { return Some(Instant::now()) };
+    let cluster = config.cluster?;
+    let controllers =
+        if cluster.voters.is_empty() { cluster.bootstrap_servers } else { cluster.voters.into_values().collect() };
+    if controllers.iter().all(|at| cluster.controller.as_ref().is_some_and(|own| own.advertised == *at)) {
+        return None;
+    }
+
+    let running = controllers.iter().filter(|at| cli::zookeeper::connect(&Address::new(&at.host, at.port)).is_ok());
+    Some(Instant::now() + if running.count() * 2 > controllers.len() { JOIN_TIMEOUT } else { Duration::ZERO })
+}
+
+/// Opens a log, and creates its directory if that is missing.
+///
+/// Nodes on one host may share the directory, but must not take each other's lines for their own. A node inherits the lock on its log,
+/// so a second one gets `server-2.log`.
+fn open(folder: &Path, name: &str) -> (PathBuf, io::Result<File>) {
+    let (mut opened, mut count) = (open_file(folder, name), 1);
+    while opened.1.as_ref().is_ok_and(|log| matches!(log.try_lock(), Err(fs::TryLockError::WouldBlock))) {
+        count += 1;
+        opened = open_file(folder, &name.replace(".log", &format!("-{count}.log")));
+    }
+    opened
+}
+
+fn open_file(folder: &Path, name: &str) -> (PathBuf, io::Result<File>) {
+    let path = std::path::absolute(folder.join(name)).unwrap_or_else(|_| folder.join(name));
     let log = fs::create_dir_all(folder).and_then(|()| OpenOptions::new().create(true).append(true).open(&path));
     (path, log)
+}
+
+/// The path of the script or link that started this process.
+pub(super) fn script() -> Option<PathBuf> {
+    called_as(std::env::var_os(SCRIPT_VARIABLE), std::env::args_os().next())
 }
 
 /// The script that this program was called by: one of `install-links` says so, and a link is the program's first word, which the shell
 /// has found in `PATH` if it has no folder.
 fn called_as(script: Option<OsString>, first: Option<OsString>) -> Option<PathBuf> {
-    let called = script.or_else(|| first.filter(|word| is_name(word))).map(PathBuf::from)?;
+    let is_script =
+        |word: &OsString| Path::new(word).file_name().and_then(cli::applet::bare).is_some_and(cli::applet::is_kafkas);
+    let called = script.or_else(|| first.filter(is_script)).map(PathBuf::from)?;
     if called.components().count() > 1 {
         return std::path::absolute(called).ok();
     }

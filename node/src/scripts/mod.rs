@@ -7,6 +7,7 @@ mod background;
 mod start;
 mod stop;
 mod storage;
+mod zookeeper;
 
 use crate::args::StartArgs;
 use clap::{Args, CommandFactory, Parser, Subcommand};
@@ -28,17 +29,24 @@ pub enum Script {
     /// Print batches and records of log files as Kafka's tool does.
     #[command(name = "kafka-dump-log")]
     DumpLog(dump::kafka::DumpLogArgs),
-    /// Does nothing: there is no ZooKeeper.
-    #[command(name = "zookeeper-server-start")]
+    /// Start a controller from ZooKeeper's file; brokers find it through zookeeper.connect.
+    ///
+    /// It runs in the background, unless it is typed at a terminal without -daemon, or is the main process of a service or container.
+    #[command(
+        name = "zookeeper-server-start",
+        override_usage = "zookeeper-server-start [-daemon] zookeeper.properties"
+    )]
     ZookeeperStart(Ignored),
-    /// Does nothing: there is no ZooKeeper.
+    /// Stop the controllers that this user started from ZooKeeper's files (all users' for root).
     #[command(name = "zookeeper-server-stop")]
     ZookeeperStop(Ignored),
+    /// Start, stop or query the controller of one zoo.cfg, as ZooKeeper's script does.
+    #[command(name = "zkServer")]
+    ZkServer(zookeeper::ZkServerArgs),
 }
 
-/// Whatever an old script says.
+/// Arguments that clap does not check, so that any line of an old script is accepted.
 #[derive(Clone, Debug, Args)]
-#[allow(dead_code, reason = "nobody looks at it")]
 pub struct Ignored {
     #[arg(hide = true, trailing_var_arg = true, allow_hyphen_values = true)]
     rest: Vec<OsString>,
@@ -75,10 +83,9 @@ impl Script {
             Script::ServerStop(args) => Todo::Ended(cli::io::on_process(|io| stop::run(&args, io))),
             Script::Storage(args) => Todo::Ended(cli::io::on_process(|io| storage::run(&args, io))),
             Script::DumpLog(args) => Todo::Ended(ExitCode::from(dump::kafka::run(&args).exit_code())),
-            Script::ZookeeperStart(_) | Script::ZookeeperStop(_) => Todo::Ended(cli::io::on_process(|io| {
-                io.notice("Ringlog needs no ZooKeeper, and nothing was done; go on with kafka-server-start");
-                Ok(())
-            })),
+            Script::ZookeeperStart(args) => zookeeper::server_start(&args),
+            Script::ZookeeperStop(_) => Todo::Ended(cli::io::on_process(zookeeper::server_stop)),
+            Script::ZkServer(args) => zookeeper::zk_server(&args),
         }
     }
 

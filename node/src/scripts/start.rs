@@ -9,7 +9,7 @@ use cli::failure::Failure;
 #[derive(Clone, Debug, Args)]
 pub struct ServerStartArgs {
     /// Run in the background, with a log in $LOG_DIR, or in `logs` next to this script's directory; the command returns when clients can
-    /// connect, or reports why they cannot.
+    /// connect or the node waits for a quorum, or reports why it did not start.
     #[arg(long)]
     daemon: bool,
     /// Print the compatible Kafka version.
@@ -37,7 +37,7 @@ pub(super) fn run(args: ServerStartArgs) -> Todo {
         return Todo::Ended(cli::io::on_process(|_| Err(failure)));
     }
     if args.daemon {
-        return Todo::Ended(cli::io::on_process(background::start));
+        return Todo::Ended(cli::io::on_process(|io| background::start(&args.start, io)));
     }
     Todo::Start(Box::new(args.start))
 }

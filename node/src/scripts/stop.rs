@@ -60,7 +60,7 @@ struct Broker {
 }
 
 pub(super) fn run(args: &ServerStopArgs, io: &mut Io<'_>) -> Outcome {
-    let mut brokers = running().map_err(|error| Failure::failed(format!("/proc: {error}")))?;
+    let mut brokers = Vec::from_iter(processes()?.into_iter().filter_map(|(pid, uid)| broker(pid, uid)));
     let is_asked = |broker: &Broker| args.node_id.is_none_or(|id| node_id(broker) == Some(id));
     brokers.retain(is_asked);
     if brokers.is_empty() {
@@ -70,23 +70,28 @@ pub(super) fn run(args: &ServerStopArgs, io: &mut Io<'_>) -> Outcome {
         let whose = if me()? == 0 { "no user runs a broker" } else { "this user runs no broker" };
         return Err(Failure::new(Exit::Failed, format!("{whose}{which} with this program")));
     }
-    for Broker { pid, .. } in &brokers {
-        sys::terminate(*pid).map_err(|error| Failure::failed(format!("process {pid}: {error}")))?;
-    }
-    let begun = Instant::now();
-    for broker @ Broker { pid, .. } in &brokers {
-        let _progress = Progress::begin(signs(io), format!("waiting for the broker, process {pid}, to stop"));
-        while process::is_running(*pid) {
-            if begun.elapsed() > ENDS_WITHIN {
-                let text = format!(
-                    "process {pid} was signalled to stop and is still writing after {} s",
-                    ENDS_WITHIN.as_secs()
-                );
-                return Err(Failure::new(Exit::TimedOut, text));
-            }
-            std::thread::sleep(PAUSE);
-        }
+    brokers.iter().try_for_each(|broker| terminate(broker.pid))?;
+    for broker in &brokers {
+        wait_for_exit("broker", broker.pid, io)?;
         io.notice(format!("the broker, {broker}, has stopped"));
+    }
+    Ok(())
+}
+
+pub(super) fn terminate(pid: i32) -> Outcome {
+    sys::terminate(pid).map_err(|error| Failure::failed(format!("process {pid}: {error}")))
+}
+
+pub(super) fn wait_for_exit(role: &str, pid: i32, io: &Io<'_>) -> Outcome {
+    let begun = Instant::now();
+    let _progress = Progress::begin(signs(io), format!("waiting for the {role}, process {pid}, to stop"));
+    while process::is_running(pid) {
+        if begun.elapsed() > ENDS_WITHIN {
+            let text =
+                format!("process {pid} was signalled to stop and is still writing after {} s", ENDS_WITHIN.as_secs());
+            return Err(Failure::new(Exit::TimedOut, text));
+        }
+        std::thread::sleep(PAUSE);
     }
     Ok(())
 }
@@ -111,19 +116,19 @@ fn me() -> std::io::Result<u32> {
     Ok(fs::metadata("/proc/self")?.uid())
 }
 
-/// Brokers that run this program, also where its file was replaced since: this user's, or root's and everybody's.
-fn running() -> std::io::Result<Vec<Broker>> {
+/// Id and user of the processes that run this program, also where its file was replaced since: this user's, or root's and everybody's.
+pub(super) fn processes() -> Result<Vec<(i32, u32)>, Failure> {
     let me = me()?;
     let (program, system) = (program_of_name("self"), system_of("self"));
     let mut found = Vec::new();
-    for entry in fs::read_dir("/proc")?.flatten() {
+    for entry in fs::read_dir("/proc").map_err(|error| Failure::failed(format!("/proc: {error}")))?.flatten() {
         let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse::<i32>().ok()) else { continue };
         let Ok(uid) = entry.metadata().map(|process| process.uid()) else { continue };
         if (me == 0 || uid == me) && program_of(pid) == program && system_of(&pid.to_string()) == system {
-            found.extend(broker(pid, uid, &entry.path()));
+            found.push((pid, uid));
         }
     }
-    found.sort_by_key(|broker| broker.pid);
+    found.sort_unstable();
     Ok(found)
 }
 
@@ -147,11 +152,14 @@ fn system_of(process: &str) -> Option<(PathBuf, u64, u64)> {
     Some((fs::read_link(process.join("ns/pid")).ok()?, root.dev(), root.ino()))
 }
 
-/// The process in this folder of /proc, if it is a broker.
-fn broker(pid: i32, uid: u32, process: &Path) -> Option<Broker> {
-    let line = fs::read(process.join("cmdline")).ok()?;
-    let folder = fs::read_link(process.join("cwd")).unwrap_or_default();
-    let words = words(&line);
+pub(super) fn command_line(pid: i32) -> Option<Vec<OsString>> {
+    Some(words(&fs::read(format!("/proc/{pid}/cmdline")).ok()?))
+}
+
+/// The process, if it is a broker.
+fn broker(pid: i32, uid: u32) -> Option<Broker> {
+    let words = command_line(pid)?;
+    let folder = fs::read_link(format!("/proc/{pid}/cwd")).unwrap_or_default();
     let line = words.iter().map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
     let mut args = Cli::served_by(words)?;
     args.properties = args.properties.map(|path| folder.join(path));

@@ -12,14 +12,17 @@ use sockets::Sockets;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixDatagram;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 use view::View;
-use zookeeper::{Chroot, Server};
+use zookeeper::{Chroot, Mode, Server};
 
 /// After an image the thread takes no other for this many times as long as that one took. A large cluster in turmoil
 /// then costs a fifth of a core at most.
 const REST_FACTOR: u64 = 4;
+
+/// The listener that was started before boot, which boot then takes over without closing the port.
+static STARTED: OnceLock<Arc<ZooKeeper>> = OnceLock::new();
 
 /// What `zookeeper.listener` says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,15 +57,25 @@ pub struct ZooKeeper {
 impl ZooKeeper {
     /// Binds the port and starts the thread. Clients get sessions once there is a cluster to [`show`](Self::show).
     pub fn start(plan: &Plan) -> Result<Arc<Self>, ZooKeeperError> {
+        STARTED.get().cloned().map_or_else(|| Self::spawn(plan, None), Ok)
+    }
+
+    /// Starts the client port of a controller that stands in for a ZooKeeper server. `conf` is its response to that four-letter word.
+    pub(crate) fn start_before_boot(plan: &Plan, conf: String) -> Result<(), ZooKeeperError> {
+        assert!(STARTED.set(Self::spawn(plan, Some(conf))?).is_ok(), "a process runs one node");
+        Ok(())
+    }
+
+    fn spawn(plan: &Plan, conf: Option<String>) -> Result<Arc<Self>, ZooKeeperError> {
         let listener = bind(plan.bind)?;
         let address = format!("{}{}", listener.local_addr()?, plan.chroot);
         let (wake, woken) = UnixDatagram::pair()?;
         wake.set_nonblocking(true)?;
         let sockets = Sockets::new(listener, woken)?;
-        let server = Server::new(plan.chroot.clone(), unix_ms().cast_unsigned() << 20);
+        let server = Server::new(plan.chroot.clone(), unix_ms().cast_unsigned() << 20).with_conf(conf);
         let this = Arc::new(Self { address, newest: Mutex::default(), wake });
         let shared = Arc::clone(&this);
-        std::thread::Builder::new().name("zookeeper".to_owned()).spawn(move || {
+        crate::sys::spawn_undisturbed("zookeeper", move || {
             if let Err(error) = shared.serve(sockets, server) {
                 tracing::error!("zookeeper.listener is closed until the next start: cannot wait for clients: {error}");
             }
@@ -92,7 +105,14 @@ impl ZooKeeper {
                 && let Some(image) = self.swap(None)
                 && view.is_fit(&image)
             {
-                server.handle_cluster(view.cluster(image), unix_ms());
+                let chroot = image.chroot().and_then(|path| path.parse().ok());
+                let is_only_voter = image.settings().cluster.as_ref().is_some_and(|it| it.voters.len() == 1);
+                let mut cluster = view.cluster(image);
+                if STARTED.get().is_some() {
+                    server.handle_chroot(chroot.unwrap_or_default(), unix_ms());
+                    cluster.mode = if is_only_voter { Mode::Standalone } else { cluster.mode };
+                }
+                server.handle_cluster(cluster, unix_ms());
                 let done_ms = sockets.now_ms();
                 rest_until_ms = Some(done_ms + (done_ms - now_ms) * REST_FACTOR);
             }

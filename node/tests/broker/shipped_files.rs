@@ -103,7 +103,8 @@ fn shipped_files_start_and_serve_every_address() {
     ] {
         let parent = folder();
         let (file, dirs) = (parent.path().join("server.properties"), format!("log.dirs={}", parent.path().display()));
-        fs::write(&file, parts.concat()).expect("writable");
+        // Nothing can listen on port 0, so the broker joins no controller that happens to run on this machine.
+        fs::write(&file, parts.concat().replace("localhost:2181", "127.0.0.1:0")).expect("writable");
         let mut command = Command::new(binary());
         command.arg(&file).args(["--io", "posix", "--shards", "1", "--override", &dirs, "--override", free_port]);
         command.env_remove("RUST_LOG").stdin(Stdio::null());

@@ -118,7 +118,7 @@ fn a_bad_property_stops_the_start_before_anything_is_touched() {
         assert!(text.contains(said), "{said:?} is not in {text}");
     }
     assert!(!data.exists());
-    fs::write(&file, "num.partitions=3\nlisteners=PLAINTEXT://127.0.0.1:1\nzookeeper.connect=x:2181\n")
+    fs::write(&file, "num.partitions=3\nlisteners=PLAINTEXT://127.0.0.1:1\nzookeeper.connect=127.0.0.1:0\n")
         .expect("writable");
     let broker = Broker::start(&data, &[path]);
     assert_eq!(broker.client().metadata("made"), (0, vec![0, 1, 2]));

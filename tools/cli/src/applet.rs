@@ -5,6 +5,7 @@
 
 use crate::failure::Outcome;
 use crate::io::{self, Io};
+use crate::zookeeper::shell;
 use crate::{acls, brokers, cluster, configs, console, groups, log_dirs, offsets, records, topics, transactions};
 use clap::{CommandFactory, Parser, Subcommand};
 use std::ffi::{OsStr, OsString};
@@ -74,6 +75,12 @@ pub enum Applet {
     /// Measure the latency from producer to consumer, as Kafka's tool does.
     #[command(name = "kafka-e2e-latency", arg_required_else_help = true)]
     EndToEndLatency(console::perf::end_to_end::EndToEndArgs),
+    /// Read znodes, such as /brokers/ids, from a ZooKeeper port.
+    #[command(name = "zookeeper-shell", arg_required_else_help = true)]
+    ZookeeperShell(shell::ShellArgs),
+    /// Read znodes, with the options of ZooKeeper's own script.
+    #[command(name = "zkCli")]
+    ZkCli(shell::ZkCliArgs),
 }
 
 impl Applet {
@@ -99,6 +106,8 @@ impl Applet {
             Applet::ProducerPerfTest(args) => console::perf::producer::run(&args, io),
             Applet::ConsumerPerfTest(args) => console::perf::consumer::run(&args, io),
             Applet::EndToEndLatency(args) => console::perf::end_to_end::run(&args, io),
+            Applet::ZookeeperShell(args) => shell::run(&args, io),
+            Applet::ZkCli(args) => shell::run(&args.into(), io),
         }
     }
 }
@@ -123,7 +132,7 @@ pub fn bare(word: &OsStr) -> Option<&str> {
 
 /// Whether a command goes by a name of Kafka's.
 pub fn is_kafkas(name: &str) -> bool {
-    ["kafka-", "zookeeper-"].iter().any(|begin| name.starts_with(begin))
+    ["kafka-", "zookeeper-", "zk"].iter().any(|begin| name.starts_with(begin))
 }
 
 /// The tool of `program` with this name, with or without `.sh`.

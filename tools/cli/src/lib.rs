@@ -37,6 +37,7 @@ pub mod topics;
 pub mod transactions;
 pub mod usage;
 mod watch;
+pub mod zookeeper;
 
 pub use ::client::progress;
 pub use ::client::{self, exit, failure, java, lag as status, properties, suggest, topic_filter};

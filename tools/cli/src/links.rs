@@ -41,14 +41,14 @@ pub fn run(args: &InstallLinksArgs, whole: &clap::Command, io: &mut Io<'_>) -> O
 const HEAD: &str = "#!/bin/sh\n# Made by `ringlog install-links`.\n";
 /// By it a script tells the program where it lies: Kafka's `kafka-server-start.sh -daemon` has its log beside that folder.
 pub const SCRIPT_VARIABLE: &str = "RINGLOG_SCRIPT";
-/// The one that does.
-const TELLS: &str = "kafka-server-start";
+/// The scripts that set it.
+const TELLS: [&str; 3] = ["kafka-server-start", "zookeeper-server-start", "zkServer"];
 
 /// What a name with Kafka's ending is: a script that calls the program. None for a link.
 fn script(program: &Path, name: &str) -> Option<String> {
     let tool = name.strip_suffix(".sh")?;
     let program = program.display().to_string().replace('\'', r"'\''");
-    let told = if tool == TELLS { format!("export {SCRIPT_VARIABLE}=\"$0\"\n") } else { String::new() };
+    let told = if TELLS.contains(&tool) { format!("export {SCRIPT_VARIABLE}=\"$0\"\n") } else { String::new() };
     Some(format!("{HEAD}{told}exec '{program}' {tool} \"$@\"\n"))
 }
 

@@ -5,7 +5,9 @@ use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::progress::Signs;
 use crate::properties::Entry;
+use crate::zookeeper::ConnectString;
 use clap::{Args, ValueEnum};
+use security::Protocol;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -41,7 +43,7 @@ pub struct KafkaArgs {
     /// Connection timeout in milliseconds, across all addresses [default: 3000].
     #[arg(help_heading = HEADING, long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
     pub connect_timeout: Option<u64>,
-    /// Removed from Kafka's tools in 3.0; use --bootstrap-server.
+    /// Finds the brokers at a ZooKeeper port. Kafka's tools dropped the option in 3.0.
     #[arg(help_heading = HEADING, long, value_name = "HOST:PORT,…", hide = true, allow_hyphen_values = true)]
     pub zookeeper: Option<String>,
     /// Print the Kafka version that the tool is compatible with.
@@ -143,6 +145,18 @@ impl KafkaArgs {
     /// What to connect with; as [`ClusterArgs::settings`], but an address is demanded, as Kafka's tools do. An address in the
     /// properties file does not count there either.
     pub fn settings(&self, io: &mut Io<'_>, also_known: &[&str]) -> Result<(Settings, Vec<Entry>), Failure> {
+        if let (Some(connect), None) = (&self.zookeeper, &self.bootstrap_server) {
+            let (mut settings, rest) = self.as_ours().settings(io, also_known)?;
+            let brokers = connect.parse::<ConnectString>().map_err(Failure::usage);
+            let brokers = brokers.and_then(|it| it.brokers(settings.protocol.unwrap_or(Protocol::Plaintext)));
+            let brokers = brokers.map_err(|failure| {
+                Failure { hints: failure.hints, ..Failure::usage(format!("--zookeeper: {}", failure.message)) }
+                    .hint("or use --bootstrap-server HOST:PORT with the address of a broker")
+            })?;
+            settings.lead_to(&brokers).map_err(|error| Failure::failed(format!("--zookeeper: {error}")))?;
+            return Ok((settings, rest));
+        }
+
         self.refuse_zookeeper()?;
         if self.bootstrap_server.is_none() && std::env::var_os(BOOTSTRAP_VARIABLE).is_none() {
             return Err(Failure::usage("--bootstrap-server is missing").hint("add --bootstrap-server HOST:PORT"));
@@ -154,7 +168,7 @@ impl KafkaArgs {
         match &self.zookeeper {
             None => Ok(()),
             Some(_) => {
-                Err(Failure::usage("--zookeeper: there is no ZooKeeper; Kafka's tools dropped the option in 3.0")
+                Err(Failure::usage("--zookeeper cannot be used with another address, or with the performance tools")
                     .hint("use --bootstrap-server HOST:PORT with the address of a broker"))
             }
         }

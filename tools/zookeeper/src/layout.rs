@@ -66,7 +66,7 @@ pub(crate) fn update(
     unix_ms: i64,
 ) -> Vec<(String, Event)> {
     tree.begin(Stamp { zxid: new.version, unix_ms });
-    if tree.count() == 0 {
+    if tree.count() <= 1 {
         OWN.iter().for_each(|path| tree.put(path, Some("")));
         FOLDERS.iter().for_each(|path| tree.put(&format!("{root}{path}"), None));
         tree.put(&format!("{root}/feature"), Some(r#"{"features":{},"version":2,"status":1}"#));
@@ -100,6 +100,14 @@ pub(crate) fn update(
         update_topics(tree, root, old, new);
     }
     tree.finish()
+}
+
+/// Replaces everything below `/` by `cluster` under `root`, and returns the events.
+pub(crate) fn rebuild(tree: &mut Tree, root: &Chroot, cluster: &Cluster, unix_ms: i64) -> Vec<(String, Event)> {
+    for path in tree.children("/").map(|name| format!("/{name}")).collect::<Vec<_>>() {
+        tree.remove(&path);
+    }
+    update(tree, root, &Cluster::default(), cluster, unix_ms)
 }
 
 fn update_topics(tree: &mut Tree, root: &Chroot, old: &Cluster, new: &Cluster) {

@@ -3,6 +3,7 @@
 //! [`Server`] is a machine: it takes a [`Cluster`], the bytes of clients and the time, and gives bytes back. The sockets, and how
 //! the metadata become a `Cluster`, are in the `node` crate.
 
+pub mod client;
 mod cluster;
 mod connection;
 mod layout;

@@ -5,7 +5,7 @@ use crate::connection::{Connection, State, Step};
 use crate::layout::{self, Chroot};
 use crate::limits::{CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX, HELD_BYTES_MAX, NOTICES_MAX};
 use crate::notice::{Notice, Reason};
-use crate::tree::Tree;
+use crate::tree::{Event, Tree};
 use crate::words;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -31,6 +31,7 @@ pub struct Wants<'a> {
 #[derive(Debug, Default)]
 pub struct Server {
     pub(crate) chroot: Chroot,
+    pub(crate) conf: Option<String>,
     pub(crate) cluster: Cluster,
     pub(crate) tree: Tree,
     pub(crate) connections: BTreeMap<ConnectionId, Connection>,
@@ -46,6 +47,12 @@ impl Server {
     /// A server whose session ids follow from `seed`.
     pub fn new(chroot: Chroot, seed: u64) -> Self {
         Self { chroot, seed, ..Self::default() }
+    }
+
+    /// With a response to `conf`, the server stands in for a member of an ensemble. It then also reports a lost quorum.
+    #[must_use]
+    pub fn with_conf(self, conf: Option<String>) -> Self {
+        Self { conf, ..self }
     }
 
     /// The cluster that is shown.
@@ -68,12 +75,26 @@ impl Server {
     pub fn handle_cluster(&mut self, cluster: Cluster, unix_ms: i64) {
         let events = layout::update(&mut self.tree, &self.chroot, &self.cluster, &cluster, unix_ms);
         self.cluster = cluster;
+        self.notify(&events);
+    }
+
+    /// Moves the cluster's znodes under this path.
+    pub fn handle_chroot(&mut self, chroot: Chroot, unix_ms: i64) {
+        let is_moved = chroot != self.chroot && self.tree.count() > 0;
+        self.chroot = chroot;
+        if is_moved {
+            let events = layout::rebuild(&mut self.tree, &self.chroot, &self.cluster, unix_ms);
+            self.notify(&events);
+        }
+    }
+
+    fn notify(&mut self, events: &[(String, Event)]) {
         if events.is_empty() {
             return;
         }
         for id in self.connections.keys().copied().collect::<Vec<_>>() {
             let Some(connection) = self.connections.get_mut(&id) else { continue };
-            connection.handle_events(&events);
+            connection.handle_events(events);
             self.shed();
         }
     }

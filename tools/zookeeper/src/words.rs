@@ -29,7 +29,10 @@ pub(crate) fn answer(server: &Server, word: &[u8; 4], now_ms: u64) -> String {
     match word {
         b"ruok" => "imok".to_owned(),
         b"envi" => format!("Environment:\nzookeeper.version={VERSION}\n"),
-        _ if znodes == 0 => "This ZooKeeper instance is not currently serving requests\n".to_owned(),
+        b"conf" if server.conf.is_some() => server.conf.clone().unwrap_or_default(),
+        _ if znodes == 0 || (server.conf.is_some() && cluster.controller.is_none()) => {
+            "This ZooKeeper instance is not currently serving requests\n".to_owned()
+        }
         // To a monitor "ro" means that the quorum is lost.
         b"isro" => "rw".to_owned(),
         b"srvr" => format!("Zookeeper version: {VERSION}\n{summary}"),

@@ -10,6 +10,7 @@ use super::answer::{Change, Planning};
 use super::mutations::Mutations;
 use crate::controller::plan::{Plan, Rejection};
 use crate::metadata::TopicImage;
+use crate::metadata::ensemble;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use protocol::messages::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
@@ -37,7 +38,8 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     } else {
         body.topic_names.iter().map(|name| Named { name: Some(name.to_string()), id: Uuid::ZERO }).collect()
     };
-    let allowed = planning.controller.newest().settings().delete_topic_enable;
+    let newest = planning.controller.newest();
+    let allowed = newest.brokers_setting(ensemble::DELETE_TOPICS).unwrap_or(newest.settings().delete_topic_enable);
     let mut mutations = Mutations::of(planning, request, STRICT_SINCE);
     let (plan, responses) = if allowed {
         plan(planning, &mut mutations, &named)

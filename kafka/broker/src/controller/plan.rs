@@ -30,6 +30,7 @@ use super::sessions::Sessions;
 use crate::config::resource::ResourceType;
 use crate::config::value::boolean;
 use crate::config::{InvalidValue, Values};
+use crate::metadata::ensemble;
 use crate::metadata::record::{self, Record};
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicImage, cluster_id, random_uuid};
 use protocol::messages::{PartitionChangeRecord, PartitionRecord};
@@ -303,8 +304,11 @@ impl Plan {
             Layout::Count { partitions, replication_factor } => (*partitions, *replication_factor),
         };
         let settings = self.image.settings();
-        let factor = factor.unwrap_or(settings.default_replication_factor);
-        let partitions = partitions.unwrap_or(settings.num_partitions);
+        let factor = factor
+            .or(self.image.brokers_setting(ensemble::REPLICATION_FACTOR))
+            .unwrap_or(settings.default_replication_factor);
+        let partitions =
+            partitions.or(self.image.brokers_setting(ensemble::PARTITIONS)).unwrap_or(settings.num_partitions);
         let brokers = self.image.brokers().len();
         let bad_factor = |message: String| Err(Rejection::new(ErrorCode::InvalidReplicationFactor, message));
         match usize::try_from(factor) {
@@ -420,5 +424,6 @@ pub fn auto_topic(image: &MetadataImage, name: &str) -> NewTopic {
     };
     // A cluster waits for as many brokers as the factor asks for, as in Kafka; a node that is alone would wait for ever.
     let (partitions, factor) = (Some(partitions), factor.min(if image.is_alone() { 1 } else { i16::MAX }));
+    let factor = factor.min(image.internal_factor_max(&name));
     NewTopic { name, layout: Layout::Count { partitions, replication_factor: Some(factor) }, configs }
 }

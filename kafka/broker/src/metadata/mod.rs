@@ -7,6 +7,7 @@
 
 pub mod batches;
 mod coordinated;
+pub mod ensemble;
 pub mod features;
 pub mod first_segment;
 pub mod image;

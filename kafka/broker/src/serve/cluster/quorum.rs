@@ -168,7 +168,7 @@ impl<S: Store> Broker<S> {
             plan.fence_together(&expired);
             plan.compare_logs(&mut controller.logs, &controller.sessions, timer.now_ms);
             timer.is_due(controller.sessions.deadline_ms());
-            if let Some(ms) = cluster.rebalance_interval_ms
+            if let Some(ms) = plan.image().leader_rebalance_ms(cluster.rebalance_interval_ms)
                 && timer.is_due(seat.rebalance_ms)
                 && !plan.rebalance_leaders()
             {

@@ -1,5 +1,7 @@
 //! `ringlog cluster status`: prints what [`client::admin::health`] finds.
 
+mod one_cluster;
+
 use super::{grouped, joined};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -16,7 +18,9 @@ const SHOWN_MAX: usize = 20;
 
 /// `ringlog cluster status`.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Exits with 0 if the cluster is healthy, 1 if it is not, 3 if no broker is reachable.")]
+#[command(
+    after_help = "Exits with 0 if the cluster is healthy, 1 if it is not or the addresses belong to different clusters, 3 if no broker is reachable."
+)]
 pub struct StatusArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -33,6 +37,8 @@ pub struct StatusArgs {
 /// Does what was asked.
 pub fn run(args: &StatusArgs, io: &mut Io<'_>) -> Outcome {
     let mut client = args.cluster.connect(io)?;
+    one_cluster::check(client.settings())?;
+
     let mut is_well = true;
     args.watch.run(args.output == Output::Json, io, |io| {
         let picture = health::describe(&mut client)?;

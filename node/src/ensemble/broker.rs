@@ -1,0 +1,244 @@
+//! Decides what a broker with `zookeeper.connect` becomes.
+//!
+//! | Log directories | A controller responds | None does |
+//! |---|---|---|
+//! | Empty | Joins | Standalone, after a bounded wait |
+//! | With a [`Membership`] | Rejoins | Waits indefinitely |
+//! | With any other data | Standalone | Standalone |
+
+use super::announcement::{Voters, format_voters};
+use super::defaults::{self, ShareError};
+use super::discovery::Discovery;
+use super::membership::Membership;
+use super::{GENERATED_IDS, LISTENER, QUIET_WAIT, RETRY_PAUSE};
+use crate::args::StartArgs;
+use crate::boot::StartError;
+use crate::cluster::join;
+use crate::config::zookeeper::{CONNECT, KRAFT_KEYS, TIMEOUT};
+use crate::config::{self, Config};
+use crate::data_dir;
+use broker::config::Values;
+use cli::client::{Address, Client, Settings};
+use cli::zookeeper::ConnectString;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// Begins the log lines that report the decision. `-daemon` repeats them on the terminal.
+pub(crate) const LOG_PREFIX: &str = "zookeeper.connect=";
+
+/// Every new broker waits this long, for a script that has just started the controller with `&`.
+const GRACE: Duration = Duration::from_secs(2);
+/// Kafka's default for `zookeeper.session.timeout.ms`, which is the default of the connection timeout.
+const CONNECTION_TIMEOUT_MS: u64 = 18_000;
+
+/// Settings that protect nothing unless the controllers share them.
+const PROTECTIONS: [&str; 4] =
+    ["authorizer.class.name", "delegation.token.secret.key", "zookeeper.set.acl", "zookeeper.ssl.client.enable"];
+
+/// Loads a node's configuration. A ZooKeeper-mode broker first looks for its controllers, which can block.
+pub(crate) fn configure(args: &StartArgs) -> Result<Config, StartError> {
+    let config = Config::load(args)?;
+    let Some(connect) = config.statics.get(CONNECT).filter(|text| !text.is_empty()).cloned() else { return Ok(config) };
+    let broker = Broker { args, config: &config, connect: &connect };
+    let refused = |why| StartError::Ensemble(format!("{LOG_PREFIX}{connect}: {why}"));
+
+    let is_translated = config.statics.get("controller.listener.names").is_some_and(|name| name == LISTENER);
+    let membership = match Membership::read(&config.data_dirs).map_err(refused)? {
+        Some(membership) if is_translated => Some(membership),
+        _ if KRAFT_KEYS.iter().any(|key| config.statics.get(*key).is_some_and(|it| !it.is_empty())) => None,
+        _ => broker.discover().map_err(refused)?,
+    };
+    let Some(membership) = membership else { return Ok(config) };
+
+    // As in ZooKeeper mode, a container's `CLUSTER_ID` does not count.
+    let cluster_id = Some(broker.join(membership).map_err(refused)?);
+    Ok(Config { cluster_id, ..Config::load(args)? })
+}
+
+struct Broker<'a> {
+    args: &'a StartArgs,
+    config: &'a Config,
+    connect: &'a str,
+}
+
+impl Broker<'_> {
+    /// The membership of a broker that has none yet; `None` if it is to be standalone.
+    fn discover(&self) -> Result<Option<Membership>, String> {
+        let Broker { config, connect, .. } = self;
+        let standalone = |why: &str| {
+            let line = format!("{LOG_PREFIX}{connect}: this broker runs as a single-node cluster, because {why}");
+            if self.expects_peers() {
+                tracing::warn!("{line}")
+            } else {
+                tracing::info!("{line}")
+            }
+            Ok(None)
+        };
+        if let Some(dir) = config.data_dirs.iter().find(|dir| data_dir::is_data_folder(dir)) {
+            return standalone(&format!("{} already has data. Only an empty log directory joins", dir.display()));
+        }
+        let target = match self.target() {
+            Ok(target) => target,
+            Err(why) if self.expects_peers() => return Err(why),
+            Err(why) => return standalone(&format!("the value is invalid: {why}")),
+        };
+
+        let mut discovery = Discovery::start(&target.servers).map_err(|error| error.to_string())?;
+        let mut voters = discovery.find(GRACE);
+        let rest = self.connection_timeout().saturating_sub(GRACE);
+        if voters.is_none() && self.expects_peers() && !discovery.is_all_foreign() && !rest.is_zero() {
+            tracing::warn!(
+                "{LOG_PREFIX}{connect}: no controller responds, so this node waits {} s for zookeeper-server-start. \
+                 After that it becomes a single-node cluster",
+                rest.as_secs()
+            );
+            voters = discovery.find(rest);
+        }
+        let Some(voters) = voters else {
+            let found = if discovery.is_all_foreign() { "no Ringlog controller runs" } else { "nothing responds" };
+            return standalone(&format!(
+                "{found} there. For one cluster of several brokers, run Ringlog's zookeeper-server-start first, then \
+                 start them with empty log directories"
+            ));
+        };
+
+        let node_id = config.node_id.unwrap_or_else(|| self.generated_id());
+        let membership = Membership { node_id, voters, shared: Values::new() };
+        match self.check(&membership) {
+            Ok(()) => Ok(Some(membership)),
+            Err(why) if self.expects_peers() => Err(why),
+            Err(why) => standalone(&why),
+        }
+    }
+
+    /// Blocks until the controllers respond and have this broker's settings. Returns the cluster id.
+    fn join(&self, mut membership: Membership) -> Result<String, String> {
+        let Broker { config, connect, .. } = self;
+        let store = |membership: &Membership| {
+            let written = membership.write(&config.data_dirs);
+            written.map_err(|error| format!("cannot write to {}: {error}", config.data_dirs[0].display()))
+        };
+        let target = self.target()?;
+        self.check(&membership)?;
+        store(&membership)?;
+
+        let own = join::stored(&config.data_dirs).map_err(|error| error.to_string())?;
+        let shared = defaults::of(&config.statics, &target.chroot);
+        let mut discovery = Discovery::start(&target.servers).map_err(|error| error.to_string())?;
+        let (start, mut is_reported) = (Instant::now(), false);
+        let cluster_id = loop {
+            // The stored voters serve if the listed servers are down.
+            let found = discovery.find(RETRY_PAUSE * 2);
+            let is_found = found.is_some();
+            membership.voters = found.unwrap_or(membership.voters);
+
+            let why = match (active_controller(&membership.voters), &own) {
+                (Err(why), _) => why,
+                (Ok((_, id)), Some(own)) if id != own.cluster_id => {
+                    return Err(format!(
+                        "the controllers there run cluster {id}, but {} belongs to cluster {}. If their dataDir was \
+                         erased, restore it. Otherwise correct the address, or empty this broker's log directories",
+                        config.data_dirs[0].display(),
+                        own.cluster_id
+                    ));
+                }
+                (Ok((_, id)), Some(_)) if shared == membership.shared => break id,
+                (Ok((mut controller, id)), _) => match defaults::share(&mut controller, &membership.shared, &shared) {
+                    Ok(()) => break id,
+                    Err(ShareError::Request(why)) => why,
+                    Err(ShareError::Chroot(path)) => {
+                        return Err(format!(
+                            "the cluster there has the chroot path {path}. Use the same path to join it; a second \
+                             cluster needs its own zookeeper-server-start"
+                        ));
+                    }
+                },
+            };
+
+            if !is_reported && start.elapsed() > if is_found { QUIET_WAIT } else { GRACE } {
+                tracing::warn!(
+                    "{LOG_PREFIX}{connect}: this node waits for its controllers: {}",
+                    why.replace('\n', " ")
+                );
+                is_reported = true;
+            }
+            thread::sleep(RETRY_PAUSE);
+        };
+
+        tracing::info!("{LOG_PREFIX}{connect}: joining the controllers {}", format_voters(&membership.voters));
+        store(&Membership { shared, ..membership }).map(|()| cluster_id)
+    }
+
+    /// Checks that the settings are valid and safe for a member.
+    fn check(&self, membership: &Membership) -> Result<(), String> {
+        let Config { statics, listeners, security, node_id, .. } = self.config;
+        let is_on =
+            |key: &&str| statics.get(*key).is_some_and(|it| !it.is_empty() && !it.eq_ignore_ascii_case("false"));
+        let needs_login = listeners.iter().all(|it| security.listeners.get(&it.name).is_some_and(|it| it.has_login()));
+        if let Some(what) = PROTECTIONS.into_iter().find(is_on).or(needs_login.then_some("client authentication")) {
+            return Err(format!(
+                "controllers that start from ZooKeeper's files accept any request, which would bypass {what}. A secured \
+                 cluster needs KRaft settings in place of {CONNECT}"
+            ));
+        }
+
+        let node_id = node_id.unwrap_or(membership.node_id);
+        if membership.voters.iter().any(|(id, _)| *id == node_id) {
+            return Err(format!("a controller has the id {node_id}; choose another broker.id"));
+        }
+
+        let mut args = self.args.clone();
+        args.overrides.extend(membership.settings().map(|(key, value)| format!("{key}={value}")));
+        args.overrides.push(format!("node.id={node_id}"));
+        Config::load(&args).map(drop).map_err(|error| format!("it cannot join a cluster: {error}"))
+    }
+
+    fn target(&self) -> Result<ConnectString, String> {
+        let target: ConnectString = self.connect.parse()?;
+        target.chroot.parse::<zookeeper::Chroot>().map_err(|error| error.to_string())?;
+        Ok(target)
+    }
+
+    /// Whether the file is evidently that of one broker among several.
+    fn expects_peers(&self) -> bool {
+        let keys =
+            ["broker.id", "default.replication.factor", "offsets.topic.replication.factor", "min.insync.replicas"];
+        self.connect.contains(',') || keys.into_iter().any(|key| self.number(key) > Some(1))
+    }
+
+    fn connection_timeout(&self) -> Duration {
+        let configured = self.number(TIMEOUT).or(self.number("zookeeper.session.timeout.ms"));
+        Duration::from_millis(configured.unwrap_or(CONNECTION_TIMEOUT_MS))
+    }
+
+    fn number(&self, key: &str) -> Option<u64> {
+        self.config.statics.get(key)?.parse().ok()
+    }
+
+    /// Kafka draws from a sequence in ZooKeeper. A hash needs no coordination, and is the same after a disk is replaced.
+    fn generated_id(&self) -> i32 {
+        let (host, port) = self.config.listeners.first().map(config::cluster::reachable).unwrap_or_default();
+        let hash = protocol::crc::crc32c(format!("{host}:{port}:{}", self.config.data_dirs[0].display()).as_bytes());
+        GENERATED_IDS.start + hash.cast_signed().rem_euclid(GENERATED_IDS.end - GENERATED_IDS.start)
+    }
+}
+
+/// A connection to the active controller at its advertised address, and the cluster id.
+fn active_controller(voters: &Voters) -> Result<(Client, String), String> {
+    let connect = |address: &Address| {
+        let settings =
+            Settings { bootstrap: vec![address.clone()], request_timeout: QUIET_WAIT, ..Settings::default() };
+        Client::connect_to_controllers(settings)
+    };
+
+    // An isolated controller knows no leader, so each is tried.
+    let mut why = "none is active. A majority of them must run, and all for the first start".to_owned();
+    for nodes in voters.iter().filter_map(|(_, address)| connect(address).ok()?.nodes().ok()) {
+        match nodes.all.iter().find(|it| it.id == nodes.controller).map(|active| connect(&active.address)) {
+            Some(Ok(client)) => return Ok((client, nodes.cluster_id)),
+            Some(Err(error)) => why = format!("{error}. A server.N line in its file sets that address"),
+            None => {}
+        }
+    }
+    Err(why)
+}

@@ -1,0 +1,79 @@
+//! `ringlog.ensemble`: the file by which a broker remembers that it has found controllers through `zookeeper.connect`.
+//!
+//! It is durable before the broker joins, and in every log directory, so neither a crash nor one lost disk makes the broker standalone.
+//!
+//! ```text
+//! node.id=1
+//! voters=9001@zk1:2888,9002@zk2:2888,9003@zk3:2888
+//! shared.num.partitions=8
+//! ```
+
+use super::LISTENER;
+use super::announcement::{Voters, format_voters, parse_voters};
+use crate::{data_dir, identity};
+use broker::config::Values;
+use protocol::btree::CollectBTree;
+use std::path::PathBuf;
+use std::{fs, io};
+
+const FILE: &str = "ringlog.ensemble";
+const SHARED: &str = "shared.";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Membership {
+    pub(crate) node_id: i32,
+    pub(super) voters: Voters,
+    /// The settings that this broker last [passed to the controllers](super::defaults).
+    pub(super) shared: Values,
+}
+
+impl Membership {
+    /// The first valid copy. It is an error if there are copies and none is valid.
+    pub(crate) fn read(dirs: &[PathBuf]) -> Result<Option<Membership>, String> {
+        let copies: Vec<PathBuf> = dirs.iter().map(|dir| dir.join(FILE)).filter(|path| path.exists()).collect();
+        let Some(first) = copies.first() else { return Ok(None) };
+
+        copies.iter().find_map(|path| Self::parse(&fs::read_to_string(path).ok()?)).map(Some).ok_or_else(|| {
+            format!(
+                "{} is unreadable or corrupt. Copy another broker's, and set this broker's node.id in it",
+                first.display()
+            )
+        })
+    }
+
+    fn parse(text: &str) -> Option<Membership> {
+        let pairs = || text.lines().filter_map(|line| line.split_once('='));
+        let value = |key: &str| pairs().find(|(name, _)| *name == key).map(|(_, value)| value);
+        let shared =
+            pairs().filter_map(|(name, value)| Some((name.strip_prefix(SHARED)?.to_owned(), value.to_owned())));
+        let (node_id, voters) = (value("node.id")?.parse().ok()?, parse_voters(value("voters")?)?);
+        Some(Membership { node_id, voters, shared: shared.collect_map() })
+    }
+
+    /// Updates the copies, and fails unless one is current. Boot reports a failed disk.
+    pub(super) fn write(&self, dirs: &[PathBuf]) -> io::Result<()> {
+        let mut text = format!("node.id={}\nvoters={}\n", self.node_id, format_voters(&self.voters));
+        text.extend(self.shared.iter().map(|(key, value)| format!("{SHARED}{key}={value}\n")));
+
+        // An empty directory beside used ones may be a disk that is not mounted, which boot must still recognize.
+        let is_new = !dirs.iter().any(|dir| data_dir::is_data_folder(dir));
+        let write = |dir: &PathBuf| match fs::read(dir.join(FILE)) {
+            Ok(old) if old == text.as_bytes() => Ok(()),
+            _ => fs::create_dir_all(dir).and_then(|()| identity::replace(&dir.join(FILE), text.as_bytes())),
+        };
+        dirs.iter()
+            .filter(|dir| is_new || data_dir::is_data_folder(dir))
+            .map(write)
+            .reduce(Result::or)
+            .unwrap_or(Ok(()))
+    }
+
+    /// What makes a ZooKeeper-mode file that of a KRaft broker, apart from its id.
+    pub(crate) fn settings(&self) -> [(&'static str, String); 3] {
+        [
+            ("process.roles", "broker".to_owned()),
+            ("controller.listener.names", LISTENER.to_owned()),
+            ("controller.quorum.voters", format_voters(&self.voters)),
+        ]
+    }
+}

@@ -1,0 +1,185 @@
+"""The classic tutorials with their own files and scripts. If this breaks, three brokers silently become three clusters."""
+import contextlib
+import json
+import os
+import pty
+import re
+import shutil
+import signal
+import subprocess
+
+import pytest
+import servers
+from confluent_kafka import Consumer, Producer
+from installation import Installation
+from kazoo.client import KazooClient
+from ours import wait_for
+
+pytestmark = pytest.mark.ours
+STANDALONE = "runs as a single-node cluster"
+
+
+@pytest.fixture
+def kafka(tmp_path):
+    with Installation(tmp_path) as installation:
+        yield installation
+
+
+def produce(address, value):
+    producer, errors = Producer({"bootstrap.servers": address, "enable.idempotence": True}), []
+    producer.produce("t", value, on_delivery=lambda error, _: errors.append(error))
+    assert (producer.flush(60), errors) == (0, [None])
+
+
+def consume(address, count):
+    settings = {"bootstrap.servers": address, "group.id": "g", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    with contextlib.closing(Consumer(settings)) as consumer:
+        consumer.subscribe(["t"])
+        return sorted(message.value() for message in consumer.consume(count, 90))
+
+
+def test_three_brokers_on_one_host(kafka):
+    connect = kafka.zookeeper("zookeeper.properties", {"server.1": f"127.0.0.1:{servers.free_port()}:{servers.free_port()}"})
+    kafka.run("zookeeper-server-start.sh", "zookeeper.properties")
+    settings = {"num.partitions": 2, "default.replication.factor": 3, "min.insync.replicas": 2, "delete.topic.enable": "false"}
+    for n in range(3):
+        kafka.broker(n, connect, settings)
+    kafka.wait_for_brokers(connect, [0, 1, 2])
+
+    # The controller follows the brokers' files.
+    topics = ("kafka-topics.sh", "--zookeeper", connect, "--topic", "t")
+    kafka.run(*topics, "--create")
+    assert re.search("PartitionCount: 2.*ReplicationFactor: 3.*min.insync.replicas=2", kafka.run(*topics, "--describe").stdout)
+    kafka.run(*topics, "--delete", code=1)
+    for n in range(3):
+        produce(kafka.addresses[n], b"%d" % n)
+
+    shell = kafka.run("zookeeper-shell.sh", connect, stdin="ls /none\nrmr /brokers\nls -R /cluster\nget /brokers/ids/1\n")
+    assert "Node does not exist: /none" in shell.stderr and "read-only" in shell.stderr and "\n/cluster\n/cluster/id\n" in shell.stdout
+    assert json.loads(shell.stdout.splitlines()[-1])["endpoints"] == [f"PLAINTEXT://{kafka.addresses[1]}"]
+    assert "numChildren = 3" in kafka.run("zkCli.sh", "-server", connect, "stat", "/brokers/ids").stdout
+
+    kafka.run("kafka-server-stop.sh")
+    assert kafka.run("zkServer.sh", "status", "zookeeper.properties").stdout.endswith("Mode: standalone\n")
+    kafka.run("zookeeper-server-stop.sh")
+    assert not kafka.pids()
+
+    # A member never falls back to a cluster of its own.
+    assert "has no zookeeper.connect" in kafka.broker(0, "", code=1).stderr
+    assert "waits for its controllers" in kafka.broker(0, connect, {**settings, "zookeeper.connection.timeout.ms": 1}).stderr
+    kafka.run("zookeeper-server-start.sh", "-daemon", "zookeeper.properties")
+    for n in (1, 2):
+        kafka.broker(n, connect, settings)
+    kafka.wait_for_brokers(connect, [0, 1, 2])
+    assert consume(kafka.addresses[0], 3) == [b"0", b"1", b"2"]
+    assert "without effect" not in (kafka.home / "logs/server.log").read_text()
+
+
+def ensemble(kafka):
+    lines = {f"server.{n}": f"127.0.0.1:{servers.free_port()}:{servers.free_port()}" for n in (1, 2, 3)}
+    return ",".join(kafka.zookeeper(f"conf/zoo{n}.cfg", lines, myid=n) for n in (1, 2, 3))
+
+
+def modes(kafka, ids):
+    return sorted(kafka.run("zkServer.sh", "status", f"zoo{n}.cfg", code=None).stdout.split()[-1] for n in ids)
+
+
+def test_an_ensemble_with_a_chroot_forms_in_any_order(kafka):
+    hosts = ensemble(kafka)
+    connect = f"{hosts}/apps/kafka"
+    assert "waits" in kafka.broker(1, connect, {"zookeeper.connection.timeout.ms": 600_000}).stderr
+    for n in (3, 1, 2):
+        kafka.run("zkServer.sh", "status", "zoo3.cfg", code=1)
+        assert kafka.run("zkServer.sh", "start", f"zoo{n}.cfg").stdout == "Starting zookeeper ... STARTED\n"
+    kafka.broker(2, connect, enter=["env", "RINGLOG_CONTAINER=1", "CLUSTER_ID=4L6g3nShT-eMCtK--X86sw"])
+    kafka.wait_for_brokers(connect, [1, 2])
+    wait_for(lambda: modes(kafka, (1, 2, 3)) == ["follower", "follower", "leader"])
+
+    client = KazooClient(hosts.split(",")[0])
+    client.start(60)
+    try:
+        assert sorted(client.get_children("/")) == ["apps", "zookeeper"]
+    finally:
+        client.stop()
+        client.close()
+    assert "chroot" in kafka.run("kafka-topics.sh", "--zookeeper", hosts, "--list", code=2).stderr
+    assert "has the chroot path /apps/kafka" in kafka.refusal(3, f"{hosts}/other")
+    assert "already running" in kafka.run("zkServer.sh", "start", "zoo1.cfg", code=1).stderr
+
+
+@pytest.mark.full
+def test_servers_that_lose_their_disks_create_no_second_cluster(kafka):
+    connect = ensemble(kafka)
+    for n in (1, 2, 3):
+        kafka.run("zkServer.sh", "start", f"zoo{n}.cfg")
+    kafka.broker(1, connect, {"offsets.topic.replication.factor": 1})
+    produce(kafka.addresses[1], b"kept")
+
+    def votes(n):
+        [directory] = re.findall("directory.id=(.*)", (kafka.home / f"zookeeper{n}/ringlog/meta.properties").read_text())
+        status = kafka.run("kafka-metadata-quorum", "--bootstrap-server", kafka.addresses[1], "describe", "--status", code=None).stdout
+        return re.search(f"CurrentVoters.*{directory}", status)
+
+    # The server that created the cluster returns empty, while the others are down.
+    wait_for(lambda: votes(1))
+    kafka.run("zookeeper-server-stop.sh")
+    shutil.rmtree(kafka.home / "zookeeper1/ringlog")
+    assert "needs all its servers" in kafka.run("zkServer.sh", "start", "zoo1.cfg").stderr
+    for n in (2, 3):
+        kafka.run("zkServer.sh", "restart", f"zoo{n}.cfg")
+    wait_for(lambda: modes(kafka, (1, 2, 3)) == ["follower", "follower", "leader"] and votes(1))
+    assert kafka.run("zkServer.sh", "stop", "zoo3.cfg").stdout == "Stopping zookeeper ... STOPPED\n"
+    assert consume(kafka.addresses[1], 1) == [b"kept"]
+
+    kafka.run("kafka-server-stop.sh")
+    kafka.run("zookeeper-server-stop.sh")
+    for n in (1, 2, 3):
+        shutil.rmtree(kafka.home / f"zookeeper{n}/ringlog")
+        kafka.run("zkServer.sh", "start", f"zoo{n}.cfg")
+    assert "If their dataDir was erased" in kafka.refusal(1, connect)
+    assert (kafka.home / "data1/t-0").exists()
+
+
+def test_brokers_that_do_not_join_say_so(kafka):
+    connect = kafka.zookeeper("zookeeper.properties")
+    assert f"{STANDALONE}, because nothing responds" in kafka.broker(0, connect).stderr
+    kafka.run("kafka-server-stop.sh")
+    kafka.run("zookeeper-server-start.sh", "-daemon", "zookeeper.properties")
+    assert f"{STANDALONE}, because data0 already has data" in kafka.broker(0, connect).stderr
+    assert "would bypass authorizer" in kafka.refusal(2, connect, {"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer"})
+
+    # Without an id or a replication factor for offsets, as old single-broker files are.
+    kafka.broker(1, connect, {"broker.id": -1})
+    produce(kafka.addresses[1], b"x")
+    assert consume(kafka.addresses[1], 1) == [b"x"]
+    assert "different clusters" in kafka.run("cluster", "status", "-b", f"{kafka.addresses[0]},{kafka.addresses[1]}", code=1).stderr
+
+    kafka.run("kafka-server-stop.sh")
+    (kafka.home / "data1/ringlog.ensemble").write_text("")
+    assert "corrupt" in kafka.broker(1, connect, {"broker.id": -1}, code=1).stderr
+    (kafka.home / "data1/ringlog.ensemble").unlink()
+    assert "node of a cluster" in kafka.broker(1, connect, {"broker.id": -1}, code=1).stderr
+
+
+def test_a_server_that_is_typed_at_a_terminal_stays_in_the_foreground(kafka):
+    kafka.zookeeper("zookeeper.properties")
+    terminal = pty.openpty()
+    server = subprocess.Popen(["bin/zookeeper-server-start.sh", "zookeeper.properties"], cwd=kafka.home, stdin=terminal[1], process_group=0)
+    wait_for(lambda: kafka.run("zkServer.sh", "status", "zookeeper.properties", code=None).returncode == 0)
+    assert kafka.pids() == [server.pid]
+    server.send_signal(signal.SIGINT)
+    assert server.wait(60) == 0
+    for end in terminal:
+        os.close(end)
+
+
+def test_daemon_returns_without_a_quorum(kafka):
+    ports = [servers.free_port() for _ in range(3)]
+    file = kafka.write("server.properties", {
+        "node.id": 0, "log.dirs": "data", "listeners": f"PLAINTEXT://127.0.0.1:{servers.free_port()},CONTROLLER://127.0.0.1:{ports[0]}",
+        "controller.listener.names": "CONTROLLER", "controller.quorum.voters": ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(ports)),
+        **servers.HTTP_PORTS})
+    assert "ringlog format" in kafka.run("kafka-server-start.sh", "-daemon", file).stderr
+    kafka.run("kafka-server-stop.sh")
+    kafka.run("format", file)
+    assert kafka.run("kafka-server-start.sh", "-daemon", file).stdout.startswith("started: ")

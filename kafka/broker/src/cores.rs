@@ -11,6 +11,7 @@
 
 use crate::metadata::shard_of;
 use crate::settings::BrokerSettings;
+pub use crate::settings::Endpoint;
 use protocol::Uuid;
 use std::net::SocketAddr;
 
@@ -21,17 +22,6 @@ pub const ID_STRIDE: i32 = 1_000_000;
 pub const CORES_MAX: u16 = 1024;
 
 const _: () = assert!((CORES_MAX as i64) * (ID_STRIDE as i64) < i32::MAX as i64, "every core's id is an id");
-
-/// A broker as a client sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Endpoint {
-    /// Its id.
-    pub id: i32,
-    /// Its host.
-    pub host: String,
-    /// Its port.
-    pub port: u16,
-}
 
 impl BrokerSettings {
     /// How many brokers this node is to its clients: its cores, or one.

@@ -1,4 +1,6 @@
-//! Shards, connections and clocks: the words for where something comes from and when.
+//! Shards, connections, partitions and clocks: the words for where something comes from and when.
+
+use protocol::Uuid;
 
 /// One core of this process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -74,4 +76,13 @@ pub enum ReplyPart<C> {
     Bytes(Vec<u8>),
     /// Log memory, sent as it is.
     Chunk(C),
+}
+
+/// Names a partition across re-creations of its topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct PartitionKey {
+    /// The topic's id.
+    pub topic: Uuid,
+    /// The partition's index.
+    pub index: i32,
 }

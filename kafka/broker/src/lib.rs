@@ -11,7 +11,7 @@ pub mod settings;
 pub mod store;
 
 pub mod access;
-pub mod api;
+pub mod client;
 pub mod cluster;
 pub mod config;
 pub mod connections;
@@ -34,12 +34,13 @@ pub mod txn;
 #[expect(clippy::expect_used, reason = "a mistake of a test ends the test")]
 pub mod testing;
 
-pub use connections::{Client, MovedState};
-pub use io::{ConnId, Now, Origin, ShardId};
-pub use partition::PartitionKey;
+pub use client::Client;
+pub use connections::MovedState;
+pub use io::{ConnId, Now, Origin, PartitionKey, ShardId};
 pub use partition::append_then::CallBack;
 pub use partition::lifecycle::RecoveredLog;
 pub use request::{Disconnect, Header, Request};
+pub use serve::api;
 pub use serve::broker::Broker;
 pub use serve::effects::{Control, Effect, Input};
 pub use serve::message::Message;

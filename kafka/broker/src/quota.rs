@@ -3,9 +3,6 @@
 //! A [`Meter`] is one number, the time up to which its allowance is used, so all shards share it without a lock and a client gains nothing by
 //! more connections. After silence a client may use the window's worth at once, as in Kafka.
 
-use crate::connections::Client;
-use crate::metadata::MetadataImage;
-use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -102,7 +99,7 @@ impl Meters {
         is_beyond
     }
 
-    fn allowance(&self, sharers: Sharers, per_second: f64, now_ms: u64) -> Allowance {
+    pub(crate) fn allowance(&self, sharers: Sharers, per_second: f64, now_ms: u64) -> Allowance {
         let burst_ms = match (sharers.0, self.window, self.mutation_window) {
             (Kind::Guess, ..) => 60_000,
             (Kind::Mutation, _, (count, ms)) => count.saturating_mul(ms),
@@ -123,52 +120,6 @@ impl Meters {
 }
 
 impl Allowance {
-    /// The first that is set of: the user's with this client id, with any, alone; the same of the default user; the client id's, the default's.
-    pub(crate) fn of_client(
-        image: &MetadataImage,
-        kind: Kind,
-        client: &Client,
-        id: Option<&str>,
-        now_ms: u64,
-    ) -> Option<Allowance> {
-        let quotas = Some(&image.clients().quotas).filter(|all| !all.is_empty())?;
-        let (user, id) = (client.principal().split_once(':').map_or("", |(_, name)| name), id.unwrap_or_default());
-        let choices = |name| [Some(Some(name)), Some(None), None];
-        let mut pairs = choices(user).into_iter().flat_map(|user| choices(id).map(|id| (user, id)));
-        pairs.find_map(|(of_user, of_id): (Option<Option<&str>>, _)| {
-            let parts = [(USER, of_user), (CLIENT_ID, of_id)].into_iter();
-            let entity: Entity =
-                parts.filter_map(|(kind, name)| Some((kind.to_owned(), name?.map(str::to_owned)))).collect_map();
-            let per_second = *quotas.get(&entity)?.get(kind.key())?;
-            let sharers = (kind, of_user.map(|_| user.to_owned()), of_id.map(|_| id.to_owned()));
-            Some(image.settings().security.meters.allowance(sharers, per_second, now_ms))
-        })
-    }
-
-    /// For the connections from an address.
-    pub(crate) fn of_address(image: &MetadataImage, ip: IpAddr, now_ms: u64) -> Option<Allowance> {
-        let quotas = Some(&image.clients().quotas).filter(|all| !all.is_empty())?;
-        let names = [Some(ip.to_canonical().to_string()), Some(crate::access::java_address(ip)), None];
-        let of = |name: &Option<String>| {
-            quotas.get(&Entity::from([(IP.to_owned(), name.clone())]))?.get(Kind::Connection.key())
-        };
-        let per_second = *names.iter().find_map(of)?;
-        Some(image.settings().security.meters.allowance((Kind::Connection, names[0].clone(), None), per_second, now_ms))
-    }
-
-    /// For all connections to the node.
-    pub(crate) fn of_node(image: &MetadataImage, now_ms: u64) -> Option<Allowance> {
-        let layers = image.layers();
-        let text = [layers.broker, layers.cluster, layers.statics]
-            .into_iter()
-            .find_map(|it| it.get("max.connection.creation.rate"))?;
-        Some(image.settings().security.meters.allowance(
-            (Kind::Connection, None, None),
-            text.trim().parse().ok()?,
-            now_ms,
-        ))
-    }
-
     /// Counts `amount`, which may be negative to give something back. Returns the milliseconds until the quota is kept again.
     pub(crate) fn charge(&self, amount: f64, now_ms: u64) -> u64 {
         let (cost_ns, now_ns) = ((amount * 1e9 / self.per_second) as i64, nanos(now_ms));

@@ -1,7 +1,7 @@
 //! A request off the wire: who sent it, its header, and the frame that its body borrows from. Decoding bodies is each API's
 //! own file.
 
-use crate::connections::Client;
+use crate::client::Client;
 use crate::io::Origin;
 use crate::store::Chunk;
 use protocol::header::RequestHeader;

@@ -231,6 +231,17 @@ impl Typed<'_> {
     }
 }
 
+/// A broker as a client sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoint {
+    /// Its id.
+    pub id: i32,
+    /// Its host.
+    pub host: String,
+    /// Its port.
+    pub port: u16,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,7 +2,7 @@
 //! a sixth of a small request. Refusals are not kept: each is a line of the audit log.
 
 use crate::Client;
-use crate::connections::client::Identity;
+use crate::client::Identity;
 use protocol::ApiKey;
 use security::acl::Acls;
 use std::cell::RefCell;

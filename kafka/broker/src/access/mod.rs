@@ -13,10 +13,9 @@ pub(crate) use granted::Granted;
 pub(crate) use rights::OF_NODES;
 pub use rights::Rights;
 
-use crate::connections::door;
+use crate::Client;
+use crate::client::door;
 use crate::metadata::{MetadataImage, TopicImage};
-use crate::request::Request;
-use crate::{Broker, Client, Store};
 use audit::Question;
 use protocol::{ApiKey, ErrorCode, Uuid};
 use security::acl::{Asker, Authorizer, CLUSTER, Operation, Resource, Verdict};
@@ -39,20 +38,6 @@ pub(crate) struct Access<'a> {
     granted: Option<&'a Granted>,
 }
 
-impl<S: Store> Broker<S> {
-    /// What the sender of a request may do.
-    pub(crate) fn access<'a>(&'a self, request: &'a Request<S::Chunk>) -> Access<'a> {
-        self.access_of(&request.client, request.header.key)
-    }
-
-    pub(crate) fn access_of<'a>(&'a self, client: &'a Client, key: ApiKey) -> Access<'a> {
-        Access {
-            granted: Some(&self.granted),
-            ..Access::new(&self.image, client, key).audited(&self.audit, self.now.mono_ms)
-        }
-    }
-}
-
 impl<'a> Access<'a> {
     /// By the rules of `image`.
     pub(crate) fn new(image: &'a MetadataImage, client: &'a Client, key: ApiKey) -> Self {
@@ -61,6 +46,12 @@ impl<'a> Access<'a> {
 
     pub(crate) fn audited(self, audit: &'a Audit, now_ms: u64) -> Self {
         Access { audit: Some((audit, now_ms)), ..self }
+    }
+
+    /// The same, reusing earlier decisions about topics.
+    #[inline]
+    pub(crate) fn cached(self, granted: &'a Granted) -> Self {
+        Access { granted: Some(granted), ..self }
     }
 
     /// The same without lines in the audit log.

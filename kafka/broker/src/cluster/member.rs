@@ -4,11 +4,11 @@
 //! metadata read ─► registration ─► it is in the image ─► all shards have their roles ─► unfenced ─► controlled shutdown
 //! ```
 
-use super::disk_report::DiskReport;
 use super::health::{DirHealth, NodeHealth};
 use super::links::{Call, CallError};
 use super::{Predecessors, incarnation_id};
 use crate::config::cordon;
+use crate::controller::disk_report::DiskReport;
 use crate::io::Timer;
 use crate::limits::CONTROLLER_RETRY_MS;
 use crate::log_dirs::LogDir;

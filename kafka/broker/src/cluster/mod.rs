@@ -3,7 +3,6 @@
 //! [`links`] are its connections to other nodes, [`metadata_replica`] its copy of the metadata log, [`member`] its registration and
 //! heartbeats, [`health`] the state of its disks. `serve::cluster` drives them; docs/design/cluster.md has the whole picture.
 
-pub(crate) mod disk_report;
 pub mod health;
 pub(crate) mod links;
 pub(crate) mod member;

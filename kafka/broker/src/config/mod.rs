@@ -12,6 +12,8 @@ pub mod durability;
 pub mod group;
 pub mod layers;
 pub mod legacy_clients;
+pub(crate) mod log;
+pub(crate) mod region;
 pub mod resource;
 pub mod topic;
 pub mod topic_settings;

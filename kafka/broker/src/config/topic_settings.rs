@@ -2,9 +2,9 @@
 
 use super::durability::{self, DurabilityClass, Wishes};
 use super::layers::{Layers, Source, Values};
+use super::log::{Durability, LogSettings};
 use super::topic;
 use super::value::{boolean, decimal, words_of};
-use crate::store::{Durability, LogSettings};
 
 /// `cleanup.policy`. Neither set: nothing is ever removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,21 +3,19 @@
 //! [`client`] is who asks, `login` how far it has proven that. [`sessions`] remembers what consumers fetch (KIP-227), [`traffic`] which shard a connection works
 //! for, [`heartbeat_wait`] whether its client waits for news, `follower_wait` whether a follower's fetches do.
 
-pub mod client;
-pub mod door;
 pub(crate) mod follower_wait;
 mod header_cache;
-pub mod heartbeat_wait;
 pub(crate) mod login;
+pub(crate) mod sender;
 pub mod sessions;
+pub(crate) mod throttle;
 pub mod traffic;
 
-pub use client::Client;
+pub use crate::client::{self, Client, door, heartbeat_wait};
 pub use heartbeat_wait::HeartbeatWait;
 pub use traffic::MovedState;
 
 use crate::io::ConnId;
-use crate::serve::throttle::Throttle;
 use follower_wait::FollowerWait;
 use header_cache::HeaderCache;
 use heartbeat_wait::OpenHeartbeat;
@@ -26,6 +24,7 @@ use protocol::ApiKey;
 use rustc_hash::FxHashMap;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
+use throttle::Throttle;
 use traffic::Traffic;
 
 /// One accepted connection.
@@ -53,7 +52,7 @@ pub(crate) struct Conn {
     /// Name and version, as its ApiVersions has said.
     pub(crate) software: Option<Box<(String, String)>>,
     /// Once it has asked which of its metrics are wanted.
-    pub(crate) pushes: Option<Box<crate::api::telemetry::Pushes>>,
+    pub(crate) pushes: Option<Box<Pushes>>,
 }
 
 impl Conn {
@@ -130,4 +129,15 @@ pub(crate) enum Due {
     Unmute,
     /// It ends for this reason, behind the answer to one request if there is such.
     End(String, Option<(u64, Vec<u8>)>),
+}
+
+/// A connection's telemetry pushes (KIP-714).
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pushes {
+    /// When it has last asked or pushed, in monotonic milliseconds.
+    pub(crate) last_ms: u64,
+    pub(crate) has_pushed: bool,
+    /// Its last push was refused, so it may ask at once.
+    pub(crate) may_ask: bool,
+    pub(crate) has_ended: bool,
 }

@@ -14,12 +14,13 @@ pub(crate) use session::Session;
 
 use super::client::Identity;
 use crate::access::Access;
-use crate::api::fetchers::Sender;
+use crate::connections::sender::Sender;
 use crate::io::ShardId;
 use crate::limits::SESSION_EVICTION_MS;
 use crate::metadata::TopicImage;
 use crate::partition::PartitionKey;
 use crate::partition::ask::Fetched;
+pub(crate) use crate::partition::ask::Told;
 use crate::partition::idle::{IdleFetch, WatchId};
 use idle::Outbox;
 use protocol::{ErrorCode, Uuid};
@@ -73,21 +74,6 @@ pub(crate) struct Want {
 
 /// One partition of a fetch, by its topic and index.
 pub(crate) type Place = (TopicRef, i32);
-
-/// What a consumer was told of one partition; a difference is told.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Told {
-    pub(crate) high_watermark: i64,
-    pub(crate) last_stable_offset: i64,
-    pub(crate) log_start: i64,
-}
-
-impl Told {
-    pub(crate) fn of<C>(fetched: &Fetched<C>) -> Told {
-        let Fetched { high_watermark, last_stable_offset, log_start, .. } = *fetched;
-        Told { high_watermark, last_stable_offset, log_start }
-    }
-}
 
 /// What a fetch found in one partition, as far as sessions care.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

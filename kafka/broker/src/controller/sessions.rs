@@ -1,7 +1,7 @@
 //! Which brokers the active controller has heard from. None of it is written down: a new controller begins all sessions anew.
 
 use super::limits::{HANGING_LATENCY_RATIO, RECONNECT_MS, SESSION_CHECK_MS, SESSION_GRACE_MS_MAX, UNREACHABLE_MS};
-use crate::cluster::disk_report::DiskReport;
+use crate::controller::disk_report::DiskReport;
 use crate::io::ConnId;
 use crate::metadata::MetadataImage;
 use std::collections::BTreeMap;

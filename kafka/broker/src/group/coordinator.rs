@@ -3,7 +3,6 @@
 
 use super::commit;
 use super::effects::{Effects, GroupOutput, Pending, Reply, Then};
-use super::hash;
 use super::hold::Holds;
 use super::ids::{AppendToken, GroupId, Incarnation};
 use super::load::Load;
@@ -14,6 +13,7 @@ use super::timers::Timer;
 use crate::Now;
 use crate::metadata::MetadataImage;
 use crate::metadata::OFFSETS_TOPIC;
+use crate::metadata::hash;
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

@@ -20,8 +20,8 @@ use super::limits::{HOLD_MARGIN_MS_MIN, HOLD_MS_MIN};
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
 use crate::Now;
-use crate::connections::HeartbeatWait;
-use crate::connections::heartbeat_wait::Ending;
+use crate::client::HeartbeatWait;
+use crate::client::heartbeat_wait::Ending;
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

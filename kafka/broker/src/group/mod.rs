@@ -11,7 +11,6 @@ pub(crate) mod describe;
 pub(crate) mod effects;
 mod expiry;
 mod fetch;
-pub(crate) mod hash;
 mod hold;
 pub(crate) mod ids;
 mod limits;

@@ -1,7 +1,7 @@
 //! What lives in an internal topic: each name belongs to one partition, and whoever leads that coordinates it.
 
 use super::{MetadataImage, OFFSETS_TOPIC, PartitionImage, TRANSACTIONS_TOPIC};
-use crate::group::hash;
+use crate::metadata::hash;
 
 /// The kinds of coordinators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -112,7 +112,7 @@ pub struct MetadataImage {
     /// Id and address of the active controller. No record says it: the quorum does.
     controller: Option<Arc<(i32, raft::Address)>>,
     /// Of this node. No record says it either.
-    health: Arc<crate::cluster::health::NodeHealth>,
+    health: Arc<crate::metadata::health::NodeHealth>,
     /// Of this process. Shard 0 adds it when it publishes the image.
     shard_map: Arc<ShardMap>,
 }

@@ -10,6 +10,8 @@ mod coordinated;
 pub mod ensemble;
 pub mod features;
 pub mod first_segment;
+pub(crate) mod hash;
+pub(crate) mod health;
 pub mod image;
 pub mod quorum;
 pub mod record;

@@ -298,3 +298,23 @@ impl Listed {
     /// Nothing matches.
     pub const NONE: Listed = Listed { timestamp: -1, offset: -1, epoch: -1 };
 }
+
+/// What a consumer was told of one partition; a difference is told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Told {
+    pub(crate) high_watermark: i64,
+    pub(crate) last_stable_offset: i64,
+    pub(crate) log_start: i64,
+}
+
+impl Told {
+    pub(crate) fn of<C>(fetched: &Fetched<C>) -> Told {
+        let Fetched { high_watermark, last_stable_offset, log_start, .. } = *fetched;
+        Told { high_watermark, last_stable_offset, log_start }
+    }
+}
+
+/// Whether a part ends the wait without having records.
+pub(crate) fn is_trouble<C>(fetched: &Fetched<C>) -> bool {
+    fetched.code != ErrorCode::None || fetched.diverging.is_some() || fetched.is_urgent
+}

@@ -3,12 +3,11 @@
 //! A fetch session leaves a watch at each partition that has had nothing for it lately (`connections/sessions/idle.rs`). The watch
 //! holds while repeating the fetch would neither return anything new nor tell the leader anything new. Then it fires, once.
 
-use super::ask::{FetchAsk, Fetched, Fetcher, PartTicket, Tell};
+use super::ask::{FetchAsk, Fetched, Fetcher, PartTicket, Tell, Told};
 use super::read::peek;
 use super::state::{Partition, Role};
 use super::table::Subscriber;
 use super::{PartitionKey, Partitions};
-use crate::connections::sessions::Told;
 use crate::io::ShardId;
 use crate::settings::ClusterSettings;
 use crate::store::Store;

@@ -51,6 +51,7 @@ mod verify;
 pub use role::ReplicaState;
 
 use crate::counters::{Appended, ReplicaReading};
+pub use crate::io::PartitionKey;
 use crate::io::{Now, ReadFault, ShardId};
 use crate::limits::PARKED_RETRY_MS;
 use crate::replication::checkpoint::HighWatermarks;
@@ -68,15 +69,6 @@ use state::Parked;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use table::{PartitionTable, Subscriber};
-
-/// Names a partition across re-creations of its topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct PartitionKey {
-    /// The topic's id.
-    pub topic: Uuid,
-    /// The partition's index.
-    pub index: i32,
-}
 
 /// The metadata log's place among the partitions of shard 0: Kafka's id of `__cluster_metadata`. No image lists it, so no
 /// client reaches it.

@@ -1,11 +1,9 @@
 //! Serving fetches from one shard's partitions: what can be read now, reads from disk, and watches for what comes later.
 
-use super::ask::{FetchAsk, Fetched, Fetcher, PartTicket, Tell};
+use super::ask::{FetchAsk, Fetched, Fetcher, PartTicket, Tell, Told, is_trouble};
 use super::disk::DiskWait;
 use super::state::{Health, Partition, Role};
 use super::{PartitionKey, Partitions};
-use crate::api::k01_fetch::is_trouble;
-use crate::connections::sessions::Told;
 use crate::io::{ReadFault, ShardId};
 use crate::metadata::region::generation_of;
 use crate::replication::repair::REPAIRING_REPLICA;

@@ -2,8 +2,8 @@
 
 use super::state::{Health, Partition, Role};
 use super::{PartitionKey, Partitions};
-use crate::cluster::health::DirHealth;
 use crate::metadata::MetadataImage;
+use crate::metadata::health::DirHealth;
 use crate::replication::report::{Condition, Kind, LogState, Report};
 use crate::settings::ClusterSettings;
 use crate::store::Store;

@@ -1,14 +1,13 @@
 //! The machine of one shard: what it holds, and the one place where inputs are told apart. What each request means is in
 //! `api`, how requests are split and gathered in `gather`, what a partition does in `partition`.
 
-use crate::access::{Audit, Granted};
+use crate::access::{Access, Audit, Granted};
 use crate::api::{self, Api};
-use crate::connections::Client;
 use crate::connections::heartbeat_wait::Ending;
 use crate::connections::login::Stage;
 use crate::connections::sessions::Sessions;
 use crate::connections::traffic::REQUEST_BYTES;
-use crate::connections::{Conn, Connections, MovedState};
+use crate::connections::{Client, Conn, Connections, MovedState};
 use crate::counters::Counters;
 use crate::io::{ConnId, Now, Origin, ShardId};
 use crate::metadata::MetadataImage;
@@ -29,6 +28,7 @@ use crate::serve::transactions::Transactions;
 use crate::serve::users;
 use crate::settings::BrokerSettings;
 use crate::store::{LogId, Store};
+use protocol::ApiKey;
 use protocol::large_produce::TopicRef;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -261,6 +261,15 @@ impl<S: Store> Broker<S> {
         self.flush_outbox();
     }
 
+    /// What the sender of a request may do.
+    pub(crate) fn access<'a>(&'a self, request: &'a Request<S::Chunk>) -> Access<'a> {
+        self.access_of(&request.client, request.header.key)
+    }
+
+    pub(crate) fn access_of<'a>(&'a self, client: &'a Client, key: ApiKey) -> Access<'a> {
+        Access::new(&self.image, client, key).audited(&self.audit, self.now.mono_ms).cached(&self.granted)
+    }
+
     /// The current metadata.
     pub fn image(&self) -> &Arc<MetadataImage> {
         &self.image
@@ -347,8 +356,7 @@ impl<S: Store> Broker<S> {
         };
         // The quorum has a Fetch of its own, which is not the consumers'.
         let access = self.access(request);
-        let access =
-            if matches!(api, Api::Quorum) && key == protocol::ApiKey::Fetch { access.as_node() } else { access };
+        let access = if matches!(api, Api::Quorum) && key == ApiKey::Fetch { access.as_node() } else { access };
         if is_served_here && let Err(code) = access.cluster() {
             self.deny(request, code);
             return Ok(());

@@ -3,16 +3,14 @@
 
 use super::deadlines::Deadlines;
 use super::pending_produces::Part;
-use crate::Broker;
-use crate::Message;
-use crate::api;
 use crate::io::{Origin, ShardId};
 use crate::metadata::TopicImage;
 use crate::partition::PartitionKey;
-use crate::partition::ask::{Ask, AskPart, PartTicket, Tell};
+use crate::partition::ask::{Ask, AskPart, PartTicket, Tell, is_trouble};
 use crate::request::Header;
 use crate::serve::effects::Effect;
 use crate::store::Store;
+use crate::{Broker, Message, api};
 use protocol::{ErrorCode, Uuid};
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
@@ -260,7 +258,7 @@ impl<S: Store> Broker<S> {
         }
         let Some(gather) = self.gathers.by_id.get_mut(&ticket.gather) else { return };
         let Some(slot) = gather.slots.get_mut(ticket.slot as usize) else { return };
-        let has_news = !matches!(&tell, Tell::Fetched(fetched) if fetched.pieces.is_empty() && !api::k01_fetch::is_trouble(fetched));
+        let has_news = !matches!(&tell, Tell::Fetched(fetched) if fetched.pieces.is_empty() && !is_trouble(fetched));
         if slot.replace(tell).is_none() {
             gather.open -= 1;
         } else if !has_news {

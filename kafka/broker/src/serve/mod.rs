@@ -7,6 +7,7 @@
 //! `partitions` drives the partitions, [`controller_host`] the controller; `coordinators` hosts what [`groups`] and
 //! `transactions` drive, with `markers` and `hanging`. `follow_image` does what newer metadata says. [`cluster`] drives all that speaks to other nodes.
 
+pub mod api;
 pub(crate) mod broker;
 pub(crate) mod cluster;
 pub(crate) mod controller_host;

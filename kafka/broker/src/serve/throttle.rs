@@ -4,31 +4,13 @@
 use super::effects::Control;
 use crate::connections::Due;
 use crate::connections::login::Stage;
+use crate::connections::throttle::Throttle;
 use crate::io::ReplyPart;
-use crate::quota::{Allowance, Kind, Quotas};
+use crate::quota::{Allowance, Kind};
 use crate::request::{Header, Request};
 use crate::{Broker, ConnId, Origin, Store};
 use protocol::ApiKey;
-use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The quotas of one connection, as of its last request.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Throttle {
-    /// What they were found in, and for.
-    quotas: Arc<Quotas>,
-    client_id: Option<Arc<str>>,
-    produce: Option<Allowance>,
-    fetch: Option<Allowance>,
-    request: Option<Allowance>,
-    /// The present request is another node's, whose time is not counted.
-    is_exempt: bool,
-    has_mutation_quota: bool,
-    /// Of requests whose delay the controller decides: where the answer's frame will have it.
-    mutations: BTreeMap<u64, usize>,
-    /// In monotonic milliseconds.
-    muted_until_ms: Option<u64>,
-}
 
 impl<S: Store> Broker<S> {
     /// Counts a request of so many bytes that a connection of this shard has brought, and notes the delay in it.
@@ -210,7 +192,7 @@ fn is_exempt<C: crate::Chunk>(request: &Request<C>) -> bool {
         ApiKey::AddPartitionsToTxn => request.header.version >= crate::api::k24_add_partitions_to_txn::OF_BROKERS_SINCE,
         ApiKey::Fetch => request
             .body(FetchRequest::decode)
-            .is_ok_and(|it| crate::api::fetchers::is_of_a_node(&it, request.header.version)),
+            .is_ok_and(|it| crate::connections::sender::is_of_a_node(&it, request.header.version)),
         _ => false,
     }
 }

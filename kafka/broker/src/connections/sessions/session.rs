@@ -3,7 +3,7 @@
 use super::fair::FairQueue;
 use super::idle::{IdlePartitions, Outbox};
 use super::{INITIAL_EPOCH, News, Place, Requester, Told, TopicRef, Want, next_epoch};
-use crate::api::fetchers::Sender;
+use crate::connections::sender::Sender;
 use crate::io::ShardId;
 use crate::limits::QUIET_FETCHES_MAX;
 use crate::partition::PartitionKey;

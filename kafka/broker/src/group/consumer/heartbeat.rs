@@ -8,7 +8,7 @@ use super::pattern::Pattern;
 use super::state::{ConsumerGroup, Refused, Turn};
 use super::store::Held;
 use crate::Now;
-use crate::connections::HeartbeatWait;
+use crate::client::HeartbeatWait;
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
 use crate::group::hold::Beat;

@@ -2,7 +2,7 @@
 //! has topics.
 
 use super::*;
-use crate::connections::HeartbeatWait;
+use crate::client::HeartbeatWait;
 use crate::group::consumer::heartbeat::{ConsumerHeartbeat, HeartbeatReply};
 use crate::group::consumer::partitions::{self, PartitionSet};
 use crate::metadata::MetadataImage;

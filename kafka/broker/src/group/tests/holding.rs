@@ -2,8 +2,8 @@
 
 use super::consumers::{Beat, Client, SESSION, id_of};
 use super::*;
-use crate::connections::HeartbeatWait;
-use crate::connections::heartbeat_wait::Ending;
+use crate::client::HeartbeatWait;
+use crate::client::heartbeat_wait::Ending;
 use crate::group::consumer::heartbeat::{ConsumerHeartbeat, HeartbeatReply};
 
 impl Scene {

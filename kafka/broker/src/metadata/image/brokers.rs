@@ -2,10 +2,10 @@
 //! is the one broker, whatever its log says of a Kafka before it.
 
 use super::{MetadataImage, PartitionImage};
-use crate::cluster::health::NodeHealth;
 use crate::config::cordon;
-use crate::cores::Endpoint;
 use crate::metadata::features::{self, ELR_VERSION, KRAFT_VERSION};
+use crate::metadata::health::NodeHealth;
+use crate::settings::Endpoint;
 use protocol::Uuid;
 use protocol::messages::RegisterBrokerRecord;
 use raft::Address;

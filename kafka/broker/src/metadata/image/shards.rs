@@ -5,8 +5,8 @@
 //! the owners are derived from the replica assignment. They are local to the process, and no other node relies on them.
 
 use super::{MetadataImage, TopicImage, shard_of};
+use crate::io::PartitionKey;
 use crate::io::ShardId;
-use crate::partition::PartitionKey;
 use protocol::Uuid;
 use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, BTreeSet};

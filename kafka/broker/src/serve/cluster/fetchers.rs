@@ -8,9 +8,9 @@ mod assign;
 mod wan;
 
 use super::Purpose;
-use crate::api::fetchers::{OBSERVER, QUIET_RACK, REPLICA_STATE_SINCE};
 use crate::cluster::health::DirHealth;
 use crate::cluster::links::{Call, Lane, Outcome};
+use crate::connections::sender::{OBSERVER, QUIET_RACK, REPLICA_STATE_SINCE};
 use crate::io::Timer;
 use crate::limits::{FETCH_PAUSE_MS, FETCHES_IN_FLIGHT, KAFKA_ANSWERS_MS, OBSERVING_IN_FLIGHT, QUIET_BYTES};
 use crate::metadata::shadow::{SHADOWS, name_in_primary};

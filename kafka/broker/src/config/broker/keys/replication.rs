@@ -3,8 +3,8 @@
 use super::{BrokerKey, boolean, int, long, password, string};
 use crate::config::broker::Scope::{Cluster, Fixed};
 use crate::config::broker::why::{CONTROLLED, PEERS};
+use crate::config::region::{CUT, GENERATION, PEER, PEER_BROKERS, PEER_ID, ROLE, RegionRole, TROUBLE};
 use crate::config::value::Rule::{Any, Min, OneOf};
-use crate::metadata::region::{CUT, GENERATION, PEER, PEER_BROKERS, PEER_ID, ROLE, RegionRole, TROUBLE};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     boolean("auto.leader.rebalance.enable", Some("true"), Any, Fixed)

@@ -6,7 +6,7 @@
 //! That of a Ringlog broker carries a [`DiskReport`], and waits for a commit only to end a controlled shutdown.
 
 use super::answer::{Change, Planning};
-use crate::cluster::disk_report::DiskReport;
+use crate::controller::disk_report::DiskReport;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};

@@ -21,9 +21,9 @@ pub(crate) struct DiskReport {
     /// No log directory that takes new partitions is healthy.
     pub(crate) is_unwritable: bool,
     pub(crate) is_hanging: bool,
-    /// See [`Watchdog::latency_ms`](super::health::Watchdog::latency_ms).
+    /// See [`Watchdog::latency_ms`](crate::cluster::health::Watchdog::latency_ms).
     pub(crate) latency_ms: u64,
-    /// See [`neighbours`](super::neighbours).
+    /// See [`neighbours`](crate::cluster::neighbours).
     pub(crate) is_cut_off: bool,
 }
 

@@ -1,7 +1,7 @@
 //! The way of a node's own console into a broker that is alone, whatever its listeners demand: a port on loopback that takes only the
 //! connections which this process has announced.
 
-use super::client::Identity;
+use super::Identity;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};

@@ -74,7 +74,6 @@ pub(crate) mod alteration;
 pub(crate) mod answer;
 mod denied;
 pub(crate) mod description;
-pub(crate) mod fetchers;
 mod mutations;
 mod observer_fetch;
 pub(crate) mod region;

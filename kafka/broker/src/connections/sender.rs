@@ -32,7 +32,7 @@ pub(crate) enum Sender {
 }
 
 impl Sender {
-    pub(super) fn of(body: &FetchRequest<'_>, version: i16) -> Self {
+    pub(crate) fn of(body: &FetchRequest<'_>, version: i16) -> Self {
         match if version >= REPLICA_STATE_SINCE { body.replica_state.replica_id } else { body.replica_id } {
             id @ (0.. | REPAIRING_REPLICA) => Sender::Replica { id, broker_epoch: body.replica_state.replica_epoch },
             OBSERVER if &*body.rack_id == QUIET_RACK => Sender::QuietObserver,
@@ -51,7 +51,7 @@ impl Sender {
     }
 
     /// What it is to one partition.
-    pub(super) fn at(
+    pub(crate) fn at(
         &self,
         image: &MetadataImage,
         topic: &TopicImage,

@@ -1,7 +1,10 @@
 //! Who asks: what is known of the client at the other end of a connection. It travels whole with a request that another shard
 //! serves, and with a connection that moves.
 
-use super::heartbeat_wait::HeartbeatWait;
+pub mod door;
+pub mod heartbeat_wait;
+
+use heartbeat_wait::HeartbeatWait;
 use security::acl::ANONYMOUS;
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -28,14 +28,14 @@
 //! Deviations: Batches are never cut at a limit, they are left out. With several shards each may read up to the limit; what
 //! does not fit the answer is left for the next fetch. A consumer beyond its quota gets its records and then waits; Kafka answers without them.
 
-use super::fetchers::Sender;
 use super::observer_fetch;
+use crate::connections::sender::Sender;
 use crate::connections::sessions::{FINAL_EPOCH, INITIAL_EPOCH, News, Place, Requester, Told, TopicRef, Want};
 use crate::controller::limits::TOPIC_NAME_BYTES_MAX;
 use crate::io::ShardId;
 use crate::limits::{QUIET_READ_BYTES_MAX, SESSION_ABSENT_PARTITIONS_MAX};
 use crate::metadata::{MetadataImage, TopicImage};
-use crate::partition::ask::{Ask, FetchAsk, Fetched, Tell};
+use crate::partition::ask::{Ask, FetchAsk, Fetched, Tell, is_trouble};
 use crate::partition::convert::{DownConverted, FETCH_BATCHES_SINCE, FETCH_WHOLE_FIRST_SINCE, down_convert};
 use crate::partition::restore::restore;
 use crate::replication::session::end_of;
@@ -277,11 +277,6 @@ fn fetched_of<C>(slot: &Option<Tell<C>>) -> Option<&Fetched<C>> {
         Some(Tell::Fetched(fetched)) => Some(fetched),
         _ => None,
     }
-}
-
-/// Whether a part ends the wait without having records.
-pub(crate) fn is_trouble<C>(fetched: &Fetched<C>) -> bool {
-    fetched.code != ErrorCode::None || fetched.diverging.is_some() || fetched.is_urgent
 }
 
 impl FetchWait {

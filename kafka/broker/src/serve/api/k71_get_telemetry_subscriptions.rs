@@ -5,7 +5,7 @@
 //!
 //! KIPs: 714. Deviations: see [`telemetry`](super::telemetry). Sums are asked for as totals, which is what Prometheus wants; Kafka asks for deltas.
 
-use super::telemetry::Pushes;
+use crate::connections::Pushes;
 use crate::metadata::image::random_uuid;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};

@@ -18,17 +18,6 @@ const PATTERNS_MAX: usize = 256;
 /// By their text; `None` for one that is too large.
 pub(crate) type Patterns = BTreeMap<String, Option<Regex>>;
 
-/// One connection's.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Pushes {
-    /// When it has last asked or pushed, in monotonic milliseconds.
-    pub(super) last_ms: u64,
-    pub(super) has_pushed: bool,
-    /// Its last push was refused, so it may ask at once.
-    pub(super) may_ask: bool,
-    pub(super) has_ended: bool,
-}
-
 /// What all subscriptions that mean a client come to.
 pub(super) struct Wanted {
     /// Beginnings of names.

@@ -1,0 +1,62 @@
+//! A node's view of its own health, which reaches all shards with the image. `cluster::health` measures it.
+
+use crate::log_dirs::DirId;
+use protocol::sickness::Sickness;
+
+/// The state of one log directory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DirHealth {
+    /// It works.
+    #[default]
+    Healthy,
+    /// Only the reserve is free, or less. Producers are refused.
+    Full,
+    /// A write or flush does not complete.
+    Hanging,
+    /// It returns I/O errors, and is offline until a restart.
+    Failed,
+}
+
+/// What a node knows about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeHealth {
+    /// By position in `log.dirs`.
+    pub dirs: Vec<DirHealth>,
+    /// No controller has responded to its heartbeats for longer than its session lasts.
+    pub has_lost_controller: bool,
+    /// Recent flushes were slow in some directory.
+    pub(crate) is_slow: bool,
+    /// A disk hangs, and the controller has fenced the broker. It does not if the other brokers' disks are as slow.
+    pub(crate) is_fenced_for_disk: bool,
+    /// The [neighbours](crate::cluster::neighbours) that its probes do not reach.
+    pub(crate) unreachable: Vec<i32>,
+    /// It reaches the controller, and its links to both neighbours are broken.
+    pub(crate) is_cut_off: bool,
+}
+
+impl NodeHealth {
+    /// The state of one directory.
+    pub fn of(&self, dir: DirId) -> DirHealth {
+        self.dirs.get(usize::from(dir.0)).copied().unwrap_or_default()
+    }
+
+    /// Whether this cause holds.
+    pub fn suffers(&self, cause: Sickness) -> bool {
+        match cause {
+            Sickness::DiskHanging => self.has(DirHealth::Hanging),
+            Sickness::DiskFailed => self.has(DirHealth::Failed),
+            Sickness::DiskFull => self.has(DirHealth::Full),
+            Sickness::NoController => self.has_lost_controller,
+            Sickness::CutOff => self.is_cut_off,
+            Sickness::DiskSlow => self.is_slow,
+            _ => false,
+        }
+    }
+
+    /// Whether any directory is in this state.
+    pub fn has(&self, state: DirHealth) -> bool {
+        self.dirs.contains(&state)
+    }
+}

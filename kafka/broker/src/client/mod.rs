@@ -4,7 +4,7 @@
 pub mod door;
 pub mod heartbeat_wait;
 
-use heartbeat_wait::HeartbeatWait;
+pub use heartbeat_wait::HeartbeatWait;
 use security::acl::ANONYMOUS;
 use std::net::SocketAddr;
 use std::sync::Arc;

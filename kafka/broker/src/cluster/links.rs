@@ -10,6 +10,7 @@ use crate::store::Chunk;
 use protocol::client::{Api, InFlight};
 use protocol::messages::ApiVersionsResponse;
 use protocol::messages::api_versions::ApiVersion;
+use protocol::messages::describe_quorum::{DescribeQuorumRequest, PartitionData, TopicData};
 use protocol::{ApiKey, DecodeError, EncodeError, Reader, VersionRange, Writer};
 use raft::Address;
 use security::sasl::client::{Credentials, Login, Progress};
@@ -110,6 +111,12 @@ pub(crate) struct Call {
 impl Call {
     pub(crate) fn of<Q: Api + 'static>(request: Q) -> Call {
         Call::fitted(request, |_, _| {})
+    }
+
+    /// Requests the leader and high watermark of the metadata log.
+    pub(crate) fn describe_quorum() -> Call {
+        let partitions = vec![PartitionData { partition_index: 0 }];
+        Call::of(DescribeQuorumRequest { topics: vec![TopicData { topic_name: raft::TOPIC.into(), partitions }] })
     }
 
     /// Of a request that has to be made to `fit` older versions.

@@ -3,11 +3,14 @@
 //! [`links`] are its connections to other nodes, [`metadata_replica`] its copy of the metadata log, [`member`] its registration and
 //! heartbeats, [`health`] the state of its disks. `serve::cluster` drives them; docs/design/cluster.md has the whole picture.
 
+pub(crate) mod context;
+pub(crate) mod forward;
 pub mod health;
 pub(crate) mod links;
 pub(crate) mod member;
 pub(crate) mod metadata_replica;
 pub(crate) mod neighbours;
+pub(crate) mod review;
 
 use crate::controller::random::Random;
 use crate::log_dirs::DirId;
@@ -17,6 +20,10 @@ use crate::store::Durability;
 use protocol::Uuid;
 use raft::{Address, DiskOp, OffsetAndEpoch, QuorumState};
 use std::sync::Arc;
+
+/// Why nothing can be changed, for clients.
+pub(crate) const NO_CONTROLLER: &str =
+    "There is no active controller: more than half of the controllers must run and reach each other";
 
 /// One connection from a shard to another node. Never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -19,7 +19,6 @@ use crate::io::ShardId;
 use crate::limits::SESSION_EVICTION_MS;
 use crate::metadata::TopicImage;
 use crate::partition::PartitionKey;
-use crate::partition::ask::Fetched;
 pub(crate) use crate::partition::ask::Told;
 use crate::partition::idle::{IdleFetch, WatchId};
 use idle::Outbox;

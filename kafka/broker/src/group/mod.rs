@@ -1,4 +1,4 @@
-//! Consumer groups of both protocols: a pure coordinator machine and its record formats. What drives it is `serve::groups`.
+//! Consumer groups of both protocols: a pure coordinator machine and its record formats. [`service`] is its interface.
 //! The APIs' requests are decoded and their answers encoded in `api`.
 
 pub(crate) mod ask;
@@ -19,6 +19,7 @@ mod memory;
 pub(crate) mod offsets;
 pub(crate) mod records;
 mod replay;
+pub(crate) mod service;
 pub(crate) mod settings;
 mod state;
 mod subscription;

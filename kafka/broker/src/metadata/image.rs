@@ -211,6 +211,11 @@ impl MetadataImage {
         self.topics.get(self.ids.get(&id)?)
     }
 
+    /// Empty for a topic that is gone.
+    pub(crate) fn topic_name(&self, id: Uuid) -> String {
+        self.topic_by_id(id).map(|topic| topic.name.to_string()).unwrap_or_default()
+    }
+
     /// Whether topics and their partitions are those of the other image.
     pub fn has_same_topics(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.topics, &other.topics)

@@ -37,7 +37,7 @@ pub(crate) mod repair;
 pub mod replay;
 mod replicas;
 pub(crate) mod restore;
-mod role;
+pub(crate) mod role;
 mod salvage;
 mod settled;
 pub mod snapshot;

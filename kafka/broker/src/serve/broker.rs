@@ -9,25 +9,29 @@ use crate::connections::sessions::Sessions;
 use crate::connections::traffic::REQUEST_BYTES;
 use crate::connections::{Client, Conn, Connections, MovedState};
 use crate::counters::Counters;
+use crate::group::service::Groups;
 use crate::io::{ConnId, Now, Origin, ShardId};
-use crate::metadata::MetadataImage;
+use crate::metadata::{Coordinated, MetadataImage};
 use crate::partition::Partitions;
 use crate::partition::ask::TellPart;
 use crate::request::{Disconnect, Request};
 use crate::serve::cluster::Cluster;
 use crate::serve::controller_host::ControllerHost;
+use crate::serve::coordinators::Coordinators;
 use crate::serve::effects::{Control, Effect, Input};
 use crate::serve::gather::Gathers;
-use crate::serve::groups::Groups;
+use crate::serve::group_gather::GroupGather;
+use crate::serve::hanging::Suspects;
 use crate::serve::leaving::{Forgetting, Leaving};
 use crate::serve::log_dirs::LogDirs;
 use crate::serve::message::Message;
 use crate::serve::pending_produces::PendingProduces;
 use crate::serve::response_buffer::ResponseBuffer;
-use crate::serve::transactions::Transactions;
+use crate::serve::transactions::TxnGather;
 use crate::serve::users;
 use crate::settings::BrokerSettings;
 use crate::store::{LogId, Store};
+use crate::txn::service::Transactions;
 use protocol::ApiKey;
 use protocol::large_produce::TopicRef;
 use std::collections::{BTreeMap, VecDeque};
@@ -66,8 +70,11 @@ pub struct Broker<S: Store> {
     pub(crate) forgetting: Forgetting,
     /// What this turn has to tell other shards.
     pub(crate) outbox: BTreeMap<ShardId, Vec<TellPart<S::Chunk>>>,
-    pub(crate) groups: Groups,
-    pub(super) transactions: Transactions<S::Chunk>,
+    pub(crate) coordinators: Coordinators,
+    pub(super) group_gathers: BTreeMap<u64, GroupGather>,
+    pub(super) txn_gathers: BTreeMap<u64, TxnGather<S::Chunk>>,
+    /// Transactions that were open at the start, until a coordinator is known to end them; and when that is checked.
+    pub(super) suspects: (Suspects, u64),
     /// What is known and asked of log directories.
     pub(crate) dirs: LogDirs,
     /// Administration.
@@ -102,8 +109,13 @@ impl<S: Store> Broker<S> {
             leaving: Leaving::default(),
             forgetting: Forgetting::default(),
             outbox: BTreeMap::new(),
-            groups: Groups::new(&settings, me, shards),
-            transactions: Transactions::new(&settings),
+            coordinators: Coordinators {
+                groups: Groups::new(&settings, me, shards),
+                transactions: Transactions::new(&settings),
+            },
+            group_gathers: BTreeMap::new(),
+            txn_gathers: BTreeMap::new(),
+            suspects: (Vec::new(), 0),
             dirs: LogDirs::default(),
             controller_host: ControllerHost::new(settings.loggers.clone()),
             cluster: Cluster::new(&settings),
@@ -159,7 +171,8 @@ impl<S: Store> Broker<S> {
             Input::Cluster(input) => self.cluster_input(input),
             Input::Stopping => {
                 self.unmute_all();
-                self.end_all_holds();
+                self.coordinators.groups.coordinator.end_all_holds(now);
+                self.drain_groups();
                 self.store_high_watermarks();
             }
             Input::Tick => self.tick(),
@@ -223,12 +236,12 @@ impl<S: Store> Broker<S> {
     pub fn next_deadline(&self) -> Option<u64> {
         let (produces, waits) = (self.produces.next_deadline(), self.gathers.next_deadline());
         let partitions = Some(self.partitions.next_deadline(self.now));
-        let groups = self.groups.coordinator.next_deadline();
+        let suspects = (!self.suspects.0.is_empty()).then_some(self.suspects.1);
         let cluster = self.settings.cluster.as_ref().map(|_| self.cluster.wake_ms);
         let cluster = cluster.or_else(|| self.cluster.watchdog.as_ref()?.deadline_ms());
         let connections = self.connections.dues.first_key_value().map(|((ms, _), _)| *ms);
-        let (transactions, changes) = (self.transactions.next_deadline(), self.controller_host.deadline());
-        [produces, waits, partitions, groups, transactions, cluster, changes, connections, self.audit.deadline()]
+        let (coordinators, changes) = (self.coordinators.next_deadline(), self.controller_host.deadline());
+        [produces, waits, partitions, coordinators, suspects, cluster, changes, connections, self.audit.deadline()]
             .into_iter()
             .flatten()
             .min()
@@ -243,8 +256,10 @@ impl<S: Store> Broker<S> {
         self.audit.on_time(self.now.mono_ms);
         self.retry_parked();
         self.expire_producers();
-        self.groups_on_time();
-        self.transactions.coordinator.on_time(self.now);
+        for kind in Coordinated::ALL {
+            self.coordinators.of(kind).on_time(self.now);
+            self.drain_coordinator(kind);
+        }
         self.look_for_hanging();
         self.drive_cluster();
     }
@@ -371,10 +386,28 @@ impl<S: Store> Broker<S> {
         }
     }
 
+    /// Sends a message to a shard. This shard handles its own at once.
+    pub(super) fn send(&mut self, to: ShardId, msg: Message<S::Chunk>) {
+        if to == self.me {
+            self.peer(to, msg);
+        } else {
+            self.effects.push_back(Effect::Send { to, msg });
+        }
+    }
+
+    /// Sends a message to every other shard.
+    pub(super) fn broadcast(&mut self, msg: impl Fn() -> Message<S::Chunk>) {
+        let others = (0..self.shards).map(ShardId).filter(|shard| *shard != self.me);
+        self.effects.extend(others.map(|to| Effect::Send { to, msg: msg() }));
+    }
+
     fn peer(&mut self, from: ShardId, msg: Message<S::Chunk>) {
         match msg {
             Message::Forward { origin, client, frame } => self.serve(origin, client, frame),
-            Message::EndHold { conn, ending } => self.end_hold(from, conn, ending),
+            Message::EndHold { conn, ending } => {
+                self.coordinators.groups.end_hold(self.now, from, conn, ending);
+                self.drain_groups();
+            }
             Message::Answer { origin, parts } => self.answer(origin, parts),
             Message::Close { origin, reason } => {
                 self.effects.push_back(Effect::Close { conn: origin.conn, seq: origin.seq, reason });
@@ -387,16 +420,23 @@ impl<S: Store> Broker<S> {
             }
             Message::Unwatch { gather } => self.partitions.unwatch(from, gather),
             Message::Idle(message) => self.handle_idle_message(from, message),
-            Message::GroupAsk { ticket, ask } => self.group_asked(ticket, ask),
+            Message::GroupAsk { ticket, ask } => match self.coordinators.groups.query(self.now, ticket, ask.0) {
+                Some(answer) => self.tell_group(ticket, answer),
+                None => self.drain_groups(),
+            },
             Message::GroupTell { ticket, tell } => self.group_told(ticket, tell),
-            Message::TxnAsk { ticket, ask } => self.transaction_asked(ticket, ask),
+            Message::TxnAsk { ticket, ask } => {
+                if let Err(code) = self.coordinators.transactions.query(self.now, &self.image, ticket, ask.0) {
+                    self.tell_transaction(ticket, Err(code));
+                }
+            }
             Message::TxnTell { ticket, tell } => self.transaction_told(ticket, tell),
             Message::DirsAsk { gather, wanted } => {
-                let replicas = self.replicas_here(&wanted);
+                let replicas = self.partitions.replicas(&wanted);
                 self.effects.push_back(Effect::Send { to: from, msg: Message::DirsTell { gather, replicas } });
             }
             Message::DirsTell { gather, replicas } => self.dirs_told(gather, replicas),
-            Message::DirWish(wish) => self.wished(wish),
+            Message::DirWish(wish) => self.dirs.wish(wish),
             Message::Image(image) => {
                 let version = image.version();
                 self.apply_image(image);
@@ -404,7 +444,7 @@ impl<S: Store> Broker<S> {
             }
             Message::ImageApplied { version } if self.image.is_alone() => self.image_applied(from, version),
             Message::ImageApplied { version } => self.shard_applied(from, version),
-            Message::Left => self.cluster.has_left = true,
+            Message::Left => self.cluster.leave(),
             Message::Stranded => self.send_clients_away(),
             Message::Damaged(is_damaged) => self.note_shard_damage(from, is_damaged),
             Message::LostVote(has_lost_vote) => self.cluster.has_lost_vote = has_lost_vote,

@@ -4,7 +4,6 @@
 //! cluster it has one only while the node leads the quorum, and clients reach it through `cluster::forward`.
 
 use super::metadata_snapshots::MetadataSnapshots;
-use crate::Message;
 use crate::access::Access;
 use crate::api::answer::{Answer, Change, Planner, Planning};
 use crate::api::{k03_metadata, k22_init_producer_id, k44_incremental_alter_configs, k58_envelope};
@@ -19,7 +18,7 @@ use crate::partition::METADATA_LOG;
 use crate::partition::append_then::CallBack;
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::effects::Effect;
-use crate::{Broker, Origin, ShardId, Store};
+use crate::{Broker, Message, Origin, ShardId, Store};
 use protocol::batch::BatchView;
 use protocol::{ApiKey, ErrorCode, Uuid};
 use std::collections::BTreeMap;
@@ -400,7 +399,9 @@ impl<S: Store> Broker<S> {
     /// A block of producer ids is there, or there is none to be had now.
     pub(crate) fn ids_granted(&mut self, first: Option<i64>) {
         self.controller_host.ids_asked = false;
-        if let Some(block) = self.transactions.coordinator.ids_granted(self.now, first.map(Block::starting)) {
+        if let Some(block) =
+            self.coordinators.transactions.coordinator.ids_granted(self.now, first.map(Block::starting))
+        {
             self.controller_host.ids = block;
         }
         for (origin, header) in std::mem::take(&mut self.controller_host.want_ids) {
@@ -416,7 +417,7 @@ impl<S: Store> Broker<S> {
     /// Gives up the producer ids that this shard has left: another region has handed out the same.
     pub(crate) fn forget_producer_ids(&mut self) {
         self.controller_host.ids = Block::default();
-        self.transactions.coordinator.ids = Block::default();
+        self.coordinators.transactions.coordinator.ids = Block::default();
     }
 
     /// A batch of the metadata log, while it is replayed.

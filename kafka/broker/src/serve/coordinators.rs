@@ -1,13 +1,35 @@
 //! The host of every coordinator that lives in an internal topic: it finds the shard of a name, loads a partition when this broker
 //! begins to lead it and unloads it when that ends, and appends the coordinator's records.
 
+use crate::coordinator::{Append, Coordinator};
+use crate::group::service::Groups;
 use crate::io::{ReadFault, ShardId};
-use crate::metadata::{Coordinated, MetadataImage, features};
-use crate::partition::ask::Enlisting;
+use crate::metadata::{Coordinated, MetadataImage};
 use crate::partition::replay::ReplayOf;
-use crate::{Broker, CallBack, PartitionKey, Store};
-use protocol::Uuid;
-use protocol::batch::BatchView;
+use crate::txn::service::Transactions;
+use crate::{Broker, PartitionKey, Store};
+use protocol::{ErrorCode, Uuid};
+
+/// The coordinators of one shard.
+#[derive(Debug)]
+pub(crate) struct Coordinators {
+    pub(crate) groups: Groups,
+    pub(crate) transactions: Transactions,
+}
+
+impl Coordinators {
+    pub(super) fn of(&mut self, kind: Coordinated) -> &mut dyn Coordinator {
+        match kind {
+            Coordinated::Groups => &mut self.groups,
+            Coordinated::Transactions => &mut self.transactions,
+        }
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<u64> {
+        let Coordinators { groups, transactions } = self;
+        [groups.next_deadline(), transactions.next_deadline()].into_iter().flatten().min()
+    }
+}
 
 impl<S: Store> Broker<S> {
     /// The shard that coordinates a name, if this broker does; `None` as long as the topic does not exist.
@@ -17,74 +39,53 @@ impl<S: Store> Broker<S> {
 
     /// This shard has a newer image than `old`, and has yet to open and close partitions.
     pub(super) fn coordinators_follow_image(&mut self, old: &MetadataImage) {
-        self.groups_follow_image(old);
-        self.note_contested(old);
-        let coordinator = &mut self.transactions.coordinator;
-        coordinator.partition_count = Coordinated::Transactions.partition_count(&self.image);
-        coordinator.settings.level = self.image.features().get(features::TRANSACTION_VERSION).copied().unwrap_or(0);
-        coordinator.take_read_only(self.image.region_role().is_read_only());
+        for kind in Coordinated::ALL {
+            self.coordinators.of(kind).follow_image(self.now, old, &self.image);
+            self.drain_coordinator(kind);
+        }
     }
 
     /// This broker has begun or ceased to lead a partition of `topic`.
     pub(super) fn coordinate(&mut self, topic: &str, key: PartitionKey) {
         let Some(kind) = Coordinated::ALL.into_iter().find(|kind| kind.topic() == topic) else { return };
-        let leads = self.partitions.leads(&key);
-        match (kind, leads) {
-            (Coordinated::Groups, true) => self.groups.coordinator.begin_load(key.index),
-            (Coordinated::Groups, false) => self.groups.coordinator.unload(self.now, key.index),
-            (Coordinated::Transactions, true) => self.transactions.coordinator.begin_load(key.index),
-            (Coordinated::Transactions, false) => self.transactions.coordinator.unload(key.index),
-        }
-        if leads {
+        if self.partitions.leads(&key) {
+            self.coordinators.of(kind).begin_load(key.index);
             let from = if marks::planted!("leader: coordinate without reading the commits") { i64::MAX } else { 0 };
             self.partitions.start_replay(key, ReplayOf::Coordinator(kind, key.index), from);
+        } else {
+            self.coordinators.of(kind).unload(self.now, key.index);
         }
-        self.drain_groups();
+        self.drain_coordinator(kind);
     }
 
-    /// One batch of a partition that is being loaded.
-    pub(super) fn coordinator_replayed(&mut self, kind: Coordinated, partition: i32, batch: &BatchView<'_>) {
-        let (outcome, meaning) = match kind {
-            Coordinated::Groups => (self.groups.coordinator.replay_batch(partition, batch), "passed over"),
-            Coordinated::Transactions => (
-                self.transactions.coordinator.replay(partition, batch),
-                "cannot be read; the partition's transactional ids are not served",
-            ),
-        };
-        if let Err(error) = outcome {
-            tracing::error!(partition, offset = batch.base_offset(), error, "records of {} {meaning}", kind.topic());
-        }
-    }
-
-    /// The replay of a partition ended. One that could not be read is not served: what it says is unknown, not absent.
+    /// The replay of a partition ended.
     pub(super) fn coordinator_replay_done(&mut self, kind: Coordinated, partition: i32, result: Result<(), ReadFault>) {
-        match (kind, &result) {
-            (Coordinated::Groups, Ok(())) => self.groups.coordinator.finish_load(self.now, partition),
-            (Coordinated::Groups, Err(_)) => self.groups.coordinator.unload(self.now, partition),
-            (Coordinated::Transactions, Ok(())) => self.transactions.coordinator.finish_load(self.now, partition),
-            (Coordinated::Transactions, Err(_)) => self.transactions.coordinator.fail_load(partition),
+        match result {
+            Ok(()) => self.coordinators.of(kind).finish_load(self.now, partition),
+            Err(fault) => self.coordinators.of(kind).fail_load(self.now, partition, &fault),
         }
-        if let Err(fault) = result {
-            let whose = if kind == Coordinated::Groups { "groups" } else { "transactional ids" };
-            tracing::error!(partition, ?fault, "{} cannot be read; its {whose} are not served", kind.topic());
-        }
-        self.drain_groups();
+        self.drain_coordinator(kind);
     }
 
-    /// A partition of a coordinator's topic; without that topic one that is open nowhere.
-    pub(super) fn coordinator_key(&self, kind: Coordinated, index: i32) -> PartitionKey {
-        PartitionKey { topic: self.image.topic(kind.topic()).map_or(Uuid::ZERO, |topic| topic.id), index }
+    pub(super) fn append_for(&mut self, kind: Coordinated, Append { partition, batch, enlisting, then }: Append) {
+        self.partitions.append_then(self.now, self.key_of(kind.topic(), partition), batch, enlisting, then);
     }
 
-    /// Appends a coordinator's records; `then` is called back exactly once.
-    pub(super) fn append_for(
-        &mut self,
-        kind: Coordinated,
-        partition: i32,
-        batch: Vec<u8>,
-        enlisting: Option<Enlisting>,
-        then: CallBack,
-    ) {
-        self.partitions.append_then(self.now, self.coordinator_key(kind, partition), batch, enlisting, then);
+    pub(super) fn coordinator_appended(&mut self, kind: Coordinated, token: u64, result: Result<(), ErrorCode>) {
+        self.coordinators.of(kind).appended(self.now, token, result);
+        self.drain_coordinator(kind);
+    }
+
+    pub(super) fn drain_coordinator(&mut self, kind: Coordinated) {
+        match kind {
+            Coordinated::Groups => self.drain_groups(),
+            // `drive_transactions` does it once the input is handled, so that writes are batched.
+            Coordinated::Transactions => {}
+        }
+    }
+
+    /// For an unknown topic, a partition that is open nowhere.
+    pub(super) fn key_of(&self, topic: &str, index: i32) -> PartitionKey {
+        PartitionKey { topic: self.image.topic(topic).map_or(Uuid::ZERO, |topic| topic.id), index }
     }
 }

@@ -6,7 +6,6 @@ use crate::config::{CleanerSettings, TopicSettings};
 use crate::controller::CONTROLLER;
 use crate::controller::elect::is_dispensable;
 use crate::controller::limits::SEGMENT_BYTES;
-use crate::io::ShardId;
 use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, diff_of_shard};
 use crate::metadata::shadow::is_shadow_name;
 use crate::metadata::{Change, MetadataImage, PartitionChange, ShardMap, TopicImage};
@@ -81,7 +80,9 @@ impl<S: Store> Broker<S> {
                 (true, true) => self.configure_partition(key, &topic),
                 (false, _) => self.remove_partition(key),
             }
-            self.reassign_fetcher(key);
+            if !self.image.is_alone() {
+                self.cluster.fetchers.reassign(key);
+            }
             if topic.internal && led != self.partitions.leads(&key) {
                 self.coordinate(&topic.name, key);
             }
@@ -116,9 +117,7 @@ impl<S: Store> Broker<S> {
         };
         self.apply_image(Arc::clone(image));
         self.effects.push_back(Effect::Published);
-        for to in (0..self.shards).map(ShardId).filter(|shard| *shard != self.me) {
-            self.effects.push_back(Effect::Send { to, msg: Message::Image(Arc::clone(image)) });
-        }
+        self.broadcast(|| Message::Image(Arc::clone(image)));
     }
 
     /// A read-only region applies no retention, since its settings may be stale. It follows the primary's log start offsets instead.

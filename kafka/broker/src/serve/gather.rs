@@ -247,7 +247,7 @@ impl<S: Store> Broker<S> {
             return api::k00_produce::resolve(self, ticket, result.map_or_else(Part::failed, Part::Appended));
         }
         if let Tell::Marked(result) = tell
-            && self.marker_told(ticket, result)
+            && self.coordinators.transactions.marker_told(self.now, ticket, result)
         {
             return;
         }

@@ -25,16 +25,13 @@ impl<S: Store> Broker<S> {
     pub(super) fn suspect_transactions(&mut self, key: PartitionKey) {
         // The coordinators of a mirrored topic are in another cluster.
         if self.image.is_alone() && self.image.topic_by_id(key.topic).is_none_or(|topic| !topic.settings.is_mirrored) {
-            self.transactions
-                .suspects
-                .0
-                .extend(self.partitions.open_transactions(&key).map(|(id, open)| (key, id, open)));
+            self.suspects.0.extend(self.partitions.open_transactions(&key).map(|(id, open)| (key, id, open)));
         }
     }
 
     /// Asks all coordinators about the suspects, if that is due.
     pub(super) fn look_for_hanging(&mut self) {
-        let (suspects, due_ms) = &mut self.transactions.suspects;
+        let (suspects, due_ms) = &mut self.suspects;
         if suspects.is_empty() || *due_ms > self.now.mono_ms {
             return;
         }
@@ -58,8 +55,8 @@ impl<S: Store> Broker<S> {
             suspects.retain(|suspect| !known.iter().any(|transaction| self.is_claimed(suspect, transaction)));
             suspects.iter().for_each(|suspect| self.abort_hanging(suspect));
         }
-        self.transactions.suspects.0.extend(suspects);
-        self.transactions.suspects.1 = self.now.mono_ms + ASK_AGAIN_MS;
+        self.suspects.0.extend(suspects);
+        self.suspects.1 = self.now.mono_ms + ASK_AGAIN_MS;
     }
 
     /// Whether the end of `transaction` brings the suspect its marker.

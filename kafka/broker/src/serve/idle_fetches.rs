@@ -14,7 +14,7 @@ use crate::io::{ConnId, ShardId};
 use crate::metadata::MetadataImage;
 use crate::partition::ask::{FetchAsk, Fetched, Fetcher, PartTicket, Tell};
 use crate::partition::idle::{IdleFetch, WatchCommand, WatchId};
-use crate::{Broker, Effect, Message, PartitionKey, Store};
+use crate::{Broker, Message, PartitionKey, Store};
 use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -152,10 +152,6 @@ impl<S: Store> Broker<S> {
     }
 
     fn send_idle(&mut self, to: ShardId, body: Body) {
-        if to == self.me {
-            self.handle_idle_message(to, IdleMessage(body));
-        } else {
-            self.effects.push_back(Effect::Send { to, msg: Message::Idle(IdleMessage(body)) });
-        }
+        self.send(to, Message::Idle(IdleMessage(body)));
     }
 }

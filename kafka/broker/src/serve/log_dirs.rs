@@ -40,7 +40,7 @@ impl LogDirs {
         if self.wishes.is_empty() { None } else { self.wishes.remove(&(Arc::clone(topic), partition)) }
     }
 
-    fn wish(&mut self, wish: DirWish) {
+    pub(super) fn wish(&mut self, wish: DirWish) {
         let key = (wish.topic, wish.partition);
         // Whoever wishes for more than can be made is not listened to: a wish is a hint, and memory is not.
         if self.wishes.len() < DIR_WISHES_MAX || self.wishes.contains_key(&key) {
@@ -95,7 +95,7 @@ impl<S: Store> Broker<S> {
         for to in others {
             self.effects.push_back(Effect::Send { to, msg: Message::DirsAsk { gather, wanted: wanted.clone() } });
         }
-        let own = self.replicas_here(&wanted);
+        let own = self.partitions.replicas(&wanted);
         self.dirs_told(gather, own);
     }
 
@@ -125,14 +125,7 @@ impl<S: Store> Broker<S> {
 
     /// Remembers where a partition is to be made, on every shard: nobody knows yet which will own it.
     pub(crate) fn spread_wish(&mut self, wish: &DirWish) {
-        for to in (0..self.shards).map(ShardId).filter(|shard| *shard != self.me) {
-            self.effects.push_back(Effect::Send { to, msg: Message::DirWish(wish.clone()) });
-        }
+        self.broadcast(|| Message::DirWish(wish.clone()));
         self.dirs.wish(wish.clone());
-    }
-
-    /// Another shard was told where a partition is to be made.
-    pub(crate) fn wished(&mut self, wish: DirWish) {
-        self.dirs.wish(wish);
     }
 }

@@ -5,7 +5,7 @@
 //! Produce requests wait in [`pending_produces`], and their responses leave through [`response_buffer`].
 //! `login` and `users` find out who a connection is, `throttle` holds it to its quotas.
 //! `partitions` drives the partitions, [`controller_host`] the controller; `coordinators` hosts what [`groups`] and
-//! `transactions` drive, with `markers` and `hanging`. `follow_image` does what newer metadata says. [`cluster`] drives all that speaks to other nodes.
+//! `transactions` drive. `follow_image` does what newer metadata says. [`cluster`] drives all that speaks to other nodes.
 
 pub mod api;
 pub(crate) mod broker;
@@ -25,7 +25,6 @@ pub(crate) mod leaving;
 mod local_configs;
 pub(crate) mod log_dirs;
 mod login;
-mod markers;
 pub mod message;
 pub(crate) mod metadata_snapshots;
 mod partitions;
@@ -37,5 +36,3 @@ mod stores;
 pub(crate) mod throttle;
 mod transactions;
 mod users;
-
-pub(crate) use cluster::region::catalog::respond as region_catalog;

@@ -2,7 +2,7 @@
 
 use crate::api::k00_produce;
 use crate::io::ReadFault;
-use crate::log_dirs::{Replica, Wanted};
+use crate::metadata::Coordinated;
 use crate::partition::ask::Tell;
 use crate::partition::lifecycle::RecoveredLog;
 use crate::partition::replay::ReplayOf;
@@ -83,7 +83,7 @@ impl<S: Store> Broker<S> {
                 PartitionOutput::FindTime { ticket, log, timestamp } => {
                     self.effects.push_back(Effect::FindTime { ticket, log, timestamp });
                 }
-                PartitionOutput::Verify(question) => self.transactions.questions.push(question),
+                PartitionOutput::Verify(question) => self.coordinators.transactions.questions.push(question),
                 PartitionOutput::Replay(of, batches) => {
                     iter_batches(&batches).flatten().for_each(|batch| self.replayed(of, &batch));
                 }
@@ -107,7 +107,7 @@ impl<S: Store> Broker<S> {
     /// A batch of an internal log that is being replayed.
     fn replayed(&mut self, of: ReplayOf, batch: &BatchView<'_>) {
         match of {
-            ReplayOf::Coordinator(kind, partition) => self.coordinator_replayed(kind, partition, batch),
+            ReplayOf::Coordinator(kind, partition) => self.coordinators.of(kind).replay(partition, batch),
             ReplayOf::Controller => self.metadata_replayed(batch),
         }
     }
@@ -124,12 +124,12 @@ impl<S: Store> Broker<S> {
     pub(super) fn call_back(&mut self) {
         while let Some((then, result)) = self.partitions.poll_appended() {
             match then {
-                CallBack::Group(token) => self.group_appended(token, result),
+                CallBack::Group(token) => self.coordinator_appended(Coordinated::Groups, token, result),
                 CallBack::Marker { partition, producer_id, is_commit } if result.is_ok() => {
-                    self.groups.coordinator.end_transaction(partition, producer_id, is_commit)
+                    self.coordinators.groups.coordinator.end_transaction(partition, producer_id, is_commit)
                 }
                 CallBack::Marker { .. } => {}
-                CallBack::Transaction(token) => self.transactions.coordinator.appended(self.now, token, result),
+                CallBack::Transaction(token) => self.coordinator_appended(Coordinated::Transactions, token, result),
                 CallBack::Controller(token) => self.controller_appended(token, result),
             }
         }
@@ -166,10 +166,5 @@ impl<S: Store> Broker<S> {
     pub fn keep_snapshots(&mut self) {
         self.snapshot_metadata();
         self.partitions.keep_snapshots();
-    }
-
-    /// What this shard has in the log directories.
-    pub(crate) fn replicas_here(&self, wanted: &Wanted) -> Vec<Replica> {
-        self.partitions.replicas(wanted)
     }
 }

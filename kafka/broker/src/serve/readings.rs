@@ -1,7 +1,9 @@
 //! What a shard tells of itself when an operator asks, and the counting that is no other file's business.
 
 use crate::counters::{Counters, QuorumReading, ReplicaReading};
+use crate::partition::ReplicaState;
 use crate::{Broker, ConnId, PartitionKey, Store};
+use protocol::region::Report;
 use std::ops::Range;
 
 impl<S: Store> Broker<S> {
@@ -56,6 +58,36 @@ impl<S: Store> Broker<S> {
     /// At most `count` replicas of this shard, from the one behind `after` on: many of them are read in several turns.
     pub fn replicas(&self, after: Option<PartitionKey>, count: usize) -> Vec<ReplicaReading> {
         self.partitions.readings(after, count)
+    }
+
+    /// Records that the primary deleted before this shard had replicated them.
+    pub fn region_skipped_records(&self) -> u64 {
+        self.partitions.region_skipped_records
+    }
+
+    /// On the active controller: this region's report if it is a follower, else those of its followers.
+    pub fn region_reports(&self) -> Vec<Report> {
+        self.cluster.region.reports(self.now)
+    }
+
+    /// How often this shard has repaired a replica, or verified it after a failed read.
+    pub fn repairs_completed(&self) -> u64 {
+        self.partitions.repairs_completed
+    }
+
+    /// How the replica of a partition stands, if this shard has one.
+    pub fn replica_state(&self, key: &PartitionKey) -> Option<ReplicaState> {
+        self.partitions.replica_state(key)
+    }
+
+    /// The first offset that the replica should have, if its oldest segment files are missing.
+    pub fn missing_start(&self, key: &PartitionKey) -> Option<i64> {
+        self.partitions.missing_start(key)
+    }
+
+    /// Records that this shard's replicas have set aside because their leaders lacked them.
+    pub fn records_set_aside(&self) -> u64 {
+        self.partitions.records_set_aside
     }
 
     /// On shard 0 of a cluster's node.

@@ -1,26 +1,27 @@
 //! The transaction coordinator inside the broker. Whoever has questions, a client or a partition, asks each on the shard that
 //! coordinates its id, and the answers are put together where they were asked.
 
+use super::cluster::context;
 use super::hanging::Suspects;
-use crate::api::{k22_init_producer_id, k24_add_partitions_to_txn, k25_add_offsets_to_txn, k26_end_txn};
-use crate::api::{k65_describe_transactions, k66_list_transactions};
+use crate::api::{
+    k22_init_producer_id, k24_add_partitions_to_txn, k25_add_offsets_to_txn, k26_end_txn, k65_describe_transactions,
+    k66_list_transactions,
+};
 use crate::config::value::boolean;
-use crate::group::offsets::TopicPartition;
-use crate::metadata::{Coordinated, MetadataImage};
-use crate::partition::ask::{Enlisting, PartTicket, Question};
+use crate::coordinator::Append;
+use crate::metadata::{Coordinated, TRANSACTIONS_TOPIC};
+use crate::partition::ask::{Ask, Enlisting, MarkAsk, PartTicket};
 use crate::request::Request;
 use crate::txn::ask::{Told, TxnAnswer, TxnAsk, TxnQuestion, TxnRequest, TxnTell};
-use crate::txn::coordinator::{Markers, TxnCoordinator, TxnOutput};
-use crate::txn::limits::KAFKA_RESIGNS_MS;
-use crate::txn::settings::TxnSettings;
+use crate::txn::coordinator::{Markers, TxnOutput};
+use crate::txn::remote;
+use crate::txn::service::{Questions, Sent};
 use crate::txn::state::BUMPS_SINCE;
-use crate::{Broker, BrokerSettings, CallBack, Effect, Message, ShardId, Store};
+use crate::{Broker, CallBack, Message, ShardId, Store};
+use protocol::batch::Marker;
 use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// What partitions ask about one transaction, each with the name that its coordinator knows it by. Not empty.
-pub(super) type Questions = Vec<(TopicPartition, Question)>;
 
 /// Who gets the answers.
 #[derive(Debug)]
@@ -33,44 +34,10 @@ pub(super) enum Asker<C> {
 
 /// Questions that are out.
 #[derive(Debug)]
-struct TxnGather<C> {
+pub(super) struct TxnGather<C> {
     asker: Asker<C>,
     slots: Vec<Option<TxnAnswer>>,
     open: usize,
-}
-
-/// Transactions on one shard.
-#[derive(Debug)]
-pub(crate) struct Transactions<C> {
-    pub(super) coordinator: TxnCoordinator,
-    gathers: BTreeMap<u64, TxnGather<C>>,
-    /// What partitions have asked in this turn.
-    pub(super) questions: Vec<Question>,
-    /// Markers that are out at this broker's shards, by the number of their tickets, and how many have not been answered.
-    pub(super) marking: BTreeMap<u64, (Markers, usize)>,
-    /// Transactions that were open at the start, until somebody is known to end them; and when that is asked.
-    pub(super) suspects: (Suspects, u64),
-    /// Partitions of `__transaction_state` that have come from a running Kafka, and until when that may not know, in monotonic milliseconds.
-    contested: BTreeMap<i32, u64>,
-}
-
-impl<C> Transactions<C> {
-    pub(super) fn new(settings: &BrokerSettings) -> Self {
-        Transactions {
-            coordinator: TxnCoordinator::new(TxnSettings::of(settings)),
-            gathers: BTreeMap::new(),
-            questions: Vec::new(),
-            marking: BTreeMap::new(),
-            suspects: (Vec::new(), 0),
-            contested: BTreeMap::new(),
-        }
-    }
-
-    /// When there is something to do, in monotonic milliseconds.
-    pub(super) fn next_deadline(&self) -> Option<u64> {
-        let suspects_ms = (!self.suspects.0.is_empty()).then_some(self.suspects.1);
-        self.coordinator.next_deadline().into_iter().chain(suspects_ms).min()
-    }
 }
 
 impl<S: Store> Broker<S> {
@@ -79,27 +46,6 @@ impl<S: Store> Broker<S> {
         let setting = || self.image.layers().broker_value("transaction.partition.verification.enable");
         let is_verified = !adds && setting().and_then(|(value, _)| boolean(value.trim())) == Some(false);
         Enlisting { id: Arc::from(id), adds, is_verified }
-    }
-
-    /// Notes what this broker has taken over since the image `old` from a Kafka that still runs.
-    pub(super) fn note_contested(&mut self, old: &MetadataImage) {
-        let (me, name) = (self.settings.node_id, Coordinated::Transactions.topic());
-        let Some((was, is)) = old.topic(name).zip(self.image.topic(name)) else { return };
-        for (was, is) in was.partitions.iter().zip(is.partitions.iter()) {
-            let runs = || self.image.members().brokers.get(&was.leader).is_some_and(|broker| !broker.fenced);
-            if is.leader == me && was.leader != me && runs() && !self.image.is_ringlog(was.leader) {
-                self.transactions.contested.insert(is.partition_id, self.now.mono_ms + KAFKA_RESIGNS_MS);
-            }
-        }
-    }
-
-    fn is_contested(&self, id: &str) -> bool {
-        let contested = &self.transactions.contested;
-        !contested.is_empty()
-            && Coordinated::Transactions
-                .home(&self.image, id)
-                .and_then(|home| contested.get(&home.partition_id))
-                .is_some_and(|until_ms| self.now.mono_ms < *until_ms)
     }
 
     /// Has each question that the client has the right to answered by its coordinator, a list by every shard, and then the request by its API.
@@ -144,55 +90,26 @@ impl<S: Store> Broker<S> {
         };
         let denials: Vec<Option<ErrorCode>> = asks.iter().map(denial).collect();
         let gather = self.gathers.next_id();
-        self.transactions.gathers.insert(gather, TxnGather { asker, slots: vec![None; asks.len()], open: asks.len() });
+        self.txn_gathers.insert(gather, TxnGather { asker, slots: vec![None; asks.len()], open: asks.len() });
         for (slot, (to, question)) in (0..).zip(asks) {
             let (ticket, ask) = (PartTicket { shard: self.me, gather, slot }, TxnAsk(question));
-            if let Some(code) = denials[slot as usize] {
-                self.transaction_told(ticket, TxnTell(Err(code)));
-                continue;
-            }
-            if to == self.me {
-                self.transaction_asked(ticket, ask);
-            } else {
-                self.effects.push_back(Effect::Send { to, msg: Message::TxnAsk { ticket, ask } });
+            match denials[slot as usize] {
+                Some(code) => self.transaction_told(ticket, TxnTell(Err(code))),
+                None => self.send(to, Message::TxnAsk { ticket, ask }),
             }
         }
     }
 
-    pub(super) fn transaction_asked(&mut self, ticket: PartTicket, TxnAsk(question): TxnAsk) {
-        let is_unknown =
-            |at: &TopicPartition| self.image.topic(&at.topic).and_then(|topic| topic.partition(at.partition)).is_none();
-        let is_behind = match &question {
-            TxnQuestion::Request(id, TxnRequest::Add { .. }) if self.is_contested(id) => true,
-            // A partition that the metadata does not have would be taken for deleted, and get no marker.
-            TxnQuestion::Request(_, TxnRequest::Add { partitions, .. } | TxnRequest::Verify { partitions, .. }) => {
-                partitions.iter().any(is_unknown)
-            }
-            TxnQuestion::List(filter) => self.image.version() < filter.metadata_version,
-            _ => false,
-        };
-        if is_behind {
-            self.tell_transaction(ticket, Err(ErrorCode::CoordinatorLoadInProgress));
-        } else {
-            self.transactions.coordinator.ask(self.now, ticket, question);
-        }
-    }
-
-    fn tell_transaction(&mut self, ticket: PartTicket, answer: TxnAnswer) {
-        if ticket.shard == self.me {
-            self.transaction_told(ticket, TxnTell(answer));
-        } else {
-            self.effects
-                .push_back(Effect::Send { to: ticket.shard, msg: Message::TxnTell { ticket, tell: TxnTell(answer) } });
-        }
+    pub(super) fn tell_transaction(&mut self, ticket: PartTicket, answer: TxnAnswer) {
+        self.send(ticket.shard, Message::TxnTell { ticket, tell: TxnTell(answer) });
     }
 
     pub(super) fn transaction_told(&mut self, ticket: PartTicket, TxnTell(answer): TxnTell) {
-        let Some(gather) = self.transactions.gathers.get_mut(&ticket.gather) else { return };
+        let Some(gather) = self.txn_gathers.get_mut(&ticket.gather) else { return };
         gather.slots[ticket.slot as usize] = Some(answer);
         gather.open -= 1;
         if gather.open == 0
-            && let Some(TxnGather { asker, slots, .. }) = self.transactions.gathers.remove(&ticket.gather)
+            && let Some(TxnGather { asker, slots, .. }) = self.txn_gathers.remove(&ticket.gather)
         {
             self.transactions_gathered(asker, &slots.into_iter().flatten().collect::<Vec<_>>());
         }
@@ -232,47 +149,79 @@ impl<S: Store> Broker<S> {
     /// record speaks for all partitions of a request.
     pub(super) fn drive_transactions(&mut self) -> bool {
         self.drain_partitions();
-        (!self.transactions.questions.is_empty() || self.transactions.coordinator.may_have_output())
+        (!self.coordinators.transactions.questions.is_empty()
+            || self.coordinators.transactions.coordinator.may_have_output())
             && self.act_on_transactions()
     }
 
     /// Not inlined, because most inputs leave nothing to do.
     #[inline(never)]
     fn act_on_transactions(&mut self) -> bool {
-        let mut has_acted = !self.transactions.questions.is_empty();
+        let mut has_acted = !self.coordinators.transactions.questions.is_empty();
         if has_acted {
             self.ask_coordinators();
         }
         let mut remote = BTreeMap::new();
-        while let Some(output) = self.transactions.coordinator.poll() {
+        while let Some(output) = self.coordinators.transactions.coordinator.poll() {
             has_acted = true;
             match output {
                 TxnOutput::Answer(ticket, answer) => self.tell_transaction(ticket, answer),
                 TxnOutput::Append { partition, batch, token } => {
-                    self.append_for(Coordinated::Transactions, partition, batch, None, CallBack::Transaction(token))
+                    let append = Append { partition, batch, enlisting: None, then: CallBack::Transaction(token) };
+                    self.append_for(Coordinated::Transactions, append);
                 }
                 TxnOutput::Mark(markers) => self.send_markers(&markers, &mut remote),
                 TxnOutput::WantIds => self.ask_for_ids(),
             }
         }
-        remote.into_iter().for_each(|(leader, markers)| self.call_with_markers(leader, markers));
+        remote.into_iter().for_each(|(leader, markers)| remote::send_markers(context!(self), leader, markers));
         has_acted
     }
 
-    fn ask_coordinators(&mut self) {
-        let mut by_transaction: BTreeMap<_, Questions> = BTreeMap::new();
-        for question in std::mem::take(&mut self.transactions.questions) {
-            // A partition that is gone has told those who waited.
-            let Some(topic) = self.image.topic_by_id(question.key.topic) else { continue };
-            let at = TopicPartition { topic: Arc::clone(&topic.name), partition: question.key.index };
-            let of =
-                (Arc::clone(&question.enlisting.id), (question.producer_id, question.epoch), question.enlisting.adds);
-            by_transaction.entry(of).or_default().push((at, question));
+    /// Sends the markers for this broker, and adds the others to `remote`, by leader.
+    fn send_markers(&mut self, markers: &Markers, remote: &mut BTreeMap<i32, Vec<Sent>>) {
+        let home = self.key_of(TRANSACTIONS_TOPIC, markers.home);
+        // The markers of one that has resigned must not have its successor's epoch.
+        let Some(coordinator_epoch) = self.partitions.leader_epoch(&home).filter(|_| self.partitions.leads(&home))
+        else {
+            return;
+        };
+        let ask = MarkAsk {
+            producer_id: markers.producer_id,
+            epoch: markers.epoch,
+            marker: Marker { is_commit: markers.is_commit, coordinator_epoch },
+            bumps_epoch: markers.version >= BUMPS_SINCE,
+            may_be_stale: !self.image.is_alone(),
+        };
+
+        let mut by_leader = self.coordinators.transactions.route_markers(self.now, &self.image, markers);
+        if let Some(local) = by_leader.remove(&self.settings.node_id) {
+            let asks = (0..).zip(&local.partitions).map(|(slot, at)| {
+                let key = self.key_of(&at.topic, at.partition);
+                (
+                    self.image.owner(key.topic, key.index, self.shards),
+                    slot,
+                    key,
+                    Ask::MarkDecided(ask, markers.decided_ms),
+                )
+            });
+            let (asks, gather) = (asks.collect(), self.gathers.next_id());
+            self.coordinators.transactions.await_markers(gather, local);
+            self.ask_owners(gather, asks);
         }
-        for ((id, producer, adds), questions) in by_transaction {
+        for (leader, markers) in by_leader {
+            remote.entry(leader).or_default().push((markers, coordinator_epoch));
+        }
+    }
+
+    fn ask_coordinators(&mut self) {
+        for questions in self.coordinators.transactions.take_questions(&self.image) {
+            let (_, first) = &questions[0];
+            let (id, adds) = (Arc::clone(&first.enlisting.id), first.enlisting.adds);
+            let producer = (first.producer_id, first.epoch);
             let home = Coordinated::Transactions.home(&self.image, &id).filter(|_| !self.image.is_alone());
             if let Some(leader) = home.map(|home| home.leader).filter(|leader| *leader != self.settings.node_id) {
-                self.call_with_questions(leader, questions);
+                remote::send_questions(context!(self), leader, questions);
                 continue;
             }
             let partitions = questions.iter().map(|(at, _)| at.clone()).collect();

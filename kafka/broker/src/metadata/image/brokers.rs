@@ -128,6 +128,22 @@ impl MetadataImage {
         Some(Endpoint { id, host: at.host.to_string(), port: at.port })
     }
 
+    /// A registered broker's inter-broker listener.
+    pub(crate) fn inter_broker_address(&self, id: i32) -> Option<raft::Address> {
+        let at = self.endpoint(id, &self.settings().cluster.as_ref()?.inter_broker_listener_name)?;
+        Some(raft::Address { host: at.host, port: at.port })
+    }
+
+    /// The same, unless the broker is fenced.
+    pub(crate) fn broker_address(&self, id: i32) -> Option<raft::Address> {
+        self.inter_broker_address(id).filter(|_| self.is_alive(id))
+    }
+
+    /// Those of all unfenced brokers.
+    pub(crate) fn broker_addresses(&self) -> Vec<raft::Address> {
+        self.brokers().into_iter().filter_map(|id| self.broker_address(id)).collect()
+    }
+
     /// The brokers that are alive, as a client that reached us at `local` is told them.
     pub fn live_endpoints(&self, local: SocketAddr) -> Vec<Endpoint> {
         if self.is_alone() {

@@ -49,8 +49,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             partition.refused.get_or_insert(ErrorCode::CoordinatorLoadInProgress);
         }
     }
-    let ticket = broker.wait_for_group(request);
-    broker.groups.coordinator.commit(broker.now, ticket, &commit);
+    let ticket = broker.coordinators.groups.register(request);
+    broker.coordinators.groups.coordinator.commit(broker.now, ticket, &commit);
     broker.drain_groups();
     Ok(())
 }

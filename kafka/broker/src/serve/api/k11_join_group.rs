@@ -44,8 +44,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         protocol_type: (&*body.protocol_type).into(),
         protocols: protocols.collect(),
     };
-    let ticket = broker.wait_for_group(request);
-    broker.groups.coordinator.join(broker.now, ticket, join);
+    let ticket = broker.coordinators.groups.register(request);
+    broker.coordinators.groups.coordinator.join(broker.now, ticket, join);
     broker.drain_groups();
     Ok(())
 }

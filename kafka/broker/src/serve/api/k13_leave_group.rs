@@ -32,7 +32,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     } else {
         vec![Leaving { member: (&*body.member_id).into(), instance: None }]
     };
-    let outcome = broker.groups.coordinator.leave(broker.now, &(&*body.group_id).into(), &leaving);
+    let outcome = broker.coordinators.groups.coordinator.leave(broker.now, &(&*body.group_id).into(), &leaving);
     let response = match outcome {
         Err(error) => LeaveGroupResponse { error_code: error.code(), ..LeaveGroupResponse::default() },
         Ok(outcomes) if is_batch => LeaveGroupResponse {

@@ -27,8 +27,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         protocol: body.protocol_name.as_deref().map(Into::into),
         assignments: body.assignments.iter().map(|a| ((&*a.member_id).into(), (&*a.assignment).into())).collect(),
     };
-    let ticket = broker.wait_for_group(request);
-    broker.groups.coordinator.sync(broker.now, ticket, sync);
+    let ticket = broker.coordinators.groups.register(request);
+    broker.coordinators.groups.coordinator.sync(broker.now, ticket, sync);
     broker.drain_groups();
     Ok(())
 }

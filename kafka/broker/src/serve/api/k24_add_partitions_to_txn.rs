@@ -9,6 +9,7 @@
 use crate::group::offsets::TopicPartition;
 use crate::request::{Disconnect, Request};
 use crate::txn::ask::{Told, TxnAnswer, TxnQuestion, TxnRequest};
+pub(crate) use crate::txn::remote::OF_BROKERS_SINCE;
 use crate::txn::state::BUMPS_SINCE;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
@@ -18,8 +19,6 @@ use protocol::messages::add_partitions_to_txn::{
 };
 use std::sync::Arc;
 
-/// From this version on brokers ask.
-pub(crate) const OF_BROKERS_SINCE: i16 = 4;
 /// First version that knows PRODUCER_FENCED; the same for AddOffsetsToTxn and EndTxn.
 pub(super) const FENCED_SINCE: i16 = 2;
 

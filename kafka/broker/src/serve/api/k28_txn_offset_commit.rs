@@ -66,8 +66,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         topics: topics.collect(),
         transaction: Some(InTransaction { producer_id: body.producer_id, epoch: body.producer_epoch, enlisting }),
     };
-    let ticket = broker.wait_for_group(request);
-    broker.groups.coordinator.commit(broker.now, ticket, &commit);
+    let ticket = broker.coordinators.groups.register(request);
+    broker.coordinators.groups.coordinator.commit(broker.now, ticket, &commit);
     broker.drain_groups();
     Ok(())
 }

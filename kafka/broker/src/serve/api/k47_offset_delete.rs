@@ -30,8 +30,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         OffsetDeleteTopic { name: (&*topic.name).into(), partitions: partitions.collect() }
     });
     let topics = topics.collect();
-    let ticket = broker.wait_for_group(request);
-    broker.groups.coordinator.delete_offsets(broker.now, ticket, &(&*body.group_id).into(), topics);
+    let ticket = broker.coordinators.groups.register(request);
+    broker.coordinators.groups.coordinator.delete_offsets(broker.now, ticket, &(&*body.group_id).into(), topics);
     broker.drain_groups();
     Ok(())
 }

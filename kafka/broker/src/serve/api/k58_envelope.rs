@@ -7,6 +7,7 @@
 //! on a connection from before this controller's election closes it, and the broker sends it again.
 
 use super::Api;
+use crate::cluster::forward::PRINCIPAL_VERSION;
 use crate::connections::client::Identity;
 use crate::request::{Disconnect, Header, Request};
 use crate::{Broker, Chunk, Client, Origin, Store};
@@ -15,9 +16,6 @@ use protocol::{ApiKey, ErrorCode};
 use security::acl::ANONYMOUS;
 use std::net::IpAddr;
 use std::sync::Arc;
-
-/// Of a principal.
-const VERSION: [u8; 2] = [0, 0];
 
 /// Serves the request inside.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
@@ -56,7 +54,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 /// Whose request it is.
 fn client_of(body: &EnvelopeRequest<'_>, sender: &Client) -> Option<Client> {
     let Some(principal) = &body.request_principal else { return Some(sender.clone()) };
-    let mut rest = principal.strip_prefix(&VERSION)?;
+    let mut rest = principal.strip_prefix(&PRINCIPAL_VERSION)?;
     let principal = format!("{}:{}", take_text(&mut rest)?, take_text(&mut rest)?);
     let identity = Identity { principal, by_token: *rest.first()? != 0 };
     let address = &*body.client_host_address;
@@ -66,23 +64,6 @@ fn client_of(body: &EnvelopeRequest<'_>, sender: &Client) -> Option<Client> {
         identity: (identity.principal != ANONYMOUS).then(|| Arc::new(identity)),
         ..sender.clone()
     })
-}
-
-/// Kafka's DefaultPrincipalData: its version, type, name, whether it came by a token, and no tags.
-pub(crate) fn principal(identity: Option<&Identity>) -> Vec<u8> {
-    let (kind, name) = identity.map_or(ANONYMOUS, |it| &it.principal).split_once(':').unwrap_or_default();
-    let mut bytes = VERSION.to_vec();
-    for text in [kind, name] {
-        let mut len = text.len() + 1;
-        while len >= 0x80 {
-            bytes.push(len as u8 | 0x80);
-            len >>= 7;
-        }
-        bytes.push(len as u8);
-        bytes.extend(text.as_bytes());
-    }
-    bytes.extend([u8::from(identity.is_some_and(|it| it.by_token)), 0]);
-    bytes
 }
 
 fn take_text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {

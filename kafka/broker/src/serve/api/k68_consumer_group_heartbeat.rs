@@ -57,9 +57,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         assignor: body.server_assignor.as_deref().map(Into::into),
         owned: body.topic_partitions.as_deref().map(gather),
     };
-    let ticket = broker.wait_for_group(request);
-    broker.groups.coordinator.consumer_heartbeat(broker.now, ticket, heartbeat);
-    broker.note_hold(request.origin, ticket);
+    let ticket = broker.coordinators.groups.register(request);
+    broker.coordinators.groups.coordinator.consumer_heartbeat(broker.now, ticket, heartbeat);
+    broker.coordinators.groups.note_hold(request.origin, ticket);
     broker.drain_groups();
     Ok(())
 }

@@ -5,8 +5,8 @@
 
 use super::description::Entry;
 use crate::controller::plan::Rejection;
+use crate::region::catalog;
 use crate::request::{Disconnect, Request};
-use crate::serve::region_catalog;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::describe_configs::{
@@ -32,10 +32,10 @@ pub(super) fn describe<'a, S: Store>(
 
     let lines = resource.configuration_keys.as_deref().unwrap_or_default();
     let lines = match name {
-        CATALOG => region_catalog(&broker.image, access, lines),
+        CATALOG => catalog::respond(&broker.image, access, lines),
         STATUS => broker.region_reports().iter().flat_map(|report| report.encode(usize::MAX)).collect(),
         REPORT if request.client.is_at_controller => {
-            broker.receive_region_report(lines);
+            broker.cluster.region.receive_report(&broker.image, broker.now, lines);
             Vec::new()
         }
         _ => return result(resource, Err(&ErrorCode::InvalidRequest.into())),

@@ -20,18 +20,16 @@ impl<S: Store> Broker<S> {
 
     /// A flush that shares a queue with the probes completed at this time, so a late probe does not mean a hanging disk.
     pub fn note_flush(&mut self, mono_ms: u64) {
-        let of_seat = self.cluster.seat.as_mut().map(|seat| &mut seat.watchdog);
-        if let Some(watchdog) = of_seat.or(self.cluster.watchdog.as_mut()) {
+        if let Some(membership) = &mut self.cluster.membership {
+            membership.note_flush(mono_ms);
+        } else if let Some(watchdog) = &mut self.cluster.watchdog {
             watchdog.flushed_ms = mono_ms;
         }
     }
 
     pub(super) fn dir_probed(&mut self, dir: DirId, result: &Probed) {
-        if let (Some(seat), Some(cluster)) = (&mut self.cluster.seat, &self.settings.cluster) {
-            let latency_ms = seat.watchdog.probed(dir, result, self.now.mono_ms);
-            if let Some(ms) = latency_ms.filter(|_| usize::from(dir.0) == cluster.metadata_directory) {
-                seat.replica.quorum.handle_flush_latency(self.now.into(), ms);
-            }
+        if let (Some(membership), Some(cluster)) = (&mut self.cluster.membership, &self.settings.cluster) {
+            membership.dir_probed(self.now, dir, result, cluster);
         } else if let Some(watchdog) = &mut self.cluster.watchdog {
             // No other broker could take over, so a directory that cannot write stays online for reads.
             let result = if matches!(result, Probed::Failed(_)) { &Probed::Inconclusive } else { result };

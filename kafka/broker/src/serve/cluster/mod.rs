@@ -1,85 +1,78 @@
 //! Driving a node of a cluster. Inputs only note what happened; all that follows from them is done once a turn, in
 //! [`Broker::drive_cluster`], so that one request speaks for many partitions.
 //!
-//! Shard 0 has [`quorum`], [`membership`], [`probes`] and [`forward`]. Every shard has [`fetchers`], [`review`], [`stranded`] and [`transactions`]
-//! for its own partitions, and in a follower [`region`].
+//! Shard 0 has the [`Membership`] and the [`Forwards`]. Every shard has [`Fetchers`], a [`Review`] and a [`Region`] link.
 
 mod disks;
-mod fetchers;
 mod forward;
 mod membership;
-mod probes;
-mod quorum;
-pub(super) mod region;
-mod repairs;
-mod review;
+mod replicas;
 mod sickness;
 mod stranded;
-mod transactions;
 
+use crate::cluster::context::Context;
+use crate::cluster::forward::{ForwardCall, Forwards};
 use crate::cluster::health::Watchdog;
 use crate::cluster::links::{Call, Lane, Links, Outcome};
+use crate::cluster::review::{Review, ReviewCall};
 use crate::cluster::{ClusterInput, FoundMetadata};
+use crate::fetcher::{FetchCall, Fetchers};
 use crate::io::{ShardId, Timer};
-use crate::limits::CONTROLLER_WAIT_MS;
-use crate::partition::ReplicaState;
+use crate::membership::{MemberCall, Membership};
+use crate::region::{Region, RegionCall};
 use crate::replication::checkpoint::HighWatermarks;
-use crate::replication::session::Positions;
 use crate::settings::ClusterSettings;
-use crate::{Broker, Chunk, Effect, PartitionKey, Store};
-use protocol::ApiKey;
+use crate::txn::remote::{self, TxnCall};
+use crate::{Broker, Chunk, Effect, Store};
 use protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Why nothing can be changed, for clients.
-pub(crate) const NO_CONTROLLER: &str =
-    "There is no active controller: more than half of the controllers must run and reach each other";
-
-/// What a request to another node is for.
-#[derive(Debug)]
-enum Purpose {
-    Quorum(raft::RequestId, ApiKey),
-    Registration,
-    Heartbeat,
-    Probe(crate::cluster::neighbours::Peer),
-    Forward(u64),
-    /// How far the metadata goes behind that forwarded request.
-    MetadataEnd(u64),
-    ProducerIds,
-    /// ISRs, each on top of that partition epoch.
-    Proposals(BTreeMap<PartitionKey, i32>),
-    Directories,
-    Reports,
-    /// With the time at which it was sent.
-    Fetch(fetchers::FetcherKey, u64),
-    /// To that leader of another region.
-    RoundTrip(i32),
-    /// To that leader.
-    Acknowledgement(i32, Positions),
-    LeaderStarts(Positions),
-    Repair(crate::partition::repair::RepairFetch),
-    Questions(super::transactions::Questions),
-    Markers(Vec<super::markers::Sent>),
-    Region(region::RegionCall),
-    /// The answer says nothing that is needed.
-    Nothing,
+/// Lends a machine its [`Context`]. A method would borrow the whole broker, including the machine.
+macro_rules! context {
+    ($broker:ident) => {
+        &mut $crate::cluster::context::Context {
+            now: $broker.now,
+            image: &$broker.image,
+            settings: &$broker.settings,
+            links: &mut $broker.cluster.links,
+            wake_ms: &mut $broker.cluster.wake_ms,
+        }
+    };
 }
+pub(super) use context;
+
+macro_rules! purposes {
+    ($($machine:ident($call:ty)),*) => {
+        /// Which machine gets the response to a request.
+        #[derive(Debug)]
+        pub(super) enum Purpose {
+            ProducerIds,
+            $($machine($call)),*
+        }
+
+        $(impl From<$call> for Purpose {
+            fn from(call: $call) -> Purpose {
+                Purpose::$machine(call)
+            }
+        })*
+    };
+}
+purposes! { Member(MemberCall), Forward(ForwardCall), Review(ReviewCall), Fetch(FetchCall), Txn(TxnCall), Region(RegionCall) }
 
 /// A shard's part in the cluster; idle on a node that is alone.
 #[derive(Debug)]
 pub(crate) struct Cluster<C> {
-    links: Links<Purpose, C>,
+    pub(super) links: Links<Purpose, C>,
     /// From recovery until the start.
     found: FoundMetadata,
     /// The end and `kraft.version` of a damaged metadata log that is being fetched again; zero otherwise.
     lost: (raft::OffsetAndEpoch, i16),
     /// On shard 0, from the start on.
-    seat: Option<Box<quorum::Seat>>,
-    forwards: forward::Forwards<C>,
-    fetchers: fetchers::Fetchers,
-    region: region::Region,
-    review: review::Review,
+    membership: Option<Box<Membership>>,
+    forwards: Forwards<C>,
+    pub(super) fetchers: Fetchers,
+    pub(super) region: Region,
+    review: Review,
     /// The host has recovered its logs by a shard map. Otherwise it relies on `shard_of`.
     pub(super) has_shard_map: bool,
     is_stranded: bool,
@@ -87,12 +80,12 @@ pub(crate) struct Cluster<C> {
     damaged_shards: Vec<ShardId>,
     /// `cluster recover` on another node has left this controller an observer.
     pub(super) has_lost_vote: bool,
-    /// On shard 0 of a standalone broker, which has no seat.
+    /// On shard 0 of a standalone broker, which has no membership.
     pub(super) watchdog: Option<Watchdog>,
     /// When to drive again, in monotonic milliseconds; 0 when something has happened.
     pub(super) wake_ms: u64,
     /// The node has handed over what it could.
-    pub(super) has_left: bool,
+    has_left: bool,
 }
 
 impl<C: Chunk> Cluster<C> {
@@ -101,8 +94,8 @@ impl<C: Chunk> Cluster<C> {
             links: Links::new(settings),
             found: FoundMetadata::default(),
             lost: Default::default(),
-            seat: None,
-            forwards: forward::Forwards::new(),
+            membership: None,
+            forwards: Forwards::new(),
             fetchers: Default::default(),
             region: Default::default(),
             review: Default::default(),
@@ -114,6 +107,11 @@ impl<C: Chunk> Cluster<C> {
             wake_ms: 0,
             has_left: false,
         }
+    }
+
+    pub(super) fn leave(&mut self) {
+        self.has_left = true;
+        self.region.stop();
     }
 }
 
@@ -130,37 +128,23 @@ impl<S: Store> Broker<S> {
 
     /// Whether the other nodes send clients here, or never will.
     pub fn has_joined(&self) -> bool {
+        let lacks_users = self.cluster.forwards.lacks_first_users(&self.image);
         self.is_ready()
-            && !(self.image.is_alone() && self.lacks_first_users())
+            && !(self.image.is_alone() && lacks_users)
             && self.settings.cluster.as_ref().is_none_or(|cluster| {
-                !cluster.is_broker || (self.image.is_alive(self.settings.node_id) && !self.lacks_first_users())
+                !cluster.is_broker || (self.image.is_alive(self.settings.node_id) && !lacks_users)
             })
-    }
-
-    /// How the replica of a partition stands, if this shard has one.
-    pub fn replica_state(&self, key: &PartitionKey) -> Option<ReplicaState> {
-        self.partitions.replica_state(key)
-    }
-
-    /// The first offset that the replica should have, if its oldest segment files are missing.
-    pub fn missing_start(&self, key: &PartitionKey) -> Option<i64> {
-        self.partitions.missing_start(key)
-    }
-
-    /// Records that this shard's replicas have set aside because their leaders lacked them.
-    pub fn records_set_aside(&self) -> u64 {
-        self.partitions.records_set_aside
     }
 
     /// The epoch in which this node leads the quorum, while it does. On shard 0.
     pub fn controller_epoch(&self) -> Option<i32> {
-        let leader = self.cluster.seat.as_ref()?.replica.quorum.leader();
+        let leader = self.quorum()?.leader();
         (leader.leader_id == Some(self.settings.node_id)).then_some(leader.epoch)
     }
 
     /// This node's replica of the metadata log. On shard 0.
     pub fn quorum(&self) -> Option<&raft::Quorum> {
-        Some(&self.cluster.seat.as_ref()?.replica.quorum)
+        Some(self.cluster.membership.as_ref()?.quorum())
     }
 
     /// Whether connections may be closed for a stop: see [`ClusterInput::Leave`].
@@ -171,16 +155,15 @@ impl<S: Store> Broker<S> {
     pub(super) fn cluster_input(&mut self, input: ClusterInput<S::Chunk>) {
         let (now, cluster) = (self.now, &mut self.cluster);
         cluster.wake_ms = 0;
-        match (input, &mut cluster.seat) {
+        match (input, &mut cluster.membership) {
             (ClusterInput::Frame(link, frame), _) => cluster.links.handle_frame(link, &frame, now.mono_ms),
             (ClusterInput::Closed(link, error), _) => cluster.links.handle_closed(link, &error, now.mono_ms),
-            (ClusterInput::Disk(read), Some(seat)) => seat.replica.quorum.handle_disk(now.into(), read),
-            (ClusterInput::SnapshotStored(id, size_bytes), Some(seat)) => seat.replica.snapshot_stored(id, size_bytes),
-            (ClusterInput::MetadataFilesLost, Some(seat)) => seat.replica.replace_log(),
-            (ClusterInput::Leave, Some(seat)) => seat.member.leave(now.mono_ms),
             (ClusterInput::DirProbed(dir, result), _) => self.dir_probed(dir, &result),
-            (ClusterInput::HighWatermarksStored(bytes), _) => self.high_watermarks_stored(bytes.as_deref()),
+            (ClusterInput::HighWatermarksStored(bytes), _) => {
+                self.cluster.review.high_watermarks_stored(context!(self), &mut self.partitions, bytes.as_deref())
+            }
             (ClusterInput::DiskFailed(reason), _) => self.give_up(reason),
+            (input, Some(membership)) => membership.handle_input(now, input),
             (_, None) => {}
         }
         self.drain_quorum();
@@ -197,31 +180,45 @@ impl<S: Store> Broker<S> {
         }
         self.drive_quorum(cluster, &mut timer);
         self.drive_membership(cluster, &mut timer);
-        self.send_probes(cluster, &mut timer);
         self.drive_forwards(&mut timer);
-        self.drive_repairs(cluster, &mut timer);
+        self.drive_repairs(&mut timer);
         self.review(cluster, &mut timer);
         self.announce_damage();
         self.announce_lost_vote();
-        self.drive_region(&mut timer);
-        self.drive_fetchers(cluster, &mut timer);
+
+        let controller_epoch = self.controller_epoch();
+        self.with_region(|region, cx| region.drive(cx, controller_epoch, &mut timer));
+        if self.cluster.has_left {
+            self.partitions.progressed.clear();
+        } else {
+            let peer = self.cluster.region.followed_peer(&self.image);
+            self.cluster.fetchers.drive(context!(self), &mut self.partitions, peer, cluster, &mut timer);
+        }
+
         self.partitions.wake_followers();
         self.drain_partitions();
-        let Cluster { links, seat, wake_ms, .. } = &mut self.cluster;
+        let Cluster { links, membership, wake_ms, .. } = &mut self.cluster;
         links.expire(&mut timer);
         self.effects.extend(links.effects.drain(..).map(Effect::Cluster));
-        let quorum_ms = seat.as_ref().and_then(|seat| seat.replica.quorum.deadline_ms()).unwrap_or(u64::MAX);
+        let quorum_ms = membership.as_ref().and_then(|it| it.quorum().deadline_ms()).unwrap_or(u64::MAX);
         *wake_ms = if links.ended.is_empty() { timer.wake_ms.min(quorum_ms).min(*wake_ms) } else { 0 };
     }
 
     fn call_ended(&mut self, purpose: Purpose, outcome: &Outcome<S::Chunk>, cluster: &ClusterSettings) {
         match purpose {
-            Purpose::Quorum(id, key) => self.quorum_answered(id, key, outcome),
-            Purpose::Registration => self.registration_answered(outcome, cluster),
-            Purpose::Heartbeat => self.heartbeat_answered(outcome),
-            Purpose::Probe(peer) => self.probe_answered(peer, outcome, cluster),
-            Purpose::Forward(id) => self.forward_answered(id, outcome),
-            Purpose::MetadataEnd(id) => self.metadata_end_told(id, outcome),
+            Purpose::Member(call) => {
+                let Some(membership) = &mut self.cluster.membership else { return };
+                let is_of_quorum = matches!(call, MemberCall::Quorum(..));
+                match membership.handle_response(self.now, call, outcome, cluster) {
+                    Ok(()) if is_of_quorum => self.drain_quorum(),
+                    Ok(()) => {}
+                    Err(reason) => self.give_up(reason),
+                }
+            }
+            Purpose::Forward(call) => {
+                self.cluster.forwards.handle_response(context!(self), call, outcome);
+                self.drain_forwards();
+            }
             Purpose::ProducerIds => {
                 let is_block = |it: &AllocateProducerIdsResponse| {
                     it.error_code == 0
@@ -236,18 +233,22 @@ impl<S: Store> Broker<S> {
                         .map(|it| it.producer_id_start),
                 );
             }
-            Purpose::Proposals(epochs) => self.proposals_answered(&epochs, outcome),
-            Purpose::Directories => self.directories_answered(),
-            Purpose::Reports => self.reports_answered(outcome),
-            Purpose::Fetch(key, sent_ms) => self.fetch_answered(key, sent_ms, outcome, cluster),
-            Purpose::RoundTrip(leader) => self.round_trip_measured(leader, outcome),
-            Purpose::Acknowledgement(leader, asked) => self.acknowledgement_answered(leader, &asked, outcome),
-            Purpose::LeaderStarts(asked) => self.starts_answered(&asked, outcome),
-            Purpose::Repair(fetch) => self.repair_answered(fetch, outcome),
-            Purpose::Questions(questions) => self.questions_answered(&questions, outcome),
-            Purpose::Markers(sent) => self.markers_answered(&sent, outcome),
-            Purpose::Region(about) => self.region_answered(about, outcome),
-            Purpose::Nothing => {}
+            Purpose::Review(call) => {
+                self.cluster.review.handle_response(context!(self), &mut self.partitions, call, outcome)
+            }
+            Purpose::Fetch(call) => {
+                self.cluster.fetchers.handle_response(context!(self), &mut self.partitions, call, outcome, cluster);
+                if self.cluster.fetchers.take_peer_doubt() {
+                    self.cluster.region.doubt();
+                }
+            }
+            Purpose::Txn(TxnCall::Questions(questions)) => {
+                remote::questions_answered(&mut self.partitions, self.now, &questions, outcome)
+            }
+            Purpose::Txn(TxnCall::Markers(sent)) => {
+                remote::markers_answered(&mut self.coordinators.transactions.coordinator, self.now, &sent, outcome)
+            }
+            Purpose::Region(call) => self.with_region(|region, cx| region.handle_response(cx, call, outcome)),
         }
     }
 
@@ -255,34 +256,27 @@ impl<S: Store> Broker<S> {
     pub(super) fn allocate_producer_ids(&mut self) {
         let broker_id = self.settings.node_id;
         let request = AllocateProducerIdsRequest { broker_id, broker_epoch: self.image.broker_epoch(broker_id) };
-        if !self.call_controller(Call::of(request), Purpose::ProducerIds) {
+        if !Context::<Purpose>::call_controller(context!(self), Call::of(request), Purpose::ProducerIds) {
             self.ids_granted(None);
         }
     }
 
-    /// False where no controller is known.
-    fn call_controller(&mut self, call: Call, purpose: Purpose) -> bool {
-        let Some(to) = self.image.controller_address() else { return false };
-        // The response waits for the commits of all earlier changes, and a retry would queue behind them again.
-        let wait_ms = if self.image.health().is_slow { 12 * CONTROLLER_WAIT_MS } else { CONTROLLER_WAIT_MS };
-        self.cluster.links.call(to, Lane::Changes, call, purpose, self.now.mono_ms + wait_ms);
-        self.cluster.wake_ms = 0;
-        true
-    }
-
     /// This shard has a newer image than `old`.
     pub(super) fn cluster_follows_image(&mut self, old: &crate::metadata::MetadataImage) {
-        self.choose_neighbours();
+        if let Some(membership) = &mut self.cluster.membership {
+            membership.choose_neighbours(context!(self));
+        }
         let controller = self.image.controller_address();
         self.cluster
             .links
             .hang_up(|to, lane| matches!(lane, Lane::Changes | Lane::Forwarding) && Some(to) != controller);
         self.partitions.leader_throttle.configure(&self.image, "leader.replication.throttled.rate", self.shards);
-        self.cluster.fetchers.throttle.configure(&self.image, "follower.replication.throttled.rate", self.shards);
+        self.cluster.fetchers.follow_image(old, &self.image, self.shards);
+
         let has_same_members = self.image.has_same_members(old);
-        self.cluster.fetchers.is_outdated |= !has_same_members;
+
         if !self.image.has_same_topics(old) || !has_same_members {
-            self.hang_up_on_fenced();
+            remote::hang_up_on_fenced(context!(self));
         }
         if !has_same_members || self.image.features() != old.features() {
             self.partitions.unsettle_all();
@@ -294,13 +288,16 @@ impl<S: Store> Broker<S> {
             self.configure_log_dirs();
             self.partitions.follow_health(&self.image);
         }
-        self.region_follows_image(old);
+        if self.image.generation() != old.generation() {
+            self.forget_producer_ids();
+        }
+        self.with_region(|region, cx| region.follow_image(cx, old));
         self.cluster.wake_ms = 0;
     }
 
     /// The node cannot be a member any more; the process says why and ends.
     fn give_up(&mut self, reason: String) {
-        self.cluster.seat = None;
+        self.cluster.membership = None;
         self.resign_controller();
         self.controller_host.failure.get_or_insert(reason);
     }

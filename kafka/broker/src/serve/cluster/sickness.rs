@@ -2,7 +2,7 @@
 //! steps aside are found in [`health`](crate::cluster::health).
 
 use crate::io::ShardId;
-use crate::{Broker, Effect, Message, Store};
+use crate::{Broker, Message, Store};
 use protocol::sickness::Sickness;
 
 impl<S: Store> Broker<S> {
@@ -20,24 +20,21 @@ impl<S: Store> Broker<S> {
         let (me, is_damaged) = (self.me, self.partitions.has_repairs());
         if is_damaged != self.cluster.damaged_shards.contains(&me) {
             self.note_shard_damage(me, is_damaged);
-            let others = (0..self.shards).map(ShardId).filter(|shard| *shard != me);
-            self.effects.extend(others.map(|to| Effect::Send { to, msg: Message::Damaged(is_damaged) }));
+            self.broadcast(|| Message::Damaged(is_damaged));
         }
     }
 
     /// Notifies the other shards when a recovery has left this controller an observer, and when it votes again. A controller that is
     /// still joining, or that an operator removed, is healthy.
     pub(super) fn announce_lost_vote(&mut self) {
-        let Some(seat) = &self.cluster.seat else { return };
-        let quorum = &seat.replica.quorum;
+        let Some(quorum) = self.quorum() else { return };
         // The finding outlasts the snapshot that removes the recovery from the log.
         let has_lost_vote =
             self.settings.cluster.as_ref().is_some_and(|cluster| cluster.controller.is_some() && cluster.auto_join)
                 && quorum.voters().iter().all(|voter| voter.key.id != self.settings.node_id)
                 && (self.cluster.has_lost_vote || quorum.is_dropped_by_recovery());
         if std::mem::replace(&mut self.cluster.has_lost_vote, has_lost_vote) != has_lost_vote {
-            let others = (0..self.shards).map(ShardId).filter(|shard| *shard != self.me);
-            self.effects.extend(others.map(|to| Effect::Send { to, msg: Message::LostVote(has_lost_vote) }));
+            self.broadcast(|| Message::LostVote(has_lost_vote));
         }
     }
 

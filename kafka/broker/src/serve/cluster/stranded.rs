@@ -6,7 +6,7 @@
 
 use crate::cluster::health::DirHealth;
 use crate::settings::ClusterSettings;
-use crate::{Broker, Control, Effect, Message, Origin, ShardId, Store};
+use crate::{Broker, Control, Effect, Message, Origin, Store};
 
 /// A connection is closed so many microseconds after it first produced, fetched or acted in a group.
 const CONNECTION_AGE_US: u64 = 2_000_000;
@@ -33,8 +33,7 @@ impl<S: Store> Broker<S> {
             (health.has_lost_controller && is_silent()) || (is_replaced_for_disk && shares_isr());
         if self.cluster.is_stranded {
             marks::reached!("node: a stranded node sent its clients away");
-            let others = (0..self.shards).map(ShardId).filter(|shard| *shard != self.me);
-            self.effects.extend(others.map(|to| Effect::Send { to, msg: Message::Stranded }));
+            self.broadcast(|| Message::Stranded);
             self.send_clients_away();
         }
     }

@@ -1,8 +1,8 @@
 //! Completing a Produce request: results of its partitions, its timeout, its metrics and its response.
 
+use crate::cluster::NO_CONTROLLER;
 use crate::partition::ask::{Failure, PartTicket};
 use crate::request::{Disconnect, Header};
-use crate::serve::cluster::NO_CONTROLLER;
 use crate::serve::effects::Effect;
 use crate::serve::pending_produces::{Part, PendingProduce};
 use crate::{Broker, ConnId, Store};

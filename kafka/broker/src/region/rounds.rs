@@ -4,11 +4,12 @@
 //! it once that checkpoint is reached. The next round begins when all followers have reported the current one, which proves without a
 //! clock that they have every record that was committed before it.
 
+use super::Region;
+use super::context::Context;
 use super::report::FORGET_MS;
 use crate::io::Timer;
 use crate::metadata::TRANSACTIONS_TOPIC;
 use crate::metadata::shadow::ROUND;
-use crate::{Broker, Store};
 
 /// The shortest round.
 const ROUND_MS_MIN: u64 = 5_000;
@@ -47,25 +48,25 @@ impl Rounds {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl Region {
     /// On the active controller.
-    pub(super) fn advance_round(&mut self, timer: &mut Timer) {
-        let (duties, role) = (&mut self.cluster.region.duties, self.image.region_role());
+    pub(super) fn advance_round(&mut self, cx: &mut Context<'_>, timer: &mut Timer) {
+        let (duties, role) = (&mut self.duties, cx.image.region_role());
         let is_unused = (duties.reports.is_empty() || role.follows()) && !duties.has_round;
         if is_unused || !timer.is_due(duties.rounds.due_ms) {
             return;
         }
 
         let reports: Vec<_> = duties.reports.iter().filter_map(|(ms, it)| Some((*ms, it.round?))).collect();
-        let current = self.image.round();
+        let current = cx.image.round();
         // An older release would reject every change to a topic with an unknown setting.
-        let is_upgraded = self.image.brokers().into_iter().all(|id| self.image.sends_reports(id));
+        let is_upgraded = cx.image.brokers().into_iter().all(|id| cx.image.sends_reports(id));
         let next = duties.rounds.next(current, &reports, timer.now_ms).filter(|_| is_upgraded && !role.follows());
         // The first round must begin before the follower's first baseline.
         duties.rounds.due_ms = timer.after(if next.is_some() { ROUND_MS_MIN } else { ROUND_MS_MIN / 10 });
         if next != current {
             let value = next.map(|round| round.to_string());
-            self.change_region(role, |plan| plan.set_shadow(TRANSACTIONS_TOPIC, ROUND, value.as_deref()));
+            cx.change_region(role, |plan| plan.set_shadow(TRANSACTIONS_TOPIC, ROUND, value.as_deref()));
         }
     }
 }

@@ -2,11 +2,13 @@
 //! in memory only, for `ringlog region status`, metrics and the console.
 
 use super::checkpoint::{LAGS, Position};
-use super::{CALL_MS, Duties, Peer, Purpose, private_resource};
+use super::context::Context;
+use super::{Duties, Peer, Region, RegionCall, private_resource};
+use crate::PartitionKey;
 use crate::cluster::links::{Call, Lane};
+use crate::io::Now;
 use crate::metadata::MetadataImage;
 use crate::metadata::region::TROUBLE;
-use crate::{Broker, PartitionKey, Store};
 use protocol::Str;
 use protocol::messages::DescribeConfigsRequest;
 use protocol::region::{PartitionLag, REPORT, Report};
@@ -25,47 +27,42 @@ const OFFSETS_LATE_MS: u64 = 5_000;
 /// A stalled partition that holds them back for longer is a problem.
 const OFFSETS_HELD_MS: u64 = 300_000;
 
-impl<S: Store> Broker<S> {
+impl Region {
     /// On the active controller: this region's report if it is a follower, else those of its followers.
-    pub fn region_reports(&self) -> Vec<Report> {
-        let aged = self.cluster.region.duties.reports.iter().map(|(ms, it)| (self.now.mono_ms.saturating_sub(*ms), it));
+    pub(crate) fn reports(&self, now: Now) -> Vec<Report> {
+        let aged = self.duties.reports.iter().map(|(ms, it)| (now.mono_ms.saturating_sub(*ms), it));
         aged.filter(|(ms, _)| *ms < FORGET_MS).map(|(ms, report)| report.clone().aged(ms)).collect()
     }
 
-    /// Records that the primary deleted before this shard had replicated them.
-    pub fn region_skipped_records(&self) -> u64 {
-        self.partitions.region_skipped_records
-    }
-
     /// A follower has sent its report.
-    pub(crate) fn receive_region_report(&mut self, lines: &[Str<'_>]) {
+    pub(crate) fn receive_report(&mut self, image: &MetadataImage, now: Now, lines: &[Str<'_>]) {
         let report = Report::decode(lines.iter().take(RECEIVED_LINES_MAX).map(|line| &**line)).pop();
-        let Some(report) = report.filter(|_| !self.image.region_role().follows()) else { return };
-        let reports = &mut self.cluster.region.duties.reports;
+        let Some(report) = report.filter(|_| !image.region_role().follows()) else { return };
+        let reports = &mut self.duties.reports;
         reports.retain(|(_, known)| known.follower != report.follower);
         reports.truncate(FOLLOWERS_MAX - 1);
-        reports.insert(0, (self.now.mono_ms, report));
+        reports.insert(0, (now.mono_ms, report));
     }
 
-    pub(super) fn publish_report(&mut self) {
-        let (region, now_ms) = (&mut self.cluster.region, self.now.mono_ms);
-        let report = region.duties.report(&self.image, now_ms);
+    pub(super) fn publish_report(&mut self, cx: &mut Context<'_>) {
+        let now_ms = cx.now.mono_ms;
+        let report = self.duties.report(cx.image, now_ms);
 
         // The controller has logged `region.trouble` when it set it.
-        let known = region.duties.reports.first().map_or(&[][..], |(_, last)| &last.problems);
+        let known = self.duties.reports.first().map_or(&[][..], |(_, last)| &last.problems);
         for problem in report.problems.iter().take(SENT_ITEMS_MAX) {
-            if !known.contains(problem) && self.image.region_value(TROUBLE) != Some(problem) {
+            if !known.contains(problem) && cx.image.region_value(TROUBLE) != Some(problem) {
                 tracing::warn!("{problem}");
             }
         }
 
-        if let Some((_, to)) = region.current_broker().filter(|_| region.duties.topics.catalog.is_some()) {
+        if let Some((_, to)) = self.current_broker().filter(|_| self.duties.topics.catalog.is_some()) {
             let lines = report.encode(SENT_ITEMS_MAX).into_iter().map(Into::into).collect();
             let request =
                 DescribeConfigsRequest { resources: vec![private_resource(REPORT, lines)], ..Default::default() };
-            self.cluster.links.call(&to, Lane::RegionReports, Call::of(request), Purpose::Nothing, now_ms + CALL_MS);
+            cx.call(&to, Lane::RegionReports, Call::of(request), RegionCall::Report);
         }
-        region.duties.reports = vec![(now_ms, report)];
+        self.duties.reports = vec![(now_ms, report)];
     }
 }
 

@@ -8,25 +8,23 @@
 //! rejects the commit and keeps its own offsets.
 
 use super::baseline::{Baseline, Step};
-use super::checkpoint::{Checkpoint, Committed, GroupOffsets, Pending, Positions};
-use super::sample::{BY_NAME, ROUND_MS, fetched_offsets, list_ends, listed_offsets, offset_fetches};
+use super::checkpoint::{Checkpoint, GroupOffsets, Pending, Positions};
+use super::context::Context;
+use super::sample::{ROUND_MS, fetched_offsets, list_ends, listed_offsets, offset_fetches};
 use super::stalls::Stalls;
-use super::{Duty, error_name};
+use super::{Duty, Region, error_name};
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::controller::plan::auto_topic;
 use crate::io::Timer;
 use crate::metadata::shadow::{BASELINE_GROUP, BASELINES, SHADOW_TRANSACTIONS, SHADOWS, WAIVED};
 use crate::metadata::{Coordinated, OFFSETS_TOPIC};
 use crate::partition::lookup::EARLIEST;
-use crate::replication::session::by_topic;
-use crate::{Broker, Chunk, PartitionKey, Store};
+use crate::{Chunk, PartitionKey};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
-use protocol::messages::describe_producers::TopicRequest;
-use protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::{
-    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeProducersRequest, DescribeProducersResponse,
-    ListOffsetsRequest, ListOffsetsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchResponse,
+    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeProducersResponse, ListOffsetsRequest,
+    ListOffsetsResponse, OffsetCommitResponse, OffsetFetchResponse,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const RENEW_MS: u64 = 3_600_000;
 
 #[derive(Debug)]
-pub(in crate::serve) enum Asked {
+pub(crate) enum Asked {
     LogStarts,
     HighWatermarks,
     LastStable,
@@ -86,12 +84,12 @@ impl OffsetCopy {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl Region {
     /// Begins the next stage when the last one is over.
-    pub(super) fn copy_offsets(&mut self, timer: &mut Timer) {
-        while self.cluster.region.duties.offsets.waiting == 0 {
-            let copy = &mut self.cluster.region.duties.offsets;
-            self.cluster.region.duties.offsets.stage = match std::mem::take(&mut copy.stage) {
+    pub(super) fn copy_offsets(&mut self, cx: &mut Context<'_>, timer: &mut Timer) {
+        while self.duties.offsets.waiting == 0 {
+            let copy = &mut self.duties.offsets;
+            self.duties.offsets.stage = match std::mem::take(&mut copy.stage) {
                 Stage::Idle if copy.incoming.is_none() && !timer.is_due(copy.due_ms) => return,
                 Stage::Idle => {
                     copy.due_ms = timer.now_ms + 2 * ROUND_MS + copy.positions.len() as u64 / 2;
@@ -100,20 +98,21 @@ impl<S: Store> Broker<S> {
                         copy.pending.push(checkpoint);
                     }
                     copy.positions.clear();
-                    self.request_positions();
+                    self.request_positions(cx);
                     Stage::Positions
                 }
                 Stage::Positions => {
-                    self.request_open_transactions();
+                    self.request_open_transactions(cx);
                     Stage::Transactions
                 }
                 Stage::Transactions => {
                     let reached = copy.pending.take_reached(&copy.positions);
                     copy.round = reached.as_ref().map_or(copy.round, |it| it.round);
-                    let shadows = SHADOWS.iter().filter_map(|(name, _)| Some(self.image.shadow(name)?.id)).collect();
+                    let shadows = SHADOWS.iter().filter_map(|(name, _)| Some(cx.image.shadow(name)?.id)).collect();
                     copy.baseline.advance(shadows, &copy.positions, reached.as_ref(), timer.now_ms);
                     let floors = copy.pending.floors(&copy.positions, timer.now_ms.saturating_sub(ROUND_MS));
                     self.request_local_offsets(
+                        cx,
                         reached.iter().flat_map(|it| it.offsets.keys()).chain(floors.keys()).collect_set(),
                     );
                     Stage::Comparing(reached, floors)
@@ -129,19 +128,19 @@ impl<S: Store> Broker<S> {
                     }
 
                     (copy.problems, copy.notes) = Default::default();
-                    if (has_offsets || self.image.baselines().is_some()) && self.image.topic(OFFSETS_TOPIC).is_none() {
-                        self.create_offsets_topic();
+                    if (has_offsets || cx.image.baselines().is_some()) && cx.image.topic(OFFSETS_TOPIC).is_none() {
+                        self.create_offsets_topic(cx);
                     }
-                    let is_sent = self.commit_offsets(offsets);
+                    let is_sent = self.commit_offsets(cx, offsets);
                     Stage::Committing(taken_ms.filter(|_| is_sent))
                 }
                 stage @ Stage::Committing(_) if let Some(step) = copy.baseline.poll() => {
-                    self.store_baseline(step);
+                    self.store_baseline(cx, step);
                     stage
                 }
                 Stage::Committing(taken_ms) => {
                     copy.applied_ms = taken_ms.or(copy.applied_ms);
-                    self.publish_report();
+                    self.publish_report(cx);
                     Stage::Idle
                 }
             };
@@ -149,69 +148,59 @@ impl<S: Store> Broker<S> {
     }
 
     /// False if the broker is down.
-    fn call_local(&mut self, broker: i32, call: Call, asked: Asked) -> bool {
-        let Some(to) = self.broker_address(broker) else { return false };
-        self.cluster.region.duties.offsets.waiting += 1;
-        self.call_for(Duty::Offsets(asked), &to, Lane::RegionLocal, call);
+    fn call_local(&mut self, cx: &mut Context<'_>, broker: i32, call: Call, asked: Asked) -> bool {
+        let Some(to) = cx.image.broker_address(broker) else { return false };
+        self.duties.offsets.waiting += 1;
+        self.call_for(cx, Duty::Offsets(asked), &to, Lane::RegionLocal, call);
         true
     }
 
-    /// Partitions with their leader epochs, by leader.
-    pub(super) fn local_leaders(
-        &self,
-        is_wanted: &dyn Fn(PartitionKey) -> bool,
-    ) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
-        let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
-        for topic in self.image.topics().filter(|topic| !topic.internal) {
-            let keys = (0..).map(|index| PartitionKey { topic: topic.id, index });
-            for (key, state) in keys.zip(&topic.partitions).filter(|(key, _)| is_wanted(*key)) {
-                by_leader.entry(state.leader).or_default().push((key, state.leader_epoch));
-            }
-        }
-        by_leader
-    }
-
-    fn request_positions(&mut self) {
-        for (leader, partitions) in self.local_leaders(&|_| true) {
-            let request = list_ends(&partitions, &|id| self.topic_name(id));
+    fn request_positions(&mut self, cx: &mut Context<'_>) {
+        for (leader, partitions) in cx.local_leaders(&|_| true) {
+            let request = list_ends(&partitions, &|id| cx.image.topic_name(id));
             let mut starts = request.clone();
             starts.topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|it| it.timestamp = EARLIEST);
             // Tails first: one that is truncated meanwhile must not count as replicated records.
-            self.call_local(leader, Call::of(DescribeLogDirsRequest { topics: None }), Asked::Tails);
-            self.call_local(leader, Call::of(starts), Asked::LogStarts);
-            self.call_local(leader, Call::of(request.clone()), Asked::HighWatermarks);
-            self.call_local(leader, Call::of(ListOffsetsRequest { isolation_level: 1, ..request }), Asked::LastStable);
+            self.call_local(cx, leader, Call::of(DescribeLogDirsRequest { topics: None }), Asked::Tails);
+            self.call_local(cx, leader, Call::of(starts), Asked::LogStarts);
+            self.call_local(cx, leader, Call::of(request.clone()), Asked::HighWatermarks);
+            self.call_local(
+                cx,
+                leader,
+                Call::of(ListOffsetsRequest { isolation_level: 1, ..request }),
+                Asked::LastStable,
+            );
         }
     }
 
-    fn request_open_transactions(&mut self) {
-        let positions = &self.cluster.region.duties.offsets.positions;
+    fn request_open_transactions(&mut self, cx: &mut Context<'_>) {
+        let positions = &self.duties.offsets.positions;
         let by_leader =
-            self.local_leaders(&|key| positions.get(&key).is_some_and(|it| it.last_stable < it.high_watermark));
+            cx.local_leaders(&|key| positions.get(&key).is_some_and(|it| it.last_stable < it.high_watermark));
         for (leader, partitions) in by_leader {
-            self.call_local(leader, self.producers_call(&partitions), Asked::Producers);
+            self.call_local(cx, leader, cx.producers_call(&partitions), Asked::Producers);
         }
     }
 
     /// A local client may have changed or deleted them since the last round.
-    fn request_local_offsets(&mut self, groups: BTreeSet<&String>) {
+    fn request_local_offsets(&mut self, cx: &mut Context<'_>, groups: BTreeSet<&String>) {
         let mut by_leader: BTreeMap<i32, Vec<String>> = BTreeMap::new();
         for group in groups {
-            if let Some(home) = Coordinated::Groups.home(&self.image, group) {
+            if let Some(home) = Coordinated::Groups.home(cx.image, group) {
                 by_leader.entry(home.leader).or_default().push(group.clone());
             }
         }
         for (leader, groups) in by_leader {
-            offset_fetches(&groups).for_each(|call| _ = self.call_local(leader, call, Asked::Offsets));
+            offset_fetches(&groups).for_each(|call| _ = self.call_local(cx, leader, call, Asked::Offsets));
         }
     }
 
     /// False if a group has no coordinator.
-    fn commit_offsets(&mut self, groups: GroupOffsets) -> bool {
-        let local = std::mem::take(&mut self.cluster.region.duties.offsets.local);
+    fn commit_offsets(&mut self, cx: &mut Context<'_>, groups: GroupOffsets) -> bool {
+        let local = std::mem::take(&mut self.duties.offsets.local);
         let mut is_sent = true;
         for (group, mut offsets) in groups {
-            let positions = &self.cluster.region.duties.offsets.positions;
+            let positions = &self.duties.offsets.positions;
             offsets.retain(|key, committed| {
                 let Some(end) = positions.get(key).and_then(|it| it.high_watermark) else { return false };
                 if committed.offset > end && !marks::planted!("region: copy an offset beyond the log") {
@@ -224,23 +213,24 @@ impl<S: Store> Broker<S> {
             }
 
             is_sent &= self.call_local(
-                self.group_coordinator(&group),
-                self.commit_call(&group, offsets),
+                cx,
+                cx.group_coordinator(&group),
+                cx.commit_call(&group, offsets),
                 Asked::Commit(group),
             );
         }
         is_sent
     }
 
-    fn store_baseline(&mut self, step: Step) {
+    fn store_baseline(&mut self, cx: &mut Context<'_>, step: Step) {
         match step {
             Step::Commit(offsets) => {
-                let (to, call) = (self.group_coordinator(BASELINE_GROUP), self.commit_call(BASELINE_GROUP, offsets));
-                if !self.call_local(to, call, Asked::Commit(BASELINE_GROUP.to_owned())) {
-                    self.cluster.region.duties.offsets.baseline.restart();
+                let (to, call) = (cx.group_coordinator(BASELINE_GROUP), cx.commit_call(BASELINE_GROUP, offsets));
+                if !self.call_local(cx, to, call, Asked::Commit(BASELINE_GROUP.to_owned())) {
+                    self.duties.offsets.baseline.restart();
                 }
             }
-            Step::Announce(waived) => self.change_region(self.image.region_role(), |plan| {
+            Step::Announce(waived) => cx.change_region(cx.image.region_role(), |plan| {
                 let name =
                     waived.and_then(|key| Some(format!("{}-{}", plan.image().topic_by_id(key.topic)?.name, key.index)));
                 plan.set_shadow(SHADOW_TRANSACTIONS, WAIVED, name.as_deref());
@@ -250,42 +240,8 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// −1 if there is none.
-    pub(super) fn group_coordinator(&self, group: &str) -> i32 {
-        Coordinated::Groups.home(&self.image, group).map_or(-1, |home| home.leader)
-    }
-
-    pub(super) fn commit_call(&self, group: &str, offsets: BTreeMap<PartitionKey, Committed>) -> Call {
-        let partitions = offsets.into_iter().map(|(key, committed)| {
-            let partition = OffsetCommitRequestPartition {
-                partition_index: key.index,
-                committed_offset: committed.offset,
-                committed_leader_epoch: committed.leader_epoch,
-                committed_metadata: committed.metadata.map(Into::into),
-                ..Default::default()
-            };
-            (key, partition)
-        });
-        let topics = by_topic(partitions, |id, partitions| OffsetCommitRequestTopic {
-            name: self.topic_name(id).into(),
-            partitions,
-            ..Default::default()
-        });
-        let call = Call::of(OffsetCommitRequest { group_id: group.to_owned().into(), topics, ..Default::default() });
-        Call { versions: BY_NAME, ..call }
-    }
-
-    pub(super) fn producers_call(&self, partitions: &[(PartitionKey, i32)]) -> Call {
-        let topics = by_topic(partitions.iter().map(|(key, _)| (*key, key.index)), |id, partition_indexes| {
-            TopicRequest { name: self.topic_name(id).into(), partition_indexes }
-        });
-        Call::of(DescribeProducersRequest { topics })
-    }
-
-    pub(super) fn create_offsets_topic(&mut self) {
-        let Some(controller) =
-            self.controller_host.controller().filter(|it| it.newest().topic(OFFSETS_TOPIC).is_none())
-        else {
+    pub(super) fn create_offsets_topic(&mut self, cx: &mut Context<'_>) {
+        let Some(controller) = cx.controller.as_mut().filter(|it| it.newest().topic(OFFSETS_TOPIC).is_none()) else {
             return;
         };
         let mut plan = controller.plan();
@@ -294,15 +250,13 @@ impl<S: Store> Broker<S> {
             Err(why) => {
                 let problem =
                     format!("the offsets of groups are not copied; see offsets.topic.replication.factor: {why}");
-                self.cluster.region.duties.offsets.problems.push(problem);
+                self.duties.offsets.problems.push(problem);
             }
         }
-        self.drive_controller();
-        self.drain_quorum();
     }
 
-    pub(super) fn offsets_answered(&mut self, asked: Asked, outcome: &Outcome<S::Chunk>) {
-        let (image, copy) = (&self.image, &mut self.cluster.region.duties.offsets);
+    pub(super) fn offsets_answered(&mut self, cx: &mut Context<'_>, asked: Asked, outcome: &Outcome<impl Chunk>) {
+        let (image, copy) = (cx.image, &mut self.duties.offsets);
         copy.waiting -= 1;
         let id_of = |name: &str| image.topic(name).map(|topic| topic.id);
         let key_of = |name: &str, index| Some(PartitionKey { topic: id_of(name)?, index });

@@ -9,8 +9,9 @@ mod choose;
 mod evidence;
 
 use super::baseline::Bounds;
-use super::sample::{fetched_offsets, list_ends, offset_fetches};
-use super::{Duty, error_name};
+use super::context::Context;
+use super::sample::{fetched_offsets, offset_fetches};
+use super::{Duty, Region, error_name};
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::io::Timer;
 use crate::metadata::region::{CUT, ROLE, RegionRole};
@@ -21,7 +22,7 @@ use crate::metadata::{Coordinated, MetadataImage};
 use crate::partition::accept::AppendRules;
 use crate::partition::lookup::{EARLIEST, FROZEN_END};
 use crate::replication::session::by_topic;
-use crate::{Broker, PartitionKey, Store};
+use crate::{Chunk, PartitionKey};
 use choose::Revocation;
 use evidence::{Evidence, Kind, Log};
 use protocol::batch::iter_batches;
@@ -55,7 +56,7 @@ const UNBOUNDED_SPAN_MS: u64 = 3_600_000;
 const CAVEATS_MAX: usize = 10;
 
 #[derive(Debug)]
-pub(in crate::serve) enum Asked {
+pub(crate) enum Asked {
     Ends,
     Baseline,
     Starts,
@@ -96,75 +97,72 @@ pub(super) struct Attempt {
     caveats: Vec<String>,
 }
 
-impl<S: Store> Broker<S> {
+impl Region {
     /// Begins the next stage when the last one is over.
-    pub(super) fn drive_cut(&mut self, timer: &mut Timer) {
-        while self.cluster.region.duties.cut.waiting == 0
-            && self.controller_host.controller().is_some_and(|it| it.newest().is_region_frozen())
-        {
-            let attempt = &mut self.cluster.region.duties.cut;
+    pub(super) fn drive_cut(&mut self, cx: &mut Context<'_>, timer: &mut Timer) {
+        while self.duties.cut.waiting == 0 && cx.controller.as_ref().is_some_and(|it| it.newest().is_region_frozen()) {
+            let attempt = &mut self.duties.cut;
             let next = match (attempt.failure.take(), attempt.stage) {
-                (Some(why), _) => self.retry_cut(&why),
+                (Some(why), _) => self.retry_cut(cx, &why),
                 (None, Stage::Idle) if !timer.is_due(attempt.due_ms) => return,
-                (None, Stage::Idle) => self.request_frozen_ends(),
-                (None, Stage::Freezing) => self.request_scan_ranges(),
+                (None, Stage::Idle) => self.request_frozen_ends(cx),
+                (None, Stage::Freezing) => self.request_scan_ranges(cx),
                 (None, Stage::Reading) if attempt.evidence.logs.values().any(|log| log.next < log.end) => {
-                    self.request_batches()
+                    self.request_batches(cx)
                 }
-                (None, Stage::Reading) => self.write_cut(),
-                (None, Stage::Rewinding) => self.write_revocations(),
-                (None, Stage::Writing) => return self.finish_cut(),
+                (None, Stage::Reading) => self.write_cut(cx),
+                (None, Stage::Rewinding) => self.write_revocations(cx),
+                (None, Stage::Writing) => return self.finish_cut(cx),
             };
-            self.cluster.region.duties.cut.stage = next;
+            self.duties.cut.stage = next;
         }
     }
 
-    fn retry_cut(&mut self, why: &str) -> Stage {
-        let attempt = &mut self.cluster.region.duties.cut;
+    fn retry_cut(&mut self, cx: &mut Context<'_>, why: &str) -> Stage {
+        let attempt = &mut self.duties.cut;
         let failures = attempt.earlier_failures + 1;
-        let due_ms = self.now.mono_ms + if failures > QUIET_FAILURES { RETRY_MS } else { QUIET_RETRY_MS };
+        let due_ms = cx.now.mono_ms + if failures > QUIET_FAILURES { RETRY_MS } else { QUIET_RETRY_MS };
         *attempt = Attempt { earlier_failures: failures, due_ms, ..Attempt::default() };
         if failures > FAILURES_MAX {
-            self.change_region(RegionRole::Promoting, |plan| {
+            cx.change_region(RegionRole::Promoting, |plan| {
                 plan.warn(format!("this region is not promoted, because it has no consistent cut: {why}"));
                 plan.set_region(ROLE, RegionRole::Follower.word());
                 plan.set_region(CUT, None);
             });
         } else if failures > QUIET_FAILURES {
             let status = format!("{CUT_PENDING} after {failures} attempts: {why}");
-            self.change_region(RegionRole::Promoting, |plan| plan.set_region(CUT, Some(&status)));
+            cx.change_region(RegionRole::Promoting, |plan| plan.set_region(CUT, Some(&status)));
         }
         Stage::Idle
     }
 
-    fn call_for_cut(&mut self, broker: i32, call: Call, asked: Asked) {
-        let (to, attempt) = (self.broker_address(broker), &mut self.cluster.region.duties.cut);
+    fn call_for_cut(&mut self, cx: &mut Context<'_>, broker: i32, call: Call, asked: Asked) {
+        let (to, attempt) = (cx.image.broker_address(broker), &mut self.duties.cut);
         match to {
             Some(to) => {
                 attempt.waiting += 1;
-                self.call_for(Duty::Cut(broker, asked), &to, Lane::RegionLocal, call);
+                self.call_for(cx, Duty::Cut(broker, asked), &to, Lane::RegionLocal, call);
             }
             None if broker < 0 => _ = attempt.failure.get_or_insert("a group coordinator is not available".to_owned()),
             None => attempt.failure = Some(format!("broker {broker} is down")),
         }
     }
 
-    fn request_frozen_ends(&mut self) -> Stage {
-        let Some(baselines) = self.image.baselines() else { return Stage::Writing };
-        let mut leaders = self.local_leaders(&|_| true);
+    fn request_frozen_ends(&mut self, cx: &mut Context<'_>) -> Stage {
+        let Some(baselines) = cx.image.baselines() else { return Stage::Writing };
+        let mut leaders = cx.local_leaders(&|_| true);
         let mut offline: Vec<_> = leaders.remove(&-1).into_iter().flatten().map(|(key, _)| key).collect();
         offline.dedup_by_key(|key| key.topic);
-        let may_return = self.cluster.region.duties.cut.earlier_failures < OFFLINE_FAILURES;
-        if let Some(key) = offline.iter().find(|key| may_return || is_shadow_name(&self.topic_name(key.topic))) {
-            return self.retry_cut(&leaderless(&self.image, *key));
+        let may_return = self.duties.cut.earlier_failures < OFFLINE_FAILURES;
+        if let Some(key) = offline.iter().find(|key| may_return || is_shadow_name(&cx.image.topic_name(key.topic))) {
+            return self.retry_cut(cx, &leaderless(cx.image, *key));
         }
 
-        let attempt = &mut self.cluster.region.duties.cut;
+        let attempt = &mut self.duties.cut;
         attempt.offline = offline;
         for (key, _) in leaders.values().flatten() {
             let kinds = [(SHADOW_TRANSACTIONS, Kind::Transactions), (SHADOW_OFFSETS, Kind::Offsets)];
-            let shadow =
-                kinds.into_iter().find(|(name, _)| self.image.shadow(name).is_some_and(|it| it.id == key.topic));
+            let shadow = kinds.into_iter().find(|(name, _)| cx.image.shadow(name).is_some_and(|it| it.id == key.topic));
             attempt
                 .evidence
                 .logs
@@ -172,39 +170,33 @@ impl<S: Store> Broker<S> {
         }
         attempt.leaders = leaders.clone();
         for (leader, partitions) in leaders {
-            self.call_for_cut(leader, self.list_call(&partitions, FROZEN_END), Asked::Ends);
+            self.call_for_cut(cx, leader, cx.list_call(&partitions, FROZEN_END), Asked::Ends);
         }
         // Until the first baseline is announced, the group may hold one of an earlier primary.
         if baselines > 0 {
             for call in offset_fetches(&[BASELINE_GROUP.to_owned()]) {
-                self.call_for_cut(self.group_coordinator(BASELINE_GROUP), call, Asked::Baseline);
+                self.call_for_cut(cx, cx.group_coordinator(BASELINE_GROUP), call, Asked::Baseline);
             }
         }
         Stage::Freezing
     }
 
-    fn request_scan_ranges(&mut self) -> Stage {
-        let attempt = &mut self.cluster.region.duties.cut;
+    fn request_scan_ranges(&mut self, cx: &mut Context<'_>) -> Stage {
+        let attempt = &mut self.duties.cut;
         let is_short = |log: &Log| log.kind != Kind::Data && log.end < log.bounds.settled_below;
         // After an earlier promotion, the logs have transactions that this primary's transaction log does not explain.
-        if attempt.evidence.logs.values().any(is_short) || (!attempt.has_baseline && self.image.generation() > 1) {
+        if attempt.evidence.logs.values().any(is_short) || (!attempt.has_baseline && cx.image.generation() > 1) {
             return attempt.skip();
         }
         for (leader, partitions) in attempt.leaders.clone() {
-            self.call_for_cut(leader, self.list_call(&partitions, EARLIEST), Asked::Starts);
-            self.call_for_cut(leader, self.producers_call(&partitions), Asked::Producers);
+            self.call_for_cut(cx, leader, cx.list_call(&partitions, EARLIEST), Asked::Starts);
+            self.call_for_cut(cx, leader, cx.producers_call(&partitions), Asked::Producers);
         }
         Stage::Reading
     }
 
-    fn list_call(&self, partitions: &[(PartitionKey, i32)], timestamp: i64) -> Call {
-        let mut request = list_ends(partitions, &|id| self.topic_name(id));
-        request.topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|it| it.timestamp = timestamp);
-        Call::of(request)
-    }
-
-    fn request_batches(&mut self) -> Stage {
-        let (attempt, mut calls) = (&self.cluster.region.duties.cut, Vec::new());
+    fn request_batches(&mut self, cx: &mut Context<'_>) -> Stage {
+        let (attempt, mut calls) = (&self.duties.cut, Vec::new());
         for (leader, partitions) in &attempt.leaders {
             let unread = partitions.iter().filter_map(|&(key, current_leader_epoch)| {
                 let log = attempt.evidence.logs.get(&key).filter(|log| log.next < log.end)?;
@@ -218,7 +210,7 @@ impl<S: Store> Broker<S> {
                 Some((key, partition))
             });
             let topics = by_topic(unread, |id, partitions| FetchTopic {
-                topic: self.topic_name(id).into(),
+                topic: cx.image.topic_name(id).into(),
                 partitions,
                 ..Default::default()
             });
@@ -227,15 +219,15 @@ impl<S: Store> Broker<S> {
                 calls.push((*leader, Call { versions: VersionRange::new(FETCH_VERSION, FETCH_VERSION), ..call }));
             }
         }
-        calls.into_iter().for_each(|(leader, call)| self.call_for_cut(leader, call, Asked::Batches));
+        calls.into_iter().for_each(|(leader, call)| self.call_for_cut(cx, leader, call, Asked::Batches));
         Stage::Reading
     }
 
-    fn write_cut(&mut self) -> Stage {
-        let attempt = &mut self.cluster.region.duties.cut;
+    fn write_cut(&mut self, cx: &mut Context<'_>) -> Stage {
+        let attempt = &mut self.duties.cut;
         let mut evidence = std::mem::take(&mut attempt.evidence);
         let is_old = evidence.span_ms.is_some_and(|(oldest, newest)| newest.abs_diff(oldest) > UNBOUNDED_SPAN_MS);
-        let lacks_offsets = evidence.needs_offsets && self.image.shadow(SHADOW_OFFSETS).is_none();
+        let lacks_offsets = evidence.needs_offsets && cx.image.shadow(SHADOW_OFFSETS).is_none();
         if lacks_offsets
             || (!attempt.has_baseline
                 && (is_old || evidence.logs.values().any(|log| log.has_gap && log.kind != Kind::Data)))
@@ -243,13 +235,13 @@ impl<S: Store> Broker<S> {
             return attempt.skip();
         }
         if let Some(&key) = attempt.offline.iter().find(|key| evidence.involves(key.topic)) {
-            return self.retry_cut(&leaderless(&self.image, key));
+            return self.retry_cut(cx, &leaderless(cx.image, key));
         }
         attempt.caveats.extend(
             attempt
                 .offline
                 .iter()
-                .map(|key| format!("{}, so its topic was not checked for transactions", leaderless(&self.image, *key))),
+                .map(|key| format!("{}, so its topic was not checked for transactions", leaderless(cx.image, *key))),
         );
 
         let cut = choose::choose(&mut evidence);
@@ -258,7 +250,7 @@ impl<S: Store> Broker<S> {
         }));
 
         for (key, log) in &evidence.logs {
-            let name = self.image.topic_by_id(key.topic).map_or("", |topic| &topic.name);
+            let name = cx.image.topic_by_id(key.topic).map_or("", |topic| &topic.name);
             if log.has_gap {
                 let effect = match log.kind {
                     Kind::Data => "a key may lack its last surviving value",
@@ -275,7 +267,7 @@ impl<S: Store> Broker<S> {
                 ));
             }
         }
-        if let Some(name) = self.image.shadow(SHADOW_TRANSACTIONS).and_then(|it| it.overrides.get(WAIVED)) {
+        if let Some(name) = cx.image.shadow(SHADOW_TRANSACTIONS).and_then(|it| it.overrides.get(WAIVED)) {
             attempt
                 .caveats
                 .push(format!("{name} was stalled for over five minutes, so older transactions may be torn"));
@@ -283,13 +275,14 @@ impl<S: Store> Broker<S> {
         attempt.revocations = cut.revocations.into_iter().map(|it| (it, evidence.logs[&it.key].copied_end)).collect();
 
         for (group, offsets) in cut.offsets {
-            if Coordinated::Groups.home(&self.image, &group).is_none() {
-                self.create_offsets_topic();
+            if Coordinated::Groups.home(cx.image, &group).is_none() {
+                self.create_offsets_topic(cx);
             }
             if !marks::planted!("region: leave group offsets behind the cut") {
                 self.call_for_cut(
-                    self.group_coordinator(&group),
-                    self.commit_call(&group, offsets),
+                    cx,
+                    cx.group_coordinator(&group),
+                    cx.commit_call(&group, offsets),
                     Asked::Commit(group),
                 );
             }
@@ -298,14 +291,14 @@ impl<S: Store> Broker<S> {
     }
 
     /// After the offsets, so that a cut that is abandoned halfway repeats input instead of skipping it.
-    fn write_revocations(&mut self) -> Stage {
-        let revocations = std::mem::take(&mut self.cluster.region.duties.cut.revocations);
+    fn write_revocations(&mut self, cx: &mut Context<'_>) -> Stage {
+        let revocations = std::mem::take(&mut self.duties.cut.revocations);
         let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
         for (Revocation { key, producer_id, epoch, first }, copied_end) in revocations {
-            let Some(state) = self.image.topic_by_id(key.topic).and_then(|it| it.partition(key.index)) else {
+            let Some(state) = cx.image.topic_by_id(key.topic).and_then(|it| it.partition(key.index)) else {
                 continue;
             };
-            let name = self.topic_name(key.topic);
+            let name = cx.image.topic_name(key.topic);
             tracing::warn!(
                 "{name}-{}: the records of producer {producer_id} from offset {first} on are beyond the failover's cut, and are \
                  aborted. `ringlog region set-aside` prints them",
@@ -320,19 +313,19 @@ impl<S: Store> Broker<S> {
             });
         }
         for (leader, markers) in by_leader {
-            self.call_for_cut(leader, Call::of(WriteTxnMarkersRequest { markers }), Asked::Markers);
+            self.call_for_cut(cx, leader, Call::of(WriteTxnMarkersRequest { markers }), Asked::Markers);
         }
 
         Stage::Writing
     }
 
-    fn finish_cut(&mut self) {
-        let caveats = self.cluster.region.duties.cut.caveats.clone();
+    fn finish_cut(&mut self, cx: &mut Context<'_>) {
+        let caveats = self.duties.cut.caveats.clone();
         let outcome = match caveats.len().min(CAVEATS_MAX) {
             0 => CUT_CONSISTENT.to_owned(),
             count => caveats[..count].join("; "),
         };
-        self.change_region(RegionRole::Promoting, |plan| {
+        cx.change_region(RegionRole::Promoting, |plan| {
             caveats.into_iter().for_each(|caveat| plan.warn(caveat));
             // The role goes first, or replication could resume in between.
             plan.set_region(ROLE, RegionRole::Promoted.word());
@@ -340,10 +333,16 @@ impl<S: Store> Broker<S> {
         });
     }
 
-    pub(super) fn cut_answered(&mut self, broker: i32, asked: Asked, outcome: &Outcome<S::Chunk>) {
-        let attempt = &mut self.cluster.region.duties.cut;
+    pub(super) fn cut_answered(
+        &mut self,
+        cx: &mut Context<'_>,
+        broker: i32,
+        asked: Asked,
+        outcome: &Outcome<impl Chunk>,
+    ) {
+        let attempt = &mut self.duties.cut;
         attempt.waiting -= 1;
-        let (image, silent) = (&*self.image, |_| format!("broker {broker} does not respond"));
+        let (image, silent) = (cx.image, |_| format!("broker {broker} does not respond"));
         let result = match asked {
             Asked::Ends => outcome.read(ListOffsetsResponse::decode).map_err(silent).and_then(|response| {
                 attempt.take_listed(image, &response, |log, end| (log.end, log.copied_end) = (end, end))

@@ -1,40 +1,42 @@
 //! Creates and deletes the [shadow topics](crate::metadata::shadow). Observers replicate them like any other topic.
 
-use super::Peer;
+use super::context::Context;
+use super::{Peer, Region};
 use crate::config::Values;
 use crate::controller::plan::{PeerTopic, Plan};
 use crate::metadata::TRANSACTIONS_TOPIC;
 use crate::metadata::region::{CUT, PEER_ID, RegionRole};
 use crate::metadata::shadow::{SHADOW_TRANSACTIONS, SHADOWS, SOURCE, SOURCE_YIELDS};
-use crate::{Broker, Store};
 
 /// A failover reads the shadow topics in full, and the active segment is never compacted.
 const SETTINGS: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("segment.bytes", "4194304"), ("min.compaction.lag.ms", "0")];
 
-impl<S: Store> Broker<S> {
+impl Region {
     /// A primary that has never had a transaction needs no shadow topics.
-    pub(super) fn create_shadows(&mut self, peers_role: RegionRole) {
-        let Some(peer) = self.cluster.region.peer.clone() else { return };
+    pub(super) fn create_shadows(&mut self, cx: &mut Context<'_>, peers_role: RegionRole) {
+        let Some(peer) = self.peer.clone() else { return };
         // An older release would neither replicate them nor honor a revocation.
-        let is_upgraded = self.image.brokers().into_iter().all(|id| self.image.sends_reports(id));
+        let is_upgraded = cx.image.brokers().into_iter().all(|id| cx.image.sends_reports(id));
         if !is_upgraded || peer.logs.values().all(|log| log.name != TRANSACTIONS_TOPIC) {
             return;
         }
         let mut outcome = Ok(());
-        self.change_region(RegionRole::Follower, |plan| {
+        cx.change_region(RegionRole::Follower, |plan| {
             if plan.image().region_value(PEER_ID) == Some(&peer.cluster_id) {
                 outcome = SHADOWS.into_iter().try_for_each(|(name, source)| create(plan, &peer, name, source));
                 let yields = (peers_role == RegionRole::Yielding).then_some("true");
                 plan.set_shadow(SHADOW_TRANSACTIONS, SOURCE_YIELDS, yields);
             }
         });
-        self.cluster.region.duties.shadow_problem = outcome.err();
+        self.duties.shadow_problem = outcome.err();
     }
+}
 
+impl Context<'_> {
     /// Removes what an earlier role or another primary has left behind.
     pub(super) fn drop_stale_shadows(&mut self) {
-        let Some(image) = self.controller_host.controller().map(|it| it.newest()) else { return };
+        let Some(image) = self.controller.as_ref().map(|it| it.newest()) else { return };
         let role = image.region_role();
         let source = image.region_value(PEER_ID).filter(|_| role.follows());
         let shadows = SHADOWS.iter().filter_map(|(name, _)| image.shadow(name));

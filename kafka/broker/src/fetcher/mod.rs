@@ -5,23 +5,26 @@
 //! other region in the same way, in the queues of `replication::wan`, and acknowledge nothing.
 
 mod assign;
+pub(crate) mod repair;
 mod wan;
 
-use super::Purpose;
 use crate::cluster::health::DirHealth;
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::connections::sender::{OBSERVER, QUIET_RACK, REPLICA_STATE_SINCE};
 use crate::io::Timer;
 use crate::limits::{FETCH_PAUSE_MS, FETCHES_IN_FLIGHT, KAFKA_ANSWERS_MS, OBSERVING_IN_FLIGHT, QUIET_BYTES};
+use crate::metadata::MetadataImage;
 use crate::metadata::shadow::{SHADOWS, name_in_primary};
 use crate::partition::Partitions;
 use crate::partition::lookup::EARLIEST;
+use crate::partition::repair::RepairFetch;
+use crate::region::Peer;
 use crate::replication::assignment::FetcherNumbers;
 use crate::replication::session::{self, Positions, Session, by_topic};
 use crate::replication::throttle::Throttle;
 use crate::replication::wan::{Delivery, Queue, Scheduler};
 use crate::settings::ClusterSettings;
-use crate::{Broker, PartitionKey, Store};
+use crate::{Chunk, PartitionKey, Store};
 use protocol::messages::fetch::{FetchPartition, PartitionData, ReplicaState};
 use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{ApiVersionsRequest, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
@@ -30,7 +33,24 @@ use raft::Address;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A leader's id, and which of the fetches from it is meant.
-pub(super) type FetcherKey = (i32, Lane);
+type FetcherKey = (i32, Lane);
+
+type Context<'a> = crate::cluster::context::Context<'a, FetchCall>;
+
+/// What a request to a leader is for.
+#[derive(Debug)]
+pub(crate) enum FetchCall {
+    /// With the time at which it was sent.
+    Fetch(FetcherKey, u64),
+    /// To that leader of another region.
+    RoundTrip(i32),
+    /// To that leader.
+    Acknowledgement(i32, Positions),
+    LeaderStarts(Positions),
+    Repair(RepairFetch),
+    /// Ends the wait of the fetches ahead of it.
+    Hurry,
+}
 
 /// What the fetches in flight are worth.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,9 +116,12 @@ impl Fetcher {
     }
 }
 
-/// All of a shard.
+/// The replica fetchers of one shard.
+///
+/// Calling order: report changes with [`Fetchers::reassign`] and [`Fetchers::follow_image`], and responses with
+/// [`Fetchers::handle_response`]; then call [`Fetchers::drive`] once per turn.
 #[derive(Debug, Default)]
-pub(super) struct Fetchers {
+pub(crate) struct Fetchers {
     by_key: BTreeMap<FetcherKey, Fetcher>,
     /// The inverse of all `Fetcher::partitions`.
     by_partition: BTreeMap<PartitionKey, FetcherKey>,
@@ -114,43 +137,79 @@ pub(super) struct Fetchers {
     /// Partitions that may belong to another fetcher now.
     to_assign: BTreeSet<PartitionKey>,
     /// Any partition may, because brokers or the other region have changed.
-    pub(super) is_outdated: bool,
-    pub(super) throttle: Throttle,
+    is_outdated: bool,
+    throttle: Throttle,
+    /// A fetch from the other region has failed in a way that its metadata may explain.
+    doubts_peer: bool,
 }
 
 impl Fetchers {
     /// Whether a leader of replicas that are in sync here has not responded for so many milliseconds.
-    pub(super) fn has_silent_leader(&self, for_ms: u64, now_ms: u64) -> bool {
+    pub(crate) fn has_silent_leader(&self, for_ms: u64, now_ms: u64) -> bool {
         let mut in_sync =
             self.by_key.iter().filter(|((_, lane), it)| matches!(lane, Lane::InSync(_)) && !it.partitions.is_empty());
         in_sync.any(|(_, fetcher)| fetcher.unanswered_since_ms.is_some_and(|ms| now_ms >= ms + for_ms))
     }
-}
 
-impl<S: Store> Broker<S> {
-    pub(super) fn drive_fetchers(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
-        let progressed = std::mem::take(&mut self.partitions.progressed);
-        if self.cluster.has_left {
-            return;
+    /// Whether the other region's metadata should be refreshed. Resets the flag.
+    pub(crate) fn take_peer_doubt(&mut self) -> bool {
+        std::mem::take(&mut self.doubts_peer)
+    }
+
+    pub(crate) fn follow_image(&mut self, old: &MetadataImage, new: &MetadataImage, shards: u16) {
+        self.throttle.configure(new, "follower.replication.throttled.rate", shards);
+        self.is_outdated |= !new.has_same_members(old);
+    }
+
+    pub(crate) fn handle_response(
+        &mut self,
+        cx: &mut Context<'_>,
+        partitions: &mut Partitions<impl Store>,
+        call: FetchCall,
+        outcome: &Outcome<impl Chunk>,
+        cluster: &ClusterSettings,
+    ) {
+        match call {
+            FetchCall::Fetch(key, sent_ms) => self.fetch_answered(cx, partitions, key, sent_ms, outcome, cluster),
+            FetchCall::RoundTrip(leader) => self.round_trip_measured(cx, leader, outcome),
+            FetchCall::Acknowledgement(leader, asked) => {
+                self.acknowledgement_answered(partitions, leader, &asked, outcome)
+            }
+            FetchCall::LeaderStarts(asked) => self.starts_answered(cx, partitions, &asked, outcome),
+            FetchCall::Repair(fetch) => repair::handle_response(partitions, fetch, outcome),
+            FetchCall::Hurry => {}
         }
-        self.assign_fetchers(cluster);
-        let replica_id = self.settings.node_id;
-        let me = ReplicaState { replica_id, replica_epoch: self.image.broker_epoch(replica_id) };
+    }
+
+    /// Sends the fetches and acknowledgements that are due. `peer` is the region that this one follows.
+    pub(crate) fn drive(
+        &mut self,
+        cx: &mut Context<'_>,
+        partitions: &mut Partitions<impl Store>,
+        peer: Option<&Peer>,
+        cluster: &ClusterSettings,
+        timer: &mut Timer,
+    ) {
+        let progressed = std::mem::take(&mut partitions.progressed);
+
+        self.assign_fetchers(cx, partitions, peer, cluster);
+        let replica_id = cx.settings.node_id;
+        let me = ReplicaState { replica_id, replica_epoch: cx.image.broker_epoch(replica_id) };
         let deadline_ms = timer.now_ms + cluster.replica_fetch_wait_max_ms + cluster.replica_socket_timeout_ms;
-        let has_full_disk = self.image.health().has(DirHealth::Full);
-        let (fetchers, links) = (&mut self.cluster.fetchers, &mut self.cluster.links);
-        fetchers.by_key.retain(|_, fetcher| !fetcher.session.is_idle() || !fetcher.partitions.is_empty());
-        while let Some(key) = self.partitions.poll_moved() {
-            if let Some(fetcher) = fetchers.by_partition.get(&key).and_then(|it| fetchers.by_key.get_mut(it)) {
+        let has_full_disk = cx.image.health().has(DirHealth::Full);
+
+        self.by_key.retain(|_, fetcher| !fetcher.session.is_idle() || !fetcher.partitions.is_empty());
+        while let Some(key) = partitions.poll_moved() {
+            if let Some(fetcher) = self.by_partition.get(&key).and_then(|it| self.by_key.get_mut(it)) {
                 fetcher.stale.insert(key);
             }
         }
 
-        for (&(leader, lane), fetcher) in &mut fetchers.by_key {
+        for (&(leader, lane), fetcher) in &mut self.by_key {
             let is_observing = matches!(lane, Lane::Observing(_));
-            let is_ringlog = is_observing || self.image.is_ringlog(leader);
+            let is_ringlog = is_observing || cx.image.is_ringlog(leader);
             let is_quiet = lane == Lane::Observing(Queue::Quiet);
-            let scheduled = lane.queue().and_then(|queue| Some((queue, fetchers.schedulers.get(&leader)?)));
+            let scheduled = lane.queue().and_then(|queue| Some((queue, self.schedulers.get(&leader)?)));
             let limits = scheduled.map(|(queue, scheduler)| scheduler.limits(queue));
             let in_flight_max = limits.map_or(FETCHES_IN_FLIGHT, |it| it.in_flight);
             let partition_bytes =
@@ -163,14 +222,14 @@ impl<S: Store> Broker<S> {
             // Each of those in flight may wait in its turn.
             let fetch_deadline_ms = deadline_ms
                 + if is_observing { OBSERVING_IN_FLIGHT as u64 * cluster.replica_fetch_wait_max_ms } else { 0 };
-            let free_ms = if lane == Lane::Throttled { fetchers.throttle.free_ms() } else { 0 };
+            let free_ms = if lane == Lane::Throttled { self.throttle.free_ms() } else { 0 };
             let may_continue = |it: &Fetcher| {
                 is_ringlog && lane != Lane::Throttled && it.step == Step::Current && it.session.has_room(in_flight_max)
             };
             let begins = fetcher.session.is_idle() && timer.is_due(fetcher.paused_until_ms.max(free_ms));
             if begins || (!fetcher.session.is_idle() && may_continue(fetcher)) {
-                let mut pauses = Timer::new(self.now);
-                let may_send = fetcher.refresh(&mut self.partitions, &mut pauses, |partitions, key, at| {
+                let mut pauses = Timer::new(cx.now);
+                let may_send = fetcher.refresh(partitions, &mut pauses, |partitions, key, at| {
                     let is_flushed = at.flushed_offset >= at.fetch_offset;
                     // Without records, a response still moves the log start offset, which frees space.
                     let stays_out = has_full_disk && partitions.stays_out(key);
@@ -212,11 +271,11 @@ impl<S: Store> Broker<S> {
                         rack_id: if is_quiet { QUIET_RACK } else { "" }.into(),
                         ..request
                     };
-                    links.call(
+                    cx.links.call(
                         &fetcher.to,
                         lane,
                         fetch_call(request),
-                        Purpose::Fetch((leader, lane), timer.now_ms),
+                        FetchCall::Fetch((leader, lane), timer.now_ms),
                         fetch_deadline_ms,
                     );
                 }
@@ -226,7 +285,7 @@ impl<S: Store> Broker<S> {
                 for key in progressed.iter().filter(|key| fetcher.partitions.contains_key(key)) {
                     if !is_observing {
                         let new = || (fetcher.to.clone(), BTreeSet::new());
-                        fetchers.unacknowledged.entry(leader).or_insert_with(new).1.insert(*key);
+                        self.unacknowledged.entry(leader).or_insert_with(new).1.insert(*key);
                     }
                     if fetcher.session.asked(key).is_none() && !fetcher.session.is_joining(key) {
                         fetcher.step = fetcher.step.max(Step::Outdated);
@@ -234,7 +293,7 @@ impl<S: Store> Broker<S> {
                 }
                 if fetcher.step == Step::Outdated && !fetcher.session.is_idle() {
                     // Any other request behind the fetches ends their wait.
-                    links.call(&fetcher.to, lane, ping(), Purpose::Nothing, fetch_deadline_ms);
+                    cx.links.call(&fetcher.to, lane, ping(), FetchCall::Hurry, fetch_deadline_ms);
                     fetcher.step = Step::Hurried;
                 }
             }
@@ -244,61 +303,60 @@ impl<S: Store> Broker<S> {
                 && !fetcher.session.is_idle()
                 && fetcher.patient_until_ms.is_some_and(|until_ms| timer.is_due(until_ms))
             {
-                links.hang_up(|at, of| *at == fetcher.to && of == lane);
+                cx.links.hang_up(&|at, of| *at == fetcher.to && of == lane);
                 fetcher.step = Step::Hurried;
             }
         }
-        for (leader, (to, keys)) in
-            fetchers.unacknowledged.extract_if(.., |leader, _| fetchers.acknowledging.insert(*leader))
-        {
+        for (leader, (to, keys)) in self.unacknowledged.extract_if(.., |leader, _| self.acknowledging.insert(*leader)) {
             let asked: Positions =
-                keys.into_iter().filter_map(|key| Some((key, self.partitions.position(&key, timer)?))).collect();
+                keys.into_iter().filter_map(|key| Some((key, partitions.position(&key, timer)?))).collect();
             let request = FetchRequest {
                 replica_state: me.clone(),
                 topics: session::topics(asked.iter().cloned()),
                 ..FetchRequest::default()
             };
-            links.call(
+            cx.links.call(
                 &to,
                 Lane::Acknowledgements,
                 fetch_call(request),
-                Purpose::Acknowledgement(leader, asked),
+                FetchCall::Acknowledgement(leader, asked),
                 deadline_ms,
             );
         }
     }
 
-    pub(super) fn fetch_answered(
+    fn fetch_answered(
         &mut self,
+        cx: &mut Context<'_>,
+        partitions: &mut Partitions<impl Store>,
         (leader, lane): FetcherKey,
         sent_ms: u64,
-        outcome: &Outcome<S::Chunk>,
+        outcome: &Outcome<impl Chunk>,
         cluster: &ClusterSettings,
     ) {
-        let fetchers = &mut self.cluster.fetchers;
-        let Some(fetcher) = fetchers.by_key.get_mut(&(leader, lane)) else { return };
+        let Some(fetcher) = self.by_key.get_mut(&(leader, lane)) else { return };
         let Some(response) =
             outcome.read(FetchResponse::decode).ok().filter(|it| it.error_code == ErrorCode::None.code())
         else {
             // A queue that has become empty closes its connection.
             if let Some(queue) = lane.queue().filter(|_| !fetcher.partitions.is_empty()) {
-                self.cluster.region.doubt();
-                fetchers.schedulers.entry(leader).and_modify(|it| it.handle_failure(queue));
+                self.doubts_peer = true;
+                self.schedulers.entry(leader).and_modify(|it| it.handle_failure(queue));
             }
             fetcher.session.failed();
             fetcher.step = fetcher.step.max(Step::Outdated);
             if fetcher.session.is_idle() {
                 fetcher.pause_ms = (fetcher.pause_ms * 2).max(FETCH_PAUSE_MS).min(cluster.replica_fetch_backoff_ms);
-                fetcher.paused_until_ms = self.now.mono_ms + fetcher.pause_ms;
+                fetcher.paused_until_ms = cx.now.mono_ms + fetcher.pause_ms;
             }
             return;
         };
         fetcher.session.answered(response.session_id);
         (fetcher.pause_ms, fetcher.unanswered_since_ms) = (0, None);
         if matches!(lane, Lane::Observing(_)) {
-            self.partitions.peer_heard_ms = Some(self.now.mono_ms);
+            partitions.peer_heard_ms = Some(cx.now.mono_ms);
             if answers(&response).any(|(_, answer)| answer.error_code != ErrorCode::None.code()) {
-                self.cluster.region.doubt();
+                self.doubts_peer = true;
             }
         }
         let (mut out_of_range, mut deliveries) = (Positions::new(), Vec::new());
@@ -315,7 +373,7 @@ impl<S: Store> Broker<S> {
             if !fetcher.partitions.contains_key(&key) || fetcher.session.is_joining(&key) {
                 continue;
             }
-            let is_taken = asked.as_ref().is_some_and(|asked| self.partitions.follow(self.now, key, asked, answer));
+            let is_taken = asked.as_ref().is_some_and(|asked| partitions.follow(cx.now, key, asked, answer));
             if session::is_setback(answer) {
                 fetcher.step = fetcher.step.max(Step::Outdated);
             } else if !is_taken {
@@ -328,14 +386,13 @@ impl<S: Store> Broker<S> {
                 out_of_range.push((key, asked));
             }
             if lane == Lane::Throttled {
-                fetchers.throttle.charge(answer.records.len(), self.now.mono_ms);
+                self.throttle.charge(answer.records.len(), cx.now.mono_ms);
             }
         }
         if let Some(queue) = lane.queue() {
-            self.schedule_response(leader, queue, &deliveries, sent_ms, cluster);
+            self.schedule_response(cx, leader, queue, &deliveries, sent_ms, cluster);
         }
-        let Some(fetcher) = self.cluster.fetchers.by_key.get(&(leader, lane)).filter(|_| !out_of_range.is_empty())
-        else {
+        let Some(fetcher) = self.by_key.get(&(leader, lane)).filter(|_| !out_of_range.is_empty()) else {
             return;
         };
         out_of_range.sort_by_key(|(key, _)| *key);
@@ -352,57 +409,66 @@ impl<S: Store> Broker<S> {
         };
         let (to, is_observing) = (fetcher.to.clone(), matches!(lane, Lane::Observing(_)));
         let topics = by_topic(out_of_range.iter().map(earliest), |id, partitions| ListOffsetsTopic {
-            name: if is_observing { name_in_primary(&self.topic_name(id)).to_owned() } else { self.topic_name(id) }
-                .into(),
+            name: if is_observing {
+                name_in_primary(&cx.image.topic_name(id)).to_owned()
+            } else {
+                cx.image.topic_name(id)
+            }
+            .into(),
             partitions,
         });
         let (replica_id, lane) =
-            if is_observing { (-1, Lane::Region) } else { (self.settings.node_id, Lane::Acknowledgements) };
+            if is_observing { (-1, Lane::Region) } else { (cx.settings.node_id, Lane::Acknowledgements) };
         let call = Call::of(ListOffsetsRequest { replica_id, topics, ..Default::default() });
-        self.cluster.links.call(
+        cx.links.call(
             &to,
             lane,
             call,
-            Purpose::LeaderStarts(out_of_range),
-            self.now.mono_ms + cluster.replica_socket_timeout_ms,
+            FetchCall::LeaderStarts(out_of_range),
+            cx.now.mono_ms + cluster.replica_socket_timeout_ms,
         );
     }
 
-    /// Empty for a topic that is gone.
-    pub(super) fn topic_name(&self, id: protocol::Uuid) -> String {
-        self.image.topic_by_id(id).map(|topic| topic.name.to_string()).unwrap_or_default()
-    }
-
     /// One that was lost is not sent again: the next fetch says the same.
-    pub(super) fn acknowledgement_answered(&mut self, leader: i32, asked: &Positions, outcome: &Outcome<S::Chunk>) {
-        self.cluster.fetchers.acknowledging.remove(&leader);
+    fn acknowledgement_answered(
+        &mut self,
+        partitions: &mut Partitions<impl Store>,
+        leader: i32,
+        asked: &Positions,
+        outcome: &Outcome<impl Chunk>,
+    ) {
+        self.acknowledging.remove(&leader);
         for (key, answer) in answers(&outcome.read(FetchResponse::decode).unwrap_or_default()) {
             if let Some(at) = session::find(asked, &key) {
-                self.partitions.hear_committed(key, at.current_leader_epoch, at.fetch_offset, answer);
+                partitions.hear_committed(key, at.current_leader_epoch, at.fetch_offset, answer);
             }
         }
     }
 
-    pub(super) fn starts_answered(&mut self, asked: &Positions, outcome: &Outcome<S::Chunk>) {
+    fn starts_answered(
+        &mut self,
+        cx: &mut Context<'_>,
+        partitions: &mut Partitions<impl Store>,
+        asked: &Positions,
+        outcome: &Outcome<impl Chunk>,
+    ) {
         for topic in outcome.read(ListOffsetsResponse::decode).unwrap_or_default().topics {
             // The primary region responds for a shadow topic under its original's name.
             let shadow = SHADOWS.iter().filter(|(_, original)| *original == &*topic.name);
-            let shadow = shadow.filter_map(|(name, _)| self.image.shadow(name)).map(|it| it.id);
-            let mut ids = self.image.topic(&topic.name).map(|it| it.id).into_iter().chain(shadow);
+            let shadow = shadow.filter_map(|(name, _)| cx.image.shadow(name)).map(|it| it.id);
+            let mut ids = cx.image.topic(&topic.name).map(|it| it.id).into_iter().chain(shadow);
             let Some(id) = ids.find(|id| asked.iter().any(|(key, _)| key.topic == *id)) else { continue };
             for answer in topic.partitions.iter().filter(|it| it.error_code == ErrorCode::None.code()) {
                 let key = PartitionKey { topic: id, index: answer.partition_index };
                 session::find(asked, &key)
                     .into_iter()
-                    .for_each(|at| self.partitions.leader_starts_at(key, at, answer.offset));
+                    .for_each(|at| partitions.leader_starts_at(key, at, answer.offset));
             }
         }
     }
 }
 
-pub(super) fn answers<'r, 'a>(
-    response: &'r FetchResponse<'a>,
-) -> impl Iterator<Item = (PartitionKey, &'r PartitionData<'a>)> {
+fn answers<'r, 'a>(response: &'r FetchResponse<'a>) -> impl Iterator<Item = (PartitionKey, &'r PartitionData<'a>)> {
     response.responses.iter().flat_map(|topic| {
         topic.partitions.iter().map(|it| (PartitionKey { topic: topic.topic_id, index: it.partition_index }, it))
     })
@@ -413,7 +479,7 @@ fn ping() -> Call {
     Call { versions: VersionRange::new(0, 0), ..Call::of(ApiVersionsRequest::default()) }
 }
 
-pub(super) fn fetch_call(request: FetchRequest<'static>) -> Call {
+fn fetch_call(request: FetchRequest<'static>) -> Call {
     Call::fitted(request, |request, version| {
         if version < REPLICA_STATE_SINCE {
             request.replica_id = std::mem::take(&mut request.replica_state).replica_id;

@@ -5,13 +5,14 @@
 //! ```
 
 use super::checkpoint::{Checkpoint, Committed, GroupOffsets};
-use super::{Duty, Peer, error_name, metadata_call, partitions_of};
+use super::context::Context;
+use super::{Duty, Peer, Region, error_name, metadata_call, partitions_of};
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::io::Timer;
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC};
 use crate::partition::lookup::LATEST;
 use crate::replication::session::by_topic;
-use crate::{Broker, PartitionKey, Store};
+use crate::{Chunk, PartitionKey};
 use protocol::btree::CollectBTree;
 use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::offset_fetch::OffsetFetchRequestGroup;
@@ -31,7 +32,7 @@ const GROUPS_MAX: usize = 200;
 pub(super) const BY_NAME: VersionRange = VersionRange::new(8, 9);
 
 #[derive(Debug)]
-pub(in crate::serve) enum Asked {
+pub(crate) enum Asked {
     Groups(Address),
     Offsets,
     Topics,
@@ -73,18 +74,17 @@ pub(super) struct Sample {
     pub(super) blocked: BTreeMap<PartitionKey, (i64, u64)>,
 }
 
-impl<S: Store> Broker<S> {
+impl Region {
     /// Begins the next stage when the last one is over.
-    pub(super) fn sample_primary(&mut self, timer: &mut Timer) {
-        while self.cluster.region.duties.sampler.waiting == 0 {
-            let region = &mut self.cluster.region;
-            let (sampler, Some(peer)) = (&mut region.duties.sampler, &region.peer) else { return };
+    pub(super) fn sample_primary(&mut self, cx: &mut Context<'_>, timer: &mut Timer) {
+        while self.duties.sampler.waiting == 0 {
+            let (sampler, Some(peer)) = (&mut self.duties.sampler, &self.peer) else { return };
             let mut calls = Vec::new();
             sampler.stage = match sampler.stage {
                 Stage::Idle if !timer.is_due(sampler.due_ms) => return,
                 Stage::Idle => {
                     sampler.checkpoint.started_ms = timer.now_ms;
-                    sampler.checkpoint.round = region.duties.topics.catalog.as_ref().map_or(0, |it| it.round);
+                    sampler.checkpoint.round = self.duties.topics.catalog.as_ref().map_or(0, |it| it.round);
                     for to in peer.brokers.values() {
                         calls.push((to.clone(), Call::of(ListGroupsRequest::default()), Asked::Groups(to.clone())));
                     }
@@ -101,7 +101,7 @@ impl<S: Store> Broker<S> {
                 }
                 Stage::Topics => {
                     sampler.primary.take_if(|primary| primary.cluster_id != peer.cluster_id);
-                    calls = sampler.request_ends(&self.image);
+                    calls = sampler.request_ends(cx.image);
                     Stage::Ends
                 }
                 Stage::Ends => {
@@ -113,36 +113,35 @@ impl<S: Store> Broker<S> {
                         checkpoint.offsets.values_mut().for_each(|it| it.retain(|key, _| primary.has(key.topic)));
                         checkpoint.taken_ms = timer.now_ms;
 
-                        let known = region.duties.sample.take().map(|it| it.blocked).unwrap_or_default();
+                        let known = self.duties.sample.take().map(|it| it.blocked).unwrap_or_default();
                         let mut blocked = BTreeMap::new();
                         checkpoint.ends.retain(|key, end| {
                             let Some(name) = primary.topics.get(&key.topic).map(|topic| &topic.name) else {
                                 return true;
                             };
-                            let is_blocked = region.duties.topics.is_blocked(key.topic, name, &self.image);
+                            let is_blocked = self.duties.topics.is_blocked(key.topic, name, cx.image);
                             if is_blocked && let Some(end @ 1..) = *end {
                                 blocked.insert(*key, (end, known.get(key).map_or(timer.now_ms, |(_, ms)| *ms)));
                             }
                             !is_blocked
                         });
-                        region.duties.offsets.enqueue(checkpoint);
-                        region.duties.sample = Some(Sample { primary, taken_ms: timer.now_ms, problems, blocked });
+                        self.duties.offsets.enqueue(checkpoint);
+                        self.duties.sample = Some(Sample { primary, taken_ms: timer.now_ms, problems, blocked });
                     }
                     Stage::Idle
                 }
             };
-            calls.into_iter().for_each(|(to, call, asked)| self.call_for_sample(&to, call, asked));
+            calls.into_iter().for_each(|(to, call, asked)| self.call_for_sample(cx, &to, call, asked));
         }
     }
 
-    fn call_for_sample(&mut self, to: &Address, call: Call, asked: Asked) {
-        self.cluster.region.duties.sampler.waiting += 1;
-        self.call_for(Duty::Sample(asked), to, Lane::RegionOffsets, call);
+    fn call_for_sample(&mut self, cx: &mut Context<'_>, to: &Address, call: Call, asked: Asked) {
+        self.duties.sampler.waiting += 1;
+        self.call_for(cx, Duty::Sample(asked), to, Lane::RegionOffsets, call);
     }
 
-    pub(super) fn sample_answered(&mut self, asked: Asked, outcome: &Outcome<S::Chunk>) {
-        let Sampler { waiting, checkpoint, responsive, primary, problems, .. } =
-            &mut self.cluster.region.duties.sampler;
+    pub(super) fn sample_answered(&mut self, cx: &mut Context<'_>, asked: Asked, outcome: &Outcome<impl Chunk>) {
+        let Sampler { waiting, checkpoint, responsive, primary, problems, .. } = &mut self.duties.sampler;
         *waiting -= 1;
         match asked {
             Asked::Groups(to) => {
@@ -151,7 +150,7 @@ impl<S: Store> Broker<S> {
                 let Ok(response) = response else { return };
                 responsive.push(to.clone());
                 let groups: Vec<String> = response.groups.iter().map(|it| it.group_id.to_string()).collect();
-                offset_fetches(&groups).for_each(|call| self.call_for_sample(&to, call, Asked::Offsets));
+                offset_fetches(&groups).for_each(|call| self.call_for_sample(cx, &to, call, Asked::Offsets));
             }
             Asked::Offsets => {
                 let response = outcome.read(OffsetFetchResponse::decode);
@@ -166,7 +165,7 @@ impl<S: Store> Broker<S> {
                             .push(format!("the offsets of group {id:?} are not copied: the primary returns {error}"));
                     }
                 }
-                checkpoint.offsets.extend(fetched_offsets(&self.image, &response));
+                checkpoint.offsets.extend(fetched_offsets(cx.image, &response));
             }
             Asked::Topics => {
                 let response = outcome.read(MetadataResponse::decode).unwrap_or_default();

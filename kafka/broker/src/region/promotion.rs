@@ -1,13 +1,13 @@
 //! Decides a failover. It is granted only if the primary's quorum stays silent; a rejected request or handshake is not silence.
 
-use super::Duty;
+use super::context::Context;
+use super::{Duty, Region};
+use crate::Chunk;
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::io::Timer;
 use crate::metadata::region::{CUT, ROLE, RegionRole};
-use crate::{Broker, Store};
 use protocol::ErrorCode;
-use protocol::messages::describe_quorum::{PartitionData, TopicData};
-use protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
+use protocol::messages::DescribeQuorumResponse;
 use protocol::region::CUT_PENDING;
 
 /// Longer than an election takes in the primary.
@@ -22,34 +22,35 @@ pub(super) struct Promotion {
     probe_ms: u64,
 }
 
-impl<S: Store> Broker<S> {
-    pub(super) fn decide_promotion(&mut self, timer: &mut Timer) {
-        let is_wanted = self
-            .controller_host
-            .controller()
+impl Region {
+    pub(super) fn decide_promotion(&mut self, cx: &mut Context<'_>, timer: &mut Timer) {
+        let is_wanted = cx
+            .controller
+            .as_ref()
             .is_some_and(|it| it.newest().region_role() == RegionRole::Promoting && !it.newest().is_cut_pending());
-        let (region, now_ms) = (&mut self.cluster.region, timer.now_ms);
+        let now_ms = timer.now_ms;
         if !is_wanted {
-            region.duties.promotion = None;
+            self.duties.promotion = None;
             return;
         }
-        let mut addresses = region.addresses(&self.image);
-        addresses.retain(|to| !region.strangers.contains(to));
-        if region.duties.promotion.is_none() {
+        let mut addresses = self.addresses(cx.image);
+        addresses.retain(|to| !self.strangers.contains(to));
+        if self.duties.promotion.is_none() {
             // An earlier attempt's connection may be stuck in authentication, where a running primary looks silent.
-            self.cluster.links.hang_up(|_, lane| lane == Lane::RegionQuorum);
+            cx.links.hang_up(&|_, lane| lane == Lane::RegionQuorum);
         }
         let new = Promotion { started_ms: now_ms, grant_ms: now_ms + SILENCE_MS, probe_ms: now_ms };
-        let promotion = region.duties.promotion.get_or_insert(new);
+        let promotion = self.duties.promotion.get_or_insert(new);
         // Time in which this node was paused does not count as silence.
         promotion.grant_ms += now_ms.saturating_sub(promotion.probe_ms + PROBE_INTERVAL_MS);
 
         if timer.is_due(promotion.grant_ms) || marks::planted!("region: promote without asking") {
-            match addresses.iter().find(|to| self.cluster.links.is_rejected(to, promotion.started_ms)) {
-                Some(to) => self.refuse_promotion(&format!(
-                    "{to} is running, but TLS or authentication fails. If it has only just failed, try again"
-                )),
-                None => self.change_region(RegionRole::Promoting, |plan| {
+            match addresses.iter().find(|to| cx.links.is_rejected(to, promotion.started_ms)) {
+                Some(to) => self.refuse_promotion(
+                    cx,
+                    &format!("{to} is running, but TLS or authentication fails. If it has only just failed, try again"),
+                ),
+                None => cx.change_region(RegionRole::Promoting, |plan| {
                     plan.warn("this region is promoted: the followed region's quorum does not respond".to_owned());
                     match plan.image().baselines() {
                         Some(_) => plan.set_region(CUT, Some(CUT_PENDING)),
@@ -60,29 +61,27 @@ impl<S: Store> Broker<S> {
         } else if timer.is_due(promotion.probe_ms) {
             promotion.probe_ms = timer.after(PROBE_INTERVAL_MS);
             for to in addresses {
-                let partitions = vec![PartitionData { partition_index: 0 }];
-                let topics = vec![TopicData { topic_name: raft::TOPIC.into(), partitions }];
-                self.call_for(Duty::Promotion, &to, Lane::RegionQuorum, Call::of(DescribeQuorumRequest { topics }));
+                self.call_for(cx, Duty::Promotion, &to, Lane::RegionQuorum, Call::describe_quorum());
             }
         }
     }
 
-    pub(super) fn peer_quorum_answered(&mut self, outcome: &Outcome<S::Chunk>) {
+    pub(super) fn peer_quorum_answered(&mut self, cx: &mut Context<'_>, outcome: &Outcome<impl Chunk>) {
         let response = outcome.read(DescribeQuorumResponse::decode).unwrap_or_default();
         let mut states = response.topics.iter().flat_map(|topic| &topic.partitions);
         let denied = ErrorCode::ClusterAuthorizationFailed.code();
         if response.error_code == denied || states.clone().any(|it| it.error_code == denied) {
-            self.refuse_promotion("the followed region is running, and denies this one DESCRIBE on its cluster");
+            self.refuse_promotion(cx, "the followed region is running, and denies this one DESCRIBE on its cluster");
         } else if states.any(|it| it.error_code == 0 && it.leader_id >= 0) {
-            self.refuse_promotion("the followed region's quorum still responds");
+            self.refuse_promotion(cx, "the followed region's quorum still responds");
         }
     }
 
-    fn refuse_promotion(&mut self, why: &str) {
-        let is_granted = self.controller_host.controller().is_some_and(|it| it.newest().is_cut_pending());
-        if self.cluster.region.duties.promotion.take().is_some() && !is_granted {
+    fn refuse_promotion(&mut self, cx: &mut Context<'_>, why: &str) {
+        let is_granted = cx.controller.as_ref().is_some_and(|it| it.newest().is_cut_pending());
+        if self.duties.promotion.take().is_some() && !is_granted {
             marks::reached!("region: a promotion was refused");
-            self.change_region(RegionRole::Promoting, |plan| {
+            cx.change_region(RegionRole::Promoting, |plan| {
                 plan.warn(format!("this region is not promoted: {why}"));
                 plan.set_region(ROLE, RegionRole::Follower.word());
             });

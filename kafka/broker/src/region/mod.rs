@@ -1,10 +1,11 @@
-//! A cluster as one of two regions. Each shard of a follower asks where its peer's partitions are led, and [`fetchers`](super::fetchers)
+//! A cluster as one of two regions. Each shard of a follower asks where its peer's partitions are led, and [fetchers](crate::fetcher)
 //! copy them. The active controller does the rest: roles ([`lead`], [`promotion`]), [`topics`], group [`offsets`], the status [`report`],
 //! and a failover's consistent [`cut`].
 
 mod baseline;
-pub(in crate::serve) mod catalog;
+pub(crate) mod catalog;
 mod checkpoint;
+pub(crate) mod context;
 mod cut;
 mod lead;
 mod offsets;
@@ -16,20 +17,20 @@ mod shadows;
 mod stalls;
 mod topics;
 
-use super::Purpose;
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::io::Timer;
 use crate::metadata::region::{self, PEER, PEER_ID, RegionRole, TROUBLE};
 use crate::metadata::shadow::{SHADOWS, is_shadow_name};
 use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
-use crate::{Broker, PartitionKey, Store};
+use crate::{Chunk, PartitionKey};
+use context::Context;
 use protocol::btree::CollectBTree;
 use protocol::messages::describe_configs::DescribeConfigsResource;
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::region::{RESOURCE_TYPE, Report};
 use protocol::{ErrorCode, Str, Uuid, VersionRange};
 use raft::Address;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// Milliseconds between two looks at the peer, at least; each partition adds half a millisecond.
@@ -49,16 +50,26 @@ const STORED_BROKERS_MAX: usize = 32;
 
 /// What a call for the region is about.
 #[derive(Debug)]
-pub(in crate::serve) enum RegionCall {
+pub(crate) enum RegionCall {
     /// At that address.
     Look(Address),
     /// With the [`Duties::run`] that made it.
     Duty(u64, Duty),
+    Report,
+}
+
+/// What the rest of the shard has to know.
+#[derive(Debug)]
+pub(crate) enum RegionEvent {
+    /// Any partition may have to be fetched from another of the peer's brokers.
+    LeadersChanged,
+    /// When the peer last responded, in monotonic milliseconds; `None` after a change of peer.
+    PeerHeard(Option<u64>),
 }
 
 /// What a call of the active controller is about.
 #[derive(Debug)]
-pub(in crate::serve) enum Duty {
+pub(crate) enum Duty {
     /// The peer's own settings and those of these topics, by the cluster id that it had.
     Settings(String, BTreeMap<String, Uuid>),
     Promotion,
@@ -98,7 +109,7 @@ struct Duties {
 
 /// The other region as one of its brokers has described it.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Peer {
+pub(crate) struct Peer {
     cluster_id: String,
     brokers: BTreeMap<i32, Address>,
     /// Brokers that hold replicas, including those that are down.
@@ -116,10 +127,12 @@ struct PeerTopic {
     leaders: Vec<(i32, i32)>,
 }
 
-/// A shard's part.
+/// One shard's link to the other region.
+///
+/// Calling order: [`Region::follow_image`], [`Region::handle_response`] or [`Region::drive`], then [`Region::poll_event`] until it is `None`.
 #[derive(Debug, Default)]
-pub(super) struct Region {
-    pub(super) peer: Option<Arc<Peer>>,
+pub(crate) struct Region {
+    peer: Option<Arc<Peer>>,
     /// The values that `peer` was found by.
     named: (Option<String>, Option<String>),
     /// When the last look ended, and the next one is due; never while one is under way.
@@ -130,6 +143,8 @@ pub(super) struct Region {
     /// Those at which another cluster answers.
     strangers: Vec<Address>,
     duties: Duties,
+    events: VecDeque<RegionEvent>,
+    is_stopped: bool,
 }
 
 impl Peer {
@@ -162,16 +177,16 @@ impl Peer {
     }
 
     /// Id and epoch of a partition's leader there.
-    pub(super) fn leader(&self, key: PartitionKey) -> Option<(i32, i32)> {
+    pub(crate) fn leader(&self, key: PartitionKey) -> Option<(i32, i32)> {
         let leader = self.topic(key.topic)?.leaders.get(usize::try_from(key.index).ok()?)?;
         Some(*leader).filter(|(id, _)| self.brokers.contains_key(id))
     }
 
-    pub(super) fn address(&self, id: i32) -> Option<&Address> {
+    pub(crate) fn address(&self, id: i32) -> Option<&Address> {
         self.brokers.get(&id)
     }
 
-    pub(super) fn has(&self, topic: Uuid) -> bool {
+    pub(crate) fn has(&self, topic: Uuid) -> bool {
         self.topic(topic).is_some()
     }
 
@@ -199,7 +214,7 @@ impl Peer {
 
 impl Region {
     /// A fetch has failed in a way that the peer's metadata may explain.
-    pub(super) fn doubt(&mut self) {
+    pub(crate) fn doubt(&mut self) {
         if self.due_ms != u64::MAX && self.due_ms > self.looked_ms + LOOK_AGAIN_MS {
             (self.due_ms, self.turn) = (self.looked_ms + LOOK_AGAIN_MS, self.turn + 1);
         }
@@ -222,138 +237,145 @@ impl Region {
         let brokers = &self.peer.as_ref()?.brokers;
         brokers.iter().nth(self.turn.checked_rem(brokers.len())?).map(|(id, address)| (*id, address.clone()))
     }
-}
 
-impl<S: Store> Broker<S> {
     /// This shard has a newer image than `old`.
-    pub(super) fn region_follows_image(&mut self, old: &MetadataImage) {
-        if self.image.generation() != old.generation() {
-            self.forget_producer_ids();
-        }
-        let (role, region) = (self.image.region_role(), &mut self.cluster.region);
+    pub(crate) fn follow_image(&mut self, cx: &mut Context<'_>, old: &MetadataImage) {
+        let role = cx.image.region_role();
         let [peer, id] = [PEER, PEER_ID]
-            .map(|key| self.image.region_value(key).filter(|_| role != RegionRole::First).map(str::to_owned));
-        let is_known = id.is_some() && id.as_ref() == region.peer.as_ref().map(|peer| &peer.cluster_id);
-        let is_other = std::mem::replace(&mut region.named, (peer, id)) != region.named && !is_known;
-        region.duties.is_outdated |= is_other || role.follows() != old.region_role().follows();
-        region.duties.is_outdated |= self.image.is_region_frozen() != old.is_region_frozen();
-        region.duties.has_checked_shadows = false;
-        if self.image.region_value(TROUBLE) != old.region_value(TROUBLE) {
-            region.duties.offsets.due_ms = 0; // The report repeats it.
+            .map(|key| cx.image.region_value(key).filter(|_| role != RegionRole::First).map(str::to_owned));
+        let is_known = id.is_some() && id.as_ref() == self.peer.as_ref().map(|peer| &peer.cluster_id);
+        let is_other = std::mem::replace(&mut self.named, (peer, id)) != self.named && !is_known;
+        self.duties.is_outdated |= is_other || role.follows() != old.region_role().follows();
+        self.duties.is_outdated |= cx.image.is_region_frozen() != old.is_region_frozen();
+        self.duties.has_checked_shadows = false;
+        if cx.image.region_value(TROUBLE) != old.region_value(TROUBLE) {
+            self.duties.offsets.due_ms = 0; // The report repeats it.
         }
         if is_other {
-            (region.peer, region.strangers, self.partitions.peer_heard_ms) = (None, Vec::new(), None);
-            self.cluster.links.hang_up(|_, lane| lane.is_between_regions());
+            (self.peer, self.strangers) = (None, Vec::new());
+            self.events.push_back(RegionEvent::PeerHeard(None));
+            cx.links.hang_up(&|_, lane| lane.is_between_regions());
         }
         if is_other || role != old.region_role() {
-            self.cluster.fetchers.is_outdated = true;
-            region.doubt();
+            self.events.push_back(RegionEvent::LeadersChanged);
+            self.doubt();
         }
     }
 
-    pub(super) fn drive_region(&mut self, timer: &mut Timer) {
-        let role = self.image.region_role();
-        let leads = self.controller_host.controller().is_some();
-        let (controller_epoch, duties) = (self.controller_epoch().filter(|_| leads), &mut self.cluster.region.duties);
+    pub(crate) fn poll_event(&mut self) -> Option<RegionEvent> {
+        self.events.pop_front()
+    }
+
+    /// The region whose partitions this one replicates.
+    pub(crate) fn followed_peer(&self, image: &MetadataImage) -> Option<&Peer> {
+        self.peer.as_deref().filter(|_| image.region_role().follows())
+    }
+
+    /// The node is shutting down, and no longer polls its peer.
+    pub(crate) fn stop(&mut self) {
+        self.is_stopped = true;
+    }
+
+    /// Does what is due. `controller_epoch` is the epoch in which this node leads the quorum, if it does.
+    pub(crate) fn drive(&mut self, cx: &mut Context<'_>, controller_epoch: Option<i32>, timer: &mut Timer) {
+        let role = cx.image.region_role();
+        let leads = cx.controller.is_some();
+        let (controller_epoch, duties) = (controller_epoch.filter(|_| leads), &mut self.duties);
         if duties.is_outdated || duties.controller_epoch != controller_epoch {
             *duties = Duties { run: duties.run + 1, started_ms: timer.now_ms, controller_epoch, ..Duties::default() };
         }
         if leads && !std::mem::replace(&mut duties.has_checked_shadows, true) {
-            duties.has_round = self.image.round().is_some();
-            self.drop_stale_shadows();
+            duties.has_round = cx.image.round().is_some();
+            cx.drop_stale_shadows();
         }
         if leads {
-            self.advance_round(timer);
+            self.advance_round(cx, timer);
         }
-        if role == RegionRole::Promoting && self.image.is_region_frozen() {
-            return self.drive_cut(timer);
+        if role == RegionRole::Promoting && cx.image.is_region_frozen() {
+            return self.drive_cut(cx, timer);
         }
-        if matches!(role, RegionRole::First | RegionRole::Yielding)
-            || !(leads || role.follows())
-            || self.cluster.has_left
-        {
+        if matches!(role, RegionRole::First | RegionRole::Yielding) || !(leads || role.follows()) || self.is_stopped {
             return;
         }
-        let region = &mut self.cluster.region;
-        if timer.is_due(region.due_ms) {
-            let addresses = region.addresses(&self.image);
-            let Some(to) = region.turn.checked_rem(addresses.len()).map(|at| &addresses[at]) else { return };
-            region.due_ms = u64::MAX;
-            self.call_region(to, Lane::Region, metadata_call(), RegionCall::Look(to.clone()));
+
+        if timer.is_due(self.due_ms) {
+            let addresses = self.addresses(cx.image);
+            let Some(to) = self.turn.checked_rem(addresses.len()).map(|at| &addresses[at]) else { return };
+            self.due_ms = u64::MAX;
+            cx.call(to, Lane::Region, metadata_call(), RegionCall::Look(to.clone()));
         }
         if leads {
-            self.decide_promotion(timer);
+            self.decide_promotion(cx, timer);
         }
         if leads && role.follows() {
-            self.poll_catalog(timer);
-            self.sample_primary(timer);
-            self.copy_offsets(timer);
+            self.poll_catalog(cx, timer);
+            self.sample_primary(cx, timer);
+            self.copy_offsets(cx, timer);
         }
     }
 
-    fn call_for(&mut self, duty: Duty, to: &Address, lane: Lane, call: Call) {
-        self.call_region(to, lane, call, RegionCall::Duty(self.cluster.region.duties.run, duty));
+    fn call_for(&mut self, cx: &mut Context<'_>, duty: Duty, to: &Address, lane: Lane, call: Call) {
+        cx.call(to, lane, call, RegionCall::Duty(self.duties.run, duty));
     }
 
-    fn call_region(&mut self, to: &Address, lane: Lane, call: Call, about: RegionCall) {
-        self.cluster.links.call(to, lane, call, Purpose::Region(about), self.now.mono_ms + CALL_MS);
-    }
-
-    pub(super) fn region_answered(&mut self, about: RegionCall, outcome: &Outcome<S::Chunk>) {
-        let duties = &self.cluster.region.duties;
+    pub(crate) fn handle_response(&mut self, cx: &mut Context<'_>, about: RegionCall, outcome: &Outcome<impl Chunk>) {
+        let duties = &self.duties;
         match about {
-            RegionCall::Look(at) => self.looked(&at, outcome),
+            RegionCall::Report => {}
+            RegionCall::Look(at) => self.looked(cx, &at, outcome),
             RegionCall::Duty(run, _) if run != duties.run || duties.is_outdated => {}
-            RegionCall::Duty(_, Duty::Settings(id, topics)) => self.settings_answered(&id, &topics, outcome),
-            RegionCall::Duty(_, Duty::Promotion) => self.peer_quorum_answered(outcome),
-            RegionCall::Duty(_, Duty::Depose) => self.depose_answered(outcome),
-            RegionCall::Duty(_, Duty::Sample(asked)) => self.sample_answered(asked, outcome),
-            RegionCall::Duty(_, Duty::Offsets(asked)) => self.offsets_answered(asked, outcome),
-            RegionCall::Duty(_, Duty::Cut(broker, asked)) => self.cut_answered(broker, asked, outcome),
+            RegionCall::Duty(_, Duty::Settings(id, topics)) => self.settings_answered(cx, &id, &topics, outcome),
+            RegionCall::Duty(_, Duty::Promotion) => self.peer_quorum_answered(cx, outcome),
+            RegionCall::Duty(_, Duty::Depose) => self.depose_answered(cx, outcome),
+            RegionCall::Duty(_, Duty::Sample(asked)) => self.sample_answered(cx, asked, outcome),
+            RegionCall::Duty(_, Duty::Offsets(asked)) => self.offsets_answered(cx, asked, outcome),
+            RegionCall::Duty(_, Duty::Cut(broker, asked)) => self.cut_answered(cx, broker, asked, outcome),
         }
     }
 
-    fn looked(&mut self, at: &Address, outcome: &Outcome<S::Chunk>) {
-        let (now_ms, region) = (self.now.mono_ms, &mut self.cluster.region);
+    fn looked(&mut self, cx: &mut Context<'_>, at: &Address, outcome: &Outcome<impl Chunk>) {
+        let now_ms = cx.now.mono_ms;
         let mut peer = outcome.read(MetadataResponse::decode).ok().as_ref().and_then(Peer::of);
         let is_wrong = |id: &str| {
-            self.image.region_value(PEER_ID).is_some_and(|meant| meant != id) || self.image.cluster_id() == Some(id)
+            cx.image.region_value(PEER_ID).is_some_and(|meant| meant != id) || cx.image.cluster_id() == Some(id)
         };
         if peer.is_some() {
-            region.strangers.retain(|known| known != at);
+            self.strangers.retain(|known| known != at);
         }
         if let Some(other) = peer.take_if(|peer| is_wrong(&peer.cluster_id)) {
-            region.strangers.push(at.clone());
-            (region.peer, self.partitions.peer_heard_ms) = (None, None);
-            self.cluster.fetchers.is_outdated = true;
+            self.strangers.push(at.clone());
+            self.peer = None;
+            self.events.push_back(RegionEvent::PeerHeard(None));
+            self.events.push_back(RegionEvent::LeadersChanged);
             let (Address { host, port }, id) = (at, other.cluster_id);
-            self.note_trouble(Some(format!(
-                "the cluster {id} answers at {host}:{port}, which is not the other region"
-            )));
+            cx.note_trouble(Some(format!("the cluster {id} answers at {host}:{port}, which is not the other region")));
         }
-        let fault = self.cluster.links.fault(at).map(|fault| format!("{at} cannot be reached: {fault}"));
+        let fault = cx.links.fault(at).map(|fault| format!("{at} cannot be reached: {fault}"));
         let pause_ms = if fault.is_some() { LOOK_REFUSED_MS } else { LOOK_AGAIN_MS };
         // Each is a record of the metadata log, so addresses that fail in turn replace one another only slowly.
-        let is_stale = now_ms >= self.cluster.region.duties.fault_stale_ms;
-        let reported = self.image.region_value(TROUBLE).unwrap_or_default();
+        let is_stale = now_ms >= self.duties.fault_stale_ms;
+        let reported = cx.image.region_value(TROUBLE).unwrap_or_default();
         let was_fault = peer.is_none() && reported.starts_with(&format!("{at} cannot be reached"));
         let fault = fault.or_else(|| was_fault.then(|| format!("{at} cannot be reached: it does not respond")));
         if fault.is_some() && (is_stale || reported.is_empty()) {
-            self.cluster.region.duties.fault_stale_ms = now_ms + FAULT_MS;
-            self.note_trouble(fault);
+            self.duties.fault_stale_ms = now_ms + FAULT_MS;
+            cx.note_trouble(fault);
         }
-        let region = &mut self.cluster.region;
-        region.looked_ms = now_ms;
-        let Some(peer) = peer.filter(|_| self.image.region_role() != RegionRole::First) else {
-            (region.due_ms, region.turn) = (now_ms + pause_ms, region.turn + 1);
+
+        self.looked_ms = now_ms;
+        let Some(peer) = peer.filter(|_| cx.image.region_role() != RegionRole::First) else {
+            (self.due_ms, self.turn) = (now_ms + pause_ms, self.turn + 1);
             // After an outage a connection that has waited through it would be slow to try again.
-            return self.cluster.links.hang_up(|to, lane| lane.is_between_regions() && to == at);
+            return cx.links.hang_up(&|to, lane| lane.is_between_regions() && to == at);
         };
         let partitions: usize = peer.topics.values().map(|topic| topic.leaders.len()).sum();
-        (region.due_ms, self.partitions.peer_heard_ms) = (now_ms + LOOK_MS + partitions as u64 / 2, Some(now_ms));
-        self.cluster.fetchers.is_outdated |= region.peer.as_deref() != Some(&peer);
-        region.peer = Some(Arc::new(peer));
-        self.ask_peers_settings();
+        self.due_ms = now_ms + LOOK_MS + partitions as u64 / 2;
+        self.events.push_back(RegionEvent::PeerHeard(Some(now_ms)));
+        if self.peer.as_deref() != Some(&peer) {
+            self.events.push_back(RegionEvent::LeadersChanged);
+        }
+        self.peer = Some(Arc::new(peer));
+        self.ask_peers_settings(cx);
     }
 }
 

@@ -2,13 +2,13 @@
 //! so digests and settings come from one metadata image.
 
 use super::catalog::{Catalog, DENIED, defaults_digest};
-use super::{Peer, error_name};
+use super::context::Context;
+use super::{Peer, Region, error_name};
 use crate::config::layers::Source;
 use crate::config::{Values, topic};
 use crate::controller::plan::PeerTopic;
 use crate::metadata::MetadataImage;
 use crate::metadata::region::{PEER_BROKERS, PEER_ID};
-use crate::{Broker, Store};
 use protocol::btree::CollectBTree;
 use protocol::messages::describe_configs::DescribeConfigsResult;
 use protocol::region::RETENTION_KEYS;
@@ -79,16 +79,17 @@ impl TopicSync {
     }
 }
 
-impl<S: Store> Broker<S> {
+impl Region {
     /// Applies the peer's topics, and the settings in `results`. True if some of those were new.
     pub(super) fn copy_topics(
         &mut self,
+        cx: &mut Context<'_>,
         generation: i32,
         results: &BTreeMap<Uuid, &DescribeConfigsResult<'_>>,
     ) -> bool {
-        let Some(peer) = self.cluster.region.peer.clone() else { return false };
+        let Some(peer) = self.peer.clone() else { return false };
         let mut outcomes = Vec::new();
-        self.change_region(self.image.region_role(), |plan| {
+        cx.change_region(cx.image.region_role(), |plan| {
             if plan.image().region_value(PEER_ID).is_some_and(|id| id != peer.cluster_id) {
                 return;
             }
@@ -114,7 +115,7 @@ impl<S: Store> Broker<S> {
             }
         });
 
-        let (sync, mut has_progressed) = (&mut self.cluster.region.duties.topics, false);
+        let (sync, mut has_progressed) = (&mut self.duties.topics, false);
         for (id, outcome) in outcomes {
             match outcome {
                 Ok(has_settings) => {

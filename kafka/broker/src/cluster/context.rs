@@ -1,0 +1,72 @@
+//! What a state machine that talks to other nodes borrows from its shard for the duration of one call.
+
+use super::links::{Call, Lane, Links};
+use crate::io::Now;
+use crate::limits::CONTROLLER_WAIT_MS;
+use crate::metadata::MetadataImage;
+use crate::settings::BrokerSettings;
+use crate::store::Chunk;
+use raft::Address;
+
+/// `P` is the machine's own record of what a request is for. It comes back with the response.
+pub(crate) struct Context<'a, P> {
+    pub(crate) now: Now,
+    pub(crate) image: &'a MetadataImage,
+    pub(crate) settings: &'a BrokerSettings,
+    pub(crate) links: &'a mut dyn Outbound<P>,
+    /// When the shard drives its machines next, in monotonic milliseconds.
+    pub(crate) wake_ms: &'a mut u64,
+}
+
+impl<P> Context<'_, P> {
+    /// Has the shard drive its machines again at once.
+    pub(crate) fn wake(&mut self) {
+        *self.wake_ms = 0;
+    }
+
+    /// False where no controller is known.
+    pub(crate) fn call_controller(&mut self, call: Call, purpose: P) -> bool {
+        let Some(to) = self.image.controller_address() else { return false };
+        // The response waits for the commits of all earlier changes, and a retry would queue behind them again.
+        let wait_ms = if self.image.health().is_slow { 12 * CONTROLLER_WAIT_MS } else { CONTROLLER_WAIT_MS };
+        self.links.call(to, Lane::Changes, call, purpose, self.now.mono_ms + wait_ms);
+        self.wake();
+        true
+    }
+}
+
+/// The sending side of the shard's [`Links`]. Machines share connections through it without knowing of each other.
+pub(crate) trait Outbound<P> {
+    fn call(&mut self, to: &Address, lane: Lane, call: Call, purpose: P, deadline_ms: u64);
+    fn refuse(&mut self, purpose: P);
+    fn hang_up(&mut self, unwanted: &dyn Fn(&Address, Lane) -> bool);
+    fn fault(&self, to: &Address) -> Option<&str>;
+    fn is_rejected(&self, to: &Address, since_ms: u64) -> bool;
+    fn is_refused(&self, to: &Address) -> bool;
+}
+
+impl<P, Any: From<P>, C: Chunk> Outbound<P> for Links<Any, C> {
+    fn call(&mut self, to: &Address, lane: Lane, call: Call, purpose: P, deadline_ms: u64) {
+        Links::call(self, to, lane, call, purpose.into(), deadline_ms);
+    }
+
+    fn refuse(&mut self, purpose: P) {
+        Links::refuse(self, purpose.into());
+    }
+
+    fn hang_up(&mut self, unwanted: &dyn Fn(&Address, Lane) -> bool) {
+        Links::hang_up(self, unwanted);
+    }
+
+    fn fault(&self, to: &Address) -> Option<&str> {
+        Links::fault(self, to)
+    }
+
+    fn is_rejected(&self, to: &Address, since_ms: u64) -> bool {
+        Links::is_rejected(self, to, since_ms)
+    }
+
+    fn is_refused(&self, to: &Address) -> bool {
+        Links::is_refused(self, to)
+    }
+}

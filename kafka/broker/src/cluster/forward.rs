@@ -1,0 +1,351 @@
+//! Administration goes to the active controller in an Envelope (KIP-590), from shard 0. As in Kafka, the node's own requests go
+//! without one, so that the controller authorizes them by the connection's principal.
+//!
+//! Kafka answers as soon as the controller has, so that a client may not find the topic that it has just made. Here the controller is
+//! then asked where its log ends, and the answer waits until this node has applied that much.
+
+use super::NO_CONTROLLER;
+use crate::client::Identity;
+use crate::cluster::links::{Call, CallError, Lane, Outcome};
+use crate::cluster::member::has_unregistered_cordons;
+use crate::controller::plan::{Layout, Rejection, auto_topic, internal_defaults};
+use crate::io::Timer;
+use crate::limits::{CONTROLLER_RETRY_MS, CONTROLLER_WAIT_MS, FORWARDED_MAX};
+use crate::metadata::MetadataImage;
+use crate::request::Request;
+use crate::{Chunk, Client};
+use protocol::client::InFlight;
+use protocol::messages::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, ScramCredentialUpsertion,
+};
+use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+use protocol::messages::{
+    CreateTopicsRequest, CreateTopicsResponse, DescribeQuorumResponse, EnvelopeRequest, EnvelopeResponse,
+};
+use protocol::{ApiKey, ErrorCode, Reader, RequestHeader, ResponseHeader, VersionRange, Writer};
+use security::acl::ANONYMOUS;
+use security::sasl::scram::Hash;
+use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
+
+/// How this node adds the first users.
+pub(crate) const ADD_USERS: InFlight =
+    InFlight { key: ApiKey::AlterUserScramCredentials, version: 0, correlation_id: 0 };
+/// Milliseconds between two attempts at that.
+const ADD_USERS_MS: u64 = 5_000;
+/// How this node asks for topics itself; every controller has the version.
+pub(crate) const CREATE_TOPICS: InFlight = InFlight { key: ApiKey::CreateTopics, version: 7, correlation_id: 0 };
+
+/// Of a principal.
+pub(crate) const PRINCIPAL_VERSION: [u8; 2] = [0, 0];
+
+type Context<'a> = super::context::Context<'a, ForwardCall>;
+
+/// What a request to the controller is for.
+#[derive(Debug)]
+pub(crate) enum ForwardCall {
+    Forward(u64),
+    /// How far the metadata goes behind that forwarded request.
+    MetadataEnd(u64),
+}
+
+/// Who waits for the controller.
+#[derive(Debug)]
+pub(crate) enum Asker<C> {
+    /// A client, for the answer to its request.
+    Client(Request<C>),
+    /// This node, for topics that it needs or that a Metadata request names.
+    Topics(Option<Request<C>>),
+    /// This node, for the users that it was formatted with.
+    FirstUsers,
+}
+
+#[derive(Debug)]
+enum Step {
+    Unsent {
+        at_ms: u64,
+    },
+    Sent,
+    /// With the answer's header and body, and the version of the metadata that it waits for.
+    Answered(Vec<u8>, i64),
+}
+
+#[derive(Debug)]
+struct Forward<C> {
+    /// Header and body.
+    request: C,
+    asker: Asker<C>,
+    step: Step,
+    /// When to ask the controller where its log ends, if that is due.
+    describe_at_ms: Option<u64>,
+    /// When it stops waiting for a controller, or for the metadata.
+    deadline_ms: u64,
+}
+
+/// The requests that are on their way, in order of arrival.
+#[derive(Debug)]
+pub(crate) struct Forwards<C> {
+    by_id: BTreeMap<u64, Forward<C>>,
+    next_id: u64,
+    /// When the first users are sent next; never, once the metadata has had a user.
+    first_users_ms: u64,
+    ended: VecDeque<(Asker<C>, Result<Vec<u8>, Rejection>)>,
+}
+
+impl<C: Chunk> Forwards<C> {
+    pub(crate) fn new() -> Self {
+        Forwards { by_id: BTreeMap::new(), next_id: 0, first_users_ms: 0, ended: VecDeque::new() }
+    }
+
+    /// The next request that is complete, with the header and body of its response. Poll after every other call.
+    pub(crate) fn poll_ended(&mut self) -> Option<(Asker<C>, Result<Vec<u8>, Rejection>)> {
+        self.ended.pop_front()
+    }
+
+    pub(crate) fn handle_response(&mut self, cx: &mut Context<'_>, call: ForwardCall, outcome: &Outcome<C>) {
+        match call {
+            ForwardCall::Forward(id) => self.forward_answered(cx, id, outcome),
+            ForwardCall::MetadataEnd(id) => self.metadata_end_told(cx, id, outcome),
+        }
+    }
+
+    fn end(&mut self, asker: Asker<C>, response: Result<Vec<u8>, Rejection>) {
+        self.ended.push_back((asker, response));
+    }
+
+    /// Has the controller make topics with the defaults for their names, and then answers a Metadata request.
+    pub(crate) fn request_topics(&mut self, cx: &mut Context<'_>, names: &[String], metadata: Option<&Request<C>>) {
+        let settings = cx.settings;
+        let topic = |name: &String| {
+            let (mut partitions, mut factor) = (None, None);
+            if let Layout::Count { partitions: count, replication_factor } = auto_topic(cx.image, name).layout {
+                (partitions, factor) = (count, replication_factor);
+            }
+            // What this broker's file leaves open, the controller's says.
+            let is_set = |key| settings.statics.contains_key(key);
+            let configs = internal_defaults(cx.image, name).into_iter();
+            CreatableTopic {
+                name: name.clone().into(),
+                num_partitions: partitions
+                    .or(is_set("num.partitions").then_some(settings.num_partitions))
+                    .unwrap_or(-1),
+                replication_factor: factor
+                    .or(is_set("default.replication.factor").then_some(settings.default_replication_factor))
+                    .unwrap_or(-1),
+                assignments: Vec::new(),
+                configs: configs
+                    .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) })
+                    .collect(),
+            }
+        };
+        let request = CreateTopicsRequest {
+            topics: names.iter().map(topic).collect(),
+            timeout_ms: settings.request_timeout_ms,
+            validate_only: false,
+        };
+        #[expect(clippy::expect_used, reason = "the names were checked, and the version has every field")]
+        let frame = CREATE_TOPICS
+            .frame("ringlog", |w| request.encode(w, CREATE_TOPICS.version))
+            .expect("it can be written")
+            .split_off(size_of::<u32>());
+        if metadata.is_some() || self.by_id.values().all(|other| *other.request != frame) {
+            self.begin(cx, C::from_vec(frame), Asker::Topics(metadata.cloned()));
+        }
+    }
+
+    pub(crate) fn begin(&mut self, cx: &mut Context<'_>, request: C, asker: Asker<C>) {
+        // Metadata of other topics is not held up for one that cannot be made.
+        let is_hopeless = matches!(asker, Asker::Topics(_)) && cx.image.controller_id().is_none();
+        if is_hopeless || self.by_id.len() >= FORWARDED_MAX {
+            return self.end(
+                asker,
+                Err(Rejection::new(ErrorCode::RequestTimedOut, "Too many requests wait for the controller")),
+            );
+        }
+        self.next_id += 1;
+        let deadline_ms = cx.now.mono_ms + CONTROLLER_WAIT_MS;
+        self.by_id.insert(
+            self.next_id,
+            Forward { request, asker, step: Step::Unsent { at_ms: 0 }, describe_at_ms: None, deadline_ms },
+        );
+        cx.wake();
+    }
+
+    /// Whether this node was formatted with users, and the metadata has never been seen with one.
+    pub(crate) fn lacks_first_users(&self, image: &MetadataImage) -> bool {
+        let has_some = !image.settings().security.first_users.is_empty() && self.first_users_ms != u64::MAX;
+        has_some && image.clients().credentials.is_empty()
+    }
+
+    /// Once the metadata has had a user, the first users are never sent again.
+    pub(crate) fn follow_users(&mut self, image: &MetadataImage) {
+        if !self.lacks_first_users(image) {
+            self.first_users_ms = u64::MAX;
+        }
+    }
+
+    /// The node that was formatted need not become the controller, so it asks as a client would.
+    pub(crate) fn send_first_users(&mut self, cx: &mut Context<'_>, timer: &mut Timer) {
+        if !timer.is_due(self.first_users_ms) {
+            return;
+        }
+        self.first_users_ms = timer.after(ADD_USERS_MS);
+        // A request may name a user once, so each mechanism has its own.
+        for hash in [Hash::Sha256, Hash::Sha512] {
+            let users = cx.settings.security.first_users.iter().filter(|(_, salted)| salted.hash == hash);
+            let upsertions = users.map(|(name, it)| ScramCredentialUpsertion {
+                name: name.into(),
+                mechanism: hash as i8,
+                iterations: it.iterations,
+                salt: (&it.salt).into(),
+                salted_password: (&it.password.0).into(),
+            });
+            let request = AlterUserScramCredentialsRequest { deletions: Vec::new(), upsertions: upsertions.collect() };
+            if let Ok(mut frame) = ADD_USERS.frame("ringlog", |w| request.encode(w, ADD_USERS.version)) {
+                self.begin(cx, C::from_vec(frame.split_off(size_of::<u32>())), Asker::FirstUsers);
+            }
+        }
+    }
+
+    /// Sends and ends what is due. `applied` is the metadata version that all shards act on.
+    pub(crate) fn drive(&mut self, cx: &mut Context<'_>, applied: i64, timer: &mut Timer) {
+        let ended = self.by_id.extract_if(.., |_, forward| match forward.step {
+            Step::Sent => false,
+            // A new cordon reaches the controller by heartbeat, and must hold for the next topic that the client creates.
+            Step::Answered(_, version) if version <= applied && !has_unregistered_cordons(cx.image) => true,
+            _ => timer.is_due(forward.deadline_ms),
+        });
+        for (_, Forward { asker, step, .. }) in ended.collect::<Vec<_>>() {
+            match step {
+                Step::Answered(answer, _) => self.end(asker, Ok(answer)),
+                _ => self.end(asker, Err(Rejection::new(ErrorCode::RequestTimedOut, NO_CONTROLLER))),
+            }
+        }
+        self.request_metadata_ends(cx, timer);
+        let Some(to) = cx.image.controller_address() else { return };
+        for (id, forward) in &mut self.by_id {
+            if !matches!(forward.step, Step::Unsent { at_ms } if timer.is_due(at_ms)) {
+                continue;
+            }
+            forward.step = Step::Sent;
+            let call = match &forward.asker {
+                Asker::Client(request) | Asker::Topics(Some(request)) => enveloped(&forward.request, &request.client),
+                Asker::Topics(None) => direct(&forward.request, CREATE_TOPICS),
+                Asker::FirstUsers => direct(&forward.request, ADD_USERS),
+            };
+            let deadline_ms = timer.now_ms + u64::from(cx.settings.request_timeout_ms.unsigned_abs());
+            cx.links.call(to, Lane::Forwarding, call, ForwardCall::Forward(*id), deadline_ms);
+        }
+    }
+
+    fn request_metadata_ends(&mut self, cx: &mut Context<'_>, timer: &mut Timer) {
+        if cx.image.controller_address().is_none() {
+            return;
+        }
+        let due =
+            self.by_id.iter_mut().filter_map(|(id, it)| it.describe_at_ms.take_if(|ms| timer.is_due(*ms)).map(|_| *id));
+        for id in due.collect::<Vec<_>>() {
+            cx.call_controller(Call::describe_quorum(), ForwardCall::MetadataEnd(id));
+        }
+    }
+
+    fn forward_answered(&mut self, cx: &mut Context<'_>, id: u64, outcome: &Outcome<C>) {
+        let Some(mut forward) = self.by_id.remove(&id) else { return };
+        let response = match forward.asker {
+            Asker::Client(_) | Asker::Topics(Some(_)) => outcome.read(EnvelopeResponse::decode),
+            Asker::Topics(None) => as_envelope(outcome, CREATE_TOPICS),
+            Asker::FirstUsers => as_envelope(outcome, ADD_USERS),
+        };
+        match response {
+            Ok(EnvelopeResponse { error_code: 0, response_data: Some(answer) }) => {
+                (forward.step, forward.describe_at_ms) = (Step::Answered(answer.to_vec(), i64::MAX), Some(0));
+                forward.deadline_ms = cx.now.mono_ms + CONTROLLER_WAIT_MS;
+            }
+            Ok(EnvelopeResponse { error_code, .. }) if error_code != ErrorCode::NotController.code() => {
+                let code = ErrorCode::try_from(error_code)
+                    .ok()
+                    .filter(|code| *code != ErrorCode::None)
+                    .unwrap_or(ErrorCode::UnknownServerError);
+                return self.end(
+                    forward.asker,
+                    Err(Rejection::new(code, format!("The controller refuses the request: {code}"))),
+                );
+            }
+            _ => forward.step = Step::Unsent { at_ms: cx.now.mono_ms + CONTROLLER_RETRY_MS },
+        }
+        self.by_id.insert(id, forward);
+    }
+
+    fn metadata_end_told(&mut self, cx: &mut Context<'_>, id: u64, outcome: &Outcome<C>) {
+        let forward = self.by_id.get_mut(&id);
+        let Some(Forward { step: Step::Answered(_, version), describe_at_ms, .. }) = forward else { return };
+        let response = outcome.read(DescribeQuorumResponse::decode).unwrap_or_default();
+        match response.topics.first().and_then(|topic| topic.partitions.first()) {
+            _ if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() => *version = 0,
+            Some(log) if log.error_code == ErrorCode::None.code() && log.high_watermark > 0 => {
+                *version = log.high_watermark
+            }
+            // The controller has failed since its response. Its successor has the change too.
+            _ => *describe_at_ms = Some(cx.now.mono_ms + CONTROLLER_RETRY_MS),
+        }
+    }
+}
+
+/// A request that the controller authorizes as `client`.
+fn enveloped(request: &[u8], client: &Client) -> Call {
+    let host = match client.peer.ip().to_canonical() {
+        IpAddr::V4(ip) => ip.octets().to_vec(),
+        IpAddr::V6(ip) => ip.octets().to_vec(),
+    };
+    Call::of(EnvelopeRequest {
+        request_data: request.to_vec().into(),
+        request_principal: Some(principal(client.identity.as_deref()).into()),
+        client_host_address: host.into(),
+    })
+}
+
+/// The node's own request. The link writes a new header.
+fn direct(request: &[u8], InFlight { key, version, .. }: InFlight) -> Call {
+    let mut reader = Reader::new(request);
+    let header = RequestHeader::decode(&mut reader);
+    assert!(header.is_ok_and(|it| it.api_version == version), "this node wrote the request");
+
+    let body = request[reader.position()..].to_vec();
+    let encode = move |writer: &mut Writer, _| {
+        writer.put_encoded(&body);
+        Ok(())
+    };
+    Call { key, versions: VersionRange { min: version, max: version }, encode: Box::new(encode) }
+}
+
+/// The response to a [`direct`] request in the shape of an enveloped one, so that both are retried and awaited alike.
+fn as_envelope<C: Chunk>(outcome: &Outcome<C>, request: InFlight) -> Result<EnvelopeResponse<'static>, CallError> {
+    // A former controller gives every item the same error.
+    let first_code = match request.key {
+        ApiKey::CreateTopics => outcome.read(CreateTopicsResponse::decode)?.topics.first().map(|it| it.error_code),
+        _ => outcome.read(AlterUserScramCredentialsResponse::decode)?.results.first().map(|it| it.error_code),
+    };
+    let error_code = first_code.filter(|code| *code == ErrorCode::NotController.code()).unwrap_or(0);
+
+    let (mut writer, header) = (Writer::new(), ResponseHeader { correlation_id: request.correlation_id });
+    header.encode(&mut writer, request.key, request.version).map_err(|_| CallError::Broken)?;
+    writer.put_encoded(outcome.read(|reader, _| reader.take(reader.remaining()))?);
+    Ok(EnvelopeResponse { error_code, response_data: writer.into_bytes().ok().map(Into::into) })
+}
+
+/// Kafka's DefaultPrincipalData: its version, type, name, whether it came by a token, and no tags.
+pub(crate) fn principal(identity: Option<&Identity>) -> Vec<u8> {
+    let (kind, name) = identity.map_or(ANONYMOUS, |it| &it.principal).split_once(':').unwrap_or_default();
+    let mut bytes = PRINCIPAL_VERSION.to_vec();
+    for text in [kind, name] {
+        let mut len = text.len() + 1;
+        while len >= 0x80 {
+            bytes.push(len as u8 | 0x80);
+            len >>= 7;
+        }
+        bytes.push(len as u8);
+        bytes.extend(text.as_bytes());
+    }
+    bytes.extend([u8::from(identity.is_some_and(|it| it.by_token)), 0]);
+    bytes
+}

@@ -1,0 +1,240 @@
+//! A look at a shard's unsettled partitions, now and then and when one asks for it: what the controller has to be told of ISRs,
+//! logs and directories, which replicas are copied anew, and the high watermarks for the next start.
+
+use crate::cluster::ClusterEffect;
+use crate::cluster::links::{Call, Outcome};
+use crate::io::Timer;
+use crate::limits::{CONTROLLER_RETRY_MS, REVIEW_MS};
+use crate::metadata::features::DIRECTORIES_SINCE;
+use crate::partition::Partitions;
+use crate::partition::role::Care;
+use crate::replication::report;
+use crate::replication::session::by_topic;
+use crate::settings::ClusterSettings;
+use crate::{Chunk, PartitionKey, Store};
+use protocol::btree::CollectBTree;
+use protocol::messages::AssignReplicasToDirsResponse;
+use protocol::messages::alter_partition::{AlterPartitionRequest, AlterPartitionResponse, BrokerState, TopicData};
+use protocol::messages::assign_replicas_to_dirs::{self as assign, AssignReplicasToDirsRequest, DirectoryData};
+use protocol::{ErrorCode, Uuid};
+use std::collections::BTreeMap;
+
+/// Partitions of one request: Kafka's controller takes at most 2,250 assignments at once, and writes at most 10,000 records.
+const PARTITIONS_MAX: usize = 2_000;
+
+/// The longest wait before a failed write of the high watermarks is repeated.
+const CHECKPOINT_RETRY_MS: u64 = 5_000;
+
+type Context<'a> = super::context::Context<'a, ReviewCall>;
+
+/// What a request to the controller is for.
+#[derive(Debug)]
+pub(crate) enum ReviewCall {
+    /// ISRs, each on top of that partition epoch.
+    Proposals(BTreeMap<PartitionKey, i32>),
+    Directories,
+    Reports,
+}
+
+/// When each part is due, in monotonic milliseconds.
+#[derive(Debug, Default)]
+pub(crate) struct Review {
+    due_ms: u64,
+    /// Requests with proposals that are not answered yet. Further proposals gather meanwhile.
+    proposing: usize,
+    /// Requests with reports that are not answered yet.
+    reporting: usize,
+    /// What was reported last, and when the same is sent again: a new controller knows nothing of it.
+    reported: Vec<report::Report>,
+    report_again_ms: u64,
+    /// Never while a request is out.
+    assign_ms: u64,
+    checkpoint_ms: u64,
+    /// The high watermarks that were stored last.
+    stored: Vec<u8>,
+}
+
+impl Review {
+    pub(crate) fn is_due(&mut self, partitions: &mut Partitions<impl Store>, timer: &mut Timer) -> bool {
+        if std::mem::take(&mut partitions.wants_review) && self.proposing == 0 {
+            self.due_ms = 0;
+        }
+        timer.is_due(self.due_ms)
+    }
+
+    /// Schedules the next review. Returns the checkpoint to store, if one is due.
+    pub(crate) fn begin(
+        &mut self,
+        partitions: &mut Partitions<impl Store>,
+        cluster: &ClusterSettings,
+        timer: &mut Timer,
+    ) -> Option<ClusterEffect> {
+        self.due_ms = timer.after(REVIEW_MS.min(cluster.replica_lag_time_max_ms.div_ceil(2)));
+        if timer.now_ms < self.checkpoint_ms {
+            return None;
+        }
+        self.checkpoint_ms = timer.now_ms.saturating_add(cluster.replica_high_watermark_checkpoint_interval_ms);
+        self.checkpoint(partitions)
+    }
+
+    /// Sends ISR changes and log reports. Returns the replicas to replace or assign to directories, if that is due.
+    pub(crate) fn update_controller(
+        &mut self,
+        cx: &mut Context<'_>,
+        partitions: &mut Partitions<impl Store>,
+        cluster: &ClusterSettings,
+        timer: &mut Timer,
+    ) -> Option<Care> {
+        cx.image.controller_id()?;
+        let broker_id = cx.settings.node_id;
+        let me = BrokerState { broker_id, broker_epoch: cx.image.broker_epoch(broker_id) };
+        if self.proposing == 0 {
+            self.propose(cx, partitions, &me, cluster);
+        }
+        partitions.salvage_elected(cx.image);
+        self.report(cx, partitions, &me, cluster, timer);
+        let care = partitions.care(cx.image, &cluster.directory_ids);
+        partitions.settle(cx.image, cluster);
+        (timer.now_ms >= self.assign_ms && cx.image.metadata_version() >= DIRECTORIES_SINCE).then_some(care)
+    }
+
+    /// Reports that these replicas are in the log directory `id`.
+    pub(crate) fn assign_directory(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: Uuid,
+        keys: impl IntoIterator<Item = PartitionKey>,
+    ) {
+        let broker_id = cx.settings.node_id;
+        let assigned = keys
+            .into_iter()
+            .take(PARTITIONS_MAX)
+            .map(|key| (key, assign::PartitionData { partition_index: key.index }));
+        let topics = by_topic(assigned, |topic_id, partitions| assign::TopicData { topic_id, partitions });
+        let request = AssignReplicasToDirsRequest {
+            broker_id,
+            broker_epoch: cx.image.broker_epoch(broker_id),
+            directories: vec![DirectoryData { id, topics }],
+        };
+        cx.call_controller(Call::of(request), ReviewCall::Directories);
+        self.assign_ms = u64::MAX;
+    }
+
+    pub(crate) fn handle_response(
+        &mut self,
+        cx: &mut Context<'_>,
+        partitions: &mut Partitions<impl Store>,
+        call: ReviewCall,
+        outcome: &Outcome<impl Chunk>,
+    ) {
+        match call {
+            ReviewCall::Proposals(epochs) => self.proposals_answered(partitions, &epochs, outcome),
+            ReviewCall::Directories => self.directories_answered(cx),
+            ReviewCall::Reports => self.reports_answered(partitions, outcome),
+        }
+    }
+
+    fn propose(
+        &mut self,
+        cx: &mut Context<'_>,
+        partitions: &mut Partitions<impl Store>,
+        me: &BrokerState,
+        cluster: &ClusterSettings,
+    ) {
+        for proposals in partitions.propose(me, cluster).chunks(PARTITIONS_MAX) {
+            let epochs = proposals.iter().map(|(key, proposal)| (*key, proposal.partition_epoch)).collect_map();
+            let topics = by_topic(proposals.iter().cloned(), |topic_id, partitions| TopicData { topic_id, partitions });
+            let request = AlterPartitionRequest { broker_id: me.broker_id, broker_epoch: me.broker_epoch, topics };
+            let call = Call::fitted(request, |request, version| {
+                for partition in
+                    request.topics.iter_mut().flat_map(|topic| &mut topic.partitions).filter(|_| version < 3)
+                {
+                    partition.new_isr = partition.new_isr_with_epochs.drain(..).map(|it| it.broker_id).collect();
+                }
+            });
+            self.proposing += usize::from(cx.call_controller(call, ReviewCall::Proposals(epochs)));
+        }
+    }
+
+    fn report(
+        &mut self,
+        cx: &mut Context<'_>,
+        partitions: &mut Partitions<impl Store>,
+        me: &BrokerState,
+        cluster: &ClusterSettings,
+        timer: &mut Timer,
+    ) {
+        let reports = partitions.reports(cx.image, cluster);
+        if self.reporting > 0 || (reports == self.reported && timer.now_ms < self.report_again_ms) {
+            return;
+        }
+        (self.reported, self.report_again_ms) = (reports.clone(), timer.now_ms + REVIEW_MS / 2);
+
+        let BrokerState { broker_id, broker_epoch } = *me;
+        for reports in reports.chunks(PARTITIONS_MAX).map(<[_]>::to_vec) {
+            let encode = move |writer: &mut protocol::Writer, _| {
+                report::encode(writer, broker_id, broker_epoch, &reports);
+                Ok(())
+            };
+            let call = Call { encode: Box::new(encode), ..Call::of(AssignReplicasToDirsRequest::default()) };
+            self.reporting += usize::from(cx.call_controller(call, ReviewCall::Reports));
+        }
+    }
+
+    /// Reports that have changed meanwhile are sent now. After a failure they wait for the next review.
+    fn reports_answered(&mut self, partitions: &mut Partitions<impl Store>, outcome: &Outcome<impl Chunk>) {
+        self.reporting -= 1;
+        partitions.wants_review |= outcome.read(AssignReplicasToDirsResponse::decode).is_ok();
+    }
+
+    /// Only a refusal is taken from the answer. After anything else the proposal may be in force, and the metadata will say.
+    fn proposals_answered(
+        &mut self,
+        partitions: &mut Partitions<impl Store>,
+        epochs: &BTreeMap<PartitionKey, i32>,
+        outcome: &Outcome<impl Chunk>,
+    ) {
+        self.proposing -= 1;
+        partitions.wants_review = true;
+        for topic in outcome.read(AlterPartitionResponse::decode).unwrap_or_default().topics {
+            for refused in topic.partitions.iter().filter(|it| it.error_code == ErrorCode::IneligibleReplica.code()) {
+                let key = PartitionKey { topic: topic.topic_id, index: refused.partition_index };
+                epochs.get(&key).into_iter().for_each(|epoch| partitions.proposal_refused(key, *epoch));
+            }
+        }
+    }
+
+    /// The metadata says what has come of it.
+    fn directories_answered(&mut self, cx: &mut Context<'_>) {
+        self.assign_ms = cx.now.mono_ms + CONTROLLER_RETRY_MS;
+        self.due_ms = self.assign_ms;
+    }
+
+    /// The effect that stores the high watermarks, if they have changed.
+    pub(crate) fn checkpoint(&mut self, partitions: &mut Partitions<impl Store>) -> Option<ClusterEffect> {
+        if !partitions.has_checkpoint_changes() && !self.stored.is_empty() {
+            return None;
+        }
+        let bytes = partitions.high_watermarks().encode();
+        (bytes != self.stored).then(|| {
+            self.stored.clone_from(&bytes);
+            ClusterEffect::StoreHighWatermarks(bytes)
+        })
+    }
+
+    /// A failed write is repeated even if nothing changes, because a salvage may be waiting for it.
+    pub(crate) fn high_watermarks_stored(
+        &mut self,
+        cx: &mut Context<'_>,
+        partitions: &mut Partitions<impl Store>,
+        bytes: Option<&[u8]>,
+    ) {
+        match bytes {
+            Some(bytes) => partitions.note_stored_salvage_epochs(bytes),
+            None => {
+                self.stored.clear();
+                self.checkpoint_ms = self.checkpoint_ms.min(cx.now.mono_ms + CHECKPOINT_RETRY_MS);
+            }
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! The interface between a shard and the coordinators that it hosts.
+//!
+//! A coordinator keeps its state in an internal topic, and serves the keys of the partitions that its shard leads. The shard finds
+//! the owner of a key, loads and unloads partitions, appends records and keeps time, in the same way for every
+//! [kind](crate::metadata::Coordinated). Requests and responses are each coordinator's own.
+
+use crate::io::{Now, ReadFault};
+use crate::metadata::MetadataImage;
+use crate::partition::append_then::CallBack;
+use crate::partition::ask::Enlisting;
+use protocol::ErrorCode;
+use protocol::batch::BatchView;
+use std::sync::Arc;
+
+/// Calling order for a partition: `begin_load`, `replay` for each batch, and `finish_load` or `fail_load`; `unload` at any time.
+pub(crate) trait Coordinator {
+    /// The metadata has changed. Loads and unloads that follow from it come afterwards.
+    fn follow_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>);
+
+    fn begin_load(&mut self, partition: i32);
+
+    fn replay(&mut self, partition: i32, batch: &BatchView<'_>);
+
+    fn finish_load(&mut self, now: Now, partition: i32);
+
+    /// The partition cannot be read. It must not be served: its state is unknown, not empty.
+    fn fail_load(&mut self, now: Now, partition: i32, fault: &ReadFault);
+
+    /// Drops the partition's state, and fails its pending requests.
+    fn unload(&mut self, now: Now, partition: i32);
+
+    /// An [`Append`] is committed or has failed. Called exactly once for each.
+    fn appended(&mut self, now: Now, token: u64, result: Result<(), ErrorCode>);
+
+    /// When [`Coordinator::on_time`] is due, in monotonic milliseconds.
+    fn next_deadline(&self) -> Option<u64>;
+
+    fn on_time(&mut self, now: Now);
+}
+
+/// A batch for a partition of the coordinator's topic.
+#[derive(Debug)]
+pub(crate) struct Append {
+    pub(crate) partition: i32,
+    pub(crate) batch: Vec<u8>,
+    /// The transaction that the batch belongs to.
+    pub(crate) enlisting: Option<Enlisting>,
+    /// Carries the token for [`Coordinator::appended`].
+    pub(crate) then: CallBack,
+}

@@ -1,0 +1,51 @@
+//! Sends the fetches that [repairs](crate::partition::repair) need. They are ordinary Fetch requests with a reserved replica id.
+
+use super::{Context, FetchCall, answers, fetch_call};
+use crate::cluster::links::{Lane, Outcome};
+use crate::limits::{REPAIR_FETCH_BYTES, REPAIR_FETCH_MS};
+use crate::partition::Partitions;
+use crate::partition::repair::{FetchPurpose, RepairFetch};
+use crate::replication::repair::REPAIRING_REPLICA;
+use crate::replication::session;
+use crate::{Chunk, Store};
+use protocol::messages::fetch::{FetchPartition, ReplicaState};
+use protocol::messages::{FetchRequest, FetchResponse};
+
+pub(crate) fn send(cx: &mut Context<'_>, partitions: &mut Partitions<impl Store>, fetch: RepairFetch) {
+    let Some(to) = cx.image.inter_broker_address(fetch.peer) else {
+        partitions.repair_fetched(fetch, None);
+        cx.wake();
+        return;
+    };
+    let (current_leader_epoch, last_fetched_epoch) = match fetch.purpose {
+        FetchPurpose::Range { next_epoch, .. } => (-1, next_epoch),
+        FetchPurpose::SourceCheck { leader_epoch } => (leader_epoch, -1),
+        FetchPurpose::FirstDirty => (-1, -1),
+    };
+    let partition = FetchPartition {
+        partition: fetch.key.index,
+        current_leader_epoch,
+        fetch_offset: fetch.offset,
+        last_fetched_epoch,
+        partition_max_bytes: REPAIR_FETCH_BYTES,
+        ..FetchPartition::default()
+    };
+    let request = FetchRequest {
+        replica_state: ReplicaState { replica_id: REPAIRING_REPLICA, replica_epoch: -1 },
+        // READ_COMMITTED only adds the list of aborted transactions here.
+        isolation_level: 1,
+        topics: session::topics([(fetch.key, partition)]),
+        ..FetchRequest::default()
+    };
+    let deadline_ms = cx.now.mono_ms + REPAIR_FETCH_MS;
+    cx.links.call(&to, Lane::Repairs, fetch_call(request), FetchCall::Repair(fetch), deadline_ms);
+}
+
+pub(super) fn handle_response(
+    partitions: &mut Partitions<impl Store>,
+    fetch: RepairFetch,
+    outcome: &Outcome<impl Chunk>,
+) {
+    let response = outcome.read(FetchResponse::decode).unwrap_or_default();
+    partitions.repair_fetched(fetch, answers(&response).find(|(key, _)| *key == fetch.key).map(|(_, data)| data));
+}

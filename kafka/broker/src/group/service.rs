@@ -1,0 +1,280 @@
+//! The group coordinator as its shard sees it: which request waits for which reply, and the [`Coordinator`] interface.
+
+use super::ask::{GroupAnswer, GroupQuestion, OffsetsAnswer, OffsetsQuestion, OffsetsTopic};
+use super::classic::heartbeat::HeartbeatRequest;
+use super::coordinator::Coordinator as GroupCoordinator;
+use super::effects::{GroupOutput, Reply};
+use super::ids::{AppendToken, GroupId, RequestTicket};
+use super::offsets::Committed;
+use super::records;
+use super::settings::GroupSettings;
+use crate::connections::heartbeat_wait::Ending;
+use crate::coordinator::{Append, Coordinator};
+use crate::io::{ConnId, Now, Origin, ReadFault, ShardId};
+use crate::metadata::{Coordinated, MetadataImage, OFFSETS_TOPIC};
+use crate::partition::append_then::CallBack;
+use crate::partition::ask::PartTicket;
+use crate::request::{Header, Request};
+use crate::settings::BrokerSettings;
+use crate::store::Chunk;
+use protocol::batch::BatchView;
+use protocol::btree::CollectBTree;
+use protocol::{ApiKey, ErrorCode};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
+
+/// What the shard has to do.
+#[derive(Debug)]
+pub(crate) enum GroupEvent {
+    Append(Append),
+    Respond(Origin, Header, Reply),
+    /// The result of a [`Groups::query`] that had to wait.
+    Answer(PartTicket, GroupAnswer),
+}
+
+/// Who gets an answer of the coordinator.
+#[derive(Debug)]
+enum Waiting {
+    /// The client itself.
+    Request(Origin, Header),
+    /// A gather, for one group of its DeleteGroups.
+    Delete(PartTicket, GroupId),
+}
+
+/// Groups on one shard. After each call, [`Groups::poll_event`] until it is `None`.
+#[derive(Debug)]
+pub(crate) struct Groups {
+    pub(crate) coordinator: GroupCoordinator,
+    waiting: HashMap<RequestTicket, Waiting>,
+    /// The heartbeat that each connection waits with, as far as it waits for news.
+    held: HashMap<(ShardId, ConnId), RequestTicket>,
+    /// The OffsetCommit requests in progress, each with the OffsetFetch requests that wait for it.
+    commits: BTreeMap<Origin, Vec<(PartTicket, OffsetsQuestion)>>,
+    next_ticket: u64,
+    /// OffsetFetch requests whose commit has just completed.
+    unblocked: VecDeque<(PartTicket, OffsetsQuestion)>,
+}
+
+impl Groups {
+    /// A coordinator without partitions.
+    pub(crate) fn new(settings: &BrokerSettings, me: ShardId, shards: u16) -> Self {
+        let seed = u128::from(settings.incarnation) << 64 | u128::from(me.0);
+        Self {
+            coordinator: GroupCoordinator::new(GroupSettings::of_shard(settings, shards), seed, Now::default()),
+            waiting: HashMap::new(),
+            held: HashMap::new(),
+            commits: BTreeMap::new(),
+            next_ticket: 0,
+            unblocked: VecDeque::new(),
+        }
+    }
+
+    /// A ticket for an answer that may come later.
+    fn wait(&mut self, waiting: Waiting) -> RequestTicket {
+        self.next_ticket += 1;
+        let ticket = RequestTicket(self.next_ticket);
+        self.waiting.insert(ticket, waiting);
+        ticket
+    }
+
+    /// Remembers who waits for the coordinator's answer to a request.
+    pub(crate) fn register(&mut self, request: &Request<impl Chunk>) -> RequestTicket {
+        if request.header.key == ApiKey::OffsetCommit {
+            self.commits.entry(request.origin).or_default();
+        }
+        self.wait(Waiting::Request(request.origin, request.header.clone()))
+    }
+
+    /// Lets a heartbeat wait for news.
+    pub(crate) fn hold(&mut self, request: &Request<impl Chunk>, heartbeat: HeartbeatRequest, ms: u64) {
+        let ticket = self.register(request);
+        self.coordinator.hold(ticket, heartbeat, ms);
+        self.note_hold(request.origin, ticket);
+    }
+
+    /// Remembers which connection waits, if its request does.
+    pub(crate) fn note_hold(&mut self, origin: Origin, ticket: RequestTicket) {
+        if self.coordinator.is_held(ticket) {
+            self.held.insert((origin.shard, origin.conn), ticket);
+        }
+    }
+
+    /// The wait of a connection's heartbeat ends.
+    pub(crate) fn end_hold(&mut self, now: Now, shard: ShardId, conn: ConnId, ending: Ending) {
+        if let Some(ticket) = self.held.remove(&(shard, conn)) {
+            self.coordinator.end_hold(now, ticket, ending);
+        }
+    }
+
+    /// Serves one group's part of a request. `None`: the result comes as [`GroupEvent::Answer`].
+    pub(crate) fn query(&mut self, now: Now, ticket: PartTicket, ask: GroupQuestion) -> Option<GroupAnswer> {
+        let tell = match ask {
+            GroupQuestion::Fetch(ask) => return self.fetch_offsets_in_order(ticket, ask),
+            GroupQuestion::Describe { group, operations } => {
+                let described = self.coordinator.explain(&group, self.coordinator.describe(&group));
+                GroupAnswer::Described { group, operations, described }
+            }
+            GroupQuestion::DescribeConsumer { group, operations } => {
+                let described = self.coordinator.explain(&group, self.coordinator.describe_consumer(&group));
+                GroupAnswer::DescribedConsumer { group, operations, described }
+            }
+            GroupQuestion::Delete(group) => {
+                let waits = self.wait(Waiting::Delete(ticket, group.clone()));
+                self.coordinator.delete_group(now, waits, &group);
+                return None;
+            }
+            GroupQuestion::List { states, types } => {
+                let states: Vec<&str> = states.iter().map(String::as_str).collect();
+                let types: Vec<&str> = types.iter().map(String::as_str).collect();
+                GroupAnswer::Listed(self.coordinator.list(&states, &types))
+            }
+        };
+        Some(tell)
+    }
+
+    pub(crate) fn poll_event(&mut self, now: Now, image: &MetadataImage) -> Option<GroupEvent> {
+        while let Some((ticket, ask)) = self.unblocked.pop_front() {
+            if let Some(answer) = self.fetch_offsets_in_order(ticket, ask) {
+                return Some(GroupEvent::Answer(ticket, answer));
+            }
+        }
+
+        Some(match self.coordinator.poll_output()? {
+            GroupOutput::Reply { to, reply } => self.route_reply(to, reply),
+            GroupOutput::Append { partition, records, token, transaction } => GroupEvent::Append(Append {
+                partition,
+                batch: records::batch(&records, transaction.as_ref(), now.wall_ms, image),
+                enlisting: transaction.map(|it| it.enlisting),
+                then: CallBack::Group(token.0),
+            }),
+        })
+    }
+
+    fn route_reply(&mut self, to: RequestTicket, reply: Reply) -> GroupEvent {
+        match (self.waiting.remove(&to), reply) {
+            (Some(Waiting::Request(origin, header)), reply) => {
+                let at = (origin.shard, origin.conn);
+                if self.held.get(&at) == Some(&to) {
+                    self.held.remove(&at);
+                }
+                self.unblocked.extend(self.commits.remove(&origin).unwrap_or_default());
+                GroupEvent::Respond(origin, header, reply)
+            }
+            (Some(Waiting::Delete(ticket, group)), Reply::Deleted(error)) => {
+                GroupEvent::Answer(ticket, GroupAnswer::Deleted(group, error))
+            }
+            (Some(Waiting::Delete(..)) | None, reply) => unreachable!("no request waits for {reply:?}"),
+        }
+    }
+
+    /// Serves an OffsetFetch once the earlier commits of its connection are complete.
+    ///
+    /// Kafka serves one request per connection at a time, so a consumer reads its own asynchronous commits. Only the read waits here,
+    /// which lets pipelined commits share a flush.
+    fn fetch_offsets_in_order(&mut self, ticket: PartTicket, ask: OffsetsQuestion) -> Option<GroupAnswer> {
+        let first = Origin { seq: 0, ..ask.origin };
+        if let Some((_, fetches)) = self.commits.range_mut(first..ask.origin).next_back() {
+            fetches.push((ticket, ask));
+            return None;
+        }
+        Some(GroupAnswer::Fetched(self.fetch_offsets(ask)))
+    }
+
+    fn fetch_offsets(&self, ask: OffsetsQuestion) -> OffsetsAnswer {
+        let coordinator = &self.coordinator;
+        if let Err(error) =
+            coordinator.check_active(&ask.group).and_then(|()| coordinator.check_reader(&ask.group, ask.reader.clone()))
+        {
+            return ask.refused(error);
+        }
+        let OffsetsQuestion { group, topics, require_stable, .. } = ask;
+        let is_of_all = topics.is_none();
+        let mut unstable = if require_stable { coordinator.unstable_offsets(&group) } else { BTreeSet::new() };
+        // Who asks for all is told of those that there are.
+        unstable
+            .retain(|at| topics.is_some() || coordinator.committed_offset(&group, &at.topic, at.partition).is_some());
+        let found = match topics {
+            Some(topics) => topics
+                .into_iter()
+                .map(|topic| {
+                    let find = |p: &i32| coordinator.committed_offset(&group, &topic.name, *p).cloned();
+                    let found = topic.partitions.iter().map(find).collect();
+                    (topic, found)
+                })
+                .collect(),
+            None => by_topic(coordinator.committed_offsets(&group)),
+        };
+        OffsetsAnswer { group, error: ErrorCode::None, unstable, is_of_all, topics: found }
+    }
+}
+
+impl Coordinator for Groups {
+    fn follow_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>) {
+        let count = Coordinated::Groups.partition_count(new);
+        self.coordinator.follow(Arc::clone(new));
+        self.coordinator.set_partition_count(count);
+        let gone: BTreeSet<Arc<str>> = old
+            .topics()
+            .take_while(|_| !new.has_same_topic_ids(old))
+            .filter(|topic| new.topic_by_id(topic.id).is_none())
+            .map(|topic| topic.name.clone())
+            .collect_set();
+        for topic in &gone {
+            if &**topic == OFFSETS_TOPIC {
+                self.coordinator.unload_all(now);
+            } else {
+                self.coordinator.on_topic_deleted(now, topic);
+            }
+        }
+    }
+
+    fn begin_load(&mut self, partition: i32) {
+        self.coordinator.begin_load(partition);
+    }
+
+    fn replay(&mut self, partition: i32, batch: &BatchView<'_>) {
+        if let Err(error) = self.coordinator.replay_batch(partition, batch) {
+            tracing::error!(partition, offset = batch.base_offset(), error, "records of {OFFSETS_TOPIC} passed over");
+        }
+    }
+
+    fn finish_load(&mut self, now: Now, partition: i32) {
+        self.coordinator.finish_load(now, partition);
+    }
+
+    fn fail_load(&mut self, now: Now, partition: i32, fault: &ReadFault) {
+        tracing::error!(partition, ?fault, "{OFFSETS_TOPIC} cannot be read; its groups are not served");
+        self.coordinator.unload(now, partition);
+    }
+
+    fn unload(&mut self, now: Now, partition: i32) {
+        self.coordinator.unload(now, partition);
+    }
+
+    fn appended(&mut self, now: Now, token: u64, result: Result<(), ErrorCode>) {
+        self.coordinator.appended(now, AppendToken(token), result);
+    }
+
+    fn next_deadline(&self) -> Option<u64> {
+        self.coordinator.next_deadline()
+    }
+
+    fn on_time(&mut self, now: Now) {
+        self.coordinator.on_time(now);
+    }
+}
+
+/// Groups a list that is ordered by topic.
+fn by_topic(all: Vec<(Arc<str>, i32, Committed)>) -> Vec<(OffsetsTopic, Vec<Option<Committed>>)> {
+    let mut topics: Vec<(OffsetsTopic, Vec<Option<Committed>>)> = Vec::new();
+    for (name, partition, committed) in all {
+        if topics.last().is_none_or(|(topic, _)| topic.name != name) {
+            topics.push((OffsetsTopic { name, id: [0; 16], partitions: Vec::new() }, Vec::new()));
+        }
+        if let Some((topic, found)) = topics.last_mut() {
+            topic.partitions.push(partition);
+            found.push(Some(committed));
+        }
+    }
+    topics
+}

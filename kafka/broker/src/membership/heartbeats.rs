@@ -1,0 +1,177 @@
+//! Registration and heartbeats, and which committed metadata the shards get. A broker acts
+//! on no image from before its registration: the roles there are those of an earlier process.
+
+use super::{Context, MemberCall, Membership};
+use crate::cluster::NO_CONTROLLER;
+use crate::cluster::health::NodeHealth;
+use crate::cluster::links::Lane;
+use crate::cluster::member::check_levels;
+use crate::io::Timer;
+use crate::limits::{CONTROLLER_WAIT_MS, PROPOSAL_RETRY_MS};
+use crate::metadata::MetadataImage;
+use crate::metadata::features::ELR_VERSION;
+use crate::settings::ClusterSettings;
+use raft::VoterSet;
+use std::sync::Arc;
+
+/// Milliseconds between two warnings that there is no controller.
+const WARN_AGAIN_MS: u64 = 60_000;
+
+impl Membership {
+    /// Registers, sends heartbeats, and finally leaves the quorum.
+    pub(crate) fn drive(
+        &mut self,
+        cx: &mut Context<'_>,
+        health: &NodeHealth,
+        cluster: &ClusterSettings,
+        timer: &mut Timer,
+    ) {
+        let is_ready = cx.image.cluster_id().is_some();
+        let (applied, member) = (self.applied(), &mut self.member);
+        if member.has_left(timer) {
+            if !std::mem::replace(&mut self.is_leaving_quorum, true) {
+                self.replica.quorum.shut_down(cx.now.into());
+            }
+            return;
+        }
+        let controller = self.replica.controller().map(|(_, at)| at);
+        let has_caught_up = self.replica.quorum.has_caught_up();
+        if has_caught_up {
+            self.warn_ms = timer.now_ms + CONTROLLER_WAIT_MS;
+        } else if timer.is_due(self.warn_ms) {
+            self.warn_ms = timer.after(WARN_AGAIN_MS);
+            let meanwhile = if is_ready {
+                "Partitions keep their leaders, and nothing can be changed"
+            } else {
+                "This node waits, as it also does while another node has its node.id"
+            };
+            let mut hints = voters_by_disk(self.replica.quorum.voters());
+            if health.is_slow {
+                let ms = self.watchdog.latency_ms(timer.now_ms);
+                hints = format!(
+                    ". This node's disk is slow: a flush takes up to {ms} ms, and an election needs about eight{hints}"
+                );
+            }
+            let lost = self.lost.0;
+            if self.replica.quorum.log_end() < lost {
+                tracing::warn!(
+                    "This node's metadata log was damaged, and no active controller supplies it up to offset {} in epoch {}. An \
+                     election needs a majority of the voters, and an intact log that reaches as far as theirs did. Start all \
+                     voters. If none has such a log, see --merge in `ringlog cluster recover --help`",
+                    lost.offset,
+                    lost.epoch
+                );
+            } else {
+                tracing::warn!("{}. {meanwhile}{hints}", NO_CONTROLLER);
+            }
+        }
+        // While none is known, the last one still gets the heartbeats: it may be only this node that doubts it.
+        if controller.is_some() && controller != self.controller {
+            cx.links.hang_up(&|_, lane| lane == Lane::Heartbeats);
+            member.hurry();
+            self.controller = controller;
+        }
+        let Some(to) = &self.controller else { return };
+        let (image, deadline_ms) = (self.replica.image(), timer.now_ms + CONTROLLER_WAIT_MS);
+        if member.epoch.is_some() && member.is_due(image, cluster, timer) {
+            cx.links.call(
+                to,
+                Lane::Heartbeats,
+                member.heartbeat(image, cluster, applied, health, self.watchdog.latency_ms(timer.now_ms)),
+                MemberCall::Heartbeat,
+                deadline_ms,
+            );
+        } else if member.epoch.is_none() && cluster.is_broker && has_caught_up && member.is_due(image, cluster, timer) {
+            let registration = member.registration(image, cluster, self.replica.quorum.voters());
+            cx.links.call(to, Lane::Heartbeats, registration, MemberCall::Registration, deadline_ms);
+        }
+        if is_ready && self.register_ms.is_some_and(|ms| timer.is_due(ms)) {
+            self.register_ms = member.controller_registration(image, cluster).map(|call| {
+                cx.links.call(to, Lane::Changes, call, MemberCall::ControllerRegistration, deadline_ms);
+                timer.after(PROPOSAL_RETRY_MS)
+            });
+        }
+    }
+
+    /// The image to publish to the shards, if there is a new one. The error says why the node cannot go on.
+    pub(crate) fn poll_image(
+        &mut self,
+        cx: &mut Context<'_>,
+        cluster: &ClusterSettings,
+        health: &NodeHealth,
+    ) -> Result<Option<Arc<MetadataImage>>, String> {
+        let is_first = cx.image.cluster_id().is_none();
+        let (committed, controller) = (self.replica.image(), self.replica.controller());
+        if committed.version() == cx.image.version()
+            && controller.as_ref().map(|(_, at)| at) == cx.image.controller_address()
+            && (is_first || health == cx.image.health())
+        {
+            return Ok(None);
+        }
+        let is_current = self.replica.quorum.has_caught_up() && committed.metadata_version() > 0;
+        if is_current {
+            check_levels(committed)?;
+        }
+        self.member.follow(committed)?;
+        if is_first && !(if cluster.is_broker { self.member.epoch.is_some() } else { is_current }) {
+            return Ok(None);
+        }
+        let image = Arc::new(committed.under(controller, health.clone()));
+        if is_first && cluster.is_broker {
+            warn_of_min_isr(&image);
+            // Only now is it sure that no other process has this id, whose place among the voters this one would take.
+            if cluster.auto_join {
+                self.replica.quorum.join(cx.now.into());
+            }
+        }
+        if lacks_log_comparison(&image) && (is_first || !lacks_log_comparison(cx.image)) {
+            tracing::warn!(
+                "{ELR_VERSION} is 0, so a replica that has lost records can be elected, as in Kafka, and make the others truncate. \
+                 See \"Enable log comparison\" in the manual's migration page"
+            );
+        }
+        tell_members(cx.image, &image);
+        Ok(Some(image))
+    }
+}
+
+/// Controllers that run may still not be the voters; nothing where the log does not know their disks.
+fn voters_by_disk(voters: &VoterSet) -> String {
+    let keys = voters.iter().map(|voter| voter.key).filter(|key| !key.directory_id.is_zero());
+    let named: Vec<String> = keys.map(|key| format!("node {} has directory.id={}", key.id, key.directory_id)).collect();
+    if named.is_empty() {
+        return String::new();
+    }
+    format!(
+        ". Among the voters {}. If most of these disks are lost, keep this one, and see `ringlog cluster recover --help`",
+        named.join(", ")
+    )
+}
+
+/// The first controller wrote its own value down for all brokers, and that counts above their files.
+fn warn_of_min_isr(image: &MetadataImage) {
+    const KEY: &str = "min.insync.replicas";
+    if let (Some(own), Some(all)) = (image.layers().statics.get(KEY), image.layers().cluster.get(KEY))
+        && own.trim() != all
+    {
+        tracing::warn!(
+            "{KEY}={own} has no effect: the cluster has {all}. To change that: ringlog configs set broker default {KEY}={own}"
+        );
+    }
+}
+
+/// Whether only the feature level keeps the controller from comparing logs. A cluster keeps Kafka's levels when it is migrated.
+fn lacks_log_comparison(image: &MetadataImage) -> bool {
+    !image.has_elr() && image.brokers().len() > 1 && image.brokers().into_iter().all(|id| image.sends_reports(id))
+}
+
+/// Logs which nodes have come and gone.
+fn tell_members(old: &MetadataImage, new: &MetadataImage) {
+    for id in new.brokers().into_iter().filter(|id| new.is_alive(*id) != old.is_alive(*id)) {
+        tracing::info!("broker {id} {}", if new.is_alive(id) { "is unfenced" } else { "is fenced" });
+    }
+    let before = old.quorum().voters();
+    for (id, directory) in new.quorum().voters().into_iter().filter(|voter| !before.contains(voter)) {
+        tracing::info!("node {id} votes with directory.id={directory}");
+    }
+}

@@ -1,0 +1,163 @@
+//! A node's membership of its cluster, on shard 0: its place in the [`quorum`], its registration and [`heartbeats`], and the
+//! [`probes`] of its disks and neighbours.
+
+mod heartbeats;
+mod probes;
+mod quorum;
+
+use crate::cluster::health::Watchdog;
+use crate::cluster::links::Outcome;
+use crate::cluster::member::Member;
+use crate::cluster::metadata_replica::MetadataReplica;
+use crate::cluster::neighbours::{Neighbours, Peer};
+use crate::cluster::{ClusterInput, FoundMetadata};
+use crate::controller::ChangeTicket;
+use crate::io::Now;
+use crate::limits::CONTROLLER_WAIT_MS;
+use crate::request::Header;
+use crate::settings::{BrokerSettings, ClusterSettings};
+use crate::{Chunk, Origin, ShardId};
+use protocol::ApiKey;
+use protocol::messages::{ApiVersionsResponse, BrokerHeartbeatResponse, BrokerRegistrationResponse};
+use raft::{Address, LeaderAndEpoch, OffsetAndEpoch, Quorum, ReplyTo};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+type Context<'a> = crate::cluster::context::Context<'a, MemberCall>;
+
+/// What a request to another node is for.
+#[derive(Debug)]
+pub(crate) enum MemberCall {
+    Quorum(raft::RequestId, ApiKey),
+    Registration,
+    ControllerRegistration,
+    Heartbeat,
+    Probe(Peer),
+}
+
+/// What the shard has to do.
+pub(crate) enum MemberEvent {
+    Respond(Origin, Header, raft::Reply),
+    Disk(raft::DiskOp),
+    /// If there is a controller, pass this offset to [`Membership::commit`].
+    Committed(i64),
+    /// Replace the controller with the result of [`Membership::leader_changed`].
+    Leader(LeaderAndEpoch),
+    /// The node has handed over what it could, and may stop.
+    Left,
+    /// The node cannot go on, for this reason.
+    Failed(String),
+}
+
+/// Calling order: after each input or command, [`Membership::poll_event`] until it is `None`.
+#[derive(Debug)]
+pub(crate) struct Membership {
+    replica: MetadataReplica,
+    member: Member,
+    watchdog: Watchdog,
+    neighbours: Neighbours,
+    /// The end and `kraft.version` of a damaged metadata log that is being fetched again; zero otherwise.
+    lost: (OffsetAndEpoch, i16),
+    /// Requests that the quorum has yet to answer.
+    asked: BTreeMap<ReplyTo, (Origin, Header)>,
+    asked_count: u64,
+    /// The quorum's epoch, as of the last effect that was acted on, and the last leader that was known.
+    epoch: i32,
+    last_leader: Option<i32>,
+    /// The controller's change that is in the log, and where it ends.
+    uncommitted: Option<(ChangeTicket, i64)>,
+    /// When partitions go back to their preferred leaders next.
+    rebalance_ms: u64,
+    /// The version of the image that each shard acts on.
+    applied: Vec<i64>,
+    /// Where heartbeats go.
+    controller: Option<Address>,
+    /// When this node's controller registers next; `None` once it has.
+    register_ms: Option<u64>,
+    /// When the operator is told that there is no controller.
+    warn_ms: u64,
+    is_leaving_quorum: bool,
+}
+
+impl Membership {
+    pub(crate) fn new(
+        now: Now,
+        settings: &Arc<BrokerSettings>,
+        cluster: &ClusterSettings,
+        shards: u16,
+        found: FoundMetadata,
+        lost: (OffsetAndEpoch, i16),
+    ) -> Result<Membership, String> {
+        Ok(Membership {
+            replica: MetadataReplica::new(now, settings, cluster, &found, lost.0).map_err(|error| error.to_string())?,
+            member: Member::new(settings, found.predecessors),
+            watchdog: Watchdog::new(&settings.log_dirs, now.mono_ms),
+            neighbours: Neighbours::default(),
+            lost,
+            asked: BTreeMap::new(),
+            asked_count: 0,
+            epoch: 0,
+            last_leader: None,
+            uncommitted: None,
+            rebalance_ms: 0,
+            applied: vec![0; usize::from(shards)],
+            controller: None,
+            register_ms: Some(0),
+            warn_ms: now.mono_ms + CONTROLLER_WAIT_MS,
+            is_leaving_quorum: false,
+        })
+    }
+
+    pub(crate) fn quorum(&self) -> &Quorum {
+        &self.replica.quorum
+    }
+
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.is_leaving_quorum
+    }
+
+    /// The metadata version that all shards act on.
+    pub(crate) fn applied(&self) -> i64 {
+        self.applied.iter().copied().min().unwrap_or(0)
+    }
+
+    pub(crate) fn shard_applied(&mut self, shard: ShardId, version: i64) {
+        self.applied[usize::from(shard.0)] = version;
+    }
+
+    /// Takes the inputs about the metadata log and about shutting down.
+    pub(crate) fn handle_input<C>(&mut self, now: Now, input: ClusterInput<C>) {
+        match input {
+            ClusterInput::Disk(read) => self.replica.quorum.handle_disk(now.into(), read),
+            ClusterInput::SnapshotStored(id, size_bytes) => self.replica.snapshot_stored(id, size_bytes),
+            ClusterInput::MetadataFilesLost => self.replica.replace_log(),
+            ClusterInput::Leave => self.member.leave(now.mono_ms),
+            _ => unreachable!("the input is for another machine"),
+        }
+    }
+
+    /// The error says why the node cannot go on.
+    pub(crate) fn handle_response(
+        &mut self,
+        now: Now,
+        call: MemberCall,
+        outcome: &Outcome<impl Chunk>,
+        cluster: &ClusterSettings,
+    ) -> Result<(), String> {
+        match call {
+            MemberCall::Quorum(id, key) => self.quorum_answered(now, id, key, outcome),
+            MemberCall::Registration => {
+                let response = outcome.read(BrokerRegistrationResponse::decode);
+                self.member.registered(response, self.replica.image(), cluster, now.mono_ms)?;
+            }
+            // The metadata shows whether it has worked.
+            MemberCall::ControllerRegistration => {}
+            MemberCall::Heartbeat => self.member.heard(outcome.read(BrokerHeartbeatResponse::decode), now.mono_ms),
+            MemberCall::Probe(peer) => {
+                let response = outcome.read(ApiVersionsResponse::decode).ok().map(|response| response.ringlog == 1);
+                self.neighbours.probed(peer, response, probes::timeout_ms(cluster), now.mono_ms);
+            }
+        }
+        Ok(())
+    }
+}

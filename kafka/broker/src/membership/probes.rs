@@ -1,0 +1,103 @@
+//! Probes of this node's log directories and [neighbours](crate::cluster::neighbours), and the health that follows from them.
+
+use super::{Context, MemberCall, Membership};
+use crate::cluster::health::{DirHealth, NodeHealth, Probed};
+use crate::cluster::links::{Call, Lane};
+use crate::cluster::neighbours::{CLIENT_SOFTWARE_NAME, Peer};
+use crate::controller::Controller;
+use crate::io::{Now, Timer};
+use crate::log_dirs::DirId;
+use crate::settings::ClusterSettings;
+use protocol::VersionRange;
+use protocol::messages::ApiVersionsRequest;
+
+impl Membership {
+    /// The next log directory to probe.
+    pub(crate) fn poll_dir_probe(&mut self, timer: &mut Timer) -> Option<DirId> {
+        self.watchdog.poll(timer)
+    }
+
+    pub(crate) fn dir_probed(&mut self, now: Now, dir: DirId, result: &Probed, cluster: &ClusterSettings) {
+        let latency_ms = self.watchdog.probed(dir, result, now.mono_ms);
+        if let Some(ms) = latency_ms.filter(|_| usize::from(dir.0) == cluster.metadata_directory) {
+            self.replica.quorum.handle_flush_latency(now.into(), ms);
+        }
+    }
+
+    pub(crate) fn note_flush(&mut self, mono_ms: u64) {
+        self.watchdog.flushed_ms = mono_ms;
+    }
+
+    /// Evaluates the probes. An active controller whose metadata log hangs resigns, unless the other nodes are as slow.
+    pub(crate) fn check_health(
+        &mut self,
+        cx: &mut Context<'_>,
+        controller: Option<&Controller>,
+        cluster: &ClusterSettings,
+        timer: &mut Timer,
+    ) -> NodeHealth {
+        // On slow disks an election takes long, which does not mean that this node is isolated.
+        let mut health = self.watchdog.health();
+        let is_merely_slow = health.is_slow && !health.has(DirHealth::Hanging);
+        let election_ms = if is_merely_slow { 2 * self.replica.quorum.slack_ms() } else { 0 };
+        health.has_lost_controller = self.member.has_lost_controller(cluster, election_ms, timer);
+        health.is_fenced_for_disk = health.has(DirHealth::Hanging) && self.member.is_fenced;
+
+        health.unreachable = self.neighbours.unreachable();
+        health.is_cut_off = self.neighbours.is_cut_off() && !health.has_lost_controller;
+        if health.is_cut_off && !cx.image.health().is_cut_off {
+            self.member.hurry();
+            let direction = if health.unreachable.is_empty() { "from" } else { "to" };
+            tracing::error!(
+                "connections {direction} the other brokers fail, so this broker gives up its leaderships and gets no new partitions. \
+                 Check firewalls, and the inter-broker listener in advertised.listeners"
+            );
+        }
+
+        if cx.image.cluster_id().is_some() && health.dirs != cx.image.health().dirs {
+            self.member.hurry();
+        }
+
+        let has_successor = self.replica.quorum.voters().iter().nth(1).is_some();
+        let is_log_hanging = health.dirs.get(cluster.metadata_directory) == Some(&DirHealth::Hanging);
+        if is_log_hanging
+            && has_successor
+            && let Some(controller) = controller
+            && !controller.sessions.are_others_as_slow(cx.settings.node_id, self.watchdog.latency_ms(timer.now_ms))
+        {
+            self.replica.quorum.resign(cx.now.into());
+        }
+        health
+    }
+
+    /// The metadata has changed. Kafka and older releases take no part.
+    pub(crate) fn choose_neighbours(&mut self, cx: &mut Context<'_>) {
+        let image = cx.image;
+        let ring = image.brokers().into_iter().filter(|id| image.is_active(*id) && image.sends_reports(*id));
+        let ring: Vec<Peer> = ring.map(|id| (id, image.broker_epoch(id))).collect();
+        if self.neighbours.follow(cx.settings.node_id, &ring, cx.now.mono_ms) {
+            cx.links.hang_up(&|_, lane| lane == Lane::Probes);
+        }
+    }
+
+    pub(crate) fn send_probes(&mut self, cx: &mut Context<'_>, cluster: &ClusterSettings, timer: &mut Timer) {
+        while let Some(peer) = self.neighbours.poll(timer) {
+            let Some(to) = cx.image.inter_broker_address(peer.0) else {
+                cx.links.refuse(MemberCall::Probe(peer));
+                continue;
+            };
+            let request = ApiVersionsRequest {
+                client_software_name: CLIENT_SOFTWARE_NAME.into(),
+                client_software_version: cx.settings.node_id.to_string().into(),
+            };
+            let call = Call { versions: VersionRange::new(4, 4), ..Call::of(request) };
+
+            cx.links.call(&to, Lane::Probes, call, MemberCall::Probe(peer), timer.now_ms + timeout_ms(cluster) / 2);
+        }
+    }
+}
+
+/// Long enough for the controller to fence a neighbour that is down.
+pub(super) fn timeout_ms(cluster: &ClusterSettings) -> u64 {
+    cluster.session_timeout_ms + 5_500
+}

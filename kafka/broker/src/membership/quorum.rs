@@ -1,0 +1,260 @@
+//! Hosting the quorum on shard 0: its requests and files, and the controller that exists while this node leads it.
+
+use super::{Context, MemberCall, MemberEvent, Membership};
+use crate::Chunk;
+use crate::cluster::ClusterEffect;
+use crate::cluster::links::{Call, CallError, Lane, Outcome};
+use crate::controller::sessions::Sessions;
+use crate::controller::{ChangeTicket, Controller};
+use crate::cores::Endpoint;
+use crate::io::{Now, Timer};
+use crate::metadata::MetadataImage;
+use crate::metadata::features::{self, KRAFT_VERSION, RINGLOG_REPLICATION};
+use crate::request::Request;
+use crate::settings::ClusterSettings;
+use protocol::batch::iter_batches;
+use protocol::{ApiKey, ErrorCode, VersionRange};
+use raft::{Alarm, LeaderAndEpoch, Quorum, ReplyTo};
+use std::sync::Arc;
+
+impl Membership {
+    pub(crate) fn handle_request(
+        &mut self,
+        cx: &mut Context<'_>,
+        request: &Request<impl Chunk>,
+        body: &raft::Request<'_>,
+        cluster: &ClusterSettings,
+    ) {
+        self.asked_count += 1;
+        let reply_to = ReplyTo(self.asked_count);
+        self.asked.insert(reply_to, (request.origin, request.header.clone()));
+        self.replica.quorum.handle_request(cx.now.into(), reply_to, &cluster.controller_listener_name, body);
+        cx.wake();
+    }
+
+    /// The level of `kraft.version`: it is known before anything is committed.
+    pub(crate) fn kraft_version(&self, cluster: &ClusterSettings) -> i16 {
+        let quorum = self.quorum();
+        // An empty node that heard level 0 during a refetch would take itself for a static voter.
+        let (lost_end, lost_version) = self.lost;
+        let version = if quorum.log_end() < lost_end { lost_version } else { quorum.kraft_version() };
+        version.max(cluster.voters_are_in_log.into())
+    }
+
+    /// The active controller or -1, and where the voters and the other registered controllers listen.
+    pub(crate) fn controllers(&self, image: &MetadataImage, cluster: &ClusterSettings) -> (i32, Vec<Endpoint>) {
+        let voters = self.replica.quorum.voters().iter().filter_map(|voter| {
+            let at = voter.endpoints.address(&cluster.controller_listener_name)?;
+            Some(Endpoint { id: voter.key.id, host: at.host.clone(), port: at.port })
+        });
+        let mut all: Vec<Endpoint> = voters.collect();
+        for (&id, known) in &image.members().controllers {
+            let at = known.end_points.iter().find(|at| at.name.eq_ignore_ascii_case(&cluster.controller_listener_name));
+            if let Some(at) = at.filter(|_| all.iter().all(|voter| voter.id != id)) {
+                all.push(Endpoint { id, host: at.host.to_string(), port: at.port });
+            }
+        }
+        (self.replica.quorum.leader().leader_id.unwrap_or(-1), all)
+    }
+
+    pub(super) fn quorum_answered(
+        &mut self,
+        now: Now,
+        id: raft::RequestId,
+        key: ApiKey,
+        outcome: &Outcome<impl Chunk>,
+    ) {
+        let response =
+            outcome.read(|r, version| raft::Response::decode(r, key, version)).map_err(|error| match error {
+                CallError::Refused => raft::Failure::Refused,
+                CallError::Broken => raft::Failure::Unreachable,
+                CallError::Version => raft::Failure::UnsupportedVersion,
+            });
+        self.replica.quorum.handle_response(now.into(), id, response);
+    }
+
+    /// Gives the quorum a change of the controller's. If it does not take all of it, this node gives up the lead: the next controller
+    /// begins with what the log has.
+    pub(crate) fn append(&mut self, cx: &mut Context<'_>, ticket: ChangeTicket, batches: &[u8]) {
+        let (quorum, now) = (&mut self.replica.quorum, cx.now.into());
+        match iter_batches(batches)
+            .flatten()
+            .try_fold(0, |_, batch| quorum.append(now, self.epoch, batch.bytes().to_vec()))
+        {
+            Ok(end) => self.uncommitted = Some((ticket, end)),
+            Err(raft::AppendError::NotLeader(_)) => {}
+            Err(error) => {
+                tracing::error!("a change of the metadata cannot be written: {error}");
+                quorum.resign(now);
+            }
+        }
+        cx.wake();
+    }
+
+    /// Acts on the quorum's timers. Returns the snapshot to store, if one is due.
+    pub(crate) fn drive_quorum(&mut self, now: Now, cluster: &ClusterSettings) -> Option<ClusterEffect> {
+        if self.replica.quorum.deadline_ms().is_some_and(|ms| ms <= now.mono_ms) {
+            self.replica.quorum.handle_timeout(now.into());
+        }
+        let (id, bytes) = self.replica.take_snapshot(cluster.bytes_between_snapshots)?;
+        Some(ClusterEffect::StoreSnapshot(id, bytes))
+    }
+
+    /// Stages the controller's periodic work: fencing, elections by log comparison and preferred leader elections.
+    pub(crate) fn review_brokers(
+        &mut self,
+        now: Now,
+        controller: &mut Controller,
+        cluster: &ClusterSettings,
+        timer: &mut Timer,
+    ) {
+        let mut plan = controller.plan();
+        controller.sessions.allow_for_overload(self.replica.quorum.slack_ms(), timer.now_ms);
+        let expired = controller.sessions.expire_together(plan.image(), timer.now_ms);
+        for id in expired.iter().filter(|id| plan.image().is_alive(**id)) {
+            marks::reached!("controller: a silent broker was fenced");
+            tracing::warn!("fencing broker {id}: its heartbeats have stopped");
+        }
+        plan.fence_together(&expired);
+        plan.compare_logs(&mut controller.logs, &controller.sessions, timer.now_ms);
+        timer.is_due(controller.sessions.deadline_ms());
+        if let Some(ms) = plan.image().leader_rebalance_ms(cluster.rebalance_interval_ms)
+            && timer.is_due(self.rebalance_ms)
+            && !plan.rebalance_leaders()
+        {
+            self.rebalance_ms = timer.after(ms);
+        }
+        if may_name_disks(&self.replica.quorum, plan.image()) {
+            // It is refused until all voters have said their directories.
+            let _ = self.replica.quorum.upgrade_kraft_version(now.into());
+        }
+        controller.stage(plan);
+    }
+
+    /// Passes on to the controller that the log is committed up to `offset`.
+    pub(crate) fn commit(&mut self, controller: &mut Controller, offset: i64) {
+        if let Some((ticket, _)) = self.uncommitted.take_if(|(_, end)| *end <= offset) {
+            controller.appended(ticket, Ok(()));
+        }
+        controller.follow(self.replica.image());
+    }
+
+    /// Sends the quorum's requests, up to the next thing that the shard has to do.
+    pub(crate) fn poll_event(&mut self, cx: &mut Context<'_>, cluster: &ClusterSettings) -> Option<MemberEvent> {
+        loop {
+            let effect = match self.replica.poll(cx.now) {
+                Ok(effect) => effect?,
+                Err(error) => return Some(MemberEvent::Failed(error.to_string())),
+            };
+            match effect {
+                raft::Effect::Send { id, to, request } => {
+                    let key = request.key();
+                    let lane = if matches!(key, ApiKey::Fetch | ApiKey::FetchSnapshot) {
+                        Lane::Metadata
+                    } else {
+                        Lane::Elections
+                    };
+                    let Some(row) = raft::VERSIONS.iter().find(|row| row.key == key) else {
+                        unreachable!("{key:?} is the quorum's")
+                    };
+                    let call = Call {
+                        key,
+                        versions: VersionRange::new(row.min, row.max),
+                        encode: Box::new(|w, version| request.encode(w, version)),
+                    };
+                    let to = self.replica.route(&to, &cluster.controller_listener_name);
+                    cx.links.call(
+                        to,
+                        lane,
+                        call,
+                        MemberCall::Quorum(id, key),
+                        cx.now.mono_ms + cluster.quorum_timeouts.request_ms + self.replica.quorum.slack_ms(),
+                    );
+                }
+                raft::Effect::Reply(to, reply) => {
+                    let Some((origin, header)) = self.asked.remove(&to) else {
+                        unreachable!("each request has one answer")
+                    };
+                    return Some(MemberEvent::Respond(origin, header, reply));
+                }
+                raft::Effect::Disk(op) => return Some(MemberEvent::Disk(op)),
+                raft::Effect::Committed(offset) => return Some(MemberEvent::Committed(offset)),
+                raft::Effect::LoadSnapshot(_) => {}
+                raft::Effect::Leader(leader) => return Some(MemberEvent::Leader(leader)),
+                raft::Effect::Alarm(Alarm::Refused(at, ErrorCode::InconsistentClusterId)) => tracing::error!(
+                    "{at} belongs to another cluster than this node ({}): one of the two was formatted separately. \
+                     Keep the log directories that have your records, and do not edit their cluster.id. Start the \
+                     other with an empty directory: it joins",
+                    cx.settings.cluster_id.as_deref().unwrap_or_default()
+                ),
+                raft::Effect::Alarm(Alarm::Twin(at)) => {
+                    return Some(MemberEvent::Failed(format!(
+                        "node {} is running already at {at}, as the active controller; give each node a node.id of its own",
+                        cx.settings.node_id
+                    )));
+                }
+                raft::Effect::Alarm(alarm) => tracing::error!("the quorum of the controllers: {alarm}"),
+                raft::Effect::Stopped => return Some(MemberEvent::Left),
+            }
+        }
+    }
+
+    /// Returns the new controller if this node leads.
+    pub(crate) fn leader_changed(
+        &mut self,
+        cx: &mut Context<'_>,
+        LeaderAndEpoch { leader_id, epoch }: LeaderAndEpoch,
+        cluster: &ClusterSettings,
+    ) -> Option<Controller> {
+        (self.epoch, self.uncommitted) = (epoch, None);
+        cx.wake();
+        let leader = leader_id?;
+        let predecessor = self.last_leader.replace(leader);
+        if predecessor.is_none() && leader != cx.settings.node_id {
+            // A start may have this from its files, and has not heard from that node then.
+            tracing::info!("this node follows node {leader}, which was elected controller in epoch {epoch}");
+        } else if predecessor != leader_id {
+            tracing::info!("node {leader} is the active controller, in epoch {epoch}");
+        }
+        if leader != cx.settings.node_id {
+            return None;
+        }
+
+        let image = Arc::new(self.replica.image().clone());
+        let mut controller =
+            Controller::new(Arc::clone(&image), 1, cx.settings.incarnation ^ u64::from(epoch.unsigned_abs()));
+        controller.sessions = Sessions::new(&image, predecessor, cx.now.mono_ms);
+        if let (Some(id), Some(at)) = (predecessor, &self.controller)
+            && cx.links.is_refused(at)
+        {
+            controller.sessions.note_exited(id);
+        }
+        controller.sessions.allow_for_search(&image, self.replica.quorum.slack_ms());
+        let mut plan = controller.plan();
+        if self.replica.is_in_transaction() {
+            plan.abort_transaction();
+        }
+        plan.activate();
+        controller.stage(plan);
+        self.rebalance_ms = cx.now.mono_ms.saturating_add(cluster.rebalance_interval_ms.unwrap_or(0));
+        Some(controller)
+    }
+}
+
+/// Whether the voters of `controller.quorum.voters` are to go into the log with their directory ids (KIP-853), so that one that has
+/// lost its disk cannot vote. A quorum with a Kafka in it is left as its operator made it.
+fn may_name_disks(quorum: &Quorum, image: &MetadataImage) -> bool {
+    let members = image.members();
+    let is_ours = |id| {
+        members.controllers.get(&id).is_some_and(|node| node.features.iter().any(|it| it.name == RINGLOG_REPLICATION))
+    };
+    quorum.kraft_version() == 0
+        && quorum.voters().iter().all(|voter| is_ours(voter.key.id))
+        && members.brokers.values().all(|broker| {
+            features::has(
+                broker.features.iter().map(|it| (&*it.name, it.min_supported_version, it.max_supported_version)),
+                KRAFT_VERSION,
+                1,
+            )
+        })
+}

@@ -1,0 +1,84 @@
+//! Drives what keeps a shard's replicas in order: the periodic review, repairs and the region link.
+
+use super::context;
+use crate::cluster::health::DirHealth;
+use crate::fetcher::repair;
+use crate::io::Timer;
+use crate::region::context::Context;
+use crate::region::{Region, RegionEvent};
+use crate::settings::ClusterSettings;
+use crate::{Broker, Effect, PartitionKey, Store};
+
+impl<S: Store> Broker<S> {
+    pub(super) fn review(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
+        if !self.cluster.review.is_due(&mut self.partitions, timer) || self.cluster.has_left {
+            return;
+        }
+        self.effects.extend(self.cluster.review.begin(&mut self.partitions, cluster, timer).map(Effect::Cluster));
+
+        self.partitions.commit_all();
+        self.partitions.note_suspects();
+        if self.image.health().dirs.iter().any(|dir| *dir != DirHealth::Healthy) {
+            // Replicas may have been created in that directory, or moved away from it.
+            self.partitions.follow_health(&self.image);
+        }
+        self.partitions.review_idle_followers(cluster);
+        self.review_isolation(cluster);
+        if self.image.generation() > 0 {
+            self.partitions.abort_inherited(self.now.wall_ms);
+        }
+
+        let care = self.cluster.review.update_controller(context!(self), &mut self.partitions, cluster, timer);
+        let Some(mut care) = care else { return };
+        care.to_replace.into_iter().for_each(|key| self.replace_when_safe(key));
+        if let Some((id, keys)) = care.directories.pop_first() {
+            self.cluster.review.assign_directory(context!(self), id, keys);
+        }
+    }
+
+    pub(in crate::serve) fn store_high_watermarks(&mut self) {
+        self.effects.extend(self.cluster.review.checkpoint(&mut self.partitions).map(Effect::Cluster));
+    }
+
+    pub(super) fn drive_repairs(&mut self, timer: &mut Timer) {
+        if std::mem::take(&mut self.partitions.wants_checkpoint) {
+            self.store_high_watermarks();
+        }
+
+        let mut fetches = self.partitions.drive_repairs(self.now, &self.image, timer);
+        fetches.append(&mut self.partitions.poll_peer_compaction(&self.image));
+        fetches.extend(std::iter::from_fn(|| self.partitions.poll_source_check()));
+        for fetch in fetches {
+            repair::send(context!(self), &mut self.partitions, fetch);
+        }
+    }
+
+    /// Sets the replica aside and copies it again, once its leader is known to be a good source.
+    fn replace_when_safe(&mut self, key: PartitionKey) {
+        if self.partitions.may_set_aside(key, &self.image) {
+            self.replace_replica(key);
+        } else if let Some(fetch) = self.partitions.poll_source_check() {
+            repair::send(context!(self), &mut self.partitions, fetch);
+        }
+    }
+
+    /// Calls the region link, and passes on what results.
+    pub(super) fn with_region(&mut self, call: impl FnOnce(&mut Region, &mut Context<'_>)) {
+        let (links, controller) = (&mut self.cluster.links, self.controller_host.controller());
+        let mut cx = Context { now: self.now, image: &self.image, links, controller };
+        let last_change = |cx: &Context<'_>| cx.controller.as_ref().map(|it| it.last_unfinished());
+        let before = last_change(&cx);
+        call(&mut self.cluster.region, &mut cx);
+
+        if last_change(&cx) != before {
+            self.drive_controller();
+            self.drain_quorum();
+        }
+        while let Some(event) = self.cluster.region.poll_event() {
+            match event {
+                RegionEvent::LeadersChanged => self.cluster.fetchers.reassign_all(),
+                RegionEvent::PeerHeard(ms) => self.partitions.peer_heard_ms = ms,
+            }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! What brokers ask each other about transactions: a partition's leader the coordinator (AddPartitionsToTxn from version 4), and the
+//! coordinator the leaders (WriteTxnMarkers). The two have connections of their own, since a question may wait for markers.
+
+use super::coordinator::TxnCoordinator;
+use super::service::{Questions, Sent};
+use crate::cluster::links::{Call, Lane, Outcome};
+use crate::group::offsets::by_topic;
+use crate::partition::Partitions;
+use crate::txn::limits::CALL_MS;
+use crate::{Chunk, Now, Store};
+use protocol::messages::add_partitions_to_txn::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
+use protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
+use protocol::messages::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
+use protocol::{ErrorCode, VersionRange, decision_times};
+use std::collections::BTreeMap;
+
+/// From this version on brokers ask.
+pub(crate) const OF_BROKERS_SINCE: i16 = 4;
+
+type Context<'a> = crate::cluster::context::Context<'a, TxnCall>;
+
+/// What a request to another broker is for.
+#[derive(Debug)]
+pub(crate) enum TxnCall {
+    Questions(Questions),
+    Markers(Vec<Sent>),
+}
+
+/// A broker that is fenced may never answer, and its partitions have other leaders.
+pub(crate) fn hang_up_on_fenced(cx: &mut Context<'_>) {
+    let alive = cx.image.broker_addresses();
+    cx.links.hang_up(&|to, lane| matches!(lane, Lane::Verifications | Lane::Markers) && !alive.contains(to));
+}
+
+fn call_broker(cx: &mut Context<'_>, id: i32, lane: Lane, call: Call, purpose: TxnCall) {
+    match cx.image.broker_address(id) {
+        Some(to) => cx.links.call(&to, lane, call, purpose, cx.now.mono_ms + CALL_MS),
+        None => cx.links.refuse(purpose),
+    }
+    cx.wake();
+}
+
+pub(crate) fn send_questions(cx: &mut Context<'_>, coordinator: i32, questions: Questions) {
+    let (_, first) = &questions[0];
+    let topics = by_topic(questions.iter().map(|(at, _)| at)).into_iter();
+    let transaction = AddPartitionsToTxnTransaction {
+        transactional_id: first.enlisting.id.to_string().into(),
+        producer_id: first.producer_id,
+        producer_epoch: first.epoch,
+        verify_only: !first.enlisting.adds,
+        topics: topics
+            .map(|(name, partitions)| AddPartitionsToTxnTopic { name: name.to_string().into(), partitions })
+            .collect(),
+    };
+    let call = Call::of(AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() });
+    let call = Call { versions: VersionRange::new(OF_BROKERS_SINCE, call.versions.max), ..call };
+    call_broker(cx, coordinator, Lane::Verifications, call, TxnCall::Questions(questions));
+}
+
+pub(crate) fn questions_answered(
+    partitions: &mut Partitions<impl Store>,
+    now: Now,
+    questions: &Questions,
+    outcome: &Outcome<impl Chunk>,
+) {
+    let answer = outcome.read(AddPartitionsToTxnResponse::decode).unwrap_or_default();
+    let mut codes = BTreeMap::new();
+    for topic in answer.results_by_transaction.iter().flat_map(|it| &it.topic_results) {
+        codes.extend(
+            topic.results_by_partition.iter().map(|it| ((&*topic.name, it.partition_index), it.partition_error_code)),
+        );
+    }
+    for (at, question) in questions {
+        partitions.verified(now, question, result_of(codes.get(&(&*at.topic, at.partition))));
+    }
+}
+
+pub(crate) fn send_markers(cx: &mut Context<'_>, leader: i32, sent: Vec<Sent>) {
+    let topic = |(name, partition_indexes): (std::sync::Arc<str>, _)| WritableTxnMarkerTopic {
+        name: name.to_string().into(),
+        partition_indexes,
+    };
+    let markers = sent.iter().map(|(markers, coordinator_epoch)| WritableTxnMarker {
+        producer_id: markers.producer_id,
+        producer_epoch: markers.epoch,
+        transaction_result: markers.is_commit,
+        topics: by_topic(&markers.partitions).into_iter().map(topic).collect(),
+        coordinator_epoch: *coordinator_epoch,
+        transaction_version: markers.version as i8,
+    });
+    let request = WriteTxnMarkersRequest { markers: markers.collect() };
+    let times: Vec<i64> = sent.iter().map(|(markers, _)| markers.decided_ms).collect();
+    let call = Call {
+        key: WriteTxnMarkersRequest::KEY,
+        versions: WriteTxnMarkersRequest::VERSIONS,
+        encode: Box::new(move |writer, version| decision_times::encode(&request, &times, writer, version)),
+    };
+    call_broker(cx, leader, Lane::Markers, call, TxnCall::Markers(sent));
+}
+
+pub(crate) fn markers_answered(
+    coordinator: &mut TxnCoordinator,
+    now: Now,
+    sent: &[Sent],
+    outcome: &Outcome<impl Chunk>,
+) {
+    let answer = outcome.read(WriteTxnMarkersResponse::decode).unwrap_or_default();
+    let mut codes = BTreeMap::new();
+    for (marker, topic) in
+        answer.markers.iter().flat_map(|marker| marker.topics.iter().map(move |topic| (marker, topic)))
+    {
+        codes.extend(
+            topic.partitions.iter().map(|it| ((marker.producer_id, &*topic.name, it.partition_index), it.error_code)),
+        );
+    }
+    for (markers, at) in sent.iter().flat_map(|(markers, _)| markers.partitions.iter().map(move |at| (markers, at))) {
+        let result = result_of(codes.get(&(markers.producer_id, &*at.topic, at.partition)));
+        coordinator.marked(now, &markers.id, markers.round, at, result);
+    }
+}
+
+/// What an answer has said of a partition, if anything.
+fn result_of(code: Option<&i16>) -> Result<(), ErrorCode> {
+    match code.map_or(Ok(ErrorCode::RequestTimedOut), |code| ErrorCode::try_from(*code)) {
+        Ok(ErrorCode::None) => Ok(()),
+        other => Err(other.unwrap_or(ErrorCode::UnknownServerError)),
+    }
+}

@@ -1,0 +1,106 @@
+//! The order of the broker's top-level modules. A module may only name those before it, so there is no cycle, and no state machine
+//! can name `Broker`, which is in `serve`.
+
+use super::read;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+const SOURCES: &str = "kafka/broker/src";
+
+/// From the lowest layer up.
+const ORDER: &str = "io limits loggers log_dirs config store client quota settings \
+    metadata cores counters request access replication partition connections controller hand_back \
+    cluster coordinator group txn membership region fetcher serve testing";
+
+/// Describes every path that points upward, and every module that has no layer.
+pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
+    let sources = root.join(SOURCES);
+    let lib = read(&sources.join("lib.rs"))?;
+    let exports = exports(&lib);
+
+    let (mut wrong, mut pending) = (Vec::new(), vec![sources.clone()]);
+    while let Some(path) = pending.pop() {
+        let file = path.strip_prefix(&sources).unwrap_or(&path).to_string_lossy();
+        if let Ok(entries) = path.read_dir() {
+            pending.extend(entries.flatten().map(|entry| entry.path()));
+        } else if file.ends_with(".rs") && file != "lib.rs" {
+            wrong.extend(violations(&file, &read(&path)?, &exports));
+        }
+    }
+    wrong.sort();
+    wrong.dedup();
+    Ok(wrong)
+}
+
+/// The module behind each name that `lib.rs` re-exports.
+fn exports(lib: &str) -> BTreeMap<&str, &str> {
+    let items = lib.split("\npub use ").skip(1).filter_map(|rest| rest.split(';').next());
+    items.flat_map(|item| item.split(',').filter_map(|it| Some((words(it).last()?, words(item).next()?)))).collect()
+}
+
+fn violations(file: &str, text: &str, exports: &BTreeMap<&str, &str>) -> Vec<String> {
+    let layer = |module| ORDER.split(' ').position(|it| it == module);
+    let module = words(file).next().unwrap_or_default();
+    if layer(module).is_none() {
+        return vec![format!("{SOURCES}/{module}: give this module a place in xtask/src/layering/broker.rs")];
+    }
+    // Tests may use any layer.
+    if file.contains("/tests/") || file.ends_with("tests.rs") {
+        return Vec::new();
+    }
+
+    let lines = text.lines().take_while(|line| *line != "mod tests {");
+    let code = lines.filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n");
+    let depth = file.trim_end_matches("/mod.rs").split('/').count();
+    let code = code.replace(&"super::".repeat(depth), "crate::");
+
+    let upward = code.split("crate::").skip(1).flat_map(first_segments).filter_map(|name| {
+        let target = exports.get(name).copied().unwrap_or(name);
+        (name == "*" || layer(target) > layer(module)).then(|| {
+            format!("{SOURCES}/{file}: `crate::{name}` is in a layer above `{module}`; pass in what is needed, or move it down")
+        })
+    });
+    upward.collect()
+}
+
+/// `a` for text that starts with `a::b`; `a` and `d` for `{a::{b, c}, d}`.
+fn first_segments(path: &str) -> Vec<&str> {
+    let (mut segments, mut depth) = (Vec::from_iter(words(path).next()), 0);
+    for (at, char) in path.char_indices() {
+        depth += i32::from(char == '{') - i32::from(char == '}');
+        if depth == 0 {
+            break;
+        }
+        if depth == 1 && char == ',' && !path[at + 1..].trim_start().starts_with('}') {
+            segments.extend(words(&path[at..]).next());
+        }
+    }
+    segments
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|char: char| !char.is_alphanumeric() && !"_*".contains(char)).filter(|word| !word.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_upward_paths_are_violations() {
+        let exports = exports("\npub use io::{ConnId, Now};\npub use serve::api;\npub use serve::broker::Broker;");
+        for (file, text, count) in [
+            ("fetcher/mod.rs", "use crate::{Now, region::Peer};", 0),
+            ("fetcher/mod.rs", "use crate::{io::{ConnId, Now},\n    Broker,\n};", 1),
+            ("region/lead.rs", "crate::fetcher::ping(crate::api::KEY)", 2),
+            ("region/lead.rs", "use super::super::serve;", 1),
+            ("region/lead.rs", "use super::serve;", 0),
+            ("region/mod.rs", "use super::Broker;", 1),
+            ("quota.rs", "use crate::*;", 1),
+            ("quota.rs", "/// [`crate::Broker`]\nmod tests {\n    use crate::Broker;\n}", 0),
+            ("unlisted.rs", "", 1),
+        ] {
+            assert_eq!(violations(file, text, &exports).len(), count, "{file}: {text}");
+        }
+    }
+}

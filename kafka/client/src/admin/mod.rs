@@ -10,3 +10,4 @@ pub mod quorum;
 pub mod records;
 pub mod topics;
 pub mod transactions;
+pub mod users;

@@ -5,13 +5,9 @@ use crate::client::{Client, Error};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use client::admin::configs::resource::Change;
-use protocol::ErrorCode;
+use client::admin::users;
 use protocol::messages::alter_client_quotas::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
-use protocol::messages::alter_user_scram_credentials::{
-    AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
-};
 use protocol::messages::describe_client_quotas::{ComponentData, DescribeClientQuotasRequest};
-use protocol::messages::describe_user_scram_credentials::{DescribeUserScramCredentialsRequest, UserName};
 use security::sasl::Mechanism;
 use security::sasl::scram::{Hash, Salted};
 
@@ -75,31 +71,18 @@ fn own_name(name: &Option<String>) -> Option<protocol::Str<'_>> {
 
 /// One request for each: a broker takes a user once in a request, so Kafka's tool fails for two mechanisms.
 fn alter_credentials(client: &mut Client, user: &str, changes: &[(Hash, &Change)]) -> Outcome {
-    let request = |&(hash, change): &(Hash, &Change)| {
-        let (mut request, name, mechanism) = (AlterUserScramCredentialsRequest::default(), user.into(), hash as i8);
-        match change {
-            Change::Set(key, words) => {
-                let (_, Salted { salt, iterations, password, .. }) =
-                    Salted::parse(hash, words).map_err(|why| Failure::usage(format!("{key}: {why}")))?;
-                request.upsertions.push(ScramCredentialUpsertion {
-                    name,
-                    mechanism,
-                    iterations,
-                    salt: salt.into(),
-                    salted_password: password.0.into(),
-                });
-            }
-            _ => request.deletions.push(ScramCredentialDeletion { name, mechanism }),
+    let parse = |&(hash, change): &(Hash, &Change)| match change {
+        Change::Set(key, words) => {
+            let (_, credential) = Salted::parse(hash, words).map_err(|why| Failure::usage(format!("{key}: {why}")))?;
+            Ok((hash, Some(credential)))
         }
-        Ok(request)
+        _ => Ok((hash, None)),
     };
-    for request in changes.iter().map(request).collect::<Result<Vec<_>, Failure>>()? {
-        let answer = client.any(&request)?;
-        answer
-            .read()
-            .results
-            .iter()
-            .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref(), || format!("user {user}")))?;
+    for (hash, credential) in changes.iter().map(parse).collect::<Result<Vec<_>, Failure>>()? {
+        match credential {
+            Some(credential) => users::set(client, user, &credential)?,
+            None => users::delete(client, user, hash)?,
+        }
     }
     Ok(())
 }
@@ -126,21 +109,16 @@ fn describe(client: &mut Client, parts: &[Part], io: &mut Io<'_>) -> Outcome {
             Vec::from_iter(values).join(", ")
         )?;
     }
-    let users = match parts {
-        [("user", name)] if name.as_deref() != Some("") => own_name(name).map(|name| vec![UserName { name }]),
+    let name = match parts {
+        [("user", name)] if name.as_deref() != Some("") => name.as_deref(),
         _ => return Ok(()),
     };
-    let answer = client.any(&DescribeUserScramCredentialsRequest { users })?;
-    let response = answer.read();
-    Error::check(response.error_code, response.error_message.as_deref(), String::new)?;
-    for user in response.results.iter().filter(|it| it.error_code != ErrorCode::ResourceNotFound.code()) {
-        Error::check(user.error_code, user.error_message.as_deref(), || format!("user {}", user.user))?;
-        let name = |mechanism| Hash::of(mechanism).map_or("UNKNOWN", |hash| Mechanism::Scram(hash).name());
-        let all = user.credential_infos.iter().map(|it| format!("{}=iterations={}", name(it.mechanism), it.iterations));
+    for user in users::list(client, name)? {
+        let all = user.credentials.iter().map(|(mechanism, iterations)| format!("{mechanism}=iterations={iterations}"));
         writeln!(
             io.out,
             "SCRAM credential configs for user-principal '{}' are {}",
-            user.user,
+            user.name,
             Vec::from_iter(all).join(", ")
         )?;
     }

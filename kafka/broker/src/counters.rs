@@ -1,6 +1,7 @@
 //! What a shard counts for operators. Plain numbers, written by one thread, which decide nothing.
 
 use crate::PartitionKey;
+use crate::metadata::PartitionImage;
 use protocol::{ApiKey, Uuid};
 use std::collections::BTreeMap;
 
@@ -64,6 +65,20 @@ pub struct Counters {
     pub unclean_elections: u64,
 }
 
+/// One shard's counts about replication, since its start.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct ReplicationCounters {
+    /// ISR changes that removed a replica from a partition that this node leads.
+    pub isr_shrinks: u64,
+    /// Those that added one.
+    pub isr_expands: u64,
+    /// The Fetch requests of other nodes.
+    pub follower_fetches: Latency,
+    /// The remaining Fetch requests. It is derived when the counters are read.
+    pub consumer_fetches: Latency,
+}
+
 /// One replica.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicaReading {
@@ -99,6 +114,30 @@ impl Latency {
         self.counts.iter_mut().zip(other.counts).for_each(|(own, other)| *own += other);
         self.sum_us += other.sum_us;
     }
+
+    /// The requests that are not among `part`.
+    pub fn without(&self, part: &Latency) -> Latency {
+        Latency {
+            counts: std::array::from_fn(|bucket| self.counts[bucket].saturating_sub(part.counts[bucket])),
+            sum_us: self.sum_us.saturating_sub(part.sum_us),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn record(&mut self, took_us: u64, count: u64) {
+        self.counts[BOUNDS_US.iter().take_while(|bound| **bound < took_us).count()] += count;
+        self.sum_us += took_us * count;
+    }
+}
+
+impl ReplicationCounters {
+    /// Counts a change of a partition that this node leads afterwards. That includes the shrinks that the controller makes when it
+    /// fences a broker, which it does long before the leader would remove the replica.
+    pub(crate) fn count_isr_change(&mut self, old: &PartitionImage, new: &PartitionImage) {
+        // A replica that was reassigned has not fallen behind.
+        self.isr_shrinks += u64::from(old.isr.iter().any(|id| new.replicas.contains(id) && !new.isr.contains(id)));
+        self.isr_expands += u64::from(new.isr.iter().any(|id| !old.isr.contains(id)));
+    }
 }
 
 impl TopicCounts {
@@ -118,9 +157,7 @@ impl Counters {
         if self.latencies.len() <= key as usize {
             self.latencies.resize(key as usize + 1, Latency::default());
         }
-        let latency = &mut self.latencies[key as usize];
-        latency.counts[BOUNDS_US.iter().take_while(|bound| **bound < took_us).count()] += count;
-        latency.sum_us += took_us * count;
+        self.latencies[key as usize].record(took_us, count);
     }
 
     /// Counts fetches that skipped the topic's idle partitions. The topic may be gone by now.

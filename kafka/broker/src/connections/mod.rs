@@ -39,6 +39,8 @@ pub(crate) struct Conn {
     /// Its heartbeat that may be waiting.
     pub(crate) open_heartbeat: Option<OpenHeartbeat>,
     pub(crate) follower_wait: FollowerWait,
+    /// It has fetched as a replica.
+    pub(crate) is_follower: bool,
     /// At a listener with SASL, and where the connection is turned away.
     pub(crate) login: Option<Box<Login>>,
     /// Once there are quotas.
@@ -65,6 +67,7 @@ impl Conn {
             session: None,
             open_heartbeat: None,
             follower_wait,
+            is_follower: false,
             login: None,
             throttle: None,
             asked: VecDeque::new(),

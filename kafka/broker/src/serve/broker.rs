@@ -8,7 +8,7 @@ use crate::connections::login::Stage;
 use crate::connections::sessions::Sessions;
 use crate::connections::traffic::REQUEST_BYTES;
 use crate::connections::{Client, Conn, Connections, MovedState};
-use crate::counters::Counters;
+use crate::counters::{Counters, ReplicationCounters};
 use crate::group::service::Groups;
 use crate::io::{ConnId, Now, Origin, ShardId};
 use crate::metadata::{Coordinated, MetadataImage};
@@ -56,6 +56,7 @@ pub struct Broker<S: Store> {
     pub(crate) audit: Audit,
     pub(crate) granted: Granted,
     pub(crate) counters: Counters,
+    pub(crate) replication_counters: ReplicationCounters,
     /// For those alone, in monotonic microseconds.
     pub(super) clock_us: u64,
     pub(crate) patterns: api::telemetry::Patterns,
@@ -100,6 +101,7 @@ impl<S: Store> Broker<S> {
             audit: Audit::default(),
             granted: Granted::default(),
             counters: Counters::default(),
+            replication_counters: ReplicationCounters::default(),
             clock_us: 0,
             patterns: Default::default(),
             produces: PendingProduces::default(),

@@ -73,6 +73,7 @@ impl<S: Store> Broker<S> {
         self.partitions.follow_baselines(&self.image);
         for PartitionChange { topic, partition, what } in changes {
             let key = PartitionKey { topic: topic.id, index: partition };
+            self.count_isr_change(&old, &topic, partition);
             let (is_wanted, led) =
                 (what != Change::Removed && self.has_replica(&topic, partition), self.partitions.leads(&key));
             match (is_wanted, self.partitions.has(&key)) {

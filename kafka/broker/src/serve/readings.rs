@@ -1,8 +1,10 @@
 //! What a shard tells of itself when an operator asks, and the counting that is no other file's business.
 
-use crate::counters::{Counters, QuorumReading, ReplicaReading};
+use crate::counters::{Counters, QuorumReading, ReplicaReading, ReplicationCounters};
+use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::ReplicaState;
 use crate::{Broker, ConnId, PartitionKey, Store};
+use protocol::ApiKey;
 use protocol::region::Report;
 use std::ops::Range;
 
@@ -14,7 +16,8 @@ impl<S: Store> Broker<S> {
 
     /// Records the latencies of consecutive requests whose responses leave now.
     pub(super) fn record_latencies(&mut self, conn: ConnId, seqs: Range<u64>) {
-        let Some(asked) = self.connections.by_id.get_mut(&conn).map(|known| &mut known.asked) else { return };
+        let Some(conn) = self.connections.by_id.get_mut(&conn) else { return };
+        let asked = &mut conn.asked;
         let mut seq = seqs.start;
         while seq < seqs.end {
             let request = asked.iter().position(|it| it.0 == seq).and_then(|at| asked.remove(at));
@@ -25,8 +28,27 @@ impl<S: Store> Broker<S> {
             while seq < seqs.end && asked.pop_front_if(|next| *next == (seq, key, since_us)).is_some() {
                 seq += 1;
             }
-            self.counters.answered(key, self.clock_us.saturating_sub(since_us), seq - first);
+            let took_us = self.clock_us.saturating_sub(since_us);
+            self.counters.answered(key, took_us, seq - first);
+            if key == ApiKey::Fetch && (conn.is_follower || conn.client.is_at_controller) {
+                self.replication_counters.follower_fetches.record(took_us, seq - first);
+            }
         }
+    }
+
+    pub(super) fn count_isr_change(&mut self, old: &MetadataImage, topic: &TopicImage, index: i32) {
+        if let Some(new) = topic.partition(index).filter(|it| it.leader == self.settings.node_id)
+            && let Some(old) = old.topic_by_id(topic.id).and_then(|it| it.partition(index))
+        {
+            self.replication_counters.count_isr_change(old, new);
+        }
+    }
+
+    /// ISR changes, and fetch latency by kind of sender.
+    pub fn replication_counters(&self) -> ReplicationCounters {
+        let fetches = self.counters.latencies.get(ApiKey::Fetch as usize).copied().unwrap_or_default();
+        let consumer_fetches = fetches.without(&self.replication_counters.follower_fetches);
+        ReplicationCounters { consumer_fetches, ..self.replication_counters }
     }
 
     /// A copy of all counts.

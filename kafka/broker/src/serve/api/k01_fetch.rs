@@ -112,7 +112,10 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     };
     let bytes_max = body.max_bytes.min(broker.settings.fetch_max_bytes).max(0).unsigned_abs() as usize;
     let bytes_max = if is_replica { bytes_max } else { bytes_max.min(broker.fetch_bytes_max(request.origin.conn)) };
-    let follower = broker.connections.by_id.get(&request.origin.conn).filter(|_| is_replica);
+    let mut follower = broker.connections.by_id.get_mut(&request.origin.conn).filter(|_| is_replica);
+    if let Some(conn) = &mut follower {
+        conn.is_follower = true;
+    }
     let waits =
         body.max_wait_ms > 0 && follower.is_none_or(|it| it.follower_wait.allows(request.origin.seq, body.continues));
     let bytes_min = if waits { (body.min_bytes.max(0).unsigned_abs() as usize).min(bytes_max) } else { 0 };

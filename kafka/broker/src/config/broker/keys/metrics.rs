@@ -8,6 +8,8 @@ use crate::config::value::Rule::{Any, Min};
 pub(super) const KEYS: &[BrokerKey] = &[
     string("admin.listener", Some("127.0.0.1:9644"), Any, Fixed)
         .used("Ours: HOST:PORT or https://HOST:PORT of the console. Empty: none."),
+    password("admin.token", None, Any, Fixed)
+        .used("Ours: token that every console request needs where there is no SASL. It allows remote access."),
     long("burrow.allowed.lag", Some("0"), Min(0), Fixed)
         .used("Ours: consumer lag up to this many records is treated as zero."),
     string("burrow.cluster.name", Some("local"), Any, Fixed)

@@ -1,8 +1,14 @@
 // Talking to the broker. The token is kept for this tab alone.
 import { ask, field, fill, h, problem } from "./parts.js";
+import { setStale } from "./stale.js";
 
-/** What the broker knows of this person. */
-export const session = { node: 0, version: "", has_logins: false, user: null, may_change: false };
+/** @typedef {Record<string, string | number>} Query */
+
+/** A page whose refresh takes longer counts as stale. */
+const SLOW_MS = 3000;
+
+/** What the broker knows of this person. @type {Reads["session"]} */
+export const session = { node: 0, version: "", has_logins: false, needs_token: false, user: null, may_change: false };
 
 /** The broker has answered, and not with yes. */
 export class Refusal extends Error {
@@ -17,37 +23,44 @@ export function keepToken(/** @type {string} */ token) {
   sessionStorage.setItem("token", token.trim());
 }
 
-/** Whole numbers that a double cannot hold stay text. */
+/** Whole numbers that a double cannot hold stay text. @returns {unknown} */
 export function parse(/** @type {string} */ text) {
   if (!/\d{16}/.test(text)) return JSON.parse(text);
-  /** @type {(key: string, value: any, context?: {source: string}) => any} */
+  /** @type {(key: string, value: unknown, context?: {source: string}) => unknown} */
   const exact = (_, value, context) => (Number.isInteger(value) && !Number.isSafeInteger(value) && context ? context.source : value);
   return JSON.parse(text, exact);
 }
 
-/** @param {string} route @param {Record<string, any>} parameters @param {RequestInit} options */
+/** @param {string} route @param {Query} parameters @param {RequestInit} options */
 export async function call(route, parameters, options) {
-  const headers = { authorization: `Bearer ${encodeURIComponent(sessionStorage.getItem("token") ?? "")}` };
-  const answer = await fetch(`api/${route}?${new URLSearchParams(parameters)}`, { ...options, headers }).catch((error) => {
+  // A mistyped token may have characters that a header cannot carry.
+  const headers = { authorization: `Bearer ${(sessionStorage.getItem("token") ?? "").replace(/[^!-~]/g, "?")}` };
+  const query = new URLSearchParams(Object.entries(parameters).map(([name, value]) => [name, String(value)]));
+  const answer = await fetch(`api/${route}?${query}`, { ...options, headers }).catch((error) => {
     throw options.signal?.aborted ? error : new Refusal(503, { error: "The broker is not responding." });
   });
-  if (answer.status === 401 && session.has_logins) dispatchEvent(new Event("hashchange"));
+  if (answer.status === 401 && (session.has_logins || session.needs_token)) dispatchEvent(new Event("hashchange"));
   if (!answer.ok) throw new Refusal(answer.status, await answer.json().catch(() => ({ error: `The broker returned HTTP ${answer.status}.` })));
   return answer;
 }
 
-/** @param {string} route @param {Record<string, any>} parameters @param {AbortSignal | null} signal */
+/** @template {keyof Reads} Route @param {Route} route @param {Query} parameters @param {AbortSignal | null} signal */
 export async function get(route, parameters = {}, signal = null) {
-  return parse(await (await call(route, parameters, { signal })).text());
+  const response = /** @type {Read<Route>} */ (parse(await (await call(route, parameters, { signal })).text()));
+  setStale(route, response.stale);
+  return response;
 }
 
-/** A change. Where there are no logins, the token is asked for when it is first needed. */
-export async function post(/** @type {string} */ route, /** @type {object} */ body) {
-  const send = async () => parse(await (await call(route, {}, { method: "POST", body: JSON.stringify(body) })).text());
+/**
+ * A change. Where there are no logins, the token is asked for when it is first needed.
+ * @template {keyof Writes} Route @param {Route} route @param {Writes[Route][0]} body
+ */
+export async function post(route, body) {
+  const send = async () => /** @type {Writes[Route][1]} */ (parse(await (await call(route, {}, { method: "POST", body: JSON.stringify(body) })).text()));
   try {
     return await send();
   } catch (error) {
-    if (!(error instanceof Refusal) || error.status !== 401 || session.has_logins || !(await unlock())) throw error;
+    if (!(error instanceof Refusal) || error.status !== 401 || session.has_logins || session.needs_token || !(await unlock())) throw error;
     return send();
   }
 }
@@ -63,32 +76,45 @@ async function unlock() {
 }
 
 /**
- * Asks every few seconds until the page is left. What keeps the broker from answering is shown above the page, which keeps what it has;
- * a refusal is shown above `region`.
+ * Runs `work` every few seconds until the page is left, and returns a function that runs it early. After a failure the page keeps its data,
+ * marked as stale. An outage is shown in the banner, any other error above `region`.
  * @param {AbortSignal} signal @param {Element} region @param {number} seconds @param {() => Promise<void>} work
  */
-export async function poll(signal, region, seconds, work) {
-  const banner = document.getElementById("banner") ?? region;
+export function poll(signal, region, seconds, work) {
   const note = h("p", { role: "alert" });
-  for (let isFirst = true; !signal.aborted; isFirst = false) {
-    let pause = seconds;
+  let [hasData, isDown, wake] = [false, false, () => {}];
+
+  async function attempt() {
+    const slow = setTimeout(() => signal.aborted || isDown || setStale(work, "Waiting for the cluster."), SLOW_MS);
     try {
-      if (isFirst || !document.hidden) {
-        const slow = setTimeout(() => signal.aborted || banner.textContent || fill(banner, "Waiting for the cluster."), 3000);
-        await work().finally(() => clearTimeout(slow));
-        fill(banner);
-        note.remove();
-      }
+      await work();
+      [hasData, isDown] = [true, false];
+      setStale(work);
+      note.remove();
     } catch (error) {
       if (signal.aborted) return;
-      pause = Math.min(seconds, 2);
-      const said = `${problem(error).textContent} The data shown may be stale; retrying.`;
-      if (!(error instanceof Refusal) || error.status !== 503) {
-        fill(note, problem(error));
-        region.before(note);
-        pause = seconds;
-      } else if (banner.textContent !== said) fill(banner, said);
+      isDown = error instanceof Refusal && error.status === 503;
+      setStale(work, isDown ? problem(error).textContent.replace(/\.?$/, ".") : hasData ? "" : undefined);
+      fill(note, problem(error));
+      if (!isDown) region.before(note);
+    } finally {
+      clearTimeout(slow);
     }
-    await new Promise((resolve) => setTimeout(resolve, pause * 1000));
   }
+
+  async function run() {
+    while (!signal.aborted) {
+      const woken = new Promise((resolve) => { wake = () => resolve(null); });
+      if (hasData && document.hidden) setStale(work, "");
+      else await attempt();
+
+      const timer = setTimeout(wake, (isDown ? Math.min(seconds, 2) : seconds) * 1000);
+      await woken;
+      clearTimeout(timer);
+    }
+  }
+
+  document.addEventListener("visibilitychange", () => wake(), { signal });
+  run();
+  return () => wake();
 }

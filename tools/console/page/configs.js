@@ -1,9 +1,7 @@
 // Settings of a topic or a broker, with what they would be by default.
 import { get, poll, post, session } from "./api.js";
-import { ask, field, h, searchable, table } from "./parts.js";
-
-/** @typedef {{source: string, value: string | null}} Valued */
-/** @typedef {Valued & {name: string, sensitive: boolean, read_only: boolean, synonyms: Valued[]}} Setting */
+import { ask, field, h } from "./parts.js";
+import { searchable, table, textual } from "./table.js";
 
 const DEFAULT = "DEFAULT_CONFIG";
 
@@ -12,7 +10,7 @@ export function configs(signal, kind, name) {
   /** @type {Setting[]} */
   let all = [];
   const differing = h("input", { type: "checkbox", change: () => show() });
-  const text = (/** @type {Setting} */ it, /** @type {Valued | undefined} */ of) => (it.sensitive ? "(secret)" : of?.value ?? "–");
+  const text = (/** @type {Setting} */ it, /** @type {SettingValue | undefined} */ of) => (it.sensitive ? "(secret)" : of?.value ?? "–");
   const differs = (/** @type {Setting} */ it) => it.source !== DEFAULT;
   async function edit(/** @type {Setting} */ it) {
     const value = h("input", { value: it.value ?? "", type: it.sensitive && "password" });
@@ -20,12 +18,14 @@ export function configs(signal, kind, name) {
     const save = () => post("configure", { kind, name, setting: it.name, value: back.checked ? null : value.value });
     if (await ask(it.name, "Save", [field("Value", value), field("Reset to default", back)], save)) await load();
   }
-  const list = searchable("settings", (/** @type {Setting} */ it) => it.name, (rows) => table("Settings", [
-    ["Name", (it) => h(differs(it) ? "b" : "span", {}, it.name)], ["Value", (it) => h("code", {}, text(it, it))],
-    ["Default", (it) => differs(it) && h("code", {}, text(it, it.synonyms.find((other) => other.source === DEFAULT)))],
-    ["Set by", (it) => it.source.replace("_CONFIG", "").replaceAll("_", " ").toLowerCase()],
-    ["Change", (it) => (it.read_only ? h("span", { class: "faint" }, "requires a restart") : h("button", { type: "button", "aria-label": `Edit ${it.name}`, click: () => edit(it) }, "Edit"))],
-  ], rows));
+  const editButton = (/** @type {Setting} */ it) => h("button", { type: "button", "aria-label": `Edit ${it.name}`, click: () => edit(it) }, "Edit");
+  const list = searchable("settings", (/** @type {Setting} */ it) => it.name, (rows) => table("Settings", rows, [
+    { title: "Name", key: (it) => it.name, cell: (it) => h(differs(it) ? "b" : "span", {}, it.name) },
+    { title: "Value", cell: (it) => h("code", {}, text(it, it)) },
+    { title: "Default", cell: (it) => differs(it) && h("code", {}, text(it, it.synonyms.find((other) => other.source === DEFAULT))) },
+    textual("Set by", (it) => it.source.replace("_CONFIG", "").replaceAll("_", " ").toLowerCase()),
+    { title: "Change", cell: (it) => (it.read_only ? h("span", { class: "faint" }, "requires a restart") : editButton(it)) },
+  ]));
   const show = () => list.set([...all.filter(differs), ...all.filter((it) => !differing.checked && !differs(it))]);
   async function load() {
     all = (await get("configs", { kind, name }, signal)).configs;

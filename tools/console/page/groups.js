@@ -1,14 +1,21 @@
 // Consumer groups: how they keep up, and setting where one goes on.
 import { get, poll, post } from "./api.js";
 import { chart } from "./chart.js";
-import { ask, badge, duration, field, fill, form, h, link, moment, number, refresh, searchable, select, table } from "./parts.js";
+import { ask, badge, duration, field, fill, form, h, moment, number, refresh, select } from "./parts.js";
+import { linked, numeric, searchable, status, table, textual } from "./table.js";
 
 export function groups(/** @type {AbortSignal} */ signal) {
-  const list = searchable("groups", (/** @type {any} */ it) => `${it.group} ${it.verdict?.status}`, (rows) => table("Groups", [
-    ["Group", (it) => link("group", it.group)], ["Verdict", (it) => badge(it.verdict?.status)], ["State", (it) => it.state],
-    ["#Members", (it) => number(it.verdict?.members)], ["#Lag", (it) => number(it.verdict?.lag)], ["#Behind", (it) => duration(it.verdict?.lag_ms)],
-    ["Why", (it) => it.verdict?.reason],
-  ], rows, "There is no group yet. One appears when a consumer joins or commits."));
+  // The overview links to `is:lagging`.
+  const text = (/** @type {ListedGroup} */ it) => `${it.group} ${it.verdict?.status ?? ""} ${it.verdict && it.verdict.status !== "OK" ? "is:lagging" : ""}`;
+  const list = searchable("groups", text, (rows) => table("Groups", rows, [
+    linked("Group", "group", (it) => it.group),
+    status("Status", (it) => it.verdict?.status),
+    textual("State", (it) => it.state),
+    numeric("Members", (it) => it.verdict?.members),
+    numeric("Lag", (it) => it.verdict?.lag),
+    numeric("Behind", (it) => it.verdict?.lag_ms, duration),
+    textual("Why", (it) => it.verdict?.reason),
+  ], { empty: "There is no group yet. One appears when a consumer joins or commits." }));
   const bar = h("div", { class: "bar" }, list.box);
   poll(signal, bar, 3, async () => list.set((await get("groups", {}, signal)).groups));
   return [bar, list.body];
@@ -20,11 +27,10 @@ export function group(signal, parameters) {
   // Of a group that is not there, or not for this person, there is nothing to change.
   const changes = h("div", { hidden: true });
   poll(signal, region, 2, async () => {
-    /** @type {{state: string, type: string, coordinator: number, verdict: any, lags: [number, number][], offsets: any[], members: any[]}} */
     const it = await get("group", { name }, signal);
     changes.hidden = false;
-    const place = (/** @type {any} */ row) => `${row.partition} ${row.topic}`;
-    const judged = new Map(/** @type {any[]} */ (it.verdict?.partitions ?? []).map((row) => [place(row), row]));
+    const place = (/** @type {TopicPartition} */ row) => `${row.partition} ${row.topic}`;
+    const judged = new Map((it.verdict?.partitions ?? []).map((row) => [place(row), row]));
     // A verdict is some seconds old. After a reset it is about other offsets.
     if (!it.members.length && it.offsets.some((row) => (judged.get(place(row))?.offset ?? row.offset) !== row.offset)) {
       it.verdict = null;
@@ -32,21 +38,37 @@ export function group(signal, parameters) {
     }
     const offered = new Set([...topic.options].map((option) => option.value));
     topic.append(...[...new Set(it.offsets.map((row) => row.topic))].filter((own) => !offered.has(own)).map((value) => h("option", { value }, value)));
+    const owners = new Map(it.members.map((member) => [member.member, `${member.instance ?? member.client} at ${member.host.replace(/^\//, "")}`]));
     refresh(region,
       h("p", {}, it.verdict && [badge(it.verdict.status), ` ${it.verdict.reason}. `], `${it.state}; ${it.type.toLowerCase()} protocol; coordinator ${it.coordinator}.`),
-      chart("Lag in records", it.lags, number), h("h2", {}, "Offsets"), table("Offsets", [
-        ["Topic", (row) => link("topic", row.topic)], ["#Partition", (row) => row.partition], ["#Committed", (row) => number(row.offset)],
-        ["#End", (row) => number(row.end)], ["#Lag", (row) => number(row.lag)], ["Verdict", (row) => badge(judged.get(place(row))?.status)],
-        ["Why", (row) => judged.get(place(row))?.reason],
-      ], it.offsets), h("h2", {}, "Members"), table("Members", [
-        ["Client", (row) => row.client], ["Host", (row) => row.host], ["#Partitions", (row) => row.assigned.length], ["Member id", (row) => row.member],
-      ], it.members));
+      chart("Lag in records", it.lags, number), h("h2", {}, "Offsets"), table("Offsets", it.offsets, [
+        linked("Topic", "topic", (row) => row.topic),
+        numeric("Partition", (row) => row.partition, String),
+        numeric("Committed", (row) => row.offset),
+        numeric("End", (row) => row.end),
+        numeric("Lag", (row) => row.lag),
+        status("Status", (row) => judged.get(place(row))?.status),
+        textual("Why", (row) => judged.get(place(row))?.reason),
+        { title: "Owner", key: (row) => row.member, cell: (row) => h("span", { title: row.member }, owners.get(row.member ?? "") ?? "–") },
+      ]), h("h2", {}, "Members"), table("Members", it.members, [
+        textual("Client", (row) => row.client),
+        textual("Host", (row) => row.host),
+        numeric("Partitions", (row) => row.assigned.length),
+        textual("Member id", (row) => row.member),
+        textual("Assignment", assignment),
+      ]));
   });
   const remove = async () => {
     if (await ask(`Delete ${name}`, "Delete", [h("p", {}, "This deletes its committed offsets. The group must have no members.")], () => post("delete-group", { name }))) location.hash = "#/groups";
   };
   fill(changes, reset(name, topic), h("p", {}, h("button", { type: "button", click: remove }, "Delete the group")));
   return [region, changes];
+}
+
+/** As `orders: 0, 1; payments: 2`. */
+function assignment(/** @type {Member} */ { assigned }) {
+  const topics = [...new Set(assigned.map((it) => it.topic))];
+  return topics.map((topic) => `${topic}: ${assigned.filter((it) => it.topic === topic).map((it) => it.partition).join(", ")}`).join("; ");
 }
 
 /** @param {string} name @param {HTMLSelectElement} topic */
@@ -62,14 +84,17 @@ function reset(name, topic) {
     return where.value === "offset" ? amount.value : where.value === "shift" ? `${Number(amount.value) < 0 ? "" : "+"}${amount.value}` : where.value;
   }
   const effect = (/** @type {number} */ step) => (step < 0 ? `${number(-step)} are read again` : step > 0 ? `${number(step)} are skipped` : "none");
-  const shown = (/** @type {string} */ title, /** @type {any[]} */ rows) => table(title, [
-    ["Topic", (it) => it.topic], ["#Partition", (it) => it.partition], ["#Before", (it) => number(it.before)], ["#After", (it) => number(it.offset)],
-    ["Effect", (it) => (it.before == null ? "first commit" : effect(it.offset - it.before))],
-  ], rows);
+  const shown = (/** @type {string} */ title, /** @type {PlannedOffset[]} */ rows) => table(title, rows, [
+    textual("Topic", (it) => it.topic),
+    numeric("Partition", (it) => it.partition, String),
+    numeric("Before", (it) => it.before),
+    numeric("After", (it) => it.offset),
+    textual("Effect", (it) => (it.before == null ? "first commit" : effect(Number(BigInt(it.offset) - BigInt(it.before))))),
+  ]);
   async function preview() {
     fill(plan);
     const wish = { name, to: target(), topic: topic.value };
-    const rows = /** @type {any[]} */ ((await post("plan-reset", wish)).offsets);
+    const rows = (await post("plan-reset", wish)).offsets;
     const apply = async () => {
       await post("reset", { ...wish, offsets: rows.map((it) => `${it.topic} ${it.partition} ${it.offset}`).join("\n") });
       fill(plan, h("p", { class: "good", role: "status" }, "The offsets are set."), shown("Applied offsets", rows));

@@ -1,18 +1,24 @@
 // Which page the address means, and who looks at it.
 import { call, get, keepToken, poll, post, session } from "./api.js";
-import { brokers, cluster, log, overview } from "./cluster.js";
+import { broker, brokers } from "./brokers.js";
+import { cluster, log, overview, unhealthy } from "./cluster.js";
 import { brokerConfigs } from "./configs.js";
 import { group, groups } from "./groups.js";
 import { field, fill, form, h } from "./parts.js";
+import { reassignments } from "./reassignments.js";
 import { regions } from "./regions.js";
+import { security } from "./security.js";
+import { resetStale } from "./stale.js";
+import { resetTables } from "./table.js";
 import { map, topic, topics } from "./topics.js";
 
-/** @typedef {(signal: AbortSignal, parameters: URLSearchParams) => any[]} Page Its content; it keeps that fresh until the signal. */
+/** @typedef {(signal: AbortSignal, parameters: URLSearchParams) => Content} Page Its content; it keeps that fresh until the signal. */
 /** @type {Map<string, [string, Page]>} */
 const PAGES = new Map(Object.entries({
   "": ["Overview", overview], topics: ["Topics", topics], topic: ["Topic", topic], groups: ["Groups", groups], group: ["Group", group],
   map: ["Partitions", map], brokers: ["Brokers", brokers], cluster: ["Cluster", cluster], regions: ["Regions", regions],
-  configs: ["Configuration", brokerConfigs], log: ["Log", log],
+  broker: ["Broker", broker], unhealthy: ["Unhealthy partitions", unhealthy], reassignments: ["Reassignments", reassignments],
+  security: ["Security", security], configs: ["Configuration", brokerConfigs], log: ["Log", log],
 }));
 
 const main = /** @type {HTMLElement} */ (document.querySelector("main"));
@@ -29,19 +35,36 @@ function login() {
   return [h("p", {}, "Use your SASL credentials for this cluster. Its ACLs apply."), form("Log in", [field("User", user), field("Password", password)], submit, "tall")];
 }
 
+function tokenLogin() {
+  const token = h("input", { type: "password", required: true, autocomplete: "current-password" });
+  const submit = async () => {
+    keepToken(token.value);
+    if (!(await get("session")).may_change) throw new Error("That is not the token.");
+    show(true);
+  };
+  return [h("p", {}, "Enter the value of this broker's ", h("code", {}, "admin.token"), "."), form("Log in", field("Token", token), submit, "tall")];
+}
+
+async function logOut() {
+  await call("logout", {}, { method: "POST" }).catch(() => {});
+  keepToken("");
+  show(true);
+}
+
 function draw(/** @type {AbortSignal} */ signal) {
   const [name, ...query] = location.hash.replace(/^#\/?/, "").split("?");
   const parameters = new URLSearchParams(query.join("?"));
   const lost = () => [h("p", {}, h("a", { href: "#/" }, "To the overview"))];
-  const [kind, page] = session.has_logins && !session.user ? ["Log in", login] : (PAGES.get(name) ?? ["There is no such page", lost]);
-  const title = page === topic || page === group ? `${kind} ${parameters.get("name") ?? ""}` : kind;
+  const gate = session.has_logins ? login : session.needs_token && tokenLogin;
+  const [kind, page] = gate && !session.may_change ? ["Log in", gate] : (PAGES.get(name) ?? ["There is no such page", lost]);
+  const title = page === topic || page === group || page === broker ? `${kind} ${parameters.get("name") ?? ""}` : kind;
   document.title = `${title} · Ringlog`;
   for (const entry of document.querySelectorAll("header nav a")) {
     if ([`#/${name}`, `#/${name}s`].includes(entry.getAttribute("href") ?? "")) entry.setAttribute("aria-current", "page");
     else entry.removeAttribute("aria-current");
   }
-  const logOut = () => call("logout", {}, { method: "POST" }).finally(() => show(true));
-  fill(byId("who"), h("span", {}, `node ${session.node} · ${session.version}`), session.user && h("button", { type: "button", click: logOut }, `Log out ${session.user}`));
+  const exit = gate && session.may_change && h("button", { type: "button", click: logOut }, `Log out ${session.user ?? ""}`);
+  fill(byId("who"), h("span", {}, `node ${session.node} · ${session.version}`), exit);
   fill(main, h("h1", {}, title), page(signal, parameters));
 }
 
@@ -52,6 +75,8 @@ function show(/** @type {boolean} */ takesFocus) {
   }
   leave.abort();
   leave = new AbortController();
+  resetStale();
+  resetTables();
   const [{ signal }, known] = [leave, new AbortController()];
   document.querySelectorAll("dialog").forEach((it) => it.close());
   const region = h("div");

@@ -1,38 +1,19 @@
 // Reading a topic's records, and writing one.
 import { call, parse, post } from "./api.js";
-import { bytes, field, fill, form, h, moment, number, problem, select, table } from "./parts.js";
+import { bytes, field, fill, form, h, moment, number, problem, select } from "./parts.js";
+import { expanded, FORMATS, preview } from "./payload.js";
+import { numeric, table } from "./table.js";
 
-/** @typedef {{text?: string, base64?: string, bytes: number, cut: boolean} | null} Bytes */
-/** @typedef {{partition: number, offset: number, timestamp: number, key: Bytes, value: Bytes, headers: [string, Bytes][]}} Message */
+const KEY_LENGTH = 40;
+const VALUE_LENGTH = 200;
 
-/** Text as it is, other bytes in hexadecimal. */
-function plain(/** @type {Bytes} */ it) {
-  if (!it) return "(null)";
-  const shown = it.text ?? `hex ${[...atob(it.base64 ?? "")].map((byte) => byte.charCodeAt(0).toString(16).padStart(2, "0")).join(" ")}`;
-  return it.cut ? `${shown} … (${bytes(it.bytes)} in all)` : shown || "(empty)";
-}
-
-/** JSON with a line for each field. Its tokens stay as they were written, so no number loses a digit. */
-function indented(/** @type {string} */ text) {
-  try {
-    JSON.parse(text);
-  } catch {
-    return text;
-  }
-  let depth = 0;
-  const line = (/** @type {number} */ step) => `\n${"  ".repeat(Math.min(40, (depth += step)))}`;
-  return text.replace(/"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, (token) => {
-    if (token === "{" || token === "[") return token + line(1);
-    if (token === "}" || token === "]") return line(-1) + token;
-    return token === "," ? token + line(0) : token === ":" ? ": " : token.trim();
-  });
-}
-
-function opened(/** @type {Message} */ it) {
+/** The value's first line, which opens to the whole record. @param {Message} it @param {string} format */
+function opened(it, format) {
   const whole = h("div");
-  const toggle = () => fill(whole, h("pre", {}, indented(plain(it.value))), (it.key?.bytes ?? 0) > 40 && h("pre", {}, `key: ${plain(it.key)}`),
-    it.headers.map(([name, value]) => h("pre", { class: "faint" }, `${name}: ${plain(value)}`)));
-  return h("details", { toggle }, h("summary", {}, h("code", {}, plain(it.value).slice(0, 200))), whole);
+  const toggle = () => fill(whole, expanded(it.value, format),
+    preview(it.key, format, KEY_LENGTH).endsWith("…") && [h("pre", { class: "faint" }, "key: "), expanded(it.key, format)],
+    it.headers.map(([name, value]) => h("pre", { class: "faint" }, `${name}: ${preview(value, format, Infinity)}${value?.cut ? " …" : ""}`)));
+  return h("details", { toggle }, h("summary", {}, h("code", {}, preview(it.value, format, VALUE_LENGTH))), whole);
 }
 
 /** The lines of an answer, as many at a time as have come. */
@@ -41,7 +22,7 @@ async function* lines(/** @type {Response} */ answer) {
   for (let rest = "", piece; (piece = await reader?.read()) && !piece.done; ) {
     const all = (rest + piece.value).split("\n");
     rest = all.pop() ?? "";
-    yield all.map(parse);
+    yield /** @type {SearchEvent[]} */ (all.map(parse));
   }
 }
 
@@ -59,29 +40,42 @@ export function messages(signal, topic) {
   const stop = h("button", { type: "button", click: () => running.abort() }, "Stop");
   const choose = () => { [ofOffset.hidden, ofTime.hidden] = [from.value !== "offset", from.value !== "time"]; };
 
+  /** Each keeps its element, so that an opened record stays open. @type {(Message & {shown: HTMLElement})[]} */
+  let found = [];
+  const format = select(FORMATS, { change: reformat });
+  const draw = (/** @type {string} */ empty) => fill(list, table("Messages", found, [
+    numeric("Time", (it) => Number(it.timestamp), moment),
+    numeric("Partition", (it) => it.partition, String),
+    numeric("Offset", (it) => it.offset, String),
+    { title: "Key", cell: (it) => h("code", {}, preview(it.key, format.value, KEY_LENGTH)), key: (it) => preview(it.key, format.value, KEY_LENGTH) },
+    { title: "Value", cell: (it) => it.shown },
+  ], { empty, limit: Infinity }));
+
+  function reformat() {
+    for (const it of found) it.shown = Object.assign(opened(it, format.value), { open: it.shown.hasAttribute("open") });
+    if (found.length) draw("");
+  }
+
   async function search() {
     running.abort();
     const own = (running = new AbortController());
     const [isLive, sign, most] = [from.value === "live", ["newest", "live"].includes(from.value) ? -1 : 1, Number(limit.value)];
     const at = from.value === "time" ? new Date(time.value).getTime() : offset.value || 0;
     const parameters = { topic, from: from.value, at, limit: most, partition: partition.value, key: key.value, value: value.value, header: header.value, path: path.value };
-    /** @type {(Message & {shown: HTMLElement})[]} */
-    let found = [];
-    const draw = (/** @type {string} */ empty) => fill(list, table("Messages", [
-      ["#Time", (it) => moment(it.timestamp)], ["#Partition", (it) => it.partition], ["#Offset", (it) => it.offset],
-      ["Key", (it) => h("code", {}, plain(it.key).slice(0, 40))], ["Value", (it) => it.shown],
-    ], found, empty));
+    found = [];
     [stop.hidden, bar.hidden] = [false, isLive];
     fill(said, isLive ? "Waiting for new records. " : "Searching. ");
     fill(scanned);
     fill(notes);
     draw("");
-    /** @type {any} */
+    /** @type {Content} */
     let end = problem("The broker has stopped responding. ");
     try {
       for await (const news of lines(await call("messages", parameters, { signal: AbortSignal.any([signal, own.signal]) }))) {
-        const records = news.filter((it) => it.record).map((it) => ({ ...it.record, shown: opened(it.record) }));
-        const order = (/** @type {Message} */ a, /** @type {Message} */ b) => sign * (a.timestamp - b.timestamp) || a.partition - b.partition || sign * (a.offset - b.offset);
+        own.signal.throwIfAborted();
+        const records = news.flatMap(({ record }) => (record ? [{ ...record, shown: opened(record, format.value) }] : []));
+        const order = (/** @type {Message} */ a, /** @type {Message} */ b) =>
+          sign * (Number(a.timestamp) - Number(b.timestamp)) || a.partition - b.partition || sign * Number(BigInt(a.offset) - BigInt(b.offset));
         found = (isLive ? [...records.reverse(), ...found] : [...found, ...records].sort(order)).slice(0, most);
         if (records.length) draw("");
         for (const { progress, note, error, end: isOver } of news) {
@@ -102,7 +96,7 @@ export function messages(signal, topic) {
 
   choose();
   search();
-  const fields = [field("From", from), ofOffset, ofTime, field("Partition", partition), field("At most", limit), field("Key contains", key), field("Value contains", value), field("Header", header), field("JSON path", path)];
+  const fields = [field("From", from), ofOffset, ofTime, field("Partition", partition), field("At most", limit), field("Key contains", key), field("Value contains", value), field("Header", header), field("JSON path", path), field("Show as", format)];
   return [form("Search", fields, async () => void search()), h("p", {}, bar, said, scanned, " ", stop), notes, list];
 }
 

@@ -1,35 +1,48 @@
 // What pages are made of. Text becomes text nodes and nothing else, whoever has written it.
+import { claim, setStale } from "./stale.js";
 
 /**
  * An element. Attributes that are functions listen to the event of their name; `false` and `null` are left out.
  * @template {keyof HTMLElementTagNameMap} Tag
  * @param {Tag} tag
- * @param {Record<string, any>} attributes
- * @param {...any} children
+ * @param {Record<string, string | number | boolean | null | undefined | ((event: Event) => void)>} attributes
+ * @param {...Content} children
  */
 export function h(tag, attributes = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) {
     if (typeof value === "function") element.addEventListener(name, value);
-    else if (value !== false && value != null) element.setAttribute(name, value === true ? "" : value);
+    else if (value !== false && value != null) element.setAttribute(name, value === true ? "" : String(value));
   }
   fill(element, children);
   return element;
 }
 
-/** @param {Element} element @param {...any} children */
+/** @param {Element} element @param {...Content} children */
 export function fill(element, ...children) {
-  element.replaceChildren(...children.flat(Infinity).filter((child) => child !== false && child != null));
+  element.replaceChildren(...flatten(children));
 }
 
-/** The same for what is drawn again and again: not while the person is in it, or has selected something there. */
-export function refresh(/** @type {Element} */ element, /** @type {any[]} */ ...children) {
+/** @param {Content} content @returns {(Node | string)[]} */
+function flatten(content) {
+  if (Array.isArray(content)) return content.flatMap(flatten);
+  return content === false || content == null ? [] : [content instanceof Node ? content : String(content)];
+}
+
+/** The same for what is redrawn periodically. While the user has selected text in it, it stays and counts as stale. */
+export function refresh(/** @type {Element} */ element, /** @type {Content[]} */ ...children) {
   const selection = getSelection();
-  if (selection && !selection.isCollapsed && element.contains(selection.anchorNode)) return;
+  const isSelected = selection && !selection.isCollapsed && element.contains(selection.anchorNode);
+  if (!isSelected) keepingFocus(element, () => fill(element, children));
+  setStale(element, isSelected ? "" : undefined);
+}
+
+/** Restores the focus and the scroll positions after `redraw`. @param {Element} element @param {() => void} redraw */
+export function keepingFocus(element, redraw) {
   const focusable = () => [...element.querySelectorAll("a, button, [tabindex]")];
   const at = focusable().findIndex((it) => it === document.activeElement);
   const scrolled = [...element.querySelectorAll(".scroll")].map((it) => it.scrollLeft);
-  fill(element, children);
+  redraw();
   element.querySelectorAll(".scroll").forEach((it, index) => it.scrollTo(scrolled[index] ?? 0, 0));
   const again = focusable()[at];
   if (again instanceof HTMLElement) again.focus({ preventScroll: true });
@@ -38,46 +51,22 @@ export function refresh(/** @type {Element} */ element, /** @type {any[]} */ ...
 /** @param {string} page @param {Record<string, string>} parameters */
 export const address = (page, parameters = {}) => `#/${page}?${new URLSearchParams(parameters)}`;
 
-/** @param {"topic" | "group"} page @param {string} name */
+/** @param {"topic" | "group" | "broker"} page @param {string} name */
 export const link = (page, name) => h("a", { href: address(page, { name }) }, name || "(no name)");
 
 /**
- * @template Row
- * @param {string} name
- * @param {[string, (row: Row) => any][]} columns A title that begins with # is that of numbers.
- * @param {Row[]} rows
+ * A page's tabs, and the content of the selected one or else the first.
+ * @param {string} page @param {Record<string, string>} parameters @param {string | null} selected @param {Record<string, () => Content>} contents
  */
-export function table(name, columns, rows, empty = "There are none.") {
-  if (!rows.length) return h("p", { class: "faint" }, empty);
-  const kind = (/** @type {string} */ title) => ({ class: title.startsWith("#") && "number" });
-  const head = h("tr", {}, columns.map(([title]) => h("th", { scope: "col", ...kind(title) }, title.replace("#", ""))));
-  const body = rows.map((row) => h("tr", {}, columns.map(([title, cell]) => h("td", kind(title), cell(row)))));
-  return h("div", { class: "scroll", tabindex: 0, role: "group", "aria-label": name }, h("table", { "aria-label": name }, h("thead", {}, head), h("tbody", {}, body)));
+export function tabs(page, parameters, selected, contents) {
+  const names = Object.keys(contents);
+  const shown = names.find((it) => it === selected) ?? names[0];
+  const links = names.map((tab) => h("a", { href: address(page, { ...parameters, tab }), "aria-current": tab === shown && "page" }, tab));
+  return [h("nav", { class: "tabs", "aria-label": "Tabs" }, links), contents[shown]()];
 }
 
-/**
- * A list of any length with a search box: a few hundred rows are drawn, and more on demand.
- * @template Row
- * @param {string} what
- * @param {(row: Row) => string} text
- * @param {(rows: Row[]) => any} draw
- */
-export function searchable(what, text, draw) {
-  /** @type {Row[]} */
-  let all = [];
-  let most = 200;
-  const box = h("input", { type: "search", input: () => show() });
-  const [count, list] = [h("p", { class: "faint", role: "status" }), h("div")];
-  function show() {
-    const words = box.value.toLowerCase().split(/\s+/);
-    const found = all.filter((row) => words.every((word) => text(row).toLowerCase().includes(word)));
-    const said = `${found.length === all.length ? "" : `${number(found.length)} of `}${number(all.length)} ${what}`;
-    if (count.textContent !== said) fill(count, said);
-    const more = found.length > most && h("p", {}, h("button", { type: "button", click: () => { most *= 3; show(); } }, "Show more"));
-    refresh(list, all.length && !found.length ? null : draw(found.slice(0, most)), more);
-  }
-  return { box: field(`Search ${what}`, box), body: [count, list], set(/** @type {Row[]} */ rows) { all = rows; show(); } };
-}
+/** @param {string} name @param {number} share */
+export const meter = (name, share) => [h("meter", { value: share, low: 0.8, high: 0.9, optimum: 0, "aria-label": name }), `${number(share * 100)} %`];
 
 /** @param {string} name @param {HTMLElement} control */
 export const field = (name, control) => h("label", {}, name, control);
@@ -88,8 +77,8 @@ export const select = (options, attributes = {}) => h("select", attributes, Obje
 /**
  * A form that says what has come of it: what `submit` returns, or its error.
  * @param {string} button
- * @param {any[]} fields
- * @param {() => Promise<any>} submit
+ * @param {Content} fields
+ * @param {() => Promise<Content | void>} submit
  */
 export function form(button, fields, submit, kind = "") {
   const said = h("p", { role: "status" });
@@ -100,7 +89,7 @@ export function form(button, fields, submit, kind = "") {
     isBusy = true;
     fill(said);
     try {
-      fill(said, h("span", { class: "good" }, await submit()));
+      fill(said, h("span", { class: "good" }, (await submit()) ?? null));
     } catch (error) {
       fill(said, problem(error));
     }
@@ -111,7 +100,7 @@ export function form(button, fields, submit, kind = "") {
 
 /**
  * Asks in a dialog. True once `submit` has succeeded, false if the person has closed it.
- * @param {string} title @param {string} button @param {any[]} fields @param {() => Promise<any>} submit
+ * @param {string} title @param {string} button @param {Content} fields @param {() => Promise<unknown>} submit
  * @returns {Promise<boolean>}
  */
 export function ask(title, button, fields, submit) {
@@ -128,10 +117,12 @@ export function ask(title, button, fields, submit) {
 
 export const problem = (/** @type {unknown} */ error) => h("span", { class: "bad" }, error instanceof Error ? error.message : String(error));
 
-/** A word of a verdict or a state, in its colour. */
-export function badge(/** @type {string | undefined} */ word) {
+export const severity = (/** @type {string} */ word) => (["OK", "up"].includes(word) ? "good" : ["WARN", "under-replicated"].includes(word) ? "warn" : "bad");
+
+/** A status in its colour. */
+export function badge(/** @type {string | null | undefined} */ word) {
   if (!word) return "–";
-  return h("span", { class: `badge ${["OK", "up"].includes(word) ? "good" : ["WARN", "under-replicated"].includes(word) ? "warn" : "bad"}` }, word);
+  return h("span", { class: `badge ${severity(word)}` }, severity(word) === "good" ? claim(word, "unknown") : word);
 }
 
 /** Offsets beyond 2^53 come as text. */

@@ -2,20 +2,19 @@
 import { get, poll, post } from "./api.js";
 import { configs } from "./configs.js";
 import { messages, produce } from "./messages.js";
-import { address, ask, badge, field, h, link, number, refresh, searchable, select, table } from "./parts.js";
+import { address, ask, bytes, duration, field, h, refresh, select, tabs } from "./parts.js";
+import { isStale } from "./stale.js";
+import { linked, numeric, searchable, status, table, textual } from "./table.js";
 
-/** @typedef {[leader: number | null, replicas: number[], isr: number[]]} Placed */
-/** @typedef {{name: string, internal: boolean, records: number | null, partitions: Placed[]}} Topic */
+const state = (/** @type {Placement} */ [leader, replicas, isr]) => (leader == null ? "offline" : isr.length < replicas.length ? "under-replicated" : "OK");
 
-const state = (/** @type {Placed} */ [leader, replicas, isr]) => (leader == null ? "offline" : isr.length < replicas.length ? "under-replicated" : "OK");
-
-/** @param {AbortSignal} signal @param {(rows: Topic[]) => any} draw */
+/** @param {AbortSignal} signal @param {(rows: Topic[]) => Content} draw */
 function listed(signal, draw) {
   const list = searchable("topics", (/** @type {Topic} */ it) => it.name, draw);
-  /** @type {Topic[]} */
-  let all = [];
+  /** @type {Topic[] | undefined} */
+  let all;
   const internal = h("input", { type: "checkbox", change: () => show() });
-  const show = () => list.set(all.filter((it) => internal.checked || !it.internal));
+  const show = () => all && list.set(all.filter((it) => internal.checked || !it.internal));
   const bar = h("div", { class: "bar" }, list.box, field("Show internal topics", internal));
   poll(signal, bar, 5, async () => {
     all = (await get("topics", {}, signal)).topics;
@@ -26,10 +25,25 @@ function listed(signal, draw) {
 
 export function topics(/** @type {AbortSignal} */ signal) {
   const worst = (/** @type {Topic} */ it) => ["offline", "under-replicated", "OK"].find((word) => it.partitions.some((row) => state(row) === word));
-  const { bar, body } = listed(signal, (rows) => table("Topics", [
-    ["Topic", (it) => link("topic", it.name)], ["State", (it) => badge(worst(it))], ["#Partitions", (it) => number(it.partitions.length)],
-    ["#Replicas", (it) => it.partitions[0]?.[1].length], ["#Records, at most", (it) => number(it.records)],
-  ], rows, "There is no topic yet. Create one here, or let a producer do it."));
+  /** @type {Map<string, TopicSize>} */
+  let sizes = new Map();
+  // A sum with a partition missing would understate the size.
+  const size = (/** @type {Topic} */ it) => sizes.get(it.name)?.partitions.reduce((sum, own) => (sum == null || own == null ? null : sum + own), 0);
+  const { bar, body, show } = listed(signal, (rows) => table("Topics", rows, [
+    linked("Topic", "topic", (it) => it.name),
+    status("State", worst),
+    numeric("Partitions", (it) => it.partitions.length),
+    numeric("Replicas", (it) => it.partitions[0]?.[1].length),
+    numeric("Messages", (it) => it.records),
+    numeric("Size", size, bytes),
+    numeric("With replicas", (it) => sizes.get(it.name)?.disk_bytes, bytes),
+  ], { empty: "There is no topic yet. Create one here, or let a producer do it." }));
+
+  // Polled separately, since it waits for every broker.
+  poll(signal, bar, 10, async () => {
+    sizes = new Map((await get("sizes", {}, signal)).topics.map((it) => [it.name, it]));
+    show();
+  });
   bar.append(h("button", { type: "button", click: create }, "Create a topic"));
   return [bar, body];
 }
@@ -55,26 +69,45 @@ async function remove(/** @type {string} */ name) {
 /** @param {AbortSignal} signal @param {string} name */
 function partitions(signal, name) {
   const region = h("div");
-  poll(signal, region, 3, async () => {
-    /** @type {any[]} */
-    const rows = (await get("topic", { name }, signal)).partitions;
-    refresh(region, table("Partitions", [
-      ["#Partition", (it) => it.partition], ["State", (it) => badge(state([it.leader, it.replicas, it.isr]))], ["#Leader", (it) => it.leader ?? "–"],
-      ["Replicas", (it) => it.replicas.join(", ")], ["In sync", (it) => it.isr.join(", ")], ["#Start offset", (it) => number(it.start)], ["#End", (it) => number(it.end)],
-    ], rows));
+  poll(signal, region, 5, async () => {
+    const [described, sizes] = await Promise.all([get("topic", { name }, signal), get("sizes", { name }, signal)]);
+    refresh(region, table("Partitions", described.partitions, [
+      numeric("Partition", (it) => it.partition, String),
+      status("State", (it) => state([it.leader, it.replicas, it.isr])),
+      linked("Leader", "broker", (it) => it.leader),
+      textual("Replicas", (it) => it.replicas.join(", ")),
+      textual("In sync", (it) => it.isr.join(", ")),
+      numeric("Start offset", (it) => it.start),
+      numeric("End offset", (it) => it.end),
+      numeric("Size", (it) => sizes.topics[0]?.partitions[it.partition], bytes),
+    ]));
   });
   return [region, h("p", {}, h("button", { type: "button", click: () => remove(name) }, "Delete the topic"))];
+}
+
+/** @param {AbortSignal} signal @param {string} name */
+function consumers(signal, name) {
+  const region = h("div");
+  poll(signal, region, 3, async () => refresh(region, table("Consumers", (await get("consumers", { name }, signal)).groups, [
+    linked("Group", "group", (it) => it.group),
+    status("Status", (it) => it.status),
+    numeric("Assigned partitions", (it) => it.assigned),
+    numeric("Lag", (it) => it.lag),
+    numeric("Behind", (it) => it.lag_ms, duration),
+  ], { empty: "No group consumes this topic." })));
+  return region;
 }
 
 /** @param {AbortSignal} signal @param {URLSearchParams} parameters */
 export function topic(signal, parameters) {
   const name = parameters.get("name") ?? "";
-  const tabs = new Map(Object.entries({
-    Messages: () => messages(signal, name), Produce: () => produce(name), Partitions: () => partitions(signal, name), Settings: () => configs(signal, "topic", name),
-  }));
-  const shown = [...tabs.keys()].find((it) => it === parameters.get("tab")) ?? "Messages";
-  const links = [...tabs.keys()].map((tab) => h("a", { href: address("topic", { name, tab }), "aria-current": tab === shown && "page" }, tab));
-  return [h("nav", { class: "tabs", "aria-label": "Of the topic" }, links), tabs.get(shown)?.()];
+  return tabs("topic", { name }, parameters.get("tab"), {
+    Messages: () => messages(signal, name),
+    Produce: () => produce(name),
+    Partitions: () => partitions(signal, name),
+    Consumers: () => consumers(signal, name),
+    Settings: () => configs(signal, "topic", name),
+  });
 }
 
 /** Partitions of one topic that are drawn. */
@@ -82,16 +115,16 @@ const CELLS_MAX = 500;
 
 export function map(/** @type {AbortSignal} */ signal) {
   const by = select({ 0: "Leader", 1: "Preferred leader" }, { change: () => show() });
-  /** @param {Placed} row @param {number} at */
+  /** @param {Placement} row @param {number} at */
   function cell(row, at) {
     const [word, broker] = [state(row), by.value === "0" ? row[0] : row[1][0]];
-    const title = `partition ${at}: ${word}, leader ${row[0] ?? "none"}, replicas ${row[1].join(" ")}, in sync ${row[2].join(" ")}`;
+    const title = `partition ${at}: ${word === "OK" && isStale() ? "unknown" : word}, leader ${row[0] ?? "none"}, replicas ${row[1].join(" ")}, in sync ${row[2].join(" ")}`;
     const element = h("span", { class: `cell ${{ OK: "", offline: "bad", "under-replicated": "warn" }[word]}`, title, role: "img", "aria-label": title }, broker ?? "×");
     element.style.setProperty("--hue", String(70 + (((broker ?? 0) * 137) % 220)));
     return element;
   }
   const cells = (/** @type {Topic} */ it) => h("div", { class: "cells" }, it.partitions.slice(0, CELLS_MAX).map(cell), it.partitions.length > CELLS_MAX && `and ${it.partitions.length - CELLS_MAX} more`);
-  const { bar, body, show } = listed(signal, (rows) => table("Map of partitions", [["Topic", (it) => link("topic", it.name)], ["Partitions", cells]], rows));
+  const { bar, body, show } = listed(signal, (rows) => table("Map of partitions", rows, [linked("Topic", "topic", (it) => it.name), { title: "Partitions", cell: cells }]));
   bar.append(field("Number and colour", by));
   return [h("p", { class: "faint" }, "A square for each partition, with its broker's id. Dashed: a replica is out of sync. Red: it has no leader."), bar, body];
 }

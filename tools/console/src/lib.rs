@@ -46,6 +46,24 @@ pub trait Node: Send + Sync {
     }
     /// Its numbers now; `None` while it starts, or if a shard does not answer.
     fn summary(&self) -> Option<Summary>;
+    /// The same, with the subject of each of its problems.
+    fn summary_with_subjects(&self) -> Option<(Summary, Vec<Subject>)> {
+        let summary = self.summary()?;
+        let subjects = vec![Subject::Log; summary.problems.len()];
+        Some((summary, subjects))
+    }
+    /// Why its metadata may be out of date.
+    fn staleness(&self) -> Option<&'static str> {
+        None
+    }
+    /// Whether all its replicas have been in sync at some time since its start.
+    fn has_caught_up(&self) -> bool {
+        true
+    }
+    /// `admin.token`, which every request needs where there are no logins.
+    fn access_token(&self) -> Option<&str> {
+        None
+    }
     /// How many records producers have appended since its start.
     fn produced(&self) -> u64;
     /// Writes its own families: Ringlog's, and those with the names of Kafka's JMX exporter.
@@ -69,6 +87,26 @@ pub enum Health {
     Unready(&'static str),
     /// A shard does not answer.
     Stuck,
+}
+
+/// What a problem is about. The console links to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Subject {
+    /// The quorum and its nodes.
+    Cluster,
+    /// The unhealthy partitions.
+    Partitions,
+    /// A broker and its log directories.
+    Broker(i32),
+    /// The consumer groups that lag.
+    LaggingGroups,
+    /// Cross-region replication.
+    Regions,
+    /// This node's settings whose names contain the text.
+    Settings(&'static str),
+    /// This node's log.
+    Log,
 }
 
 /// How a node's cluster is reached.
@@ -161,7 +199,8 @@ impl Console {
         let others = settings.others.iter().map(|(name, client)| (name, Some(client.clone())));
         let clusters = std::iter::once((&settings.cluster_name, None)).chain(others);
         let watches = clusters.map(|(name, client)| Watch::new(name, client, &node, &settings)).collect();
-        let (telemetry, history, sessions) = (Telemetry::default(), Mutex::default(), admin::Sessions::new());
+        let (telemetry, history, sessions) =
+            (Telemetry::default(), Mutex::default(), admin::Sessions::new(node.access_token()));
         Arc::new(Console { node, settings, watches, telemetry, history, sessions })
     }
 

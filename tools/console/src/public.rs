@@ -22,8 +22,11 @@ pub(crate) fn answer(console: &Arc<Console>, request: &Request) -> Response {
 pub(crate) fn read(console: &Arc<Console>, request: &Request) -> Response {
     let text = |is_well, text: &str| Response::new(if is_well { 200 } else { 503 }, TEXT, text.to_owned());
     match request.path.as_str() {
-        "/livez" | "/readyz" => match console.node.health() {
-            Health::Ready => match console.node.warning().filter(|_| request.path == "/readyz") {
+        "/livez" | "/readyz" | "/readyz/in-sync" => match console.node.health() {
+            Health::Ready if request.path == "/readyz/in-sync" && !console.node.has_caught_up() => {
+                text(false, "catching up: a replica has not joined its ISR yet\n")
+            }
+            Health::Ready => match console.node.warning().filter(|_| request.path != "/livez") {
                 Some(warning) => text(true, &format!("ok\nwarning: {warning}\n")),
                 None => text(true, "ok\n"),
             },

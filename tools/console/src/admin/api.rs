@@ -1,10 +1,10 @@
-//! The routes that read. Those that write are in `changes`.
+//! The routes that read. Those that write are in `changes`. `page/types.d.ts` declares the responses, and a test compares the two.
 
-use super::Person;
 use super::regions::RegionStatus;
+use super::{Person, access, storage};
 use crate::http::Request;
 use crate::watch::Group;
-use crate::{Console, lock, now_ms};
+use crate::{Console, Subject, lock, now_ms};
 use client::admin::configs::resource::{Kind, Resource};
 use client::admin::{configs, groups, health, json};
 use client::exit::Exit;
@@ -16,7 +16,25 @@ use security::acl::Operation;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
+/// The route's document, with `stale` set to the reason if it may be out of date.
 pub(super) fn read(console: &Console, person: &Person, route: &str, request: &Request) -> Result<Value, Failure> {
+    let mut document = dispatch(console, person, route, request)?;
+
+    let stale = match route {
+        // These do not rest on the node's metadata, or query the nodes themselves.
+        "log" | "cluster" => None,
+        "groups" | "group" | "consumers" if console.watches[0].failure().is_some() => {
+            Some("Consumer lag cannot be evaluated at the moment.")
+        }
+        _ => console.node.staleness(),
+    };
+    if let Some(why) = stale {
+        document["stale"] = why.into();
+    }
+    Ok(document)
+}
+
+fn dispatch(console: &Console, person: &Person, route: &str, request: &Request) -> Result<Value, Failure> {
     let (name, watch) = (request.parameter("name").unwrap_or_default(), &console.watches[0]);
     match route {
         "overview" => {
@@ -44,6 +62,12 @@ pub(super) fn read(console: &Console, person: &Person, route: &str, request: &Re
             )
         }
         "topic" => topic(person, &name),
+        "consumers" => consumers(console, person, &name),
+        "sizes" => storage::sizes(person, &name),
+        "disks" => storage::disks(person),
+        "reassignments" => storage::reassignments(person),
+        "acls" => access::list_acls(person),
+        "users" => access::list_users(person),
         "groups" => {
             let client = &mut person.connect()?;
             let mut groups = groups::read::list(client, &[], &[])?;
@@ -103,14 +127,57 @@ fn verdict(group: &Group, topics: &BTreeSet<String>, with_rows: bool) -> Value {
     })
 }
 
+/// The groups that have committed offsets for the topic, or are assigned some of it.
+fn consumers(console: &Console, person: &Person, topic: &str) -> Result<Value, Failure> {
+    let client = &mut person.connect()?;
+    client.metadata(Topics::Named(&[topic]))?.require(topic)?;
+    let visible = groups::read::list(client, &[], &[])?.into_iter().map(|it| it.id).collect_set();
+    let view = console.watches[0].view();
+    let view = view.ok_or_else(|| Failure::new(Exit::Unreachable, "Consumer lag has not been evaluated yet."))?;
+
+    let groups = view.groups.iter().filter(|(name, _)| visible.contains(*name)).filter_map(|(name, group)| {
+        let rows = group.by_topic().find(|rows| *rows[0].topic == *topic).unwrap_or_default();
+        let assigned = group.assigned.iter().find(|(own, _)| **own == *topic).map_or(0, |(_, count)| *count);
+        (assigned > 0 || !rows.is_empty()).then(|| {
+            json!({
+                "group": name, "assigned": assigned, "status": rows.iter().map(|row| row.verdict.status).max().map(|it| it.to_string()),
+                "lag": rows.iter().map(|row| row.lag).reduce(u64::saturating_add), "lag_ms": rows.iter().map(|row| row.lag_ms).max(),
+            })
+        })
+    });
+    Ok(json!({ "groups": Value::from_iter(groups) }))
+}
+
+/// The subject's address within the page.
+fn link(subject: &Subject) -> String {
+    match subject {
+        Subject::Cluster => "#/cluster".to_owned(),
+        Subject::Partitions => "#/unhealthy".to_owned(),
+        Subject::Broker(id) => format!("#/broker?name={id}"),
+        Subject::LaggingGroups => "#/groups?search=is:lagging".to_owned(),
+        Subject::Regions => "#/regions".to_owned(),
+        Subject::Settings(text) => format!("#/configs?search={text}"),
+        Subject::Log => "#/log".to_owned(),
+    }
+}
+
 fn overview(console: &Console, person: &Person, seconds: i64) -> Result<Value, Failure> {
     person.needs(Operation::Describe)?;
-    let mut summary =
-        console.node.summary().ok_or_else(|| Failure::new(Exit::Unreachable, "a shard is not responding"))?;
-    let (watch, view) = (&console.watches[0], console.watches[0].view_now());
+    let (mut summary, mut subjects) = console
+        .node
+        .summary_with_subjects()
+        .ok_or_else(|| Failure::new(Exit::Unreachable, "a shard is not responding"))?;
+    let (watch, view) = (&console.watches[0], console.watches[0].view());
     let behind = view.iter().flat_map(|view| view.groups.values()).filter(|it| it.status != Status::Ok).count();
-    summary.problems.extend((behind > 0).then(|| (false, format!("lagging consumer groups: {behind}; see Groups"))));
-    summary.problems.extend(watch.failure().map(|why| (false, format!("groups cannot be evaluated: {why}"))));
+    let lagging =
+        (behind > 0).then(|| (format!("lagging consumer groups: {behind}; see Groups"), Subject::LaggingGroups));
+    let failure = watch.failure().or_else(|| view.is_none().then(|| "their offsets are still being read".to_owned()));
+    let unknown = failure.map(|why| (format!("groups cannot be evaluated: {why}"), Subject::Cluster));
+    for (text, subject) in lagging.into_iter().chain(unknown) {
+        summary.problems.push((false, text));
+        subjects.push(subject);
+    }
+
     let mut history = lock(&console.history);
     if history.is_young() {
         history.add(now_ms(), &summary);
@@ -124,6 +191,7 @@ fn overview(console: &Console, person: &Person, seconds: i64) -> Result<Value, F
         .map(|it| json!({ "path": it.path, "online": it.is_online, "total": it.total_bytes, "free": it.free_bytes }));
     Ok(json!({
         "problems": Value::from_iter(summary.problems.iter().map(|(is_harm, text)| json!({ "harm": is_harm, "text": text }))),
+        "problem_links": Value::from_iter(subjects.iter().map(link)),
         "brokers": summary.brokers, "topics": summary.topics, "partitions": summary.partitions, "groups": view.map(|it| it.groups.len()),
         "shards": Value::from_iter(shards), "folders": Value::from_iter(folders), "history": history.document(now_ms(), seconds),
     }))

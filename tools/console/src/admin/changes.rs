@@ -1,7 +1,7 @@
 //! The routes that write. Each connects with the user's own credentials, so the brokers authorize it.
 
-use super::Person;
 use super::api::config_resource;
+use super::{Person, access};
 use crate::http::Request;
 use client::admin::configs::resource::Change;
 use client::admin::groups::plan::Place;
@@ -19,7 +19,21 @@ use std::time::Duration;
 /// What a change is about, for the log. Values may be secrets or records, and are left out.
 pub(super) fn subject(request: &Request) -> String {
     let body = request.document().unwrap_or_default();
-    let named = ["name", "topic", "setting", "to"].into_iter().filter(|key| !body[key].is_null());
+    let named = [
+        "name",
+        "topic",
+        "setting",
+        "to",
+        "mechanism",
+        "principal",
+        "host",
+        "permission",
+        "operation",
+        "resource",
+        "pattern",
+    ]
+    .into_iter()
+    .filter(|key| !body[key].is_null());
     Vec::from_iter(named.map(|key| format!("{key}={}", body[key]))).join(" ")
 }
 
@@ -67,6 +81,10 @@ pub(super) fn apply(person: &Person, route: &str, request: &Request) -> Result<V
             configs::alter_known(&mut person.connect()?, &resource, &[change], false)?;
             Ok(json!({ "said": format!("1 setting of {} changed.", resource.shown()) }))
         }
+        "create-acl" => access::create_acl(person, &body),
+        "delete-acl" => access::delete_acl(person, &body),
+        "set-user" => access::set_user(person, &body),
+        "delete-user" => access::delete_user(person, &body),
         "produce" => produce(person, &body),
         _ => Err(Failure::not_found("there is no such route")),
     }

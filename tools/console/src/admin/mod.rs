@@ -2,11 +2,14 @@
 //!
 //! A person has a bearer token, never a cookie, so a foreign page cannot act in their name. With logins the token stands for a user's
 //! password, with which every request goes to the brokers. Without, reading is free on loopback, and changes need the token of the process.
+//! With `admin.token`, reading needs that token too, and works from any address.
 
+mod access;
 mod api;
 mod changes;
 mod messages;
 mod regions;
+mod storage;
 
 use crate::http::{File, JSON, Request, Response};
 use crate::{Console, Guests, Ways, lock};
@@ -45,11 +48,14 @@ const FILES: &[(&str, &str, &str)] = files! {
     "text/html; charset=utf-8": "index.html",
     "text/css; charset=utf-8": "style.css",
     "image/svg+xml": "icon.svg",
-    "text/javascript; charset=utf-8": "main.js" "api.js" "parts.js" "chart.js" "cluster.js" "topics.js" "messages.js" "groups.js" "configs.js" "regions.js",
+    "text/javascript; charset=utf-8": "main.js" "api.js" "parts.js" "chart.js" "cluster.js" "topics.js" "messages.js" "groups.js" "configs.js" "regions.js"
+        "table.js" "stale.js" "brokers.js" "reassignments.js" "security.js" "payload.js",
 };
 
 pub(crate) struct Sessions {
     pub(crate) token: String,
+    /// The token is `admin.token`.
+    is_configured: bool,
     /// Why the token is not in its file, once that was tried.
     written: OnceLock<Option<String>>,
     /// Oldest first, by their tokens.
@@ -70,14 +76,20 @@ fn new_token() -> String {
 }
 
 impl Sessions {
-    pub(crate) fn new() -> Sessions {
-        Sessions { token: new_token(), written: OnceLock::new(), open: Mutex::default() }
+    pub(crate) fn new(configured: Option<&str>) -> Sessions {
+        Sessions {
+            token: configured.map_or_else(new_token, str::to_owned),
+            is_configured: configured.is_some(),
+            written: OnceLock::new(),
+            open: Mutex::default(),
+        }
     }
 
     fn person(&self, guests: &Guests, request: &Request) -> Option<Person> {
         let is_shown = |token: &str| security::is_same(bearer(request).as_bytes(), token.as_bytes());
         if guests.mechanisms.is_empty() {
-            return Some(Person { user: None, may_change: is_shown(&self.token), settings: guests.settings.clone() });
+            let person = Person { user: None, may_change: is_shown(&self.token), settings: guests.settings.clone() };
+            return (person.may_change || !self.is_configured).then_some(person);
         }
         lock(&self.open)
             .iter()
@@ -196,18 +208,19 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
     let ways = console.node.ways().ok_or_else(|| Failure::new(Exit::Unreachable, "the broker is starting"))?;
     let guests = ways.guests.as_ref().map_err(|why| denied(why))?;
     let (sessions, has_logins) = (&console.sessions, !guests.mechanisms.is_empty());
-    if !(has_logins || request.is_for_localhost() && request.peer.to_canonical().is_loopback()) {
+    let needs_token = sessions.is_configured && !has_logins;
+    if !(has_logins || needs_token || request.is_for_localhost() && request.peer.to_canonical().is_loopback()) {
         return Err(denied("without authentication the console is served as localhost or 127.0.0.1 only"));
     }
     let person = sessions.person(guests, request);
     match (request.is_reading(), name) {
         (true, "api/session") => {
             return Ok(document(json!({
-                "version": env!("CARGO_PKG_VERSION"), "node": ways.node_id, "has_logins": has_logins,
+                "version": env!("CARGO_PKG_VERSION"), "node": ways.node_id, "has_logins": has_logins, "needs_token": needs_token,
                 "user": person.as_ref().and_then(|it| it.user.as_ref()), "may_change": person.as_ref().is_some_and(|it| it.may_change),
             })));
         }
-        (true, "api/token-file") if !has_logins => return Ok(document(sessions.token_file(&ways))),
+        (true, "api/token-file") if !has_logins && !needs_token => return Ok(document(sessions.token_file(&ways))),
         (false, "api/login") => return sessions.log_in(guests, request).map(document),
         (false, "api/logout") => {
             lock(&sessions.open).retain(|(token, ..)| !security::is_same(token.as_bytes(), bearer(request).as_bytes()));
@@ -218,6 +231,8 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
     let Some(person) = person.filter(|it| it.may_change || request.is_reading()) else {
         let why = if has_logins {
             "log in first".to_owned()
+        } else if needs_token {
+            "this console needs the token that is set as admin.token".to_owned()
         } else {
             format!("a change needs the token in {}", sessions.token_file(&ways)["path"])
         };

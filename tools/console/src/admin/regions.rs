@@ -1,5 +1,5 @@
 //! The response for the Regions page. Brokers forward the status request to the active controller, so every node of either region
-//! serves it. `page/regions.js` declares the same types.
+//! serves it. `page/types.d.ts` declares the same types.
 
 use super::Person;
 use client::exit::Exit;

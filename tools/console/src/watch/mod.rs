@@ -45,6 +45,8 @@ pub(crate) struct Group {
     /// OK, WARN or ERR.
     pub(crate) status: Status,
     pub(crate) members: usize,
+    /// How many partitions of each topic its members own.
+    pub(crate) assigned: Vec<(Arc<str>, usize)>,
     /// In the order of topics and partitions.
     pub(crate) rows: Vec<Row>,
 }

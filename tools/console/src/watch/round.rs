@@ -47,6 +47,13 @@ struct Members {
     owners: BTreeMap<Place, Arc<(String, String)>>,
 }
 
+impl Members {
+    fn assigned(&self) -> Vec<(Arc<str>, usize)> {
+        let topics = Vec::from_iter(self.owners.keys().map(|(topic, _)| topic));
+        topics.chunk_by(|a, b| a == b).map(|run| (Arc::clone(run[0]), run.len())).collect()
+    }
+}
+
 impl Watcher {
     pub(super) fn new(judging: Judging) -> Watcher {
         let (commits, windows, logs) = Default::default();
@@ -209,7 +216,7 @@ impl Watcher {
         self.windows.retain(|_, windows| !windows.is_empty());
         let mut groups = BTreeMap::new();
         for (name, windows) in &self.windows {
-            let Members { count, owners } = members.remove(name).unwrap_or_default();
+            let own = members.remove(name).unwrap_or_default();
             let row = |(place, window): (&Place, &Arc<Window>)| {
                 let ends = ends_of(&self.logs, place)?;
                 let (end, last) = (ends.now()?, *window.commits().last()?);
@@ -221,17 +228,17 @@ impl Watcher {
                     tolerance,
                 );
                 let lag_ms = ends.arrival_ms(last.offset).map_or(0, |ms| (now_ms - ms).max(0));
-                let (topic, owner) = (Arc::clone(&place.0), owners.get(place).cloned());
+                let (topic, owner) = (Arc::clone(&place.0), own.owners.get(place).cloned());
                 Some(Row { topic, partition: place.1, window: Arc::clone(window), lag, lag_ms, verdict, owner })
             };
             let rows = Vec::from_iter(windows.iter().filter_map(row));
             let status = rows.iter().map(|row| row.verdict.status).max().unwrap_or(Status::Ok).min(Status::Err);
-            groups.insert(name.clone(), Group { status, members: count, rows });
+            groups.insert(name.clone(), Group { status, members: own.count, assigned: own.assigned(), rows });
         }
         let uncommitted = members.into_iter().filter(|(_, it)| it.count > 0);
-        groups.extend(
-            uncommitted.map(|(name, it)| (name, Group { status: Status::Ok, members: it.count, rows: Vec::new() })),
-        );
+        groups.extend(uncommitted.map(|(name, it)| {
+            (name, Group { status: Status::Ok, members: it.count, assigned: it.assigned(), rows: Vec::new() })
+        }));
         let offsets = |(_, logs): &(Uuid, Vec<(i64, Ends)>)| {
             logs.iter().map(|(start, ends)| Some((*start, ends.now()?))).collect()
         };

@@ -1,0 +1,165 @@
+// The console's HTTP API, as `src/admin` implements it. A client test type-checks real responses against these declarations.
+
+/** Element content. `false`, `null` and `undefined` render as nothing. */
+type Content = Node | string | number | false | null | undefined | Content[];
+/** A string where a double would lose digits. */
+type Int64 = number | string;
+/** Seconds since the Unix epoch, and a value. */
+type Point = [number, number];
+
+/** `stale` says why the response may be out of date. */
+type Read<Route extends keyof Reads> = Reads[Route] & { stale?: string };
+
+/** GET responses by route. */
+interface Reads {
+  session: { node: number; version: string; has_logins: boolean; needs_token: boolean; user: string | null; may_change: boolean };
+  "token-file": { path: string; error: string | null };
+  overview: Overview;
+  cluster: ClusterStatus;
+  regions: RegionStatus;
+  log: { text: string };
+  configs: { schema: string; type: string; name: string; configs: Setting[] };
+  topics: { brokers: number[]; topics: Topic[] };
+  topic: { name: string; partitions: Partition[] };
+  sizes: { topics: TopicSize[] };
+  consumers: { groups: TopicConsumer[] };
+  disks: { dirs: LogDir[]; unavailable: { broker: number; why: string }[] };
+  reassignments: { reassignments: Reassignment[] };
+  groups: { schema: string; groups: ListedGroup[] };
+  group: Group;
+  acls: { has_authorizer: boolean; acls: Acl[] };
+  users: { users: ScramCredential[] };
+}
+
+/** POST bodies and responses by route. */
+interface Writes {
+  login: [{ user: string; password: string }, { token: string }];
+  "create-topic": [{ name: string; partitions: string; "replication-factor": string }, Confirmation];
+  "delete-topic": [{ name: string }, Confirmation];
+  "delete-group": [{ name: string }, Confirmation];
+  configure: [{ kind: string; name: string; setting: string; value: string | null }, Confirmation];
+  produce: [NewRecord, { partition: number; offset: Int64 }];
+  "plan-reset": [Reset, { schema: string; group: string; executed: boolean; offsets: PlannedOffset[] }];
+  reset: [Reset & { offsets: string }, Empty];
+  "create-acl": [Acl, Empty];
+  "delete-acl": [Acl, Empty];
+  "set-user": [{ name: string; mechanism: string; password: string }, Empty];
+  "delete-user": [{ name: string; mechanism: string }, Empty];
+}
+
+type Empty = Record<string, never>;
+interface Confirmation { said: string }
+
+interface Overview {
+  problems: { harm: boolean; text: string }[];
+  /** The page about each problem's subject. */
+  problem_links: string[];
+  brokers: number;
+  topics: number;
+  partitions: number;
+  groups: number | null;
+  shards: { busy: number | null; connections: number; requests: number; memory_bytes: number }[];
+  folders: { path: string; online: boolean; total: number; free: number }[];
+  history: Record<"produced_bytes" | "fetched_bytes" | "produced_records" | "produce_p99_us" | "cpu" | "connections", Point[]>;
+}
+
+interface ClusterStatus {
+  schema: string;
+  cluster_id: string;
+  quorum: { leader: number; epoch: number; high_watermark: number } | null;
+  nodes: ClusterNode[];
+  problems: string[];
+  topic_count: number;
+  partition_count: number;
+  unhealthy_partitions: UnhealthyPartition[];
+}
+
+interface ClusterNode {
+  id: number;
+  address: string | null;
+  rack: string | null;
+  roles: string[];
+  state: string;
+  causes: string[];
+  quorum: string | null;
+  lag: number | null;
+  fetched_ms_ago: number | null;
+  leads: number;
+  replicas: number;
+}
+
+interface TopicPartition { topic: string; partition: number }
+interface Replicas { leader: number | null; replicas: number[]; isr: number[] }
+interface UnhealthyPartition extends TopicPartition, Replicas { state: string; why: string }
+interface Partition extends Replicas { partition: number; start: Int64 | null; end: Int64 | null }
+
+type Placement = [leader: number | null, replicas: number[], isr: number[]];
+interface Topic { name: string; internal: boolean; records: Int64 | null; partitions: Placement[] }
+/** The bytes of each partition's largest replica, and of all replicas together; null if unknown. */
+interface TopicSize { name: string; partitions: (number | null)[]; disk_bytes: number | null }
+interface TopicConsumer { group: string; assigned: number; status: string | null; lag: Int64 | null; lag_ms: number | null }
+
+interface LogDir { broker: number; path: string; online: boolean; total: number | null; free: number | null; replicas: number; bytes: number }
+interface Reassignment extends TopicPartition { replicas: number[]; adding: number[]; removing: number[]; copied_bytes: number; total_bytes: number | null }
+
+interface SettingValue { name: string; source: string; value: string | null }
+interface Setting extends SettingValue { sensitive: boolean; read_only: boolean; synonyms: SettingValue[] }
+
+interface LagStatus {
+  status: string;
+  reason: string;
+  lag: Int64;
+  lag_ms: number | null;
+  members: number;
+  partitions: (TopicPartition & { offset: Int64; status: string; reason: string })[];
+}
+
+interface ListedGroup { group: string; type: string; state: string; verdict: LagStatus | null }
+interface Group extends ListedGroup { assignor: string; coordinator: number; lags: Point[]; offsets: GroupOffset[]; members: Member[] }
+interface GroupOffset extends TopicPartition { offset: Int64 | null; end: Int64 | null; lag: Int64 | null; member: string | null }
+
+interface Member {
+  member: string;
+  instance: string | null;
+  client: string;
+  host: string;
+  epoch: number | null;
+  assigned: TopicPartition[];
+  target: TopicPartition[];
+}
+
+interface Reset { name: string; to: string; topic: string }
+interface PlannedOffset extends TopicPartition { before: Int64 | null; offset: Int64 }
+
+interface Acl { principal: string; host: string; permission: string; operation: string; resource: string; pattern: string; name: string }
+interface ScramCredential { name: string; mechanism: string; iterations: number }
+
+/** `text` if it is UTF-8, otherwise `base64`. `bytes` is the size before truncation. */
+type Payload = { text?: string; base64?: string; bytes: number; cut: boolean } | null;
+interface Message { partition: number; offset: Int64; timestamp: Int64; key: Payload; value: Payload; headers: [string, Payload][] }
+interface NewRecord { topic: string; key: string | null; value: string | null; headers: string[][]; partition: number | null }
+
+/** One line of the `messages` stream. */
+interface SearchEvent {
+  record?: Message;
+  progress?: { scanned: number; total: number; bytes: number };
+  note?: string;
+  error?: string;
+  hints?: string[];
+  end?: true;
+}
+
+interface RegionStatus { role: string; peer: string | null; problems: string[]; followers: Follower[] }
+interface PartitionLag extends TopicPartition { lag_records: number; lag_ms: number; stall: string | null }
+
+interface Follower {
+  cluster_id: string;
+  age_ms: number;
+  partitions: number;
+  lag_records: number;
+  lag_ms: number;
+  offsets_lag_ms: number;
+  lagging: PartitionLag[];
+  notes: string[];
+  extra_topics: string[];
+}

@@ -1,0 +1,131 @@
+//! The routes that rest on DescribeLogDirs: disk use, topic sizes, and the progress of reassignments.
+
+use super::Person;
+use client::admin::log_dirs::{self, LogDir};
+use client::failure::Failure;
+use client::{Client, Cluster, Error, Settings, Topics};
+use protocol::messages::ListPartitionReassignmentsRequest;
+use security::acl::Operation;
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::time::Duration;
+
+/// A broker that takes longer is reported as unavailable, so that it cannot hide the others.
+const TIMEOUT: Duration = Duration::from_secs(2);
+const THREADS_MAX: usize = 8;
+
+/// Each broker's log directories, or why they are unknown.
+struct Survey(Vec<(i32, Result<Vec<LogDir>, Error>)>);
+
+/// By topic and partition: the broker and bytes of each replica that was reported.
+struct Sizes<'a>(HashMap<(&'a str, i32), Vec<(i32, i64)>>);
+
+pub(super) fn disks(person: &Person) -> Result<Value, Failure> {
+    person.needs(Operation::Describe)?;
+    let client = &mut person.connect()?;
+    let survey = Survey::of(person, &client.metadata(Topics::None)?);
+
+    let dirs = survey.dirs().map(|dir| {
+        json!({
+            "broker": dir.broker, "path": dir.path, "online": dir.error.is_none(), "total": dir.total_bytes, "free": dir.usable_bytes,
+            "replicas": dir.replicas.len(), "bytes": dir.replicas.iter().map(|it| it.size_bytes).fold(0, i64::saturating_add),
+        })
+    });
+    let failed = survey.0.iter().filter_map(|(id, result)| Some((*id, result.as_ref().err()?.to_string())));
+    let fenced = client.nodes()?.fenced.into_iter().map(|id| (id, "it is fenced".to_owned()));
+    let unavailable = failed.chain(fenced).map(|(broker, why)| json!({ "broker": broker, "why": why }));
+    Ok(json!({ "dirs": Value::from_iter(dirs), "unavailable": Value::from_iter(unavailable) }))
+}
+
+/// Partition sizes of one topic, or of all that the user may describe. They are null without DESCRIBE on the cluster.
+pub(super) fn sizes(person: &Person, topic: &str) -> Result<Value, Failure> {
+    let named = [topic];
+    let cluster = person.connect()?.metadata(if topic.is_empty() { Topics::All } else { Topics::Named(&named) })?;
+    // Checked first, or every refresh would add a denial to each broker's audit log.
+    let survey = person.needs(Operation::Describe).map_or(Survey(Vec::new()), |()| Survey::of(person, &cluster));
+    let sizes = survey.sizes();
+
+    let topics = cluster.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|it| sizes.largest(&topic.name, it.index));
+        let replicas = topic.partitions.iter().flat_map(|it| sizes.replicas(&topic.name, it.index));
+        let is_complete =
+            topic.partitions.iter().all(|it| sizes.replicas(&topic.name, it.index).len() >= it.replicas.len());
+        let disk_bytes = replicas.map(|(_, bytes)| *bytes).reduce(i64::saturating_add).filter(|_| is_complete);
+        json!({ "name": topic.name, "partitions": Value::from_iter(partitions), "disk_bytes": disk_bytes })
+    });
+    Ok(json!({ "topics": Value::from_iter(topics) }))
+}
+
+pub(super) fn reassignments(person: &Person) -> Result<Value, Failure> {
+    let client = &mut person.connect()?;
+    let request =
+        ListPartitionReassignmentsRequest { timeout_ms: client.settings().request_timeout_ms(), topics: None };
+    let answer = client.any(&request)?;
+    let response = answer.read();
+    Error::check(response.error_code, response.error_message.as_deref(), || "reassignments".to_owned())?;
+    if response.topics.is_empty() {
+        return Ok(json!({ "reassignments": [] }));
+    }
+
+    let survey = Survey::of(person, &client.metadata(Topics::None)?);
+    let sizes = survey.sizes();
+    let moves = response.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&*topic.name, it)));
+    let rows = moves.map(|(topic, it)| {
+        let (index, adding) = (it.partition_index, &it.adding_replicas);
+        let copies = sizes.replicas(topic, index).iter().filter(|(broker, _)| adding.contains(broker));
+        // Without a source, the partial copies would pass for the whole.
+        let has_source = sizes.replicas(topic, index).iter().any(|(broker, _)| !adding.contains(broker));
+        let size = sizes.largest(topic, index).filter(|_| has_source);
+        json!({
+            "topic": topic, "partition": index, "replicas": it.replicas, "adding": adding, "removing": it.removing_replicas,
+            "copied_bytes": copies.map(|(_, bytes)| *bytes).fold(0, i64::saturating_add),
+            "total_bytes": size.map(|bytes| bytes.saturating_mul(adding.len() as i64)),
+        })
+    });
+    Ok(json!({ "reassignments": Value::from_iter(rows) }))
+}
+
+impl Survey {
+    fn of(person: &Person, cluster: &Cluster) -> Survey {
+        let read = |broker: &client::Broker| {
+            let settings = Settings {
+                bootstrap: vec![broker.address.clone()],
+                connect_timeout: TIMEOUT,
+                request_timeout: TIMEOUT,
+                ..person.settings.clone()
+            };
+            (broker.id, Client::connect(settings).and_then(|mut client| log_dirs::read(&mut client, &[broker.id], &[])))
+        };
+
+        let shares = cluster.brokers.chunks(cluster.brokers.len().div_ceil(THREADS_MAX).max(1));
+        std::thread::scope(|scope| {
+            let threads =
+                Vec::from_iter(shares.map(|share| scope.spawn(move || Vec::from_iter(share.iter().map(read)))));
+            Survey(threads.into_iter().flat_map(|thread| thread.join().unwrap_or_default()).collect())
+        })
+    }
+
+    fn dirs(&self) -> impl Iterator<Item = &LogDir> {
+        self.0.iter().flat_map(|(_, result)| result.iter().flatten())
+    }
+
+    fn sizes(&self) -> Sizes<'_> {
+        let mut sizes = Sizes(HashMap::new());
+        for dir in self.dirs() {
+            for replica in dir.replicas.iter().filter(|it| !it.is_future) {
+                sizes.0.entry((&replica.topic, replica.partition)).or_default().push((dir.broker, replica.size_bytes));
+            }
+        }
+        sizes
+    }
+}
+
+impl<'a> Sizes<'a> {
+    fn replicas(&self, topic: &'a str, partition: i32) -> &[(i32, i64)] {
+        self.0.get(&(topic, partition)).map_or(&[], Vec::as_slice)
+    }
+
+    fn largest(&self, topic: &'a str, partition: i32) -> Option<i64> {
+        self.replicas(topic, partition).iter().map(|(_, bytes)| *bytes).max()
+    }
+}

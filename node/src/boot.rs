@@ -4,7 +4,7 @@
 use crate::args::StartArgs;
 use crate::budget::{CleanerShare, ConnectionBudget, ShardBudget};
 use crate::cluster::join;
-use crate::config::{Config, ConfigError, notice};
+use crate::config::{Config, ConfigError, Environment, notice};
 use crate::data_dir::{self, NOT_BY_FIRST};
 use crate::driver::{self, Choice, OpenError};
 use crate::endpoints::{self, Bound, EndpointError};
@@ -180,6 +180,8 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
         tracing::warn!("{warning}");
     }
     let mut settings = settings(shards, &config, &machine, &identity, &choice, &places, &sockets)?;
+    let environment = Environment::of_start(args);
+    Arc::make_mut(&mut settings.broker).security.first_users.extend(environment.first_users(&config));
     // Each transport has its part, so that a flood over one leaves the clients of the others alone.
     settings.limits.budget_bytes /= transports::count(&config) + plugins.len();
     settings.running = dirs.iter().map(|dir| Arc::clone(&dir.running)).collect();
@@ -226,6 +228,8 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
             if let Some((probes, stages)) = shards.observed.take() {
                 observed.attach_with(&config, &settings, probes, shards.supplements.clone(), stages);
             }
+            crate::first_topics::create(&environment.first_topics, observed.own_client())
+                .map_err(system("start a thread"))?;
             if config.is_in_kafkas_place {
                 print(&format!("{}\n", report.in_kafkas_words()));
             }

@@ -14,6 +14,7 @@ pub mod counts;
 pub mod data_dir;
 pub mod driver;
 mod ensemble;
+mod first_topics;
 pub mod first_users;
 pub mod hand_back;
 mod help;

@@ -13,12 +13,13 @@ import needs
 import pytest
 import servers
 import tiers
+from clusters import LONG_TIMEOUTS, Cluster, Node
 from confluent_kafka import Consumer, Producer
 from ours import ours, wait_for
 from playwright.sync_api import expect, sync_playwright
 from secured import issue, jaas
 from test_regions import VALUES, Region
-from watched import Watched, address_in, commit, create, http, produce, series
+from watched import Watched, address_in, check_types, commit, create, http, produce, series
 
 pytestmark = pytest.mark.ours
 expect.set_options(timeout=60_000)
@@ -26,7 +27,8 @@ expect.set_options(timeout=60_000)
 HOSTILE = '<img src=x onerror="window.hacked=1"></td><script>window.hacked=1</script>&#/?%'
 BEGIN_MS = int(time.time()) * 1000 - 600_000
 PAGES = {"": "Overview", "topics": "Topics", "groups": "Groups", "map": "Partitions", "brokers": "Brokers", "cluster": "Cluster", "configs": "Configuration",
-         "regions": "Regions", "log": "Log", "topic?name=orders": "Topic orders", "topic?name=orders&tab=Produce": "Topic orders", "group?name=billing": "Group billing"}
+         "regions": "Regions", "log": "Log", "topic?name=orders": "Topic orders", "topic?name=orders&tab=Produce": "Topic orders", "group?name=billing": "Group billing",
+         "topic?name=orders&tab=Consumers": "Topic orders", "broker?name=1": "Broker 1", "security": "Security"}
 
 
 @pytest.fixture(scope="module")
@@ -90,6 +92,16 @@ class Console:
             return self.says("Healthy")
         expect(self.main.locator(".verdict h2")).to_be_visible()
         expect(self.main.locator(".verdict li", has_not_text=f"the disk of {self.broker.folder}")).to_have_count(0)
+        return self
+
+    def refresh(self):
+        """Polls now, as on a return to the tab."""
+        self.page.evaluate("document.dispatchEvent(new Event('visibilitychange'))")
+        return self
+
+    def screenshot(self, name):
+        if folder := os.environ.get("RINGLOG_SCREENSHOTS"):
+            self.page.screenshot(path=f"{folder}/{name}.png")
         return self
 
     def column(self, table, number):
@@ -327,7 +339,10 @@ def test_a_group_with_members_is_not_reset(console):
         consumer.subscribe(["topic-4"])
         wait_for(lambda: consumer.poll(0.1) or consumer.assignment())
         expect(console.open("group?name=busy", token=True).column("Members", 1)).to_have_text([HOSTILE])
-        console.press("Preview the reset").says("stop its consumers first")
+        expect(console.column("Members", 5)).to_have_text(["topic-4: 0, 1"])
+        expect(console.column("Offsets", 8)).to_have_text([f"{HOSTILE} at 127.0.0.1"] * 2)
+        console.press("Preview the reset").says("stop its consumers first").open("topic?name=topic-4&tab=Consumers")
+        expect(console.column("Consumers", 1)).to_have_text(["busy"]), expect(console.column("Consumers", 3)).to_have_text(["2"])
     finally:
         consumer.close()
         ours("groups", "delete", "busy", "-b", console.broker.address, code=None)
@@ -358,6 +373,7 @@ def test_no_topic_and_very_many(console, request):
         console.open("topics", broker).says("There is no topic yet").open("groups").says("There is no group yet").open("").is_healthy()
         create(broker.address, [f"t{n:05}" for n in range(count)])
         expect(console.open("topics").says(f"{count:,} topics").column("Topics", 1)).to_have_count(200)
+        expect(console.press("Topic").press("Topic").column("Topics", 1).first).to_have_text(f"t{count - 1:05}")
         expect(console.press("Show more").column("Topics", 1)).to_have_count(600)
         expect(console.set(Search=f"t{count - 1:05}").column("Topics", 1)).to_have_count(1)
         broker.kill()
@@ -396,6 +412,12 @@ def test_with_logins_a_person_has_the_rights_of_their_user(console, tmp_path):
                 far.request("GET", "/api/topics", headers={"authorization": f"Bearer {token}"})
                 assert far.getresponse().status == status
         bob = {"context": trust, "authorization": f"Bearer {token}"}
+        assert [http(f"{broker.console}/api/{it}", **bob).status for it in ("acls", "users", "disks", "reassignments", "consumers?name=closed")] == [403] * 5
+        assert json.loads(http(f"{broker.console}/api/sizes", **bob).text) == {"topics": [{"name": "open", "partitions": [None], "disk_bytes": None}]}
+        carol = {"name": "carol", "mechanism": "SCRAM-SHA-512", "password": "s3cret, [c]"}
+        for bearer, status in [(token, 403), (console.page.evaluate("sessionStorage.token"), 200)]:
+            assert http(f"{broker.console}/api/set-user", "POST", carol, trust, authorization=f"Bearer {bearer}").status == status
+        assert http(f"{broker.console}/api/login", "POST", {"user": "carol", "password": carol["password"]}, trust).status == 200
         assert "permission on the cluster" in http(f"{broker.console}/v3/admin/loglevel", "POST", {"level": "debug"}, **bob).text
         with contextlib.closing(HTTPSConnection(broker.console[8:], context=trust, timeout=30)) as tail:
             tail.request("GET", "/api/messages?topic=open&from=live", headers={"authorization": bob["authorization"]})
@@ -403,3 +425,93 @@ def test_with_logins_a_person_has_the_rights_of_their_user(console, tmp_path):
             http(f"{broker.console}/api/logout", "POST", {}, **bob)
             assert b"the session has expired" in lines.read()
         assert "s3cret" not in broker.said() and 'console: bob: POST /api/produce topic="open": refused' in broker.said()
+
+
+def test_a_problem_links_to_its_subject(console):
+    console.open("").page.get_by_role("link", name="lagging consumer groups").click()
+    expect(console.column("Groups", 1)).to_contain_text(["billing"])
+    expect(console.page.get_by_label("Search groups")).to_have_value("is:lagging")
+
+
+def test_topics_sort_by_size_and_by_the_keyboard(console):
+    size = sum(series(console.broker.scrape("jmx"), "kafka_log_log_size", topic="orders"))
+    console.open("topics").set(Search="r").press("Size")
+    expect(console.column("Topics", 6)).to_have_text([re.compile(rf"^({size // 1000:.0f}|{size // 1000 + 1:.0f})(\.\d)? kB")])
+    expect(console.set(Search="").press("Size").column("Topics", 6).first).to_have_text("0 B")
+    console.page.keyboard.press("ArrowLeft"), console.page.keyboard.press("Enter")
+    expect(console.column("Topics", 1).first).to_have_text("orders")
+    expect(console.main.locator("th[aria-sort=descending]")).to_have_text("Messages")
+
+
+def test_binary_records_are_shown_as_hex(console):
+    produce(console.broker.address, "topic-7", [{"key": (42).to_bytes(8, "big"), "value": "héllo"}])
+    expect(console.open("topic?name=topic-7").column("Messages", 4)).to_have_text(["hex 00 00 00 00 00 00 00 2a"])
+    console.says("héllo").main.locator("summary").click()
+    console.set(Show_as="Hex").says("0000 68 c3 a9 6c 6c 6f |h..llo|").screenshot("hex")
+
+
+def test_a_page_that_cannot_refresh_is_not_green(console):
+    states = console.open("topics").set(Search="orders").column("Topics", 2)
+    expect(states).to_have_text(["OK"])
+    console.page.route("**/api/topics?*", lambda route: route.abort())
+    try:
+        console.refresh().says("The data shown may be stale")
+        expect(states).to_have_text(["unknown"])
+    finally:
+        console.page.unroute("**/api/topics?*")
+    console.refresh()
+    expect(states).to_have_text(["OK"])
+
+
+def test_with_the_configured_token_acls_and_users_are_managed(console):
+    token = "s3cret+of/the%console=="
+    with Watched({"admin.token": token, "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}) as broker:
+        for route in ("api/topics", "api/messages?topic=a", "api/token-file", "metrics"):
+            assert [http(f"{broker.console}/{route}", authorization=it).status for it in ("", f"Bearer {token[:-1]}")] == [401, 401]
+        assert http(f"{broker.console}/api/topics", host="console.example", authorization=f"Bearer {token}").status == 200
+
+        console.open("security", broker).set(Token="wröng€").press("Log in").says("That is not the token").set(Token=token).press("Log in")
+        console.press("Create an ACL").set(Principal="bob", Name="shop.", Pattern="PREFIXED", Operation="WRITE", Host="laptop").press("Create").says("expected an IP address")
+        console.set(Host="*").screenshot("acl-dialog").press("Create").says("1 ACL").page.get_by_role("link", name="Users").click()
+        console.press("Create or update a user").set(Name="bob", Password="s3cret, [b]").press("Save").says("1 credential")
+        assert b"'bob' are SCRAM-SHA-512=iterations=4096" in ours("kafka-configs", "--describe", "--user", "bob", "--bootstrap-server", broker.address).out
+        assert b"principal=User:bob, host=*, operation=WRITE" in ours("kafka-acls", "--list", "--bootstrap-server", broker.address).out
+
+        console.press("Delete bob (SCRAM-SHA-512)").press("Delete").says("0 credentials").page.get_by_role("link", name="ACLs").click()
+        console.says("shop.").screenshot("acls").press("Delete ALLOW User:bob WRITE on PREFIXED TOPIC shop. from *").press("Delete").says("0 ACLs")
+        console.press("Log out").says("admin.token")
+        assert "s3cret" not in broker.said() and 'POST /api/create-acl name="shop." principal="User:bob"' in broker.said()
+
+
+@pytest.mark.full
+def test_a_cluster_shows_its_disks_and_reassignments_and_is_not_green_without_a_quorum(console, tmp_path):
+    nodes = [Node(tmp_path, number) for number in (1, 2, 3)]
+    with Cluster(nodes, LONG_TIMEOUTS | {"replica.fetch.max.bytes": 100_000}).start() as cluster:
+        first = types.SimpleNamespace(console=address_in(nodes[0].said(), "console"))
+        cluster.create("orders", 3), cluster.create("moving", 1, -1, replica_assignment=[[1, 2]])
+        assert cluster.write("moving", [bytes(100_000)] * 200, **{"batch.num.messages": 1}) == []
+        expect(console.open("brokers", first).column("Log directories", 2)).to_have_text([str(it.data) for it in nodes])
+        console.screenshot("cluster-brokers").open("topics")
+        expect(console.column("Topics", 6)).to_have_text(["20 MB", "0 B"]), expect(console.column("Topics", 7)).to_have_text(["40 MB", "0 B"])
+
+        (plan := tmp_path / "plan.json").write_text(json.dumps({"version": 1, "partitions": [{"topic": "moving", "partition": 0, "replicas": [1, 3]}]}))
+        reassign = ["kafka-reassign-partitions", "--bootstrap-server", nodes[0].address, "--reassignment-json-file", plan, "--execute", "--additional", "--throttle"]
+        ours(*reassign, 50_000)
+        console.open("reassignments").says("left to copy, about").screenshot("cluster-reassignments")
+        for column, text in [(1, "moving"), (3, "1, 2"), (4, "1, 3"), (6, "20 MB")]:
+            expect(console.column("Reassignments", column)).to_have_text([text])
+        check_types(first.console, ["reassignments", "disks", "cluster"], tmp_path)
+        ours(*reassign, 10**9), console.says("No partition is being reassigned")
+
+        nodes[1].kill()
+        console.open("").says("broker 2 is down").screenshot("cluster-degraded").page.get_by_role("link", name="under-replicated partitions").click()
+        expect(console.column("Unhealthy partitions", 1)).to_have_text(["orders"] * 3)
+        console.open("").page.get_by_role("link", name="broker 2 is down").click()
+        console.says("node 2 is down").says("No data from broker 2").screenshot("cluster-broker-down")
+        check_types(first.console, ["overview", "disks", "cluster"], tmp_path)
+
+        expect(console.open("topics").column("Topics", 2)).to_have_text(["OK", "under-replicated"])
+        expect(console.column("Topics", 7)).to_have_text(["40 MB", "–"])
+        nodes[2].kill()
+        expect(console.says("no contact with an active controller").column("Topics", 2)).to_have_text([re.compile("unknown|under-replicated"), "under-replicated"])
+        expect(console.screenshot("cluster-no-quorum").open("").says("Clients are affected").main.locator(".counts b").first).to_have_text("?")

@@ -1,15 +1,20 @@
 """The console's admin routes without a browser. Scripts rely on their status codes and JSON, which the page does not check."""
+import contextlib
 import json
+import re
 
 import pytest
-from watched import Watched, commit, create, http, produce
+from confluent_kafka import Consumer
+from ours import wait_for
+from watched import PAGE, Watched, check_types, commit, create, http, produce
 
 pytestmark = pytest.mark.ours
+ACL = {"principal": "User:bob", "host": "*", "permission": "ALLOW", "operation": "READ", "resource": "TOPIC", "pattern": "LITERAL", "name": "orders"}
 
 
 @pytest.fixture(scope="module")
 def broker():
-    with Watched() as broker:
+    with Watched({"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}) as broker:
         create(broker.address, ["orders"])
         produce(broker.address, "orders", ["a", "b", "c"])
         commit(broker.address, "billing", "orders", {0: 1})
@@ -45,8 +50,30 @@ def test_changes_are_confirmed(broker):
     ("configure", {"kind": "broker", "name": "default", "setting": "nope", "value": "1"}, 404, "no setting `nope`"),
     ("configs?kind=user&name=a", None, 400, "invalid value 'user'"),
     ("configs?kind=broker&name=a", None, 400, "not a valid broker id"),
+    ("consumers?name=none", None, 404, "UNKNOWN_TOPIC"),
+    ("delete-acl", ACL | {"operation": "ANY"}, 400, "not a valid operation"),
+    ("delete-acl", ACL | {"pattern": "MATCH"}, 400, "not a valid pattern"),
+    ("delete-acl", ACL | {"name": "none"}, 404, "no such ACL"),
+    ("create-acl", ACL | {"principal": ""}, 400, "principal is required"),
+    ("set-user", {"name": "a", "mechanism": "PLAIN", "password": "b"}, 400, "expected SCRAM-SHA-256"),
+    ("set-user", {"name": "a", "mechanism": "SCRAM-SHA-256"}, 400, "password is required"),
     ("group?name=biling", None, 404, "did you mean `billing`?"),
 ])
 def test_bad_input_is_explained(broker, route, body, status, text):
     got, document = call(broker, route, body)
     assert got == status and text in str(document), document
+
+
+def test_responses_have_the_types_that_the_page_declares(broker, tmp_path):
+    assert call(broker, "create-acl", ACL) == call(broker, "set-user", {"name": "bob", "mechanism": "SCRAM-SHA-256", "password": "b"}) == (200, {})
+    consumer = Consumer({"bootstrap.servers": broker.address, "group.id": "billing", "enable.auto.commit": False})
+    with contextlib.closing(consumer):
+        consumer.subscribe(["orders"])
+        wait_for(lambda: consumer.poll(0.1))
+        wait_for(lambda: [(it["assigned"], it["lag"]) for it in call(broker, "consumers?name=orders")[1].get("groups", []) if it["group"] == "billing"] == [(1, 2)])
+        routes = ["session", "token-file", "overview", "cluster", "regions", "log", "configs?kind=topic&name=orders", "topics", "topic?name=orders", "sizes",
+                  "consumers?name=orders", "disks", "reassignments", "groups", "group?name=billing", "acls", "users", "messages?topic=orders"]
+        check_types(broker.console, routes, tmp_path)
+
+    for file in [*PAGE.glob("*.js"), PAGE / "types.d.ts"]:
+        assert not re.search(r"(?:[{<:,|]|=>|\.\.\.) ?any(?:[\[\]}>,;)]|$)", file.read_text(), re.MULTILINE), file

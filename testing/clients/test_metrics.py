@@ -42,6 +42,9 @@ BORROWED = [
         "controller_kafkacontroller_offlinepartitionscount", "controller_kafkacontroller_activecontrollercount", "log_log_size",
         "controller_controllerstats_uncleanleaderelections_total", "cluster_partition_underminisr", "cluster_partition_atminisr",
         "server_kafkaserver_linux_disk_write_bytes")),
+    *(f"sum(rate(kafka_server_replicamanager_isr{it}_total[5s]))" for it in ("shrinks", "expands")),
+    *(f'max(kafka_network_requestmetrics_totaltimems{{request="{it}", quantile="0.99"}})' for it in ("Produce", "FetchConsumer", "FetchFollower")),
+    "sum by (request) (rate(kafka_network_requestmetrics_requests_total[5s]))",
     'sum(kafka_server_socket_server_metrics_connection_count{listener="PLAINTEXT"}) by (listener) > 0',
 ]
 
@@ -73,6 +76,9 @@ def test_counts_are_those_of_what_was_done(watched):
     assert [grown(f"kafka_server_brokertopicmetrics_{it}_total", topic="counted") for it in ("messagesin", "totalproducerequests", "bytesin", "bytesout")] == [3, 3, size, size]
     assert grown("ringlog_disk_written_bytes_total") + grown("ringlog_journal_written_bytes_total") >= size > 0
     assert grown("ringlog_request_duration_seconds_sum", api="Produce") > 0
+    produces, consumers, followers = (grown("kafka_network_requestmetrics_totaltimems_count", request=it) for it in ("Produce", "FetchConsumer", "FetchFollower"))
+    assert (produces, followers) == (3, 0) and consumers > 0
+    assert series(text, "kafka_network_requestmetrics_totaltimems", request="Produce", quantile="0.50")[0] > 0
     assert series(text, "ringlog_unhealthy_replicas") == series(text, "ringlog_ailing_replicas") == [0]
     assert series(text, "kafka_consumergroup_lag", consumergroup="billing") == series(text, "ringlog_group_lag_records", group="billing") == [6]
     wait_for(lambda: series(watched.scrape("groups"), "ringlog_group_lag_seconds", group="billing")[0] >= 1)
@@ -347,6 +353,32 @@ def test_every_node_of_a_cluster_knows_all_lag_and_sees_a_death(tmp_path):
         assert "without a leader are left out: 1" in searched and '"end":true' in searched
         nodes[1].kill(), urls.pop()
         wait_for(lambda: each("ringlog_controller_known") == [[0]], seconds=60)
+
+
+def test_isr_changes_are_counted_and_a_node_that_catches_up_is_not_in_sync(tmp_path):
+    def value(name, **labels):
+        return series(http(f"{address_in(leader.said(), 'metrics')}/metrics?families=jmx").text, f"kafka_{name}", **labels)[0]
+
+    def changes():
+        return [value(f"server_replicamanager_isr{it}_total") for it in ("shrinks", "expands")]
+
+    def probes():
+        return [http(f"{address_in(follower.said(), 'metrics')}/{it}").status for it in ("readyz", "readyz/in-sync")]
+
+    leader, follower = Node(tmp_path, 1), Node(tmp_path, 2, "broker")
+    with Cluster([leader, follower], LONG_TIMEOUTS | {"min.insync.replicas": 1, "replica.fetch.max.bytes": 10_000}).start() as cluster:
+        cluster.create("t", 2, -1, replica_assignment=[[1, 2]] * 2, config={"leader.replication.throttled.replicas": "*"})
+        assert cluster.write("t", [b"v"]) == [] and changes() == [0, 0] and probes() == [200, 200]
+        assert value("network_requestmetrics_requests_total", request="FetchFollower") > value("network_requestmetrics_requests_total", request="FetchConsumer") == 0
+
+        follower.kill(), wait_for(lambda: changes() == [2, 0])
+        ours("configs", "set", "broker", 1, "leader.replication.throttled.rate=100", "-b", leader.address)
+        assert cluster.write("t", [bytes(10_000)] * 100, **{"batch.num.messages": 1}) == []
+        follower.start().ready()
+        assert probes() == [200, 503]
+
+        ours("configs", "unset", "topic", "t", "leader.replication.throttled.replicas", "-b", leader.address)
+        wait_for(lambda: changes() == [2, 2] and probes() == [200, 200])
 
 
 def test_a_node_that_waits_for_its_cluster_lives_and_is_not_ready(tmp_path):

@@ -4,14 +4,17 @@ import contextlib
 import json
 import re
 import struct
+import subprocess
 import urllib.error
 import urllib.request
 
+import needs
 import raw
 import servers
 from confluent_kafka import Producer
 from ours import wait_for
 
+PAGE = servers.ROOT / "tools" / "console" / "page"
 Answer = collections.namedtuple("Answer", "status text headers")
 
 
@@ -37,6 +40,19 @@ def wait_until_named(said, label, cause):
     wait_for(lambda: f'ringlog_node_sick{{cause="{label}"}} 1' in http(f"{metrics}/metrics").text, seconds=60)
     wait_for(lambda: cause in http(f"{metrics}/readyz").text)
     wait_for(lambda: f"this node: {cause}" in http(f"{console}/api/overview").text)
+
+
+def check_types(console, routes, folder):
+    """Compiles the routes' responses against the page's declarations. A missing, extra or mistyped field fails."""
+    def statements(route):
+        name = route.split("?")[0]
+        kind = "SearchEvent" if name == "messages" else f'Read<"{name}">'
+        return "".join(f"({line}) satisfies {kind};\n" for line in http(f"{console}/api/{route}").text.splitlines())
+
+    (folder / "responses.ts").write_text("".join(map(statements, routes)))
+    line = [needs.installed("npm/node_modules") / ".bin/tsc", "--noEmit", "--strict", "--skipDefaultLibCheck", PAGE / "types.d.ts", "responses.ts"]
+    checked = subprocess.run(line, cwd=folder, capture_output=True, text=True, check=False)
+    assert checked.returncode == 0, checked.stdout
 
 
 def series(text, name, **labels):

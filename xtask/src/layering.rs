@@ -34,6 +34,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "protocol",
             "security",
+            "client",
             "cli",
             "engine",
             "broker",

@@ -1,7 +1,8 @@
-//! `metrics.listener`, `admin.listener` and the `burrow.*` keys.
+//! `metrics.listener`, `admin.listener`, `admin.token` and the `burrow.*` keys.
 
+use super::listeners::Listener;
 use super::protection::{Certified, Security};
-use super::{ConfigError, Gathered};
+use super::{ConfigError, Environment, Gathered, Notice};
 use crate::listen;
 use broker::config::Values;
 use broker::config::broker as table;
@@ -11,10 +12,13 @@ use security::listener::Certificates;
 use security::sasl::Mechanism;
 use security::tls::Stores;
 use security::tls::config::Acceptor;
-use security::{Keys, Protocol, Secret, SettingError};
+use security::{Keys, ListenerSecurity, Protocol, Secret, SettingError};
 use std::net::SocketAddr;
 
 const ADMIN: &str = "admin.listener";
+pub(crate) const TOKEN: &str = "admin.token";
+/// Wrong tokens are not throttled, so a token must be too long to guess.
+const TOKEN_LENGTH_MIN: usize = 16;
 const CLUSTERS: &str = "burrow.clusters";
 const WEBHOOK: &str = "burrow.webhook.url";
 /// What their `listener.name.NAME.ssl.…` keys are called by.
@@ -49,21 +53,34 @@ pub(super) fn has_tls(from: &Gathered) -> bool {
     ["metrics.listener", ADMIN].iter().any(|key| from.value(key).is_some_and(|it| it.trim().starts_with("https://")))
 }
 
-pub(super) fn plan(from: &Gathered, security: &mut Security) -> Result<Plan, ConfigError> {
-    let (metrics, admin) =
+pub(super) fn plan(
+    from: &Gathered,
+    listeners: &[Listener],
+    environment: &Environment,
+    security: &mut Security,
+    notices: &mut Vec<Notice>,
+) -> Result<Plan, ConfigError> {
+    let (mut metrics, mut admin) =
         (port(from, "metrics.listener", NAMES[0], security)?, port(from, ADMIN, NAMES[1], security)?);
-    if let Some(open) = admin.as_ref().filter(|it| !it.bind.ip().is_loopback()) {
-        if !security.listeners.values().flat_map(|it| &it.offers).any(|it| it.mechanism() != Mechanism::Bearer) {
-            let why = "any client that can connect could read every record. Leave it on 127.0.0.1 and use `ssh -L`, \
-                       or give a listener SCRAM or PLAIN, whose users then log in";
-            return Err(from.refused(ADMIN, why));
-        } else if open.tls.is_none() {
-            return Err(from.refused(
-                ADMIN,
-                "passwords would cross the network in the clear; write https:// before it, and configure a keystore",
-            ));
+    let has_token = has_token(from, listeners, security, notices)?;
+
+    // Neither a probe nor a published port reaches a container's loopback.
+    if environment.is_container() {
+        for port in metrics.iter_mut().chain(admin.iter_mut().filter(|_| has_token)).filter(|it| it.is_default) {
+            port.bind = listen::everywhere(port.bind.port());
         }
     }
+
+    match admin.as_ref().filter(|it| !it.bind.ip().is_loopback()) {
+        Some(open) if !has_token => check_remote_logins(from, open, security)?,
+        Some(Port { tls: None, .. }) => {
+            let text = "the console has no TLS, so the token is exposed to eavesdropping; outside a trusted network, \
+                        set admin.listener=https://HOST:PORT";
+            notices.push(from.warning(TOKEN, text.to_owned()));
+        }
+        _ => {}
+    }
+
     let text = |key: &str| from.value(key).map(|it| it.trim().to_owned()).filter(|it| !it.is_empty());
     let cluster_name = text("burrow.cluster.name").unwrap_or_else(|| table::default("burrow.cluster.name"));
     let mut others: Vec<(String, Settings)> = Vec::new();
@@ -96,6 +113,47 @@ pub(super) fn plan(from: &Gathered, security: &mut Security) -> Result<Plan, Con
         admin,
         settings: ::console::Settings { cluster_name, others, judging, webhook: text(WEBHOOK).map(Secret) },
     })
+}
+
+/// Whether `admin.token` protects the console.
+fn has_token(
+    from: &Gathered,
+    listeners: &[Listener],
+    security: &Security,
+    notices: &mut Vec<Notice>,
+) -> Result<bool, ConfigError> {
+    let Some(token) = from.value(TOKEN).map(str::trim).filter(|it| !it.is_empty()) else { return Ok(false) };
+    if token.contains("${") {
+        return Err(from.unfit(TOKEN, "it has a placeholder that no provider in config.providers resolves"));
+    } else if token.len() < TOKEN_LENGTH_MIN || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        let expected =
+            format!("at least {TOKEN_LENGTH_MIN} ASCII characters without spaces, as from `openssl rand -hex 16`");
+        return Err(from.unexpected(TOKEN, expected));
+    }
+
+    let mut served = listeners.iter().filter_map(|it| security.listeners.get(&it.name));
+    let has_logins =
+        from.transports.tcp && served.any(|it| takes_passwords(it) && it.certificates != Certificates::Required);
+    if has_logins {
+        notices.push(from.warning(TOKEN, "no effect: the console's users log in with SCRAM or PLAIN".to_owned()));
+    }
+    Ok(!has_logins)
+}
+
+fn takes_passwords(listener: &ListenerSecurity) -> bool {
+    listener.offers.iter().any(|it| it.mechanism() != Mechanism::Bearer)
+}
+
+fn check_remote_logins(from: &Gathered, admin: &Port, security: &Security) -> Result<(), ConfigError> {
+    let why = if !security.listeners.values().any(|it| takes_passwords(it)) {
+        "any client that can connect could read every record. Set admin.token, or leave it on 127.0.0.1 and use \
+         `ssh -L`, or give a listener SCRAM or PLAIN, whose users then log in"
+    } else if admin.tls.is_none() {
+        "passwords would cross the network in the clear; write https:// before it, and configure a keystore"
+    } else {
+        return Ok(());
+    };
+    Err(from.refused(ADMIN, why))
 }
 
 fn port(from: &Gathered, key: &'static str, name: &str, security: &mut Security) -> Result<Option<Port>, ConfigError> {

@@ -5,8 +5,11 @@
 //! In the container image, variables override a file, as in `apache/kafka`. Elsewhere a file counts alone, as for Kafka's scripts, and
 //! one notice names the variables that were set.
 
+use super::bitnami::{self, Bitnami};
 use super::protection::Security;
-use super::{Gathered, Level, Notice, Place, WITHOUT_A_FILE, listeners, shown};
+use super::{Config, Gathered, Level, Notice, Place, WITHOUT_A_FILE, listeners, shown};
+use crate::args::StartArgs;
+use crate::{first_topics, first_users};
 use broker::config::Values;
 use broker::config::broker::{self as table, Standing};
 use protocol::Uuid;
@@ -62,6 +65,8 @@ const CLUSTER_ID: [&str; 3] = ["KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID", "CL
 const OF_TOOLS: &[&str] = &[
     "KAFKA_BASE_DIR",
     "KAFKA_BOOTSTRAP_SERVERS",
+    "KAFKA_CLIENT_LISTENER_NAME",
+    "KAFKA_CLIENT_SASL_MECHANISM",
     "KAFKA_CONF_DIR",
     "KAFKA_CONF_FILE",
     "KAFKA_DAEMON_GROUP",
@@ -84,7 +89,6 @@ const OF_TOOLS: &[&str] = &[
     "KAFKA_LOG4J_OPTS",
     "KAFKA_LOG4J_ROOT_LOGLEVEL",
     "KAFKA_MODE",
-    "KAFKA_MOUNTED_CONF_DIR",
     "KAFKA_OPTS",
     "KAFKA_SKIP_KRAFT_STORAGE_INIT",
     "KAFKA_TOOLS_LOG4J_LOGLEVEL",
@@ -121,6 +125,9 @@ pub struct Environment {
     is_container: bool,
     /// The entries of [`WITHOUT_EFFECT`] that are set.
     unread: Vec<(&'static str, &'static str)>,
+    pub(super) bitnami: Bitnami,
+    /// The entries of `KAFKA_CREATE_TOPICS`.
+    pub(crate) first_topics: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,10 +146,19 @@ impl Environment {
         Self::new(std::env::vars_os().filter_map(text))
     }
 
+    /// The process's own if it counts for this start, and otherwise an empty one.
+    pub(crate) fn of_start(args: &StartArgs) -> Self {
+        Some(Self::of_process()).filter(|it| args.properties.is_none() || it.is_container).unwrap_or_default()
+    }
+
     /// Takes what is meant for a broker out of `variables`. An empty one is an empty value, as in `apache/kafka`.
     pub fn new(variables: impl IntoIterator<Item = (String, String)>) -> Self {
         // The images write them to a properties file, whose values are trimmed.
-        let mut set = Vec::from_iter(variables.into_iter().map(|(name, value)| (name, value.trim().to_owned())));
+        let mut variables = variables.into_iter().map(|(name, value)| (name, value.trim().to_owned())).collect_map();
+        let bitnami = Bitnami::extract(&mut variables);
+        let first_topics = first_topics::extract(&mut variables);
+
+        let mut set = Vec::from_iter(variables);
         // Compose files make empty variables of what is missing elsewhere, so another spelling with a value wins.
         set.sort_by_key(|(name, value)| (!value.is_empty(), strength(name), name.clone()));
         let named = |id: &'static str| {
@@ -165,15 +181,21 @@ impl Environment {
         // They come first, so that a variable that names the setting itself overrides them.
         let mut settings = Vec::new();
         for (name, value) in set.iter().filter(|(_, value)| !value.is_empty()) {
-            let keys = bitnami_tls_keys(name).into_iter();
+            let keys = bitnami::tls_keys(name).into_iter();
             settings.extend(keys.map(|key| Variable { name: name.clone(), key, value: value.clone() }));
         }
-        settings.extend(set.into_iter().filter(|(name, _)| bitnami_tls_keys(name).is_empty()).filter_map(setting));
-        Self { settings, cluster_id, system_properties, is_container, unread }
+        settings.extend(set.into_iter().filter(|(name, _)| bitnami::tls_keys(name).is_empty()).filter_map(setting));
+        Self { settings, cluster_id, system_properties, is_container, unread, bitnami, first_topics }
     }
 
-    /// Whether the variables count although a file is named.
-    pub(super) fn overrides_file(&self) -> bool {
+    /// The SCRAM users to create in a cluster that has none.
+    pub(crate) fn first_users(&self, config: &Config) -> Vec<first_users::User> {
+        let has_sasl = config.security.listeners.values().any(|it| it.protocol.has_sasl());
+        if has_sasl { self.bitnami.scram_users(&config.statics) } else { Vec::new() }
+    }
+
+    /// In the container image, the variables count although a file is named.
+    pub(super) fn is_container(&self) -> bool {
         self.is_container
     }
 
@@ -297,25 +319,6 @@ fn key(name: &str) -> Option<String> {
         rest = &rest[written..];
     }
     (!key.is_empty()).then_some(key)
-}
-
-/// The settings that Bitnami's image derives from one of its own TLS variables; none for any other variable.
-fn bitnami_tls_keys(name: &str) -> Vec<String> {
-    let keys: &[&str] = match name {
-        "KAFKA_TLS_CLIENT_AUTH" => &["ssl.client.auth"],
-        "KAFKA_TLS_TYPE" => &["ssl.keystore.type", "ssl.truststore.type"],
-        "KAFKA_TLS_TRUSTSTORE_FILE" => &["ssl.truststore.location"],
-        "KAFKA_CERTIFICATE_PASSWORD" => &["ssl.key.password", "ssl.keystore.password", "ssl.truststore.password"],
-        // The image reads the value from a file. There is no such key, so a node with TLS refuses to start.
-        "KAFKA_TLS_CLIENT_AUTH_FILE" => &["ssl.client.auth.file"],
-        _ => {
-            let listener = name.strip_prefix("KAFKA_TLS_").and_then(|rest| rest.strip_suffix("_CLIENT_AUTH"));
-            return Vec::from_iter(
-                listener.map(|it| format!("listener.name.{}.ssl.client.auth", it.to_ascii_lowercase())),
-            );
-        }
-    };
-    keys.iter().map(|key| (*key).to_owned()).collect()
 }
 
 /// How `key` is written beside a variable that is there.

@@ -127,13 +127,7 @@ fn compose_files_start_what_they_mean() {
             &["PLAINTEXT [::]:9092 as kafka:9092", "EXTERNAL [::]:9094 as localhost:9094"],
             &["KAFKA_CFG_LISTENERS=PLAINTEXT://127.0.0.1:9092 closes it"],
         ),
-        (
-            WURSTMEISTER,
-            None,
-            None,
-            &["PLAINTEXT [::]:9092 as 192.168.99.100:9092"],
-            &["KAFKA_CREATE_TOPICS: create.topics: unknown and ignored", "all addresses are served"],
-        ),
+        (WURSTMEISTER, None, None, &["PLAINTEXT [::]:9092 as 192.168.99.100:9092"], &["all addresses are served"]),
     ] {
         let config = start(image).unwrap_or_else(|error| panic!("{image}: {error}"));
         assert_eq!((config.node_id, config.cluster_id.as_deref()), (node, cluster), "{image}");
@@ -343,4 +337,70 @@ fn whitespace_around_a_value_does_not_void_it() {
     let environment = Environment::new(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
     let config = Config::from_sources(&args(&[]), None, &environment).expect("a start");
     assert_eq!((config.node_id, config.request_bytes_max), (Some(7), 5_000));
+}
+
+#[test]
+fn bitnamis_users_fill_in_what_is_not_configured() {
+    const SASL: &str = "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://127.0.0.1:7\nKAFKA_CLIENT_USERS=a,b@c";
+    let users = |variables: &str| {
+        let variables = format!("{SASL}\nKAFKA_CLIENT_PASSWORDS=x;y\"\\z\n{variables}");
+        let config = start(&variables).expect("a start");
+        let check = &config.security.listeners["SASL_PLAINTEXT"].offers[0].check;
+        let security::sasl::server::Check::Plain(plain) = check else { panic!("{check:?}") };
+        let plain = Vec::from_iter(plain.0.iter().map(|(name, password)| format!("{name}:{password}")));
+        (plain.join(" "), environment(&variables).first_users(&config).len())
+    };
+    assert_eq!(users(""), ("a:x b@c:y\"\\z".to_owned(), 4));
+    let explicit = "KAFKA_CFG_SASL_ENABLED_MECHANISMS=PLAIN\nKAFKA_LISTENER_NAME_SASL__PLAINTEXT_PLAIN_SASL_JAAS_CONFIG=\
+                    org.apache.kafka.common.security.plain.PlainLoginModule required user_d=\"e\";";
+    assert_eq!(users(explicit), ("d:e".to_owned(), 0));
+
+    for (variables, message) in [
+        ("", "there is no default password"),
+        ("KAFKA_CLIENT_PASSWORDS=s3cret", "one for each of the 1"),
+        ("KAFKA_CLIENT_PASSWORDS_FILE=/dev/null", "it is empty"),
+        ("KAFKA_INITIAL_CONTROLLERS=0@a:9093", "ID@HOST:PORT:DIRECTORY"),
+    ] {
+        let error = start(&format!("{SASL}\n{variables}")).expect_err(variables).to_string();
+        assert!(error.contains(message) && !error.contains("s3cret"), "{error}");
+    }
+    assert!(warnings(&start("KAFKA_CLIENT_USERS=a").expect("a start"))[0].contains("no listener uses SASL"));
+}
+
+#[test]
+fn bitnamis_certificate_directory_brings_its_default_of_mtls() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let pem = security::tls::self_signed(&["localhost".to_owned()]).expect("a name");
+    std::fs::create_dir(dir.path().join("certs")).expect("writable");
+    for name in ["certs/kafka.keystore.jks", "certs/kafka.truststore.jks"] {
+        std::fs::write(dir.path().join(name), &pem).expect("writable");
+    }
+
+    let base = format!("KAFKA_CFG_LISTENERS=SSL://127.0.0.1:7\nKAFKA_MOUNTED_CONF_DIR={}", dir.path().display());
+    let authenticates =
+        |more| start(&format!("{base}\n{more}")).expect("a start").security.listeners["SSL"].has_login();
+    assert_eq!(["", "KAFKA_TLS_CLIENT_AUTH=none"].map(authenticates), [true, false]);
+}
+
+#[test]
+fn a_container_opens_its_probes_and_with_a_token_its_console() {
+    const TOKEN: &str = "KAFKA_ADMIN_TOKEN=0123456789abcdef";
+    let open = |config: Result<Config, ConfigError>| {
+        let plan = config.expect("a start").console;
+        [plan.metrics, plan.admin].map(|port| port.expect("enabled").bind.ip().is_unspecified())
+    };
+    assert_eq!(open(start(TOKEN)), [false, false]);
+    assert_eq!(open(in_container("", "KAFKA_ADMIN_TOKEN=")), [true, false]);
+    assert_eq!(open(in_container("", TOKEN)), [true, true]);
+    assert_eq!(open(in_container("metrics.listener=127.0.0.1:1\nadmin.listener=127.0.0.1:2", TOKEN)), [false, false]);
+
+    // A token does not permit passwords without TLS.
+    let sasl = "listeners=SASL_PLAINTEXT://:7\nsasl.enabled.mechanisms=SCRAM-SHA-512";
+    assert_eq!(open(in_container(sasl, TOKEN)), [true, false]);
+    assert!(matches!(in_container(&format!("{sasl}\nadmin.listener=:2"), TOKEN), Err(ConfigError::Refused { .. })));
+
+    for token in ["s3cret", "s3cret with spaces in it", "${file:/run/s3cret:token}"] {
+        let error = start(&format!("KAFKA_ADMIN_TOKEN={token}")).expect_err(token).to_string();
+        assert!(error.contains("admin.token") && !error.contains("s3cret"), "{error}");
+    }
 }

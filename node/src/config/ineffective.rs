@@ -54,6 +54,7 @@ const OF_VALIDATORS: &[&str] =
 /// Prefixes of the keys that only a broker reads. Controllers read the defaults for topics and the bounds of group configurations too.
 const OF_BROKERS: &[&str] = &[
     "admin.listener",
+    "admin.token",
     "broker.rack",
     "fetch.max.bytes",
     "follower.replication.",

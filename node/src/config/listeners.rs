@@ -91,6 +91,14 @@ pub(super) fn are_plaintext(from: &Gathered) -> bool {
     names.all(|name| matches!(protocol(from, name), Ok(Protocol::Plaintext)))
 }
 
+/// The name and protocol of each valid listener, including the controllers'.
+pub(super) fn protocols(from: &Gathered) -> Vec<(String, Protocol)> {
+    let controllers = words(from.value("controller.listener.names").unwrap_or_default());
+    let served = served(from).into_iter().flat_map(|(_, endpoints)| endpoints).map(|endpoint| endpoint.name);
+    let names = served.chain(controllers).collect_set();
+    names.into_iter().filter_map(|name| protocol(from, &name).ok().map(|protocol| (name, protocol))).collect()
+}
+
 /// What the listener of that name speaks. One of the controllers that the map leaves out is plaintext.
 pub(super) fn protocol(from: &Gathered, name: &str) -> Result<Protocol, ConfigError> {
     let is_of_controllers =

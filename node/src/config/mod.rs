@@ -5,6 +5,7 @@
 //! Nothing is printed and nothing is read but the file, the certificates that it names and whose the data folder is:
 //! notices are returned, an error stops the start.
 
+mod bitnami;
 pub(crate) mod cluster;
 pub mod console;
 pub mod environment;
@@ -248,7 +249,7 @@ impl Config {
         let quic = args.transport.contains(&Transport::Quic);
         let transports = Transports { tcp: !quic || args.transport.contains(&Transport::Tcp), quic };
         let mut from = Gathered { transports, ..Gathered::default() };
-        let has_variables = file.is_none() || environment.overrides_file();
+        let has_variables = file.is_none() || environment.is_container();
         match file {
             Some((path, bytes)) if has_variables => {
                 from.add_file(path, bytes, &mut notices)?;
@@ -270,6 +271,9 @@ impl Config {
         if has_variables && !listeners::are_plaintext(&from) {
             providers::of_images(&mut from)?;
         }
+        if has_variables {
+            environment.bitnami.apply(&mut from, environment.jaas_file(), &mut notices)?;
+        }
         from.judge(&mut notices)?;
 
         if from.value("log.cleaner.enable").is_some_and(|word| word.eq_ignore_ascii_case("false")) {
@@ -280,7 +284,7 @@ impl Config {
         let mut data_dirs = folders::data_dirs(&from, &mut notices)?;
         zookeeper::add_membership(&mut from, &data_dirs, &mut notices)?;
         let past = match cluster::past(&from, &data_dirs) {
-            Past::Unused if args.is_member => Past::Member,
+            Past::Unused if args.is_member || bitnami::founds_cluster(&from, &data_dirs) => Past::Member,
             past => past,
         };
         let mut cluster = cluster::plan(&from, past, &mut notices)?;
@@ -295,7 +299,7 @@ impl Config {
         let mut security = protection::plan(&from, cluster.as_ref(), &listeners, environment, &mut notices)?;
         listeners::warn(&from, &listeners, &security, &mut notices);
         notices.extend(environment.bitnami_default(&from, &security).filter(|_| has_variables));
-        let console = console::plan(&from, &mut security)?;
+        let console = console::plan(&from, &listeners, environment, &mut security, &mut notices)?;
         ineffective::Node {
             from: &from,
             cluster: cluster.as_ref(),

@@ -4,6 +4,7 @@
 mod families;
 mod probe;
 mod regions;
+mod requests;
 mod summary;
 mod ways;
 
@@ -18,12 +19,14 @@ use crate::{listen, logging, output, sys};
 use broker::BrokerSettings;
 use broker::api::telemetry::Pushed;
 use console::exposition::Exposition;
-use console::{Console, Health, Listener, Node, Summary, Ways};
+use console::{Console, Health, Listener, Node, Subject, Summary, Ways};
 use probe::{Probes, Readings};
+use security::Secret;
 use std::io::{self, IsTerminal};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
 /// The console's threads give way to shards that share their cores, and still get a tenth.
@@ -36,6 +39,10 @@ pub struct Observed {
     started: SystemTime,
     is_standalone: bool,
     renewal: Option<Arc<Renewal>>,
+    access_token: Option<Secret<String>>,
+    latency_window: Mutex<requests::Window>,
+    /// Never reset, or one lagging partition could take every broker out of a load balancer.
+    has_caught_up: AtomicBool,
     /// Once all shards serve.
     running: OnceLock<Running>,
 }
@@ -61,7 +68,17 @@ pub struct Started {
 /// Listens at once, so that probes are answered while logs are recovered. A port that cannot be had is no reason not to start.
 pub fn start(config: &Config, renewal: Option<Arc<Renewal>>) -> io::Result<Started> {
     let is_standalone = config.cluster.is_none();
-    let observed = Arc::new(Observed { started: SystemTime::now(), is_standalone, renewal, running: OnceLock::new() });
+    let access_token =
+        config.statics.get(crate::config::console::TOKEN).map(|it| it.trim()).filter(|it| !it.is_empty());
+    let observed = Arc::new(Observed {
+        started: SystemTime::now(),
+        is_standalone,
+        renewal,
+        access_token: access_token.map(|it| Secret(it.to_owned())),
+        latency_window: Mutex::default(),
+        has_caught_up: AtomicBool::new(false),
+        running: OnceLock::new(),
+    });
     let is_broker = config.cluster.as_ref().is_none_or(|cluster| cluster.is_broker);
     let (metrics, admin) = (
         config.console.metrics.as_ref().map(|port| bind(port, config)),
@@ -75,7 +92,11 @@ pub fn start(config: &Config, renewal: Option<Arc<Renewal>>) -> io::Result<Start
     let url = |it: &Listener| format!("http{}://{}", if it.tls.is_some() { "s" } else { "" }, it.address);
     if let Some(admin) = admin.as_ref().filter(|it| it.socket.is_some()) {
         // A terminal is a person's; a file or a journal may be anybody's.
-        let token = if io::stdout().is_terminal() { format!("#token={}", console.token()) } else { String::new() };
+        let token = if io::stdout().is_terminal() && access_token.is_none() {
+            format!("#token={}", console.token())
+        } else {
+            String::new()
+        };
         started.addresses.push(("console", format!("{}/{token}", url(admin))));
     }
     if let Some(metrics) = &metrics {
@@ -122,6 +143,11 @@ fn bind(port: &Port, config: &Config) -> Listener {
 }
 
 impl Started {
+    /// How the node reaches its cluster as itself; `None` before it is attached, and on a controller.
+    pub(crate) fn own_client(&self) -> Option<client::Settings> {
+        self.observed.ways().map(|ways| ways.watcher)
+    }
+
     /// The shards serve from now on.
     pub fn attach(
         &self,
@@ -185,7 +211,28 @@ impl Node for Observed {
     }
 
     fn summary(&self) -> Option<Summary> {
+        self.summary_with_subjects().map(|(summary, _)| summary)
+    }
+
+    fn summary_with_subjects(&self) -> Option<(Summary, Vec<Subject>)> {
         self.read(true).map(|(running, readings)| summary::of(&readings, running, &self.certificates()))
+    }
+
+    fn staleness(&self) -> Option<&'static str> {
+        let Some((_, readings)) = self.read(false) else { return Some("A shard of this node is not responding.") };
+        let is_cut_off = !readings.controller().0 || readings.image().health().has_lost_controller;
+        is_cut_off.then_some("This node has no contact with an active controller.")
+    }
+
+    fn has_caught_up(&self) -> bool {
+        let has_caught_up = self.has_caught_up.load(Ordering::Relaxed)
+            || self.read(false).is_some_and(|(_, readings)| readings.is_in_sync());
+        self.has_caught_up.fetch_or(has_caught_up, Ordering::Relaxed);
+        has_caught_up
+    }
+
+    fn access_token(&self) -> Option<&str> {
+        self.access_token.as_ref().map(|token| token.0.as_str())
     }
 
     fn produced(&self) -> u64 {
@@ -202,6 +249,7 @@ impl Node for Observed {
         }
         if jmx {
             families::of_jmx(&readings, out);
+            requests::families(&readings, &self.latency_window, out);
         }
     }
 

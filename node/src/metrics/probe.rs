@@ -3,7 +3,7 @@
 use crate::store::Folder;
 use broker::PartitionKey;
 use broker::cluster::health::DirHealth;
-use broker::counters::{Counters, Latency, QuorumReading, ReplicaReading, TopicCounts};
+use broker::counters::{Counters, Latency, QuorumReading, ReplicaReading, ReplicationCounters, TopicCounts};
 use broker::metadata::MetadataImage;
 use engine::io::Waker;
 use engine::log::DiskWork;
@@ -58,6 +58,7 @@ pub(crate) struct Supplement {
     pub(crate) repairs_completed: u64,
     pub(crate) regions: Vec<protocol::region::Report>,
     pub(crate) region_skipped_records: u64,
+    pub(crate) replication: ReplicationCounters,
 }
 
 /// A shard updates its slot before it responds to [`Probe::Read`].
@@ -81,6 +82,8 @@ pub(super) struct Census {
     pub(super) all: [usize; 3],
     /// The same of those that this node leads.
     pub(super) led: [usize; 3],
+    /// The same for internal topics.
+    pub(super) internal: [usize; 3],
     pub(super) leaders: usize,
 }
 
@@ -128,6 +131,13 @@ impl Readings {
     pub(super) fn is_fenced(&self) -> bool {
         let settings = self.image().settings();
         settings.cluster.as_ref().is_some_and(|it| it.is_broker) && !self.image().is_alive(settings.node_id)
+    }
+
+    /// Whether this node is in the ISR of all its partitions, except those that have no leader or are still moving to it.
+    pub(super) fn is_in_sync(&self) -> bool {
+        let own = &self.image().settings().node_id;
+        let led = self.image().topics().flat_map(|topic| &topic.partitions).filter(|it| it.leader >= 0);
+        led.filter(|it| it.replicas.contains(own) && !it.adding_replicas.contains(own)).all(|it| it.isr.contains(own))
     }
 
     /// Each way in which a node can be sick: its label, whether it holds, and its description.
@@ -185,6 +195,7 @@ impl Readings {
             census.leaders += usize::from(it.leader == own);
             for (at, holds) in facts.into_iter().enumerate() {
                 census.all[at] += usize::from(holds);
+                census.internal[at] += usize::from(holds && topic.internal);
                 census.led[at] += usize::from(holds && it.leader == own);
             }
         }

@@ -3,48 +3,17 @@
 use super::Running;
 use super::probe::Readings;
 use broker::counters::BOUNDS_US;
-use console::{ShardSummary, Summary};
+use console::{Folder, ShardSummary, Subject, Summary};
 use protocol::ApiKey;
 
-pub(super) fn of(readings: &Readings, running: &Running, certificates: &[(String, i64)]) -> Summary {
-    let (image, folders, mut problems) = (readings.image(), readings.folders(), Vec::new());
-    let mut note = |holds: bool, is_harm: bool, text: String| problems.extend(holds.then_some((is_harm, text)));
-    let [offline, under_replicated, under_min_isr] = readings.census().all;
-    let (brokers, ailing) = (image.brokers(), readings.replicas.iter().filter(|it| it.is_ailing).count());
-    note(
-        !readings.controller().0,
-        true,
-        "no controller is active, so leaders cannot change: a majority of the voters must run".to_owned(),
-    );
-    for (_, holds, cause) in readings.sickness() {
-        note(holds, true, format!("this node: {cause}; see Log"));
-    }
-    note(offline > 0, true, format!("partitions without a leader: {offline}; start the brokers that have them"));
-    note(under_min_isr > 0, true, format!("partitions under min ISR, which reject acks=all: {under_min_isr}"));
-    note(ailing > 0, true, format!("replicas on this node that are corrupt or not writable: {ailing}; see Log"));
-    for id in brokers.iter().filter(|id| !image.is_alive(**id)) {
-        note(true, false, format!("broker {id} is down, or cut off from the controller"));
-    }
-    note(under_replicated > 0, false, format!("under-replicated partitions: {under_replicated}"));
-    super::regions::problems(readings).into_iter().for_each(|text| note(true, false, text));
-    for folder in &folders {
-        let percent = folder.free_bytes * 100 / folder.total_bytes.max(1);
-        note(!folder.is_online, true, format!("log directory {} is offline; see Log", folder.path));
-        note(
-            folder.is_online && percent < 10,
-            percent < 2,
-            format!("the disk of {} has {percent} % left: lower retention, or add space", folder.path),
-        );
-    }
-    for (listener, days) in certificates {
-        note(*days < 14, *days < 0, format!("the certificate of {listener} has {} days left", days.max(&0)));
-    }
-    let connections: usize = readings.shards.iter().map(|it| it.connections).sum();
-    note(
-        connections > running.connections_max / 10 * 9,
-        false,
-        format!("{connections} of {} connections are in use", running.connections_max),
-    );
+/// Whether clients are affected and the text, then the subject.
+type Problem = ((bool, String), Subject);
+
+pub(super) fn of(readings: &Readings, running: &Running, certificates: &[(String, i64)]) -> (Summary, Vec<Subject>) {
+    let (image, folders) = (readings.image(), readings.folders());
+    let own = node_problems(readings, running, &folders, certificates);
+    let (problems, subjects) = cluster_problems(readings).into_iter().chain(own).unzip();
+
     let shard = |it: &super::ShardReading| ShardSummary {
         cpu_seconds: it.cpu_seconds,
         connections: it.connections,
@@ -53,7 +22,7 @@ pub(super) fn of(readings: &Readings, running: &Running, certificates: &[(String
     };
     let clients = || image.topics().filter(|topic| !topic.internal);
     let fetched = readings.topics();
-    Summary {
+    let summary = Summary {
         produced_bytes: readings.sum(|it| it.counters.appended.bytes),
         produced_records: readings.sum(|it| it.counters.appended.records),
         fetched_bytes: clients().filter_map(|topic| fetched.get(&topic.id)).map(|it| it.fetched_bytes).sum(),
@@ -64,9 +33,75 @@ pub(super) fn of(readings: &Readings, running: &Running, certificates: &[(String
             .collect(),
         topics: clients().count(),
         partitions: clients().map(|topic| topic.partitions.len()).sum(),
-        brokers: brokers.iter().filter(|id| image.is_alive(**id)).count(),
+        brokers: image.brokers().iter().filter(|id| image.is_alive(**id)).count(),
         shards: readings.shards.iter().map(shard).collect(),
         folders,
         problems,
+    };
+    (summary, subjects)
+}
+
+fn cluster_problems(readings: &Readings) -> Vec<Problem> {
+    let (image, census, mut problems) = (readings.image(), readings.census(), Vec::new());
+    if !readings.controller().0 {
+        let text = "no controller is active, so leaders cannot change: a majority of the voters must run";
+        problems.push(((true, text.to_owned()), Subject::Cluster));
     }
+    for id in image.brokers().into_iter().filter(|id| !image.is_alive(*id)) {
+        problems.push(((false, format!("broker {id} is down, or cut off from the controller")), Subject::Broker(id)));
+    }
+
+    let kinds = [
+        (true, "partitions without a leader", "; start the brokers that have them"),
+        (false, "under-replicated partitions", ""),
+        (true, "partitions under min ISR, which reject acks=all", ""),
+    ];
+    for (((is_harm, what, advice), count), internal) in kinds.into_iter().zip(census.all).zip(census.internal) {
+        // The summary's total leaves internal topics out, so this count can exceed it.
+        let internal = if internal > 0 { format!(" ({internal} in internal topics)") } else { String::new() };
+        problems.extend(
+            (count > 0).then(|| ((is_harm, format!("{what}: {count}{internal}{advice}")), Subject::Partitions)),
+        );
+    }
+
+    problems.extend(super::regions::problems(readings).into_iter().map(|text| ((false, text), Subject::Regions)));
+    problems
+}
+
+fn node_problems(
+    readings: &Readings,
+    running: &Running,
+    folders: &[Folder],
+    certificates: &[(String, i64)],
+) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for (_, _, cause) in readings.sickness().into_iter().filter(|(_, holds, _)| *holds) {
+        problems.push(((true, format!("this node: {cause}; see Log")), Subject::Log));
+    }
+    let unhealthy = readings.replicas.iter().filter(|it| it.is_ailing).count();
+    if unhealthy > 0 {
+        let text = format!("replicas on this node that are corrupt or not writable: {unhealthy}; see Log");
+        problems.push(((true, text), Subject::Log));
+    }
+
+    for folder in folders {
+        let percent = folder.free_bytes * 100 / folder.total_bytes.max(1);
+        if !folder.is_online {
+            problems.push(((true, format!("log directory {} is offline; see Log", folder.path)), Subject::Log));
+        } else if percent < 10 {
+            let text = format!("the disk of {} has {percent} % left: lower retention, or add space", folder.path);
+            problems.push(((percent < 2, text), Subject::Broker(readings.image().settings().node_id)));
+        }
+    }
+
+    for (listener, days) in certificates.iter().filter(|(_, days)| *days < 14) {
+        let text = format!("the certificate of {listener} has {} days left", days.max(&0));
+        problems.push(((*days < 0, text), Subject::Settings("ssl.keystore")));
+    }
+    let connections: usize = readings.shards.iter().map(|it| it.connections).sum();
+    if connections > running.connections_max / 10 * 9 {
+        let text = format!("{connections} of {} connections are in use", running.connections_max);
+        problems.push(((false, text), Subject::Settings("max.connections")));
+    }
+    problems
 }

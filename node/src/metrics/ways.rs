@@ -46,7 +46,10 @@ pub(super) fn of(config: &Config, broker: &BrokerSettings, probes: &Arc<Probes>,
     let with_login = listeners().find(|(_, it)| {
         !passwords(it).is_empty() && it.certificates != Certificates::Required && config.transports.tcp
     });
-    let guests = match with_login.or_else(|| listeners().find(|(_, it)| !it.has_login())) {
+    // In a container, the other listeners often advertise addresses that only the host can reach.
+    let is_internal = |name: &str| broker.cluster.as_ref().is_some_and(|it| it.inter_broker_listener_name == name);
+    let anonymous = listeners().filter(|(_, it)| !it.has_login()).min_by_key(|(it, _)| !is_internal(&it.name));
+    let guests = match with_login.or(anonymous) {
         None => Err("the console logs in by SCRAM or PLAIN, and no listener offers that over TCP to clients without a certificate".to_owned()),
         Some((listener, _)) if with_login.is_none() && broker.cluster.is_none() => {
             Ok(Guests { settings: settings(listener, by_door(Guest::Anonymous)), mechanisms: Vec::new() })

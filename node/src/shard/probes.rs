@@ -45,6 +45,7 @@ impl Shard {
             repairs_completed: self.broker.repairs_completed(),
             regions: self.broker.region_reports(),
             region_skipped_records: self.broker.region_skipped_records(),
+            replication: self.broker.replication_counters(),
         };
         if let Ok(mut slot) = self.supplement.lock() {
             *slot = supplement;

@@ -2,7 +2,7 @@
 # Installs the clients that the tests need into .cache/ (or $RINGLOG_CACHE). What is there already is left alone.
 #
 #   install.sh          what the quick tier needs
-#   install.sh --full   also Kafka 3.9, Burrow and franz-go
+#   install.sh --full   also Kafka 3.9, Burrow, franz-go, Helm and Docker Compose
 #
 # As root, it installs missing tools with apt-get. Otherwise it lists them and exits 0, and the tests that need them are skipped.
 # A download that fails is an error.
@@ -115,6 +115,25 @@ with_go() {
   stamp franz-go "$here"/go/*
 }
 
+# Helm and Docker Compose only render files here, so they need no cluster and no container engine.
+with_conda() {
+  $full || return 0
+  if current deployment "$here/deployment/conda.txt" && [ -d "$cache/deployment/bin" ]; then return; fi
+  local conda
+  conda=$(command -v micromamba || command -v mamba || command -v conda) || { report "micromamba, for Helm and Docker Compose"; return; }
+  rm -rf "$cache/deployment.stamp" "$cache/deployment"
+  "$conda" create -y -q -p "$cache/deployment" --override-channels -c conda-forge --file "$here/deployment/conda.txt" >/dev/null
+  stamp deployment "$here/deployment/conda.txt"
+}
+
+kubernetes_schemas() {
+  $full && has_venv || return 0
+  if current kubernetes "$here/deployment/requirements.txt" && is_usable "$cache/kubernetes"; then return; fi
+  rm -f "$cache/kubernetes.stamp"
+  environment "$cache/kubernetes" "$here/deployment/requirements.txt"
+  stamp kubernetes "$here/deployment/requirements.txt"
+}
+
 # server PACKAGE DIRECTORY PROGRAM…: links to the programs if they are installed. Otherwise their Debian package is unpacked,
 # because installing it would start a service.
 server() {
@@ -156,7 +175,7 @@ if has flock && ! flock -n 9; then
 fi
 
 pids=()
-for part in with_maven with_pip with_npm with_go servers; do
+for part in with_maven with_pip with_npm with_go with_conda kubernetes_schemas servers; do
   "$part" &
   pids+=($!)
 done

@@ -27,6 +27,8 @@ INSTALLED = {
     "legacy/java": "the jars of old clients (Debian package maven, then install.sh)",
     "legacy/kafka-3": "the jars of Kafka 3.9 (Debian package maven, then install.sh --full)",
     "legacy/burrow/usr/bin": "Burrow (Debian package burrow, then install.sh --full)",
+    "deployment/bin": "Helm and Docker Compose (micromamba, then install.sh --full)",
+    "kubernetes/bin": "kubernetes-validate (install.sh --full)",
     "franz-go/bin": "franz-go (Go 1.21 or later, then install.sh --full)",
 }
 

@@ -1,0 +1,53 @@
+{{/* Short enough for the suffixes of pods and Services. */}}
+{{- define "ringlog.name" -}}
+{{ contains "ringlog" .Release.Name | ternary .Release.Name (printf "%s-ringlog" .Release.Name) | trunc 48 | trimSuffix "-" }}
+{{- end }}
+
+{{- define "ringlog.podDomain" -}}
+{{ include "ringlog.name" . }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "ringlog.selector" -}}
+app.kubernetes.io/name: ringlog
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "ringlog.metadata" -}}
+namespace: {{ .Release.Namespace | quote }}
+labels:
+  {{- include "ringlog.selector" . | nindent 2 }}
+  app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+
+{{- define "ringlog.protocol" -}}
+{{ if .Values.sasl.secretName }}SASL_{{ end }}{{ if .Values.tls.secretName }}SSL{{ else }}PLAINTEXT{{ end }}
+{{- end }}
+
+{{/* Not empty if the console authenticates its users, and so may listen beyond the pod. It has no client certificate to present. */}}
+{{- define "ringlog.hasRemoteConsole" -}}
+{{ if or .Values.console.tokenSecretName (and .Values.sasl.secretName .Values.tls.secretName (ne .Values.tls.clientAuth "required")) }}true{{ end }}
+{{- end }}
+
+{{/* What values.schema.json cannot express. */}}
+{{- define "ringlog.validate" -}}
+{{- with .Values }}
+  {{- $authenticates := or .sasl.secretName (eq .tls.clientAuth "required") }}
+  {{- if lt (int .replicas) (int .controllers) }}
+    {{- fail "replicas must be at least controllers; for a single node, set both to 1" }}
+  {{- else if and (eq (int .controllers) 1) (gt (int .replicas) 1) }}
+    {{- fail "several replicas need at least 3 controllers" }}
+  {{- else if and (not .tls.secretName) (or .tls.combinedPem (ne .tls.clientAuth "none")) }}
+    {{- fail "tls.clientAuth and tls.combinedPem need tls.secretName" }}
+  {{- else if and .console.tokenSecretName $authenticates }}
+    {{- fail "console.tokenSecretName is for clusters without SASL or mTLS; with SASL, users log in with their passwords" }}
+  {{- else if has "ringlog-node" .sasl.users }}
+    {{- fail "sasl.users: ringlog-node is reserved for the nodes" }}
+  {{- else if and .rack.byNode (not .rack.enabled) }}
+    {{- fail "rack.byNode needs rack.enabled" }}
+  {{- else if and .external.enabled (not $authenticates) (not .external.allowUnauthenticated) }}
+    {{- fail "the external listener would be open to anyone; set sasl.secretName, tls.clientAuth=required or external.allowUnauthenticated" }}
+  {{- else if and .external.enabled (eq .external.type "LoadBalancer") (not (contains "{id}" .external.host)) }}
+    {{- fail "external.type=LoadBalancer needs an external.host with {id}, such as kafka-{id}.example.com" }}
+  {{- end }}
+{{- end }}
+{{- end }}

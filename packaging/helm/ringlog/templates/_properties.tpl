@@ -1,0 +1,56 @@
+{{/* The settings that all pods share. They do not depend on the number of replicas, so that scaling restarts no pod. */}}
+{{- define "ringlog.managedProperties" -}}
+{{- $protocol := include "ringlog.protocol" . }}
+{{- $voters := list }}
+{{- range until (int .Values.controllers) }}
+  {{- $voters = append $voters (printf "%d@%s-%d.%s:9093" . (include "ringlog.name" $) . (include "ringlog.podDomain" $)) }}
+{{- end -}}
+log.dirs=/var/lib/ringlog/data
+controller.quorum.voters={{ join "," $voters }}
+controller.listener.names=CONTROLLER
+inter.broker.listener.name=INTERNAL
+listener.security.protocol.map=CLIENT:{{ $protocol }},INTERNAL:{{ $protocol }},CONTROLLER:{{ $protocol }},EXTERNAL:{{ $protocol }}
+metrics.listener=:9404
+{{- if include "ringlog.hasRemoteConsole" . }}
+admin.listener={{ if .Values.tls.secretName }}https://{{ end }}:9644
+{{- end }}
+
+{{- if .Values.tls.secretName }}
+{{- if .Values.tls.combinedPem }}
+ssl.keystore.location=/mnt/tls/{{ .Values.tls.combinedPem }}
+{{- else }}
+config.providers=dir
+config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider
+config.providers.dir.param.allowed.paths=/mnt/tls
+ssl.keystore.key=${dir:/mnt/tls:tls.key}
+ssl.keystore.certificate.chain=${dir:/mnt/tls:tls.crt}
+{{- end }}
+ssl.truststore.location=/mnt/tls/ca.crt
+listener.name.client.ssl.client.auth={{ .Values.tls.clientAuth }}
+listener.name.external.ssl.client.auth={{ .Values.tls.clientAuth }}
+listener.name.internal.ssl.client.auth=required
+listener.name.controller.ssl.client.auth=required
+{{- end }}
+
+{{- if .Values.sasl.secretName }}
+sasl.enabled.mechanisms=SCRAM-SHA-512
+sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512
+sasl.mechanism.controller.protocol=SCRAM-SHA-512
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:ringlog-node{{ range .Values.sasl.superUsers }};User:{{ . }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{- define "ringlog.properties" -}}
+{{- $managed := include "ringlog.managedProperties" . }}
+{{- $perPod := list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners" }}
+{{- $defaults := dict "default.replication.factor" (min 3 .Values.controllers) "min.insync.replicas" (min 2 .Values.controllers) }}
+{{- $managed }}
+{{- range $key, $value := mergeOverwrite $defaults .Values.config }}
+  {{- if or (has $key $perPod) (contains (printf "\n%s=" $key) (printf "\n%s" $managed)) }}
+    {{- fail (printf "config: the chart sets %s itself; remove it" $key) }}
+  {{- end }}
+  {{- /* Without toJson, a large number would get an exponent. */}}
+{{ $key }}={{ if kindIs "string" $value }}{{ $value | replace "\\" "\\\\" | replace "\n" "\\n" }}{{ else }}{{ toJson $value }}{{ end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,117 @@
+{{- $name := include "ringlog.name" . }}
+{{- $selector := dict "matchLabels" (include "ringlog.selector" . | fromYaml) | toJson -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  {{- include "ringlog.metadata" . | nindent 2 }}
+spec:
+  serviceName: {{ $name }}-headless
+  replicas: {{ .Values.replicas }}
+  # No pod is ready without a quorum. Updates still replace one pod at a time.
+  podManagementPolicy: Parallel
+  updateStrategy: {type: RollingUpdate}
+  selector: {{ $selector }}
+  template:
+    metadata:
+      labels:
+        {{- include "ringlog.selector" . | nindent 8 }}
+      annotations:
+        checksum/config: {{ print (include "ringlog.properties" .) (.Files.Get "scripts/start") | sha256sum | quote }}
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      # The preStop hook, and then the shutdown itself.
+      terminationGracePeriodSeconds: {{ add .Values.safeToStopSeconds 120 }}
+      securityContext: {{ toJson .Values.podSecurityContext }}
+      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+      nodeSelector: {{ toJson .Values.nodeSelector }}
+      tolerations: {{ toJson .Values.tolerations }}
+      priorityClassName: {{ quote .Values.priorityClassName }}
+      affinity:
+        podAntiAffinity:
+          {{- if eq .Values.antiAffinity "hard" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector: {{ $selector }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector: {{ $selector }}
+          {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          # Nodes in rack.byNode may have no zone label.
+          whenUnsatisfiable: {{ if and .Values.rack.enabled (not .Values.rack.byNode) }}DoNotSchedule{{ else }}ScheduleAnyway{{ end }}
+          labelSelector: {{ $selector }}
+      containers:
+        - name: ringlog
+          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [/etc/ringlog/start]
+          env:
+            {{- include "ringlog.environment" . | nindent 12 }}
+          ports:
+            - {name: client, containerPort: 9092}
+            - {name: controller, containerPort: 9093}
+            - {name: internal, containerPort: 9094}
+            - {name: external, containerPort: 9095}
+            - {name: metrics, containerPort: 9404}
+            - {name: console, containerPort: 9644}
+          # It succeeds during log recovery, so there is no startup probe.
+          livenessProbe:
+            httpGet: {path: /livez, port: metrics}
+            timeoutSeconds: 10
+            failureThreshold: 6
+          # Rolling updates and the disruption budget wait until a restarted pod is back in its ISRs.
+          readinessProbe:
+            httpGet: {path: /readyz/in-sync, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          {{- if and (gt (int .Values.controllers) 1) (gt (int .Values.safeToStopSeconds) 0) }}
+          lifecycle:
+            preStop:
+              exec:
+                command: [/etc/ringlog/pre-stop, {{ int .Values.safeToStopSeconds | quote }}]
+          {{- end }}
+          resources: {{ toJson .Values.resources }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/ringlog}
+            - {name: config, mountPath: /etc/ringlog, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+            {{- if .Values.tls.secretName }}
+            - {name: tls, mountPath: /mnt/tls, readOnly: true}
+            {{- end }}
+            {{- if .Values.sasl.secretName }}
+            - {name: sasl, mountPath: /mnt/sasl, readOnly: true}
+            {{- end }}
+      volumes:
+        - {name: config, configMap: {name: {{ $name }}, defaultMode: 0555}}
+        - {name: tmp, emptyDir: {medium: Memory, sizeLimit: 16Mi}}
+        {{- with .Values.tls.secretName }}
+        - {name: tls, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+        {{- end }}
+        {{- with .Values.sasl.secretName }}
+        - {name: sasl, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ quote .Values.storage.size }}

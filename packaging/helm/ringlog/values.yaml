@@ -1,0 +1,86 @@
+# Build packaging/Containerfile and push it to your registry. The tag defaults to the chart's appVersion.
+image:
+  repository: ringlog
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The number of pods. A pod's ordinal is its node id. Decommission a node before you lower this.
+replicas: 3
+# This many of the first pods are also controllers. Do not change it after the installation.
+controllers: 3
+# Defaults to a hash of the namespace and the release name.
+clusterId: ""
+clusterDomain: cluster.local
+
+# Entries of server.properties, such as `log.retention.hours: 72`. Pass secret ones as KAFKA_* variables in extraEnv.
+config: {}
+extraEnv: []
+
+storage:
+  size: 100Gi
+  className: ""
+
+# The limits set the number of shards and the size of the buffers.
+resources:
+  requests: {cpu: 2, memory: 4Gi}
+  limits: {cpu: 2, memory: 4Gi}
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt. It enables TLS on all Kafka listeners and the console. The certificate must allow server
+  # and client use, and name NAME.NAMESPACE.svc.DOMAIN, *.NAME-headless.NAMESPACE.svc.DOMAIN and the external hosts.
+  secretName: ""
+  # An entry of that Secret with both the key and the chain, such as tls-combined.pem. With it, renewal needs no restart.
+  combinedPem: ""
+  # mTLS for clients: none, requested or required. Nodes always require certificates of each other.
+  clientAuth: none
+
+sasl:
+  # A Secret with node-password, and with client-passwords: one for each of the users, separated by commas.
+  # It enables SCRAM-SHA-512 and ACLs.
+  secretName: ""
+  # Created at the first start.
+  users: [admin]
+  superUsers: [admin]
+
+console:
+  # A Secret with the entry `token`, for a cluster without SASL. The console gets a Service with this, or with both TLS and SASL.
+  tokenSecretName: ""
+
+rack:
+  # Sets broker.rack to the pod's zone, and spreads the pods evenly over the zones.
+  enabled: false
+  # Racks by Kubernetes node name. Needed before Kubernetes 1.35, which copies a node's zone label to its pods.
+  byNode: {}
+
+external:
+  # A listener for clients outside Kubernetes, with one Service for each pod.
+  enabled: false
+  # NodePort, where pod N has firstNodePort + N, or LoadBalancer, where each has port 9095.
+  type: NodePort
+  firstNodePort: 31090
+  # The advertised host, in which {id} stands for the node id. With NodePort it defaults to the IP address of the pod's node.
+  host: ""
+  # For the Services; {id} is replaced here too.
+  annotations: {}
+  # Permits an external listener with neither SASL nor mTLS.
+  allowUnauthenticated: false
+
+# How long a pod that is being deleted waits until it is safe to stop. After that it stops regardless.
+safeToStopSeconds: 300
+
+# hard: at most one pod on each Kubernetes node. soft: where possible.
+antiAffinity: hard
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations:
+  prometheus.io/scrape: "true"
+  prometheus.io/port: "9404"
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}

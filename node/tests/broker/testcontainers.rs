@@ -78,6 +78,7 @@ fn every_module_starts_a_broker_by_its_own_script() {
         command.args(["--signal=KILL", "60", "bash"]).arg(&script).env_clear().envs(VARIABLES).stdin(Stdio::null());
         command.env("PATH", format!("{}/bin:/usr/bin:/bin", root.path().display()));
         command.env("KAFKA_LOG_DIRS", root.path().join("data"));
+        command.env("KAFKA_METRICS_LISTENER", "127.0.0.1:0");
         let mut broker = Broker::spawn(command);
         assert!(broker.started.iter().any(|line| line.contains(awaited)), "{module}: {:#?}", broker.started);
         assert_eq!(broker.client().create_topic("t", 1), 0, "{module}");

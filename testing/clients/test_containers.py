@@ -97,6 +97,7 @@ def test_bitnamis_variables_form_a_secured_cluster_that_survives_a_lost_disk(hos
     wait_for(lambda: nodes[0].passes("/readyz/in-sync") and nodes[0].said().count("node 0 votes with") == 2)
     assert host.kcat("kafka-0:9092", "-C", "-t", "orders", "-c3", settings=bob).stdout.split() == mechanisms
     assert not any(text in it.said() for it in nodes for text in ("s3cret", "unknown and ignored"))
+    assert "on port 9404 without authentication" in nodes[0].said()
 
 
 def test_a_single_initial_controller_takes_brokers(host):

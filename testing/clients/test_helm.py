@@ -1,6 +1,8 @@
 """The Helm chart: validated against Kubernetes' schemas, and its pods run in network namespaces. The tests play the kubelet's part."""
 import contextlib
 import json
+import re
+import shutil
 import ssl
 import subprocess
 import threading
@@ -14,6 +16,7 @@ from secured import issue
 
 pytestmark = [pytest.mark.ours, pytest.mark.full]
 
+CHART = PACKAGING / "helm/ringlog"
 DOMAIN = "ringlog-headless.shop.svc.cluster.local"
 ADMIN = "/etc/ringlog/admin"
 TOKEN = "s3cret-of-the-console"
@@ -26,8 +29,8 @@ OPEN = {"replicas": 4, "console": {"tokenSecretName": "console"}, "config": {"lo
 SINGLE = {"replicas": 1, "controllers": 1, "sasl": {"secretName": "passwords", "users": ["admin", "app"]}}
 
 
-def helm(folder, values, *verb):
-    line = [needs.installed("deployment/bin") / "helm", *(verb or ("template", "ringlog")), PACKAGING / "helm/ringlog", "--namespace=shop", "--values=-", "--kube-version=1.35.0"]
+def helm(folder, values, *verb, chart=CHART):
+    line = [needs.installed("deployment/bin") / "helm", *(verb or ("template", "ringlog")), chart, "--namespace=shop", "--values=-", "--kube-version=1.35.0"]
     return subprocess.run(line, input=json.dumps(values), env={"HOME": folder}, capture_output=True, text=True, check=False)
 
 
@@ -149,6 +152,25 @@ def test_a_setting_restarts_the_pods_and_scaling_does_not(tmp_path):
     templates = [it["StatefulSet", "ringlog"]["spec"]["template"] for it in (before, scaled, changed)]
     assert templates[0] == templates[1] != templates[2]
     assert before["PodDisruptionBudget", "ringlog"]["spec"] == {"maxUnavailable": 1, "selector": {"matchLabels": templates[0]["metadata"]["labels"]}}
+
+
+@pytest.mark.parametrize(("ready", "values", "message"), [
+    (5, {"replicas": 6}, None),
+    (4, {"replicas": 5}, "a pod is not ready"),
+    (5, {"replicas": 4}, "decommission"),
+    (4, {"replicas": 4, "skipUpgradeChecks": True}, None),
+    (5, {"replicas": 5, "controllers": 5}, "3 controllers over PLAINTEXT"),
+    (5, SECURED | {"replicas": 5}, "3 controllers over PLAINTEXT"),
+])
+def test_an_unsafe_upgrade_is_refused(tmp_path, ready, values, message):
+    # Without an API server, a value takes the place of the lookup.
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    helpers = chart / "templates/_helpers.tpl"
+    helpers.write_text(re.sub(r"lookup .*\)", ".Values.global", helpers.read_text()))
+    running = render(tmp_path, {"replicas": 5})["StatefulSet", "ringlog"] | {"status": {"readyReplicas": ready}}
+
+    rendered = helm(tmp_path, values | {"global": running}, chart=chart)
+    assert message in rendered.stderr if message else rendered.returncode == 0, rendered.stderr
 
 
 def test_a_fourth_pod_is_a_broker_and_the_console_takes_the_token(tmp_path):

@@ -69,6 +69,11 @@ pub(super) fn plan(
         for port in metrics.iter_mut().chain(admin.iter_mut().filter(|_| has_token)).filter(|it| it.is_default) {
             port.bind = listen::everywhere(port.bind.port());
         }
+        if metrics.as_ref().is_some_and(|it| it.is_default) && security.listeners.values().any(|it| it.has_login()) {
+            let text = "not set, so the container serves topic names, group names and offsets on port 9404 without \
+                        authentication; set it to 127.0.0.1:9404 to close the port, or to :9404 to accept this";
+            notices.push(from.warning("metrics.listener", text.to_owned()));
+        }
     }
 
     match admin.as_ref().filter(|it| !it.bind.ip().is_loopback()) {

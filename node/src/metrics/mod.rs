@@ -225,10 +225,14 @@ impl Node for Observed {
     }
 
     fn has_caught_up(&self) -> bool {
-        let has_caught_up = self.has_caught_up.load(Ordering::Relaxed)
-            || self.read(false).is_some_and(|(_, readings)| readings.is_in_sync());
-        self.has_caught_up.fetch_or(has_caught_up, Ordering::Relaxed);
-        has_caught_up
+        if self.has_caught_up.load(Ordering::Relaxed) {
+            return true;
+        }
+        let Some((_, readings)) = self.read(false).filter(|(_, readings)| readings.is_in_sync()) else { return false };
+
+        // The node may turn out to be behind once an offline partition has a leader.
+        self.has_caught_up.fetch_or(!readings.has_offline_partition(), Ordering::Relaxed);
+        true
     }
 
     fn access_token(&self) -> Option<&str> {

@@ -140,6 +140,12 @@ impl Readings {
         led.filter(|it| it.replicas.contains(own) && !it.adding_replicas.contains(own)).all(|it| it.isr.contains(own))
     }
 
+    /// Whether a partition with a replica on this node has no leader.
+    pub(super) fn has_offline_partition(&self) -> bool {
+        let own = &self.image().settings().node_id;
+        self.image().topics().flat_map(|topic| &topic.partitions).any(|it| it.leader < 0 && it.replicas.contains(own))
+    }
+
     /// Each way in which a node can be sick: its label, whether it holds, and its description.
     pub(super) fn sickness(&self) -> [(&'static str, bool, &'static str); 5] {
         let health = self.image().health();

@@ -51,6 +51,7 @@ rack:
   # Sets broker.rack to the pod's zone, and spreads the pods evenly over the zones.
   enabled: false
   # Racks by Kubernetes node name. Needed before Kubernetes 1.35, which copies a node's zone label to its pods.
+  # A change applies at a pod's next restart.
   byNode: {}
 
 external:
@@ -68,6 +69,10 @@ external:
 
 # How long a pod that is being deleted waits until it is safe to stop. After that it stops regardless.
 safeToStopSeconds: 300
+# With OnDelete, a change reaches a pod only when you delete it.
+updateStrategy: RollingUpdate
+# `helm upgrade` refuses to run while a pod is not ready, to lower replicas, or to change controllers, TLS or SASL. Skip that for one upgrade only.
+skipUpgradeChecks: false
 
 # hard: at most one pod on each Kubernetes node. soft: where possible.
 antiAffinity: hard

@@ -51,3 +51,23 @@ labels:
   {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* What a rolling update cannot change. */}}
+{{- define "ringlog.topology" -}}
+{{ .Values.controllers }} controllers over {{ include "ringlog.protocol" . }}
+{{- end }}
+
+{{/* Compares with the running release. `helm template` has none. */}}
+{{- define "ringlog.validateUpgrade" -}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "ringlog.name" .) }}
+{{- if and $running (not .Values.skipUpgradeChecks) }}
+  {{- $topology := dig "metadata" "annotations" "ringlog/topology" "" $running }}
+  {{- if ne $topology (include "ringlog.topology" .) }}
+    {{- fail (printf "the cluster runs with %s, which an upgrade cannot change" $topology) }}
+  {{- else if lt (int .Values.replicas) (int $running.spec.replicas) }}
+    {{- fail "decommission the nodes with the highest ids first, then lower replicas with --set skipUpgradeChecks=true" }}
+  {{- else if lt (dig "status" "readyReplicas" 0 $running | int) (int $running.spec.replicas) }}
+    {{- fail "a pod is not ready, so restarting another could cause an outage; fix it, or add --set skipUpgradeChecks=true,updateStrategy=OnDelete" }}
+  {{- end }}
+{{- end }}
+{{- end }}

@@ -36,6 +36,8 @@ metadata:
 spec:
   # A login is valid on one node.
   sessionAffinity: ClientIP
+  # The console is needed most when no pod is ready.
+  publishNotReadyAddresses: true
   selector:
     {{- include "ringlog.selector" . | nindent 4 }}
   ports:

@@ -1,16 +1,19 @@
 {{- $name := include "ringlog.name" . }}
+{{- include "ringlog.validateUpgrade" . }}
 {{- $selector := dict "matchLabels" (include "ringlog.selector" . | fromYaml) | toJson -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   {{- include "ringlog.metadata" . | nindent 2 }}
+  annotations:
+    ringlog/topology: {{ include "ringlog.topology" . | quote }}
 spec:
   serviceName: {{ $name }}-headless
   replicas: {{ .Values.replicas }}
-  # No pod is ready without a quorum. Updates still replace one pod at a time.
+  # No pod is ready without a quorum. Updates replace one pod at a time, but may not wait for an unready pod with a lower ordinal.
   podManagementPolicy: Parallel
-  updateStrategy: {type: RollingUpdate}
+  updateStrategy: {type: {{ .Values.updateStrategy }}}
   selector: {{ $selector }}
   template:
     metadata:

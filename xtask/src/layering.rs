@@ -13,6 +13,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("faultfs", &[]),
     ("skips", &[]),
     ("records", &[]),
+    ("balancer", &[]),
     ("protocol", &["records"]),
     ("security", &["protocol"]),
     ("client", &["protocol", "security"]),

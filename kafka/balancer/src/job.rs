@@ -12,6 +12,10 @@ use std::str::FromStr;
 
 /// The config with the running job. The controller deletes it when the job ends.
 pub const JOB: &str = "balancer.job";
+/// The config with the last job that ended.
+pub const LAST_JOB: &str = "balancer.last.job";
+/// The config that lists the decommissioned nodes.
+pub const DECOMMISSIONED: &str = "decommissioned.brokers";
 /// The config that lists the brokers in maintenance.
 pub const MAINTENANCE: &str = "maintenance.brokers";
 /// The default throttle, in bytes per second, node and direction.
@@ -65,7 +69,14 @@ impl Task {
 
     /// Whether it may be submitted while `running` has not ended. The same task may, with other options.
     pub fn may_replace(&self, running: &Task) -> bool {
-        self == running || *self == Task::Cancel || matches!(running, Task::Automatic | Task::Cancel)
+        match (self, running) {
+            (Task::Cancel, _) | (_, Task::Automatic | Task::Cancel) => true,
+            // The running job may be waiting for a broker that will not return.
+            (Task::Decommission(nodes), Task::Rebalance | Task::Decommission(_)) => {
+                running.leaving().iter().all(|id| nodes.contains(id))
+            }
+            _ => self == running,
+        }
     }
 }
 

@@ -33,6 +33,8 @@ pub struct Status {
     pub brokers: Vec<(i32, State)>,
     /// The brokers in maintenance.
     pub maintenance: Vec<i32>,
+    /// The decommissioned nodes, registered or not.
+    pub decommissioned: Vec<i32>,
     /// The controller's disk limits.
     pub watermarks: Watermarks,
 }
@@ -43,6 +45,7 @@ impl Status {
         let mut lines = vec![
             format!("enabled {}", self.is_enabled),
             format!("maintenance {}", format_ids(&self.maintenance)),
+            format!("decommissioned {}", format_ids(&self.decommissioned)),
             format!("watermarks {} {}", self.watermarks.low_percent, self.watermarks.high_percent),
         ];
         lines.extend(self.job.iter().map(|job| format!("job {job}")));
@@ -64,6 +67,7 @@ impl Status {
             match key {
                 "enabled" => status.is_enabled = value.parse().ok()?,
                 "maintenance" => status.maintenance = parse_ids(value)?,
+                "decommissioned" => status.decommissioned = parse_ids(value)?,
                 "watermarks" => {
                     status.watermarks =
                         Watermarks { low_percent: first.parse().ok()?, high_percent: second.parse().ok()? };
@@ -94,6 +98,7 @@ mod tests {
             obstacle: Some("broker 2 is down".to_owned()),
             brokers: (1..).zip(STATES.map(|(state, _)| state)).collect(),
             maintenance: vec![3],
+            decommissioned: vec![7, 8],
             watermarks: Watermarks { low_percent: 1, high_percent: 2 },
         };
         for status in [Status::default(), full] {

@@ -32,6 +32,10 @@ pub(crate) enum Kind {
     Connection,
     /// Wrong passwords for one user from one address. No quota names it.
     Guess,
+    /// Bytes that leaders send to throttled replicas.
+    ReplicationOut,
+    /// Bytes that throttled replicas fetch.
+    ReplicationIn,
 }
 
 impl Kind {
@@ -46,6 +50,8 @@ impl Kind {
             "controller_mutation_rate",
             "connection_creation_rate",
             "",
+            "leader.replication.throttled.rate",
+            "follower.replication.throttled.rate",
         ][self as usize]
     }
 }
@@ -102,6 +108,10 @@ impl Meters {
     pub(crate) fn allowance(&self, sharers: Sharers, per_second: f64, now_ms: u64) -> Allowance {
         let burst_ms = match (sharers.0, self.window, self.mutation_window) {
             (Kind::Guess, ..) => 60_000,
+            // A fetch that the leader held back is looked at again only when it has waited.
+            (Kind::ReplicationOut, ..) => 1_000,
+            // A follower paces itself, and a burst would delay the acknowledgements on its disk.
+            (Kind::ReplicationIn, ..) => 250,
             (Kind::Mutation, _, (count, ms)) => count.saturating_mul(ms),
             (_, (count, ms), _) => (count - 1).max(1).saturating_mul(ms),
         };
@@ -131,6 +141,11 @@ impl Allowance {
     /// The same without counting anything.
     pub(crate) fn owed_ms(&self, now_ms: u64) -> u64 {
         self.meter.0.load(Ordering::Relaxed).saturating_sub(nanos(now_ms)).max(0).unsigned_abs() / 1_000_000
+    }
+
+    /// When nothing is owed any more, in monotonic milliseconds.
+    pub(crate) fn free_ms(&self) -> u64 {
+        self.owed_ms(0)
     }
 
     /// How much one request may take now; nothing while the debt is at its bound, which is the window or the longest delay.

@@ -78,7 +78,7 @@ const OF_BROKERS: &[&str] = &[
 
 /// Prefixes of the keys that only a controller reads.
 const OF_CONTROLLERS: &[&str] =
-    &["auto.leader.rebalance.", "broker.session.", "controller.quorum.auto.join.", "leader.imbalance."];
+    &["auto.leader.rebalance.", "balancer.", "broker.session.", "controller.quorum.auto.join.", "leader.imbalance."];
 
 /// Keys that Kafka defines without a minimum, and that are read as unsigned numbers.
 const UNSIGNED: &[&str] = &[
@@ -115,6 +115,10 @@ impl Node<'_> {
             if let Some(why) = self.harmless(key, value) {
                 let notice = self.from.warning(key, format!("accepted, without effect: {why}"));
                 notices.push(Notice { level: Level::WithoutEffect, ..notice });
+            } else if broker::config::balancer::STATE_KEYS.contains(&key.as_str()) {
+                notices.push(
+                    self.from.warning(key, "no effect: it is read only as a cluster-wide dynamic config".to_owned()),
+                );
             } else if let Some(why) = self.by_prefix(key).or_else(|| self.ignored(key, value)) {
                 notices.push(self.from.warning(key, format!("no effect: {why}")));
             } else if ["${dir:", "${env:", "${file:"].iter().any(|start| value.contains(start)) {

@@ -42,6 +42,8 @@ pub(crate) enum Lane {
     Throttled,
     /// Fetches of damaged ranges.
     Repairs,
+    /// The controller's requests for the brokers' disk use.
+    Balancer,
     /// Probes of the neighbouring brokers.
     Probes,
     /// What a follower asks that is answered at once.

@@ -4,6 +4,7 @@
 //! [metadata image](crate::metadata).
 
 pub mod alter;
+pub mod balancer;
 pub mod broker;
 pub mod cleaner;
 pub mod client_metrics;

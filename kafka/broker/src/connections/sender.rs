@@ -83,7 +83,8 @@ impl Sender {
                 // A repair always gets a batch, so charging it would only starve the followers.
                 is_throttled: id != REPAIRING_REPLICA
                     && !state.isr.contains(&id)
-                    && topic.settings.leader_throttled_replicas.has(index, me),
+                    && (topic.settings.leader_throttled_replicas.has(index, me)
+                        || image.is_throttled_by_job(state, id)),
             })),
         }
     }

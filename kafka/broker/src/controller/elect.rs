@@ -108,7 +108,7 @@ fn decide(
         new.isr.clone_from(&eligible);
     }
     let keeps_eligible = image.has_elr()
-        && (new.isr.len() < topic.min_isr(&new)
+        && (new.isr.len() < topic.min_isr_of_original(&new)
             || marks::planted!("controller: keep replicas eligible while commits go on"))
         && !eligible.is_empty();
     eligible.sort_unstable();

@@ -59,3 +59,24 @@ pub const CHANGES_PER_REQUEST_MAX: usize = 10_000;
 
 /// Most bytes of text in one of them, or in a delegation token: each is a record that every node keeps in memory.
 pub const CLIENT_RECORD_BYTES_MAX: usize = 8 << 10;
+
+/// Milliseconds between two steps of the balancer.
+pub(crate) const BALANCER_TICK_MS: u64 = 100;
+
+/// Milliseconds from the start of one slice of planning to the next, which leaves about half of the shard to clients.
+pub(crate) const BALANCER_SLICE_MS: u64 = 2;
+
+/// Milliseconds after which a blocked job is planned again, unless a broker changes state before.
+pub(crate) const BALANCER_RETRY_MS: u64 = 10_000;
+
+/// Reassignments that the balancer starts or reverts in one metadata change.
+pub(crate) const MOVES_PER_TICK_MAX: usize = 100;
+
+/// Brokers whose disk use the balancer requests at a time.
+pub(crate) const MEASUREMENTS_IN_FLIGHT: usize = 8;
+
+/// Milliseconds for which a removed replica may still occupy its disk: the default `file.delete.delay.ms`, and time to delete it.
+pub(crate) const RELEASE_MS: u64 = 90_000;
+
+/// Milliseconds for which a decommissioned broker is down before it is unregistered. A process that is still exiting would fail.
+pub(crate) const UNREGISTER_AFTER_MS: u64 = 3_000;

@@ -3,6 +3,7 @@
 //! What it writes is [`metadata`](crate::metadata)'s; [`plan`] decides what a request comes to.
 //! How the broker drives it is in `serve::controller_host`; what clients ask and are answered is in `api`.
 
+pub(crate) mod balancer;
 pub(crate) mod compare;
 pub(crate) mod disk_report;
 pub mod elect;
@@ -75,6 +76,7 @@ pub struct Controller {
     /// Of the brokers of a cluster.
     pub sessions: Sessions,
     pub(crate) logs: compare::LogReports,
+    pub(crate) balancer: balancer::Balancer,
     random: Random,
     next_ticket: u64,
     unclean_elections: u64,
@@ -97,6 +99,7 @@ impl Controller {
         Self {
             sessions: Sessions::default(),
             logs: compare::LogReports::default(),
+            balancer: balancer::Balancer::default(),
             random: Random::new(seed),
             next_ticket: 0,
             unclean_elections: 0,

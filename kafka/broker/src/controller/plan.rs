@@ -2,6 +2,7 @@
 //!
 //! A plan is made on top of an image and sees its own records: the second topic of a request collides with the first.
 
+mod balancing;
 mod brokers;
 mod clients;
 mod configs;
@@ -110,6 +111,8 @@ pub struct Plan {
     placer: place::Placer,
     /// See [`Sessions::is_unreachable`].
     unreachable: Vec<i32>,
+    /// The brokers in maintenance.
+    maintenance: Vec<i32>,
     /// For the operator, if the plan is carried out.
     warnings: Vec<String>,
 }
@@ -122,14 +125,17 @@ impl Plan {
             new_partitions: 0,
             placer: place::Placer::default(),
             unreachable: Vec::new(),
+            maintenance: Vec::new(),
             warnings: Vec::new(),
         }
     }
 
-    /// The same plan, whose new partitions and leaders keep away from sick brokers.
+    /// The same plan, whose new partitions and leaders keep away from sick brokers and those in maintenance.
     pub(super) fn avoiding(mut self, sessions: &Sessions) -> Self {
         self.placer.sick = sessions.sick();
         self.unreachable = self.placer.sick.iter().copied().filter(|id| sessions.is_unreachable(*id)).collect();
+        self.maintenance = self.image.brokers_in_maintenance();
+        self.placer.sick.extend(&self.maintenance);
         self
     }
 

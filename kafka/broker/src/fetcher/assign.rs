@@ -94,7 +94,8 @@ impl Fetchers {
         let number = self.numbers.assign(key, leader, cluster.fetchers_from(image.layers(), image.is_ringlog(leader)));
         Some(if state.isr.contains(&me) {
             ((leader, Lane::InSync(number)), state.leader_epoch)
-        } else if topic.settings.follower_throttled_replicas.has(key.index, me) {
+        } else if topic.settings.follower_throttled_replicas.has(key.index, me) || image.is_throttled_by_job(state, me)
+        {
             ((leader, Lane::Throttled), state.partition_epoch)
         } else {
             ((leader, Lane::CatchingUp(number)), state.partition_epoch)

@@ -18,6 +18,7 @@ use crate::metadata::shadow::{SHADOWS, name_in_primary};
 use crate::partition::Partitions;
 use crate::partition::lookup::EARLIEST;
 use crate::partition::repair::RepairFetch;
+use crate::quota::Kind;
 use crate::region::Peer;
 use crate::replication::assignment::FetcherNumbers;
 use crate::replication::session::{self, Positions, Session, by_topic};
@@ -156,8 +157,8 @@ impl Fetchers {
         std::mem::take(&mut self.doubts_peer)
     }
 
-    pub(crate) fn follow_image(&mut self, old: &MetadataImage, new: &MetadataImage, shards: u16) {
-        self.throttle.configure(new, "follower.replication.throttled.rate", shards);
+    pub(crate) fn follow_image(&mut self, old: &MetadataImage, new: &MetadataImage, now_ms: u64) {
+        self.throttle.configure(new, Kind::ReplicationIn, now_ms);
         self.is_outdated |= !new.has_same_members(old);
     }
 

@@ -1,6 +1,7 @@
 //! A node's membership of its cluster, on shard 0: its place in the [`quorum`], its registration and [`heartbeats`], and the
 //! [`probes`] of its disks and neighbours.
 
+mod balancing;
 mod heartbeats;
 mod probes;
 mod quorum;

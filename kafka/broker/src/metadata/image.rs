@@ -5,6 +5,7 @@
 //! record copies the maps it touches, once, and only while somebody else still holds them.
 
 mod apply;
+mod balancing;
 mod brokers;
 mod clients;
 mod diff;
@@ -77,6 +78,18 @@ impl TopicImage {
     /// Replicas that must be in sync for a partition's high watermark to move.
     pub fn min_isr(&self, partition: &PartitionImage) -> usize {
         (self.settings.min_insync_replicas.unsigned_abs() as usize).min(partition.replicas.len()).max(1)
+    }
+
+    /// The same, but replicas that are being added do not raise it. So, unlike in Kafka, a partition with fewer replicas than
+    /// `min.insync.replicas` stays writable while it moves.
+    pub(crate) fn min_isr_of_original(&self, partition: &PartitionImage) -> usize {
+        self.min_isr(partition).min(partition.replicas.len().saturating_sub(partition.adding_replicas.len())).max(1)
+    }
+
+    /// What the leader requires. Eligible leader replicas must miss no commit, and the controller may name them by Kafka's rule.
+    pub(crate) fn min_isr_to_commit(&self, partition: &PartitionImage) -> usize {
+        let has_eligible = partition.eligible_leader_replicas.as_ref().is_some_and(|ids| !ids.is_empty());
+        if has_eligible { self.min_isr(partition) } else { self.min_isr_of_original(partition) }
     }
 
     /// The partition of that index.

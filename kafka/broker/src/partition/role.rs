@@ -53,7 +53,7 @@ impl<S: Store> Partitions<S> {
 
     /// Leads or follows, as `state` says.
     pub(crate) fn assign(&mut self, key: PartitionKey, topic: &TopicImage, state: &PartitionImage) {
-        let min_isr = topic.min_isr(state);
+        let min_isr = topic.min_isr_to_commit(state);
         let Some(partition) = self.by_key.get_mut(&key) else { return };
         let is_new_epoch = std::mem::replace(&mut partition.leader_epoch, state.leader_epoch) != state.leader_epoch;
         partition.partition_epoch = state.partition_epoch;

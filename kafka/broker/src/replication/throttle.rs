@@ -1,38 +1,35 @@
-//! How fast replicas outside the ISR may be copied (KIP-73). Each shard has an equal part of its broker's rate.
+//! How fast replicas outside the ISR may be copied (KIP-73). The rate is the node's: its shards share one meter per direction.
 
 use crate::config::topic_settings::ThrottledReplicas;
 use crate::metadata::MetadataImage;
-
-/// Time that was not used is made up for within so many milliseconds: a throttled fetch is looked at again only when it has waited.
-const BURST_MS: u64 = 1_000;
+use crate::quota::{Allowance, Kind};
 
 /// The bytes of one direction.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Throttle {
     /// `None`: no limit.
-    bytes_per_s: Option<u64>,
-    /// When all bytes so far are paid for, in monotonic microseconds.
-    free_us: u64,
+    allowance: Option<Allowance>,
 }
 
 impl Throttle {
-    /// Takes the rate of the broker's setting `key`.
-    pub(crate) fn configure(&mut self, image: &MetadataImage, key: &str, shards: u16) {
-        let bytes_per_s = image.layers().broker_parsed::<u64>(key).map(|all| (all / u64::from(shards)).max(1));
-        if bytes_per_s != self.bytes_per_s {
-            *self = Throttle { bytes_per_s, free_us: 0 };
-        }
+    /// Takes the broker's configured rate or that of the running job, whichever is lower.
+    pub(crate) fn configure(&mut self, image: &MetadataImage, direction: Kind, now_ms: u64) {
+        let configured = image.layers().broker_parsed(direction.key()).filter(|rate| *rate < i64::MAX.unsigned_abs());
+        let rate = configured.into_iter().chain(image.job_throttle()).min();
+        self.allowance = rate.map(|rate| {
+            image.settings().security.meters.allowance((direction, None, None), rate.max(1) as f64, now_ms)
+        });
     }
 
     /// When more may go, in monotonic milliseconds.
     pub(crate) fn free_ms(&self) -> u64 {
-        self.free_us / 1000
+        self.allowance.as_ref().map_or(0, Allowance::free_ms)
     }
 
     /// So many bytes went.
-    pub(crate) fn charge(&mut self, bytes: usize, now_ms: u64) {
-        if let Some(rate) = self.bytes_per_s {
-            self.free_us = self.free_us.max(now_ms.saturating_sub(BURST_MS) * 1000) + bytes as u64 * 1_000_000 / rate;
+    pub(crate) fn charge(&self, bytes: usize, now_ms: u64) {
+        if let Some(allowance) = &self.allowance {
+            allowance.charge(bytes as f64, now_ms);
         }
     }
 }
@@ -43,6 +40,28 @@ impl ThrottledReplicas {
         match self {
             ThrottledReplicas::All => true,
             ThrottledReplicas::Pairs(pairs) => pairs.contains(&(partition, broker)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::resource::ResourceType;
+    use crate::metadata::record::config;
+
+    #[test]
+    fn shards_share_the_lower_of_both_rates() {
+        for (configured, job) in [("1000", "rebalance throttle=5000"), ("5000", "rebalance throttle=1000")] {
+            let records = [(Kind::ReplicationOut.key(), configured), (balancer::job::JOB, job)]
+                .map(|(key, value)| config(ResourceType::Broker, "", key, Some(value)));
+            let image = MetadataImage::default().with(&records, 2).unwrap();
+            let mut shards = [Throttle::default(), Throttle::default()];
+            shards.iter_mut().for_each(|shard| shard.configure(&image, Kind::ReplicationOut, 10_000));
+
+            // One second was saved up.
+            shards[0].charge(3000, 10_000);
+            assert_eq!(shards.map(|shard| shard.free_ms()), [12_000; 2]);
         }
     }
 }

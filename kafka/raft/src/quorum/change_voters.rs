@@ -38,6 +38,8 @@ const TOO_MANY: Refusal = Refusal(ErrorCode::InvalidRequest, "the quorum has the
 const DUPLICATE: Refusal = Refusal(ErrorCode::DuplicateVoter, "a voter has this id or this directory id already");
 const NOT_FOUND: Refusal = Refusal(ErrorCode::VoterNotFound, "no voter has this id and directory id");
 const LAST: Refusal = Refusal(ErrorCode::VoterNotFound, "the last voter cannot be removed");
+const NO_MAJORITY: Refusal =
+    Refusal(ErrorCode::InvalidRequest, "too few of the other voters are running and caught up");
 const NOT_ALL_READY: Refusal = Refusal(ErrorCode::InvalidUpdateVersion, "not every voter has reported kraft.version 1");
 
 /// A new voter must have had the whole log within this time, as in Kafka.
@@ -95,6 +97,27 @@ impl Quorum {
                 quorum.append_control(quorum.control_batch().kraft_version(1).voters(&voters));
             }
             Ok(quorum.log.membership().since_offset)
+        })
+    }
+
+    /// Removes a voter on the leader's own initiative, but only while a majority of the others is caught up.
+    ///
+    /// Call it until it returns true, which means that a voter set without `id` is committed.
+    pub fn retire_voter(&mut self, now: Now, id: i32) -> Result<bool, Refusal> {
+        self.event(now, |quorum| {
+            let Ok(leader) = quorum.ready_leader() else { return Ok(false) };
+            let Some(key) = quorum.voters().by_id(id).map(|voter| voter.key) else { return Ok(true) };
+
+            let since_ms = now.mono_ms.saturating_sub(quorum.config.timeouts.fetch_ms + quorum.slack_ms());
+            let others = || quorum.voters().iter().map(|voter| voter.key).filter(|other| other.id != id);
+            let is_current = |other: &ReplicaKey| {
+                other.names(quorum.config.local)
+                    || leader.replicas.progress(*other).caught_up.is_some_and(|then| then.mono_ms >= since_ms)
+            };
+            if 2 * others().filter(is_current).count() <= others().count() {
+                return Err(NO_MAJORITY);
+            }
+            quorum.remove_voter(key).map(|_| false)
         })
     }
 

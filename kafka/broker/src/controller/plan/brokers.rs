@@ -91,6 +91,7 @@ impl Plan {
     pub fn unregister_broker(&mut self, broker_id: i32) {
         self.push(UnregisterBrokerRecord { broker_id, broker_epoch: self.image.broker_epoch(broker_id) }.into());
         self.elect_all(Election::Without(broker_id), |partition| partition.replicas.contains(&broker_id));
+        self.end_maintenance(broker_id);
     }
 
     /// Whether a request comes from the broker's present registration.

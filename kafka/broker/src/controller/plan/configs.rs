@@ -6,6 +6,7 @@ use super::super::names;
 use super::features::MIN_ISR;
 use super::{Plan, Rejection, internal};
 use crate::config::alter::{self, Keys, NotAList, Step};
+use crate::config::balancer::STATE_KEYS;
 use crate::config::broker::dynamic::{self, Whose};
 use crate::config::client_metrics::{self, Fault};
 use crate::config::resource::ResourceType;
@@ -47,6 +48,12 @@ impl Plan {
         check_name(target)?;
         let before = self.values_of(target);
         let after = match how {
+            How::Replace(values) if *target == Target::AllBrokers => {
+                let mut after = before.clone();
+                after.retain(|key, _| is_cluster_state(key));
+                after.extend(values.clone());
+                after
+            }
             How::Replace(values) => values.clone(),
             How::Steps(steps) => alter::apply(&before, steps, &KeysOf { target, image: &self.image })
                 .map_err(|error| not_a_list(target, &error))?,
@@ -135,8 +142,15 @@ impl Plan {
             Target::Broker(_) if changed.keys().any(|key| key.starts_with(region::PREFIX)) => {
                 Err(invalid_request("region.* has no effect on one broker; `ringlog region` sets it for all."))
             }
+            Target::Broker(_) if STATE_KEYS.iter().any(|key| changed.contains_key(*key)) => Err(invalid_request(
+                format!("{} have no effect on one broker; set them for all.", STATE_KEYS.join(", ")),
+            )),
             Target::Broker(_) => of_brokers(Whose::One),
-            Target::AllBrokers => of_brokers(Whose::All).and_then(|()| self.check_region(values)),
+            Target::AllBrokers => {
+                of_brokers(Whose::All)?;
+                self.check_balancer_state(&changed)?;
+                self.check_region(values)
+            }
             Target::Group(_) => group::validate(self.image.layers(), values).map_err(Rejection::from),
             Target::ClientMetrics(_) => client_metrics::validate(values).map_err(|fault| match fault {
                 Fault::Config(refusal) => refusal.into(),
@@ -166,6 +180,11 @@ impl Plan {
             self.push(record::config(kind, name, key, value));
         }
     }
+}
+
+/// Whether a cluster-wide key holds the cluster's own state. A tool that replaces all configs does not mean to delete those.
+fn is_cluster_state(key: &str) -> bool {
+    STATE_KEYS.contains(&key) || ["ringlog.upgrade.", "zookeeper.mode."].iter().any(|prefix| key.starts_with(prefix))
 }
 
 fn check_name(target: &Target) -> Result<(), Rejection> {

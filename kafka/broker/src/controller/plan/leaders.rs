@@ -28,6 +28,7 @@ impl Plan {
         if new.leader != old.leader && election != Election::Preferred && self.unreachable.contains(&new.leader) {
             new.leader = self.reachable_in_sync(&new).unwrap_or(new.leader);
         }
+        new.leader = self.substitute_leader(&new, old.leader).unwrap_or(new.leader);
         self.push_partition(old, &new);
         new.leader
     }

@@ -33,7 +33,7 @@ impl Census {
 
 impl Placer {
     /// The brokers of each of `partitions`. A fenced or sick broker never leads, and follows only where the replication factor or the
-    /// spread over racks needs it. A cordoned one is not used at all.
+    /// spread over racks needs it. A cordoned or decommissioned one is not used at all.
     pub(super) fn place(
         &mut self,
         image: &MetadataImage,
@@ -80,7 +80,9 @@ impl Placer {
 
     /// The brokers that may lead, and those that may only follow.
     fn brokers(&self, image: &MetadataImage, factor: usize) -> Result<(Vec<i32>, Vec<i32>), Rejection> {
-        let open: Vec<i32> = image.brokers().into_iter().filter(|id| !image.is_fully_cordoned(*id)).collect();
+        let leaving = image.leaving_brokers();
+        let open: Vec<i32> =
+            image.brokers().into_iter().filter(|id| !image.is_fully_cordoned(*id) && !leaving.contains(id)).collect();
         let active = open.iter().filter(|id| image.is_active(**id)).count();
         if active == 0 || open.len() < factor {
             let message = format!(

@@ -1,13 +1,14 @@
-//! The private DescribeConfigs resources of cross-region replication ([`protocol::region`]).
+//! The private DescribeConfigs resources of cross-region replication ([`protocol::region`]) and of the balancer ([`balancer::status`]).
 //!
-//! Any broker serves the catalog. A request for the status or with a report names no other resource, and is forwarded to the active
-//! controller. All need DESCRIBE_CONFIGS on the cluster; the status also needs DESCRIBE, and the others CLUSTER_ACTION.
+//! Any broker serves the catalog. A request for a status or with a report names no other resource, and is forwarded to the active
+//! controller. All need DESCRIBE_CONFIGS on the cluster; a status also needs DESCRIBE, and the others CLUSTER_ACTION.
 
 use super::description::Entry;
 use crate::controller::plan::Rejection;
 use crate::region::catalog;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
+use balancer::status::RESOURCE_NAME as BALANCER;
 use protocol::ErrorCode;
 use protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
@@ -16,7 +17,7 @@ use protocol::region::{CATALOG, REPORT, RESOURCE_TYPE, STATUS};
 use security::acl::Operation;
 
 pub(super) fn is_for_controller(body: &DescribeConfigsRequest<'_>) -> bool {
-    matches!(&body.resources[..], [it] if it.resource_type == RESOURCE_TYPE && [REPORT, STATUS].contains(&&*it.resource_name))
+    matches!(&body.resources[..], [it] if it.resource_type == RESOURCE_TYPE && [REPORT, STATUS, BALANCER].contains(&&*it.resource_name))
 }
 
 pub(super) fn describe<'a, S: Store>(
@@ -25,7 +26,7 @@ pub(super) fn describe<'a, S: Store>(
     resource: &DescribeConfigsResource<'a>,
 ) -> DescribeConfigsResult<'a> {
     let (access, name) = (broker.access(request), &*resource.resource_name);
-    let needed = if name == STATUS { Operation::Describe } else { Operation::ClusterAction };
+    let needed = if [STATUS, BALANCER].contains(&name) { Operation::Describe } else { Operation::ClusterAction };
     if !access.may_on_cluster(Operation::DescribeConfigs) || !access.may_on_cluster(needed) {
         return result(resource, Err(&ErrorCode::ClusterAuthorizationFailed.into()));
     }
@@ -38,6 +39,10 @@ pub(super) fn describe<'a, S: Store>(
             broker.cluster.region.receive_report(&broker.image, broker.now, lines);
             Vec::new()
         }
+        BALANCER if request.client.is_at_controller => match broker.controller_host.controller() {
+            Some(controller) => controller.balancer_status(broker.now.mono_ms).encode(),
+            None => return result(resource, Err(&ErrorCode::NotController.into())),
+        },
         _ => return result(resource, Err(&ErrorCode::InvalidRequest.into())),
     };
     result(resource, Ok(lines))

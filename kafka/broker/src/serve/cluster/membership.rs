@@ -71,6 +71,13 @@ impl<S: Store> Broker<S> {
             self.drive_controller();
         }
         self.drain_quorum();
+
+        if let (Some(membership), Some(controller)) = (&mut self.cluster.membership, self.controller_host.controller())
+            && membership.balance(context!(self), controller, cluster, timer)
+        {
+            self.drive_controller();
+            self.drain_quorum();
+        }
     }
 
     /// Checks the node's health, publishes the committed metadata and sends heartbeats. Each step can end the membership.

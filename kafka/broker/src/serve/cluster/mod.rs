@@ -16,15 +16,17 @@ use crate::cluster::health::Watchdog;
 use crate::cluster::links::{Call, Lane, Links, Outcome};
 use crate::cluster::review::{Review, ReviewCall};
 use crate::cluster::{ClusterInput, FoundMetadata};
+use crate::controller::balancer::Measurement;
 use crate::fetcher::{FetchCall, Fetchers};
 use crate::io::{ShardId, Timer};
 use crate::membership::{MemberCall, Membership};
+use crate::quota::Kind;
 use crate::region::{Region, RegionCall};
 use crate::replication::checkpoint::HighWatermarks;
 use crate::settings::ClusterSettings;
 use crate::txn::remote::{self, TxnCall};
 use crate::{Broker, Chunk, Effect, Store};
-use protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
+use protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, DescribeLogDirsResponse};
 use std::sync::Arc;
 
 /// Lends a machine its [`Context`]. A method would borrow the whole broker, including the machine.
@@ -57,7 +59,7 @@ macro_rules! purposes {
         })*
     };
 }
-purposes! { Member(MemberCall), Forward(ForwardCall), Review(ReviewCall), Fetch(FetchCall), Txn(TxnCall), Region(RegionCall) }
+purposes! { Member(MemberCall), Forward(ForwardCall), Review(ReviewCall), Fetch(FetchCall), Txn(TxnCall), Region(RegionCall), Balancer(Measurement) }
 
 /// A shard's part in the cluster; idle on a node that is alone.
 #[derive(Debug)]
@@ -233,6 +235,12 @@ impl<S: Store> Broker<S> {
                         .map(|it| it.producer_id_start),
                 );
             }
+            Purpose::Balancer(measurement) => {
+                if let Some(controller) = self.controller_host.controller() {
+                    controller
+                        .handle_measurement(measurement, outcome.read(DescribeLogDirsResponse::decode).ok().as_ref());
+                }
+            }
             Purpose::Review(call) => {
                 self.cluster.review.handle_response(context!(self), &mut self.partitions, call, outcome)
             }
@@ -270,8 +278,8 @@ impl<S: Store> Broker<S> {
         self.cluster
             .links
             .hang_up(|to, lane| matches!(lane, Lane::Changes | Lane::Forwarding) && Some(to) != controller);
-        self.partitions.leader_throttle.configure(&self.image, "leader.replication.throttled.rate", self.shards);
-        self.cluster.fetchers.follow_image(old, &self.image, self.shards);
+        self.partitions.leader_throttle.configure(&self.image, Kind::ReplicationOut, self.now.mono_ms);
+        self.cluster.fetchers.follow_image(old, &self.image, self.now.mono_ms);
 
         let has_same_members = self.image.has_same_members(old);
 

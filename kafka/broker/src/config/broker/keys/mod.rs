@@ -4,6 +4,7 @@
 //! What the table is asked is in the module above.
 
 mod authorization;
+mod balancing;
 mod cleaner;
 mod consumer_groups;
 mod groups;
@@ -30,6 +31,7 @@ pub(super) const FAMILIES: &[&[BrokerKey]] = &[
     node::KEYS,
     network::KEYS,
     replication::KEYS,
+    balancing::KEYS,
     quorum::KEYS,
     quotas::KEYS,
     metrics::KEYS,

@@ -1,0 +1,83 @@
+//! Changes of the [balancer](crate::controller::balancer)'s durable state, and maintenance mode.
+
+use super::{Plan, Rejection};
+use crate::config::Values;
+use crate::config::resource::ResourceType;
+use crate::controller::elect::Election;
+use crate::controller::limits::REBALANCED_MAX;
+use crate::metadata::{PartitionImage, record};
+use balancer::job::{DECOMMISSIONED, JOB, Job, LAST_JOB, MAINTENANCE, Task, format_ids, parse_ids};
+use protocol::ErrorCode;
+
+impl Plan {
+    /// Checks the cluster-wide values that a request changes. Of two commands that submit a job at once, this refuses the second.
+    pub(super) fn check_balancer_state(&self, changed: &Values) -> Result<(), Rejection> {
+        let invalid = |message: String| Rejection::new(ErrorCode::InvalidConfig, message);
+        for key in [MAINTENANCE, DECOMMISSIONED] {
+            if changed.get(key).is_some_and(|list| parse_ids(list).is_none()) {
+                return Err(invalid(format!("{key}: expected a comma-separated list of broker ids")));
+            }
+        }
+
+        let Some(text) = changed.get(JOB) else { return Ok(()) };
+        let job: Job = text.parse().map_err(|expected| invalid(format!("{JOB}: {expected}")))?;
+        match self.image.job().filter(|running| !job.task.may_replace(&running.task)) {
+            Some(running) => Err(invalid(format!("the job `{}` is running; wait for it, or cancel it", running.task))),
+            None => Ok(()),
+        }
+    }
+
+    pub(in crate::controller) fn begin_job(&mut self, job: &Job) {
+        self.set_balancer_state(JOB, &job.to_string());
+    }
+
+    /// Ends the job, and with it its throttle.
+    pub(in crate::controller) fn end_job(&mut self, job: &Job) {
+        let mut leaving = self.image.leaving_brokers();
+        leaving.sort_unstable();
+        leaving.dedup();
+        self.set_balancer_state(DECOMMISSIONED, &format_ids(&leaving));
+        self.set_balancer_state(JOB, "");
+        if job.task != Task::Automatic {
+            self.set_balancer_state(LAST_JOB, &job.to_string());
+        }
+    }
+
+    pub(super) fn end_maintenance(&mut self, broker: i32) {
+        let mut ids = self.image.brokers_in_maintenance();
+        ids.retain(|id| *id != broker);
+        self.set_balancer_state(MAINTENANCE, &format_ids(&ids));
+    }
+
+    /// Moves up to [`REBALANCED_MAX`] leaderships away from the brokers in maintenance.
+    pub(in crate::controller) fn drain_leaders(&mut self) {
+        if self.maintenance.is_empty() {
+            return;
+        }
+        let image = self.image.clone();
+        let partitions = image.topics().flat_map(|topic| &topic.partitions);
+        let due = partitions.filter(|it| self.substitute_leader(it, it.leader).is_some()).take(REBALANCED_MAX);
+        for old in Vec::from_iter(due) {
+            self.change_partition(old, old.clone(), Election::AsNeeded);
+        }
+    }
+
+    /// The in-sync replica that leads in place of a broker in maintenance: the `previous` leader if it can.
+    pub(super) fn substitute_leader(&self, partition: &PartitionImage, previous: i32) -> Option<i32> {
+        if !self.maintenance.contains(&partition.leader) {
+            return None;
+        }
+        let can_lead = |id: &i32| {
+            partition.isr.contains(id) && self.image.is_usable(partition, *id) && !self.placer.sick.contains(id)
+        };
+        [previous].iter().chain(&partition.replicas).copied().find(can_lead)
+    }
+
+    /// An empty value deletes the key.
+    fn set_balancer_state(&mut self, key: &str, value: &str) {
+        let value = Some(value).filter(|value| !value.is_empty());
+        if self.image.layers().cluster.get(key).map(String::as_str) != value {
+            self.push(record::config(ResourceType::Broker, "", key, value));
+        }
+    }
+}

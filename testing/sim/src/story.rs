@@ -274,6 +274,10 @@ fn is_read_for_sure(scene: &Scene, path: &Path, segment: &[u8], position: usize)
 /// Every client gets its answers, every replica has and serves the whole log, and the nodes come to rest.
 async fn finish(me: &mut Actor) -> Checked {
     heal(me).await?;
+    if me.scene.plan.has(Feature::Balancer) {
+        clients::balancing::rebalance(me).await?;
+        attend(me, clients::balancing::check_done).await?;
+    }
     me.scene.calm_since.set(Some(me.now()));
     attend(me, |scene| {
         ensure!(

@@ -1,6 +1,7 @@
 //! The workload: scripts that speak the Kafka protocol to any number of nodes, and report to the checks.
 
 pub(crate) mod admin;
+pub(crate) mod balancing;
 pub(crate) mod configs;
 pub(crate) mod consumer;
 pub(crate) mod describe;
@@ -43,6 +44,9 @@ pub(crate) fn spawn(me: &mut Actor) {
 
     Actor::spawn(scene, "the administrator", admin::administer);
     Actor::spawn(scene, "the operator", operator::operate);
+    if plan.has(Feature::Balancer) {
+        Actor::spawn(scene, "the capacity planner", balancing::operate);
+    }
     if plan.has(Feature::Operator) {
         Actor::spawn(scene, "the monitor", describe::monitor);
     }

@@ -46,6 +46,8 @@ pub enum Feature {
     DiskDamage,
     /// While the node is down, a newest segment is deleted or a partition's directory is replaced by a symbolic link.
     Hands,
+    /// The balancer, rebalances, replication factor changes and maintenance mode.
+    Balancer,
     /// Producers with acks=1, which leave tails that no follower has.
     Tails,
     /// Offsets of groups without members are committed, deleted and read back.
@@ -194,7 +196,7 @@ impl Feature {
             WeakDurability | Quic | BadDatagrams | AddressChanges | PacketLoss | DiskDamage | Hands | StuckDisk => {
                 nodes == 1
             }
-            Reassignments | Throttles | MinIsr | Relay | OneWay => nodes > 1,
+            Balancer | Reassignments | Throttles | MinIsr | Relay | OneWay => nodes > 1,
             _ => self < Yesterday || nodes > 1,
         }
     }

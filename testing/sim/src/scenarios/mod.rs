@@ -1,5 +1,6 @@
 //! Scripted runs for cases that seeds seldom draw.
 
+mod balancing;
 mod idle;
 mod repair;
 mod replica;

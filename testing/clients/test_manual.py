@@ -331,8 +331,8 @@ def test_set_up_restart_and_reassign(network, page):
     first.await_topic("orders", leader=2)
 
     reassign(first, page)
-    first.run(page.take("configs set topic"))
-    first.await_topic("orders", configs={"min.insync.replicas": "1"})
+    first.run(page.take("set-replication-factor"))
+    first.await_topic("orders", replicas=[1, 2])
     first.await_records("orders", ["book"])
 
 
@@ -368,10 +368,10 @@ def test_add_and_remove_a_broker(network, page):
     added.serve("ringlog server.properties")
     create_orders([*hosts, added], [4, 1])
 
-    added.run("ringlog configs set broker 4 'cordoned.log.dirs=*'")
-    reassign(first, Page(CLUSTER, ["Reassign partitions"]))
+    # However full this machine's disk is.
+    first.run("ringlog configs set broker default balancer.disk.high.percent=100")
+    first.run(page.take("decommission"))
     added.terminate()
-    first.run(page.take("unregister"))
     # The status lists a quorum observer for some seconds after its last fetch.
     wait_for(lambda: [node["id"] for node in first.status().get("nodes", [])] == [1, 2, 3], every=0.5)
     first.await_healthy()

@@ -1,6 +1,7 @@
 //! Typed admin calls, one module for each kind of resource.
 
 pub mod acls;
+pub mod balancing;
 pub mod configs;
 pub mod groups;
 pub mod health;

@@ -1,5 +1,5 @@
 //! `ringlog cluster`: a cluster on this machine, one process a node. [`layout`] has its files and [`process`] its processes;
-//! here is the story of a run. `status` is `cli`'s, and [`recover`] restores a lost quorum.
+//! here is the story of a run. [`recover`] restores a lost quorum, and the other commands are `cli`'s.
 
 mod layout;
 mod process;
@@ -8,6 +8,9 @@ mod secure;
 
 use crate::sys::{Signal, Signals};
 use clap::{Args, Subcommand};
+use cli::cluster::jobs::{DecommissionArgs, JobArgs, MovesArgs, RecommissionArgs};
+use cli::cluster::maintenance::MaintenanceArgs;
+use cli::cluster::safe_to_stop::SafeToStopArgs;
 use cli::cluster::status::{self, StatusArgs};
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
@@ -44,6 +47,18 @@ pub enum ClusterCommand {
     /// Run it on one surviving controller while all nodes are stopped. It reports which partitions survive, asks for confirmation,
     /// and makes this node the only voter. It is safe to interrupt and to repeat.
     Recover(RecoverArgs),
+    /// Even out replicas and leaders, repair rack placement, and relieve full disks.
+    Rebalance(JobArgs),
+    /// Move all replicas off nodes, and remove them from the controller quorum.
+    Decommission(DecommissionArgs),
+    /// Let a decommissioned node, or a new one with its id, have replicas again.
+    Recommission(RecommissionArgs),
+    /// Move a broker's leaderships away, or give them back.
+    Maintenance(MaintenanceArgs),
+    /// Show, wait for or cancel the running job and reassignments.
+    Moves(MovesArgs),
+    /// Check that all partitions and the quorum stay available without a node.
+    SafeToStop(SafeToStopArgs),
 }
 
 /// The options of `ringlog cluster start`.
@@ -74,6 +89,12 @@ impl ClusterCommand {
             ClusterCommand::Start(args) => start(&args, io),
             ClusterCommand::Status(args) => status::run(&args, io),
             ClusterCommand::Recover(args) => args.run(io),
+            ClusterCommand::Rebalance(args) => args.rebalance(io),
+            ClusterCommand::Decommission(args) => args.run(io),
+            ClusterCommand::Recommission(args) => args.run(io),
+            ClusterCommand::Maintenance(args) => args.run(io),
+            ClusterCommand::Moves(args) => args.run(io),
+            ClusterCommand::SafeToStop(args) => args.run(io),
         })
     }
 }

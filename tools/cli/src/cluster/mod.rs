@@ -1,20 +1,31 @@
-//! The cluster as a whole: `ringlog cluster status`, and Kafka's tools for its nodes, quorum, features, leaders and replicas.
+//! The cluster as a whole: its status, the commands that rebalance and drain it, and Kafka's tools for its nodes, quorum, features, leaders and replicas.
 //!
 //! Deliberately elsewhere: `ringlog cluster start` starts processes, and is `node`'s.
 
 pub mod election;
 pub mod features;
 mod file;
+pub mod jobs;
+pub mod maintenance;
 pub mod metadata_quorum;
 pub mod nodes;
 pub mod reassign;
+pub mod safe_to_stop;
 pub mod status;
 pub mod survey;
 
-use crate::client::Error;
+use crate::client::{Client, Error};
+use crate::failure::{Failure, Outcome};
+use client::admin::health::Picture;
 use client::text::{joined, plural};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::{Duration, Instant};
+
+/// The pause between two checks of a command that waits.
+const POLL: Duration = Duration::from_millis(500);
+/// For how long such a command tolerates a cluster that does not respond.
+const OUTAGE_MAX: Duration = Duration::from_secs(120);
 
 /// A partition by its topic and number. It is shown as `orders-0`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,4 +61,27 @@ fn words(error: &Error) -> String {
         Error::Refused { code, message, .. } => message.as_deref().unwrap_or(code.message()).to_owned(),
         other => other.to_string(),
     }
+}
+
+/// Whether a failover or a restart explains the error.
+fn is_transient(error: &Error) -> bool {
+    error.is_retriable() || matches!(error, Error::Unreachable(_) | Error::Late { .. } | Error::UnknownBroker { .. })
+}
+
+/// Repeats a call across failovers and restarts.
+fn patiently<T>(client: &mut Client, mut call: impl FnMut(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
+    let start = Instant::now();
+    loop {
+        match call(client) {
+            Err(error) if is_transient(&error) && start.elapsed() < OUTAGE_MAX => std::thread::sleep(POLL),
+            result => return result,
+        }
+    }
+}
+
+fn require_node(picture: &Picture, id: i32) -> Outcome {
+    if picture.nodes.contains_key(&id) {
+        return Ok(());
+    }
+    Err(Failure::not_found(format!("the cluster has no node {id}; it has {}", joined(picture.nodes.keys(), ", "))))
 }

@@ -80,6 +80,8 @@ enum Action {
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
         total: i32,
     },
+    /// Add or remove replicas of every partition of a topic.
+    SetReplicationFactor(crate::cluster::jobs::ReplicationFactorArgs),
     /// Delete topics with all their records.
     Delete {
         #[command(flatten)]
@@ -108,6 +110,7 @@ pub fn run(args: &TopicsArgs, io: &mut Io<'_>) -> Outcome {
             create(&mut cluster.connect(io)?, &topic, *if_not_exists, *dry_run, io)
         }
         Action::AddPartitions { cluster, topic, total } => add_partitions(&mut cluster.connect(io)?, topic, *total, io),
+        Action::SetReplicationFactor(args) => args.run(io),
         Action::Delete { cluster, topics, if_exists } => delete(&mut cluster.connect(io)?, topics, *if_exists, io),
     }
 }

@@ -200,7 +200,10 @@ impl Picture {
         // Without a controller the metadata keeps the dead as leaders and in sync.
         let is_gone = |id: &i32| self.quorum.is_none() && self.nodes.get(id).is_none_or(|node| node.silence.is_some());
         let in_sync: Vec<i32> = partition.isr.iter().copied().filter(|id| !is_gone(id)).collect();
-        let needed = topic.min_isr().min(partition.replicas.len());
+        // Replicas that are being added count only while there are eligible leader replicas, as at the leader.
+        let has_eligible = topic.elr.get(&partition.index).is_some_and(|elr| !elr.eligible.is_empty());
+        let needed =
+            topic.min_isr().min(if has_eligible { partition.replicas.len() } else { topic.replica_count(partition) });
         let (harm, effect) = if partition.leader.as_ref().is_none_or(is_gone) {
             let eligible = topic.elr.get(&partition.index).map_or(&[][..], |elr| &elr.eligible);
             let heirs = [&partition.isr, eligible].concat();

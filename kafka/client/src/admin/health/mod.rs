@@ -2,6 +2,8 @@
 
 mod judge;
 mod look;
+mod stop;
 
 pub use judge::{Finding, Harm, Node, Picture, Seat};
 pub use look::describe;
+pub use stop::Risk;

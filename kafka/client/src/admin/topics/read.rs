@@ -72,6 +72,13 @@ pub struct Setting {
     pub is_own: bool,
 }
 
+impl Moving {
+    /// The replicas once the move is complete.
+    pub fn target(&self) -> Vec<i32> {
+        self.replicas.iter().copied().filter(|id| !self.removing.contains(id)).collect()
+    }
+}
+
 impl Described {
     /// How many replicas a partition has when nothing moves.
     pub fn replica_count(&self, partition: &Partition) -> usize {

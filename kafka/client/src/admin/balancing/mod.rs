@@ -1,0 +1,89 @@
+//! Jobs that the controller runs (rebalance, decommission, replication factor), and maintenance mode.
+//!
+//! [`preview`] a job, [`submit`] it, and poll [`status`] and [`reassignments`] for its progress.
+
+mod preview;
+mod progress;
+
+pub use balancer::job::{DEFAULT_THROTTLE, Job, Task};
+pub use balancer::status::Status;
+pub use balancer::{Move, Obstacle, Plan, State};
+pub use preview::preview;
+pub use progress::{Reassignment, reassignments};
+
+use crate::{Client, Error};
+use balancer::job::{DECOMMISSIONED, JOB, LAST_JOB, MAINTENANCE};
+use protocol::ErrorCode;
+use protocol::messages::describe_configs::DescribeConfigsResource;
+use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+
+/// Resource type and operations of IncrementalAlterConfigs.
+const BROKER: i8 = 4;
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
+
+/// What the active controller reports. Fails with `UnsupportedVersion` if it, or the broker that forwards the request, has no balancer.
+pub fn status(client: &mut Client) -> Result<Status, Error> {
+    let resources = vec![DescribeConfigsResource {
+        resource_type: protocol::region::RESOURCE_TYPE,
+        resource_name: balancer::status::RESOURCE_NAME.into(),
+        configuration_keys: None,
+    }];
+    let request = DescribeConfigsRequest { resources, include_synonyms: false, include_documentation: false };
+    let answer = client.active(&request, |response| response.results.first().map_or(0, |it| it.error_code))?;
+    let response = answer.read();
+
+    let what = || "the balancer".to_owned();
+    let unsupported = || Error::Refused {
+        what: what(),
+        code: ErrorCode::UnsupportedVersion,
+        message: Some("a node runs Kafka or another release of Ringlog; upgrade all nodes first".to_owned()),
+    };
+    let result = response.results.first().ok_or_else(|| Error::omitted(what()))?;
+    if result.error_code == ErrorCode::InvalidRequest.code() {
+        return Err(unsupported());
+    }
+    Error::check(result.error_code, result.error_message.as_deref(), what)?;
+    Status::decode(result.configs.iter().map(|entry| &*entry.name)).ok_or_else(unsupported)
+}
+
+/// Hands a job to the controller, which refuses it while another runs. Submitting the running task again changes its options.
+pub fn submit(client: &mut Client, job: &Job) -> Result<(), Error> {
+    // An earlier job's outcome must not pass for this one's.
+    let is_stale = status(client)?.last_job.is_some_and(|last| last.task == job.task);
+    if is_stale {
+        alter(client, LAST_JOB, DELETE, "")?;
+    }
+    alter(client, JOB, SET, &job.to_string())
+}
+
+/// Has the controller move a broker's leaderships away, and keep them away.
+pub fn begin_maintenance(client: &mut Client, broker: i32) -> Result<(), Error> {
+    alter(client, MAINTENANCE, APPEND, &broker.to_string())
+}
+
+/// Lets a broker lead again, from the next preferred leader election on.
+pub fn end_maintenance(client: &mut Client, broker: i32) -> Result<(), Error> {
+    alter(client, MAINTENANCE, SUBTRACT, &broker.to_string())
+}
+
+/// Lets a decommissioned node, or a new one with its id, have replicas and a vote again.
+pub fn recommission(client: &mut Client, node: i32) -> Result<(), Error> {
+    alter(client, DECOMMISSIONED, SUBTRACT, &node.to_string())
+}
+
+/// All operations are idempotent, so they are retried across a controller failover.
+fn alter(client: &mut Client, key: &str, config_operation: i8, value: &str) -> Result<(), Error> {
+    let configs = vec![AlterableConfig { name: key.into(), config_operation, value: Some(value.into()) }];
+    let resources = vec![AlterConfigsResource { resource_type: BROKER, resource_name: "".into(), configs }];
+    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+    client.retrying(|client| {
+        let answer = client.any(&request)?;
+        let response = answer.read();
+        let result = response.responses.first().ok_or_else(|| Error::omitted(key.to_owned()))?;
+        Error::check(result.error_code, result.error_message.as_deref(), || key.to_owned())
+    })
+}

@@ -1,0 +1,74 @@
+//! Computes the plan that the controller would make for a job, and changes nothing.
+
+use crate::admin::configs::resource::{Kind, Resource};
+use crate::admin::health::Picture;
+use crate::admin::log_dirs::{self, LogDir};
+use crate::admin::topics::read;
+use crate::{Client, Error};
+use balancer::job::{JOB, Job};
+use balancer::status::Status;
+use balancer::{Broker, Cluster, Condition, Disk, Partition, Plan, State};
+use protocol::ErrorCode;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// The plan for the topics that this client may describe. Adds the reassignments in progress to `picture`.
+///
+/// # Errors
+/// `UnsupportedVersion` if a running broker would ignore the job's throttle.
+pub fn preview(client: &mut Client, picture: &mut Picture, status: &Status, job: &Job) -> Result<Plan, Error> {
+    let running = picture.nodes.iter().filter(|(_, node)| node.is_broker && !node.is_fenced && node.silence.is_none());
+    let running: Vec<i32> = running.map(|(id, _)| *id).collect();
+    for id in running.iter().filter(|_| job.throttle.is_some()) {
+        let configs = Resource::new(Kind::Brokers, id.to_string()).read(client, true)?;
+        if !configs.iter().any(|entry| entry.name == JOB && !entry.is_strange) {
+            let message = Some("it cannot throttle this job; upgrade it, or use --throttle none".to_owned());
+            return Err(Error::Refused { what: format!("broker {id}"), code: ErrorCode::UnsupportedVersion, message });
+        }
+    }
+
+    read::add_moves(client, &mut picture.topics)?;
+    let dirs = log_dirs::read(client, &running, &[])?;
+    let brokers = status.brokers.iter().map(|&(id, state)| Broker {
+        rack: picture.nodes.get(&id).and_then(|node| node.rack.clone()),
+        state: if job.task.leaving().contains(&id) { State::Leaving } else { state },
+        disk: Disk::of(
+            dirs.iter().filter(|dir| dir.broker == id).filter_map(|dir| dir.total_bytes.zip(dir.usable_bytes)),
+        ),
+        ..Broker::new(id)
+    });
+    let cluster =
+        Cluster { brokers: brokers.collect(), partitions: partitions(picture, &dirs), watermarks: status.watermarks };
+    Ok(balancer::plan(&cluster, &job.goal()))
+}
+
+fn partitions(picture: &Picture, dirs: &[LogDir]) -> Vec<Partition> {
+    let mut sizes: HashMap<(&str, i32), i64> = HashMap::new();
+    for replica in dirs.iter().flat_map(|dir| &dir.replicas) {
+        let size = sizes.entry((&replica.topic, replica.partition)).or_default();
+        *size = replica.size_bytes.max(*size);
+    }
+
+    let mut partitions = Vec::new();
+    for described in &picture.topics {
+        let (topic, min_isr) = (Arc::<str>::from(described.topic.name.as_str()), described.min_isr());
+        for partition in &described.topic.partitions {
+            let (replicas, condition) = match described.moving.get(&partition.index) {
+                Some(moving) => (moving.target(), Condition::Moving(moving.adding.clone())),
+                None if partition.leader.is_none() => (partition.replicas.clone(), Condition::Offline),
+                None => (partition.replicas.clone(), Condition::Online),
+            };
+            let size_bytes =
+                sizes.get(&(described.topic.name.as_str(), partition.index)).map_or(0, |size| size.unsigned_abs());
+            partitions.push(Partition {
+                topic: topic.clone(),
+                index: partition.index,
+                replicas,
+                size_bytes,
+                min_isr,
+                condition,
+            });
+        }
+    }
+    partitions
+}

@@ -1,0 +1,55 @@
+//! The time left, from how fast the remaining bytes have shrunk lately. That accounts for the records that producers add meanwhile.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::time::Duration;
+
+const WINDOW: Duration = Duration::from_secs(30);
+
+/// Displays as a clause to append to a progress line, or as nothing while the time is unknown.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct Estimate {
+    samples: VecDeque<(Duration, u64)>,
+}
+
+impl Estimate {
+    pub(in crate::cluster) fn record(&mut self, elapsed: Duration, bytes_left: u64) {
+        while self.samples.len() > 1 && self.samples.pop_front_if(|(at, _)| *at + WINDOW < elapsed).is_some() {}
+        self.samples.push_back((elapsed, bytes_left));
+    }
+
+    pub(super) fn seconds_left(&self) -> Option<u64> {
+        let ((first_at, first), (last_at, last)) = (*self.samples.front()?, *self.samples.back()?);
+        (first > last).then(|| ((last_at - first_at).as_secs_f64() * last as f64 / (first - last) as f64).ceil() as u64)
+    }
+}
+
+impl fmt::Display for Estimate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.seconds_left().map_or(Ok(()), |seconds| write!(f, ", about {}", duration(seconds)))
+    }
+}
+
+pub(super) fn duration(seconds: u64) -> String {
+    match seconds {
+        ..120 => format!("{seconds} s"),
+        120..7200 => format!("{} min", seconds / 60),
+        _ => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_left_follows_the_recent_rate() {
+        let mut estimate = Estimate::default();
+        for (seconds, left, expected) in
+            [(0, 1000, ""), (10, 900, ", about 90 s"), (40, 870, ", about 14 min"), (80, 880, "")]
+        {
+            estimate.record(Duration::from_secs(seconds), left);
+            assert_eq!(estimate.to_string(), expected);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! `ringlog cluster safe-to-stop`: whether the cluster stays fully available without a node, as an exit code.
+
+use super::{POLL, is_transient, require_node};
+use crate::failure::{Failure, Outcome};
+use crate::io::Io;
+use crate::options::{ClusterArgs, Output, print_json, signs};
+use crate::progress::Progress;
+use clap::Args;
+use client::admin::health::{self, Risk};
+use serde_json::json;
+use std::time::{Duration, Instant};
+
+/// Reasons that the table lists. JSON has all.
+const SHOWN_MAX: usize = 20;
+
+/// `ringlog cluster safe-to-stop`.
+#[derive(Clone, Debug, Args)]
+#[command(
+    after_help = "Exits with 0 if it is safe, 1 if it is not, 3 if no broker is reachable, 5 if there is no such node."
+)]
+pub struct SafeToStopArgs {
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    /// The node's id.
+    #[arg(value_name = "NODE_ID")]
+    node: i32,
+    /// Wait up to this long for it to become safe.
+    #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+    wait: u64,
+    /// Accept that partitions with replication factor 1 go offline.
+    #[arg(long)]
+    ignore_unreplicated: bool,
+    /// Output format.
+    #[arg(short, long, value_enum, default_value_t)]
+    output: Output,
+}
+
+impl SafeToStopArgs {
+    /// Runs the command.
+    pub fn run(&self, io: &mut Io<'_>) -> Outcome {
+        let (node, reasons) = (self.node, Vec::from_iter(self.risks(io)?.iter().map(Risk::to_string)));
+        let is_safe = reasons.is_empty();
+        if self.output == Output::Json {
+            let schema = "ringlog.cluster.safe-to-stop/v1";
+            print_json(io, &json!({ "schema": schema, "node": node, "safe": is_safe, "reasons": reasons }))?;
+        } else {
+            writeln!(io.out, "node {node} is {}", if is_safe { "safe to stop" } else { "not safe to stop:" })?;
+            reasons.iter().take(SHOWN_MAX).try_for_each(|reason| writeln!(io.out, "  {reason}"))?;
+            if reasons.len() > SHOWN_MAX {
+                writeln!(io.out, "  and {} more, which -o json lists", reasons.len() - SHOWN_MAX)?;
+            }
+        }
+        if is_safe { Ok(()) } else { Err(Failure::failed("")) }
+    }
+
+    fn risks(&self, io: &mut Io<'_>) -> Result<Vec<Risk>, Failure> {
+        let mut client = self.cluster.connect(io)?;
+        let (start, progress) = (Instant::now(), Progress::begin(signs(io), "checking the cluster"));
+        loop {
+            let is_last = start.elapsed() >= Duration::from_secs(self.wait);
+            match health::describe(&mut client) {
+                Err(error) if !is_last && is_transient(&error) => {}
+                Err(error) => return Err(error.into()),
+                Ok(picture) => {
+                    // Only the controller knows all nodes.
+                    if picture.quorum.is_some() {
+                        require_node(&picture, self.node)?;
+                    }
+                    let mut risks = picture.risks_of_stopping(self.node);
+                    risks.retain(|risk| !(self.ignore_unreplicated && matches!(risk, Risk::Unreplicated { .. })));
+                    match risks.first() {
+                        Some(risk) if !is_last => progress.say(format!("waiting: {risk}")),
+                        _ => return Ok(risks),
+                    }
+                }
+            }
+            std::thread::sleep(POLL);
+        }
+    }
+}

@@ -29,6 +29,8 @@ const EXAMPLES: &str = "Examples:
   ringlog --override num.partitions=8 --override log.retention.hours=24
   ringlog --transport tcp,quic                  serve QUIC too, for `ringlog gateway` and quic:// addresses
   ringlog cluster start --nodes 3               three nodes on this machine
+  ringlog --listen host1:9092 --controller host1:9093     let other nodes join this one
+  ringlog --listen host2:9092 --controller host2:9093 --node-id 2 --join host1:9093
   ringlog dump-log ringlog-data/orders-0/00000000000000000000.log
   ringlog verify /var/lib/ringlog
   ringlog migrate plan server.properties        plan a rolling migration from Kafka
@@ -109,9 +111,19 @@ pub enum Command {
 /// How to start a broker.
 #[derive(Clone, Debug, Default, Args)]
 pub struct StartArgs {
-    /// Join a cluster even if the configuration names no other node. This is persisted in the log directory.
-    #[arg(long = "join")]
+    /// Join the cluster of the controller at HOST:PORT. Without an address, use the configured controller listener even if the
+    /// configuration names no other node, so that others can join. Membership is persisted in the log directory.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub join: Option<Option<String>>,
+    /// Whether `--join` was given.
+    #[arg(skip)]
     pub is_member: bool,
+    /// Open a controller listener at this address, where other nodes can --join.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub controller: Option<String>,
+    /// This node's id; each node of a cluster needs its own.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
+    pub node_id: Option<i32>,
     /// A file with Kafka's property names (server.properties).
     #[arg(value_name = "server.properties")]
     pub properties: Option<PathBuf>,
@@ -136,6 +148,22 @@ pub struct StartArgs {
     /// Number of shards, one per core; by default as many as the process's CPU and memory limits allow.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub shards: Option<u16>,
+}
+
+impl StartArgs {
+    /// The address after `--join`.
+    pub(crate) fn join_address(&self) -> Option<&str> {
+        self.join.as_ref()?.as_deref()
+    }
+
+    /// Resolves `--join server.properties`, where the word after the option is the file.
+    pub(crate) fn resolved(mut self) -> StartArgs {
+        self.is_member |= self.join.is_some();
+        if let (Some(word), None) = (&mut self.join, &self.properties) {
+            self.properties = word.take_if(|word| !word.contains(':') || Path::new(word).exists()).map(PathBuf::from);
+        }
+        self
+    }
 }
 
 /// Transports that clients can be served over.
@@ -222,7 +250,10 @@ impl Cli {
 
     /// The one thing to do.
     pub fn into_command(self) -> Command {
-        self.command.unwrap_or(Command::Start(self.start))
+        match self.command.unwrap_or(Command::Start(self.start)) {
+            Command::Start(args) => Command::Start(args.resolved()),
+            other => other,
+        }
     }
 }
 

@@ -107,8 +107,14 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     notice::tell(&config.notices);
     let renewal = Renewal::start(&config.security, &config.statics).map_err(system("start a thread"))?;
     let observed = crate::metrics::start(&config, renewal.clone()).map_err(system("start a thread"))?;
-    let past = join::wait_for_cluster(&mut config, args.properties.as_deref())?;
-    join::check_levels(&config).map_err(|why| ShardsError::Cluster(format!("nothing was changed; {why}")))?;
+    let past = if join::is_first_node(&config, args) {
+        join::check_no_quorum(&config).map_err(|why| ShardsError::Cluster(format!("nothing was changed; {why}")))?;
+        join::Past::Alone
+    } else {
+        let past = join::wait_for_cluster(&mut config, args.properties.as_deref())?;
+        join::check_levels(&config).map_err(|why| ShardsError::Cluster(format!("nothing was changed; {why}")))?;
+        past
+    };
     if let Some(renewal) = &renewal {
         check_stored_trust(renewal, &config)
             .map_err(io::Error::other)
@@ -135,7 +141,9 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let places = Places::open(&config.data_dirs)?;
     let dirs = places.usable();
     let mut adoptions = Adoptions(dirs.iter().filter_map(|dir| dir.adoption()).collect());
-    if let Some(cluster) = config.cluster.as_ref().filter(|cluster| cluster.controller.is_some()) {
+    // Recovery shares a private log, and marks the log directory when that cannot fail any more.
+    let is_shared = past != join::Past::Alone && !dirs[0].path.join(metadata_log::share::STAGING).exists();
+    if let Some(cluster) = config.cluster.as_ref().filter(|cluster| is_shared && cluster.controller.is_some()) {
         // Shard 0 would refuse too, but only after recovery has changed the log directories.
         let checked = crate::stopped::inspect_member(&dirs[0].path).and_then(|log| log.check_startable(cluster));
         checked.map_err(|error| LogDirsError::Io { path: dirs[0].path.join(metadata_log::FOLDER), error })?;
@@ -146,7 +154,8 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
         controller.map(|address| endpoints::ControllerSockets::bind(address, &config)).transpose()?;
     let paths: Vec<PathBuf> = dirs.iter().map(|dir| dir.path.clone()).collect();
     let choice = driver::choose(args.io, &paths, shards)?;
-    if config.is_set_up && config.cluster.is_none() && dirs.iter().all(|dir| dir.is_new) {
+    if (config.is_set_up || config.cluster.is_some()) && past == join::Past::Alone && dirs.iter().all(|dir| dir.is_new)
+    {
         let shown = paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
         tracing::info!("{shown} is empty: creating a new cluster. If there should be data, is the disk mounted?");
     }
@@ -157,18 +166,23 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
             identity.cluster_id
         );
     }
-    if let Some(cluster) = &mut config.cluster {
+    if past == join::Past::Alone && config.cluster.is_some() {
+        std::fs::create_dir_all(paths[0].join(metadata_log::released::HOME)).map_err(system("write to .ringlog"))?;
+    } else if is_shared {
         if !paths[0].join(join::MEMBER).exists() {
             crate::cluster::files::inherit(&paths).map_err(system("keep Kafka's high watermarks"))?;
         }
         past.mark(&paths[0]).map_err(system("write .ringlog/member"))?;
+    }
+    if let Some(cluster) = &mut config.cluster {
         cluster.directory_ids = directory_ids(&places, &identity)?;
         cluster.metadata_directory = places.paths().iter().position(|path| *path == paths[0]).unwrap_or(0);
     }
     if config.core_endpoints {
         endpoints::check_id(identity.node_id)?;
     }
-    if config.is_retention_unknown && paths.iter().any(|path| is_from_kafka(path)) {
+    // A node that came empty to its cluster has a copy of the metadata log, which only looks like one of Kafka.
+    if config.is_retention_unknown && args.join_address().is_none() && paths.iter().any(|path| is_from_kafka(path)) {
         tracing::warn!(
             "this log directory comes from Kafka, and its server.properties was not given: retention \
              (log.retention.*) is unknown, so no record expires. Start with that file, or with --override \

@@ -46,14 +46,14 @@ pub fn read(dirs: &[PathBuf]) -> io::Result<Vec<User>> {
     users.map_err(|why| io::Error::other(format!("{}: {why}; remove it, and format again", path.display())))
 }
 
-/// Those of Kafka's own `format`, by name and mechanism. A node that `is_alone` gets them only while it has no metadata log; in a cluster
-/// the controller sees to that.
-pub fn of_kafka(dirs: &[PathBuf], is_alone: bool) -> BTreeMap<(String, i8), Credential> {
+/// Those of Kafka's own `format`, by name and mechanism. A log that `is_private` gets them only when it is created;
+/// otherwise the controller sees to that.
+pub fn of_kafka(dirs: &[PathBuf], is_private: bool) -> BTreeMap<(String, i8), Credential> {
     let mut files = dirs.iter().flat_map(|dir| fs::read_dir(dir.join(FOLDER))).flatten().flatten();
     let is_segment = |file: fs::DirEntry| {
         file.path().extension().is_some_and(|it| it == "log") && file.metadata().is_ok_and(|it| it.len() > 0)
     };
-    if is_alone && (Past::of(dirs) != Past::Unused || files.any(is_segment)) {
+    if is_private && (Past::of(dirs) != Past::Unused || files.any(is_segment)) {
         return BTreeMap::new();
     }
     kafka_bootstrap::read(dirs).map(|image| BTreeMap::clone(&image.clients().credentials)).unwrap_or_default()

@@ -4,16 +4,15 @@ use crate::budget::CleanerShare;
 use crate::cluster::files::ClusterFiles;
 use crate::cluster::owners;
 use crate::kafka_folder::{self, Kafka};
-use crate::metadata_log::{self, MetadataLog, MetadataLogError, begin, released, snapshots};
+use crate::metadata_log::{self, MetadataLog, MetadataLogError, begin, released, share};
 use crate::shards::ShardSettings;
 use crate::store::{self, EngineStore, Folder};
 use broker::controller::plan::{FoundTopic, TakeOver, first_image};
 use broker::log_dirs::LogDir;
 use broker::metadata::{MetadataImage, ShardMap};
-use broker::partition::METADATA_LOG;
 use broker::{Broker, ShardId};
 use engine::io::Op;
-use engine::log::{self, FoundLog, LogSet, Promised, RecoverHints, ShardDir};
+use engine::log::{self, FoundLog, LogSet, Promised, ShardDir};
 use engine::shard::{Io, side_by_side};
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
@@ -85,9 +84,7 @@ pub struct Found {
     dirs: Vec<ShardDir>,
     /// Those of partitions.
     logs: Vec<FoundLog>,
-    /// The metadata log, which is shard 0's, and what is known of it.
-    metadata: Option<(MetadataLog, RecoverHints)>,
-    /// It began with this start, and with all that is taken over.
+    /// The metadata log began with this start, and with all that is taken over.
     is_begun_now: bool,
     /// Logs that were being moved, by topic id and partition, and the folder that they were on their way to.
     moves: Vec<([u8; 16], i32, PathBuf)>,
@@ -108,7 +105,6 @@ impl Found {
         let mut found = Found {
             dirs: Vec::new(),
             logs: Vec::new(),
-            metadata: None,
             is_begun_now: false,
             moves: Vec::new(),
             promised: not_found(&dirs),
@@ -175,36 +171,60 @@ fn not_found(dirs: &[log::DataDir]) -> Vec<Promised> {
 pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverError> {
     let data_dirs = &settings.data_dirs[..];
     let data = &data_dirs[0];
-    let is_alone = settings.broker.cluster.is_none();
-    make_home(io, data, &data.join(if is_alone { released::HOME } else { ".ringlog" })).await?;
+    let accepts_peers = settings.broker.accepts_peers();
+    make_home(io, data, &data.join(if accepts_peers { ".ringlog" } else { released::HOME })).await?;
     let mut dirs = Vec::new();
     for path in data_dirs {
         dirs.push(log::scan_data_dir(io, path).await?);
     }
     log::settle_moves(io, &mut dirs).await?;
-    if !is_alone {
-        // The controllers say which logs count, whichever broker wrote them.
-        let found = Found::of(dirs, Kafka::default());
-        let logs = found.logs.iter().filter_map(|log| Some((log.uid?, log.partition)));
-        let mut on_disk = Vec::from_iter(logs.chain(found.promised.iter().map(|lost| (lost.uid, lost.partition))));
-        for path in data_dirs {
-            let marked = LogSet::marked_partitions(io, path).await;
-            on_disk.extend(marked.map_err(|error| RecoverError::Home { path: path.clone(), error })?);
+
+    let found = if share::is_private(io, data).await? || !accepts_peers {
+        let (found, ours) = scan_private(io, settings, dirs).await?;
+        if !accepts_peers {
+            return Ok(found);
         }
-        let on_disk = on_disk.into_iter().map(|(uid, index)| broker::PartitionKey { topic: Uuid(uid), index });
-        let shard_map = Arc::new(owners::choose(io, settings, on_disk).await?);
-        return Ok(Found { shard_map, ..found });
+
+        let known = ours.read(io, MetadataImage::default()).await?;
+        if found.topics.iter().any(|topic| known.topic(&topic.name).is_none() && !known.was_deleted(topic.id)) {
+            let why = "these topics are not in the metadata yet. Start once without --join and --controller";
+            return Err(metadata_log::at(&data.join(TAKE_OVER))(why).into());
+        }
+        share::begin(io, data, &ours, &settings.broker).await?;
+        found
+    } else {
+        // The controllers say which logs count, whichever broker wrote them.
+        Found::of(dirs, Kafka::default())
+    };
+    share::finish(io, data).await?;
+
+    let logs = found.logs.iter().filter_map(|log| Some((log.uid?, log.partition)));
+    let mut on_disk = Vec::from_iter(logs.chain(found.promised.iter().map(|lost| (lost.uid, lost.partition))));
+    for path in data_dirs {
+        let marked = LogSet::marked_partitions(io, path).await;
+        on_disk.extend(marked.map_err(|error| RecoverError::Home { path: path.clone(), error })?);
     }
+    let on_disk = on_disk.into_iter().map(|(uid, index)| broker::PartitionKey { topic: Uuid(uid), index });
+    let shard_map = Arc::new(owners::choose(io, settings, on_disk).await?);
+    Ok(Found { shard_map, ..found })
+}
+
+/// Finds, converts or creates the private metadata log, and finds the topics that another broker has left.
+async fn scan_private(
+    io: &Io,
+    settings: &ShardSettings,
+    mut dirs: Vec<log::DataDir>,
+) -> Result<(Found, MetadataLog), RecoverError> {
+    let (data_dirs, data) = (&settings.data_dirs, &settings.data_dirs[0]);
     let metadata_dir = settings.broker.statics.get("metadata.log.dir").map(Path::new);
     let ours = MetadataLog::find(io, data).await?;
     let mut known = MetadataImage::new(settings.broker.clone());
     match &ours {
-        Some(ours) => begin::finish(io, ours).await?,
+        Some(ours) => ours.prepare(io, &dirs[0]).await?,
         None => known = released::open(io, data, known).await?,
     }
     let kafka = kafka_folder::look(io, &mut dirs, ours.as_ref(), metadata_dir).await?;
     let is_first = ours.is_none() && known.version() == 0;
-    let hints = metadata_hints(&dirs[0]);
     if let Some(image) = kafka.image.as_deref().filter(|_| is_first) {
         kafka_folder::refuse_missing(io, &dirs, image, settings.broker.node_id).await?;
     }
@@ -224,19 +244,7 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
             begin::begin(io, data_dirs, &image).await?
         }
     };
-    found.metadata = Some((ours.clone(), hints));
-    if ours.home != *data {
-        let apart = log::scan_data_dir(io, &ours.home).await?;
-        found.metadata = Some((ours, metadata_hints(&apart)));
-        found.dirs.push(ShardDir { path: apart.path, incarnation: apart.incarnation });
-    }
-    Ok(found)
-}
-
-/// What is known of the metadata log in a data folder.
-pub(crate) fn metadata_hints(dir: &log::DataDir) -> RecoverHints {
-    let found = dir.logs.iter().find(|log| log.name.dir.ends_with(metadata_log::FOLDER));
-    found.map(|log| RecoverHints { closed_by_kafka: false, ..log.hints }).unwrap_or_default()
+    Ok((found, ours))
 }
 
 /// Topics of an earlier start that ended before the metadata had them: checkpoints may know their logs by now.
@@ -340,21 +348,19 @@ pub async fn open(
     store.miss(found.promised, found.nameless);
     let shards = u16::try_from(settings.shards).unwrap_or(u16::MAX);
     let mut broker = Broker::new(store, me, shards, settings.broker.clone());
-    // Nothing can be served without the metadata; without one partition, all others can.
-    if let Some((ours, hints)) = found.metadata.filter(|_| me == ShardId(0)) {
-        open_metadata(io, &mut broker, ours, hints).await?;
-    }
-    if settings.broker.cluster.is_some() {
+    if settings.broker.accepts_peers() {
         broker.adopt_shard_map(Arc::clone(&found.shard_map));
-        ClusterFiles::open(io, me, &settings.data_dirs[0], &mut broker).await?;
     }
+
+    // Nothing can be served without the metadata; without one partition, all others can.
+    ClusterFiles::open(io, me, &settings.data_dirs[0], &mut broker).await?;
     for (log, recovered) in open_logs(io, found.logs).await {
         match recovered {
             Ok(recovered) => adopt(&mut broker, log.topic, recovered, &found.moves),
             Err(error) => adopt_unreadable(&mut broker, &log, &error),
         }
     }
-    if settings.broker.cluster.is_some() {
+    if settings.broker.accepts_peers() {
         let is_own =
             |uid, partition| owner(&found.shard_map, Some(uid), partition, settings.shards) == usize::from(me.0);
         let lost = broker.store_mut().logs.lost_segments(is_own).await;
@@ -363,48 +369,6 @@ pub async fn open(
         }
     }
     Ok(broker)
-}
-
-async fn open_metadata(
-    io: &Io,
-    broker: &mut Broker<EngineStore>,
-    ours: MetadataLog,
-    hints: RecoverHints,
-) -> Result<(), RecoverError> {
-    let recovered = ours.recover(io, hints).await?;
-    let newest = snapshots::newest(io, &ours, recovered.end).await?;
-    if newest.usable.as_ref().is_none_or(|(end, _)| *end <= ours.from) {
-        // Nothing else shows that our first segment is whole.
-        ours.read(io, MetadataImage::default()).await?;
-    }
-    for path in newest.useless.iter().filter(|_| !recovered.read_only) {
-        // Other records would reach the offset of one that is ahead.
-        log::unlink(io, path).await.map_err(|error| RecoverError::Home { path: path.clone(), error })?;
-    }
-    // For that, and for the name of a first segment whose process was killed before it flushed the folder.
-    let synced = io.call(Op::SyncDir { path: ours.dir() }).await.result;
-    synced.map_err(|error| RecoverError::Home { path: ours.dir(), error })?;
-    for (file, damage) in &recovered.damage {
-        tracing::error!(
-            "{}: byte {}: {}; the metadata cannot be changed (docs/data-folders.md)",
-            file.display(),
-            damage.position,
-            damage.reason
-        );
-    }
-    let store = broker.store_mut();
-    let log = store::broker_id(store.logs.adopt(recovered, log::LogConfig::unknown()));
-    store.metadata = Some((log, snapshots::Writer::new(io, ours)));
-    let (topic, topic_id, partition) = (metadata_log::TOPIC.to_owned(), METADATA_LOG.topic, METADATA_LOG.index);
-    broker.adopt(&broker::RecoveredLog {
-        log,
-        topic,
-        topic_id,
-        partition,
-        snapshot: newest.usable,
-        batches: Vec::new(),
-    });
-    Ok(())
 }
 
 /// The folders of `log.dirs` as the store knows them.
@@ -454,12 +418,13 @@ fn adopt(
     let snapshot = recovered.snapshot.take();
     let dir = recovered.name.data_dir().to_owned();
     let (missing_start, was_truncated) = (recovered.missing_start(), recovered.was_truncated());
+    let can_refetch = broker.image().settings().accepts_peers();
     let store = broker.store_mut();
     store.count(&dir);
     // The metadata image gives it its settings before anything is appended, but perhaps after the first look at retention;
     // and a log that no image names stays as it is.
     let log = store::broker_id(store.logs.adopt(recovered, log::LogConfig::unknown()));
-    if store.cluster.is_some() && missing_start.is_some() {
+    if can_refetch && missing_start.is_some() {
         store.logs.set_missing_start(store::engine_id(log), missing_start);
     }
     if let Some((_, _, to)) = moves.iter().find(|(uid, partition, _)| (*uid, *partition) == (topic_id, index)) {

@@ -201,7 +201,7 @@ impl Shard {
 
     /// Why a log did not take what was written before clients came: only a start does that, and it would wait for ever.
     pub fn start_trouble(&self) -> Option<&str> {
-        self.start_trouble.as_deref()
+        self.start_trouble.as_deref().or(self.broker.metadata_log_failure())
     }
 
     /// Makes topics of the logs that the metadata does not know; they exist once [`Shard::knows`] their ids. For shard 0.

@@ -510,7 +510,6 @@ impl Member {
                         .map_err(system("apply the dynamic TLS settings"))?;
                 }
                 crate::safekeeping::begin(shard.broker().image(), &settings.data_dirs);
-                shard.watch_disks();
                 stages.open();
             }
         }

@@ -4,7 +4,6 @@ mod repair;
 
 use crate::budget::CleanerShare;
 use crate::cluster::files::ClusterFiles;
-use crate::metadata_log::snapshots;
 use broker::config::CleanerSettings;
 use broker::io::ReadFault;
 use broker::log_dirs::DirId;
@@ -103,9 +102,7 @@ pub struct EngineStore {
     earlier: BTreeMap<([u8; 16], i32), Option<DirId>>,
     /// Folders that have a partition's name and do not say whose they are, and those among them that cannot be read.
     nameless: BTreeMap<PathBuf, bool>,
-    /// On shard 0: the metadata log, and who writes its snapshots.
-    pub metadata: Option<(LogId, Rc<snapshots::Writer>)>,
-    /// What a node of a cluster stores beside its logs.
+    /// What the shard stores beside its logs.
     pub cluster: Option<Rc<ClusterFiles>>,
     /// Bytes of record sets that were appended as they came, ever.
     produced_bytes: u64,
@@ -142,7 +139,6 @@ impl EngineStore {
             promised,
             earlier: BTreeMap::new(),
             nameless,
-            metadata: None,
             cluster: None,
             produced_bytes: 0,
             rebuilt,
@@ -272,7 +268,7 @@ impl EngineStore {
             let folder = &mut self.dirs[usize::from(dir.0)];
             folder.logs = folder.logs.saturating_sub(1);
         }
-        if let Some(key) = self.logs.identity(engine_id(log)).filter(|_| self.cluster.is_some()) {
+        if let Some(key) = self.logs.identity(engine_id(log)) {
             self.earlier.insert(key, self.place(log).dir);
         }
         self.hidden.remove(&log);
@@ -334,9 +330,7 @@ impl Store for EngineStore {
     }
 
     fn configure(&mut self, log: LogId, settings: &LogSettings) {
-        // Kafka's tools, and ours on a folder that was killed, read the metadata from its segments.
-        let may_journal = self.metadata.as_ref().is_none_or(|(metadata, _)| *metadata != log);
-        self.logs.set_config(engine_id(log), LogConfig { may_journal, ..config(settings) });
+        self.logs.set_config(engine_id(log), config(settings));
     }
 
     fn delete(&mut self, log: LogId) {
@@ -545,10 +539,7 @@ impl Store for EngineStore {
     }
 
     fn put_snapshot(&mut self, log: LogId, upto: i64, state: Vec<u8>) {
-        match &self.metadata {
-            Some((metadata, writer)) if *metadata == log => writer.put(upto, state),
-            _ => self.logs.put_snapshot(engine_id(log), upto, state),
-        }
+        self.logs.put_snapshot(engine_id(log), upto, state);
     }
 }
 

@@ -3,6 +3,7 @@
 //! from starting meanwhile, the words, and the exit code.
 
 use crate::cluster::join::MEMBER;
+use crate::cluster::quorum_log::FLUSHED;
 use crate::data_dir;
 use crate::dump::Outcome;
 use crate::log_dirs;
@@ -59,12 +60,15 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
     {
         finding.advice = Advice::RestoreFile;
     }
-    verified.findings.extend(of_metadata);
-    if dir.join(MEMBER).exists() {
-        // The engine does not write a cluster node's metadata log, and does not know what was acknowledged of it.
-        let log = dir.join(metadata_log::FOLDER);
+    let (log, is_member) = (dir.join(metadata_log::FOLDER), dir.join(MEMBER).exists());
+    if is_member || dir.join(FLUSHED).exists() {
+        // The engine does not write the metadata log, and does not know what was acknowledged of it.
         verified.findings.retain(|finding| !finding.file.starts_with(&log));
         verified.unreadable &= verified.findings.iter().any(|finding| finding.advice == Advice::CheckDevice);
+    }
+    if !is_member {
+        verified.findings.extend(of_metadata);
+    } else {
         match inspect_member(dir) {
             Ok(inspected) => verified.findings.extend(inspected.findings()),
             Err(error) => {

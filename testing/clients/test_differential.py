@@ -26,7 +26,6 @@ DELIBERATE = [
     (r"alter configs broker, SASL", "nobody here acts on it, and somebody would count on that"),
     (r"unregister the broker itself", "Kafka takes a running broker out of the metadata, and no partition has a leader until it is started again"),
     (r"describe features", "only what is served: no share or streams groups, eligible leader replicas"),
-    (r"versions of (ADD_RAFT_VOTER|REMOVE_RAFT_VOTER)", "the quorum is one node"),
     (r"describe a (share|streams) group of nobody \[nobody\]|versions of .*SHARE_.*|versions of STREAMS_GROUP_.*",
      "share and streams groups are not served"),
 ]

@@ -43,7 +43,8 @@ def test_kafkas_tools_read_it(before, tmp_path):
     folder = tmp_path / "data" / "__cluster_metadata-0"
     segments, snapshot = sorted(folder.glob("*.log")), max(folder.glob("*.checkpoint"))
     records, epochs = dumped([*segments, snapshot])
-    assert epochs == sorted(epochs) and set(epochs) == ({1, 2} if "kafka" in before else {1})
+    # The first segment and the election take an epoch each.
+    assert epochs == sorted(epochs) and set(epochs) == ({1, 2, 3} if "kafka" in before else {1, 2})
     made = [record["data"]["name"] for record in records if record["type"] == "TOPIC_RECORD"]
     assert (made.count("kept"), made.count("dropped")) == (2, 1), "in the log, and in the snapshot"
 

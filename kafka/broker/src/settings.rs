@@ -16,6 +16,7 @@ use crate::config::value::boolean;
 use crate::log_dirs::LogDir;
 use crate::loggers::Loggers;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::LazyLock;
 
 /// One listener that clients can reach.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +55,7 @@ pub struct BrokerSettings {
     pub incarnation: u64,
     /// The cluster's id where the data folders name one already; else the first start draws one.
     pub cluster_id: Option<String>,
-    /// `None`: the node is alone.
+    /// The configured quorum. Without one the node is the only voter, and has no controller listener.
     pub cluster: Option<ClusterSettings>,
     /// `broker.rack`.
     pub rack: Option<String>,
@@ -164,6 +165,19 @@ impl BrokerSettings {
             loggers: Loggers::default(),
             statics,
         }
+    }
+
+    /// The settings of the quorum and of replication, or their defaults.
+    pub fn cluster(&self) -> &ClusterSettings {
+        static DEFAULTS: LazyLock<ClusterSettings> = LazyLock::new(|| ClusterSettings::new(&Values::new()));
+        self.cluster.as_ref().unwrap_or_else(|| &DEFAULTS)
+    }
+
+    /// Whether another node can join or replicate from this one while it runs. The metadata says whether one
+    /// [has](crate::metadata::MetadataImage::has_peers).
+    #[inline]
+    pub fn accepts_peers(&self) -> bool {
+        self.cluster.is_some()
     }
 
     /// Whether the directory at this place in `log_dirs` is for partitions. One for the metadata log alone is shown to no client or controller.

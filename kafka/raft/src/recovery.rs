@@ -63,6 +63,11 @@ impl Recovery {
         }
     }
 
+    /// The voters that the snapshot and the replayed batches name.
+    pub fn voters(&self) -> &VoterSet {
+        self.log.voters()
+    }
+
     /// Takes the next whole batches; to be called for all of the log, from its start.
     pub fn replay(&mut self, batches: &[u8]) -> Result<(), StartError> {
         for batch in iter_batches(batches) {

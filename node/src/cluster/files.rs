@@ -1,10 +1,10 @@
-//! What a shard of a cluster's node stores beside its partitions, in the first data folder; `kafka/broker/METADATA.md` lists the files.
+//! What a shard stores beside its partitions, in the first data folder; `kafka/broker/METADATA.md` lists the files.
 
 use super::quorum_log::{Membership, QuorumLog, is_out_of_space};
 use super::{Inbox, checkpoints};
 use crate::data_dir::KAFKA_WAS_HERE;
 use crate::identity;
-use crate::metadata_log::{FILE_BYTES_MAX, FOLDER, MetadataLogError};
+use crate::metadata_log::{FILE_BYTES_MAX, FOLDER, MetadataLog, MetadataLogError};
 use crate::recover::RecoverError;
 use crate::store::EngineStore;
 use broker::cluster::{ClusterInput, FoundMetadata, Predecessors, incarnation_id};
@@ -46,6 +46,9 @@ pub struct ClusterFiles {
     work: RefCell<VecDeque<Work>>,
     /// A file of the log seems to be lost, which the next task looks into.
     is_suspect: Cell<bool>,
+    /// The node serves clients. Until then a full disk fails the start instead of delaying it.
+    pub(crate) is_serving: Rc<Cell<bool>>,
+    is_log_busy: Cell<bool>,
     /// At the end of the quorum's log, as of its last operation.
     pub(crate) membership: Cell<Option<Membership>>,
     high_watermarks: PathBuf,
@@ -72,6 +75,11 @@ impl ClusterFiles {
             metadata.predecessors = note_incarnation(io, data, own)
                 .await
                 .map_err(|error| RecoverError::Home { path: private.join(INCARNATIONS), error })?;
+        } else if me == ShardId(0)
+            && let Some(ours) = MetadataLog::find(io, data).await?
+        {
+            let opened = QuorumLog::open_private(io, &ours).await?;
+            (log, metadata) = (Some(opened.0), opened.1);
         }
         let high_watermarks = high_watermarks(io, data).await?;
         broker.adopt_cluster(metadata, high_watermarks);
@@ -80,6 +88,8 @@ impl ClusterFiles {
             log: Cell::new(log),
             work: RefCell::default(),
             is_suspect: Cell::default(),
+            is_serving: Rc::default(),
+            is_log_busy: Cell::default(),
             membership: Cell::default(),
             high_watermarks: checkpoints::path(data, me),
             unwritten: Cell::default(),
@@ -108,6 +118,13 @@ impl ClusterFiles {
 
     fn resume(self: Rc<Self>, inbox: Inbox) {
         let Some(mut log) = self.log.take() else { return };
+        let (notified, is_serving) = (Rc::clone(&inbox), Rc::clone(&self.is_serving));
+        log.on_shortage = Some(Box::new(move || {
+            notified.borrow_mut().push_back(Input::Cluster(ClusterInput::MetadataDiskFull));
+            is_serving.get()
+        }));
+
+        self.is_log_busy.set(true);
         self.io.clone().spawn(async move {
             let (next, tell) =
                 (|| self.work.borrow_mut().pop_front(), |input| inbox.borrow_mut().push_back(Input::Cluster(input)));
@@ -132,16 +149,27 @@ impl ClusterFiles {
                         match log.store_snapshot(id, bytes).await {
                             // The log has the same records, or the next check of its files asks for another snapshot.
                             Err(error) if is_out_of_space(&error) => continue,
+                            Err(error) if log.is_private() => {
+                                tracing::warn!(
+                                    "{}: {error}; without this snapshot a start replays more",
+                                    log.dir.display()
+                                );
+                                continue;
+                            }
                             result => result.map(|()| stored),
                         }
                     }
                 };
                 match done {
                     Ok(input) => tell(input),
-                    Err(error) => return tell(ClusterInput::DiskFailed(format!("{}: {error}", log.dir.display()))),
+                    Err(error) => {
+                        self.is_log_busy.set(false);
+                        return tell(ClusterInput::DiskFailed(format!("{}: {error}", log.dir.display())));
+                    }
                 }
             }
             self.log.set(Some(log));
+            self.is_log_busy.set(false);
         });
     }
 
@@ -174,9 +202,9 @@ impl ClusterFiles {
         });
     }
 
-    /// Whether a stop should wait for that.
+    /// Whether a stop should wait for the high watermarks or the metadata log.
     pub fn is_writing(&self) -> bool {
-        self.is_writing.get()
+        self.is_writing.get() || self.is_log_busy.get()
     }
 }
 

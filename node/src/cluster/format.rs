@@ -35,7 +35,7 @@ pub struct Founding {
     pub cluster_id: Option<String>,
     /// This node is the only voter, until others join. For one node of a cluster without controller.quorum.voters.
     #[arg(short, long)]
-    standalone: bool,
+    pub(crate) standalone: bool,
     /// This node joins an existing quorum.
     #[arg(short = 'N', long)]
     no_initial_controllers: bool,
@@ -65,10 +65,10 @@ impl Founding {
     /// Gives the data folders their cluster. Folders that have one keep it.
     pub fn format(&self, config: &Config, io: &mut Io<'_>) -> Outcome {
         let (data, shown) = (&config.data_dirs[0], config.data_dirs[0].display());
-        let (Some(cluster), Some(node_id)) = (&config.cluster, config.node_id) else {
-            return Err(
-                failed(format!("{shown} belongs to a single-node cluster")).hint("set log.dirs to an empty directory")
-            );
+        let cluster = config.cluster.as_ref().filter(|_| Past::of(&config.data_dirs) != Past::Alone);
+        let (Some(cluster), Some(node_id)) = (cluster, config.node_id) else {
+            return Err(failed(format!("{shown} belongs to a single-node cluster"))
+                .hint("start it with --join to let other nodes join it, or set log.dirs to an empty directory"));
         };
         let users = self.users()?;
         if let Some(stored) = join::stored(&config.data_dirs).map_err(failed)? {

@@ -1,6 +1,7 @@
 //! How data folders without a cluster come to one at a start: the node asks the controllers that its file names, or waits until the
 //! operator has formatted. It never draws an id by itself, because nodes that cannot reach each other would each draw their own.
 
+use crate::args::StartArgs;
 use crate::config::Config;
 use crate::data_dir::NOT_BY_FIRST;
 use crate::identity::{self, Identity, IdentityError};
@@ -31,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub enum Past {
     /// Empty, formatted, or Kafka's.
     Unused,
-    /// A node has served it alone.
+    /// It has a private metadata log: its node has had no controller listener.
     Alone,
     /// That of a node of a cluster.
     Member,
@@ -70,7 +71,7 @@ impl Past {
         }
     }
 
-    fn text(self) -> String {
+    pub(crate) fn text(self) -> String {
         format!("{VERSION}\n{}\n", if self == Past::Joined { JOINED } else { "" })
     }
 
@@ -93,9 +94,33 @@ impl Past {
     }
 }
 
+/// Whether the node starts from a private metadata log: it has one, or `--controller` is all that it knows of a quorum.
+pub(crate) fn is_first_node(config: &Config, args: &StartArgs) -> bool {
+    let knows_only_itself = args.controller.is_some()
+        && args.join.is_none()
+        && config.statics.get("controller.quorum.bootstrap.servers") == args.controller.as_ref();
+    match Past::of(&config.data_dirs) {
+        Past::Alone => true,
+        Past::Unused => knows_only_itself,
+        Past::Member | Past::Joined | Past::Newer => false,
+    }
+}
+
+/// A first node becomes the only voter. Beside a running quorum it would be a second leader, perhaps under the same cluster id.
+pub(crate) fn check_no_quorum(config: &Config) -> Result<(), String> {
+    match config.cluster.as_ref().and_then(|cluster| ask_controllers(cluster, &config.security.to_controllers)) {
+        None => Ok(()),
+        Some((id, _)) => Err(format!(
+            "a configured controller already runs, in cluster {id}. To join it, use an empty log directory. If it is a new node that \
+             is to join this one, start this one first"
+        )),
+    }
+}
+
 /// Returns once the data folders have a cluster's id, or `config` has one for them. No folder is locked meanwhile.
 pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past, IdentityError> {
     let Some(cluster) = &mut config.cluster else { return Ok(Past::Alone) };
+
     // The other folders know the cluster, but not how this node has voted.
     let has_lost_metadata = Past::of(&config.data_dirs) == Past::Unused
         && stored(&config.data_dirs[..1])?.is_none()

@@ -1,22 +1,23 @@
-//! Whether a start is that of a cluster's node, and what its file says of the others.
+//! Whether a node accepts peers, and what its configuration says of them.
 //!
-//! | data folder | the file names other controllers | it does not |
-//! |---|---|---|
-//! | unused | a node of their cluster | alone |
-//! | served alone | alone, with a warning | alone |
-//! | a member's | a node of their cluster | the same, if the file names a quorum at all |
+//! | Log directory | `--join` or `--controller` | Else, the file names other controllers | Else |
+//! |---|---|---|---|
+//! | Unused | Yes | Yes | No |
+//! | Has a private metadata log | Yes, and the log is shared | No, with a warning | No |
+//! | Has a shared one | Yes | Yes | Yes, and the file must name the quorum |
 
 use super::listeners::{self, Listener};
-use super::{ConfigError, Gathered, Notice, folders, node_id};
-use crate::cluster::join::{MEMBER, Past};
-use crate::listen;
+use super::{ConfigError, Gathered, Notice, Place, folders, node_id};
+use crate::args::StartArgs;
+use crate::cluster::join::{self, Past};
+use crate::{identity, listen};
 use broker::config::value::words_of;
 use broker::settings::{ClusterSettings, ControllerListener};
 use protocol::btree::CollectBTree;
 use raft::Address;
 use security::Protocol;
 use std::collections::BTreeMap;
-use std::net::UdpSocket;
+use std::net::{IpAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 
 const VOTERS: &str = "controller.quorum.voters";
@@ -27,7 +28,7 @@ const INTER_BROKER: &str = "inter.broker.listener.name";
 const INTER_BROKER_PROTOCOL: &str = "security.inter.broker.protocol";
 const ZOOKEEPER: &str = "zookeeper.connect";
 
-/// The settings of a cluster's node, without what `meta.properties` says; `None` for a node that is alone.
+/// The settings of a cluster's node, without what `meta.properties` says; `None` for one that accepts no peers.
 pub(super) fn plan(
     from: &Gathered,
     past: Past,
@@ -44,13 +45,90 @@ pub(super) fn plan(
         (Past::Member | Past::Joined, _) | (Past::Unused, Some(_)) => return settings(from, past).map(Some),
         (Past::Alone, Some(key)) => {
             let text = "it names other controllers, but the log directory belongs to a single-node cluster, and this \
-                        node remains one. To join them, start it with an empty directory in log.dirs";
+                        node remains one. To let new nodes join it, start it with --join. To join an existing cluster, start \
+                        it with an empty directory in log.dirs";
             notices.push(from.warning(key, text.to_owned()));
         }
         (Past::Alone | Past::Unused, None) => {}
     }
     warn_alone(from, notices);
     Ok(None)
+}
+
+/// Translates `--node-id`, `--controller` and `--join HOST:PORT` into Kafka's settings.
+pub(super) fn add_flags(from: &mut Gathered, args: &StartArgs, dirs: &[PathBuf]) -> Result<(), ConfigError> {
+    let set = |from: &mut Gathered, key: &str, value: &str| {
+        from.settings.insert(key.to_owned(), (value.to_owned(), Place::Flag));
+    };
+    if let Some(id) = args.node_id {
+        from.settings.remove("broker.id");
+        set(from, "node.id", &id.to_string());
+    }
+
+    let (own, other) = (args.controller.as_deref(), args.join_address());
+    let Some(bootstrap) = other.or(own) else { return Ok(()) };
+    let is_reachable =
+        |word: &str| address(word).is_some_and(|at| !at.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()));
+    if let Some(word) = own.into_iter().chain(other.into_iter().flat_map(words_of)).find(|word| !is_reachable(word)) {
+        return Err(ConfigError::PeerAddress(word.to_owned()));
+    }
+    if other.is_some() || !(from.is_set(VOTERS) || from.is_set(BOOTSTRAP)) {
+        from.settings.remove(VOTERS);
+        set(from, BOOTSTRAP, bootstrap);
+    }
+
+    // A new node has no default id, since the first node probably uses that one.
+    let stored = join::stored(dirs).ok().flatten().map(|identity| identity.node_id);
+    if let (None, Some(id)) = (node_id(from)?, stored.or(other.is_none().then_some(identity::NODE_ID_DEFAULT))) {
+        set(from, "node.id", &id.to_string());
+    }
+
+    if !from.is_set(NAMES) {
+        set(from, NAMES, "CONTROLLER");
+    }
+    if let Some(own) = own {
+        if listeners::of_controller(from)?.is_some() {
+            return Err(
+                from.unfit("listeners", "it has a controller listener already: use --join instead of --controller")
+            );
+        }
+        let name = words(from, NAMES).first().copied().unwrap_or_default();
+        let all = format!("{},{name}://{own}", listeners::text(from)?);
+        set(from, "listeners", &all);
+        check_protection(from)?;
+    } else if !from.is_set(ROLES) && listeners::of_controller(from)?.is_none() {
+        set(from, ROLES, "broker");
+    }
+    Ok(())
+}
+
+/// The controller listener gives full access, so a secured node does not get a plaintext one by default.
+fn check_protection(from: &Gathered) -> Result<(), ConfigError> {
+    const MAP: &str = "listener.security.protocol.map";
+    let Some(&name) = words(from, NAMES).first() else { return Ok(()) };
+    let is_mapped = words(from, MAP)
+        .iter()
+        .filter_map(|pair| pair.split_once(':'))
+        .any(|(it, _)| it.trim().eq_ignore_ascii_case(name));
+    if is_mapped
+        || (listeners::are_plaintext(from) && words(from, "authorizer.class.name").iter().all(|it| it.is_empty()))
+    {
+        return Ok(());
+    }
+    Err(from.unfit(
+        "listeners",
+        format!("this node is secured, and {name} would be open to anyone: give it a protocol in {MAP}"),
+    ))
+}
+
+/// A node with a private metadata log can only become the first node of a cluster.
+pub(super) fn check_growth(from: &Gathered, args: &StartArgs) -> Result<(), ConfigError> {
+    if args.join_address().is_none() && words(from, ROLES).len() != 1 {
+        return check_protection(from);
+    }
+    let why = "it has the metadata of a single-node cluster, so this node stays broker and controller of that cluster, and others \
+               can join it. To join another cluster, use an empty directory";
+    Err(from.unfit("log.dirs", why))
 }
 
 fn words<'a>(from: &'a Gathered, key: &str) -> Vec<&'a str> {
@@ -157,7 +235,7 @@ pub(super) fn place_metadata(
     let Some(wanted) = folders::metadata_dir(from) else { return };
     let real = |dir: &Path| dir.canonicalize().or_else(|_| std::path::absolute(dir)).ok();
     let listed = dirs.iter().position(|dir| real(dir) == real(&wanted));
-    match (dirs.iter().position(|dir| dir.join(MEMBER).exists()), listed) {
+    match (dirs.iter().position(|dir| Past::of(std::slice::from_ref(dir)) != Past::Unused), listed) {
         (Some(home), _) if Some(home) != listed => {
             let text = format!("the metadata log stays in {}, where it was created", dirs[home].display());
             notices.push(from.warning("metadata.log.dir", text));

@@ -175,6 +175,14 @@ pub(super) fn warn(from: &Gathered, listeners: &[Listener], security: &Security,
     warn_out_of_reach(from, listeners, notices);
 }
 
+/// The value of `listeners`, or its default.
+pub(super) fn text(from: &Gathered) -> Result<String, ConfigError> {
+    let word = |Endpoint { name, host, port }: &Endpoint| {
+        if host.contains(':') { format!("{name}://[{host}]:{port}") } else { format!("{name}://{host}:{port}") }
+    };
+    Ok(served(from)?.1.iter().map(word).collect::<Vec<_>>().join(","))
+}
+
 /// Where to serve, with the key that says so: all addresses where none does, as Kafka.
 fn served(from: &Gathered) -> Result<(&'static str, Vec<Endpoint>), ConfigError> {
     if from.is_set(LISTENERS) {

@@ -87,9 +87,12 @@ pub enum ConfigError {
     /// `--listen` with something else than an address.
     #[error("--listen {0} is not HOST:PORT, as in --listen 127.0.0.1:9092")]
     Listen(String),
+    /// The value of `--controller` or `--join`.
+    #[error("--controller and --join need a HOST:PORT that other nodes can reach, got {0:?}")]
+    PeerAddress(String),
     /// A node of a cluster cannot do without this key.
     #[error(
-        "this is a node of a cluster, by its settings or its log directory, and has no {key}: start it with a file that has a line like {key}={example}"
+        "this is a node of a cluster, by its settings or its log directory, and has no {key}: start it with a file that has a line like {key}={example}, or with its --node-id, --controller and --join"
     )]
     Missing {
         /// The key.
@@ -282,9 +285,12 @@ impl Config {
         }
         from.add_flags(args, &mut notices)?;
         let mut data_dirs = folders::data_dirs(&from, &mut notices)?;
+        cluster::add_flags(&mut from, args, &data_dirs)?;
+        let wants_peers = args.is_member || args.join.is_some() || args.controller.is_some();
         zookeeper::add_membership(&mut from, &data_dirs, &mut notices)?;
         let past = match cluster::past(&from, &data_dirs) {
-            Past::Unused if args.is_member || bitnami::founds_cluster(&from, &data_dirs) => Past::Member,
+            Past::Unused if wants_peers || bitnami::founds_cluster(&from, &data_dirs) => Past::Member,
+            Past::Alone if wants_peers => cluster::check_growth(&from, args).map(|()| Past::Joined)?,
             past => past,
         };
         let mut cluster = cluster::plan(&from, past, &mut notices)?;

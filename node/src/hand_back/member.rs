@@ -16,6 +16,7 @@ use engine::io::Op;
 use engine::log::{self, FoundLog};
 use engine::shard::Io;
 use protocol::Uuid;
+use std::path::Path;
 use std::sync::Arc;
 
 /// Files beside the metadata log that do not follow what we append and cut. Kafka makes them anew at every start.
@@ -78,13 +79,9 @@ pub(super) async fn go_through(
 
 /// Ends the metadata log with its last whole batch; what it comes to, unless it has records that only a Kafka can read.
 async fn close_metadata(io: &Io, job: &Job) -> Result<Option<MetadataImage>, Box<dyn std::error::Error>> {
+    metadata_log::share::finish(io, &job.metadata.path).await?;
     let (log, found) = QuorumLog::open(io, &job.metadata.path).await?;
-    for entry in metadata_log::list(io, &log.dir).await? {
-        if OUTDATED.iter().any(|end| entry.name.ends_with(end)) {
-            log::unlink(io, &log.dir.join(entry.name)).await?;
-        }
-    }
-    io.call(Op::SyncDir { path: log.dir.clone() }).await.result?;
+    remove_outdated(io, &log.dir).await?;
     let mut replay = Replay::new(MetadataImage::new(Arc::clone(&job.settings)));
     let restored = found
         .snapshot
@@ -92,4 +89,15 @@ async fn close_metadata(io: &Io, job: &Job) -> Result<Option<MetadataImage>, Box
         .filter(|(id, _)| id.offset > 0)
         .map_or(Ok(()), |(id, bytes)| replay.restore(id.offset, bytes));
     Ok(restored.and_then(|()| replay.batches(&found.log)).is_ok().then(|| replay.image().clone()))
+}
+
+/// Removes the [`OUTDATED`] files of the metadata log in `dir`.
+pub(super) async fn remove_outdated(io: &Io, dir: &Path) -> Result<(), Box<dyn std::error::Error>> {
+    for entry in metadata_log::list(io, dir).await? {
+        if OUTDATED.iter().any(|end| entry.name.ends_with(end)) {
+            log::unlink(io, &dir.join(entry.name)).await?;
+        }
+    }
+    io.call(Op::SyncDir { path: dir.to_owned() }).await.result?;
+    Ok(())
 }

@@ -13,10 +13,10 @@
 //! So at every moment the command can be given again, or Ringlog be started.
 
 use super::Trouble;
+use crate::cluster::quorum_log::QuorumLog;
 use crate::data_dir::{KAFKA_WAS_HERE, NOT_BY_FIRST};
 use crate::kafka_folder;
-use crate::metadata_log::{self, FOLDER, MetadataLog, begin, released};
-use crate::recover::metadata_hints;
+use crate::metadata_log::{self, FOLDER, MetadataLog, released};
 use broker::controller::plan::listed;
 use broker::hand_back::{HandBack, Lies, bootstrap};
 use broker::metadata::MetadataImage;
@@ -104,20 +104,10 @@ pub async fn open(io: &Io, job: &Job) -> Result<Vec<DataDir>, Trouble> {
     let mut dirs = scan(io, job).await?;
     // What a crash left behind the last batch of the metadata is cut.
     if let Some(ours) = MetadataLog::find(io, data).await.map_err(Trouble::unusable)? {
-        begin::finish(io, &ours).await.map_err(Trouble::unusable)?;
-        let hints = match ours.home == *data {
-            true => metadata_hints(&dirs[0]),
-            false => metadata_hints(&log::scan_data_dir(io, &ours.home).await.map_err(Trouble::unusable)?),
-        };
-        let mut log = ours.recover(io, hints).await.map_err(Trouble::unusable)?;
-        let image = metadata_log::read_at_rest(io, data, MetadataImage::default()).await.map_err(Trouble::unusable)?;
-        if image.version() < log.end {
-            let dir = ours.dir();
-            return Err(Trouble::InTheWay(format!("{} is damaged; `ringlog verify` says where", dir.display())));
-        }
-        if ours.home == *data {
-            write_for_kafka(io, &mut log).await?;
-        }
+        ours.prepare(io, &dirs[0]).await.map_err(Trouble::unusable)?;
+        let damaged = |error| Trouble::InTheWay(format!("{error}. `ringlog verify` says what is damaged"));
+        QuorumLog::open_private(io, &ours).await.map_err(damaged)?;
+        super::member::remove_outdated(io, &ours.dir()).await.map_err(Trouble::unusable)?;
     } else {
         released::open(io, data, MetadataImage::default()).await.map_err(Trouble::unusable)?;
     }

@@ -11,6 +11,7 @@ use super::{
     APART, FILE_BYTES_MAX, FOLDER, MARK, MetadataLog, MetadataLogError, PIECE_BYTES, PRIVATE, at, list, released,
     segment_name, segments,
 };
+use crate::cluster::quorum_log::FLUSHED;
 use crate::kafka_folder;
 use broker::BrokerSettings;
 use broker::config::value::words_of;
@@ -44,14 +45,14 @@ pub async fn begin(io: &Io, data_dirs: &[PathBuf], image: &MetadataImage) -> Res
     };
     let ours = MetadataLog { home, from: before.next_offset() };
     let (dir, private) = (ours.dir(), data.join(PRIVATE));
+    // It would describe a log that the operator has removed.
+    log::unlink(io, &ours.home.join(FLUSHED)).await.map_err(at(&private))?;
     io.call(Op::SyncDir { path: private.clone() }).await.result.map_err(at(&private))?;
     let entries = list(io, &dir).await?;
-    if entries.iter().any(|entry| entry.name == STAGED || MetadataLog::is_kafkas(None, &dir, &entry.name)) {
-        if !entries.iter().any(|entry| entry.name == "partition.metadata") {
-            kafka_folder::write_topic_id(io, &dir, METADATA_LOG.topic).await.map_err(at(&dir))?;
-        }
-    } else {
-        log::make_folder(io, &dir, &METADATA_LOG.topic.0, METADATA_LOG.index).await.map_err(at(&dir))?;
+    if !entries.iter().any(|entry| entry.name == "partition.metadata") {
+        io.call(Op::MakeDir { path: dir.clone() }).await.result.map_err(at(&dir))?;
+        io.call(Op::SyncDir { path: ours.home.clone() }).await.result.map_err(at(&dir))?;
+        kafka_folder::write_topic_id(io, &dir, METADATA_LOG.topic).await.map_err(at(&dir))?;
     }
     let staged = dir.join(STAGED);
     let segment = first_segment::encode(&before, image);

@@ -1,11 +1,13 @@
-//! The files of the metadata log: where it lies, and what it says while no node runs. [`begin`] makes it at the first start,
-//! [`snapshots`] keeps its `.checkpoint` files, [`released`] reads the log of the first release. The segments are the engine's, what
-//! the records mean is the broker's; `kafka/broker/METADATA.md` has the layout.
+//! The life of a private metadata log, that of a node without a controller listener. [`begin`] creates it in place of a format step,
+//! [`released`] reads the log of release f56da71, [`snapshots`] chooses where a replay starts, and [`share`] opens it to other nodes.
+//! `cluster::quorum_log` writes it; `kafka/broker/METADATA.md` has the layout.
 
 pub mod begin;
 pub mod released;
+pub mod share;
 pub mod snapshots;
 
+use crate::cluster::quorum_log::private;
 use broker::metadata::MetadataImage;
 use broker::metadata::replay::{Replay, ReplayError};
 use broker::metadata::snapshot::SnapshotId;
@@ -77,21 +79,30 @@ impl MetadataLog {
             || SnapshotId::of_file(name).is_some_and(|id| id.end_offset <= from)
     }
 
-    /// Opens the log as any other.
+    /// Opens the log as one of the engine's.
+    #[deprecated(note = "use `QuorumLog::open_private`")]
     pub async fn recover(&self, io: &Io, hints: log::RecoverHints) -> Result<log::RecoveredLog, MetadataLogError> {
-        let dir = self.dir();
-        if segments(&dir, &list(io, &dir).await?).iter().all(|(base, _)| *base < self.from) {
-            return Err(self.missing());
-        }
-        let recovered = log::recover(io, log::LogName { dir: dir.clone() }, hints).await.map_err(at(&dir))?;
-        if recovered.end > self.from { Ok(recovered) } else { Err(self.missing()) }
+        log::recover(io, log::LogName { dir: self.dir() }, hints).await.map_err(at(&self.dir()))
     }
 
-    fn missing(&self) -> MetadataLogError {
+    /// Completes an interrupted creation, and converts the log of release 19c43844. `first` is the scanned first log directory.
+    pub async fn prepare(&self, io: &Io, first: &log::DataDir) -> Result<(), MetadataLogError> {
+        begin::finish(io, self).await?;
+
+        let flushed =
+            |dir: &log::DataDir| dir.logs.iter().find(|log| log.name.dir.ends_with(FOLDER))?.hints.recovery_point;
+        let flushed = if self.home == first.path {
+            flushed(first)
+        } else {
+            flushed(&log::scan_data_dir(io, &self.home).await.map_err(at(&self.home))?)
+        };
+        private::convert(io, self, flushed).await
+    }
+
+    pub(crate) fn missing(&self, offset: i64) -> MetadataLogError {
         at(&self.dir())(format!(
-            "the metadata log is missing from offset {} on. It has the topics and their settings: restore its files, \
-             or the whole log directory. Without a backup, see docs/data-folders.md",
-            self.from
+            "the metadata log is missing from offset {offset} on, or is corrupt there. It has the topics and their settings: \
+             restore its files, or the whole log directory. Without a backup, see docs/data-folders.md"
         ))
     }
 
@@ -109,8 +120,11 @@ impl MetadataLog {
         files.extend(
             entries.iter().any(|entry| entry.name == begin::STAGED).then(|| (self.from, dir.join(begin::STAGED))),
         );
-        for (_, path) in files {
-            match replay.batches(&log::read_whole(io, &path, 2 * FILE_BYTES_MAX).await.map_err(at(&path))?) {
+        for (base, path) in files {
+            let bytes = log::read_whole(io, &path, 2 * FILE_BYTES_MAX).await.map_err(at(&path))?;
+            let start =
+                if base < replay.next_offset() { private::position_of(&bytes, replay.next_offset()) } else { Some(0) };
+            match replay.batches(&bytes[start.unwrap_or(bytes.len())..]) {
                 // Behind the last batch there may be reserved space, or a torn write.
                 Ok(_) | Err(ReplayError::Batch { .. }) => {}
                 Err(error) => return Err(at(&path)(error)),
@@ -118,7 +132,7 @@ impl MetadataLog {
         }
         Some(replay.finish().map_err(at(&dir))?)
             .filter(|image| is_begun || (image.version() > self.from && image.cluster_id().is_some()))
-            .ok_or_else(|| self.missing())
+            .ok_or_else(|| self.missing(self.from))
     }
 }
 
@@ -130,14 +144,18 @@ pub async fn read_at_rest(io: &Io, data: &Path, empty: MetadataImage) -> Result<
     }
 }
 
-/// What is wrong with the metadata of a data folder beyond the bytes of its segments, which the engine proves.
+/// What is wrong with the private metadata log of a log directory.
 pub async fn verify(io: &Io, data: &Path) -> Vec<log::Finding> {
     let findings = async {
         let Some(ours) = MetadataLog::find(io, data).await? else {
             return released::refuse_outdated(io, data).await.map(|()| Vec::new());
         };
-        ours.read(io, MetadataImage::default()).await?;
-        snapshots::verify(io, &ours).await
+        let mut findings = private::verify(io, &ours).await?;
+        if findings.is_empty() {
+            ours.read(io, MetadataImage::default()).await?;
+        }
+        findings.extend(snapshots::verify(io, &ours).await?);
+        Ok(findings)
     };
     findings.await.unwrap_or_else(|MetadataLogError { path, reason }| {
         vec![log::Finding { file: path, position: 0, offsets: None, what: reason, advice: log::Advice::RestoreFile }]

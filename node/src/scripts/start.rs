@@ -22,11 +22,12 @@ pub struct ServerStartArgs {
 impl ServerStartArgs {
     /// What this process serves; nothing where another one does.
     pub(super) fn served(self) -> Option<StartArgs> {
-        (!self.daemon && !self.version).then_some(self.start)
+        (!self.daemon && !self.version).then_some(self.start.resolved())
     }
 }
 
-pub(super) fn run(args: ServerStartArgs) -> Todo {
+pub(super) fn run(mut args: ServerStartArgs) -> Todo {
+    args.start = args.start.resolved();
     if args.version {
         return Todo::Ended(cli::io::on_process(cli::applet::print_version));
     }

@@ -62,7 +62,7 @@ impl Shard {
         self.dialer.resolver = resolver;
     }
 
-    /// True once the other nodes send clients here; on a node that is alone, once it [is loaded](Shard::is_loaded).
+    /// True once the metadata sends clients here.
     pub fn has_joined(&self) -> bool {
         self.broker.has_joined()
     }
@@ -74,7 +74,7 @@ impl Shard {
 
     pub(super) fn act_in_cluster(&mut self, effect: ClusterEffect) {
         let files = self.broker.store().cluster.clone();
-        let files = || files.unwrap_or_else(|| unreachable!("a standalone broker only probes its disks"));
+        let files = || files.unwrap_or_else(|| unreachable!("recovery has opened the files"));
         let inbox = Rc::clone(&self.found);
         match effect {
             ClusterEffect::Connect(link, to) => self.dialer.connect(link, to),
@@ -86,6 +86,7 @@ impl Shard {
                     is_only_voter: quorum.is_only_voter(),
                 };
                 let files = files();
+                files.is_serving.set(self.stages.is_open());
                 files.membership.set(self.broker.quorum().map(membership));
                 files.begin(Work::Op(op), inbox);
             }

@@ -5,20 +5,13 @@ use crate::cluster::disk_probe;
 use broker::Input;
 use broker::cluster::ClusterInput;
 use broker::log_dirs::DirId;
-use broker::settings::ClusterSettings;
 use std::rc::Rc;
 
 impl Shard {
-    /// Starts the watchdog of a standalone broker. A node of a cluster has one from its start.
-    pub(crate) fn watch_disks(&mut self) {
-        self.broker.watch_disks();
-    }
-
     pub(super) fn probe_dir(&self, dir: DirId) {
         let (io, inbox) = (self.io.clone(), Rc::clone(&self.found));
         let path = self.broker.store().dirs()[usize::from(dir.0)].path.clone();
-        let is_home = |cluster: &ClusterSettings| cluster.metadata_directory == usize::from(dir.0);
-        let has_log = self.broker.image().settings().cluster.as_ref().is_some_and(is_home);
+        let has_log = self.broker.image().settings().cluster().metadata_directory == usize::from(dir.0);
         let files = self.broker.store().cluster.clone().filter(|_| has_log);
         self.io.spawn(async move {
             let result = disk_probe::probe(&io, &path).await;

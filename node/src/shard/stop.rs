@@ -80,8 +80,7 @@ impl Shard {
         }
         let Phase::Closing(closing) = &mut self.phase else { return Turn::Finished };
         let store = self.broker.store();
-        let is_writing = store.metadata.as_ref().is_some_and(|(_, writer)| writer.is_writing())
-            || store.cluster.as_ref().is_some_and(|files| files.is_writing());
+        let is_writing = store.cluster.as_ref().is_some_and(|files| files.is_writing());
         if is_writing && now < closing.snapshot_until {
             return Turn::Park(Some(closing.snapshot_until));
         }

@@ -225,9 +225,11 @@ fn leave_out_obsolete(folder: &mut Vec<File>) {
 
 fn check(end: End, seed: u64, one_in: usize) {
     let mut folder = written(end);
-    // The node proves snapshots of the metadata, not the engine (tests/broker/metadata_log.rs); the fence is for older versions alone.
+    // The node proves the metadata log, not the engine (tests/broker/metadata_log.rs); the fence is for older versions alone.
     folder.retain(|file| {
-        file.path.extension() != Some("checkpoint".as_ref()) && !file.path.starts_with(".ringlog/cluster")
+        !["__cluster_metadata-0", ".ringlog/metadata-flushed", ".ringlog/metadata-reserve", ".ringlog/cluster"]
+            .iter()
+            .any(|it| file.path.starts_with(it))
     });
     leave_out_obsolete(&mut folder);
     let begin = std::time::Instant::now();

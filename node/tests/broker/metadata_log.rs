@@ -8,11 +8,16 @@ use crate::hand_back::{contents, run};
 use broker::BrokerSettings;
 use broker::controller::plan::{TakeOver, first_image};
 use broker::metadata::MetadataImage;
+use broker::metadata::replay::Replay;
+use broker::settings::{ClusterSettings, ControllerListener};
 use engine::io::sim::{End, SimWorld};
 use engine::log;
+use node::cluster::quorum_log::QuorumLog;
 use node::kafka_folder;
-use node::metadata_log::{self, FOLDER, MetadataLog, begin, released};
+use node::metadata_log::{self, FOLDER, MetadataLog, begin, released, share};
+use protocol::batch::iter_batches;
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -26,13 +31,13 @@ const FIRST: &str = "__cluster_metadata-0/00000000000000000000.log";
 /// Unpacks the archives of released data.
 const PYTHON: skips::Need = skips::Need::Program { name: "python3", package: "python3" };
 
-/// The metadata in a data folder of the first release.
+/// The metadata in a log directory of a release.
 fn of_release(name: &str) -> Files {
-    let (temp, archive) = (folder(), format!("../testing/clients/released/f56da71-{name}.tar.xz"));
+    let (temp, archive) = (folder(), format!("../testing/clients/released/{name}.tar.xz"));
     let unpacked = Command::new("python3").args(["-m", "tarfile", "-e", &archive]).arg(temp.path()).status();
     assert!(unpacked.expect("Python is there").success());
     let mut all = contents(&temp.path().join("data"));
-    all.retain(|path, _| path.starts_with(released::HOME) || path.starts_with(FOLDER));
+    all.retain(|path, _| (path.starts_with(".ringlog") && !path.ends_with("reserve")) || path.starts_with(FOLDER));
     all
 }
 
@@ -55,7 +60,7 @@ fn start(world: &SimWorld, settings: &BrokerSettings) -> Option<Result<(Metadata
     let opened = run(world, |io| async move {
         let data = Path::new(DATA);
         let ours = match MetadataLog::find(&io, data).await? {
-            Some(ours) => begin::finish(&io, &ours).await.map(|()| ours)?,
+            Some(ours) => ours.prepare(&io, &log::scan_data_dir(&io, data).await?).await.map(|()| ours)?,
             None => {
                 let known = released::open(&io, data, empty.clone()).await?;
                 let kafka = kafka_folder::read_log(&io, &data.join(FOLDER), None).await.unwrap_or_default();
@@ -63,10 +68,13 @@ fn start(world: &SimWorld, settings: &BrokerSettings) -> Option<Result<(Metadata
                 begin::begin(&io, &[data.to_owned()], &first_image(known, &found, &mut || 7)).await?
             }
         };
-        let recovered = ours.recover(&io, log::RecoverHints::default()).await?;
+        let (_, found) = QuorumLog::open_private(&io, &ours).await?;
         let image = metadata_log::read_at_rest(&io, data, empty).await?;
-        assert_eq!((recovered.end, recovered.read_only), (image.version(), false));
-        Ok::<_, metadata_log::MetadataLogError>((ours, image))
+        assert_eq!(
+            iter_batches(&found.log).flatten().last().map_or(found.log_start, |it| it.next_offset()),
+            image.version()
+        );
+        Ok::<_, Box<dyn Error>>((ours, image))
     });
     opened.map(|opened| opened.map_err(|error| error.to_string()))
 }
@@ -80,7 +88,8 @@ fn is_fenced(world: &SimWorld) -> bool {
 }
 
 fn kafkas_are_whole(world: &SimWorld, files: &Files) {
-    for (path, bytes) in files.iter().filter(|(path, _)| path.starts_with(FOLDER)) {
+    let is_ours = files.contains_key(Path::new(".ringlog/metadata-from-0"));
+    for (path, bytes) in files.iter().filter(|(path, _)| path.starts_with(FOLDER) && !is_ours) {
         assert!(world.read_file(Path::new(DATA).join(path)).is_ok_and(|there| there == *bytes), "{}", path.display());
     }
 }
@@ -98,7 +107,9 @@ fn a_start_may_end_after_every_operation() {
     ended_every(1, &Files::new(), &BrokerSettings::default());
     ended_every(1, &of_kafka(), &BrokerSettings::default());
     if skips::require(PYTHON) {
-        ended_every(1, &of_release("configured"), &BrokerSettings::default());
+        for name in ["f56da71-configured", "19c43844-killed"] {
+            ended_every(1, &of_release(name), &BrokerSettings::default());
+        }
     }
 }
 
@@ -140,7 +151,7 @@ fn the_log_of_the_first_release_is_converted_wherever_its_start_ends() {
     if !skips::require(PYTHON) {
         return;
     }
-    let (_, image) = ended_anywhere(&of_release("configured"), &BrokerSettings::default());
+    let (_, image) = ended_anywhere(&of_release("f56da71-configured"), &BrokerSettings::default());
     assert_eq!(names(&image), ["__consumer_offsets", "lazy", "orders", "state"]);
     assert_eq!(image.deleted().len(), 1, "its snapshots do not say which topics were deleted; its log does");
     assert!(image.next_producer_id() >= 1000);
@@ -148,6 +159,94 @@ fn the_log_of_the_first_release_is_converted_wherever_its_start_ends() {
     assert_eq!(image.layers().cluster["message.max.bytes"], "2000000");
     assert_eq!(image.group_number("billing", "consumer.session.timeout.ms"), Some(50_000));
     assert_eq!(image.client_metrics("all").expect("it was made")["interval.ms"], "70000");
+}
+
+#[test]
+fn the_log_of_the_second_release_is_converted_wherever_its_start_ends() {
+    if !skips::require(PYTHON) {
+        return;
+    }
+    let name = "19c43844-killed";
+    let mut files = of_release(name);
+    let read = |io| async move { metadata_log::read_at_rest(&io, Path::new(DATA), MetadataImage::default()).await };
+    let before = run(&world(&files, 0), read).expect("nothing ends it").expect(name);
+    let (_, image) = ended_anywhere(&files, &BrokerSettings::default());
+    assert!(image.topic_count() > 0 && image.records() == before.records(), "{name}");
+
+    // Only the engine's checkpoint shows that this is not a torn write.
+    let log = files.get_mut(Path::new(FIRST)).expect("it has one");
+    log.truncate(iter_batches(log).flatten().take(3).map(|batch| batch.size_bytes()).sum());
+    let error = start(&world(&files, 0), &BrokerSettings::default()).expect("nothing ends it").map(drop);
+    assert!(error.expect_err("a batch is lost").contains("missing from offset"));
+}
+
+/// Shares the log as a start with a controller listener does. `None` when it was ended meanwhile.
+fn start_shared(world: &SimWorld) -> Option<MetadataImage> {
+    let advertised = raft::Address { host: "one".to_owned(), port: 9093 };
+    let cluster = ClusterSettings {
+        controller: Some(ControllerListener { bind: ([127, 0, 0, 1], 9093).into(), advertised }),
+        directory_ids: vec![protocol::Uuid([9; 16])],
+        ..ClusterSettings::new(&BTreeMap::new())
+    };
+    let settings = Arc::new(BrokerSettings { cluster: Some(cluster), ..BrokerSettings::default() });
+    let shared = run(world, |io| async move {
+        let data = Path::new(DATA);
+        if share::is_private(&io, data).await? {
+            let ours = MetadataLog::find(&io, data).await?.expect("it was begun");
+            share::begin(&io, data, &ours, &settings).await?;
+        }
+        share::finish(&io, data).await?;
+
+        let (id, bytes) = QuorumLog::open(&io, data).await?.1.snapshot.expect("a shared log starts with one");
+        let mut replay = Replay::default();
+        replay.restore(id.offset, &bytes)?;
+        Ok::<_, Box<dyn Error>>(replay.finish()?)
+    });
+    shared.map(|shared| shared.expect("it opens"))
+}
+
+#[test]
+fn a_log_is_shared_wherever_its_start_ends() {
+    sharing_ended_every(11);
+}
+
+#[test]
+#[ignore = "full tier: exhaustive"]
+fn sharing_may_end_after_every_operation() {
+    sharing_ended_every(1);
+}
+
+fn sharing_ended_every(stride: usize) {
+    let apart = BrokerSettings::new(1, Vec::new(), [("metadata.log.dir".to_owned(), "/other".to_owned())].into());
+    for (files, settings) in [(of_kafka(), BrokerSettings::default()), (Files::new(), apart)] {
+        let private = |seed| {
+            let world = world(&files, seed);
+            let (_, image) = start(&world, &settings).expect("nothing ends it").expect("it opens");
+            (world, image)
+        };
+        let (calm, before) = private(0);
+        let begun = calm.completions();
+        let expect = start_shared(&calm).expect("nothing ends it");
+        assert_eq!((names(&expect), expect.quorum().voters().len(), expect.has_elr()), (names(&before), 1, true));
+        assert_eq!(broker::metadata::features::check(expect.levels()), Ok(()));
+
+        let steps = calm.completions() - begun;
+        for (nth, end) in (1..steps).step_by(stride).flat_map(|nth| [(nth, End::PowerCut), (nth, End::Kill)]) {
+            let (world, _) = private(nth);
+            for (after, end) in [(nth, end), (1 + nth * 7 % steps, End::PowerCut)] {
+                world.end_after(after, end);
+                start_shared(&world);
+                if world.read_file("/data/.ringlog/member").is_err() {
+                    assert!(
+                        start(&world, &settings).is_none_or(|it| it.is_ok_and(|it| it.1 == before)),
+                        "still private"
+                    );
+                }
+            }
+            let got = start_shared(&world).or_else(|| start_shared(&world));
+            assert!(got.as_ref() == Some(&expect), "{end:?} after {nth} of {steps}");
+        }
+    }
 }
 
 #[test]
@@ -197,7 +296,7 @@ fn half_a_log_of_the_first_release_is_not_converted() {
     if !skips::require(PYTHON) {
         return;
     }
-    let mut files = of_release("stopped");
+    let mut files = of_release("f56da71-stopped");
     files.get_mut(Path::new(".ringlog/cluster/metadata-0/00000000000000000000.log")).expect("it has one")[200] ^= 1;
     let (_, image) =
         start(&world(&files, 1), &BrokerSettings::default()).expect("nothing ends it").expect("by its snapshot");
@@ -269,5 +368,30 @@ fn two_snapshots_are_kept_and_a_damaged_one_costs_a_longer_replay() {
         assert_eq!(broker.client().metadata("v"), (0, vec![0]));
         broker.stop();
         assert_eq!(verify(data.path()).0, Some(0));
+    }
+}
+
+#[test]
+fn a_flipped_bit_is_found_and_is_harmless_below_a_snapshot() {
+    let data = served();
+    let covered = fs::read(data.path().join(FIRST)).expect("it is there").len();
+    let stopped = contents(data.path());
+    let broker = Broker::start(data.path(), &[]);
+    assert_eq!(broker.client().create_topic("u", 1), 0);
+    broker.kill();
+
+    for (mut files, topics) in [(stopped, &["t"][..]), (contents(data.path()), &["t", "u"])] {
+        files.retain(|path, bytes| bytes.len() < 1 << 16 && !path.starts_with("t-0"));
+        for at in (0..files[Path::new(FIRST)].len()).step_by(11) {
+            let mut files = files.clone();
+            files.get_mut(Path::new(FIRST)).expect("it is there")[at] ^= 1 << (at % 8);
+            let world = world(&files, 1);
+            let found = run(&world, |io| async move { metadata_log::verify(&io, Path::new(DATA)).await });
+            assert!(found.is_some_and(|found| !found.is_empty()), "byte {at}");
+            match start(&world, &BrokerSettings::default()).expect("nothing ends it") {
+                Ok((_, image)) => assert_eq!(names(&image), topics, "byte {at}"),
+                Err(error) => assert!(at >= covered, "byte {at}: {error}"),
+            }
+        }
     }
 }

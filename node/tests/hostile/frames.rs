@@ -71,6 +71,8 @@ fn served() -> Vec<Served> {
         OffsetDelete => offset_delete::OffsetDeleteRequest,
         DescribeCluster => describe_cluster::DescribeClusterRequest,
         DescribeTopicPartitions => describe_topic_partitions::DescribeTopicPartitionsRequest,
+        AddRaftVoter => add_raft_voter::AddRaftVoterRequest,
+        RemoveRaftVoter => remove_raft_voter::RemoveRaftVoterRequest,
         AlterReplicaLogDirs => alter_replica_log_dirs::AlterReplicaLogDirsRequest,
         DescribeAcls => describe_acls::DescribeAclsRequest,
         CreateAcls => create_acls::CreateAclsRequest,

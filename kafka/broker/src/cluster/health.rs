@@ -97,11 +97,6 @@ impl Watchdog {
         self.dirs.iter().map(latency_ms).max().unwrap_or(0)
     }
 
-    /// When [`Watchdog::poll`] is due.
-    pub(crate) fn deadline_ms(&self) -> Option<u64> {
-        self.dirs.iter().map(|dir| dir.due_ms).min().filter(|ms| *ms < u64::MAX)
-    }
-
     /// The next directory to probe.
     pub(crate) fn poll(&mut self, timer: &mut Timer) -> Option<DirId> {
         for (id, dir) in (0..).zip(&mut self.dirs) {

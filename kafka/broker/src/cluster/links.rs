@@ -18,6 +18,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::{fmt, io};
 
+/// The address of a controller in this process that has no listener. No real host has this empty name.
+pub(crate) const IN_PROCESS: Address = Address { host: String::new(), port: u16::MAX };
 /// The operator hears of an address that has failed for so many milliseconds: longer than a restart takes.
 const WARN_MS: u64 = 3_000;
 /// And again after so many.
@@ -190,7 +192,7 @@ struct Handshakes {
 
 /// The connections of one shard. `P` is the caller's note of what a call is for.
 ///
-/// After each method the caller drains `effects` and `ended`.
+/// After each method the caller drains `effects`, `local_requests` and `ended`.
 #[derive(Debug)]
 pub(crate) struct Links<P, C> {
     client_id: String,
@@ -202,6 +204,10 @@ pub(crate) struct Links<P, C> {
     next_id: u64,
     failing: BTreeMap<Address, Failing>,
     handshakes: BTreeMap<Address, Handshakes>,
+    /// Calls to [`IN_PROCESS`], by number. They cannot be lost, so they have no deadline, and they may end in any order.
+    local_calls: BTreeMap<u64, (InFlight, P)>,
+    /// Their frames, without the length, for [`Links::handle_local_response`].
+    pub(crate) local_requests: VecDeque<(u64, C)>,
     pub(crate) effects: VecDeque<ClusterEffect>,
     pub(crate) ended: VecDeque<(P, Outcome<C>)>,
 }
@@ -216,6 +222,8 @@ impl<P, C: Chunk> Links<P, C> {
             next_id: 0,
             failing: BTreeMap::new(),
             handshakes: BTreeMap::new(),
+            local_calls: BTreeMap::new(),
+            local_requests: VecDeque::new(),
             effects: VecDeque::new(),
             ended: VecDeque::new(),
         }
@@ -223,6 +231,10 @@ impl<P, C: Chunk> Links<P, C> {
 
     /// Sends a request. Without an answer by `deadline_ms` its connection is given up.
     pub(crate) fn call(&mut self, to: &Address, lane: Lane, call: Call, purpose: P, deadline_ms: u64) {
+        if *to == IN_PROCESS && lane.is_to_controllers() {
+            return self.call_in_process(call, purpose);
+        }
+
         let known = self.by_id.iter().find(|(_, link)| link.lane == lane && link.to == *to).map(|(id, _)| *id);
         let id = known.unwrap_or(LinkId(self.next_id));
         let link = self.by_id.entry(id).or_insert_with(|| {
@@ -243,6 +255,24 @@ impl<P, C: Chunk> Links<P, C> {
         });
         link.unsent.push_back((call, purpose, deadline_ms));
         self.send(id);
+    }
+
+    fn call_in_process(&mut self, Call { key, versions, encode }: Call, purpose: P) {
+        let request = InFlight { key, version: versions.max, correlation_id: 0 };
+        let Ok(mut frame) = request.frame(&self.client_id, |w| encode(w, request.version)) else {
+            return self.ended.push_back((purpose, Outcome(Err(CallError::Version))));
+        };
+
+        self.next_id += 1;
+        self.local_calls.insert(self.next_id, (request, purpose));
+        self.local_requests.push_back((self.next_id, C::from_vec(frame.split_off(size_of::<u32>()))));
+    }
+
+    /// The response to one of `local_requests`, without its length.
+    pub(crate) fn handle_local_response(&mut self, number: u64, frame: &[u8]) {
+        let Some((request, purpose)) = self.local_calls.remove(&number) else { return };
+        let body = request.body(frame).map(|body| (request, C::from_vec(body.to_vec())));
+        self.ended.push_back((purpose, Outcome(body.map_err(|_| CallError::Broken))));
     }
 
     /// Ends a call for which there is no address.

@@ -2,6 +2,7 @@
 //!
 //! Records are kept from the moment they go to the disk until they are applied, so nothing is read back.
 
+use super::links::IN_PROCESS;
 use super::{FoundMetadata, empty_image};
 use crate::controller::limits::SNAPSHOT_EVERY_BYTES;
 use crate::io::Now;
@@ -63,7 +64,11 @@ impl MetadataReplica {
         }
         let mut recovery = Recovery::new(found.state, checked, found.log_start)?.lost_until(lost_end);
         recovery.replay(&found.log)?;
-        let quorum = Quorum::new(now.into(), config(settings, cluster)?, recovery)?;
+        let mut config = config(settings, cluster)?;
+        if !settings.accepts_peers() {
+            make_only_voter(&mut config, settings, recovery.voters())?;
+        }
+        let quorum = Quorum::new(now.into(), config, recovery)?;
         let mut replica = Self {
             quorum,
             replay,
@@ -92,6 +97,9 @@ impl MetadataReplica {
     /// The active controller, if one is known.
     pub(crate) fn controller(&self) -> Option<(i32, Address)> {
         let id = self.quorum.leader().leader_id?;
+        if !self.image().settings().accepts_peers() {
+            return Some((id, IN_PROCESS));
+        }
         Some((id, self.configured_address(id).or(self.quorum.leader_address())?.clone()))
     }
 
@@ -164,12 +172,20 @@ impl MetadataReplica {
         if std::mem::take(&mut self.wants_replacement) {
             self.replacement = Some(id);
         }
-        // A broker that is away needs the ids of deleted topics to remove their folders.
-        if self.image().brokers().into_iter().all(|id| self.image().is_alive(id)) {
+        // A broker that is away or has a log directory offline needs the ids of deleted topics to remove their folders.
+        if self.image().settings().log_dirs.iter().all(|dir| !dir.is_offline)
+            && self.image().brokers().into_iter().all(|id| self.image().is_alive(id))
+        {
             self.replay.forget_deleted(&self.deleted);
         }
         (self.deleted, self.bytes_since_snapshot) = (Arc::clone(self.image().deleted()), 0);
         Some((id, snapshot::encode(self.image())))
+    }
+
+    /// A snapshot that spares the next start the replay, unless the newest one does.
+    pub(crate) fn last_snapshot(&self) -> Option<(OffsetAndEpoch, Vec<u8>)> {
+        let (id, _) = self.quorum.snapshot_header(self.image().version(), 0).filter(|_| !self.is_in_transaction())?;
+        (id > self.snapshot.0).then(|| (id, snapshot::encode(self.image())))
     }
 
     /// It is durable. The log is kept from the snapshot before it on, for followers that are a little behind.
@@ -223,4 +239,24 @@ fn config(settings: &BrokerSettings, cluster: &ClusterSettings) -> Result<raft::
         timeouts,
         seed: settings.incarnation,
     })
+}
+
+/// Configures the quorum of a node without a controller listener. `logged` are the voters in a log that Kafka began.
+fn make_only_voter(
+    config: &mut raft::Config,
+    settings: &BrokerSettings,
+    logged: &VoterSet,
+) -> Result<(), raft::VotersError> {
+    // No other node checks the directory id, and a restored meta.properties must not cost the only voter its vote.
+    config.local.directory_id = logged.by_id(settings.node_id).map_or(Uuid([0xff; 16]), |voter| voter.key.directory_id);
+
+    // DescribeQuorum shows the first client listener.
+    let endpoints = settings.listeners.first().and_then(|listener| {
+        let (host, port) = listener.endpoint(listener.bind);
+        Endpoints::new([(listener.name.as_str(), host.as_str(), port)]).ok()
+    });
+    let key = ReplicaKey { id: settings.node_id, directory_id: Uuid::ZERO };
+    config.static_voters =
+        VoterSet::new(vec![Voter { key, endpoints: endpoints.unwrap_or_default(), kraft_versions: 0..=0 }])?;
+    Ok(())
 }

@@ -1,4 +1,4 @@
-//! A node among others: the words between its broker and the host, and the machines that only such a node has.
+//! A node's part in its cluster, which may have no other node: the interface to the host, and the state machines.
 //!
 //! [`links`] are its connections to other nodes, [`metadata_replica`] its copy of the metadata log, [`member`] its registration and
 //! heartbeats, [`health`] the state of its disks. `serve::cluster` drives them; docs/design/cluster.md has the whole picture.
@@ -73,6 +73,8 @@ pub enum ClusterInput<C> {
     HighWatermarksStored(Option<Vec<u8>>),
     /// A file of the metadata log was deleted or truncated. It is repeated until a snapshot has replaced that file.
     MetadataFilesLost,
+    /// A write to the metadata log found no space. It goes on with reserved space, or waits.
+    MetadataDiskFull,
     /// The files of the metadata log cannot be used any more.
     DiskFailed(String),
     /// The process is to end: hand everything over, until [`Broker::may_stop`](crate::Broker::may_stop). On shard 0.

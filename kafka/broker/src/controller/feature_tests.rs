@@ -41,10 +41,11 @@ fn only_an_explicit_level_0_disables_the_consumer_protocol() {
 }
 
 #[test]
-fn a_single_node_refuses_a_downgrade_that_it_would_not_follow() {
+fn a_single_node_follows_a_downgrade() {
     let mut plan = Plan::new(MetadataImage::default());
-    assert_eq!(plan.update_feature(GROUP_VERSION, 0).unwrap_err().code, ErrorCode::InvalidUpdateVersion);
-    assert!(serves_consumers(&plan));
+    plan.activate();
+    plan.update_feature(GROUP_VERSION, 0).unwrap();
+    assert!(!serves_consumers(&plan));
 }
 
 #[test]

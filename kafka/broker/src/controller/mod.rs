@@ -68,7 +68,7 @@ struct Staged {
 
 /// The controller.
 ///
-/// Calling order: [`Controller::new`] with what the log comes to, [`Controller::start`]; then a
+/// Calling order: [`Controller::new`] with what the log comes to; then a
 /// [`Plan`] from [`Controller::plan`] is handed to [`Controller::stage`], and after every call [`Controller::poll`] is
 /// asked until it is `None`. Changes may overlap: each is planned on top of those staged before it.
 #[derive(Debug)]
@@ -112,18 +112,15 @@ impl Controller {
         }
     }
 
-    /// Begins to serve. A log without a cluster id is given one, and partitions without a leader theirs.
+    /// Publishes the image, and registers the broker of a single node.
+    #[deprecated(note = "a controller is activated when its node is elected")]
     pub fn start(&mut self) {
         self.outputs.push_back(ControllerOutput::Publish(Arc::clone(&self.durable)));
         let mut plan = self.plan();
         if self.newest.cluster_id().is_none() {
             plan.name_cluster(&mut || self.random.draw());
         }
-        plan.lead_own_partitions();
-        if self.newest.is_alone() {
-            plan.add_kafkas_first_users();
-        }
-        plan.add_first_users();
+        plan.register_only_broker(Uuid::ZERO);
         self.stage(plan);
     }
 
@@ -184,12 +181,10 @@ impl Controller {
         self.stage(plan)
     }
 
-    /// The quorum gets all waiting changes at once, or they would queue without bound on a slow disk. A standalone broker's log gets
-    /// only the first: the second could outlive it, although it was planned on top of it.
+    /// The quorum gets all waiting changes at once, or they would queue without bound on a slow disk.
     fn append_next(&mut self) {
-        let count = if self.newest.is_alone() { 1 } else { self.in_flight.len() };
         let (mut last, mut batch) = (None, Vec::new());
-        for staged in self.in_flight.iter_mut().take(count) {
+        for staged in &mut self.in_flight {
             last = Some(staged.ticket);
             batch.extend(std::mem::take(&mut staged.batch));
         }
@@ -250,7 +245,7 @@ fn encode_batch(image: &MetadataImage, records: &[Record]) -> Vec<u8> {
     let empty = || BatchBuilder::new().position(image.version(), image.quorum().epoch);
     let (mut bytes, mut builder) = (Vec::new(), empty());
     for record in records {
-        if !image.is_alone() && builder.plain_size_bytes() > limits::BATCH_BYTES {
+        if builder.plain_size_bytes() > limits::BATCH_BYTES {
             bytes.extend(std::mem::replace(&mut builder, empty()).build());
         }
         builder.append(NO_TIMESTAMP, None, Some(&record::encode(record, image.metadata_version())), &[]);

@@ -15,6 +15,7 @@ mod place;
 mod reassign;
 mod region;
 mod reports;
+pub(crate) mod single_node;
 mod takeover;
 
 pub use configs::{How, Target};
@@ -22,6 +23,7 @@ pub(crate) use features::Direction;
 pub(crate) use inherited::passed_over;
 pub(crate) use internal::defaults as internal_defaults;
 pub(crate) use region::PeerTopic;
+pub use single_node::shared_image;
 pub use takeover::{FoundTopic, TakeOver, first_image, listed};
 
 use super::limits::PARTITIONS_PER_REQUEST_MAX;
@@ -34,7 +36,7 @@ use crate::config::{InvalidValue, Values};
 use crate::metadata::ensemble;
 use crate::metadata::record::{self, Record};
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicImage, cluster_id, random_uuid};
-use protocol::messages::{PartitionChangeRecord, PartitionRecord};
+use protocol::messages::PartitionRecord;
 use protocol::metadata_record::Note;
 use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
@@ -171,7 +173,7 @@ impl Plan {
     }
 
     /// Adds one record, which must fit what is there.
-    pub(super) fn push(&mut self, record: Record) {
+    pub(crate) fn push(&mut self, record: Record) {
         let fits = self.image.apply(&record);
         assert!(fits.is_ok(), "a planned record was checked before: {fits:?}");
         self.records.push(record);
@@ -181,24 +183,6 @@ impl Plan {
     pub(super) fn name_cluster(&mut self, random: &mut impl FnMut() -> u128) {
         let cluster_id = self.image.settings().cluster_id.clone().unwrap_or_else(|| cluster_id(random));
         self.push(Record::Note(Note { cluster_id, deleted_topics: Vec::new() }));
-    }
-
-    /// Makes this node the leader where it has the only replica. A Kafka that is started on the data folder by mistake gets as far as
-    /// taking the leaders away, before it refuses the folder.
-    pub(super) fn lead_own_partitions(&mut self) {
-        let (image, leader) = (self.image.clone(), self.image.settings().node_id);
-        let partitions = image.topics().flat_map(|topic| &topic.partitions);
-        for own in partitions.filter(|partition| partition.replicas == [leader] && partition.leader != leader) {
-            self.push(Record::PartitionChange(PartitionChangeRecord {
-                topic_id: own.topic_id,
-                partition_id: own.partition_id,
-                leader,
-                isr: Some(vec![leader]),
-                eligible_leader_replicas: own.eligible_leader_replicas.as_ref().map(|_| Vec::new()),
-                last_known_elr: own.last_known_elr.as_ref().map(|_| Vec::new()),
-                ..PartitionChangeRecord::default()
-            }));
-        }
     }
 
     /// Plans a new topic.
@@ -428,8 +412,8 @@ pub fn auto_topic(image: &MetadataImage, name: &str) -> NewTopic {
         }
         _ => return NewTopic { name, layout: Layout::Count { partitions: None, replication_factor: None }, configs },
     };
-    // A cluster waits for as many brokers as the factor asks for, as in Kafka; a node that is alone would wait for ever.
-    let (partitions, factor) = (Some(partitions), factor.min(if image.is_alone() { 1 } else { i16::MAX }));
+    // A cluster waits for as many brokers as the factor asks for, as in Kafka. A single node adds the replicas when it grows.
+    let (partitions, factor) = (Some(partitions), factor.min(if image.has_peers() { i16::MAX } else { 1 }));
     let factor = factor.min(image.internal_factor_max(&name));
     NewTopic { name, layout: Layout::Count { partitions, replication_factor: Some(factor) }, configs }
 }

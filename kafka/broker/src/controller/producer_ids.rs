@@ -31,15 +31,15 @@ impl Block {
 /// Reserves the next block and returns its first id. It may be used once the plan is durable.
 pub fn reserve(plan: &mut Plan) -> i64 {
     let first = plan.image().next_producer_id();
-    let given = if marks::planted!("broker: give a block of producer ids again") { 0 } else { PRODUCER_IDS_PER_BLOCK };
-    plan.push(record::producer_ids(first + given));
+    plan.push(record::producer_ids(first + PRODUCER_IDS_PER_BLOCK));
     first
 }
 
 /// As [`reserve`], for a broker of a cluster.
 pub fn reserve_for(plan: &mut Plan, broker_id: i32, broker_epoch: i64) -> i64 {
     let first = plan.image().next_producer_id();
-    plan.push(ProducerIdsRecord { broker_id, broker_epoch, next_producer_id: first + PRODUCER_IDS_PER_BLOCK }.into());
+    let given = if marks::planted!("broker: give a block of producer ids again") { 0 } else { PRODUCER_IDS_PER_BLOCK };
+    plan.push(ProducerIdsRecord { broker_id, broker_epoch, next_producer_id: first + given }.into());
     first
 }
 

@@ -1,5 +1,7 @@
 //! The controller against a log that exists in the test alone.
 
+#![expect(deprecated, reason = "`Controller::start` stands in for the quorum")]
+
 use super::plan::{Layout, NewTopic, auto_topic};
 use super::*;
 use crate::metadata::replay::{Replay, ReplayError};

@@ -197,12 +197,10 @@ impl Group {
         (OffsetDeleteReply { error: ErrorCode::None, topics }, removed)
     }
 
-    /// In a cluster the offsets of a deleted topic are gone at once, since the log takes no tombstones while its ISR is too small.
+    /// The offsets of a deleted topic are gone at once, since the log takes no tombstones while its ISR is too small.
     fn drop_topic(&mut self, fx: &mut Effects, topic: &str) {
         let removed = self.offsets.names_of(topic);
-        if !fx.image.is_alone() {
-            self.forget_offsets(&removed, Ok(()));
-        }
+        self.forget_offsets(&removed, Ok(()));
         self.drop_offsets(fx, removed);
     }
 

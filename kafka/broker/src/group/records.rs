@@ -91,7 +91,7 @@ pub(crate) fn batch(
     let mut builder = transaction
         .map_or_else(BatchBuilder::new, |it| BatchBuilder::new().producer(it.producer_id, it.epoch, 0).transactional());
     for record in records {
-        let topic = match (!image.is_alone() && record.value.is_some()).then(|| decode(&record.key, None)) {
+        let topic = match record.value.is_some().then(|| decode(&record.key, None)) {
             Some(Ok(Fact::Offset { at, .. })) => image.topic(&at.topic),
             _ => None,
         };

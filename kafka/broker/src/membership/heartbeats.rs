@@ -109,7 +109,8 @@ impl Membership {
             return Ok(None);
         }
         let is_current = self.replica.quorum.has_caught_up() && committed.metadata_version() > 0;
-        if is_current {
+        // A single node can do without the features that it inherited from Kafka.
+        if is_current && cx.settings.accepts_peers() {
             check_levels(committed)?;
         }
         self.member.follow(committed)?;
@@ -130,7 +131,9 @@ impl Membership {
                  See \"Enable log comparison\" in the manual's migration page"
             );
         }
-        tell_members(cx.image, &image);
+        if cx.settings.accepts_peers() {
+            tell_members(cx.image, &image);
+        }
         Ok(Some(image))
     }
 }

@@ -67,6 +67,10 @@ pub(crate) struct Membership {
     last_leader: Option<i32>,
     /// The controller's change that is in the log, and where it ends.
     uncommitted: Option<(ChangeTicket, i64)>,
+    /// Why the log cannot be written any more.
+    log_failure: Option<String>,
+    /// The log has found its disk full, and no probe has found space since.
+    is_log_full: bool,
     /// When partitions go back to their preferred leaders next.
     rebalance_ms: u64,
     /// The version of the image that each shard acts on.
@@ -100,6 +104,8 @@ impl Membership {
             epoch: 0,
             last_leader: None,
             uncommitted: None,
+            log_failure: None,
+            is_log_full: false,
             rebalance_ms: 0,
             applied: vec![0; usize::from(shards)],
             controller: None,
@@ -132,6 +138,7 @@ impl Membership {
             ClusterInput::Disk(read) => self.replica.quorum.handle_disk(now.into(), read),
             ClusterInput::SnapshotStored(id, size_bytes) => self.replica.snapshot_stored(id, size_bytes),
             ClusterInput::MetadataFilesLost => self.replica.replace_log(),
+            ClusterInput::MetadataDiskFull => self.is_log_full = true,
             ClusterInput::Leave => self.member.leave(now.mono_ms),
             _ => unreachable!("the input is for another machine"),
         }

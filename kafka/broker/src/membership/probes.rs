@@ -11,6 +11,9 @@ use crate::settings::ClusterSettings;
 use protocol::VersionRange;
 use protocol::messages::ApiVersionsRequest;
 
+/// With this much free space, the metadata log no longer counts as full.
+const LOG_SPACE_BYTES: u64 = 1 << 20;
+
 impl Membership {
     /// The next log directory to probe.
     pub(crate) fn poll_dir_probe(&mut self, timer: &mut Timer) -> Option<DirId> {
@@ -18,6 +21,16 @@ impl Membership {
     }
 
     pub(crate) fn dir_probed(&mut self, now: Now, dir: DirId, result: &Probed, cluster: &ClusterSettings) {
+        // Without a configured quorum, it is not known which directory has the log.
+        if (usize::from(dir.0) == cluster.metadata_directory || cluster.directory_ids.is_empty())
+            && matches!(result, Probed::Written(volume) if volume.usable_bytes >= LOG_SPACE_BYTES)
+        {
+            self.is_log_full = false;
+        }
+
+        // If no other broker could take over, a directory that cannot write stays online for reads.
+        let stays_online = matches!(result, Probed::Failed(_)) && !self.replica.image().has_peers();
+        let result = if stays_online { &Probed::Inconclusive } else { result };
         let latency_ms = self.watchdog.probed(dir, result, now.mono_ms);
         if let Some(ms) = latency_ms.filter(|_| usize::from(dir.0) == cluster.metadata_directory) {
             self.replica.quorum.handle_flush_latency(now.into(), ms);

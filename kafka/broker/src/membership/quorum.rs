@@ -73,6 +73,29 @@ impl Membership {
         self.replica.quorum.handle_response(now.into(), id, response);
     }
 
+    /// Whether the log takes the changes that lead to `next`. A node without peers keeps the last of its disk for deletions.
+    pub(crate) fn can_store(&self, next: &MetadataImage) -> bool {
+        let grows = || next.partition_count() > self.replica.image().partition_count();
+        self.log_failure.is_none() && !(self.is_log_full && !next.has_peers() && grows())
+    }
+
+    pub(crate) fn log_failure(&self) -> Option<&str> {
+        self.log_failure.as_deref()
+    }
+
+    /// Fails the uncommitted changes, and all later ones.
+    pub(crate) fn fail_log(&mut self, controller: &mut Controller, reason: String) {
+        self.log_failure = Some(reason);
+        if let Some((ticket, _)) = self.uncommitted.take() {
+            controller.appended(ticket, Err(ErrorCode::KafkaStorageError));
+        }
+    }
+
+    /// The snapshot to store before a clean stop.
+    pub(crate) fn last_snapshot(&self) -> Option<ClusterEffect> {
+        self.replica.last_snapshot().map(|(id, bytes)| ClusterEffect::StoreSnapshot(id, bytes))
+    }
+
     /// Gives the quorum a change of the controller's. If it does not take all of it, this node gives up the lead: the next controller
     /// begins with what the log has.
     pub(crate) fn append(&mut self, cx: &mut Context<'_>, ticket: ChangeTicket, batches: &[u8]) {
@@ -213,7 +236,7 @@ impl Membership {
         if predecessor.is_none() && leader != cx.settings.node_id {
             // A start may have this from its files, and has not heard from that node then.
             tracing::info!("this node follows node {leader}, which was elected controller in epoch {epoch}");
-        } else if predecessor != leader_id {
+        } else if predecessor != leader_id && cx.settings.accepts_peers() {
             tracing::info!("node {leader} is the active controller, in epoch {epoch}");
         }
         if leader != cx.settings.node_id {
@@ -234,6 +257,8 @@ impl Membership {
         if self.replica.is_in_transaction() {
             plan.abort_transaction();
         }
+        plan.bootstrap();
+        plan.register_only_broker(self.member.incarnation);
         plan.activate();
         controller.stage(plan);
         self.rebalance_ms = cx.now.mono_ms.saturating_add(cluster.rebalance_interval_ms.unwrap_or(0));

@@ -22,9 +22,9 @@ pub fn may_go_on(kafka: &Replay, node: i32) -> bool {
     let voters = quorum.voters().into_iter().map(|(id, _)| id).chain(quorum.electorate().iter().copied());
     let registered = members.brokers.keys().chain(members.controllers.keys());
     let replicas = image.topics().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.replicas);
-    let is_alone = voters.chain(registered.chain(replicas).copied()).all(|id| id == node);
+    let is_only_node = voters.chain(registered.chain(replicas).copied()).all(|id| id == node);
     let is_known = image.version() == 0 || METADATA_VERSIONS.contains(&image.metadata_version());
-    is_alone && is_known && kafka.is_understood() && quorum.epoch < i32::MAX
+    is_only_node && is_known && kafka.is_understood() && quorum.epoch < i32::MAX
 }
 
 /// The batches behind `log` after which it has the topics, settings, producer ids and note of `target`.

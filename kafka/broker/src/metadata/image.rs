@@ -183,11 +183,11 @@ impl MetadataImage {
     /// Whether this broker serves the consumer rebalance protocol (KIP-848).
     ///
     /// Unlike Kafka it does so where `group.version` was never set, as in a cluster that began with Kafka 3: earlier releases served
-    /// the protocol there, and an upgrade must not stop their consumers. A single-node cluster always advertises level 1.
+    /// the protocol there, and an upgrade must not stop their consumers.
     pub(crate) fn serves_consumer_protocol(&self) -> bool {
         let protocols = self.settings.statics.get("group.coordinator.rebalance.protocols");
         protocols.is_none_or(|list| words_of(list).any(|name| name.eq_ignore_ascii_case("consumer")))
-            && (self.is_alone() || !self.is_group_version_disabled)
+            && !self.is_group_version_disabled
     }
 
     /// The level of `metadata.version`; 0 where no record has set it.

@@ -41,7 +41,7 @@ impl<S: Store> Partitions<S> {
     /// Appends one record set of a Produce request. The result is reported once, now or later.
     #[inline(always)]
     pub(crate) fn produce(&mut self, now: Now, ticket: PartTicket, key: PartitionKey, mut ask: ProduceAsk<S::Chunk>) {
-        if (self.settings.cluster.is_some() || ask.enlisting.is_some())
+        if (self.settings.accepts_peers() || ask.enlisting.is_some())
             && let Some(batch) =
                 ask.records.first_chunk().and_then(|header| Sequenced::of(&BatchHeader::decode(header)))
             && let Some(partition) = self.by_key.get_mut(&key)
@@ -168,7 +168,7 @@ impl<S: Store> Partitions<S> {
                     self.tell_produced(ticket, Err(failure));
                     return Outcome::Settled;
                 }
-                if (self.settings.cluster.is_some() || taken.is_transactional)
+                if (self.settings.accepts_peers() || taken.is_transactional)
                     && taken.sequenced.is_some_and(|batch| partition.producers.doubts(&batch))
                 {
                     let message =

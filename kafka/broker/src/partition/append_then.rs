@@ -23,7 +23,7 @@ pub enum CallBack {
     },
     /// This shard's transaction coordinator.
     Transaction(u64),
-    /// The controller, on shard 0.
+    /// Unused: the controller appends to the quorum.
     Controller(u64),
 }
 

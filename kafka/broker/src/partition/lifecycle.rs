@@ -5,7 +5,7 @@ use super::accept::AppendRules;
 use super::follow::Follower;
 use super::producers::Producers;
 use super::state::{Health, Partition, Role};
-use super::{METADATA_LOG, PartitionKey, Partitions, snapshot};
+use super::{PartitionKey, Partitions, snapshot};
 use crate::io::Now;
 use crate::replication::report::Condition;
 use crate::store::{CompactionTerms, Durability, Home, LogId, LogSettings, LogSpec, Store, StoreEvent};
@@ -53,19 +53,17 @@ impl<S: Store> Partitions<S> {
     pub(crate) fn adopt(&mut self, now: Now, found: &RecoveredLog) {
         let key = PartitionKey { topic: found.topic_id, index: found.partition };
         let mut adopted = Adopted::of(found.log, &found.topic);
-        // What the metadata log has is the controller's to recover.
-        if key != METADATA_LOG {
-            match recover_producers(found, self.store.first_dirty(found.log), now.wall_ms) {
-                Ok(producers) => adopted.producers = producers,
-                // Without it aborted records would be served as committed.
-                Err(error) => {
-                    let RecoveredLog { topic, partition, .. } = found;
-                    tracing::error!("{topic}-{partition} is offline: {error}. Remove its .rsnap files and start again");
-                    adopted.is_offline = true;
-                }
+
+        match recover_producers(found, self.store.first_dirty(found.log), now.wall_ms) {
+            Ok(producers) => adopted.producers = producers,
+            // Without it aborted records would be served as committed.
+            Err(error) => {
+                let RecoveredLog { topic, partition, .. } = found;
+                tracing::error!("{topic}-{partition} is offline: {error}. Remove its .rsnap files and start again");
+                adopted.is_offline = true;
             }
-            adopted.snapshot = found.snapshot.as_ref().map(|(upto, _)| *upto);
         }
+        adopted.snapshot = found.snapshot.as_ref().map(|(upto, _)| *upto);
         self.adopted.insert(key, adopted);
         self.by_key.announce(key);
     }
@@ -77,9 +75,7 @@ impl<S: Store> Partitions<S> {
     }
 
     pub(crate) fn note_truncated(&mut self, key: PartitionKey) {
-        if self.settings.cluster.is_some() {
-            self.checkpointed.mark_suspect(key);
-        }
+        self.checkpointed.mark_suspect(key);
     }
 
     /// Logs that were adopted and not opened yet, with the names that their topics had.
@@ -126,7 +122,7 @@ impl<S: Store> Partitions<S> {
         partition.producers = adopted.producers;
         partition.snapshots.kept = adopted.snapshot;
         partition.is_offline = adopted.is_offline;
-        if self.settings.cluster.is_some() {
+        if self.settings.accepts_peers() {
             partition.salvage_epoch = self.checkpointed.take_salvage_epoch(key);
             partition.is_partial_copy = self.checkpointed.take_partial_copy(key);
             let (checkpointed, was_suspect) = self.checkpointed.take(key);
@@ -182,13 +178,6 @@ impl<S: Store> Partitions<S> {
     /// Whether a partition is open.
     pub(crate) fn has(&self, key: &PartitionKey) -> bool {
         self.by_key.contains_key(key)
-    }
-
-    /// What is appended from now on has this epoch.
-    pub(crate) fn lead(&mut self, key: &PartitionKey, leader_epoch: i32) {
-        if let Some(partition) = self.by_key.get_mut(key) {
-            partition.leader_epoch = leader_epoch;
-        }
     }
 
     /// Deletes a partition with its log, which is returned: it leaves its name later ([`StoreEvent::Left`]). Whoever waits is
@@ -265,10 +254,6 @@ impl<S: Store> Partitions<S> {
     }
 
     fn sealed(&mut self, key: PartitionKey) {
-        // The metadata log has snapshots of its owner's.
-        if key == METADATA_LOG {
-            return;
-        }
         let Some(partition) = self.by_key.get_mut(&key) else { return };
         let end = partition.offsets.end;
         if partition.snapshots.kept == Some(end) || partition.is_truncating || partition.is_offline {
@@ -309,13 +294,6 @@ impl<S: Store> Partitions<S> {
         let keys: Vec<_> = self.by_key.keys().copied().collect();
         for key in keys {
             self.sealed(key);
-        }
-    }
-
-    /// Keeps its owner's state of an internal log as of offset `upto`.
-    pub(crate) fn put_snapshot(&mut self, key: &PartitionKey, upto: i64, state: Vec<u8>) {
-        if let Some(partition) = self.by_key.get(key) {
-            self.store.put_snapshot(partition.log, upto, state);
         }
     }
 

@@ -70,8 +70,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use table::{PartitionTable, Subscriber};
 
-/// The metadata log's place among the partitions of shard 0: Kafka's id of `__cluster_metadata`. No image lists it, so no
-/// client reaches it.
+/// Kafka's topic id and partition of `__cluster_metadata`. No image lists it.
 pub const METADATA_LOG: PartitionKey =
     PartitionKey { topic: Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]), index: 0 };
 
@@ -325,11 +324,7 @@ impl<S: Store> Partitions<S> {
 
     /// What is said of a partition that is not open here.
     fn absent(&self) -> ErrorCode {
-        if self.settings.cluster.is_some() {
-            ErrorCode::NotLeaderOrFollower
-        } else {
-            ErrorCode::UnknownTopicOrPartition
-        }
+        if self.settings.accepts_peers() { ErrorCode::NotLeaderOrFollower } else { ErrorCode::UnknownTopicOrPartition }
     }
 
     fn tell(&mut self, ticket: PartTicket, tell: Tell<S::Chunk>) {

@@ -109,7 +109,7 @@ impl<S: Store> Partitions<S> {
         if failed {
             self.note_damage(key);
         }
-        if self.settings.cluster.is_some() && self.by_key.get(&key).is_none_or(|it| check_fetcher(it, ask).is_err()) {
+        if self.settings.accepts_peers() && self.by_key.get(&key).is_none_or(|it| check_fetcher(it, ask).is_err()) {
             // The log may have been cut while it was read.
             return self.tell(ticket, Tell::Fetched(Fetched::failed(ErrorCode::NotLeaderOrFollower)));
         }

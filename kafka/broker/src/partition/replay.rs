@@ -13,7 +13,7 @@ use protocol::batch::iter_batches;
 /// Whose state a replay rebuilds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplayOf {
-    /// The controller's, from the metadata log.
+    /// Unused: the quorum replays the metadata log.
     Controller,
     /// A coordinator's, from this partition of its topic.
     Coordinator(Coordinated, i32),
@@ -36,11 +36,10 @@ impl<S: Store> Partitions<S> {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
         let awaits_salvage =
             partition.is_replicated && partition.health == Health::Fenced && partition.repair.is_some();
-        if self.settings.cluster.is_some()
-            && (partition.is_truncating
-                || partition.awaits_start()
-                || awaits_salvage
-                || partition.high_watermark < partition.offsets.end)
+        if partition.is_truncating
+            || partition.awaits_start()
+            || awaits_salvage
+            || partition.high_watermark < partition.offsets.end
         {
             // Another leader may do without what is not committed. This is looked at again whenever more is.
             return wait(&mut partition.pending, partition.high_watermark + 1, Waiter::Replay(of));

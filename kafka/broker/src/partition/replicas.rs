@@ -1,7 +1,7 @@
 //! Where the logs of partitions lie, and moving them to other directories.
 
 use super::ask::{PartTicket, Tell};
-use super::{METADATA_LOG, PartitionKey, Partitions};
+use super::{PartitionKey, Partitions};
 use crate::log_dirs::{DirId, Replica, Wanted};
 use crate::store::{LogPlace, Store};
 use protocol::ErrorCode;
@@ -15,8 +15,7 @@ impl<S: Store> Partitions<S> {
             let is_wanted = wanted.as_ref().is_none_or(|topics| {
                 topics.get(&*partition.name).is_some_and(|partitions| partitions.contains(&key.index))
             });
-            // The metadata log is no replica that a client could move.
-            if !is_wanted || *key == METADATA_LOG {
+            if !is_wanted {
                 continue;
             }
             let LogPlace { dir, future } = self.store.place(partition.log);

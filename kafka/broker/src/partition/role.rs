@@ -143,7 +143,7 @@ impl<S: Store> Partitions<S> {
     /// A replica is at best in this state from now on.
     pub(super) fn worsen(&mut self, key: PartitionKey, health: Health) {
         if let Some(partition) =
-            self.by_key.get_mut(&key).filter(|it| it.health < health && self.settings.cluster.is_some())
+            self.by_key.get_mut(&key).filter(|it| it.health < health && self.settings.accepts_peers())
         {
             (partition.health, self.wants_review) = (health, true);
             self.progressed.insert(key);

@@ -22,7 +22,6 @@ use crate::serve::effects::{Control, Effect, Input};
 use crate::serve::gather::Gathers;
 use crate::serve::group_gather::GroupGather;
 use crate::serve::hanging::Suspects;
-use crate::serve::leaving::{Forgetting, Leaving};
 use crate::serve::log_dirs::LogDirs;
 use crate::serve::message::Message;
 use crate::serve::pending_produces::PendingProduces;
@@ -65,10 +64,6 @@ pub struct Broker<S: Store> {
     pub(crate) gathers: Gathers<S::Chunk>,
     pub(crate) sessions: Sessions,
     pub(crate) partitions: Partitions<S>,
-    /// Logs whose folders still have their old names.
-    pub(crate) leaving: Leaving,
-    /// Which deletions may be forgotten. On shard 0.
-    pub(crate) forgetting: Forgetting,
     /// What this turn has to tell other shards.
     pub(crate) outbox: BTreeMap<ShardId, Vec<TellPart<S::Chunk>>>,
     pub(crate) coordinators: Coordinators,
@@ -108,8 +103,6 @@ impl<S: Store> Broker<S> {
             gathers: Gathers::new(),
             sessions: Sessions::new(slots, settings.incarnation, me, shards),
             partitions: Partitions::new(store, Arc::clone(&settings)),
-            leaving: Leaving::default(),
-            forgetting: Forgetting::default(),
             outbox: BTreeMap::new(),
             coordinators: Coordinators {
                 groups: Groups::new(&settings, me, shards),
@@ -132,10 +125,7 @@ impl<S: Store> Broker<S> {
         self.now = now;
         self.partitions.start(now);
         if self.me == ShardId(0) {
-            match &Arc::clone(&self.settings).cluster {
-                None => self.open_metadata(),
-                Some(cluster) => self.start_quorum(cluster),
-            }
+            self.start_quorum();
         }
         self.settle();
     }
@@ -175,7 +165,7 @@ impl<S: Store> Broker<S> {
                 self.unmute_all();
                 self.coordinators.groups.coordinator.end_all_holds(now);
                 self.drain_groups();
-                self.store_high_watermarks();
+                self.store_for_next_start();
             }
             Input::Tick => self.tick(),
         }
@@ -239,8 +229,7 @@ impl<S: Store> Broker<S> {
         let (produces, waits) = (self.produces.next_deadline(), self.gathers.next_deadline());
         let partitions = Some(self.partitions.next_deadline(self.now));
         let suspects = (!self.suspects.0.is_empty()).then_some(self.suspects.1);
-        let cluster = self.settings.cluster.as_ref().map(|_| self.cluster.wake_ms);
-        let cluster = cluster.or_else(|| self.cluster.watchdog.as_ref()?.deadline_ms());
+        let cluster = Some(self.cluster.wake_ms);
         let connections = self.connections.dues.first_key_value().map(|((ms, _), _)| *ms);
         let (coordinators, changes) = (self.coordinators.next_deadline(), self.controller_host.deadline());
         [produces, waits, partitions, coordinators, suspects, cluster, changes, connections, self.audit.deadline()]
@@ -345,7 +334,7 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    fn serve(&mut self, origin: Origin, client: Client, frame: S::Chunk) {
+    pub(super) fn serve(&mut self, origin: Origin, client: Client, frame: S::Chunk) {
         match Request::decode(origin, client, frame) {
             Ok(request) => self.serve_request(&request),
             Err(refusal) => self.close(origin, &refusal),
@@ -444,16 +433,12 @@ impl<S: Store> Broker<S> {
                 self.apply_image(image);
                 self.effects.push_back(Effect::Send { to: from, msg: Message::ImageApplied { version } });
             }
-            Message::ImageApplied { version } if self.image.is_alone() => self.image_applied(from, version),
             Message::ImageApplied { version } => self.shard_applied(from, version),
             Message::Left => self.cluster.leave(),
             Message::Stranded => self.send_clients_away(),
             Message::Damaged(is_damaged) => self.note_shard_damage(from, is_damaged),
             Message::LostVote(has_lost_vote) => self.cluster.has_lost_vote = has_lost_vote,
-            Message::AllLeft { version } => self.all_left(from, version),
             Message::EnsureTopic { name } => self.ensure_topic(&name),
-            Message::WantProducerIds => self.reserve_ids(from),
-            Message::ProducerIds { first } => self.ids_granted(first),
         }
     }
 }

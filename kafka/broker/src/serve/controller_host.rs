@@ -1,63 +1,43 @@
 //! How a broker drives the controller, and what it keeps for requests that wait for a change of the metadata.
 //!
-//! Shard 0 has the controller; the others forward what changes metadata and receive images and blocks of producer ids. In a
-//! cluster it has one only while the node leads the quorum, and clients reach it through `cluster::forward`.
+//! Shard 0 has the controller while the node leads the quorum. Clients reach it through `cluster::forward`.
 
-use super::metadata_snapshots::MetadataSnapshots;
 use crate::access::Access;
 use crate::api::answer::{Answer, Change, Planner, Planning};
-use crate::api::{k03_metadata, k22_init_producer_id, k44_incremental_alter_configs, k58_envelope};
-use crate::controller::plan::{Rejection, TakeOver, auto_topic};
-use crate::controller::producer_ids::{Block, reserve};
+use crate::api::{k22_init_producer_id, k44_incremental_alter_configs, k58_envelope};
+use crate::controller::plan::{Rejection, TakeOver};
+use crate::controller::producer_ids::Block;
 use crate::controller::{CONTROLLER, ChangeTicket, Controller, ControllerOutput};
-use crate::io::ReadFault;
 use crate::loggers::Loggers;
-use crate::metadata::replay::Replay;
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use crate::partition::METADATA_LOG;
-use crate::partition::append_then::CallBack;
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::effects::Effect;
-use crate::{Broker, Message, Origin, ShardId, Store};
-use protocol::batch::BatchView;
+use crate::{Broker, Message, Origin, Store};
 use protocol::{ApiKey, ErrorCode, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What happens when a change is done.
+/// A response that leaves when its change is done.
 #[derive(Debug)]
-enum WhenDone<C> {
-    /// This answer leaves.
-    Answer { origin: Origin, header: Header, answer: Answer },
-    /// This Metadata request is answered with what is there then.
-    Metadata(Request<C>),
-    /// A shard may hand out the producer ids from `first` on.
-    ProducerIds { shard: ShardId, first: i64 },
-}
-
-#[derive(Debug)]
-struct Waiting<C> {
+struct Waiting {
     ticket: ChangeTicket,
     deadline_ms: u64,
-    waiter: WhenDone<C>,
+    origin: Origin,
+    header: Header,
+    answer: Answer,
 }
 
 /// A broker's part in administration.
 #[derive(Debug)]
 pub(crate) struct ControllerHost<C> {
-    /// On shard 0, while the log is replayed.
-    pub(super) replay: Option<Replay>,
-    /// On shard 0, after that.
+    /// On shard 0, while the node leads the quorum.
     pub(super) controller: Option<Controller>,
     /// The headers of the envelopes whose requests are being served.
     pub(crate) envelopes: BTreeMap<Origin, Header>,
-    /// What the log has beyond its last snapshot.
-    pub(crate) snapshots: MetadataSnapshots,
     /// Why the metadata log cannot be served.
     pub(super) failure: Option<String>,
     /// By order of arrival.
-    waiting: BTreeMap<u64, Waiting<C>>,
-    next_waiting: u64,
+    waiting: Vec<Waiting>,
     /// Requests that came before the first image did.
     early: Vec<Request<C>>,
     pub(super) trials: super::stores::Trials<C>,
@@ -76,11 +56,8 @@ impl<C> ControllerHost<C> {
         Self {
             controller: None,
             envelopes: BTreeMap::new(),
-            replay: None,
-            snapshots: MetadataSnapshots::default(),
             failure: None,
-            waiting: BTreeMap::new(),
-            next_waiting: 0,
+            waiting: Vec::new(),
             early: Vec::new(),
             trials: Default::default(),
             ids: Block::default(),
@@ -100,7 +77,9 @@ impl<C> ControllerHost<C> {
         }
         self.refusals_told.push(rejection.code);
         let advice = match rejection.code {
-            ErrorCode::InvalidReplicationFactor if image.is_alone() => " Set default.replication.factor=1",
+            ErrorCode::InvalidReplicationFactor if !image.settings().accepts_peers() => {
+                " Set default.replication.factor=1"
+            }
             ErrorCode::InvalidReplicationFactor if topic == OFFSETS_TOPIC => {
                 " Start more brokers, or lower offsets.topic.replication.factor"
             }
@@ -113,18 +92,13 @@ impl<C> ControllerHost<C> {
         tracing::warn!("topic {topic} cannot be auto-created: {rejection}{advice}");
     }
 
-    fn wait(&mut self, ticket: ChangeTicket, deadline_ms: u64, waiter: WhenDone<C>) {
-        self.waiting.insert(self.next_waiting, Waiting { ticket, deadline_ms, waiter });
-        self.next_waiting += 1;
-    }
-
-    fn take(&mut self, wanted: impl Fn(&Waiting<C>) -> bool) -> Vec<WhenDone<C>> {
-        self.waiting.extract_if(.., |_, waiting| wanted(waiting)).map(|(_, waiting)| waiting.waiter).collect()
+    fn take(&mut self, wanted: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
+        self.waiting.extract_if(.., |waiting| wanted(waiting)).collect()
     }
 
     /// When the first waiting request gives up, in monotonic milliseconds.
     pub(crate) fn deadline(&self) -> Option<u64> {
-        self.waiting.values().map(|waiting| waiting.deadline_ms).min()
+        self.waiting.iter().map(|waiting| waiting.deadline_ms).min()
     }
 
     /// The controller, once it serves.
@@ -155,11 +129,7 @@ impl<S: Store> Broker<S> {
             self.effects.push_back(Effect::Send { to: CONTROLLER, msg });
             return;
         }
-        if !self.image.is_alone() {
-            return self.request_topics(&[name.to_owned()], None);
-        }
-        self.create_missing(&[name.to_owned()]);
-        self.drive_controller();
+        self.request_topics(&[name.to_owned()], None);
     }
 
     /// Makes topics of `found` that the metadata does not know, with the settings that they had, and gives internal topics the
@@ -168,44 +138,14 @@ impl<S: Store> Broker<S> {
     /// must not be given out again.
     pub fn take_over(&mut self, found: &TakeOver, producer_id: Option<i64>) -> Vec<Uuid> {
         assert!(self.me == CONTROLLER, "only the controller's shard changes metadata");
-        let Some(controller) = self.controller_host.controller().filter(|_| self.image.is_alone()) else {
+        let Some(controller) = self.controller_host.controller().filter(|_| !self.image.has_peers()) else {
             return Vec::new();
         };
         let mut plan = controller.plan();
         let report = plan.take_over_all(found, producer_id);
         controller.stage(plan);
         self.drive_controller();
-        self.begin_forgetting();
         report.tell()
-    }
-
-    /// Plans topics that are not there yet and may be; returns what to wait for.
-    fn create_missing(&mut self, names: &[String]) -> Option<ChangeTicket> {
-        let controller = self.controller_host.controller()?;
-        let mut plan = controller.plan();
-        let mut refused = Vec::new();
-        for name in names {
-            let new = auto_topic(plan.image(), name);
-            if let Err(rejection) = plan.create_topic(&new, controller.random()) {
-                refused.push((name, rejection));
-            }
-        }
-        let ticket = controller.stage(plan).or_else(|| controller.last_unfinished());
-        refused.iter().for_each(|(name, rejection)| self.controller_host.note_refused(&self.image, name, rejection));
-        ticket
-    }
-
-    /// Makes the missing topics of a Metadata request and answers it when they are there. On shard 0.
-    pub(crate) fn metadata_after(&mut self, request: &Request<S::Chunk>, names: &[String]) -> bool {
-        if !self.image.is_alone() {
-            self.request_topics(names, Some(request));
-            return true;
-        }
-        let Some(ticket) = self.create_missing(names) else { return false };
-        let deadline_ms = self.now.mono_ms.saturating_add(u64::from(self.settings.request_timeout_ms.unsigned_abs()));
-        self.controller_host.wait(ticket, deadline_ms, WhenDone::Metadata(request.clone()));
-        self.drive_controller();
-        true
     }
 
     /// Keeps a request for when the first image is there.
@@ -219,7 +159,7 @@ impl<S: Store> Broker<S> {
             self.forward(CONTROLLER, request);
             return true;
         }
-        if !self.is_ready() || (self.image.is_alone() && self.controller_host.controller.is_none()) {
+        if !self.is_ready() {
             self.keep_early(request);
             return true;
         }
@@ -247,10 +187,10 @@ impl<S: Store> Broker<S> {
         request: &Request<S::Chunk>,
         planner: Planner<S::Chunk>,
     ) -> Result<(), Disconnect> {
-        if !self.image.is_alone() && k44_incremental_alter_configs::is_of_loggers(request) {
+        if k44_incremental_alter_configs::is_of_loggers(request) {
             return self.answer_without_controller(request, planner, None);
         }
-        if !self.image.is_alone() && !request.client.is_at_controller {
+        if !request.client.is_at_controller {
             self.forward_request(request);
             return Ok(());
         }
@@ -268,7 +208,7 @@ impl<S: Store> Broker<S> {
         let mut ticket = plan.and_then(|plan| controller.stage(plan));
         // A controller that has been replaced may not know the ACL, and would report that nothing matches. It cannot commit, though.
         if ticket.is_none()
-            && !newest.is_alone()
+            && newest.has_peers()
             && matches!(request.header.key, ApiKey::CreateAcls | ApiKey::DeleteAcls)
         {
             ticket = controller.confirm_leadership();
@@ -344,7 +284,7 @@ impl<S: Store> Broker<S> {
         let deadline_ms = self.now.mono_ms.saturating_add(timeout_ms);
         let origin = request.origin;
         let header = request.header.clone();
-        self.controller_host.wait(ticket, deadline_ms, WhenDone::Answer { origin, header, answer });
+        self.controller_host.waiting.push(Waiting { ticket, deadline_ms, origin, header, answer });
         self.drive_controller();
     }
 
@@ -364,35 +304,8 @@ impl<S: Store> Broker<S> {
     }
 
     pub(super) fn ask_for_ids(&mut self) {
-        if std::mem::replace(&mut self.controller_host.ids_asked, true) {
-            return;
-        }
-        if !self.image.is_alone() {
+        if !std::mem::replace(&mut self.controller_host.ids_asked, true) {
             self.allocate_producer_ids();
-        } else if self.me == CONTROLLER {
-            self.reserve_ids(self.me);
-        } else {
-            self.effects.push_back(Effect::Send { to: CONTROLLER, msg: Message::WantProducerIds });
-        }
-    }
-
-    /// Reserves a block for a shard. On shard 0.
-    pub(crate) fn reserve_ids(&mut self, shard: ShardId) {
-        let Some(controller) = self.controller_host.controller() else { return self.grant_ids(shard, None) };
-        let mut plan = controller.plan();
-        let first = reserve(&mut plan);
-        let ticket = controller.stage(plan);
-        if let Some(ticket) = ticket {
-            self.controller_host.wait(ticket, u64::MAX, WhenDone::ProducerIds { shard, first });
-        }
-        self.drive_controller();
-    }
-
-    fn grant_ids(&mut self, shard: ShardId, first: Option<i64>) {
-        if shard == self.me {
-            self.ids_granted(first);
-        } else {
-            self.effects.push_back(Effect::Send { to: shard, msg: Message::ProducerIds { first } });
         }
     }
 
@@ -420,80 +333,19 @@ impl<S: Store> Broker<S> {
         self.coordinators.transactions.coordinator.ids = Block::default();
     }
 
-    /// A batch of the metadata log, while it is replayed.
-    pub(crate) fn metadata_replayed(&mut self, batch: &BatchView<'_>) {
-        let host = &mut self.controller_host;
-        host.snapshots.appended(batch.size_bytes());
-        if let Some(Err(error)) = host.replay.as_mut().map(|replay| replay.batch(batch)) {
-            self.metadata_unusable(error.to_string());
-        }
-    }
-
-    /// The metadata log was read to its end, or cannot be.
-    pub(crate) fn metadata_replay_done(&mut self, result: Result<(), ReadFault>) {
-        let Some(replay) = self.controller_host.replay.take() else { return };
-        if replay.is_in_transaction() {
-            // All that is appended would be part of it, and count for nothing at the next start.
-            return self.metadata_unusable("the metadata log ends within a transaction of Kafka's".to_owned());
-        }
-        let read = result.map_err(|fault| format!("the metadata log cannot be read: {fault:?}"));
-        let image = match read.and_then(|()| replay.finish().map_err(|error| error.to_string())) {
-            Ok(image) => image,
-            Err(failure) => return self.metadata_unusable(failure),
-        };
-        self.partitions.lead(&METADATA_LOG, image.quorum().epoch);
-        let controller = Controller::new(Arc::new(image), self.shards, self.settings.incarnation);
-        self.controller_host.controller.insert(controller).start();
-        self.drive_controller();
-    }
-
-    fn metadata_unusable(&mut self, failure: String) {
-        tracing::error!(failure, "the metadata is unusable; nothing is served");
-        (self.controller_host.replay, self.controller_host.failure) = (None, Some(failure));
-    }
-
-    /// The metadata log took a batch, or did not.
-    pub(crate) fn controller_appended(&mut self, token: u64, result: Result<(), ErrorCode>) {
-        if let Some(controller) = self.controller_host.controller() {
-            controller.appended(ChangeTicket(token), result);
-        }
-        self.drive_controller();
-    }
-
-    /// A shard acts on the image of that version.
-    pub(crate) fn image_applied(&mut self, from: ShardId, version: i64) {
-        if let Some(controller) = self.controller_host.controller() {
-            controller.applied(from, version);
-        }
-        self.drive_controller();
-    }
-
     /// Does what the controller wants until it wants nothing.
     pub(crate) fn drive_controller(&mut self) {
         while let Some(output) = self.controller_host.controller().and_then(Controller::poll) {
             match output {
-                ControllerOutput::Append { ticket, batch } if !self.image.is_alone() => {
-                    self.append_to_quorum(ticket, &batch)
-                }
+                ControllerOutput::Append { ticket, batch } => self.append_to_quorum(ticket, &batch),
                 // The shards get what the quorum commits, as those of every other node do.
-                ControllerOutput::Publish(image) if !self.image.is_alone() => {
+                ControllerOutput::Publish(image) => {
                     self.controller_host
                         .controller()
                         .into_iter()
                         .for_each(|controller| controller.applied(CONTROLLER, image.version()));
                 }
-                ControllerOutput::Append { ticket, batch } => {
-                    self.controller_host.snapshots.appended(batch.len());
-                    self.append_then(METADATA_LOG, batch, CallBack::Controller(ticket.0));
-                }
-                ControllerOutput::Publish(image) => {
-                    self.publish_image(&image);
-                    let me = self.me;
-                    if let Some(controller) = self.controller_host.controller() {
-                        controller.applied(me, image.version());
-                    }
-                    self.snapshot_metadata_if_due();
-                }
+
                 ControllerOutput::Done { ticket, result } => {
                     for waiter in self.controller_host.take(|waiting| waiting.ticket == ticket) {
                         self.resolve(waiter, result);
@@ -503,26 +355,16 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    fn resolve(&mut self, waiter: WhenDone<S::Chunk>, result: Result<(), ErrorCode>) {
-        match waiter {
-            WhenDone::Answer { origin, header, mut answer } => {
-                if result == Err(ErrorCode::NotController)
-                    && let Some(envelope) = self.controller_host.envelopes.remove(&origin)
-                {
-                    return k58_envelope::answer(self, origin, &envelope, Err(ErrorCode::NotController));
-                }
-                if let Err(code) = result {
-                    answer.fail(&Rejection::new(code, "The change could not be recorded, or not in time"));
-                }
-                self.respond_admin(origin, &header, &answer);
-            }
-            WhenDone::Metadata(request) => {
-                if let Err(refusal) = k03_metadata::answer(self, &request) {
-                    self.close(request.origin, &refusal);
-                }
-            }
-            WhenDone::ProducerIds { shard, first } => self.grant_ids(shard, result.ok().map(|()| first)),
+    fn resolve(&mut self, Waiting { origin, header, mut answer, .. }: Waiting, result: Result<(), ErrorCode>) {
+        if result == Err(ErrorCode::NotController)
+            && let Some(envelope) = self.controller_host.envelopes.remove(&origin)
+        {
+            return k58_envelope::answer(self, origin, &envelope, Err(ErrorCode::NotController));
         }
+        if let Err(code) = result {
+            answer.fail(&Rejection::new(code, "The change could not be recorded, or not in time"));
+        }
+        self.respond_admin(origin, &header, &answer);
     }
 
     /// Ends the waiting of requests whose time is over, and serves those that came too early. Once a turn.
@@ -536,8 +378,8 @@ impl<S: Store> Broker<S> {
                 self.resolve(waiter, Err(ErrorCode::RequestTimedOut));
             }
         }
-        let serving = self.me != CONTROLLER || !self.image.is_alone() || self.controller_host.controller.is_some();
-        if self.is_ready() && serving && !self.controller_host.early.is_empty() {
+
+        if self.is_ready() && !self.controller_host.early.is_empty() {
             for request in std::mem::take(&mut self.controller_host.early) {
                 self.serve_request(&request);
             }

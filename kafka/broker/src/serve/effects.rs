@@ -88,7 +88,7 @@ pub enum Input<C: Chunk> {
         /// An error is for the operator who has asked.
         result: Result<(), String>,
     },
-    /// Only on a node of a cluster.
+    /// About the metadata log, disk probes or other nodes.
     Cluster(ClusterInput<C>),
     /// The process stops: what may wait for long is answered.
     Stopping,
@@ -151,7 +151,7 @@ pub enum Effect<C: Chunk> {
     },
     /// Broker configuration that others than the broker act on is another now; the image has it. On shard 0.
     Reconfigured,
-    /// Only on a node of a cluster.
+    /// About the metadata log, disk probes or other nodes.
     Cluster(ClusterEffect),
     /// There is a newer image. On shard 0.
     Published,

@@ -1,17 +1,13 @@
-//! Following the metadata image: which partitions a shard opens, configures and removes. What stays of removed ones is
-//! `leaving`'s.
+//! Following the metadata image: which partitions a shard opens, configures and removes.
 
-use crate::cluster::health::DirHealth;
-use crate::config::{CleanerSettings, TopicSettings};
+use crate::config::CleanerSettings;
 use crate::controller::CONTROLLER;
 use crate::controller::elect::is_dispensable;
-use crate::controller::limits::SEGMENT_BYTES;
 use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, diff_of_shard};
 use crate::metadata::shadow::is_shadow_name;
 use crate::metadata::{Change, MetadataImage, PartitionChange, ShardMap, TopicImage};
+use crate::partition::PartitionKey;
 use crate::partition::accept::AppendRules;
-use crate::partition::replay::ReplayOf;
-use crate::partition::{METADATA_LOG, PartitionKey};
 use crate::serve::effects::Effect;
 use crate::store::{Home, LogSettings, LogSpec, Store};
 use crate::{Broker, Message};
@@ -19,35 +15,6 @@ use protocol::Uuid;
 use std::sync::Arc;
 
 impl<S: Store> Broker<S> {
-    /// Shard 0 opens its metadata log and replays it.
-    pub(super) fn open_metadata(&mut self) {
-        let settings = TopicSettings::resolve(self.image.layers(), &Default::default(), true);
-        // Retention is for topics: whoever deletes metadata deletes the cluster.
-        let settings = LogSettings {
-            segment_bytes: SEGMENT_BYTES,
-            // Its records carry no time, so after each start the last segment would look too old.
-            segment_ms: i64::MAX,
-            delete_policy: false,
-            compact_policy: false,
-            retention_ms: -1,
-            retention_bytes: -1,
-            preallocate: false,
-            ..settings.log_settings()
-        };
-        let spec = LogSpec {
-            topic: "__cluster_metadata".to_owned(),
-            topic_id: METADATA_LOG.topic.0,
-            partition: METADATA_LOG.index,
-            settings,
-            home: Home::Any,
-        };
-        let rules = AppendRules::default();
-        self.partitions.open(METADATA_LOG, Arc::from(spec.topic.as_str()), &spec, rules, 0);
-        let from = self.restore_metadata();
-        self.partitions.start_replay(METADATA_LOG, ReplayOf::Controller, from);
-        self.drain_partitions();
-    }
-
     /// Takes the owners by which a cluster node has recovered its logs. Call it as [`Broker::adopt`].
     pub fn adopt_shard_map(&mut self, map: Arc<ShardMap>) {
         assert!(!self.has_image, "partitions cannot change their shard");
@@ -81,7 +48,7 @@ impl<S: Store> Broker<S> {
                 (true, true) => self.configure_partition(key, &topic),
                 (false, _) => self.remove_partition(key),
             }
-            if !self.image.is_alone() {
+            if self.settings.accepts_peers() {
                 self.cluster.fetchers.reassign(key);
             }
             if topic.internal && led != self.partitions.leads(&key) {
@@ -96,23 +63,17 @@ impl<S: Store> Broker<S> {
                 }
             }
         }
-        if !self.image.is_alone() {
-            self.cluster_follows_image(&old);
-        } else if self.image.health().dirs != old.health().dirs || self.image.health().has(DirHealth::Full) {
-            self.configure_log_dirs();
-            self.partitions.follow_health(&self.image);
-        }
+        self.cluster_follows_image(&old);
         if !std::mem::replace(&mut self.has_image, true) {
             self.partitions.store_mut().forget_absent_logs();
         }
         self.drive_idle_fetches();
-        self.tell_left();
     }
 
     /// Makes `image` current here and sends it to all other shards, each of which answers `ImageApplied`.
     pub fn publish_image(&mut self, image: &Arc<MetadataImage>) {
         let image = &if !self.cluster.has_shard_map || self.shards == 1 {
-            self.with_standalone_health(image)
+            Arc::clone(image)
         } else {
             Arc::new(image.with_owners_after(&self.image, self.shards))
         };
@@ -143,7 +104,7 @@ impl<S: Store> Broker<S> {
         // So has a topic that a follower region creates again, under the same id. Before the first baseline, nothing relies on a shadow.
         let is_recreated =
             (self.has_image && !topic.internal) || (is_shadow_name(&topic.name) && self.image.baselines() == Some(0));
-        if (was_moved && !self.image.is_alone()) || (is_recreated && self.image.region_role().follows()) {
+        if was_moved || (is_recreated && self.image.region_role().follows()) {
             self.partitions.store_mut().write_off(&spec);
         }
         if let (Some(state), Some(cluster)) = (topic.partition(key.index), &self.settings.cluster)
@@ -167,16 +128,12 @@ impl<S: Store> Broker<S> {
 
     /// Whether this broker is to have a replica of the partition.
     pub(super) fn has_replica(&self, topic: &TopicImage, index: i32) -> bool {
-        topic
-            .partition(index)
-            .is_some_and(|state| self.image.is_alone() || state.replicas.contains(&self.settings.node_id))
+        topic.partition(index).is_some_and(|state| state.replicas.contains(&self.settings.node_id))
     }
 
     fn assign_role(&mut self, key: PartitionKey, topic: &TopicImage) {
-        match topic.partition(key.index) {
-            Some(state) if self.image.is_alone() => self.partitions.lead(&key, state.leader_epoch),
-            Some(state) => self.partitions.assign(key, topic, state),
-            None => {}
+        if let Some(state) = topic.partition(key.index) {
+            self.partitions.assign(key, topic, state);
         }
     }
 
@@ -190,7 +147,7 @@ impl<S: Store> Broker<S> {
             topic.name,
             key.index
         );
-        self.partitions.put_aside(key).into_iter().for_each(|log| self.note_leaving(log));
+        self.partitions.put_aside(key);
         self.create_partition(key, &topic);
     }
 
@@ -212,12 +169,9 @@ impl<S: Store> Broker<S> {
 
     fn remove_partition(&mut self, key: PartitionKey) {
         let state = self.image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index));
-        let log = match state {
+        match state {
             Some(state) => self.partitions.remove_reassigned(key, state.leader_epoch),
             None => self.partitions.remove(&key),
         };
-        if let Some(log) = log {
-            self.note_leaving(log);
-        }
     }
 }

@@ -1,5 +1,5 @@
 //! A hanging transaction is open in a partition and nowhere else: no marker will come, so readers of committed records and compaction
-//! wait for ever. A Kafka may have left one, or a power cut with a weak durability. A node that is alone aborts them when it starts,
+//! wait for ever. A Kafka may have left one, or a power cut with a weak durability. A single node aborts them when it starts,
 //! once all of its coordinators have said that they know nothing of them. In a cluster no such word covers all coordinators at one
 //! moment, and an administrator decides.
 
@@ -24,7 +24,9 @@ impl<S: Store> Broker<S> {
     /// A partition was opened.
     pub(super) fn suspect_transactions(&mut self, key: PartitionKey) {
         // The coordinators of a mirrored topic are in another cluster.
-        if self.image.is_alone() && self.image.topic_by_id(key.topic).is_none_or(|topic| !topic.settings.is_mirrored) {
+        if !self.settings.accepts_peers()
+            && self.image.topic_by_id(key.topic).is_none_or(|topic| !topic.settings.is_mirrored)
+        {
             self.suspects.0.extend(self.partitions.open_transactions(&key).map(|(id, open)| (key, id, open)));
         }
     }

@@ -146,7 +146,7 @@ impl<S: Store> Broker<S> {
         let access = self.access_of(client, ApiKey::Fetch);
         let topic = topic.authorize(&if wait.is_replica { access.as_node() } else { access })?;
         let ask = wait.part(&self.image, &topic, *index, want)?;
-        let state = topic.partition(*index).filter(|_| !self.image.is_alone());
+        let state = topic.partition(*index);
         let fetch = IdleFetch { ask, told, partition_epoch: state.map_or(-1, |state| state.partition_epoch) };
         Ok((self.locate(&topic, *index)?, fetch))
     }

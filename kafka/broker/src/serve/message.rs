@@ -113,11 +113,6 @@ pub enum Message<C: Chunk> {
         /// The image's version.
         version: i64,
     },
-    /// Of everything that an image removed nothing is left on the sender under its old name.
-    AllLeft {
-        /// The image's version.
-        version: i64,
-    },
     /// A topic is needed: shard 0 makes it, if it is not there.
     EnsureTopic {
         /// Its name.
@@ -125,13 +120,6 @@ pub enum Message<C: Chunk> {
     },
     /// The node has handed over to the cluster what it could, and may stop.
     Left,
-    /// A shard has no producer ids left.
-    WantProducerIds,
-    /// A block of producer ids from `first` on; `None` when none can be had now.
-    ProducerIds {
-        /// The first id.
-        first: Option<i64>,
-    },
     /// The sender's partitions probably have other leaders by now: disconnect clients, so that they find out.
     Stranded,
     /// Whether the sender has a replica that awaits repair; sent when that changes.

@@ -3,10 +3,10 @@
 use crate::api::k00_produce;
 use crate::io::ReadFault;
 use crate::metadata::Coordinated;
+use crate::partition::PartitionOutput;
 use crate::partition::ask::Tell;
 use crate::partition::lifecycle::RecoveredLog;
 use crate::partition::replay::ReplayOf;
-use crate::partition::{METADATA_LOG, PartitionOutput};
 use crate::serve::effects::Effect;
 use crate::serve::pending_produces::Part;
 use crate::store::{LogId, Store, StoreEvent};
@@ -23,9 +23,6 @@ impl<S: Store> Broker<S> {
 
     /// Takes over a log that recovery found. Call it for all of this shard's logs before [`Broker::start`].
     pub fn adopt(&mut self, found: &RecoveredLog) {
-        if found.topic_id == METADATA_LOG.topic {
-            self.controller_host.snapshots.found(found.snapshot.clone());
-        }
         self.partitions.adopt(self.now, found);
     }
 
@@ -108,7 +105,7 @@ impl<S: Store> Broker<S> {
     fn replayed(&mut self, of: ReplayOf, batch: &BatchView<'_>) {
         match of {
             ReplayOf::Coordinator(kind, partition) => self.coordinators.of(kind).replay(partition, batch),
-            ReplayOf::Controller => self.metadata_replayed(batch),
+            ReplayOf::Controller => {}
         }
     }
 
@@ -116,7 +113,7 @@ impl<S: Store> Broker<S> {
     fn replay_done(&mut self, of: ReplayOf, result: Result<(), ReadFault>) {
         match of {
             ReplayOf::Coordinator(kind, partition) => self.coordinator_replay_done(kind, partition, result),
-            ReplayOf::Controller => self.metadata_replay_done(result),
+            ReplayOf::Controller => {}
         }
     }
 
@@ -130,20 +127,15 @@ impl<S: Store> Broker<S> {
                 }
                 CallBack::Marker { .. } => {}
                 CallBack::Transaction(token) => self.coordinator_appended(Coordinated::Transactions, token, result),
-                CallBack::Controller(token) => self.controller_appended(token, result),
+                CallBack::Controller(_) => {}
             }
         }
     }
 
     /// Storage found something out.
     pub(super) fn stored(&mut self, event: StoreEvent) {
-        if let StoreEvent::Left { log } = event {
-            return self.log_left(log);
-        }
         let Some(key) = self.partitions.key_of(event.log()) else { return };
-        if key == METADATA_LOG && matches!(event, StoreEvent::Sealed { .. }) {
-            self.snapshot_metadata();
-        }
+
         self.partitions.stored(self.now, key, event);
         self.drain_partitions();
         self.retry_parked();
@@ -161,10 +153,9 @@ impl<S: Store> Broker<S> {
         self.partitions.expire_producers(self.now, || layers.broker_parsed("producer.id.expiration.ms"));
     }
 
-    /// Before a clean end: keeps the metadata and every partition's producer state, so that the next start need not read the
+    /// Before a clean end: keeps every partition's producer state, so that the next start need not read the
     /// logs.
     pub fn keep_snapshots(&mut self) {
-        self.snapshot_metadata();
         self.partitions.keep_snapshots();
     }
 }

@@ -1,6 +1,7 @@
 //! Between the shard that holds a connection and the one that serves its request: forwarding the request, framing the answer
 //! and handing it back.
 
+use super::cluster::IN_PROCESS_CONN;
 use super::effects::Effect;
 use super::message::Message;
 use crate::Broker;
@@ -66,14 +67,9 @@ impl<S: Store> Broker<S> {
         if origin.shard != self.me {
             self.effects.push_back(Effect::Send { to: origin.shard, msg: Message::Answer { origin, parts } });
         } else if let Some(header) = self.controller_host.envelopes.remove(&origin) {
-            let frame: Vec<&[u8]> = parts
-                .iter()
-                .map(|part| match part {
-                    ReplyPart::Bytes(bytes) => &bytes[..],
-                    ReplyPart::Chunk(chunk) => chunk,
-                })
-                .collect();
-            k58_envelope::answer(self, origin, &header, Ok(&frame.concat()[size_of::<u32>()..]));
+            k58_envelope::answer(self, origin, &header, Ok(&unframed(&parts)));
+        } else if origin.conn == IN_PROCESS_CONN {
+            self.local_response(origin.seq, &parts);
         } else if let Some(conn) = self.connections.by_id.get_mut(&origin.conn) {
             conn.open_heartbeat.take_if(|open_heartbeat| open_heartbeat.seq == origin.seq);
             if conn.throttle.is_some() {
@@ -88,6 +84,9 @@ impl<S: Store> Broker<S> {
         if let Some(header) = self.controller_host.envelopes.remove(&origin) {
             // The connection is a broker's, and the fault its client's.
             return k58_envelope::answer(self, origin, &header, Err(ErrorCode::InvalidRequest));
+        }
+        if origin.conn == IN_PROCESS_CONN {
+            return self.answer(origin, Vec::new());
         }
         let reason = refusal.to_string();
         let effect = if origin.shard == self.me {
@@ -128,4 +127,13 @@ fn into_parts<C: Chunk>(pieces: Vec<Piece>, records: &[Vec<C>]) -> Vec<ReplyPart
         }
     }
     parts
+}
+
+/// A response in one piece, without its length.
+pub(super) fn unframed<C: Chunk>(parts: &[ReplyPart<C>]) -> Vec<u8> {
+    let pieces = parts.iter().map(|part| match part {
+        ReplyPart::Bytes(bytes) => &bytes[..],
+        ReplyPart::Chunk(chunk) => chunk,
+    });
+    pieces.collect::<Vec<_>>().concat().get(size_of::<u32>()..).unwrap_or_default().to_vec()
 }

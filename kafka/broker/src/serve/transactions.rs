@@ -191,7 +191,7 @@ impl<S: Store> Broker<S> {
             epoch: markers.epoch,
             marker: Marker { is_commit: markers.is_commit, coordinator_epoch },
             bumps_epoch: markers.version >= BUMPS_SINCE,
-            may_be_stale: !self.image.is_alone(),
+            may_be_stale: self.image.has_peers(),
         };
 
         let mut by_leader = self.coordinators.transactions.route_markers(self.now, &self.image, markers);
@@ -219,7 +219,7 @@ impl<S: Store> Broker<S> {
             let (_, first) = &questions[0];
             let (id, adds) = (Arc::clone(&first.enlisting.id), first.enlisting.adds);
             let producer = (first.producer_id, first.epoch);
-            let home = Coordinated::Transactions.home(&self.image, &id).filter(|_| !self.image.is_alone());
+            let home = Coordinated::Transactions.home(&self.image, &id);
             if let Some(leader) = home.map(|home| home.leader).filter(|leader| *leader != self.settings.node_id) {
                 remote::send_questions(context!(self), leader, questions);
                 continue;

@@ -34,7 +34,7 @@ pub struct ControllerListener {
     pub advertised: Address,
 }
 
-/// The static configuration of a node that is not alone.
+/// The static configuration of the quorum and of replication.
 #[expect(missing_docs, reason = "each undocumented field is the key of the same name in config::broker")]
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterSettings {

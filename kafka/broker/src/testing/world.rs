@@ -2,19 +2,22 @@
 //! keep their order, as in a mailbox; everything else may overtake everything.
 
 use super::store::{Memory, MemoryChunk};
+use crate::cluster::health::Probed;
+use crate::cluster::{ClusterEffect, ClusterInput, FoundMetadata};
 use crate::config::resource::ResourceType;
+use crate::controller::plan::single_node::registration;
 use crate::io::{ConnId, Now, ReadFault, ReplyPart, ShardId};
 use crate::log_dirs::Volume;
 use crate::loggers::Loggers;
 use crate::metadata::record::{self, Record};
 use crate::metadata::{MetadataImage, shard_of};
-use crate::partition::METADATA_LOG;
 use crate::partition::lifecycle::RecoveredLog;
 use crate::serve::effects::{Effect, Input};
 use crate::settings::BrokerSettings;
 use crate::store::{Chunk, LogId, ReadRange, Store, StoreEvent};
 use crate::{Broker, CallBack, Client, Message, PartitionKey};
 use protocol::Uuid;
+use raft::DiskOp;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -36,6 +39,7 @@ enum Underway {
     Read { ticket: u64, log: LogId, range: ReadRange },
     Find { ticket: u64, log: LogId, timestamp: i64 },
     Measure { ticket: u64 },
+    Cluster(ClusterInput<MemoryChunk>),
 }
 
 /// One broker of several shards, its storage and its clock.
@@ -53,6 +57,10 @@ pub struct World {
     pub loggers: Loggers,
     /// What connections were told.
     pub controls: Vec<(ConnId, crate::Control)>,
+    /// What is durable of the metadata log.
+    pub metadata: FoundMetadata,
+    /// Its appends since, and whether a flush waits for [`World::flush`].
+    unflushed: (Vec<u8>, bool),
     settings: Arc<BrokerSettings>,
     image: Arc<MetadataImage>,
     mail: BTreeMap<(ShardId, ShardId), VecDeque<Message<MemoryChunk>>>,
@@ -69,6 +77,7 @@ enum Choice {
     Mail(ShardId, ShardId),
     Event(usize),
     Disk(usize),
+    Tick(usize),
 }
 
 impl World {
@@ -79,8 +88,10 @@ impl World {
 
     /// As [`World::new`], with these settings.
     pub fn with(shards: u16, seed: u64, settings: BrokerSettings) -> World {
-        let settings = Arc::new(settings);
-        let image = Arc::new(MetadataImage::new(Arc::clone(&settings)));
+        let cluster_id = settings.cluster_id.clone().or_else(|| Some(Uuid([7; 16]).to_string()));
+        let settings = Arc::new(BrokerSettings { cluster_id, ..settings });
+        let empty = MetadataImage::new(Arc::clone(&settings));
+        let image = Arc::new(empty.with(&[registration(&empty).into()], 0).expect("a broker can register"));
         let stores = (0..shards).map(|_| Memory::default()).collect();
         let mut world = World {
             brokers: Vec::new(),
@@ -89,6 +100,8 @@ impl World {
             reconfigured: 0,
             loggers: Loggers::default(),
             controls: Vec::new(),
+            metadata: FoundMetadata::default(),
+            unflushed: Default::default(),
             settings,
             image,
             mail: BTreeMap::new(),
@@ -125,9 +138,17 @@ impl World {
 
     /// Applies metadata records everywhere.
     pub fn change(&mut self, records: &[Record]) {
-        // A broker that was started has a controller, which has changed its image.
-        let newest = std::cmp::max_by_key(&**self.brokers[0].image(), &*self.image, |image| image.version());
-        let next = newest.with(records, newest.version() + records.len() as i64);
+        if let Some(controller) = self.brokers[0].controller_host.controller() {
+            let mut plan = controller.plan();
+            records.iter().for_each(|record| plan.push(record.clone()));
+            controller.stage(plan);
+            self.image = Arc::clone(controller.newest());
+            self.brokers[0].drive_controller();
+            return self.run();
+        }
+
+        // The broker was not started, so the test stands in for its controller.
+        let next = self.image.with(records, self.image.version() + records.len() as i64);
         self.image = Arc::new(next.expect("the records fit the image"));
         self.publish();
     }
@@ -204,7 +225,7 @@ impl World {
     pub fn run(&mut self) {
         loop {
             while self.step() {}
-            if !self.flushes || !self.brokers.iter().any(|broker| broker.store().is_dirty()) {
+            if !self.flushes || !self.is_dirty() {
                 return;
             }
             self.flush();
@@ -215,14 +236,22 @@ impl World {
     pub fn run_until_answered(&mut self, conn: ConnId, seq: u64) {
         while self.outcome(conn, seq).is_none() {
             if !self.step() {
-                assert!(self.brokers.iter().any(|broker| broker.store().is_dirty()), "nothing is under way");
+                assert!(self.is_dirty(), "nothing is under way");
                 self.flush();
             }
         }
     }
 
+    fn is_dirty(&self) -> bool {
+        self.unflushed.1 || self.brokers.iter().any(|broker| broker.store().is_dirty())
+    }
+
     /// Makes everything durable that was appended; the shards hear of it in [`World::run`].
     pub fn flush(&mut self) {
+        if std::mem::take(&mut self.unflushed.1) {
+            self.metadata.log.append(&mut self.unflushed.0);
+            self.disk[0].push_back(Underway::Cluster(ClusterInput::Disk(Vec::new())));
+        }
         for broker in &mut self.brokers {
             broker.store_mut().flush();
         }
@@ -252,6 +281,7 @@ impl World {
     /// As [`World::restart`], with the metadata that the controller wrote into its log.
     pub fn restart_from_metadata(&mut self, shards: u16) {
         self.reboot(shards);
+        self.brokers[0].adopt_cluster(self.metadata.clone(), Default::default());
         for broker in &mut self.brokers {
             broker.start(self.now);
         }
@@ -266,6 +296,7 @@ impl World {
             logs.extend(store.logs.into_values());
         }
         self.mail.clear();
+        self.unflushed = Default::default();
         self.outcomes.clear();
         self.conns.clear();
         self.events = (0..shards).map(|_| VecDeque::new()).collect();
@@ -274,8 +305,7 @@ impl World {
         for log in logs {
             let topic_id = Uuid(log.spec.topic_id);
             let partition = log.spec.partition;
-            let metadata = topic_id == METADATA_LOG.topic;
-            let shard = if metadata { 0 } else { usize::from(shard_of(topic_id, partition, shards).0) };
+            let shard = usize::from(shard_of(topic_id, partition, shards).0);
             let broker = &mut self.brokers[shard];
             let id = broker.store_mut().create(&log.spec.clone());
             let snapshot = log.snapshot.clone();
@@ -298,6 +328,9 @@ impl World {
         );
         choices.extend((0..self.events.len()).filter(|shard| !self.events[*shard].is_empty()).map(Choice::Event));
         choices.extend((0..self.disk.len()).filter(|shard| !self.disk[*shard].is_empty()).map(Choice::Disk));
+        choices.extend(
+            (0..self.brokers.len()).filter(|shard| self.brokers[*shard].cluster.wake_ms == 0).map(Choice::Tick),
+        );
         if choices.is_empty() {
             return false;
         }
@@ -314,12 +347,14 @@ impl World {
                 let msg = self.mail.get_mut(&(from, to)).and_then(VecDeque::pop_front).expect("there is mail");
                 (usize::from(to.0), Input::Peer { from, msg })
             }
+            Choice::Tick(shard) => (shard, Input::Tick),
             Choice::Event(shard) => (shard, Input::Store(self.events[shard].pop_front().expect("there is an event"))),
             Choice::Disk(shard) => {
                 let at = self.draw() as usize % self.disk[shard].len();
                 let underway = self.disk[shard].remove(at).expect("a read is under way");
                 let store = self.brokers[shard].store();
                 let input = match underway {
+                    Underway::Cluster(input) => Input::Cluster(input),
                     Underway::Read { ticket, log, range } => {
                         Input::ReadDone { ticket, result: store.read_disk(log, range) }
                     }
@@ -349,7 +384,7 @@ impl World {
                 Effect::Close { conn, seq, reason } => self.end(conn, seq, Outcome::Close(reason)),
                 Effect::Control { conn, control } => self.controls.push((conn, control)),
                 Effect::Move { .. } | Effect::Published => {}
-                Effect::Cluster(effect) => unreachable!("a node that is alone wants {effect:?}"),
+                Effect::Cluster(effect) => self.act_on_files(effect),
                 Effect::Reconfigured => self.reconfigured += 1,
                 Effect::Loggers(loggers) => self.loggers = loggers,
                 Effect::Send { to, msg } => {
@@ -370,6 +405,24 @@ impl World {
         }
         let events = self.brokers[shard].store_mut().take_events();
         self.events[shard].extend(events);
+    }
+
+    fn act_on_files(&mut self, effect: ClusterEffect) {
+        let done = match effect {
+            ClusterEffect::Disk(DiskOp::Flush) => return self.unflushed.1 = true,
+            ClusterEffect::Disk(op) => {
+                if let DiskOp::Append(batches) = op {
+                    self.unflushed.0.extend(batches);
+                }
+                ClusterInput::Disk(Vec::new())
+            }
+            ClusterEffect::StoreSnapshot(id, bytes) => {
+                ClusterInput::SnapshotStored(id, self.metadata.snapshot.insert((id, bytes)).1.len() as u64)
+            }
+            ClusterEffect::ProbeDir(dir) => ClusterInput::DirProbed(dir, Probed::Inconclusive),
+            effect => unreachable!("a single node wants {effect:?}"),
+        };
+        self.disk[0].push_back(Underway::Cluster(done));
     }
 
     fn end(&mut self, conn: ConnId, seq: u64, outcome: Outcome) {

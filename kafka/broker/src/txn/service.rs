@@ -96,7 +96,7 @@ impl Transactions {
                 self.coordinator.marked(now, &markers.id, markers.round, at, Ok(()));
                 continue;
             };
-            let leader = if image.is_alone() { image.settings().node_id } else { state.leader };
+            let leader = state.leader;
             let none = || Markers { id: markers.id.clone(), partitions: Vec::new(), ..*markers };
             by_leader.entry(leader).or_insert_with(none).partitions.push(at.clone());
         }

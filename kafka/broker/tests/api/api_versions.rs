@@ -9,6 +9,7 @@ use protocol::{ErrorCode, Reader, Writer};
 
 fn ask(version: i16, name: &str, software_version: &str) -> Outcome {
     let mut world = World::new(1, 1);
+    world.restart_from_metadata(1);
     let conn = world.connect(0);
     let request =
         ApiVersionsRequest { client_software_name: name.into(), client_software_version: software_version.into() };
@@ -64,7 +65,7 @@ fn features() {
     let response = read(&outcome, 4);
     assert!(response.supported_features.iter().any(|feature| feature.min_version == 0));
     let finalized: Vec<_> = response.finalized_features.iter().map(|f| (&*f.name, f.max_version_level)).collect();
-    assert_eq!(finalized, [("metadata.version", 30), ("group.version", 1)]);
+    assert_eq!(finalized, [("metadata.version", 30), ("transaction.version", 2), ("group.version", 1)]);
     assert!(response.finalized_features_epoch >= 0);
 }
 

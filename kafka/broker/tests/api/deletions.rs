@@ -1,11 +1,12 @@
-//! Deletions that a crash has cut short: the metadata remembers them until no log is left, and no longer. If this breaks, deleted topics
+//! Deletions that a crash has cut short: the metadata remembers them beyond the next snapshot. If this breaks, deleted topics
 //! come back, their logs stay for ever, or a start removes what nobody has deleted.
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
 use broker::ConnId;
+use broker::config::resource::ResourceType;
 use broker::controller::plan::{FoundTopic, TakeOver};
-use broker::partition::METADATA_LOG;
+use broker::metadata::record;
 use broker::settings::BrokerSettings;
 use broker::testing::{Call, World};
 use protocol::Uuid;
@@ -48,7 +49,7 @@ fn delete_and_crash(world: &mut World, conn: ConnId, name: &str) {
 
 /// Logs of topics.
 fn logs(world: &World) -> usize {
-    world.brokers.iter().map(|broker| broker.store().log_count()).sum::<usize>() - 1
+    world.brokers.iter().map(|broker| broker.store().log_count()).sum()
 }
 
 fn take_over(world: &mut World, found: Vec<FoundTopic>) -> Vec<Uuid> {
@@ -69,35 +70,30 @@ fn logs_of_a_deleted_topic_go_at_the_next_start() {
         let found = FoundTopic { name: "a".to_owned(), id, leader_epochs: vec![Some(0); 5] };
         assert_eq!(take_over(&mut world, vec![found]), []);
         assert!(world.brokers[0].image().topic("a").is_none());
-        assert!(!world.brokers[0].image().was_deleted(id), "nothing is left, and nothing remembered");
         let conn = world.connect(0);
         make(&mut world, conn, "a");
         assert_eq!(logs(&world), 10);
     }
 }
 
-/// Not before every shard has removed its logs, and not before what was found is told apart.
 #[test]
-fn a_deletion_is_remembered_as_long_as_it_is_needed() {
+fn a_deletion_is_remembered_until_the_second_snapshot() {
     let (mut world, conn) = started(1);
-    take_over(&mut world, Vec::new());
     let id = make(&mut world, conn, "a");
-    for kept in [false, true] {
-        let name = if kept { "b" } else { "a" };
-        let id = if kept { make(&mut world, conn, "b") } else { id };
-        world.brokers[1].store_mut().keeps_names = kept;
-        let request =
-            DeleteTopicsRequest { topic_names: vec![name.to_owned().into()], timeout_ms: 1000, ..Default::default() };
-        world.ask(conn, Call::new(ApiKey::DeleteTopics, 5).frame(|writer, version| request.encode(writer, version)));
-        assert_eq!(world.brokers[0].image().was_deleted(id), kept, "{name}");
-    }
-    // The snapshot has it, and the next start after that.
-    world.brokers.iter_mut().for_each(broker::Broker::keep_snapshots);
-    let upto = world.brokers[0].image().version();
-    let log = world.brokers[0].store().log_of(METADATA_LOG.topic.0, METADATA_LOG.index).unwrap();
-    world.brokers[0].store_mut().lose_below(log, upto);
+    world.brokers[1].store_mut().keeps_names = true;
+    world.change(&[record::remove_topic(id)]);
+
+    // The start has only the snapshot to learn it from.
+    world.stop();
+    (world.metadata.log, world.metadata.log_start) = (Vec::new(), world.brokers[0].image().version());
     world.restart_from_metadata(SHARDS);
     assert_eq!(logs(&world), 0);
+
+    let filler = vec![record::config(ResourceType::Group, "g", "key", Some(&"x".repeat(30_000))); 40];
+    for is_remembered in [true, false] {
+        world.change(&filler);
+        assert_eq!(world.brokers[0].image().was_deleted(id), is_remembered);
+    }
 }
 
 /// A log whose topic id the metadata never knew is nobody's to remove; one that is in the way of another topic is put aside.

@@ -3,11 +3,11 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
+use broker::ConnId;
 use broker::controller::limits::SNAPSHOT_EVERY_BYTES;
-use broker::partition::METADATA_LOG;
 use broker::settings::BrokerSettings;
 use broker::testing::{Call, World};
-use broker::{ConnId, LogId, Store};
+use protocol::batch::iter_batches;
 use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
 use protocol::messages::keys::ApiKey;
 
@@ -38,17 +38,20 @@ fn send_make(world: &mut World, conn: ConnId, name: &str, partitions: i32) {
     world.send(conn, Call::new(ApiKey::CreateTopics, 7).frame(|writer, version| request.encode(writer, version)));
 }
 
-fn log(world: &World) -> LogId {
-    world.brokers[0].store().log_of(METADATA_LOG.topic.0, METADATA_LOG.index).unwrap()
+/// Removes the batches that the snapshot covers.
+fn lose_covered(world: &mut World) {
+    let end = kept(world);
+    let rest = iter_batches(&world.metadata.log).flatten().filter(|batch| batch.base_offset() >= end);
+    (world.metadata.log, world.metadata.log_start) = (rest.flat_map(|batch| batch.bytes().to_vec()).collect(), end);
 }
 
 /// The offset that the kept snapshot covers up to, 0 without one.
 fn kept(world: &World) -> i64 {
-    world.brokers[0].store().snapshot_of(log(world)).map_or(0, |(upto, _)| *upto)
+    world.metadata.snapshot.as_ref().map_or(0, |(id, _)| id.offset)
 }
 
 fn stop_and_start(world: &mut World) {
-    world.brokers.iter_mut().for_each(broker::Broker::keep_snapshots);
+    world.stop();
     world.restart_from_metadata(SHARDS);
 }
 
@@ -69,12 +72,11 @@ fn a_clean_start_replays_nothing() {
         make(&mut world, conn, name, 3);
     }
     let before = contents(&world);
-    world.brokers.iter_mut().for_each(broker::Broker::keep_snapshots);
-    let (log, end) = (log(&world), before.1);
-    assert_eq!((kept(&world), world.brokers[0].store().offsets(log).end), (end, end));
-    world.brokers[0].store_mut().lose_below(log, end);
+    world.stop();
+    assert_eq!(kept(&world), before.1);
+    lose_covered(&mut world);
     world.restart_from_metadata(SHARDS);
-    assert_eq!(contents(&world), before);
+    assert_eq!(contents(&world), (before.0, before.1 + 1), "only the election is new");
     let conn = world.connect(0);
     make(&mut world, conn, "d", 1);
     assert_eq!(contents(&world).0, ["a", "b", "c", "d"]);
@@ -89,11 +91,11 @@ fn a_crash_replays_what_followed_the_snapshot() {
     stop_and_start(&mut world);
     let (covered, conn) = (kept(&world), world.connect(0));
     make(&mut world, conn, "b", 2);
-    let (before, log) = (contents(&world), log(&world));
+    let before = contents(&world);
     assert!(before.1 > covered);
-    world.brokers[0].store_mut().lose_below(log, covered);
+    lose_covered(&mut world);
     world.restart_from_metadata(SHARDS);
-    assert_eq!(contents(&world), before);
+    assert_eq!(contents(&world), (before.0, before.1 + 1), "only the election is new");
 }
 
 #[test]
@@ -105,12 +107,12 @@ fn many_changes_make_a_snapshot_of_their_own() {
         make(&mut world, conn, &format!("t{made:02}"), 1000);
         made += 1;
     }
-    let written = world.brokers[0].store().bytes_of(log(&world)).len();
+    let written = world.metadata.log.len();
     assert!((SNAPSHOT_EVERY_BYTES..SNAPSHOT_EVERY_BYTES + 100_000).contains(&written), "{written} bytes");
-    let (before, log, covered) = (contents(&world), log(&world), kept(&world));
-    world.brokers[0].store_mut().lose_below(log, covered);
+    let (before, covered) = (contents(&world), kept(&world));
+    lose_covered(&mut world);
     world.restart_from_metadata(SHARDS);
-    assert_eq!(contents(&world), before);
+    assert_eq!(contents(&world), (before.0, before.1 + 1), "only the election is new");
     let conn = world.connect(0);
     make(&mut world, conn, "one.more", 1);
     assert_eq!(kept(&world), covered, "the next one has to be earned again");
@@ -124,28 +126,15 @@ fn what_is_not_durable_is_in_no_snapshot() {
     world.flushes = false;
     send_make(&mut world, conn, "lost", 1);
     world.run();
-    world.brokers.iter_mut().for_each(broker::Broker::keep_snapshots);
+    world.stop();
     assert_eq!(kept(&world), before.1);
     world.flushes = true;
     world.restart_from_metadata(SHARDS);
-    assert_eq!(contents(&world), before);
+    assert_eq!(contents(&world), (before.0, before.1 + 1), "only the election is new");
     let conn = world.connect(0);
     make(&mut world, conn, "next", 1);
     stop_and_start(&mut world);
     assert_eq!(contents(&world).0, ["durable", "next"]);
-}
-
-#[test]
-fn a_snapshot_that_cannot_be_read_costs_a_longer_replay() {
-    let (mut world, conn) = started();
-    make(&mut world, conn, "a", 3);
-    world.brokers.iter_mut().for_each(broker::Broker::keep_snapshots);
-    let (before, log) = (contents(&world), log(&world));
-    for bytes in [b"\x01\0\0\0\0".to_vec(), b"\0\0\0\x03\x01\xff\0".to_vec()] {
-        world.brokers[0].store_mut().put_snapshot(log, before.1, bytes);
-        world.restart_from_metadata(SHARDS);
-        assert_eq!(contents(&world), before);
-    }
 }
 
 #[test]
@@ -154,6 +143,6 @@ fn a_broker_that_does_not_serve_yet_keeps_nothing() {
     let now = world.now;
     world.flushes = false;
     world.brokers.iter_mut().for_each(|broker| broker.start(now));
-    world.brokers.iter_mut().for_each(broker::Broker::keep_snapshots);
+    world.stop();
     assert_eq!(kept(&world), 0);
 }

@@ -133,13 +133,17 @@ fn the_quorum_is_one_voter_that_has_caught_up() {
         topic_name: topic_name.into(),
         partitions: vec![PartitionData { partition_index: 0 }],
     };
-    let request = DescribeQuorumRequest { topics: vec![asked("__cluster_metadata"), asked("t")] };
+    let request = DescribeQuorumRequest { topics: vec![asked("t")] };
+    each_version!(DescribeQuorum, request.clone() => DescribeQuorumResponse, |response: DescribeQuorumResponse<'_>, _| {
+        assert_eq!(response.error_code, ErrorCode::UnknownTopicOrPartition.code());
+    });
+
+    let request = DescribeQuorumRequest { topics: vec![asked("__cluster_metadata")] };
     each_version!(DescribeQuorum, request.clone() => DescribeQuorumResponse, |response: DescribeQuorumResponse<'_>, version| {
         let quorum = &response.topics[0].partitions[0];
         let [voter] = &quorum.current_voters[..] else { panic!("{quorum:?}") };
         assert_eq!((response.error_code, quorum.error_code, quorum.leader_id, voter.replica_id), (0, 0, 1, 1));
         assert!(quorum.high_watermark > 0 && voter.log_end_offset == quorum.high_watermark);
-        assert_eq!(response.topics[1].partitions[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
         assert_eq!(response.nodes.len(), usize::from(version >= 2));
     });
 }

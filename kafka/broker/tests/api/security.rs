@@ -287,7 +287,7 @@ fn the_page_of_rights_is_the_table() {
         let [topic, group, id] = [topic, group, transactional_id].map(|it| any(it.as_slice()));
         page += &format!("| {} | {} | {topic}{or_cluster} | {group} | {id} | {also} |\n", key.name(), any(cluster));
     }
-    page += "\nOn the cluster, AddRaftVoter and RemoveRaftVoter need ALTER; inter-node APIs need CLUSTER_ACTION.\n";
+    page += "\nOn the cluster, inter-node APIs need CLUSTER_ACTION.\n";
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/security-rights.md");
     if std::env::var_os("RINGLOG_WRITE_DOCS").is_some() {
         std::fs::write(path, &page).unwrap();

@@ -19,9 +19,11 @@ impl Quorum {
 
     pub(super) fn has_stale_entry(&self) -> bool {
         let local = self.config.local;
-        self.voters().find(local).is_some_and(|entry| {
-            entry.key != local || entry.endpoints != self.config.endpoints || entry.kraft_versions != KRAFT_VERSIONS
-        })
+        // A replica without a listener has no address to record.
+        !self.config.endpoints.is_empty()
+            && self.voters().find(local).is_some_and(|entry| {
+                entry.key != local || entry.endpoints != self.config.endpoints || entry.kraft_versions != KRAFT_VERSIONS
+            })
     }
 
     /// A replica that has been a committed voter does not add itself again (KAFKA-19850).

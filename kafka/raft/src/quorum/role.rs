@@ -89,11 +89,12 @@ impl Quorum {
     /// shorter log, and does not stand itself.
     pub(super) fn may_stand(&self) -> bool {
         let local = self.config.local;
+        let needs_no_listener = self.is_only_voter() && self.config.static_voters.contains(local);
         let is_leaving = self.log.membership().since_offset > self.high_watermark
             && self.log.previous_voters().is_some_and(|voters| voters.contains(local));
         (self.voters().contains(local) || is_leaving)
             && self.lost_end.is_none()
-            && !self.config.endpoints.is_empty()
+            && (!self.config.endpoints.is_empty() || needs_no_listener)
             && self.shutdown == Shutdown::NotAsked
             && self.state.epoch < i32::MAX
     }

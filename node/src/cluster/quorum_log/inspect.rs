@@ -27,6 +27,8 @@ const READ_PAUSE_MS: u64 = 200;
 pub(crate) struct Inspected {
     /// The log directory.
     pub(super) data: PathBuf,
+    /// See [`private`](super::private).
+    pub(super) is_private: bool,
     /// Incomplete if there is `damage`.
     pub(crate) found: FoundMetadata,
     pub(super) segments: Vec<Segment>,
@@ -114,10 +116,11 @@ impl Inspected {
     }
 
     fn snapshot_id(&self) -> OffsetAndEpoch {
-        self.snapshots.last().map(id_of).unwrap_or_default()
+        let read = self.found.snapshot.as_ref().map(|(id, _)| *id);
+        read.or(self.snapshots.last().map(id_of)).unwrap_or_default()
     }
 
-    async fn read_marks(&mut self, io: &Io) -> io::Result<()> {
+    pub(super) async fn read_marks(&mut self, io: &Io) -> io::Result<()> {
         let sealed = read_optional(io, &self.data.join(FLUSHED)).await?.unwrap_or_default();
         let flushed =
             log::open_copy(&sealed).ok().and_then(|bytes| bytes.try_into().ok()).map_or(0, i64::from_be_bytes);

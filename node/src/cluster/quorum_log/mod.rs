@@ -1,14 +1,16 @@
-//! The folder `__cluster_metadata-0` on a node of a cluster: Kafka's segments, snapshots and `quorum-state`, changed by one
+//! The folder `__cluster_metadata-0`: Kafka's segments, snapshots and `quorum-state`, changed by one
 //! [`DiskOp`] at a time. It is apart from the engine's logs, so that no vote waits for memory or a journal that producers have filled.
 //!
 //! Segments are made and removed one by one, each durably, so a crash leaves no hole. `acknowledged` records how far the log was
 //! flushed, `inspect` checks the files against that, `refetch` replaces a damaged log, `merge` rebuilds it when all voters' are
 //! damaged, `lost_files` notices files that disappear at run time, and `reserve` keeps it writable on a full disk.
+//! `private` opens the log of a node without a controller listener.
 
 mod acknowledged;
 mod inspect;
 mod lost_files;
 mod merge;
+pub(crate) mod private;
 mod refetch;
 mod reserve;
 mod segment;
@@ -39,12 +41,17 @@ use std::path::{Path, PathBuf};
 
 /// In the data folder: an offset below which the log is durable, in the envelope of a copy. It is itself flushed only before it falls.
 /// Release 19c43844 knows only this mark. It stands still during a refetch, so that release refuses the incomplete log.
-const FLUSHED: &str = ".ringlog/metadata-flushed";
+pub(crate) const FLUSHED: &str = ".ringlog/metadata-flushed";
 /// Tools know a log by this file.
 const TOPIC_ID: &str = "partition.metadata";
 const STATE: &str = "quorum-state";
 /// The leader's snapshot while it arrives.
 const INCOMING: &str = "incoming.checkpoint.part";
+
+/// A private log keeps all segments, so a snapshot ends only one of at least this size.
+const PRIVATE_SEGMENT_BYTES: u64 = 1 << 20;
+/// How often a private log retries a write that lacks space or a file descriptor.
+const SHORTAGE_RETRY_MS: u64 = 200;
 
 /// The open folder.
 pub struct QuorumLog {
@@ -61,7 +68,10 @@ pub struct QuorumLog {
     snapshots: BTreeSet<SnapshotId>,
     flushed: FileId,
     acknowledged: Acknowledged,
-    acknowledged_file: FileId,
+    /// `None` for a [private] log.
+    acknowledged_file: Option<FileId>,
+    /// Called when a write lacks space or a file descriptor. Returns whether the node serves clients, so that it can wait.
+    pub(super) on_shortage: Option<Box<dyn Fn() -> bool>>,
     /// The operator has been told of lost files, and no snapshot has been stored since.
     has_lost_files: bool,
     /// See [`QuorumLog::take_loss`].
@@ -109,7 +119,8 @@ impl QuorumLog {
     ) -> io::Result<(QuorumLog, FoundMetadata)> {
         assert!(inspected.damage.is_none(), "a damaged log is never written to");
         let (end, end_of_segments) = (inspected.end(), inspected.end_of_segments());
-        let Inspected { data, found, segments, snapshots, flushed, acknowledged, state_file, .. } = inspected;
+        let Inspected { data, found, segments, snapshots, flushed, acknowledged, state_file, is_private, .. } =
+            inspected;
         let mut log = QuorumLog {
             io: io.clone(),
             dir: data.join(FOLDER),
@@ -120,7 +131,12 @@ impl QuorumLog {
             snapshots,
             flushed: open(io, data.join(FLUSHED), OpenMode::Write).await?,
             acknowledged: Acknowledged { state: found.state, ..acknowledged.unwrap_or_default() },
-            acknowledged_file: open(io, data.join(ACKNOWLEDGED), OpenMode::Write).await?,
+            acknowledged_file: if is_private {
+                None
+            } else {
+                Some(open(io, data.join(ACKNOWLEDGED), OpenMode::Write).await?)
+            },
+            on_shortage: None,
             has_lost_files: false,
             wants_snapshot: false,
             has_replaced_files: false,
@@ -147,12 +163,18 @@ impl QuorumLog {
             log.flush().await?;
         }
 
-        log.call(Op::SetLen { file: log.acknowledged_file, len: log.acknowledged.encode().len() as u64 }).await?;
+        if let Some(file) = log.acknowledged_file {
+            log.call(Op::SetLen { file, len: log.acknowledged.encode().len() as u64 }).await?;
+        }
         log.acknowledge(end).await?;
         if log.acknowledged.is_refetching {
             log.store_acknowledged().await?;
         }
         Ok((log, found))
+    }
+
+    pub(super) fn is_private(&self) -> bool {
+        self.acknowledged_file.is_none()
     }
 
     /// While the log is being fetched again: the end that it had, and the `kraft.version` there.
@@ -171,6 +193,7 @@ impl QuorumLog {
     /// Carries `op` out; the answer is what it has read.
     pub async fn run(&mut self, op: DiskOp) -> io::Result<Vec<u8>> {
         match op {
+            DiskOp::SaveState(_) if self.is_private() => {}
             DiskOp::SaveState(text) => self.save_state(&text).await?,
             DiskOp::Append(batches) => self.append(batches).await?,
             DiskOp::Flush if marks::planted!("quorum: skip the flush") => {}
@@ -228,6 +251,11 @@ impl QuorumLog {
         }
         self.snapshots.insert(name_of(id));
         (self.rolls, self.has_lost_files) = (true, false);
+
+        // After the snapshot of a clean stop, the quorum no longer asks for this.
+        if let Some(previous) = self.snapshots.iter().rev().nth(1).filter(|_| self.is_private()) {
+            self.delete_before(previous.end_offset).await?;
+        }
         Ok(())
     }
 
@@ -237,7 +265,7 @@ impl QuorumLog {
         if log::topic_id_of_text(&String::from_utf8_lossy(&stored)) != Some(raft::TOPIC_ID.0) {
             self.replace(TOPIC_ID, format!("version: 0\ntopic_id: {}", raft::TOPIC_ID).as_bytes()).await?;
         }
-        if state_file == StateFile::Current {
+        if state_file == StateFile::Current || self.is_private() {
             return Ok(());
         }
 
@@ -282,7 +310,7 @@ impl QuorumLog {
     }
 
     async fn store_acknowledged(&self) -> io::Result<()> {
-        let file = self.acknowledged_file;
+        let Some(file) = self.acknowledged_file else { return Ok(()) };
         self.call(Op::WriteV { file, at: 0, bufs: vec![self.acknowledged.encode().into()] }).await?;
         self.call(Op::SyncData { file }).await
     }
@@ -297,7 +325,8 @@ impl QuorumLog {
 
     async fn append(&mut self, batches: Vec<u8>) -> io::Result<()> {
         let rolls = std::mem::take(&mut self.rolls);
-        if self.segments.last().is_none_or(|last| rolls && last.size_bytes > 0) {
+        let bytes_min = if self.is_private() { PRIVATE_SEGMENT_BYTES } else { 1 };
+        if self.segments.last().is_none_or(|last| rolls && last.size_bytes >= bytes_min) {
             self.flush().await?;
             self.segments.push(Segment::new(self.end));
             self.open_last().await?;
@@ -335,8 +364,10 @@ impl QuorumLog {
 
     async fn delete_before(&mut self, offset: i64) -> io::Result<()> {
         while self.segments.len() > 1 && self.segments[0].end() <= offset {
-            let base = self.segments.remove(0).base;
-            self.remove(&metadata_log::segment_name(base)).await?;
+            let segment = self.segments.remove(0);
+            if segment.is_lost || !self.is_private() {
+                self.remove(&metadata_log::segment_name(segment.base)).await?;
+            }
         }
         for id in self.snapshots.extract_if(.., |id| id.end_offset < offset).collect::<Vec<_>>() {
             self.remove(&id.file_name()).await?;
@@ -470,12 +501,23 @@ impl QuorumLog {
         }
     }
 
-    /// Whether `error` is a lack of space, and some of the reserve was released for another attempt.
+    /// Whether `error` is a shortage, and another attempt may succeed: some of the reserve was released, or time has passed.
     async fn make_room(&self, error: &io::Error) -> bool {
-        match &self.reserve {
-            Some(reserve) if is_out_of_space(error) => reserve.release().await,
-            _ => false,
+        let is_full = is_out_of_space(error);
+        if !is_full && !matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) {
+            return false;
         }
+
+        let may_wait = self.on_shortage.as_ref().is_some_and(|notify| notify()) && self.is_private();
+        if let Some(reserve) = self.reserve.as_ref().filter(|_| is_full)
+            && reserve.release().await
+        {
+            return true;
+        }
+        if may_wait {
+            self.io.sleep_until(self.io.now().plus_millis(SHORTAGE_RETRY_MS)).await;
+        }
+        may_wait
     }
 }
 

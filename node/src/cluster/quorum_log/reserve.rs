@@ -52,7 +52,7 @@ impl Reserve {
         }
         if !self.has_warned.replace(true) {
             tracing::warn!(
-                "{} is full: the metadata log is using its reserve of {} KiB, and this node exits if that runs out. Free space",
+                "{} is full: the metadata log is using its reserve of {} KiB, and a node with peers exits if that runs out. Free space",
                 self.data.display(),
                 self.size_bytes.get() >> 10
             );

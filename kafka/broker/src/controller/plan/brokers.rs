@@ -140,6 +140,7 @@ impl Plan {
             }
         } else if is_caught_up && !is_leaving && !self.image.is_alive(id) {
             self.change_broker(id, BrokerRegistrationChangeRecord { fenced: -1, ..Default::default() });
+            self.replicate_internal_topics();
         }
         if sessions.is_cut_off(id) {
             self.move_leaders_from(id, sessions);

@@ -66,7 +66,7 @@ impl Plan {
         let (kind, name) = resource?;
         self.push_configs(kind, &name, &before, &after);
         let is_about_elections = |key: &str| key == MIN_ISR || key == "unclean.leader.election.enable";
-        if !self.image.is_alone() && config_changes(&before, &after).any(|(key, _)| is_about_elections(key)) {
+        if config_changes(&before, &after).any(|(key, _)| is_about_elections(key)) {
             self.elect_all(Election::AsNeeded, |partition| {
                 partition.isr.len() < partition.replicas.len() || partition.leader < 0
             });

@@ -28,8 +28,17 @@ impl Plan {
 
     /// What a controller does first: it gives an empty log its levels, and completes the elections of its predecessor.
     pub fn activate(&mut self) {
+        self.bootstrap();
+        self.elect_all(Election::AsNeeded, |_| true);
+    }
+
+    /// Gives an empty log its feature levels and first users.
+    pub(crate) fn bootstrap(&mut self) {
         if self.image.metadata_version() == 0 {
-            for (name, newest) in record::FEATURES.into_iter().chain([(ELR_VERSION, 1)]) {
+            // Eligible leader replicas would pin `min.insync.replicas`, and are of no use to a single node.
+            for (name, newest) in
+                record::FEATURES.into_iter().chain([(ELR_VERSION, self.image.settings().accepts_peers().into())])
+            {
                 let level = self.bootstrap_level(name).map_or(newest, |level| level.min(newest));
                 // Kafka's formatter omits level 0. Where its default is 1, the operator has disabled the feature.
                 if level > 0 || (name == GROUP_VERSION && self.image.metadata_version() >= GROUPS_SINCE) {
@@ -38,7 +47,6 @@ impl Plan {
             }
             self.add_kafkas_first_users();
         }
-        self.elect_all(Election::AsNeeded, |_| true);
     }
 
     /// The level that Kafka's `kafka-storage format` chose, if it has formatted this node for a version that is supported.
@@ -77,9 +85,7 @@ impl Plan {
         }
 
         self.push_level(name, level);
-        if !self.image.is_alone() {
-            self.elect_all(Election::AsNeeded, |partition| partition.eligible_leader_replicas.is_some());
-        }
+        self.elect_all(Election::AsNeeded, |partition| partition.eligible_leader_replicas.is_some());
         Ok(())
     }
 
@@ -96,15 +102,14 @@ impl Plan {
         let own = features::SUPPORTED.into_iter().find(|(known, ..)| *known == name);
         check("Local controller", self.image.settings().node_id, own.map(|(_, min, max)| (min, max)))?;
 
-        // Registrations in the log of a single-node cluster are left over from Kafka.
-        if self.image.is_alone() {
-            return Ok(());
-        }
         for (id, broker) in &self.image.members().brokers {
             let feature = broker.features.iter().find(|it| it.name == name);
             check("Broker", *id, feature.map(|it| (it.min_supported_version, it.max_supported_version)))?;
         }
-        for (id, controller) in &self.image.members().controllers {
+        // This node's own registration may be one that Kafka left.
+        for (id, controller) in
+            self.image.members().controllers.iter().filter(|(id, _)| **id != self.image.settings().node_id)
+        {
             let feature = controller.features.iter().find(|it| it.name == name);
             check("Controller", *id, feature.map(|it| (it.min_supported_version, it.max_supported_version)))?;
         }
@@ -118,8 +123,6 @@ impl Plan {
              downgrade."
         } else if level > self.level(name) && direction != Direction::Upgrade {
             "Can't downgrade to a newer version."
-        } else if self.image.is_alone() && name != features::TRANSACTION_VERSION {
-            "A single-node cluster can change only transaction.version."
         } else if name == KRAFT_VERSION {
             "It rises by itself once all voters are Ringlogs that have reached the leader, and never falls."
         } else if name == ELR_VERSION && self.image.metadata_version() < ELR_SINCE {
@@ -132,15 +135,11 @@ impl Plan {
 
     /// The level that is in force.
     pub fn level(&self, feature: &str) -> i16 {
-        // A single-node cluster advertises and serves this level whatever its log says.
-        if self.image.is_alone() && feature == GROUP_VERSION {
-            return 1;
-        }
         self.image.levels().find(|(name, _)| *name == feature).map_or(0, |(_, level)| level)
     }
 
     /// With eligible leader replicas all brokers have one `min.insync.replicas`, whatever their files say.
-    fn push_level(&mut self, name: &str, level: i16) {
+    pub(super) fn push_level(&mut self, name: &str, level: i16) {
         self.push(record::feature(name, level));
         if name != ELR_VERSION || level == 0 {
             return;

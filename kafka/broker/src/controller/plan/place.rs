@@ -41,9 +41,7 @@ impl Placer {
         partitions: Range<usize>,
     ) -> Result<Vec<Vec<i32>>, Rejection> {
         let (healthy, others) = self.brokers(image, factor)?;
-        if image.is_alone() {
-            return Ok(vec![healthy; partitions.len()]);
-        }
+
         let census = self.census.get_or_insert_with(|| {
             let mut census = Census::default();
             image.topics().flat_map(|topic| &topic.partitions).for_each(|partition| census.add(&partition.replicas));
@@ -146,6 +144,5 @@ impl Ring {
 /// The directory that a new replica on this broker is written down with; `None` where replicas have none.
 pub(super) fn first_directory(image: &MetadataImage, id: i32) -> Option<Uuid> {
     let only = image.broker(id).map(|broker| &broker.log_dirs).filter(|all| all.len() == 1);
-    (!image.is_alone() && image.metadata_version() >= DIRECTORIES_SINCE)
-        .then(|| only.map_or(UNASSIGNED_DIRECTORY, |all| all[0]))
+    (image.metadata_version() >= DIRECTORIES_SINCE).then(|| only.map_or(UNASSIGNED_DIRECTORY, |all| all[0]))
 }

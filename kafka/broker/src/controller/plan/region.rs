@@ -119,8 +119,8 @@ impl Plan {
     /// Whether all brokers may have these values, as far as regions go.
     pub(super) fn check_region(&self, values: &Values) -> Result<(), Rejection> {
         let value = |key| values.get(key).map(String::as_str);
-        let why = if RegionRole::of(value(ROLE)) != RegionRole::First && self.image.is_alone() {
-            "A standalone broker cannot be a region; use a cluster of one or more nodes".to_owned()
+        let why = if RegionRole::of(value(ROLE)) != RegionRole::First && !self.image.settings().accepts_peers() {
+            "A standalone broker cannot be a region; restart it with --controller or --join".to_owned()
         } else if value(ROLE).is_some() && value(PEER).and_then(region::parse_peers).is_none() {
             format!("{ROLE} needs {PEER} beside it, a list of HOST:PORT")
         } else if value(PEER_ID).is_some() && value(PEER_ID) == self.image.cluster_id() {

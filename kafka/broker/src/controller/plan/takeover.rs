@@ -161,7 +161,7 @@ impl Plan {
     }
 
     fn push_found_partitions(&mut self, topic: &FoundTopic, have: usize) {
-        let replicas = self.image.brokers();
+        let replicas = vec![self.image.settings().node_id];
         for (index, leader_epoch) in topic.leader_epochs.iter().enumerate().skip(have) {
             let index = i32::try_from(index).unwrap_or(i32::MAX);
             self.push(record::partition(topic.id, index, replicas.clone(), leader_epoch.unwrap_or(0)));
@@ -241,6 +241,7 @@ pub fn first_image(known: MetadataImage, found: &TakeOver, random: &mut impl FnM
     if found.kafka.is_some() {
         plan.take_over_all(found, None).tell();
     }
+    plan.add_kafkas_first_users();
     plan.image
 }
 

@@ -1,10 +1,11 @@
-//! What the image says of brokers: which there are, which may have replicas in sync, and where they are reached. A node that is alone
-//! is the one broker, whatever its log says of a Kafka before it.
+//! What the image says of brokers: which there are, which may have replicas in sync, and where they are reached.
 
 use super::{MetadataImage, PartitionImage};
 use crate::config::cordon;
 use crate::metadata::features::{self, ELR_VERSION, KRAFT_VERSION};
 use crate::metadata::health::NodeHealth;
+use crate::metadata::quorum::QuorumState;
+use crate::metadata::region;
 use crate::settings::Endpoint;
 use protocol::Uuid;
 use protocol::messages::RegisterBrokerRecord;
@@ -24,19 +25,33 @@ pub fn directory_of(partition: &PartitionImage, broker: i32) -> Uuid {
 }
 
 impl MetadataImage {
-    /// Whether this node is all that there is.
+    /// Whether the node has no controller listener and no configured quorum.
+    #[deprecated(note = "use `has_peers`, or `BrokerSettings::accepts_peers`")]
     pub fn is_alone(&self) -> bool {
-        self.settings.cluster.is_none()
+        !self.settings.accepts_peers()
+    }
+
+    /// Whether any other node votes, is registered or is in a linked region, so that it might take over from this one.
+    pub fn has_peers(&self) -> bool {
+        let Some(cluster) = &self.settings.cluster else { return false };
+        let me = self.settings.node_id;
+        let mut registered = self.members.brokers.keys().chain(self.members.controllers.keys());
+        !cluster.is_broker
+            || self.quorum.electorate() != [me]
+            || registered.any(|id| *id != me)
+            || self.region_value(region::PEER).is_some()
+            || self.generation() > 0
+            || self.quorum.voters().len() > 1
     }
 
     /// Ids of all brokers, alive or not.
     pub fn brokers(&self) -> Vec<i32> {
-        if self.is_alone() { vec![self.settings.node_id] } else { self.members.brokers.keys().copied().collect() }
+        self.members.brokers.keys().copied().collect()
     }
 
     /// A broker's registration.
     pub fn broker(&self, id: i32) -> Option<&RegisterBrokerRecord<'static>> {
-        self.members.brokers.get(&id).filter(|_| !self.is_alone())
+        self.members.brokers.get(&id)
     }
 
     /// The epoch of that registration, or -1.
@@ -46,7 +61,7 @@ impl MetadataImage {
 
     /// Whether a broker is registered and not fenced.
     pub fn is_alive(&self, id: i32) -> bool {
-        self.broker(id).map_or(self.is_alone() && id == self.settings.node_id, |broker| !broker.fenced)
+        self.broker(id).is_some_and(|broker| !broker.fenced)
     }
 
     /// Whether it is alive and not shutting down.
@@ -66,7 +81,7 @@ impl MetadataImage {
 
     /// Whether a partition has several replicas, and all of them send reports.
     pub(crate) fn has_reports(&self, partition: &PartitionImage) -> bool {
-        !self.is_alone() && partition.replicas.len() > 1 && partition.replicas.iter().all(|id| self.sends_reports(*id))
+        partition.replicas.len() > 1 && partition.replicas.iter().all(|id| self.sends_reports(*id))
     }
 
     /// Whether a leader from outside the ISR is elected by [comparing logs](crate::controller::compare).
@@ -102,12 +117,13 @@ impl MetadataImage {
 
     /// Whether the metadata can record cordoned log directories.
     pub(crate) fn supports_cordons(&self) -> bool {
-        self.is_alone() || self.metadata_version() >= features::CORDONS_SINCE
+        !self.settings.accepts_peers() || self.metadata_version() >= features::CORDONS_SINCE
     }
 
     /// Whether all log directories of a broker are cordoned.
     pub(crate) fn is_fully_cordoned(&self, id: i32) -> bool {
-        if self.is_alone() {
+        // A broker without heartbeats does not register its directories.
+        if !self.settings.accepts_peers() {
             let dirs = &self.settings.log_dirs;
             return !dirs.is_empty() && dirs.iter().all(|dir| cordon::is_cordoned(self.layers(), &dir.path));
         }
@@ -119,7 +135,7 @@ impl MetadataImage {
 
     /// A broker's rack.
     pub fn rack(&self, id: i32) -> Option<&str> {
-        if self.is_alone() { self.settings.rack.as_deref() } else { self.broker(id)?.rack.as_deref() }
+        self.broker(self.settings.node_of(id))?.rack.as_deref()
     }
 
     /// Where a registered broker has the listener of that name.
@@ -146,16 +162,25 @@ impl MetadataImage {
 
     /// The brokers that are alive, as a client that reached us at `local` is told them.
     pub fn live_endpoints(&self, local: SocketAddr) -> Vec<Endpoint> {
-        if self.is_alone() {
-            return self.settings.core_endpoints(local);
+        self.brokers()
+            .into_iter()
+            .filter(|id| self.is_alive(*id))
+            .flat_map(|id| self.client_endpoints(id, local))
+            .collect()
+    }
+
+    /// Where that client reaches a broker. This node's address can depend on `local`, and each of its cores can have one.
+    pub(crate) fn client_endpoints(&self, id: i32, local: SocketAddr) -> Vec<Endpoint> {
+        if id == self.settings.node_id {
+            self.settings.core_endpoints(local)
+        } else {
+            Vec::from_iter(self.endpoint(id, self.settings.listener_at(local)))
         }
-        let alive = self.brokers().into_iter().filter(|id| self.is_alive(*id));
-        alive.filter_map(|id| self.endpoint(id, self.settings.listener_at(local))).collect()
     }
 
     /// The active controller, if this node knows one.
     pub fn controller_id(&self) -> Option<i32> {
-        if self.is_alone() { Some(self.settings.node_id) } else { self.controller.as_ref().map(|known| known.0) }
+        self.controller.as_ref().map(|known| known.0)
     }
 
     /// Where it is reached.
@@ -172,6 +197,11 @@ impl MetadataImage {
     /// This image, as one of that cluster.
     pub(crate) fn of_cluster(self, id: &str) -> Self {
         Self { cluster_id: Some(id.into()), ..self }
+    }
+
+    /// This image, with these voters.
+    pub(crate) fn with_quorum(self, quorum: QuorumState) -> Self {
+        Self { quorum: quorum.into(), ..self }
     }
 
     /// This image, under that controller and on a node of that health.
@@ -192,6 +222,6 @@ impl MetadataImage {
 
     /// Whether partitions have eligible leader replicas.
     pub fn has_elr(&self) -> bool {
-        !self.is_alone() && self.features.contains_key(ELR_VERSION)
+        self.features.contains_key(ELR_VERSION)
     }
 }

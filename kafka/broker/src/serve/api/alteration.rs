@@ -167,7 +167,7 @@ fn target(settings: &BrokerSettings, resource: &Asked<'_>) -> Result<Target, Rej
     match ResourceType::of(resource.kind) {
         Some(ResourceType::Topic) => Ok(Target::Topic(resource.name.to_owned())),
         Some(ResourceType::Broker) if resource.name.is_empty() => Ok(Target::AllBrokers),
-        Some(ResourceType::Broker) if settings.cluster.is_some() => {
+        Some(ResourceType::Broker) if settings.accepts_peers() => {
             let wrong = |_| invalid(format!("Node id must be an integer, but it is: {}", resource.name));
             resource.name.parse().map(Target::Broker).map_err(wrong)
         }

@@ -49,7 +49,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         let is_node = body.replica_id >= 0 && access.as_node().quietly().cluster().is_ok();
         let topic = if is_node { access.as_node() } else { access }.topic(&asked.name);
         for partition in &asked.partitions {
-            let checked = if (body.replica_id >= 0 && broker.image.is_alone())
+            let checked = if (body.replica_id >= 0 && !broker.settings.accepts_peers())
                 || matches!(topic, Err(ErrorCode::TopicAuthorizationFailed))
             {
                 Err(ErrorCode::TopicAuthorizationFailed)
@@ -67,8 +67,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             }
         }
     }
-    let deadline_ms = (!broker.image.is_alone())
-        .then(|| broker.now.mono_ms + u64::from(broker.settings.request_timeout_ms.unsigned_abs()));
+    let deadline_ms = Some(broker.now.mono_ms + u64::from(broker.settings.request_timeout_ms.unsigned_abs()));
     broker.gather(request.origin, &request.header, deadline_ms, parts, GatherKind::ListOffsets);
     Ok(())
 }

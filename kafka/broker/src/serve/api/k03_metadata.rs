@@ -50,7 +50,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         broker.forward_to_controller(request);
         return Ok(());
     }
-    if broker.metadata_after(request, &missing) { Ok(()) } else { answer(broker, request) }
+    broker.request_topics(&missing, Some(request));
+    Ok(())
 }
 
 /// Answers with what is there.

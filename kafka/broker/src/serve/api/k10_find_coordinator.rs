@@ -76,16 +76,12 @@ fn named<S: Store>(
         .and_then(|kind| Ok((kind, broker.shard_coordinating(kind, name).ok_or(plain(ErrorCode::NotCoordinator))?)));
     let nobody = |refused| (Endpoint { id: NO_NODE, host: String::new(), port: 0 }, refused);
     match owner {
-        Ok((kind, _)) if !broker.image.is_alone() => {
-            let leader = kind
-                .home(&broker.image, name)
-                .and_then(|home| broker.image.endpoint(home.leader, broker.settings.listener_at(local)));
-            leader.map_or_else(|| nobody(plain(ErrorCode::CoordinatorNotAvailable)), |at| (at, (ErrorCode::None, "")))
+        Ok((kind, shard)) => {
+            let leader = kind.home(&broker.image, name).map_or(NO_NODE, |home| home.leader);
+            let core = if broker.settings.has_core_endpoints() { usize::from(shard.0) } else { 0 };
+            let at = broker.image.client_endpoints(leader, local).into_iter().nth(core);
+            at.map_or_else(|| nobody(plain(ErrorCode::CoordinatorNotAvailable)), |at| (at, (ErrorCode::None, "")))
         }
-        Ok((_, owner)) if broker.settings.has_core_endpoints() => {
-            (broker.settings.core_endpoint(local, owner.0), (ErrorCode::None, ""))
-        }
-        Ok(_) => (broker.settings.core_endpoint(local, 0), (ErrorCode::None, "")),
         Err(refused) => nobody(refused),
     }
 }

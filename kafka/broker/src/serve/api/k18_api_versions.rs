@@ -40,19 +40,6 @@ struct Feature {
     finalized: i16,
 }
 
-/// Tools derive the cluster's version from metadata.version; 30 is 4.3-IV0, 7 is 3.3-IV3, the lowest that 4.3 supports. What we
-/// do not have yet is supported at level 0, which is "off". These are the levels of a node that is alone, but for that of transactions,
-/// which its metadata says.
-const FEATURES: [Feature; 7] = [
-    Feature { name: "metadata.version", min: 7, max: 30, finalized: 30 },
-    Feature { name: "kraft.version", min: 0, max: 0, finalized: 0 },
-    Feature { name: features::TRANSACTION_VERSION, min: 0, max: 2, finalized: 0 },
-    Feature { name: "group.version", min: 0, max: 1, finalized: 1 },
-    Feature { name: "eligible.leader.replicas.version", min: 0, max: 0, finalized: 0 },
-    Feature { name: "share.version", min: 0, max: 0, finalized: 0 },
-    Feature { name: "streams.version", min: 0, max: 0, finalized: 0 },
-];
-
 /// The keys that only a controller has, beside those of the quorum.
 const OF_CONTROLLERS: [ApiVersionRow; 7] = [
     row_of::<AlterPartitionRequest>(),
@@ -123,8 +110,9 @@ fn response<S: Store>(
     let known: BTreeMap<i16, &ApiVersionRow> =
         VERSIONS.iter().chain(TELEMETRY_VERSIONS).chain(of_controllers).map(|row| (row.key as i16, row)).collect_map();
     let served = known.into_values().filter(|known| super::of(broker, client, known.key).is_advertised());
-    let in_cluster = |(name, min, max)| {
-        let finalized = broker.image.levels().find(|(known, _)| *known == name).map_or(0, |(_, level)| level);
+    let feature = |(name, min, max): (&'static str, i16, i16)| {
+        // A single node can have inherited levels from Kafka that it does not serve.
+        let finalized = broker.image.levels().find(|(known, _)| *known == name).map_or(0, |(_, level)| level.min(max));
         Feature {
             name,
             min,
@@ -132,9 +120,7 @@ fn response<S: Store>(
             finalized: broker.kraft_version().filter(|_| name == features::KRAFT_VERSION).unwrap_or(finalized),
         }
     };
-    let alone =
-        |it: Feature| if it.name == features::TRANSACTION_VERSION { in_cluster((it.name, it.min, it.max)) } else { it };
-    let features = if broker.image.is_alone() { FEATURES.map(alone) } else { features::SUPPORTED.map(in_cluster) };
+    let features = features::SUPPORTED.map(feature);
     let has_quic = broker.settings.cluster.as_ref().is_some_and(|cluster| cluster.has_quic_links);
     let quic = has_quic.then_some(Feature { name: features::RINGLOG_QUIC, min: 0, max: 1, finalized: 0 });
     let listed = features.iter().chain(&quic).filter(|feature| version >= 4 || feature.min > 0);

@@ -34,7 +34,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         }
     }
     let deadline_ms =
-        (!broker.image.is_alone()).then(|| broker.now.mono_ms + u64::from(body.timeout_ms.max(0).unsigned_abs()));
+        broker.image.has_peers().then(|| broker.now.mono_ms + u64::from(body.timeout_ms.max(0).unsigned_abs()));
     broker.gather(request.origin, &request.header, deadline_ms, parts, GatherKind::DeleteRecords);
     Ok(())
 }

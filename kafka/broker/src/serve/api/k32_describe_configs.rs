@@ -35,7 +35,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     if of_loggers && broker.forward_to_controller(request) {
         return Ok(());
     }
-    if region::is_for_controller(&body) && !request.client.is_at_controller && !broker.image.is_alone() {
+    if region::is_for_controller(&body) && !request.client.is_at_controller {
         if !broker.forward_to_controller(request) {
             broker.forward_request(request);
         }

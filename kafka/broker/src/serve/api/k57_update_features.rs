@@ -2,8 +2,7 @@
 //!
 //! Behaviour: all levels of a request are set, or none. A level falls only where the request says that it may.
 //!
-//! KIPs: 584, 778, 1022. Deviations: `kraft.version` rises without being asked. A node that is alone
-//! has only `transaction.version` to change.
+//! KIPs: 584, 778, 1022. Deviations: `kraft.version` rises without being asked.
 
 use super::answer::{Change, Planning, error_of};
 use crate::controller::plan::{Direction, Rejection};

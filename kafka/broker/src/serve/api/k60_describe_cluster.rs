@@ -52,11 +52,10 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let settings = image.settings();
     let (controller_id, nodes) = if is_at_controller {
         broker.controllers()
-    } else if body.include_fenced_brokers && !image.is_alone() {
-        let listener = settings.listener_at(request.client.local);
+    } else if body.include_fenced_brokers {
         (
             image.controller_for_clients(),
-            image.brokers().into_iter().filter_map(|id| image.endpoint(id, listener)).collect(),
+            image.brokers().into_iter().flat_map(|id| image.client_endpoints(id, request.client.local)).collect(),
         )
     } else {
         (image.controller_for_clients(), image.live_endpoints(request.client.local))

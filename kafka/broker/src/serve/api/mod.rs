@@ -49,7 +49,9 @@ pub mod k48_describe_client_quotas;
 pub mod k49_alter_client_quotas;
 pub mod k50_describe_user_scram_credentials;
 pub mod k51_alter_user_scram_credentials;
-pub mod k55_describe_quorum;
+/// The quorum serves DescribeQuorum.
+#[deprecated(note = "see `raft::Quorum`")]
+pub mod k55_describe_quorum {}
 pub mod k56_alter_partition;
 pub mod k57_update_features;
 pub mod k58_envelope;
@@ -119,21 +121,10 @@ impl<S: Store> Api<S> {
 /// What becomes of a key that this client sends to this node.
 pub(crate) fn of<S: Store>(broker: &Broker<S>, client: &Client, key: ApiKey) -> Api<S> {
     let takes_telemetry = || !client.is_at_controller && broker.takes_telemetry();
-    match broker.settings.cluster {
-        _ if key == ApiKey::GetTelemetrySubscriptions && takes_telemetry() => {
-            Api::Served(k71_get_telemetry_subscriptions::handle)
-        }
-        _ if key == ApiKey::PushTelemetry && takes_telemetry() => Api::Served(k72_push_telemetry::handle),
-        None => row(key),
-        Some(_) if client.is_at_controller => controller_row(key),
-        Some(_) => cluster_row(key),
-    }
-}
-
-/// What differs from [`row`] at a broker of a cluster.
-pub(crate) fn cluster_row<S: Store>(key: ApiKey) -> Api<S> {
     match key {
-        ApiKey::DescribeQuorum | ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => Api::Quorum,
+        ApiKey::GetTelemetrySubscriptions if takes_telemetry() => Api::Served(k71_get_telemetry_subscriptions::handle),
+        ApiKey::PushTelemetry if takes_telemetry() => Api::Served(k72_push_telemetry::handle),
+        _ if client.is_at_controller => controller_row(key),
         _ => row(key),
     }
 }
@@ -158,14 +149,14 @@ fn controller_row<S: Store>(key: ApiKey) -> Api<S> {
         Key::AllocateProducerIds => Api::Change(k67_allocate_producer_ids::change),
         Key::ControllerRegistration => Api::Change(k70_controller_registration::change),
         Key::AssignReplicasToDirs => Api::Change(k73_assign_replicas_to_dirs::change),
-        _ => match cluster_row(key) {
+        _ => match row(key) {
             Api::Served(_) => Api::Foreign,
             other => other,
         },
     }
 }
 
-/// The keys of a node that is alone: what serves each, or what its refusal says and how that is written.
+/// The keys of a broker's listener: what serves each, or what its refusal says and how that is written.
 pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
     use ApiKey as Key;
     match key {
@@ -217,7 +208,7 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::AlterClientQuotas => Api::Change(k49_alter_client_quotas::change),
         Key::DescribeUserScramCredentials => Api::Served(k50_describe_user_scram_credentials::handle),
         Key::AlterUserScramCredentials => Api::Change(k51_alter_user_scram_credentials::change),
-        Key::DescribeQuorum => Api::Served(k55_describe_quorum::handle),
+        Key::DescribeQuorum | Key::AddRaftVoter | Key::RemoveRaftVoter => Api::Quorum,
         Key::UpdateFeatures => Api::Change(k57_update_features::change),
         Key::DescribeCluster => Api::Served(k60_describe_cluster::handle),
         Key::DescribeProducers => Api::Served(k61_describe_producers::handle),
@@ -236,8 +227,7 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::ShareGroupDescribe => unserved(each::share_groups),
         Key::ShareFetch => unserved(whole!(ShareFetchRequest => ShareFetchResponse, text)),
         Key::ShareAcknowledge => unserved(whole!(ShareAcknowledgeRequest => ShareAcknowledgeResponse, text)),
-        Key::AddRaftVoter => unserved(whole!(AddRaftVoterRequest => AddRaftVoterResponse, text)),
-        Key::RemoveRaftVoter => unserved(whole!(RemoveRaftVoterRequest => RemoveRaftVoterResponse, text)),
+
         Key::InitializeShareGroupState => unserved(each::initialize_share_group_state),
         Key::ReadShareGroupState => unserved(each::read_share_group_state),
         Key::WriteShareGroupState => unserved(each::write_share_group_state),

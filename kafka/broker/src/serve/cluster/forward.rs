@@ -90,7 +90,7 @@ impl<S: Store> Broker<S> {
 
     /// Answers a request that no controller has served.
     pub(crate) fn refuse(&mut self, request: &Request<S::Chunk>, why: &Rejection) -> Result<(), Disconnect> {
-        if let Api::Change(planner) = api::cluster_row::<S>(request.header.key) {
+        if let Api::Change(planner) = api::row::<S>(request.header.key) {
             return self.answer_without_controller(request, planner, Some(why));
         } else if request.header.key == ApiKey::DescribeConfigs {
             return api::region::refuse(self, request, why);

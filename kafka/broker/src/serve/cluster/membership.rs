@@ -9,12 +9,14 @@ use crate::membership::{MemberEvent, Membership};
 use crate::request::{Disconnect, Request};
 use crate::settings::ClusterSettings;
 use crate::{Broker, Effect, Message, ShardId, Store};
+use protocol::ErrorCode;
 
 impl<S: Store> Broker<S> {
     /// Takes this node's place in the quorum.
-    pub(in crate::serve) fn start_quorum(&mut self, cluster: &ClusterSettings) {
+    pub(in crate::serve) fn start_quorum(&mut self) {
         let found = std::mem::take(&mut self.cluster.found);
-        match Membership::new(self.now, &self.settings, cluster, self.shards, found, self.cluster.lost) {
+        match Membership::new(self.now, &self.settings, self.settings.cluster(), self.shards, found, self.cluster.lost)
+        {
             Ok(membership) => self.cluster.membership = Some(Box::new(membership)),
             Err(reason) => self.give_up(reason),
         }
@@ -28,7 +30,7 @@ impl<S: Store> Broker<S> {
             if !self.forward_to_controller(request) {
                 self.forward_request(request);
             }
-        } else if let (Some(membership), Some(cluster)) = (&mut self.cluster.membership, &self.settings.cluster) {
+        } else if let (Some(membership), cluster) = (&mut self.cluster.membership, self.settings.cluster()) {
             membership.handle_request(context!(self), request, &body, cluster);
             self.drain_quorum();
         }
@@ -37,18 +39,58 @@ impl<S: Store> Broker<S> {
 
     /// On shard 0, the level of `kraft.version`.
     pub(crate) fn kraft_version(&self) -> Option<i16> {
-        Some(self.cluster.membership.as_ref()?.kraft_version(self.settings.cluster.as_ref()?))
+        Some(self.cluster.membership.as_ref()?.kraft_version(self.settings.cluster()))
     }
 
     /// See [`Membership::controllers`].
     pub(crate) fn controllers(&self) -> (i32, Vec<Endpoint>) {
-        let member = self.cluster.membership.as_ref().zip(self.settings.cluster.as_ref());
-        member.map_or((-1, Vec::new()), |(it, cluster)| it.controllers(&self.image, cluster))
+        let member = self.cluster.membership.as_ref();
+        member.map_or((-1, Vec::new()), |it| it.controllers(&self.image, self.settings.cluster()))
     }
 
     pub(in crate::serve) fn append_to_quorum(&mut self, ticket: ChangeTicket, batches: &[u8]) {
-        if let Some(membership) = &mut self.cluster.membership {
+        let (Some(membership), Some(controller)) = (&mut self.cluster.membership, self.controller_host.controller())
+        else {
+            return;
+        };
+        if membership.can_store(controller.newest()) {
             membership.append(context!(self), ticket, batches);
+        } else {
+            controller.appended(ticket, Err(ErrorCode::KafkaStorageError));
+        }
+    }
+
+    /// Why the metadata cannot be changed until a restart, on a node without peers. On shard 0.
+    pub fn metadata_log_failure(&self) -> Option<&str> {
+        self.cluster.membership.as_ref()?.log_failure()
+    }
+
+    /// A node with peers exits, so that they take over. One without them keeps serving its partitions.
+    pub(super) fn metadata_log_failed(&mut self, reason: String) {
+        let keeps_serving = self.is_ready() && !self.image.has_peers();
+        match (&mut self.cluster.membership, self.controller_host.controller()) {
+            (Some(membership), Some(controller)) if keeps_serving => {
+                tracing::error!("{reason}. The metadata cannot be changed until a restart");
+                membership.fail_log(controller, reason);
+                self.drive_controller();
+            }
+            _ => self.give_up(reason),
+        }
+    }
+
+    /// The process stops.
+    pub(in crate::serve) fn store_for_next_start(&mut self) {
+        if self.settings.accepts_peers() {
+            self.store_high_watermarks();
+        } else if let Some(membership) = &self.cluster.membership {
+            self.effects.extend(membership.last_snapshot().map(Effect::Cluster));
+        }
+    }
+
+    /// A flush that shares a queue with the probes completed at this time, so a late probe does not mean a hanging disk.
+    pub fn note_flush(&mut self, mono_ms: u64) {
+        if let Some(membership) = &mut self.cluster.membership {
+            membership.note_flush(mono_ms);
         }
     }
 
@@ -65,6 +107,7 @@ impl<S: Store> Broker<S> {
         let Some(membership) = &mut self.cluster.membership else { return };
         self.effects.extend(membership.drive_quorum(self.now, cluster).map(Effect::Cluster));
         if let Some(controller) = self.controller_host.controller()
+            && self.settings.accepts_peers()
             && timer.is_due(controller.sessions.deadline_ms())
         {
             membership.review_brokers(self.now, controller, cluster, timer);
@@ -103,7 +146,10 @@ impl<S: Store> Broker<S> {
             Err(reason) => self.give_up(reason),
         }
 
-        let Some(membership) = &mut self.cluster.membership else { return };
+        // Heartbeats only tell a controller when to choose another broker.
+        let Some(membership) = self.cluster.membership.as_mut().filter(|_| self.settings.accepts_peers()) else {
+            return;
+        };
         membership.drive(context!(self), &health, cluster, timer);
         if membership.is_leaving() {
             self.drain_quorum();
@@ -114,7 +160,7 @@ impl<S: Store> Broker<S> {
     }
 
     pub(super) fn drain_quorum(&mut self) {
-        while let (Some(membership), Some(cluster)) = (&mut self.cluster.membership, &self.settings.cluster)
+        while let (Some(membership), cluster) = (&mut self.cluster.membership, self.settings.cluster())
             && let Some(event) = membership.poll_event(context!(self), cluster)
         {
             match event {

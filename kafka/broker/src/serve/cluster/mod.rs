@@ -3,8 +3,8 @@
 //!
 //! Shard 0 has the [`Membership`] and the [`Forwards`]. Every shard has [`Fetchers`], a [`Review`] and a [`Region`] link.
 
-mod disks;
 mod forward;
+mod in_process;
 mod membership;
 mod replicas;
 mod sickness;
@@ -12,7 +12,6 @@ mod stranded;
 
 use crate::cluster::context::Context;
 use crate::cluster::forward::{ForwardCall, Forwards};
-use crate::cluster::health::Watchdog;
 use crate::cluster::links::{Call, Lane, Links, Outcome};
 use crate::cluster::review::{Review, ReviewCall};
 use crate::cluster::{ClusterInput, FoundMetadata};
@@ -42,6 +41,7 @@ macro_rules! context {
     };
 }
 pub(super) use context;
+pub(super) use in_process::IN_PROCESS_CONN;
 
 macro_rules! purposes {
     ($($machine:ident($call:ty)),*) => {
@@ -61,7 +61,7 @@ macro_rules! purposes {
 }
 purposes! { Member(MemberCall), Forward(ForwardCall), Review(ReviewCall), Fetch(FetchCall), Txn(TxnCall), Region(RegionCall), Balancer(Measurement) }
 
-/// A shard's part in the cluster; idle on a node that is alone.
+/// A shard's part in the cluster.
 #[derive(Debug)]
 pub(crate) struct Cluster<C> {
     pub(super) links: Links<Purpose, C>,
@@ -82,10 +82,8 @@ pub(crate) struct Cluster<C> {
     damaged_shards: Vec<ShardId>,
     /// `cluster recover` on another node has left this controller an observer.
     pub(super) has_lost_vote: bool,
-    /// On shard 0 of a standalone broker, which has no membership.
-    pub(super) watchdog: Option<Watchdog>,
     /// When to drive again, in monotonic milliseconds; 0 when something has happened.
-    pub(super) wake_ms: u64,
+    pub(crate) wake_ms: u64,
     /// The node has handed over what it could.
     has_left: bool,
 }
@@ -105,7 +103,6 @@ impl<C: Chunk> Cluster<C> {
             is_stranded: false,
             damaged_shards: Vec::new(),
             has_lost_vote: false,
-            watchdog: None,
             wake_ms: 0,
             has_left: false,
         }
@@ -132,10 +129,7 @@ impl<S: Store> Broker<S> {
     pub fn has_joined(&self) -> bool {
         let lacks_users = self.cluster.forwards.lacks_first_users(&self.image);
         self.is_ready()
-            && !(self.image.is_alone() && lacks_users)
-            && self.settings.cluster.as_ref().is_none_or(|cluster| {
-                !cluster.is_broker || (self.image.is_alive(self.settings.node_id) && !lacks_users)
-            })
+            && (!self.settings.cluster().is_broker || (self.image.is_alive(self.settings.node_id) && !lacks_users))
     }
 
     /// The epoch in which this node leads the quorum, while it does. On shard 0.
@@ -151,7 +145,7 @@ impl<S: Store> Broker<S> {
 
     /// Whether connections may be closed for a stop: see [`ClusterInput::Leave`].
     pub fn may_stop(&self) -> bool {
-        self.settings.cluster.is_none() || self.cluster.has_left
+        !self.settings.accepts_peers() || self.cluster.has_left
     }
 
     pub(super) fn cluster_input(&mut self, input: ClusterInput<S::Chunk>) {
@@ -160,11 +154,13 @@ impl<S: Store> Broker<S> {
         match (input, &mut cluster.membership) {
             (ClusterInput::Frame(link, frame), _) => cluster.links.handle_frame(link, &frame, now.mono_ms),
             (ClusterInput::Closed(link, error), _) => cluster.links.handle_closed(link, &error, now.mono_ms),
-            (ClusterInput::DirProbed(dir, result), _) => self.dir_probed(dir, &result),
+            (ClusterInput::DirProbed(dir, result), Some(membership)) => {
+                membership.dir_probed(now, dir, &result, self.settings.cluster())
+            }
             (ClusterInput::HighWatermarksStored(bytes), _) => {
                 self.cluster.review.high_watermarks_stored(context!(self), &mut self.partitions, bytes.as_deref())
             }
-            (ClusterInput::DiskFailed(reason), _) => self.give_up(reason),
+            (ClusterInput::DiskFailed(reason), _) => self.metadata_log_failed(reason),
             (input, Some(membership)) => membership.handle_input(now, input),
             (_, None) => {}
         }
@@ -174,7 +170,7 @@ impl<S: Store> Broker<S> {
     /// Does all that has become possible or due.
     pub(super) fn drive_cluster(&mut self) {
         let settings = Arc::clone(&self.settings);
-        let Some(cluster) = &settings.cluster else { return self.drive_standalone_watchdog() };
+        let cluster = settings.cluster();
         let mut timer = Timer::new(self.now);
         self.cluster.wake_ms = u64::MAX;
         while let Some((purpose, outcome)) = self.cluster.links.ended.pop_front() {
@@ -183,27 +179,36 @@ impl<S: Store> Broker<S> {
         self.drive_quorum(cluster, &mut timer);
         self.drive_membership(cluster, &mut timer);
         self.drive_forwards(&mut timer);
-        self.drive_repairs(&mut timer);
-        self.review(cluster, &mut timer);
-        self.announce_damage();
-        self.announce_lost_vote();
-
-        let controller_epoch = self.controller_epoch();
-        self.with_region(|region, cx| region.drive(cx, controller_epoch, &mut timer));
-        if self.cluster.has_left {
-            self.partitions.progressed.clear();
+        self.send_local_requests();
+        if settings.accepts_peers() {
+            self.drive_replication(cluster, &mut timer);
         } else {
-            let peer = self.cluster.region.followed_peer(&self.image);
-            self.cluster.fetchers.drive(context!(self), &mut self.partitions, peer, cluster, &mut timer);
+            self.review_full_disks(&mut timer);
         }
-
-        self.partitions.wake_followers();
         self.drain_partitions();
         let Cluster { links, membership, wake_ms, .. } = &mut self.cluster;
         links.expire(&mut timer);
         self.effects.extend(links.effects.drain(..).map(Effect::Cluster));
         let quorum_ms = membership.as_ref().and_then(|it| it.quorum().deadline_ms()).unwrap_or(u64::MAX);
         *wake_ms = if links.ended.is_empty() { timer.wake_ms.min(quorum_ms).min(*wake_ms) } else { 0 };
+    }
+
+    fn drive_replication(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
+        self.drive_repairs(timer);
+        self.review(cluster, timer);
+        self.announce_damage();
+        self.announce_lost_vote();
+
+        let controller_epoch = self.controller_epoch();
+        self.with_region(|region, cx| region.drive(cx, controller_epoch, timer));
+        if self.cluster.has_left {
+            self.partitions.progressed.clear();
+        } else {
+            let peer = self.cluster.region.followed_peer(&self.image);
+            self.cluster.fetchers.drive(context!(self), &mut self.partitions, peer, cluster, timer);
+        }
+
+        self.partitions.wake_followers();
     }
 
     fn call_ended(&mut self, purpose: Purpose, outcome: &Outcome<S::Chunk>, cluster: &ClusterSettings) {

@@ -99,7 +99,7 @@ fn the_level_of_the_protocol_is_in_the_metadata() {
         for (feature, level, upgrade_type, outcome) in [
             ("transaction.version", 2, 1, Ok(())),
             ("transaction.version", 1, 2, Ok(())),
-            ("eligible.leader.replicas.version", 1, 1, Err(InvalidUpdateVersion)),
+            ("share.version", 1, 1, Err(InvalidUpdateVersion)),
         ] {
             let update = update_features::FeatureUpdateKey {
                 feature: feature.into(),
@@ -128,10 +128,12 @@ fn no_transaction_begins_while_a_kafka_may_take_itself_for_its_coordinator() {
         each_rig(|rig| {
             let producer = rig.init();
             let topic = rig.world.brokers[0].image().topic("__transaction_state").unwrap().id;
-            let led_by = |leader| Vec::from_iter((0..3).map(|index| record::partition(topic, index, vec![leader], 0)));
+            let led_by = |replicas: &[i32], epoch| {
+                Vec::from_iter((0..3).map(|index| record::partition(topic, index, replicas.to_vec(), epoch)))
+            };
             rig.world.change(&[RegisterBrokerRecord { broker_id: 2, fenced, ..Default::default() }.into()]);
-            rig.world.change(&led_by(2));
-            rig.world.change(&led_by(1));
+            rig.world.change(&led_by(&[2, 1], 1));
+            rig.world.change(&led_by(&[1], 2));
             assert_eq!(rig.write(12, producer, 0, 0, "a"), first);
             rig.world.advance(1_000);
             rig.transact(producer, "a", true);

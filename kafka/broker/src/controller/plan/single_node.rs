@@ -1,0 +1,142 @@
+//! A cluster of one node: how its broker registers, and what changes when it grows.
+
+use super::{Layout, Plan, auto_topic};
+use crate::config::resource::ResourceType;
+use crate::metadata::features::{self, DIRECTORIES_SINCE, ELR_SINCE, ELR_VERSION};
+use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY};
+use crate::metadata::quorum::QuorumState;
+use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, record};
+use protocol::Uuid;
+use protocol::messages::metadata_records::{BrokerEndpoint, BrokerFeature};
+use protocol::messages::{PartitionChangeRecord, RegisterBrokerRecord};
+
+impl Plan {
+    /// Registers this node's broker, unfenced and as the leader of all partitions, unless another node has a part in the cluster.
+    ///
+    /// The previous process has exited, since this one holds its log directories, and no other replica can be ahead. So there is no
+    /// session to wait for, and no election to hold.
+    pub(crate) fn register_only_broker(&mut self, incarnation_id: Uuid) {
+        let before = self.image.clone();
+        let (settings, me) = (before.settings(), before.settings().node_id);
+        let partitions = || before.topics().flat_map(|topic| &topic.partitions);
+        let is_registered = before.broker(me).is_some_and(|own| own.incarnation_id == incarnation_id);
+        if is_registered
+            || before.has_peers()
+            || (settings.accepts_peers() && partitions().any(|it| it.replicas != [me]))
+        {
+            return;
+        }
+
+        self.push(
+            RegisterBrokerRecord { incarnation_id, broker_epoch: self.next_offset(), ..registration(&before) }.into(),
+        );
+        self.add_first_users();
+
+        // A follower region may have fetched records that a crash has lost, and finds that out by the new leader epoch.
+        for own in partitions().filter(|it| it.leader != me || it.replicas != [me] || settings.accepts_peers()) {
+            let change = PartitionChangeRecord {
+                topic_id: own.topic_id,
+                partition_id: own.partition_id,
+                leader: me,
+                isr: Some(vec![me]),
+                replicas: (own.replicas != [me]).then(|| vec![me]),
+                directories: (own.directories == [LOST_DIRECTORY]).then(|| vec![UNASSIGNED_DIRECTORY]),
+                eligible_leader_replicas: own.eligible_leader_replicas.as_ref().map(|_| Vec::new()),
+                last_known_elr: own.last_known_elr.as_ref().map(|_| Vec::new()),
+                ..PartitionChangeRecord::default()
+            };
+            self.push(change.into());
+        }
+    }
+
+    /// Gives the internal topics that a single node created their configured replication factor, once there are enough brokers.
+    pub(super) fn replicate_internal_topics(&mut self) {
+        let before = self.image.clone();
+        let mut brokers = before.brokers();
+        if !brokers.iter().all(|id| before.is_ringlog(*id)) {
+            return;
+        }
+        brokers.retain(|id| before.is_active(*id) && !before.is_fully_cordoned(*id));
+
+        for topic in [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].into_iter().filter_map(|name| before.topic(name)) {
+            let Layout::Count { replication_factor: Some(factor @ 2..), .. } = auto_topic(&before, &topic.name).layout
+            else {
+                continue;
+            };
+            let Some(&[first]) = topic.partitions.first().map(|it| &it.replicas[..]) else { continue };
+            let factor = usize::from(factor.unsigned_abs());
+            if brokers.len() < factor
+                || !brokers.contains(&first)
+                || topic.partitions.iter().any(|it| it.replicas != [first])
+            {
+                continue;
+            }
+
+            tracing::info!("{}: raising the replication factor from 1 to {factor}", topic.name);
+            for (index, partition) in topic.partitions.iter().enumerate() {
+                let others = brokers.iter().filter(|id| **id != first).cycle().skip(index).take(factor - 1);
+                let mut target: Vec<i32> = [&first].into_iter().chain(others).copied().collect();
+                // Preferred leader elections then spread the coordinators.
+                target.rotate_left(index % factor);
+                if let Err(why) = self.reassign(partition, &target) {
+                    self.warn(format!("{}-{index} keeps one replica: {why}", topic.name));
+                }
+            }
+        }
+    }
+}
+
+/// The metadata with which a single node starts to accept peers; `None` if its settings have no controller listener.
+pub fn shared_image(private: MetadataImage) -> Option<MetadataImage> {
+    let (settings, cluster) = (private.settings(), private.settings().cluster());
+    let (at, directory) =
+        (&cluster.controller.as_ref()?.advertised, cluster.directory_ids.get(cluster.metadata_directory)?);
+    let mut quorum =
+        QuorumState::alone(settings.node_id, *directory, &cluster.controller_listener_name, &at.host, at.port);
+    quorum.epoch = private.quorum().epoch;
+
+    // Features that were inherited from Kafka have had no effect here, and no new node could register with them.
+    let mut plan = Plan::new(private.clone().with_quorum(quorum));
+    for (name, _) in private.levels().filter(|(name, level)| !features::has(features::SUPPORTED, name, *level)) {
+        plan.push(record::feature(name, 0));
+    }
+    if private.metadata_version() >= ELR_SINCE {
+        plan.push_level(ELR_VERSION, 1);
+    }
+
+    // A node sets this itself for Kafka's records if it does not know their retention. New nodes must not expire them either.
+    const RETENTION: &str = "log.retention.ms";
+    if settings.statics.get(RETENTION).is_some_and(|ms| ms == "-1") && !private.layers().cluster.contains_key(RETENTION)
+    {
+        plan.push(record::config(ResourceType::Broker, "", RETENTION, Some("-1")));
+    }
+    Some(plan.image)
+}
+
+/// This node's broker, unfenced, without an epoch and an incarnation.
+pub(crate) fn registration(image: &MetadataImage) -> RegisterBrokerRecord<'static> {
+    let settings = image.settings();
+    let end_points = settings.listeners.iter().map(|listener| {
+        let (host, port) = listener.endpoint(listener.bind);
+        let security_protocol = settings.security.protocol(&listener.name) as i16;
+        BrokerEndpoint { name: listener.name.clone().into(), host: host.into(), port, security_protocol }
+    });
+    let features = features::registered().map(|(name, min, max)| BrokerFeature {
+        name: name.into(),
+        min_supported_version: min,
+        max_supported_version: max,
+    });
+    let directories = settings.cluster().directory_ids.iter().enumerate().filter(|(at, id)| {
+        image.metadata_version() >= DIRECTORIES_SINCE && !id.is_zero() && settings.is_for_partitions(*at)
+    });
+
+    RegisterBrokerRecord {
+        broker_id: settings.node_id,
+        end_points: end_points.collect(),
+        features: features.collect(),
+        rack: settings.rack.clone().map(Into::into),
+        fenced: false,
+        log_dirs: directories.map(|(_, id)| *id).collect(),
+        ..RegisterBrokerRecord::default()
+    }
+}

@@ -1,0 +1,37 @@
+//! The link from a broker to its own controller, where that has no listener. It carries the same requests as a connection, between
+//! shards instead of sockets.
+
+use crate::client::{Identity, door};
+use crate::controller::CONTROLLER;
+use crate::io::ReplyPart;
+use crate::{Broker, Client, ConnId, Effect, Message, Origin, Store};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+/// Stands for the link in an [`Origin`]. No transport has this id.
+pub(in crate::serve) const IN_PROCESS_CONN: ConnId = ConnId(u64::MAX);
+
+impl<S: Store> Broker<S> {
+    pub(super) fn send_local_requests(&mut self) {
+        while let Some((seq, frame)) = self.cluster.links.local_requests.pop_front() {
+            // The node needs no ACL. A client's request is in an envelope, and is authorized as that client.
+            let address = SocketAddr::from(([127, 0, 0, 1], 0));
+            let identity = Some(Arc::new(Identity { principal: door::WATCHER.to_owned(), by_token: false }));
+            let client = Client { identity, ..Client::at_controller(address, address) };
+
+            let origin = Origin { shard: self.me, conn: IN_PROCESS_CONN, seq };
+            if self.me == CONTROLLER {
+                self.serve(origin, client, frame);
+            } else {
+                self.effects
+                    .push_back(Effect::Send { to: CONTROLLER, msg: Message::Forward { origin, client, frame } });
+            }
+        }
+    }
+
+    /// An empty response fails the call.
+    pub(in crate::serve) fn local_response(&mut self, seq: u64, parts: &[ReplyPart<S::Chunk>]) {
+        self.cluster.links.handle_local_response(seq, &crate::serve::respond::unframed(parts));
+        self.cluster.wake_ms = 0;
+    }
+}

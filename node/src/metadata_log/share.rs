@@ -1,0 +1,108 @@
+//! Opens a private metadata log to other nodes, at the first start with a controller listener.
+//!
+//! The shared log starts from a snapshot that names this node as the only voter. New nodes therefore never replay what Kafka or an
+//! earlier release wrote, and cannot elect each other.
+//!
+//! | Step | After a crash |
+//! |---|---|
+//! | The snapshot is written to a staging directory | Nothing has changed, and the node also starts without the listener |
+//! | `.ringlog/member` is written | The node needs its listener, and the next start does the remaining steps |
+//! | The private log is moved to `.ringlog/before-sharing` | The same |
+//! | The staging directory becomes `__cluster_metadata-0` | The log is shared |
+
+use super::{APART, FOLDER, MetadataLog, MetadataLogError, PRIVATE, at, list, released};
+use crate::cluster::join::{MEMBER, Past};
+use crate::cluster::quorum_log::{FLUSHED, QuorumLog};
+use broker::BrokerSettings;
+use broker::controller::plan::shared_image;
+use broker::metadata::MetadataImage;
+use broker::metadata::snapshot::{self, SnapshotId};
+use engine::io::Op;
+use engine::log;
+use engine::shard::Io;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The shared log, until it is in place.
+pub(crate) const STAGING: &str = ".ringlog/sharing";
+/// The private log afterwards. It is never read again.
+const RETIRED: &str = ".ringlog/before-sharing";
+
+/// Whether the log directory `data` has a private log, in any release's format.
+pub async fn is_private(io: &Io, data: &Path) -> Result<bool, MetadataLogError> {
+    Ok(exists(io, &data.join(released::HOME)).await? && !exists(io, &data.join(MEMBER)).await?)
+}
+
+/// Does the first two steps.
+pub async fn begin(
+    io: &Io,
+    data: &Path,
+    ours: &MetadataLog,
+    settings: &Arc<BrokerSettings>,
+) -> Result<(), MetadataLogError> {
+    let dir = data.join(FOLDER);
+    let homes = settings.log_dirs.iter().map(|it| &it.path).chain(settings.statics.get("metadata.log.dir"));
+    for other in homes.map(|home| Path::new(home).join(FOLDER)).filter(|_| ours.home != data) {
+        if !super::segments(&other, &list(io, &other).await?).is_empty() {
+            return Err(at(&other)(
+                "this is the log of a Kafka cluster with the same cluster id. Make sure that none of its nodes runs, and move the \
+             directory away; or start without --join and --controller",
+            ));
+        }
+    }
+
+    // Opening proves that no flushed record is missing.
+    QuorumLog::open_private(io, ours).await?;
+    let image = ours.read(io, MetadataImage::new(Arc::clone(settings))).await?;
+    let image = shared_image(image).ok_or_else(|| at(&dir)("a node without the controller role cannot share it"))?;
+
+    let staging = data.join(STAGING);
+    make_dir(io, data, STAGING).await?;
+    for stale in list(io, &staging).await? {
+        log::unlink(io, &staging.join(stale.name)).await.map_err(at(&staging))?;
+    }
+    let id = SnapshotId { end_offset: image.version(), epoch: image.quorum().epoch };
+    log::replace(io, &staging.join(id.file_name()), snapshot::encode(&image)).await.map_err(at(&staging))?;
+
+    let member = data.join(MEMBER);
+    log::replace(io, &member, Past::Joined.text().into_bytes()).await.map_err(at(&member))
+}
+
+/// Does the remaining steps, if there are any. For a log directory that is not [private](is_private).
+pub async fn finish(io: &Io, data: &Path) -> Result<(), MetadataLogError> {
+    if !exists(io, &data.join(STAGING)).await? {
+        return Ok(());
+    }
+
+    make_dir(io, data, RETIRED).await?;
+    for from in [FOLDER, APART, FLUSHED, released::HOME].map(|name| data.join(name)) {
+        rename(io, &from, &data.join(RETIRED).join(from.file_name().unwrap_or_default())).await?;
+    }
+    rename(io, &data.join(STAGING), &data.join(FOLDER)).await?;
+    tracing::info!("other nodes can join this one from now on; it needs its controller listener at every start");
+    Ok(())
+}
+
+async fn exists(io: &Io, path: &Path) -> Result<bool, MetadataLogError> {
+    Ok(list(io, path.parent().unwrap_or(path)).await?.iter().any(|entry| path.ends_with(&entry.name)))
+}
+
+async fn make_dir(io: &Io, data: &Path, name: &str) -> Result<(), MetadataLogError> {
+    for op in [Op::MakeDir { path: data.join(name) }, Op::SyncDir { path: data.join(PRIVATE) }] {
+        io.call(op).await.result.map_err(at(&data.join(name)))?;
+    }
+    Ok(())
+}
+
+/// Renames durably. A killed process may have renamed already, without the flush.
+async fn rename(io: &Io, from: &Path, to: &Path) -> Result<(), MetadataLogError> {
+    match io.call(Op::Rename { from: from.to_owned(), to: to.to_owned() }).await.result {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(at(from)(error)),
+        _ => {}
+    }
+    for path in [to, from].into_iter().filter_map(Path::parent) {
+        io.call(Op::SyncDir { path: path.to_owned() }).await.result.map_err(at(path))?;
+    }
+    Ok(())
+}

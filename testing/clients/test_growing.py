@@ -1,0 +1,179 @@
+"""A single node grows into a cluster with its records, offsets and transactional ids, as docs/growing.md describes."""
+import contextlib
+import tarfile
+
+import pytest
+import servers
+from clusters import CLUSTER_ID, Cluster, Node
+from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, ConfigResource
+from ours import command, ours, wait_for
+
+pytestmark = pytest.mark.ours
+AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+INTERNAL = ["__consumer_offsets", "__transaction_state"]
+SETTINGS = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3, **servers.HTTP_PORTS}
+
+
+class FlagNode(Node):
+    """Started without a file."""
+
+    options = ()
+
+    @property
+    def controller(self):
+        return f"127.0.0.1:{self.controller_port}"
+
+    def arguments(self):
+        overrides = [f"--override={key}={value}" for key, value in SETTINGS.items()]
+        overrides += ["--override=log.retention.ms=-1"] if self.id == 1 else []
+        return ["--listen", self.address, "--data-dir", self.data, "--shards", 1 + self.id % 2, *overrides]
+
+    def line(self):
+        return command(*self.arguments(), *self.options)
+
+    def start_with(self, *options):
+        self.options = options
+        self.start().ready()
+
+
+def consumer(cluster):
+    return contextlib.closing(Consumer({**cluster.client, "group.id": "grown"}))
+
+
+def transact(cluster, topic, value):
+    producer = Producer({**cluster.client, "transactional.id": "grown"})
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    producer.produce(topic, value)
+    producer.commit_transaction(60)
+
+
+def grow(first, *others):
+    first.start_with("--controller", first.controller)
+    for node in others:
+        node.start_with("--controller", node.controller, "--node-id", node.id, "--join", first.controller)
+        node.votes()
+
+
+def await_three_replicas(cluster, topic):
+    wait_for(lambda: {len(it.isrs) for it in cluster.partitions(topic)} == {3})
+
+
+def test_one_restart_and_one_command_for_each_new_node(tmp_path):
+    first, *_ = nodes = [FlagNode(tmp_path, node) for node in (1, 2, 3)]
+    with Cluster(nodes) as cluster:
+        first.start_with()
+        cluster.create("t", 1, 1)
+        transact(cluster, "t", b"before")
+        with consumer(cluster) as member:
+            member.commit(offsets=[TopicPartition("t", 0, 1)], asynchronous=False)
+        first.kill()
+
+        grow(*nodes)
+        admin = AdminClient(cluster.client)
+        [settings] = admin.describe_configs([ConfigResource("broker", "3")]).values()
+        assert settings.result(60)["log.retention.ms"].value == "-1"
+        plan = tmp_path / "plan.json"
+        plan.write_text('{"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [1, 2, 3]}]}')
+        ours("kafka-reassign-partitions", "--bootstrap-server", first.address, "--reassignment-json-file", plan, "--execute")
+        for topic in ["t", *INTERNAL]:
+            await_three_replicas(cluster, topic)
+
+        first.kill()
+        transact(cluster, "t", b"after")
+        wait_for(lambda: cluster.read("t") == {0: [b"before", b"after"]})
+        with consumer(cluster) as member:
+            assert member.committed([TopicPartition("t", 0)], 60)[0].offset == 1
+
+        # Without its listener it would be a second cluster with the same id.
+        assert "--controller" in ours(*first.arguments(), code=None).err
+        first.start().ready()
+        cluster.settled("t")
+
+
+def test_a_refused_start_leaves_a_single_node(tmp_path):
+    node, other = FlagNode(tmp_path, 1), FlagNode(tmp_path, 2)
+    with Cluster([node]) as cluster:
+        node.start_with()
+        cluster.create("t", 1, 1)
+        assert cluster.write("t", [b"kept"]) == []
+        node.stop()
+        for who, options, words in [
+            (node, ["--join", other.controller], "use an empty directory"),
+            (node, ["--join"], "has no controller.quorum.voters"),
+            (node, ["--controller", f"0.0.0.0:{node.controller_port}"], "that other nodes can reach"),
+            (node, ["--controller", node.address], str(node.port)),
+            (node, ["--controller", node.controller, "--node-id", 5], "node.id"),
+            (node, ["--controller", node.controller, f"--override=authorizer.class.name={AUTHORIZER}"], "open to anyone"),
+            (other, ["--join", node.controller], "has no node.id"),
+        ]:
+            ran = ours(*who.arguments(), *options, code=None)
+            assert ran.code != 0 and words in ran.err, (options, ran.err)
+        node.start_with()
+        assert cluster.read("t") == {0: [b"kept"]}
+
+
+def test_a_first_node_needs_no_format_and_restarts_within_its_session(tmp_path):
+    first, broker = FlagNode(tmp_path, 1), FlagNode(tmp_path, 2)
+    with Cluster([first, broker]) as cluster:
+        first.start_with("--controller", first.controller, "--override", "broker.session.timeout.ms=3600000")
+        first.kill()
+        first.start().ready()
+        broker.start_with("--node-id", 2, "--join", first.controller)
+        cluster.create("t", 1, 2)
+        assert cluster.write("t", [b"x"]) == []
+
+        # A node with metadata of its own would be a second leader.
+        single = cluster.add(FlagNode(tmp_path, 3))
+        single.start_with()
+        single.stop()
+        quorum = f"--override=controller.quorum.bootstrap.servers={first.controller}"
+        assert "already runs" in ours(*single.arguments(), "--controller", single.controller, quorum, code=1).err
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_formatted", [True, False])
+def test_kafkas_steps(tmp_path, is_formatted):
+    first = Node(tmp_path, 1)
+    with Cluster([first], quorum="bootstrap.servers") as cluster:
+        if is_formatted:
+            ours("kafka-storage", "format", "--standalone", "-t", CLUSTER_ID, "-c", first.file)
+        first.start().ready()
+        assert servers.is_open(first.controller_port) == is_formatted
+        cluster.create("t", 1, 1)
+        assert cluster.write("t", [b"kept"]) == []
+        if not is_formatted:
+            first.stop()
+            first.line = lambda: command("--join", first.file)
+            first.start().ready()
+
+        [cluster_id] = (line.split("=")[1] for line in (first.data / "meta.properties").read_text().split() if line.startswith("cluster.id="))
+        for node in (cluster.add(Node(tmp_path, 2)), cluster.add(Node(tmp_path, 3))):
+            ours("kafka-storage", "format", "--no-initial-controllers", "-t", cluster_id, "-c", node.file)
+            node.start().ready()
+            servers.java("org.apache.kafka.tools.MetadataQuorumCommand", "--bootstrap-server", first.address, "--command-config", str(node.file),
+                         "add-controller")
+            node.votes()
+        assert cluster.read("t") == {0: [b"kept"]}
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("release", ["f56da71-killed", "f56da71-from-kafka", "19c43844-killed"])
+def test_the_log_directory_of_a_release_grows_at_its_first_start(tmp_path, release):
+    first, *_ = nodes = [FlagNode(tmp_path, node) for node in (1, 2, 3)]
+    with tarfile.open(servers.ROOT / "testing/clients/released" / f"{release}.tar.xz") as archive:
+        for copy in ("single", "grown"):
+            archive.extractall(tmp_path / copy)
+    with Cluster(nodes) as cluster:
+        first.data = tmp_path / "single/data"
+        first.start_with()
+        topics = [name for name in Producer(cluster.client).list_topics(timeout=60).topics if name not in INTERNAL]
+        uncommitted = {"isolation.level": "read_uncommitted"}
+        before = [cluster.read(topic, **uncommitted) for topic in topics]
+        first.stop()
+
+        first.data = tmp_path / "grown/data"
+        grow(*nodes)
+        await_three_replicas(cluster, "__consumer_offsets")
+        assert any(before) and [cluster.read(topic, **uncommitted) for topic in topics] == before

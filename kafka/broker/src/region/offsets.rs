@@ -343,6 +343,7 @@ fn raise_to_floors(offsets: &mut GroupOffsets, floors: GroupOffsets, local: &Gro
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::region::checkpoint::Committed;
 
     #[test]
     fn held_offsets_are_kept_for_renewal_and_raised_to_their_floor() {

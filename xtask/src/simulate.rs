@@ -40,6 +40,8 @@ const REGRESSIONS: &[&[&str]] = &[
     // A fetch that needs several disk reads, and a group member with a large lag.
     &["--seed", "266", "--seeds", "1"],
     &["--seed", "697781497", "--seeds", "1"],
+    // A full disk refuses a producer's first batch, and takes its second.
+    &["--seed", "1", "--seeds", "1"],
     // A region creates its shadow topics again, and an old checkpoint still has their logs.
     &["--nodes", "--regions", "--seed", "123"],
     // A leader becomes unreachable twice within a minute.

@@ -130,6 +130,8 @@ impl<S: Store> Partitions<S> {
             return Outcome::Settled;
         }
         if partition.is_disk_full {
+            let batch = ask.records.first_chunk().and_then(|header| Sequenced::of(&BatchHeader::decode(header)));
+            batch.iter().for_each(|batch| partition.producers.note_refusal(batch, now.wall_ms));
             self.tell_produced(ticket, Err(storage_failure(AppendRefused::Full)));
             return Outcome::Settled;
         }
@@ -190,6 +192,7 @@ impl<S: Store> Partitions<S> {
                         if partition.is_replicated && !std::mem::replace(&mut partition.is_short, true) {
                             self.wants_review = true;
                         }
+                        taken.sequenced.iter().for_each(|batch| partition.producers.note_refusal(batch, now_ms));
                         self.tell_produced(ticket, Err(storage_failure(refused)));
                         return Outcome::Settled;
                     }

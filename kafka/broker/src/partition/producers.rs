@@ -217,6 +217,14 @@ impl Producers {
         }
     }
 
+    /// Storage has refused `batch`. If it is its producer's first, those in flight behind it must not be appended before its retry.
+    pub(super) fn note_refusal(&mut self, batch: &Sequenced, now_ms: i64) {
+        if batch.first == 0 && !self.has_batches(batch.producer_id) && self.dropped.len() < PRODUCERS_PER_PARTITION_MAX
+        {
+            self.dropped.insert(batch.producer_id, (now_ms, batch.epoch, 0));
+        }
+    }
+
     /// Whether it is known which sequence a producer has to go on with.
     pub(super) fn has_batches(&self, producer_id: i64) -> bool {
         self.by_id.get(&producer_id).is_some_and(|known| !known.batches.is_empty())

@@ -6,4 +6,5 @@ mod counting;
 mod links;
 mod logs;
 mod produce_allocations;
+mod refused_batches;
 mod single_node;

@@ -3,7 +3,7 @@
 //! Without it a campaign that finds nothing says nothing. Each bug gets seeds until one of them finds it.
 
 use crate::campaign::{Found, Level, caught, caught_nodes};
-use crate::{Feature, Links};
+use crate::{Feature, Links, Plan};
 use std::time::{Duration, Instant};
 
 /// Every bug that is planted. A test holds the list against the sources.
@@ -218,6 +218,8 @@ const SETTINGS: &[(&str, &[Feature])] = {
         ("leader: keep producers waiting as a follower", &[Elections, Partitions]),
         ("leader: forget where its epoch began", &[Reassignments, Elections, Throttles, Relay]),
         ("leader: coordinate without reading the commits", &[Commits, Elections]),
+        ("quorum: lead without votes", &[TopicChanges, Relay, Partitions]),
+        ("quorum: commit without a majority", &[TopicChanges, Relay, Partitions]),
         ("quorum: vote for a shorter log", &[TopicChanges, Relay]),
         ("quorum: leave a lost disk among the voters", &[Wipe]),
         ("quorum: skip the flush", &[TopicChanges, Blackout]),
@@ -255,6 +257,9 @@ pub const KNOWN_MISSES: &[&str] = &[
     "partition: keep a transaction ended whose marker was cut",
 ];
 
+/// So many seeds of a hunt are short and targeted, before any runs as it is drawn.
+const TARGETED_SEEDS: u64 = 30;
+
 /// How one bug was caught, or not.
 #[derive(Debug)]
 pub struct Verdict {
@@ -270,8 +275,8 @@ pub struct Verdict {
     pub real: Duration,
 }
 
-/// Plants `bug` and runs seeds of the levels that have it in turn until one finds something, or `patience` is over. Two seeds
-/// of three have just the bug's own features, if it has any.
+/// Plants `bug` and runs seeds of the levels that have it in turn until one finds something, or `patience` is over. The first
+/// seeds, and later two of three, have just the bug's own features, if it has any.
 pub fn examine(bug: &'static str, patience: Duration) -> Verdict {
     hunt(bug, patience, u64::MAX)
 }
@@ -299,24 +304,19 @@ fn hunt(bug: &'static str, patience: Duration, runs_max: u64) -> Verdict {
         };
         for &level in levels {
             verdict.runs += 1;
-            let outcome = if let Some(mut plan) = level.plan(seed) {
-                // No bug is in a transport, and runs over QUIC take longer.
-                if level == Level::Nodes {
-                    plan.links = Links::Tcp;
-                }
-                if let Some(only) = only.filter(|_| seed % 3 != 0) {
-                    plan.features = only.iter().copied().chain([Feature::Idempotent, Feature::Consumers]).collect();
-                    plan.seconds = plan.seconds.min(30);
-                }
-                caught_nodes(&plan)
-            } else {
-                caught(level, seed, None)
-            };
-            match outcome {
+            let run =
+                || hunt_plan(level, seed, only).map_or_else(|| caught(level, seed, None), |plan| caught_nodes(&plan));
+            match run() {
                 Ok(done) => verdict.simulated += done.time,
                 Err(Found { at, text, .. }) => {
                     verdict.simulated += at;
-                    verdict.found = Some(format!("{level:?} {text}"));
+                    // A seed that also fails without the bug says nothing about it.
+                    marks::plant(None);
+                    match run() {
+                        Ok(_) => verdict.found = Some(format!("{level:?} {text}")),
+                        Err(found) => eprintln!("without {bug:?}: {level:?} {found}"),
+                    }
+                    marks::plant(Some(bug));
                 }
             }
             if verdict.found.is_some() || verdict.runs >= runs_max || began.elapsed() > patience {
@@ -327,6 +327,21 @@ fn hunt(bug: &'static str, patience: Duration, runs_max: u64) -> Verdict {
         }
     }
     verdict
+}
+
+fn hunt_plan(level: Level, seed: u64, only: Option<&[Feature]>) -> Option<Plan> {
+    let mut plan = level.plan(seed)?;
+    // No bug is in a transport, and runs over QUIC take longer.
+    if level == Level::Nodes {
+        plan.links = Links::Tcp;
+    }
+    if seed <= TARGETED_SEEDS || !seed.is_multiple_of(3) {
+        plan.seconds = plan.seconds.min(30);
+        if let Some(only) = only {
+            plan.features = only.iter().copied().chain([Feature::Idempotent, Feature::Consumers]).collect();
+        }
+    }
+    Some(plan)
 }
 
 #[cfg(test)]

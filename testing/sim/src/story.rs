@@ -97,20 +97,21 @@ async fn attend(me: &Actor, check: impl Fn(&Scene) -> Checked) -> Checked {
             return Ok(());
         }
         restart_unwell(&me.scene, |node| node.is_troubled);
-        // A throttled replica that is catching up is not stuck.
+        // A throttled replica or a group that is catching up is not stuck.
         rounds += u64::from(total_lag(&me.scene) >= lag);
     }
     me.until(RESTART_MS, check).await
 }
 
-/// The committed records that running replicas lack.
+/// The committed records that running replicas lack, less those that groups have consumed.
 fn total_lag(scene: &Scene) -> i64 {
     let lag_of = |key| -> i64 {
         let committed = scene.log(key).committed;
         let replicas = scene.ids().into_iter().filter_map(|id| scene.replica(id, key));
         replicas.map(|replica| (committed - replica.offsets.end).max(0)).sum()
     };
-    scene.partitions().into_iter().map(lag_of).sum()
+    let consumed: i64 = scene.truth.borrow().groups.values().flat_map(|group| group.issued.values()).sum();
+    scene.partitions().into_iter().map(lag_of).sum::<i64>() - consumed
 }
 
 /// Restarts those among the nodes that keep a replica out of service.

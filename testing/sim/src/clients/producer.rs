@@ -109,7 +109,9 @@ impl Session {
     fn draw(me: &mut Actor) -> Session {
         let key = me.any_partition();
         let is_by_name = me.scene.log(key).has_unique_name() && me.rng.below(3) > 0;
-        let is_large = me.scene.plan.has(Feature::LargeBatches) && me.rng.below(4) == 0;
+        // Disasters prolong a run by audits, which would never catch up with large batches.
+        let is_early = me.now().0 / 1_000_000_000 < me.scene.plan.seconds;
+        let is_large = is_early && me.scene.plan.has(Feature::LargeBatches) && me.rng.below(4) == 0;
         let usual_max = if me.scene.plan.is_single() { 3_000 } else { 1_500 };
         Session {
             version: if is_by_name { 3 + me.rng.below(10) as i16 } else { BY_ID },

@@ -150,6 +150,11 @@ fn flip_bit(scene: &Scene, rng: &mut Rng) -> Checked {
     files.retain(|(path, size)| {
         *size > 0 && DATA.iter().any(|dir| path.to_string_lossy().starts_with(&format!("{dir}/t")))
     });
+    if rng.coin() {
+        // Only in a newest segment can recovery take rot for a torn write.
+        let logs = segments(&scene.world);
+        files.retain(|(path, _)| logs.values().any(|segments| segments.last() == Some(path)));
+    }
     if !files.is_empty() {
         let (path, size) = pick(rng, &files);
         let span = pick(rng, &[size, TAIL_BYTES.min(size)]);

@@ -155,7 +155,10 @@ pub const PLANTED: &[&str] = &[
 const SETTINGS: &[(&str, &[Feature])] = {
     use Feature::*;
     &[
-        ("engine: cut rot like a torn tail", &[Restart, Rot]),
+        ("engine: take a failed write for a write", &[DiskErrors, Kill]),
+        ("engine: take a failed flush for a flush", &[DiskErrors, PowerCut]),
+        ("engine: take a failed flush for a full disk", &[DiskErrors, PowerCut]),
+        ("engine: cut rot like a torn tail", &[Restart, Rot, Hands]),
         ("engine: leave a moved log unflushed in its new folder", &[Folders, PowerCut]),
         ("engine: append while a log changes its folder", &[Folders, Restart]),
         ("engine: compaction takes the newest record of a key too", &[Compaction]),
@@ -167,6 +170,8 @@ const SETTINGS: &[(&str, &[Feature])] = {
         ("engine: put the journal over what was compacted", &[Compaction, Kill]),
         ("engine: take a missing segment for the log's end", &[Restart, Hands]),
         ("engine: pass over folders that are links", &[Restart, Hands]),
+        ("broker: believe a producer's largest timestamp", &[Plain]),
+        ("engine: lose a wake-up", &[Restart]),
         ("broker: store a repeated batch again", &[Kill]),
         ("broker: forget the producers at a start", &[Kill]),
         ("broker: forget the batches behind a snapshot", &[Kill, Restart]),
@@ -217,7 +222,7 @@ const SETTINGS: &[(&str, &[Feature])] = {
         ("leader: let every epoch end with the log", &[Tails, Elections, Partitions]),
         ("leader: keep producers waiting as a follower", &[Elections, Partitions]),
         ("leader: forget where its epoch began", &[Reassignments, Elections, Throttles, Relay]),
-        ("leader: coordinate without reading the commits", &[Commits, Elections]),
+        ("leader: coordinate without reading the commits", &[Commits, Elections, Reassignments]),
         ("quorum: lead without votes", &[TopicChanges, Relay, Partitions]),
         ("quorum: commit without a majority", &[TopicChanges, Relay, Partitions]),
         ("quorum: vote for a shorter log", &[TopicChanges, Relay]),
@@ -252,7 +257,6 @@ pub const KNOWN_MISSES: &[&str] = &[
     "engine: put the journal over what was compacted",
     "broker: take a partition for given up before its owner says so",
     "broker: forget who waits with a heartbeat",
-    "broker: keep the settings of logs as they were",
     "leader: propose a follower by what its earlier log had",
     "partition: keep a transaction ended whose marker was cut",
 ];

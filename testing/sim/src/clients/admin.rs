@@ -93,6 +93,10 @@ pub(crate) async fn audit(me: &mut Actor) -> Checked {
     let deleted = names(me, TopicState::Deleted);
     me.until(5_000, |scene| {
         for (path, _) in scene.nodes.borrow().iter().flat_map(|node| node.machine.fs_list()) {
+            // A crash before `partition.metadata` is written leaves this file, in a directory that startup ignores.
+            if path.ends_with("ringlog.origin") {
+                continue;
+            }
             let mut logs = path.iter().filter_map(|part| log_of_folder(part.to_str()?));
             ensure!(
                 logs.all(|(topic, _)| deleted.iter().all(|it| it != topic)),
@@ -124,7 +128,8 @@ pub(super) fn draw_topic(me: &mut Actor, name: &str) -> TopicSpec {
     let (plan, is_plain) = (me.scene.plan.clone(), name != LEDGER_TOPIC);
     let mut configs = vec![
         ("retention.ms", "-1"),
-        ("message.timestamp.after.max.ms", FOREVER),
+        // Clocks jump by days here. Without any bound, a follower could never trust the age of its log.
+        ("message.timestamp.after.max.ms", "8640000000"),
         ("file.delete.delay.ms", me.pick(&["0", "100", "1000", "60000"])),
         ("index.interval.bytes", me.pick(&["512", "4096"])),
     ];

@@ -57,6 +57,13 @@ pub(crate) async fn roam(mut me: Actor) -> Checked {
                 break;
             }
         }
+
+        // A search of the newest batches, which are in memory, takes another path than one on disk.
+        let end = me.scene.log(key).committed;
+        let recent = me.scene.log(key).times(end - 10).next().filter(|(_, time_ms)| *time_ms >= 0);
+        if let Some((_, time_ms)) = recent.filter(|_| me.scene.plan.is_single()) {
+            list_offset(&mut me, from, key, time_ms).await?;
+        }
     }
     Ok(())
 }

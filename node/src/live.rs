@@ -10,7 +10,7 @@ use broker::config::broker::{Standing, judge};
 use broker::config::layers::{Layers, Source};
 use broker::config::{DurabilityClass, TopicSettings, Values, topic};
 use broker::loggers::Loggers;
-use broker::metadata::MetadataImage;
+use broker::metadata::{MetadataImage, ensemble, features};
 use engine::shard::Io;
 use security::Keys;
 use std::sync::Arc;
@@ -124,9 +124,13 @@ fn report_ineffective(settings: &BrokerSettings, layers: Layers<'_>) {
         let mut names = settings.listeners.iter().map(|listener| &listener.name).chain(controller);
         named.is_some_and(|(named, _)| !names.any(|name| name.eq_ignore_ascii_case(named)))
     };
-    let mut ignored = layers.broker.iter().chain(layers.cluster).filter(|(key, value)| {
-        judge(key, value) != Ok(Standing::Used) || topic::validate_inherited(key, value).is_err() || lacks_listener(key)
-    });
+    let is_internal = |key: &str| key.starts_with(ensemble::PREFIX) || key == features::UPGRADE_PENDING;
+    let mut ignored =
+        layers.broker.iter().chain(layers.cluster).filter(|(key, _)| !is_internal(key)).filter(|(key, value)| {
+            judge(key, value) != Ok(Standing::Used)
+                || topic::validate_inherited(key, value).is_err()
+                || lacks_listener(key)
+        });
     let mut names = Vec::from_iter(ignored.by_ref().take(NAMED_MAX).map(|(key, _)| security::printable(key)));
     names.extend(ignored.next().map(|_| "and more".to_owned()));
     if !names.is_empty() {

@@ -295,10 +295,10 @@ class Cluster:
 class Load(threading.Thread):
     """An idempotent producer that counts upwards in every partition. Leaving the `with` checks that exactly that is there."""
 
-    def __init__(self, cluster, topic):
+    def __init__(self, cluster, topic, **settings):
         super().__init__(daemon=True)
         self.cluster, self.topic, self.partitions = cluster, topic, range(len(cluster.partitions(topic)))
-        self.producer = Producer({**cluster.client, "enable.idempotence": True, "socket.timeout.ms": 3000})
+        self.producer = Producer({**cluster.client, "enable.idempotence": True, "socket.timeout.ms": 3000, **settings})
         self.sent, self.acknowledged, self.errors, self.ends = 0, collections.Counter(), [], threading.Event()
 
     def run(self):

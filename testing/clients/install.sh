@@ -2,7 +2,7 @@
 # Installs the clients that the tests need into .cache/ (or $RINGLOG_CACHE). What is there already is left alone.
 #
 #   install.sh          what the quick tier needs
-#   install.sh --full   also Kafka 3.9, Burrow, franz-go, Helm and Docker Compose
+#   install.sh --full   also Kafka 3.9, Burrow, franz-go, Helm, Docker Compose and the previous release of Ringlog
 #
 # As root, it installs missing tools with apt-get. Otherwise it lists them and exits 0, and the tests that need them are skipped.
 # A download that fails is an error.
@@ -166,6 +166,10 @@ servers() {
   if $full; then server burrow legacy/burrow Burrow; fi
 }
 
+previous_release() {
+  if $full && has git && has cargo; then RINGLOG_CACHE=$cache "$here/released/build.sh" 19c43844 --quiet; fi
+}
+
 system_tools
 # Checkouts may share a cache.
 exec 9>"$cache/install.lock"
@@ -175,7 +179,7 @@ if has flock && ! flock -n 9; then
 fi
 
 pids=()
-for part in with_maven with_pip with_npm with_go with_conda kubernetes_schemas servers; do
+for part in with_maven with_pip with_npm with_go with_conda kubernetes_schemas servers previous_release; do
   "$part" &
   pids+=($!)
 done

@@ -2,7 +2,7 @@
 
 use broker::config::broker::{self as keys, Standing};
 use broker::config::topic::OWN;
-use broker::metadata::features::{self, SUPPORTED};
+use broker::metadata::features::{self, RINGLOG_VERSION, SUPPORTED};
 use broker::metadata::record::METADATA_VERSION;
 use cli::cluster::survey::{Inventory, Node, Survey, Topic};
 use cli::failure::Failure;
@@ -44,7 +44,7 @@ pub(super) fn blockers(survey: &Survey, inventory: &Inventory, to: Program) -> V
     });
     let found = match to {
         Program::Ringlog => [of_versions(survey), of_use(survey, inventory), of_brokers(survey, inventory)].concat(),
-        Program::Kafka => of_ours(survey, inventory),
+        Program::Kafka => of_ours(survey, inventory).into_iter().chain(of_own_level(survey)).collect(),
     };
     hidden.into_iter().chain(found).collect()
 }
@@ -126,6 +126,13 @@ fn of_brokers(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
         Some(_) => None,
     });
     settings.chain(folders).collect()
+}
+
+fn of_own_level(survey: &Survey) -> Option<Failure> {
+    (level(survey, RINGLOG_VERSION) > 0).then(|| {
+        Failure::failed(format!("the cluster has finalized {RINGLOG_VERSION}, so Kafka cannot join it"))
+            .hint(format!("kafka-features --bootstrap-server HOST:PORT disable --feature {RINGLOG_VERSION}"))
+    })
 }
 
 /// What was begun here and Kafka does not know.

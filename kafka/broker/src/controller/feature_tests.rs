@@ -4,10 +4,12 @@ use super::plan::{Direction, How, Plan, Target};
 use crate::BrokerSettings;
 use crate::config::Values;
 use crate::metadata::MetadataImage;
-use crate::metadata::features::{BOOTSTRAP_PREFIX, GROUP_VERSION};
+use crate::metadata::features::{self, BOOTSTRAP_PREFIX, GROUP_VERSION, RINGLOG_REPORTS, RINGLOG_VERSION};
 use crate::metadata::record::METADATA_VERSION;
 use crate::settings::ClusterSettings;
 use protocol::ErrorCode;
+use protocol::messages::RegisterControllerRecord;
+use protocol::messages::metadata_records::ControllerFeature;
 use std::sync::Arc;
 
 /// A new cluster whose controller was formatted with these levels.
@@ -61,6 +63,31 @@ fn metadata_version_falls_only_where_no_record_changed() {
         assert!(plan.move_feature(METADATA_VERSION, to, Direction::Upgrade).is_err());
         assert_eq!(plan.update_feature(METADATA_VERSION, to).is_ok(), is_safe, "{from} to {to}");
         assert_eq!(plan.image().metadata_version(), if is_safe { to } else { from });
+    }
+}
+
+#[test]
+fn new_formats_wait_from_an_upgrade_until_it_is_finalized() {
+    let without = |lacking: &[&str]| {
+        let features = features::registered().filter(|(name, ..)| !lacking.contains(name)).map(|(name, min, max)| {
+            ControllerFeature { name: name.into(), min_supported_version: min, max_supported_version: max }
+        });
+        RegisterControllerRecord { controller_id: 2, features: features.collect(), ..Default::default() }
+    };
+    let mut plan = founded(&[]);
+    assert!(plan.image().allows_new_formats(), "a new cluster has nothing to roll back to");
+
+    plan.register_controller(without(&[RINGLOG_REPORTS, RINGLOG_VERSION]));
+    plan.activate();
+    assert!(plan.update_feature(RINGLOG_VERSION, 1).unwrap_err().message.contains("Controller 2"));
+
+    plan.register_controller(without(&[]));
+    plan.activate();
+    assert!(!plan.image().allows_new_formats());
+
+    for level in [1, 0] {
+        plan.update_feature(RINGLOG_VERSION, level).unwrap();
+        assert_eq!(plan.image().allows_new_formats(), level == 1);
     }
 }
 

@@ -17,6 +17,7 @@ mod region;
 mod reports;
 pub(crate) mod single_node;
 mod takeover;
+mod upgrade;
 
 pub use configs::{How, Target};
 pub(crate) use features::Direction;

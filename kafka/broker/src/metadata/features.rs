@@ -19,6 +19,11 @@ pub const RINGLOG_REPLICATION: &str = "ringlog.replication";
 pub(crate) const RINGLOG_REPORTS: &str = "ringlog.replica.reports";
 /// Ours, and never in force: a node whose ApiVersions name it takes links over QUIC.
 pub const RINGLOG_QUIC: &str = "ringlog.quic";
+/// Ours. Level 1 ends the option of a rollback to release 19c43844, and allows the formats which that release misreads.
+pub const RINGLOG_VERSION: &str = "ringlog.version";
+pub(crate) const RINGLOG_VERSIONS: (&str, i16, i16) = (RINGLOG_VERSION, 0, 1);
+/// A cluster-wide default that the controller sets from an upgrade until [`RINGLOG_VERSION`] is finalized.
+pub const UPGRADE_PENDING: &str = "ringlog.upgrade.pending";
 
 /// The first `metadata.version` in which controllers register (3.7-IV0).
 pub const CONTROLLERS_SINCE: i16 = 15;
@@ -35,7 +40,7 @@ pub const CORDONS_SINCE: i16 = 30;
 pub(crate) const RECORD_CHANGES: [i16; 8] =
     [8, 11, 13, 14, CONTROLLERS_SINCE, DIRECTORIES_SINCE, ELR_SINCE, CORDONS_SINCE];
 
-/// Name, lowest and highest level.
+/// Kafka's features: name, lowest and highest level.
 pub const SUPPORTED: [(&str, i16, i16); 7] = [
     (METADATA_VERSION, *METADATA_VERSIONS.start(), *METADATA_VERSIONS.end()),
     (KRAFT_VERSION, 0, 1),
@@ -46,9 +51,14 @@ pub const SUPPORTED: [(&str, i16, i16); 7] = [
     ("streams.version", 0, 0),
 ];
 
+/// All features that can be finalized.
+pub fn finalizable() -> impl Iterator<Item = (&'static str, i16, i16)> {
+    SUPPORTED.into_iter().chain([RINGLOG_VERSIONS])
+}
+
 /// What a node registers with.
 pub fn registered() -> impl Iterator<Item = (&'static str, i16, i16)> {
-    SUPPORTED.into_iter().filter(|(_, _, max)| *max > 0).chain([(RINGLOG_REPLICATION, 0, 1), (RINGLOG_REPORTS, 0, 1)])
+    finalizable().filter(|(_, _, max)| *max > 0).chain([(RINGLOG_REPLICATION, 0, 1), (RINGLOG_REPORTS, 0, 1)])
 }
 
 /// Whether `ranges` have a level. A feature that they do not name is there at level 0.
@@ -61,11 +71,11 @@ pub fn has<'a>(ranges: impl IntoIterator<Item = (&'a str, i16, i16)>, feature: &
 
 /// Whether this version has all of these levels; if not, what the operator can do.
 pub fn check<'a>(levels: impl Iterator<Item = (&'a str, i16)>) -> Result<(), String> {
-    let lacking: Vec<(&str, i16)> = levels.filter(|(name, level)| !has(SUPPORTED, name, *level)).collect();
+    let lacking: Vec<(&str, i16)> = levels.filter(|(name, level)| !has(finalizable(), name, *level)).collect();
     if lacking.is_empty() {
         return Ok(());
     }
-    let highest = |name: &str| SUPPORTED.iter().find(|(known, ..)| *known == name).map_or(0, |(.., max)| *max);
+    let highest = |name: &str| finalizable().find(|(known, ..)| *known == name).map_or(0, |(.., max)| max);
     let levels: Vec<String> = lacking.iter().map(|(name, level)| format!("{name}={level}")).collect();
     let options: Vec<String> = lacking.iter().map(|(name, _)| format!("--feature {name}={}", highest(name))).collect();
     Err(format!(

@@ -60,7 +60,7 @@ impl Region {
         let reports: Vec<_> = duties.reports.iter().filter_map(|(ms, it)| Some((*ms, it.round?))).collect();
         let current = cx.image.round();
         // An older release would reject every change to a topic with an unknown setting.
-        let is_upgraded = cx.image.brokers().into_iter().all(|id| cx.image.sends_reports(id));
+        let is_upgraded = cx.controller.as_ref().is_some_and(|it| it.newest().allows_new_formats());
         let next = duties.rounds.next(current, &reports, timer.now_ms).filter(|_| is_upgraded && !role.follows());
         // The first round must begin before the follower's first baseline.
         duties.rounds.due_ms = timer.after(if next.is_some() { ROUND_MS_MIN } else { ROUND_MS_MIN / 10 });

@@ -17,7 +17,7 @@ impl Region {
     pub(super) fn create_shadows(&mut self, cx: &mut Context<'_>, peers_role: RegionRole) {
         let Some(peer) = self.peer.clone() else { return };
         // An older release would neither replicate them nor honor a revocation.
-        let is_upgraded = cx.image.brokers().into_iter().all(|id| cx.image.sends_reports(id));
+        let is_upgraded = cx.controller.as_ref().is_some_and(|it| it.newest().allows_new_formats());
         if !is_upgraded || peer.logs.values().all(|log| log.name != TRANSACTIONS_TOPIC) {
             return;
         }

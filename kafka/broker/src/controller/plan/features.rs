@@ -4,7 +4,7 @@ use super::{Plan, Rejection};
 use crate::config::resource::ResourceType;
 use crate::controller::elect::Election;
 use crate::metadata::features::{
-    self, ELR_SINCE, ELR_VERSION, GROUP_VERSION, GROUPS_SINCE, KRAFT_VERSION, RECORD_CHANGES,
+    self, ELR_SINCE, ELR_VERSION, GROUP_VERSION, GROUPS_SINCE, KRAFT_VERSION, RECORD_CHANGES, RINGLOG_VERSION,
 };
 use crate::metadata::record::{self, METADATA_VERSION, METADATA_VERSIONS};
 use protocol::ErrorCode;
@@ -29,6 +29,7 @@ impl Plan {
     /// What a controller does first: it gives an empty log its levels, and completes the elections of its predecessor.
     pub fn activate(&mut self) {
         self.bootstrap();
+        self.detect_upgrade();
         self.elect_all(Election::AsNeeded, |_| true);
     }
 
@@ -99,7 +100,7 @@ impl Plan {
             (_, 0) => Err(format!("{role} {id} does not support this feature.")),
             (min, max) => Err(format!("{role} {id} only supports versions {min}-{max}")),
         };
-        let own = features::SUPPORTED.into_iter().find(|(known, ..)| *known == name);
+        let own = features::finalizable().find(|(known, ..)| *known == name);
         check("Local controller", self.image.settings().node_id, own.map(|(_, min, max)| (min, max)))?;
 
         for (id, broker) in &self.image.members().brokers {
@@ -123,6 +124,8 @@ impl Plan {
              downgrade."
         } else if level > self.level(name) && direction != Direction::Upgrade {
             "Can't downgrade to a newer version."
+        } else if name == RINGLOG_VERSION && direction == Direction::SafeDowngrade && self.may_have_new_formats() {
+            "Replication between regions may have stored data that the previous release misreads."
         } else if name == KRAFT_VERSION {
             "It rises by itself once all voters are Ringlogs that have reached the leader, and never falls."
         } else if name == ELR_VERSION && self.image.metadata_version() < ELR_SINCE {
@@ -141,6 +144,9 @@ impl Plan {
     /// With eligible leader replicas all brokers have one `min.insync.replicas`, whatever their files say.
     pub(super) fn push_level(&mut self, name: &str, level: i16) {
         self.push(record::feature(name, level));
+        if name == RINGLOG_VERSION {
+            self.follow_ringlog_version();
+        }
         if name != ELR_VERSION || level == 0 {
             return;
         }

@@ -79,6 +79,16 @@ impl MetadataImage {
         self.broker(id).is_none_or(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_REPORTS))
     }
 
+    /// Whether the cluster has been upgraded from release 19c43844, and may still be rolled back.
+    pub(crate) fn is_upgrade_pending(&self) -> bool {
+        self.layers().cluster.contains_key(features::UPGRADE_PENDING)
+    }
+
+    /// Whether the cluster may store what Kafka and release 19c43844 misread.
+    pub(crate) fn allows_new_formats(&self) -> bool {
+        !self.is_upgrade_pending() && self.brokers().into_iter().all(|id| self.sends_reports(id))
+    }
+
     /// Whether a partition has several replicas, and all of them send reports.
     pub(crate) fn has_reports(&self, partition: &PartitionImage) -> bool {
         partition.replicas.len() > 1 && partition.replicas.iter().all(|id| self.sends_reports(*id))

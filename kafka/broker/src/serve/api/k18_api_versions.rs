@@ -123,7 +123,9 @@ fn response<S: Store>(
     let features = features::SUPPORTED.map(feature);
     let has_quic = broker.settings.cluster.as_ref().is_some_and(|cluster| cluster.has_quic_links);
     let quic = has_quic.then_some(Feature { name: features::RINGLOG_QUIC, min: 0, max: 1, finalized: 0 });
-    let listed = features.iter().chain(&quic).filter(|feature| version >= 4 || feature.min > 0);
+    let own =
+        Some(feature(features::RINGLOG_VERSIONS)).filter(|it| it.finalized > 0 || broker.image.is_upgrade_pending());
+    let listed = features.iter().chain(&own).chain(&quic).filter(|feature| version >= 4 || feature.min > 0);
     ApiVersionsResponse {
         error_code: code.code(),
         api_keys: served
@@ -139,6 +141,7 @@ fn response<S: Store>(
         finalized_features_epoch: features_epoch,
         finalized_features: features
             .iter()
+            .chain(&own)
             .filter(|feature| feature.finalized > 0)
             .map(|feature| FinalizedFeatureKey {
                 name: feature.name.into(),

@@ -1,0 +1,193 @@
+"""A rolling upgrade from the binary of release 19c43844, and the rollback, under load. If this breaks, an upgrade loses records or
+cannot be undone."""
+import contextlib
+import re
+import subprocess
+import threading
+
+import needs
+import pytest
+import servers
+from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Load, Node, over_quic
+from confluent_kafka import Consumer, KafkaException, Producer
+from ours import Running, command, ours, wait_for
+
+pytestmark = [pytest.mark.ours, pytest.mark.full]
+SETTINGS = {**LONG_TIMEOUTS, "transaction.state.log.num.partitions": 3, "metadata.log.max.record.bytes.between.snapshots": 4096}
+FINALIZE = ("upgrade", "--feature", "ringlog.version=1")
+UNFINALIZE = ("downgrade", "--feature", "ringlog.version=0")
+
+
+def old():
+    return needs.installed("released/19c43844/ringlog")
+
+
+def new():
+    return command()[0]
+
+
+class VersionedNode(Node):
+    """Begins with the old release."""
+
+    def __init__(self, *args):
+        super().__init__(*args)
+        self.binary = old()
+
+    def format(self, cluster_id=CLUSTER_ID):
+        subprocess.run([self.binary, "format", "--cluster-id", cluster_id, self.file], check=True, capture_output=True)
+
+    def line(self):
+        return [self.binary, *super().line()[1:]]
+
+    def restart(self, binary, end=Node.stop):
+        end(self)
+        self.binary = binary
+        return self.start()
+
+
+class Reader(threading.Thread):
+    """A group member that reads the topic "in", and commits each poll."""
+
+    def __init__(self, cluster, group, **settings):
+        super().__init__(daemon=True)
+        self.consumer = Consumer({**cluster.client, "group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False, **settings})
+        self.read, self.failure, self.ends = [], None, threading.Event()
+
+    def run(self):
+        try:
+            with contextlib.closing(self.consumer):
+                self.consumer.subscribe(["in"])
+                while not self.ends.is_set():
+                    if messages := self.consumer.consume(1000, 0.5):
+                        assert not any(message.error() for message in messages), [message.error() for message in messages]
+                        self.consumer.commit(asynchronous=True)
+                        self.read += [(message.partition(), message.value()) for message in messages]
+        except (AssertionError, KafkaException) as failure:
+            self.failure = failure
+
+    def reaches(self, count):
+        wait_for(lambda: self.failure or len(self.read) >= count)
+        assert self.failure is None
+
+    def __enter__(self):
+        self.start()
+        return self
+
+    def __exit__(self, *_):
+        self.ends.set()
+        self.join(90)
+
+
+class Copier(Running):
+    """An exactly-once job in Java. librdkafka's send_offsets_to_transaction can hang when the group's coordinator stops
+    (https://github.com/confluentinc/librdkafka/issues/5511)."""
+
+    def __init__(self, cluster, classes):
+        super().__init__(servers.java_command("StrictCopier", cluster.client["bootstrap.servers"], classes=[classes]))
+
+    def reaches(self, count):
+        wait_for(lambda: self.process.poll() is not None or any(int(line) >= count for line in self.lines if line.isdigit()))
+        assert self.process.poll() is None, "\n".join(self.errors)
+
+    def close(self):
+        self.stop()
+
+
+def features(cluster, *words, code=0):
+    return ours("kafka-features", "--bootstrap-server", cluster.client["bootstrap.servers"], *words, code=code).out.decode()
+
+
+def committed(cluster, group):
+    rows = ours("kafka-consumer-groups", "--bootstrap-server", cluster[1].address, "--describe", "--group", group).out.decode()
+    return [int(offset) for offset in re.findall(rf"(?m)^{group} +in +\d+ +(\d+)", rows)]
+
+
+def wait_until_safe_to_stop(cluster, node):
+    ours("cluster", "safe-to-stop", node.id, "--wait", 120, "-b", cluster.client["bootstrap.servers"], timeout=180)
+
+
+@pytest.mark.parametrize("links", ["tcp", "quic"])
+def test_upgrade_roll_back_and_finalize_under_load(tmp_path, links):
+    classes = servers.compiled(tmp_path, "StrictCopier")
+    settings = {**SETTINGS, **(over_quic(tmp_path) if links == "quic" else {})}
+    with Cluster([VersionedNode(tmp_path, n) for n in (1, 2, 3)], settings) as cluster:
+        cluster.start()
+        for topic in ("in", "out"):
+            cluster.create(topic, 3, config={"segment.ms": "10000"})
+
+        with contextlib.closing(Copier(cluster, classes)) as copier, Reader(cluster, "reader", **{"group.protocol": "consumer"}) as reader:
+            with Load(cluster, "in", **{"linger.ms": 250}) as load:
+                def all_go_on():
+                    load.goes_on()
+                    for member in (copier, reader):
+                        member.reaches(3 * load.sent)
+
+                def replace(node, binary, end=Node.stop):
+                    wait_until_safe_to_stop(cluster, node)
+                    node.restart(binary, end).ready()
+                    all_go_on()
+
+                all_go_on()
+                for node in cluster.nodes:
+                    assert "Could not upgrade" in features(cluster, *FINALIZE, code=1)
+                    replace(node, new())
+                assert re.search("ringlog.version .* FinalizedVersionLevel: 0", features(cluster, "describe"))
+                cluster.create("new", 1)
+                assert cluster.write("new", [b"written by the new version"]) == []
+
+                # The old release must also recover what a crash of the new one leaves.
+                for node, end in zip(cluster.nodes, (Node.kill, Node.stop, Node.stop), strict=True):
+                    replace(node, old(), end)
+                assert cluster.read("new") == {0: [b"written by the new version"]}
+                ours("configs", "set", "broker", "default", "log.retention.ms=86400000", "-b", cluster[1].address)
+
+                for node in reversed(cluster.nodes):
+                    replace(node, new())
+                wait_for(lambda: "can be upgraded" in features(cluster, *FINALIZE, "--dry-run", code=None))
+                features(cluster, *FINALIZE)
+
+                wait_until_safe_to_stop(cluster, cluster[2])
+                assert cluster[2].restart(old()).process.wait(90) == 1
+                assert "ringlog.version=1, which this version lacks" in cluster[2].said()
+                features(cluster, *UNFINALIZE)
+                cluster[2].start().ready()
+                all_go_on()
+
+            for member in (copier, reader):
+                member.reaches(3 * load.sent)
+            assert sorted(reader.read, key=lambda it: it[0]) == [(index, b"%d" % n) for index in range(3) for n in range(load.sent)]
+            wait_for(lambda: committed(cluster, "copier") == committed(cluster, "reader") == [load.sent] * 3)
+
+        cluster.settled("out")
+        wait_for(lambda: cluster.read("out") == cluster.read("in"))
+        assert not any("linked by TCP" in node.log.read_text() for node in cluster.nodes)
+        print(f"{3 * load.sent} records")
+
+
+def test_regions_store_nothing_new_until_the_upgrade_is_finalized(tmp_path):
+    single = {**over_quic(tmp_path), **SETTINGS, "min.insync.replicas": 1, "offsets.topic.replication.factor": 1,
+              "transaction.state.log.replication.factor": 1, "transaction.state.log.min.isr": 1}
+    with Cluster([VersionedNode(tmp_path, 1)], single) as primary, Cluster([VersionedNode(tmp_path, 1)], single) as follower:
+        follower[1].format("follower")
+        primary.start().create("t", 1, 1)
+        subprocess.run([old(), "region", "add", "--from", primary[1].address, "-b", follower.start()[1].address], check=True)
+
+        def replicate(topic):
+            """A new topic arrives only after the follower's controller has seen the primary's transaction log."""
+            producer = Producer({**primary.client, "transactional.id": "t"})
+            producer.init_transactions(60)
+            primary.create(topic, 1, 1)
+            producer.begin_transaction()
+            producer.produce(topic, b"x")
+            producer.commit_transaction(60)
+            wait_for(lambda: follower.partitions(topic) and follower.read(topic) == {0: [b"x"]})
+
+        for step, (region, binary) in enumerate([(follower, new()), (primary, new()), (follower, old()), (follower, new())]):
+            region[1].restart(binary).ready()
+            replicate(f"t{step}")
+            assert not list(follower[1].data.glob("__ringlog_region_*"))
+
+        for region in (primary, follower):
+            wait_for(lambda region=region: "was upgraded" in features(region, *FINALIZE, code=None))
+        wait_for(lambda: list(follower[1].data.glob("__ringlog_region_transactions-*")))
+        assert "previous release misreads" in features(follower, *UNFINALIZE, code=1)

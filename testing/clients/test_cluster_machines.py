@@ -104,7 +104,7 @@ def test_three_machines_make_one_cluster_of_their_zookeeper_files(machines, tmp_
 
         for value, order in (("first", (2, 1, 3)), ("restarted", (3, 2, 1))):
             for n in order:
-                kafka.run("zkServer.sh", "start", f"zoo{n}.cfg", enter=machines[n].enter)
+                assert "without authentication" in kafka.run("zkServer.sh", "start", f"zoo{n}.cfg", enter=machines[n].enter).stderr
                 kafka.run("kafka-server-start.sh", "-daemon", tmp_path / f"{n}.properties", enter=machines[n].enter)
             wait_for(lambda: "[1, 2, 3]" in kafka.run("zookeeper-shell.sh", connect, "ls", "/brokers/ids", enter=client.enter, code=None).stdout)
             wait_for(lambda: kafka.run("cluster", "status", "-b", "kafka1,kafka2,kafka3", enter=client.enter, code=None).returncode == 0)

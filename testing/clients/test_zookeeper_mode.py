@@ -137,7 +137,15 @@ def test_servers_that_lose_their_disks_create_no_second_cluster(kafka):
         shutil.rmtree(kafka.home / f"zookeeper{n}/ringlog")
         kafka.run("zkServer.sh", "start", f"zoo{n}.cfg")
     assert "If their dataDir was erased" in kafka.refusal(1, connect)
-    assert (kafka.home / "data1/t-0").exists()
+
+    # The broker's copy of the metadata makes it the controller.
+    controller = f"127.0.0.1:{servers.free_port()}"
+    kraft = {"process.roles": "broker,controller", "controller.listener.names": "ENSEMBLE", "controller.quorum.bootstrap.servers": controller,
+             "listeners": f"PLAINTEXT://{kafka.addresses[1]},ENSEMBLE://{controller}"}
+    kafka.run("zookeeper-server-stop.sh")
+    kafka.run("cluster", "recover", kafka.write("kraft.properties", {"broker.id": 1, "log.dirs": "data1", **kraft}), "--yes")
+    kafka.broker(1, connect, kraft)
+    assert consume(kafka.addresses[1], 1) == [b"kept"]
 
 
 def test_brokers_that_do_not_join_say_so(kafka):
@@ -145,7 +153,7 @@ def test_brokers_that_do_not_join_say_so(kafka):
     assert f"{STANDALONE}, because nothing responds" in kafka.broker(0, connect).stderr
     kafka.run("kafka-server-stop.sh")
     kafka.run("zookeeper-server-start.sh", "-daemon", "zookeeper.properties")
-    assert f"{STANDALONE}, because data0 already has data" in kafka.broker(0, connect).stderr
+    assert f"{STANDALONE}, because data0 already has data" in kafka.broker(0, connect, {"zookeeper.listener": connect}).stderr
     assert "would bypass authorizer" in kafka.refusal(2, connect, {"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer"})
 
     # Without an id or a replication factor for offsets, as old single-broker files are.
@@ -159,6 +167,13 @@ def test_brokers_that_do_not_join_say_so(kafka):
     assert "corrupt" in kafka.broker(1, connect, {"broker.id": -1}, code=1).stderr
     (kafka.home / "data1/ringlog.ensemble").unlink()
     assert "node of a cluster" in kafka.broker(1, connect, {"broker.id": -1}, code=1).stderr
+
+
+def test_servers_without_server_lines_are_not_taken_for_an_ensemble(kafka):
+    connect = ",".join(kafka.zookeeper(f"zoo{n}.cfg", myid=n) for n in (1, 2))
+    for n in (1, 2):
+        kafka.run("zookeeper-server-start.sh", "-daemon", f"zoo{n}.cfg")
+    assert "belong to different clusters" in kafka.refusal(1, connect)
 
 
 def test_a_server_that_is_typed_at_a_terminal_stays_in_the_foreground(kafka):

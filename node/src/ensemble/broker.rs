@@ -6,20 +6,23 @@
 //! | With a [`Membership`] | Rejoins | Waits indefinitely |
 //! | With any other data | Standalone | Standalone |
 
-use super::announcement::{Voters, format_voters};
+use super::announcement::{Announcement, Probe, Voters, format_voters};
 use super::defaults::{self, ShareError};
 use super::discovery::Discovery;
 use super::membership::Membership;
-use super::{GENERATED_IDS, LISTENER, QUIET_WAIT, RETRY_PAUSE};
+use super::{GENERATED_IDS, QUIET_WAIT, RETRY_PAUSE};
 use crate::args::StartArgs;
 use crate::boot::StartError;
 use crate::cluster::join;
 use crate::config::zookeeper::{CONNECT, KRAFT_KEYS, TIMEOUT};
 use crate::config::{self, Config};
 use crate::data_dir;
+use crate::zookeeper::Plan;
 use broker::config::Values;
 use cli::client::{Address, Client, Settings};
 use cli::zookeeper::ConnectString;
+use std::io::ErrorKind;
+use std::net::TcpListener;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -37,14 +40,21 @@ const PROTECTIONS: [&str; 4] =
 
 /// Loads a node's configuration. A ZooKeeper-mode broker first looks for its controllers, which can block.
 pub(crate) fn configure(args: &StartArgs) -> Result<Config, StartError> {
+    let mut config = load(args)?;
+    yield_client_port(&mut config);
+    Ok(config)
+}
+
+fn load(args: &StartArgs) -> Result<Config, StartError> {
     let config = Config::load(args)?;
     let Some(connect) = config.statics.get(CONNECT).filter(|text| !text.is_empty()).cloned() else { return Ok(config) };
     let broker = Broker { args, config: &config, connect: &connect };
     let refused = |why| StartError::Ensemble(format!("{LOG_PREFIX}{connect}: {why}"));
 
-    let is_translated = config.statics.get("controller.listener.names").is_some_and(|name| name == LISTENER);
+    let is_in_force =
+        |it: &Membership| it.settings().iter().all(|(key, value)| config.statics.get(*key) == Some(value));
     let membership = match Membership::read(&config.data_dirs).map_err(refused)? {
-        Some(membership) if is_translated => Some(membership),
+        Some(membership) if is_in_force(&membership) => Some(membership),
         _ if KRAFT_KEYS.iter().any(|key| config.statics.get(*key).is_some_and(|it| !it.is_empty())) => None,
         _ => broker.discover().map_err(refused)?,
     };
@@ -102,6 +112,10 @@ impl Broker<'_> {
             ));
         };
 
+        if target.servers.len() > 1 {
+            check_one_cluster(&target, &discovery)?;
+        }
+
         let node_id = config.node_id.unwrap_or_else(|| self.generated_id());
         let membership = Membership { node_id, voters, shared: Values::new() };
         match self.check(&membership) {
@@ -137,7 +151,8 @@ impl Broker<'_> {
                 (Ok((_, id)), Some(own)) if id != own.cluster_id => {
                     return Err(format!(
                         "the controllers there run cluster {id}, but {} belongs to cluster {}. If their dataDir was \
-                         erased, restore it. Otherwise correct the address, or empty this broker's log directories",
+                         erased, restore it. Without a backup, `ringlog cluster recover` rebuilds the metadata from a broker's \
+                         copy: see docs/zookeeper.md. Emptying this broker's log directories deletes its records",
                         config.data_dirs[0].display(),
                         own.cluster_id
                     ));
@@ -223,6 +238,36 @@ impl Broker<'_> {
     }
 }
 
+/// Servers whose files lack the `server.N` lines are a cluster each, and every broker would join the nearest.
+fn check_one_cluster(target: &ConnectString, discovery: &Discovery) -> Result<(), String> {
+    let cluster_of =
+        |(index, voters): (usize, Voters)| Some((&target.servers[index], active_controller(&voters).ok()?.1));
+    let clusters: Vec<_> = discovery.find_all(GRACE).into_iter().filter_map(cluster_of).collect();
+    match clusters.iter().find(|(_, id)| *id != clusters[0].1) {
+        None => Ok(()),
+        Some((other, _)) => Err(format!(
+            "{} and {other} belong to different clusters. The servers of one ensemble need the same server.N lines \
+             before their first start",
+            clusters[0].0
+        )),
+    }
+}
+
+/// A script from when `zookeeper-server-start` did nothing may give its port to `zookeeper.listener`. That broker must still start.
+fn yield_client_port(config: &mut Config) {
+    let is_taken = |plan: &mut Plan| {
+        let address = Address::new(plan.bind.ip().to_string(), plan.bind.port());
+        TcpListener::bind(plan.bind).is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
+            && matches!(Announcement::request(&address), Probe::Controller(_))
+    };
+    if !config.listeners.is_empty() && config.zookeeper.take_if(is_taken).is_some() {
+        tracing::warn!(
+            "zookeeper.listener has no effect: the controller of zookeeper-server-start has that port, and shows only \
+             the brokers that have joined it"
+        );
+    }
+}
+
 /// A connection to the active controller at its advertised address, and the cluster id.
 fn active_controller(voters: &Voters) -> Result<(Client, String), String> {
     let connect = |address: &Address| {
@@ -233,7 +278,11 @@ fn active_controller(voters: &Voters) -> Result<(Client, String), String> {
 
     // An isolated controller knows no leader, so each is tried.
     let mut why = "none is active. A majority of them must run, and all for the first start".to_owned();
-    for nodes in voters.iter().filter_map(|(_, address)| connect(address).ok()?.nodes().ok()) {
+    for (_, address) in voters {
+        let Ok(nodes) = connect(address).and_then(|mut client| client.nodes()) else {
+            why += &format!("; the quorum port {address} cannot be reached from here");
+            continue;
+        };
         match nodes.all.iter().find(|it| it.id == nodes.controller).map(|active| connect(&active.address)) {
             Some(Ok(client)) => return Ok((client, nodes.cluster_id)),
             Some(Err(error)) => why = format!("{error}. A server.N line in its file sets that address"),

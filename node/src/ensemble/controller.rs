@@ -77,12 +77,6 @@ impl<'a> Controller<'a> {
                 format!("server.{}: cannot listen on {address}: {error}. Is myid that of this host?", own.id)
             })?;
         }
-        if !bind.ip().is_loopback() {
-            tracing::warn!(
-                "any machine that reaches {bind} can change the cluster, without authentication. Use a firewall or, on a \
-                 single host, clientPortAddress=127.0.0.1"
-            );
-        }
         Ok(Controller { cfg, data_dir, bind, announcement })
     }
 

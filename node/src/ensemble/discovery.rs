@@ -42,6 +42,20 @@ impl Discovery {
         }
     }
 
+    /// What each controller names, by the index of its address. Returns once every address has been probed, or at the timeout.
+    pub(super) fn find_all(&self, timeout: Duration) -> Vec<(usize, Voters)> {
+        let (start, mut is_probed, mut found) = (Instant::now(), vec![false; self.is_foreign.len()], Vec::new());
+        while is_probed.contains(&false)
+            && let Some(left) = timeout.checked_sub(start.elapsed())
+            && let Ok((index, probe)) = self.probes.recv_timeout(left)
+        {
+            if let (false, Probe::Controller(announcement)) = (std::mem::replace(&mut is_probed[index], true), probe) {
+                found.push((index, announcement.voters));
+            }
+        }
+        found
+    }
+
     /// Whether other programs hold all the addresses, so that waiting is pointless.
     pub(super) fn is_all_foreign(&self) -> bool {
         self.is_foreign.iter().all(|is_foreign| *is_foreign)

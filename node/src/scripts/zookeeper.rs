@@ -9,7 +9,7 @@ use crate::sys;
 use clap::{Args, ValueEnum};
 use cli::failure::{Failure, Outcome};
 use cli::io::{Io, on_process};
-use nix::unistd::{getpgrp, getpid};
+use nix::unistd::{getpgrp, getpid, getppid};
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{IsTerminal, Write};
@@ -56,6 +56,12 @@ pub(super) fn server_start(args: &Ignored) -> Todo {
             io.notice(GO_ON);
             Ok(())
         }
+        Ok(()) if !args.rest.iter().any(is_daemon) => {
+            io.notice(
+                "it runs in the background; a service that needs the foreground uses `zkServer start-foreground FILE`",
+            );
+            Ok(())
+        }
         outcome => outcome,
     }))
 }
@@ -64,7 +70,11 @@ pub(super) fn server_start(args: &Ignored) -> Todo {
 fn is_main_process() -> bool {
     let is_job =
         getpgrp() == getpid() && (std::io::stdin().is_terminal() || std::env::var_os("SUPERVISOR_ENABLED").is_some());
-    is_job || std::process::id() == 1 || std::env::var("SYSTEMD_EXEC_PID").is_ok_and(|pid| pid == getpid().to_string())
+    let is_unit = getppid().as_raw() == 1 && getpgrp() == getpid() && std::env::var_os("INVOCATION_ID").is_some();
+    is_job
+        || is_unit
+        || std::process::id() == 1
+        || std::env::var("SYSTEMD_EXEC_PID").is_ok_and(|pid| pid == getpid().to_string())
 }
 
 /// `zookeeper-server-stop`.
@@ -192,6 +202,13 @@ fn prepare(file: &Path) -> Result<StartArgs, String> {
 
 fn warnings(cfg: &ZooCfg) -> Vec<String> {
     let (dir, mut warnings) = (cfg.data_dir.display(), Vec::new());
+    let host = cfg.servers.iter().find(|it| it.id == cfg.myid).map_or(&cfg.client.host, |own| &own.quorum.host);
+    let is_local = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    if !is_local || cfg.listens_on_all_ips {
+        let text = "any machine that reaches the controller's quorum port can change the cluster, without authentication. \
+                    Use a firewall or, on a single host, clientPortAddress=127.0.0.1";
+        warnings.push(text.to_owned());
+    }
     if cfg.data_dir.starts_with("/tmp") {
         warnings.push(format!("dataDir={dir} holds the cluster's metadata, and /tmp may be erased at a reboot"));
     }

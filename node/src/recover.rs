@@ -4,7 +4,7 @@ use crate::budget::CleanerShare;
 use crate::cluster::files::ClusterFiles;
 use crate::cluster::owners;
 use crate::kafka_folder::{self, Kafka};
-use crate::metadata_log::{self, MetadataLog, MetadataLogError, begin, released, share};
+use crate::metadata_log::{self, MetadataLog, begin, released, share};
 use crate::shards::ShardSettings;
 use crate::store::{self, EngineStore, Folder};
 use broker::controller::plan::{FoundTopic, TakeOver, first_image};
@@ -14,6 +14,7 @@ use broker::{Broker, ShardId};
 use engine::io::Op;
 use engine::log::{self, FoundLog, LogSet, Promised, ShardDir};
 use engine::shard::{Io, side_by_side};
+pub use node_storage::RecoverError;
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
@@ -31,51 +32,6 @@ const OPENING_AT_ONCE: usize = 32;
 
 /// Partitions of one topic that are believed from folder names: numbers beyond are no topic's.
 const PARTITIONS_MAX: usize = 100_000;
-
-/// Why the data could not be opened.
-#[derive(Debug, thiserror::Error)]
-pub enum RecoverError {
-    /// A data folder as a whole.
-    #[error("cannot open the log directory: {0}")]
-    DataDir(#[from] log::DataDirError),
-    /// One log.
-    #[error("cannot open a partition: {0}")]
-    Log(#[from] log::RecoverError),
-    /// The metadata log.
-    #[error("the metadata cannot be used: {0}")]
-    Metadata(#[from] MetadataLogError),
-    /// A file or folder that a start has to write.
-    #[error("{path}: {error}")]
-    Home {
-        /// The folder.
-        path: PathBuf,
-        /// The system's answer.
-        error: std::io::Error,
-    },
-    /// One of the folders that Kafka had.
-    #[error(
-        "Kafka had partitions in a log directory that log.dirs does not have (directory.id {id}), and they would \
-         begin empty: {partitions}. Is its disk mounted, and its path right? If it is permanently lost, create an \
-         empty directory for each of them, such as {example}"
-    )]
-    MissingDir {
-        /// Its `directory.id`.
-        id: Uuid,
-        /// What lies there.
-        partitions: String,
-        /// One of the folders that would say that this is wanted.
-        example: PathBuf,
-    },
-    /// A folder of another broker that would be taken over in part.
-    #[error(
-        "{path} cannot be used, and the topics of another broker are taken over all or nothing: its partitions would \
-         start empty. Make it readable, or take it out of log.dirs to do without it"
-    )]
-    Partial {
-        /// The folder that cannot be used.
-        path: String,
-    },
-}
 
 /// What the data folders hold.
 #[derive(Clone, Debug)]

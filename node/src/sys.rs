@@ -1,18 +1,15 @@
 //! The few system calls that boot needs and std has no name for: affinity, descriptors, backlogs, record locks, signals, what a
 //! file system is. Shards never come here; their calls are the drivers'.
 
-use std::ffi::CString;
-use std::fs::File;
 use std::io;
 use std::mem::MaybeUninit;
 use std::net::TcpListener;
 use std::os::fd::AsRawFd;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
 use std::process::{Child, Command};
 
 pub use engine::io::is_fuse;
+pub use node_storage::sys::{HeldBy, free_bytes, held_by, lock_holder, lock_whole};
 
 /// The cores that this thread may run on, in rising order.
 pub fn allowed_cores() -> io::Result<Vec<usize>> {
@@ -38,19 +35,6 @@ pub fn pin_to(core: usize) -> io::Result<()> {
     };
     // SAFETY: the kernel only reads `set`, which lives across the call.
     check(unsafe { libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &raw const set) })
-}
-
-/// Bytes that an ordinary user may still write where `path` is.
-pub fn free_bytes(path: &Path) -> io::Result<u64> {
-    let path = CString::new(path.as_os_str().as_bytes())?;
-    let mut stat = MaybeUninit::<libc::statvfs>::uninit();
-    // SAFETY: the kernel writes a statvfs, and the path ends with a zero.
-    if unsafe { libc::statvfs(path.as_ptr(), stat.as_mut_ptr()) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: it was written.
-    let stat = unsafe { stat.assume_init() };
-    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 /// Lets this process have as many descriptors as it may, as a JVM does by itself; how many that are.
@@ -92,51 +76,6 @@ pub fn locked_memory() -> Option<u64> {
 pub fn set_backlog(socket: &TcpListener, connections: i32) -> io::Result<()> {
     // SAFETY: a call without pointers on a descriptor that is open; on a listening socket it changes the backlog only.
     check(unsafe { libc::listen(socket.as_raw_fd(), connections) })
-}
-
-/// Who holds a lock that we wanted.
-#[derive(Debug)]
-pub struct HeldBy {
-    /// Its process id, if the kernel knows it.
-    pub pid: Option<i32>,
-}
-
-/// Takes the whole file for this process, as Java's `FileChannel.tryLock` does: a POSIX record lock, which `flock` would
-/// not meet. It lasts until the process ends or closes any descriptor of the file.
-pub fn lock_whole(file: &File) -> io::Result<Result<(), HeldBy>> {
-    let mut lock = whole_file_lock();
-    // SAFETY: the kernel reads `lock`, which lives across the call; the descriptor is open.
-    let result = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_SETLK, &raw mut lock) };
-    let error = match check(result) {
-        Ok(()) => return Ok(Ok(())),
-        Err(error) => error,
-    };
-    if !matches!(error.raw_os_error(), Some(libc::EACCES | libc::EAGAIN)) {
-        return Err(error);
-    }
-    Ok(Err(HeldBy { pid: lock_holder(file) }))
-}
-
-/// The other process that has taken the file with [`lock_whole`], if the kernel knows of one.
-pub fn lock_holder(file: &File) -> Option<i32> {
-    held_by(file)?.pid
-}
-
-/// Whether another process has taken the file. One in another container has no number here.
-pub fn held_by(file: &File) -> Option<HeldBy> {
-    let mut holder = whole_file_lock();
-    // SAFETY: the kernel reads and writes `holder`, which lives across the call; the descriptor is open.
-    let asked = check(unsafe { libc::fcntl(file.as_raw_fd(), libc::F_GETLK, &raw mut holder) });
-    let is_held = asked.is_ok() && i32::from(holder.l_type) != libc::F_UNLCK;
-    is_held.then_some(HeldBy { pid: Some(holder.l_pid).filter(|pid| *pid > 0) })
-}
-
-fn whole_file_lock() -> libc::flock {
-    // SAFETY: all fields of flock are integers, for which zero is valid.
-    let mut lock: libc::flock = unsafe { MaybeUninit::zeroed().assume_init() };
-    lock.l_type = libc::F_WRLCK as libc::c_short;
-    lock.l_whence = libc::SEEK_SET as libc::c_short;
-    lock
 }
 
 /// What the operator wants.

@@ -28,8 +28,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("gateway", &["protocol", "transport-quic"]),
     ("zookeeper", &[]),
     ("console", &["protocol", "security", "client"]),
-    ("dump", &["protocol", "cli", "engine"]),
-    ("migrate", &["protocol", "client", "cli", "broker"]),
+    ("node-storage", &["protocol", "engine", "broker", "raft", "marks"]),
+    ("dump", &["broker", "node-storage", "protocol", "cli", "engine"]),
+    ("migrate", &["engine", "node-storage", "dump", "protocol", "client", "cli", "broker"]),
     (
         "node",
         &[
@@ -48,6 +49,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "console",
             "migrate",
             "dump",
+            "node-storage",
             "marks",
         ],
     ),

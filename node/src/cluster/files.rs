@@ -2,33 +2,22 @@
 
 use super::quorum_log::{Membership, QuorumLog, is_out_of_space};
 use super::{Inbox, checkpoints};
-use crate::data_dir::KAFKA_WAS_HERE;
-use crate::identity;
-use crate::metadata_log::{FILE_BYTES_MAX, FOLDER, MetadataLog, MetadataLogError};
+use crate::metadata_log::{FOLDER, MetadataLog};
 use crate::recover::RecoverError;
 use crate::store::EngineStore;
-use broker::cluster::{ClusterInput, FoundMetadata, Predecessors, incarnation_id};
-use broker::replication::checkpoint::HighWatermarks;
-use broker::{Broker, Input, PartitionKey, ShardId};
+use broker::cluster::{ClusterInput, FoundMetadata, incarnation_id};
+use broker::{Broker, Input, ShardId};
 use engine::log;
 use engine::shard::Io;
-use protocol::Uuid;
+use node_storage::checkpoints::PRIVATE;
+pub use node_storage::checkpoints::high_watermarks;
+use node_storage::member::{INCARNATIONS, note_incarnation};
+pub use node_storage::member::{inherit, predecessors};
 use raft::{DiskOp, OffsetAndEpoch};
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeSet, VecDeque};
-use std::io;
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-
-pub(super) const PRIVATE: &str = ".ringlog";
-/// With the shard's number behind it.
-pub(super) const HIGH_WATERMARKS: &str = "high-watermarks-";
-/// The ids of the last processes, 16 bytes each. A folder without the one that registered last is not as that process left it.
-const INCARNATIONS: &str = "incarnations";
-/// The broker epoch of a Kafka that stopped cleanly on these folders before they were ours.
-const KAFKA_EPOCH: &str = "kafka-epoch";
-/// Starts that may fail in a row before the last registration is forgotten.
-const INCARNATIONS_MAX: usize = 250;
 
 /// Work on the metadata log.
 pub enum Work {
@@ -205,66 +194,5 @@ impl ClusterFiles {
     /// Whether a stop should wait for the high watermarks or the metadata log.
     pub fn is_writing(&self) -> bool {
         self.is_writing.get() || self.is_log_busy.get()
-    }
-}
-
-/// Those of all shards.
-pub async fn high_watermarks(io: &Io, data: &Path) -> Result<HighWatermarks, MetadataLogError> {
-    Ok(checkpoints::merge(checkpoints::read_all(io, data).await?.values()))
-}
-
-/// Who had the folder.
-pub async fn predecessors(io: &Io, data: &Path) -> io::Result<Predecessors> {
-    let bytes = read_sealed(io, &data.join(PRIVATE).join(INCARNATIONS)).await?;
-    let epoch = read_sealed(io, &data.join(PRIVATE).join(KAFKA_EPOCH)).await?;
-    Ok(Predecessors {
-        incarnations: bytes.as_chunks().0.iter().copied().map(Uuid).collect(),
-        kafka_epoch: epoch.try_into().ok().map(i64::from_be_bytes),
-    })
-}
-
-/// Adds this process, durably, and gives those before it.
-async fn note_incarnation(io: &Io, data: &Path, own: Uuid) -> io::Result<Predecessors> {
-    let earlier = predecessors(io, data).await?;
-    let all: Vec<u8> =
-        std::iter::once(&own).chain(&earlier.incarnations).take(INCARNATIONS_MAX).flat_map(|id| id.0).collect();
-    log::replace(io, &data.join(PRIVATE).join(INCARNATIONS), log::seal_copy(&all)).await.map(|()| earlier)
-}
-
-/// Keeps what a Kafka knew of its replicas, before the folders are a member's: how far each was committed, and that it lost nothing.
-pub fn inherit(dirs: &[PathBuf]) -> io::Result<()> {
-    let text = |path: PathBuf| std::fs::read_to_string(path).unwrap_or_default();
-    let keep = |name: &str, bytes: &[u8]| identity::replace(&dirs[0].join(PRIVATE).join(name), &log::seal_copy(bytes));
-    let (mut committed, mut epochs) = (HighWatermarks::default(), BTreeSet::new());
-    for dir in dirs {
-        let offsets = log::offsets_of_text(&text(dir.join("replication-offset-checkpoint")));
-        for (name, index, offset) in offsets.iter().flatten() {
-            if let Some(id) = log::topic_id_of_text(&text(dir.join(format!("{name}-{index}/partition.metadata")))) {
-                committed.inherit(PartitionKey { topic: Uuid(id), index: *index }, *offset);
-            }
-        }
-        let clean = text(dir.join(KAFKA_WAS_HERE));
-        let epoch = clean
-            .split_once("\"brokerEpoch\":")
-            .and_then(|(_, rest)| rest.split([',', '}']).next()?.trim().parse::<i64>().ok());
-        // One for the metadata alone is never marked.
-        if offsets.is_some_and(|of_replicas| !of_replicas.is_empty()) {
-            epochs.insert(epoch);
-        }
-    }
-    if committed != HighWatermarks::default() {
-        keep(&format!("{HIGH_WATERMARKS}0"), &committed.encode())?;
-    }
-    match Vec::from_iter(epochs)[..] {
-        [Some(epoch)] => keep(KAFKA_EPOCH, &epoch.to_be_bytes()),
-        _ => Ok(()),
-    }
-}
-
-/// Nothing for a file that is missing or damaged.
-pub(super) async fn read_sealed(io: &Io, path: &Path) -> io::Result<Vec<u8>> {
-    match log::read_whole(io, path, FILE_BYTES_MAX).await {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        read => Ok(log::open_copy(&read?).unwrap_or_default().to_vec()),
     }
 }

@@ -3,11 +3,10 @@
 
 use crate::args::StartArgs;
 use crate::config::Config;
-use crate::data_dir::NOT_BY_FIRST;
 use crate::identity::{self, Identity, IdentityError};
-use crate::metadata_log::released;
 use broker::metadata::features::{self, KRAFT_VERSION};
 use broker::settings::ClusterSettings;
+pub use node_storage::member::{MEMBER, Past};
 use protocol::ErrorCode;
 use protocol::client::{Answer, Api, InFlight, Incoming};
 use protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
@@ -16,83 +15,12 @@ use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 use std::time::Duration;
-use std::{fmt, fs, io, thread};
+use std::{fmt, thread};
 
-/// In the first data folder of a node of a cluster: the version of its layout and, for [`Past::Joined`], [`JOINED`].
-pub const MEMBER: &str = ".ringlog/member";
-const VERSION: &str = "version=1";
-const JOINED: &str = "joined=true";
 /// What Kafka's container image formats with where `CLUSTER_ID` is not set.
 const IMAGES_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 const PATIENCE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(200);
-
-/// What a data folder has been so far.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Past {
-    /// Empty, formatted, or Kafka's.
-    Unused,
-    /// It has a private metadata log: its node has had no controller listener.
-    Alone,
-    /// That of a node of a cluster.
-    Member,
-    /// The same, and it came empty to a cluster whose log names the voters.
-    Joined,
-    /// The same, in a layout that this version does not know.
-    Newer,
-}
-
-impl Past {
-    /// That of the data folder with the metadata, wherever it stands in `log.dirs`.
-    pub fn of(dirs: &[PathBuf]) -> Past {
-        dirs.iter().map(|dir| Past::of_folder(dir)).find(|past| *past != Past::Unused).unwrap_or(Past::Unused)
-    }
-
-    fn of_folder(data: &Path) -> Past {
-        match fs::read(data.join(MEMBER)) {
-            Ok(bytes) => Past::of_member_file(&bytes),
-            _ if data.join(MEMBER).exists() => Past::Member,
-            _ if data.join(released::HOME).exists() => Past::Alone,
-            _ => Past::Unused,
-        }
-    }
-
-    /// The file has no checksum. But version 1 has only two texts, of different lengths, so a corrupt one is still recognized.
-    fn of_member_file(bytes: &[u8]) -> Past {
-        let text = String::from_utf8_lossy(bytes);
-        let version = text.lines().next().and_then(|line| line.strip_prefix("version=")?.parse::<u32>().ok());
-        let has_known_length = [Past::Member, Past::Joined].iter().any(|past| past.text().len() == bytes.len());
-        if version > Some(1) || (version != Some(1) && !has_known_length) {
-            Past::Newer
-        } else if text.contains(JOINED) || bytes.len() == Past::Joined.text().len() {
-            Past::Joined
-        } else {
-            Past::Member
-        }
-    }
-
-    pub(crate) fn text(self) -> String {
-        format!("{VERSION}\n{}\n", if self == Past::Joined { JOINED } else { "" })
-    }
-
-    /// Writes down that the folder is a member's, unless it is already. A corrupt file is rewritten.
-    pub fn mark(self, data: &Path) -> io::Result<()> {
-        let path = data.join(MEMBER);
-        if path.exists() {
-            let Ok(stored) = fs::read(&path) else { return Ok(()) };
-            let past = Past::of_member_file(&stored);
-            if past == Past::Newer || stored.trim_ascii_end() == past.text().trim_end().as_bytes() {
-                return Ok(());
-            }
-            tracing::warn!("{} is corrupt, and is rewritten", path.display());
-            return identity::replace(&path, past.text().as_bytes());
-        }
-        path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        fs::File::create(data.join(NOT_BY_FIRST))?;
-        identity::replace(&path, self.text().as_bytes())?;
-        fs::File::open(data)?.sync_all()
-    }
-}
 
 /// Whether the node starts from a private metadata log: it has one, or `--controller` is all that it knows of a quorum.
 pub(crate) fn is_first_node(config: &Config, args: &StartArgs) -> bool {
@@ -248,30 +176,4 @@ fn call<Q: Api>(stream: &mut Stream, request: &Q, version: i16) -> Option<Answer
     let sent = InFlight { key: Q::KEY, version, correlation_id: 0 };
     stream.send(sent.frame("ringlog", |w| request.encode(w, version)).ok()?).ok()?;
     Answer::new(&sent, Incoming::new(1 << 20).read(stream).ok()?).ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_flipped_bit_in_the_member_file_is_repaired_unless_it_spells_a_newer_version() {
-        for past in [Past::Member, Past::Joined] {
-            let text = past.text().into_bytes();
-            for (at, bit) in (0..text.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
-                let mut bytes = text.clone();
-                bytes[at] ^= 1 << bit;
-                let is_newer = at == VERSION.len() - 1 && matches!(bytes[at], b'2'..=b'9');
-                assert_eq!(Past::of_member_file(&bytes), if is_newer { Past::Newer } else { past }, "{bytes:?}");
-            }
-        }
-
-        assert_eq!(Past::of_member_file(b""), Past::Newer, "it may have been either");
-
-        let data = tempfile::tempdir().unwrap();
-        Past::Joined.mark(data.path()).unwrap();
-        fs::write(data.path().join(MEMBER), "wersion=1\njoined=true\n").unwrap();
-        Past::Member.mark(data.path()).unwrap();
-        assert_eq!(fs::read_to_string(data.path().join(MEMBER)).unwrap(), Past::Joined.text());
-    }
 }

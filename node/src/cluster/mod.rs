@@ -3,20 +3,19 @@
 //! [`lost_quorum`] makes a surviving controller the only voter.
 //! The rules are the `broker` and `raft` crates'.
 
-mod checkpoints;
 pub mod dial;
 pub(crate) mod disk_probe;
 pub mod files;
 pub mod format;
 pub mod join;
-pub mod lost_quorum;
 pub(crate) mod owners;
-pub mod quorum_log;
 
 pub use crate::transports::refusals;
 
 use crate::store::Mem;
 use broker::Input;
+use node_storage::checkpoints;
+pub use node_storage::{lost_quorum, quorum_log};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;

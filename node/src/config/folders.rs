@@ -1,6 +1,7 @@
 //! The data folders that `log.dirs` and its relatives name.
 
 use super::{ConfigError, Gathered, Notice, Place};
+pub use node_storage::kafka_folder::read_by_kafka;
 use std::path::{Path, PathBuf};
 
 /// Where a broker keeps its logs when nothing is said.
@@ -55,11 +56,6 @@ fn as_kafka_named_it(from: &Gathered, key: &str, word: &str, notices: &mut Vec<N
     );
     notices.push(from.warning(key, text));
     kafkas
-}
-
-/// The folder that Kafka means by a name in a file of UTF-8.
-pub fn read_by_kafka(word: &str) -> PathBuf {
-    PathBuf::from(word.bytes().map(char::from).collect::<String>())
 }
 
 #[cfg(test)]

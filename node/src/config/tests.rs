@@ -586,7 +586,9 @@ fn every_key_is_read_or_reported() {
         ("controller.quota.window.", "window_ms(\"controller.quota\")"),
     ];
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut pending = Vec::from(["kafka/broker/src", "node/src", "kafka/security/src"].map(|dir| root.join(dir)));
+    let mut pending = Vec::from(
+        ["kafka/broker/src", "node/src", "kafka/node-storage/src", "kafka/security/src"].map(|dir| root.join(dir)),
+    );
     let mut code = String::new();
     while let Some(path) = pending.pop() {
         if path.is_dir() && !path.ends_with("config/broker") && !path.ends_with("testing") {

@@ -78,6 +78,7 @@ pub(crate) fn literals(prefix: &str) -> std::collections::BTreeSet<String> {
         "kafka/broker/src",
         "kafka/raft/src",
         "node/src",
+        "kafka/node-storage/src",
         "transport/src",
         "transport-tcp/src",
         "transport-quic/src",

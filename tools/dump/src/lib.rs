@@ -2,6 +2,7 @@
 //! [`kafka`] is `kafka-dump-log`.
 
 pub mod kafka;
+pub mod verify;
 
 use engine::log::{DumpEnd, DumpError, dump};
 use std::io::{self, Write};

@@ -5,6 +5,7 @@
 //! quorum to other nodes. What only the broker's own code knows comes through [`server`].
 
 mod connect;
+pub mod hand_back;
 mod judge;
 mod local;
 pub mod server;

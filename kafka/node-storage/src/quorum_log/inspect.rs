@@ -24,13 +24,13 @@ const READ_PAUSE_MS: u64 = 200;
 
 /// What the files hold.
 #[derive(Default)]
-pub(crate) struct Inspected {
+pub struct Inspected {
     /// The log directory.
     pub(super) data: PathBuf,
     /// See [`private`](super::private).
     pub(super) is_private: bool,
     /// Incomplete if there is `damage`.
-    pub(crate) found: FoundMetadata,
+    pub found: FoundMetadata,
     pub(super) segments: Vec<Segment>,
     pub(super) snapshots: BTreeSet<SnapshotId>,
     /// The log is known to be durable below this offset.
@@ -55,7 +55,7 @@ pub(super) enum StateFile {
 
 impl Inspected {
     /// Reads the log in the log directory `data`. An I/O error is damage only if it persists, and is confined to one file.
-    pub(crate) async fn read(io: &Io, data: &Path) -> io::Result<Inspected> {
+    pub async fn read(io: &Io, data: &Path) -> io::Result<Inspected> {
         let mut inspected = Inspected { data: data.to_owned(), ..Inspected::default() };
         inspected.read_marks(io).await?;
 
@@ -66,18 +66,18 @@ impl Inspected {
     }
 
     /// Where the replica ends, as the quorum sees it.
-    pub(crate) fn end(&self) -> OffsetAndEpoch {
+    pub fn end(&self) -> OffsetAndEpoch {
         batch_ends(&self.segments).next_back().filter(|_| self.meets_snapshot()).unwrap_or(self.snapshot_id())
     }
 
     /// False if the node stopped between storing its leader's snapshot and emptying its own log, which is void then.
-    pub(crate) fn meets_snapshot(&self) -> bool {
+    pub fn meets_snapshot(&self) -> bool {
         let id = self.snapshot_id();
         self.found.log_start == id.offset || batch_ends(&self.segments).any(|end| end == id)
     }
 
     /// Why the log lacks records that this node has acknowledged, if it does.
-    pub(crate) fn incompleteness(&self) -> Option<String> {
+    pub fn incompleteness(&self) -> Option<String> {
         self.damage.clone().or_else(|| {
             let lost = self.acknowledged.filter(|it| it.is_refetching && self.end() < it.end)?;
             Some(format!(
@@ -88,7 +88,7 @@ impl Inspected {
     }
 
     /// Whether `ringlog cluster recover` has changed the voters here, and was interrupted before its last record.
-    pub(crate) fn is_half_recovered(&self) -> bool {
+    pub fn is_half_recovered(&self) -> bool {
         // A node that has fetched those records knows a later epoch, that of their first leader.
         let epoch = self.end().epoch;
         let batches = || iter_batches(&self.found.log).flatten().filter(|it| it.leader_epoch() == epoch);
@@ -100,7 +100,7 @@ impl Inspected {
     }
 
     /// What `ringlog verify` reports.
-    pub(crate) fn findings(&self) -> Vec<Finding> {
+    pub fn findings(&self) -> Vec<Finding> {
         let finding = |file, what, advice| Finding { file, position: 0, offsets: None, what, advice };
         let dir = self.data.join(FOLDER);
         let of_state = match (self.incompleteness(), self.state_file) {

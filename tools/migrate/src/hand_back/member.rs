@@ -5,16 +5,16 @@
 
 use super::steps::{self, Done, Handed, Job};
 use super::{Trouble, say};
-use crate::cluster::files;
-use crate::cluster::join::MEMBER;
-use crate::cluster::quorum_log::QuorumLog;
-use crate::metadata_log::{self, FOLDER};
 use broker::PartitionKey;
 use broker::metadata::MetadataImage;
 use broker::metadata::replay::Replay;
 use engine::io::Op;
 use engine::log::{self, FoundLog};
 use engine::shard::Io;
+use node_storage::member::MEMBER;
+use node_storage::metadata_log::{self, FOLDER};
+use node_storage::quorum_log::QuorumLog;
+use node_storage::{checkpoints, member};
 use protocol::Uuid;
 use std::path::Path;
 use std::sync::Arc;
@@ -62,7 +62,7 @@ pub(super) async fn go_through(
         )));
     }
     let logs = steps::prepare_all(io, job, found.into_iter().filter(|log| log.uid.is_some()).collect()).await?;
-    let known = files::high_watermarks(io, home).await.map_err(Trouble::unusable)?;
+    let known = checkpoints::high_watermarks(io, home).await.map_err(Trouble::unusable)?;
     let committed = |log: &Handed| {
         let offset = known.get(&PartitionKey { topic: Uuid(log.found.uid?), index: log.found.partition });
         Some(offset.unwrap_or(0).min(log.end?).max(log.start))
@@ -71,7 +71,7 @@ pub(super) async fn go_through(
         steps::write_offsets(io, &folder.path, &logs, &committed).await.map_err(Trouble::unusable)?;
     }
     let ids: Vec<Uuid> = job.folders.iter().map(|folder| folder.id).collect();
-    let predecessors = files::predecessors(io, home).await.map_err(Trouble::unusable)?;
+    let predecessors = member::predecessors(io, home).await.map_err(Trouble::unusable)?;
     let epoch = image.and_then(|image| predecessors.vouches_for(&image, &ids));
     steps::let_go(io, job, &folders, Some(epoch.filter(|_| has_file).unwrap_or(-1))).await?;
     Ok(Some(Done::default()))

@@ -1,8 +1,8 @@
 //! What a Kafka left in the data folders beside its logs: its metadata, which say what each topic is like and which are there at all.
 //! Nothing that it wrote is changed. What becomes of them is the controller's business (`broker::controller::plan`).
 
+use crate::RecoverError;
 use crate::metadata_log::{FILE_BYTES_MAX, FOLDER, MetadataLog, PIECE_BYTES, TOPIC, read_at_rest, segments};
-use crate::recover::RecoverError;
 use broker::controller::plan::listed;
 use broker::metadata::MetadataImage;
 use broker::metadata::replay::Replay;
@@ -13,7 +13,7 @@ use engine::shard::Io;
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// In the first data folder: the files of Kafka's metadata that the operator was told of.
@@ -230,7 +230,8 @@ pub(crate) async fn write_topic_id(io: &Io, dir: &Path, id: Uuid) -> std::io::Re
     log::replace(io, &dir.join("partition.metadata"), format!("version: 0\ntopic_id: {id}\n").into_bytes()).await
 }
 
-pub(crate) fn random_id(io: &Io) -> u128 {
+/// From the driver's source of randomness.
+pub fn random_id(io: &Io) -> u128 {
     let half = || u128::from(io.with_driver(|driver| driver.random()));
     half() << 64 | half()
 }
@@ -272,4 +273,9 @@ async fn put_aside(io: &Io, dirs: &mut [DataDir], kafka: &MetadataImage) -> Resu
         );
     }
     Ok(())
+}
+
+/// The folder that Kafka means by a name in a file of UTF-8.
+pub fn read_by_kafka(word: &str) -> PathBuf {
+    PathBuf::from(word.bytes().map(char::from).collect::<String>())
 }

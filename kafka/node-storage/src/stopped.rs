@@ -1,9 +1,9 @@
 //! What a stopped broker's data folders say together: its metadata, read from the log without changing anything, and what its checkpoints
 //! promise of partitions whose folders are not there. For commands that work on files.
 
-use crate::cluster::quorum_log::Inspected;
 use crate::log_dirs;
 use crate::metadata_log::{self, released};
+use crate::quorum_log::Inspected;
 use broker::metadata::MetadataImage;
 use engine::io::posix::PosixDriver;
 use engine::log::{Advice, Finding, Promised, base64_url};
@@ -42,7 +42,7 @@ pub fn metadata_of_member(data: &Path) -> Option<MetadataImage> {
 }
 
 /// Runs a task to its end, on a blocking driver of its own.
-pub(crate) fn run<T: 'static>(task: impl AsyncFnOnce(&Io) -> std::io::Result<T> + 'static) -> std::io::Result<T> {
+pub fn run<T: 'static>(task: impl AsyncFnOnce(&Io) -> std::io::Result<T> + 'static) -> std::io::Result<T> {
     let io = Io::new(Box::new(PosixDriver::new()?));
     let task_io = io.clone();
     let outcome = io.block_on(async move { task(&task_io).await }, |_| {});
@@ -51,7 +51,7 @@ pub(crate) fn run<T: 'static>(task: impl AsyncFnOnce(&Io) -> std::io::Result<T> 
 }
 
 /// Reads and checks the metadata log of a cluster's node.
-pub(crate) fn inspect_member(data: &Path) -> std::io::Result<Inspected> {
+pub fn inspect_member(data: &Path) -> std::io::Result<Inspected> {
     let data = data.to_owned();
     run(async move |io| Inspected::read(io, &data).await)
 }

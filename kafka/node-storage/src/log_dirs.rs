@@ -11,9 +11,9 @@
 //! WK8gX3hVQzSXx1rNPFnwXg=/data/b
 //! ```
 
-use crate::cluster::join::MEMBER;
 use crate::data_dir::{DataDir, DataDirError};
 use crate::identity::{self, IdentityError};
+use crate::member::MEMBER;
 use broker::log_dirs::LogDir;
 use engine::log::{open_copy, seal_copy};
 use protocol::btree::CollectBTree;

@@ -28,7 +28,7 @@ const RESERVE: &str = "reserve";
 /// Several times what a start has to write.
 const RESERVE_BYTES: usize = 256 << 10;
 /// Kafka leaves it when it stops cleanly, and we remove it at a start: while it is there, Kafka was here last.
-pub(crate) const KAFKA_WAS_HERE: &str = ".kafka_cleanshutdown";
+pub const KAFKA_WAS_HERE: &str = ".kafka_cleanshutdown";
 
 /// Locked for as long as a driver may still write, see [`DataDir::running`].
 const RUNNING: &str = "running";
@@ -206,7 +206,7 @@ impl DataDir {
     }
 
     /// What was just created in another broker's directory, which Kafka does not start with.
-    pub(crate) fn adoption(&self) -> Option<PathBuf> {
+    pub fn adoption(&self) -> Option<PathBuf> {
         self.is_adopted.then(|| self.path.join(PRIVATE))
     }
 

@@ -15,10 +15,10 @@ mod refetch;
 mod reserve;
 mod segment;
 
-pub(crate) use acknowledged::Membership;
-pub(crate) use inspect::Inspected;
+pub use acknowledged::Membership;
+pub use inspect::Inspected;
 pub use merge::Merged;
-pub(crate) use reserve::is_out_of_space;
+pub use reserve::is_out_of_space;
 
 use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER};
 use acknowledged::{ACKNOWLEDGED, Acknowledged};
@@ -41,7 +41,7 @@ use std::path::{Path, PathBuf};
 
 /// In the data folder: an offset below which the log is durable, in the envelope of a copy. It is itself flushed only before it falls.
 /// Release 19c43844 knows only this mark. It stands still during a refetch, so that release refuses the incomplete log.
-pub(crate) const FLUSHED: &str = ".ringlog/metadata-flushed";
+pub const FLUSHED: &str = ".ringlog/metadata-flushed";
 /// Tools know a log by this file.
 const TOPIC_ID: &str = "partition.metadata";
 const STATE: &str = "quorum-state";
@@ -71,7 +71,7 @@ pub struct QuorumLog {
     /// `None` for a [private] log.
     acknowledged_file: Option<FileId>,
     /// Called when a write lacks space or a file descriptor. Returns whether the node serves clients, so that it can wait.
-    pub(super) on_shortage: Option<Box<dyn Fn() -> bool>>,
+    pub on_shortage: Option<Box<dyn Fn() -> bool>>,
     /// The operator has been told of lost files, and no snapshot has been stored since.
     has_lost_files: bool,
     /// See [`QuorumLog::take_loss`].
@@ -97,11 +97,7 @@ impl QuorumLog {
     }
 
     /// Opens the log of a node that starts. A damaged log is set aside, so the quorum must be told of [`QuorumLog::loss`].
-    pub(crate) async fn start(
-        io: &Io,
-        data: &Path,
-        cluster: &ClusterSettings,
-    ) -> io::Result<(QuorumLog, FoundMetadata)> {
+    pub async fn start(io: &Io, data: &Path, cluster: &ClusterSettings) -> io::Result<(QuorumLog, FoundMetadata)> {
         let inspected = Inspected::read(io, data).await?;
         inspected.check_startable(cluster)?;
         let inspected = inspected.without_damage(io).await?;
@@ -173,18 +169,19 @@ impl QuorumLog {
         Ok((log, found))
     }
 
-    pub(super) fn is_private(&self) -> bool {
+    /// Whether this is the log of a node without a controller listener.
+    pub fn is_private(&self) -> bool {
         self.acknowledged_file.is_none()
     }
 
     /// While the log is being fetched again: the end that it had, and the `kraft.version` there.
-    pub(crate) fn loss(&self) -> Option<(OffsetAndEpoch, i16)> {
+    pub fn loss(&self) -> Option<(OffsetAndEpoch, i16)> {
         let Acknowledged { end, membership, is_refetching, .. } = self.acknowledged;
         is_refetching.then_some((end, membership.kraft_version))
     }
 
     /// It is stored with the next flush or change of state.
-    pub(crate) fn note_membership(&mut self, membership: Membership) {
+    pub fn note_membership(&mut self, membership: Membership) {
         if !self.acknowledged.is_refetching {
             self.acknowledged.membership = membership;
         }

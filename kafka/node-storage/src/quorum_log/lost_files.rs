@@ -20,7 +20,7 @@ const EXCUSE_MS: u64 = 30_000;
 const EXCUSE_PAUSE_MS: u64 = 50;
 
 /// The files that the log consists of, each with its least size.
-pub(crate) struct Expected {
+pub struct Expected {
     dir: PathBuf,
     files: Vec<(String, u64)>,
     /// The active segment, if it has a batch. After a truncation the next append restores its size, with zeros before it.
@@ -29,7 +29,7 @@ pub(crate) struct Expected {
 
 impl Expected {
     /// The names of those that are missing or too short. An I/O error is no evidence of that.
-    pub(crate) async fn lost(self, io: &Io) -> Vec<String> {
+    pub async fn lost(self, io: &Io) -> Vec<String> {
         let Ok(entries) = metadata_log::list(io, &self.dir).await else { return Vec::new() };
         let mut zeroed = None;
         if let Some(name) = &self.written
@@ -47,7 +47,7 @@ impl Expected {
 
 impl QuorumLog {
     /// What [`Expected::lost`] looks for. It can do so without holding up the log, but then sees the log's own removals too.
-    pub(crate) fn expected_files(&self) -> Expected {
+    pub fn expected_files(&self) -> Expected {
         let segment =
             |it: &Segment| (metadata_log::segment_name(it.base), if it.is_lost { u64::MAX } else { it.size_bytes });
         let snapshots = self.snapshots.iter().map(|id| (id.file_name(), 1));
@@ -56,7 +56,7 @@ impl QuorumLog {
     }
 
     /// Makes later appends safe if a file is lost. Returns whether one is.
-    pub(crate) async fn leave_lost_files(&mut self) -> io::Result<bool> {
+    pub async fn leave_lost_files(&mut self) -> io::Result<bool> {
         let lost = self.expected_files().lost(&self.io).await;
         if lost.is_empty() || marks::planted!("quorum: overlook deleted files") {
             return Ok(false);
@@ -90,7 +90,7 @@ impl QuorumLog {
     }
 
     /// Whether a lost file was found since the last call, so that a snapshot has to replace the log.
-    pub(crate) fn take_loss(&mut self) -> bool {
+    pub fn take_loss(&mut self) -> bool {
         std::mem::take(&mut self.wants_snapshot)
     }
 

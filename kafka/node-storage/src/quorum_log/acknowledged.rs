@@ -23,9 +23,11 @@ pub(super) struct Acknowledged {
 
 /// What a node must know about the voters even when it has lost the log that lists them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Membership {
-    pub(crate) kraft_version: i16,
-    pub(crate) is_only_voter: bool,
+pub struct Membership {
+    /// The level of `kraft.version`.
+    pub kraft_version: i16,
+    /// No other node votes.
+    pub is_only_voter: bool,
 }
 
 impl Acknowledged {

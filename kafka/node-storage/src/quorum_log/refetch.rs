@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 
 impl Inspected {
     /// Fails if the log is damaged and this node cannot fetch it again.
-    pub(crate) fn check_startable(&self, cluster: &ClusterSettings) -> io::Result<()> {
+    pub fn check_startable(&self, cluster: &ClusterSettings) -> io::Result<()> {
         match (&self.damage, self.obstacle()) {
             (Some(damage), Some(obstacle)) if cluster.controller.is_some() => {
                 Err(io::Error::other(format!("{damage}, and {obstacle}")))

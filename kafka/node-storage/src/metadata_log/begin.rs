@@ -11,8 +11,8 @@ use super::{
     APART, FILE_BYTES_MAX, FOLDER, MARK, MetadataLog, MetadataLogError, PIECE_BYTES, PRIVATE, at, list, released,
     segment_name, segments,
 };
-use crate::cluster::quorum_log::FLUSHED;
 use crate::kafka_folder;
+use crate::quorum_log::FLUSHED;
 use broker::BrokerSettings;
 use broker::config::value::words_of;
 use broker::metadata::replay::Replay;

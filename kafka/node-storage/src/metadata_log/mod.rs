@@ -7,7 +7,7 @@ pub mod released;
 pub mod share;
 pub mod snapshots;
 
-use crate::cluster::quorum_log::private;
+use crate::quorum_log::private;
 use broker::metadata::MetadataImage;
 use broker::metadata::replay::{Replay, ReplayError};
 use broker::metadata::snapshot::SnapshotId;
@@ -25,7 +25,7 @@ pub const FOLDER: &str = "__cluster_metadata-0";
 /// Bytes of a segment that are looked at together. Kafka writes no batch above 8 MiB there.
 pub(crate) const PIECE_BYTES: usize = 16 << 20;
 /// Bytes of a file that is read whole, at most: a hundred thousand partitions take some ten megabytes.
-pub(crate) const FILE_BYTES_MAX: u64 = 1 << 30;
+pub const FILE_BYTES_MAX: u64 = 1 << 30;
 
 /// Inside the first data folder: a data folder of its own, for a log that cannot lie in Kafka's place.
 const APART: &str = ".ringlog/metadata";
@@ -42,7 +42,8 @@ pub struct MetadataLogError {
     reason: String,
 }
 
-pub(crate) fn at<E: Display>(path: &Path) -> impl Fn(E) -> MetadataLogError {
+/// Attaches a path to an error.
+pub fn at<E: Display>(path: &Path) -> impl Fn(E) -> MetadataLogError {
     move |error| MetadataLogError { path: path.to_owned(), reason: error.to_string() }
 }
 
@@ -177,7 +178,7 @@ fn marked_offset(name: &str) -> Option<i64> {
 }
 
 /// What a folder holds; nothing where there is none.
-pub(crate) async fn list(io: &Io, path: &Path) -> Result<Vec<DirEntry>, MetadataLogError> {
+pub async fn list(io: &Io, path: &Path) -> Result<Vec<DirEntry>, MetadataLogError> {
     let done = io.call(Op::List { path: path.to_owned(), entries: Vec::new() }).await;
     match (done.result, done.op) {
         (Ok(_), Op::List { entries, .. }) => Ok(entries),

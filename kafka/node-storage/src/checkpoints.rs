@@ -1,9 +1,8 @@
 //! The high watermark checkpoints of all shards at startup: reading them, and moving entries to the shards that now own them.
 //! A running shard writes its own (`files`).
 
-use super::files::{HIGH_WATERMARKS, PRIVATE, read_sealed};
-use crate::metadata_log::{self, MetadataLogError};
-use crate::recover::RecoverError;
+use crate::RecoverError;
+use crate::metadata_log::{self, FILE_BYTES_MAX, MetadataLogError};
 use broker::replication::checkpoint::HighWatermarks;
 use broker::{PartitionKey, ShardId};
 use engine::io::Op;
@@ -13,7 +12,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub(super) fn path(data: &Path, shard: ShardId) -> PathBuf {
+/// Ringlog's own directory inside a log directory.
+pub const PRIVATE: &str = ".ringlog";
+
+/// With the shard's number behind it.
+pub(super) const HIGH_WATERMARKS: &str = "high-watermarks-";
+
+/// The file of a shard's high watermarks.
+pub fn path(data: &Path, shard: ShardId) -> PathBuf {
     data.join(PRIVATE).join(format!("{HIGH_WATERMARKS}{}", shard.0))
 }
 
@@ -40,11 +46,7 @@ pub(super) fn merge<'a>(files: impl IntoIterator<Item = &'a Vec<u8>>) -> HighWat
 ///
 /// No shard may run until this has succeeded: a former owner's first checkpoint would drop the only copy of the marks that keep an
 /// incomplete log from winning an election.
-pub(super) async fn hand_over(
-    io: &Io,
-    data: &Path,
-    owner: impl Fn(PartitionKey) -> ShardId,
-) -> Result<(), RecoverError> {
+pub async fn hand_over(io: &Io, data: &Path, owner: impl Fn(PartitionKey) -> ShardId) -> Result<(), RecoverError> {
     let mut files = read_all(io, data).await?;
     let mut by_owner = merge(files.values()).group_by(owner);
     by_owner.keys().for_each(|shard| _ = files.entry(*shard).or_default());
@@ -97,6 +99,19 @@ fn failure(path: PathBuf, error: &io::Error) -> RecoverError {
          then start again"
     );
     RecoverError::Home { path, error: io::Error::new(error.kind(), text) }
+}
+
+/// Those of all shards.
+pub async fn high_watermarks(io: &Io, data: &Path) -> Result<HighWatermarks, MetadataLogError> {
+    Ok(merge(read_all(io, data).await?.values()))
+}
+
+/// Nothing for a file that is missing or damaged.
+pub(super) async fn read_sealed(io: &Io, path: &Path) -> io::Result<Vec<u8>> {
+    match log::read_whole(io, path, FILE_BYTES_MAX).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        read => Ok(log::open_copy(&read?).unwrap_or_default().to_vec()),
+    }
 }
 
 #[cfg(test)]

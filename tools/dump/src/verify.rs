@@ -2,18 +2,18 @@
 //! partition of which acknowledged records are missing. What is proven and written is the engine's; here are the lock that keeps a node
 //! from starting meanwhile, the words, and the exit code.
 
-use crate::cluster::join::MEMBER;
-use crate::cluster::quorum_log::FLUSHED;
-use crate::data_dir;
-use crate::dump::Outcome;
-use crate::log_dirs;
-use crate::metadata_log;
-use crate::stopped::{inspect_member, metadata, missing_folders};
-use crate::sys;
+use crate::Outcome;
 use cli::progress::{Progress, Signs};
 use engine::io::posix::PosixDriver;
 use engine::log::{Advice, Finding, TopicSeal, Verified, accept_loss, log_of_folder, verify};
 use engine::shard::Io;
+use node_storage::data_dir;
+use node_storage::log_dirs;
+use node_storage::member::MEMBER;
+use node_storage::metadata_log;
+use node_storage::quorum_log::FLUSHED;
+use node_storage::stopped::{inspect_member, metadata, missing_folders};
+use node_storage::sys;
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};

@@ -1,8 +1,8 @@
 //! Which Kafka a data folder goes back to: the folders, and what the file that Kafka will be started with says of its controllers.
 //! The file is read as Kafka 4.3.1 reads it, not as we do: what is refused here (TLS, say) may be just what somebody goes back for.
 
-use crate::config::read_by_kafka;
 use cli::properties;
+use node_storage::kafka_folder::read_by_kafka;
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

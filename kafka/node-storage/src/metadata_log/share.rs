@@ -11,8 +11,8 @@
 //! | The staging directory becomes `__cluster_metadata-0` | The log is shared |
 
 use super::{APART, FOLDER, MetadataLog, MetadataLogError, PRIVATE, at, list, released};
-use crate::cluster::join::{MEMBER, Past};
-use crate::cluster::quorum_log::{FLUSHED, QuorumLog};
+use crate::member::{MEMBER, Past};
+use crate::quorum_log::{FLUSHED, QuorumLog};
 use broker::BrokerSettings;
 use broker::controller::plan::shared_image;
 use broker::metadata::MetadataImage;
@@ -25,7 +25,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// The shared log, until it is in place.
-pub(crate) const STAGING: &str = ".ringlog/sharing";
+pub const STAGING: &str = ".ringlog/sharing";
 /// The private log afterwards. It is never read again.
 const RETIRED: &str = ".ringlog/before-sharing";
 

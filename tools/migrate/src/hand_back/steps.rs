@@ -13,10 +13,6 @@
 //! So at every moment the command can be given again, or Ringlog be started.
 
 use super::Trouble;
-use crate::cluster::quorum_log::QuorumLog;
-use crate::data_dir::{KAFKA_WAS_HERE, NOT_BY_FIRST};
-use crate::kafka_folder;
-use crate::metadata_log::{self, FOLDER, MetadataLog, released};
 use broker::controller::plan::listed;
 use broker::hand_back::{HandBack, Lies, bootstrap};
 use broker::metadata::MetadataImage;
@@ -28,6 +24,10 @@ use broker::{BrokerSettings, LogId};
 use engine::io::Op;
 use engine::log::{self, DataDir, FoundLog, RecoverHints, RecoveredLog};
 use engine::shard::{Class, Io};
+use node_storage::data_dir::{KAFKA_WAS_HERE, NOT_BY_FIRST};
+use node_storage::kafka_folder;
+use node_storage::metadata_log::{self, FOLDER, MetadataLog, released};
+use node_storage::quorum_log::QuorumLog;
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
 use std::cell::RefCell;

@@ -1,0 +1,19 @@
+//! A node's log directories: locks, identity, the metadata log and checkpoints. The server and the offline tools share it.
+//! Partition logs are the engine's.
+//!
+//! Log filters match by prefix, so the `node` logger covers this crate.
+
+pub mod checkpoints;
+pub mod data_dir;
+mod error;
+pub mod identity;
+pub mod kafka_folder;
+pub mod log_dirs;
+pub mod lost_quorum;
+pub mod member;
+pub mod metadata_log;
+pub mod quorum_log;
+pub mod stopped;
+pub mod sys;
+
+pub use error::RecoverError;

@@ -1,0 +1,173 @@
+//! Whether a log directory belongs to a cluster's node, and which processes have used it.
+
+use crate::checkpoints::{HIGH_WATERMARKS, PRIVATE, read_sealed};
+use crate::data_dir::{KAFKA_WAS_HERE, NOT_BY_FIRST};
+use crate::identity;
+use crate::metadata_log::released;
+use broker::PartitionKey;
+use broker::cluster::Predecessors;
+use broker::replication::checkpoint::HighWatermarks;
+use engine::log;
+use engine::shard::Io;
+use protocol::Uuid;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// In the first data folder of a node of a cluster: the version of its layout and, for [`Past::Joined`], [`JOINED`].
+pub const MEMBER: &str = ".ringlog/member";
+
+const VERSION: &str = "version=1";
+
+const JOINED: &str = "joined=true";
+
+/// The ids of the last processes, 16 bytes each. A folder without the one that registered last is not as that process left it.
+pub const INCARNATIONS: &str = "incarnations";
+
+/// The broker epoch of a Kafka that stopped cleanly on these folders before they were ours.
+const KAFKA_EPOCH: &str = "kafka-epoch";
+
+/// Starts that may fail in a row before the last registration is forgotten.
+const INCARNATIONS_MAX: usize = 250;
+
+/// What a data folder has been so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Past {
+    /// Empty, formatted, or Kafka's.
+    Unused,
+    /// It has a private metadata log: its node has had no controller listener.
+    Alone,
+    /// That of a node of a cluster.
+    Member,
+    /// The same, and it came empty to a cluster whose log names the voters.
+    Joined,
+    /// The same, in a layout that this version does not know.
+    Newer,
+}
+
+impl Past {
+    /// That of the data folder with the metadata, wherever it stands in `log.dirs`.
+    pub fn of(dirs: &[PathBuf]) -> Past {
+        dirs.iter().map(|dir| Past::of_folder(dir)).find(|past| *past != Past::Unused).unwrap_or(Past::Unused)
+    }
+
+    fn of_folder(data: &Path) -> Past {
+        match fs::read(data.join(MEMBER)) {
+            Ok(bytes) => Past::of_member_file(&bytes),
+            _ if data.join(MEMBER).exists() => Past::Member,
+            _ if data.join(released::HOME).exists() => Past::Alone,
+            _ => Past::Unused,
+        }
+    }
+
+    /// The file has no checksum. But version 1 has only two texts, of different lengths, so a corrupt one is still recognized.
+    fn of_member_file(bytes: &[u8]) -> Past {
+        let text = String::from_utf8_lossy(bytes);
+        let version = text.lines().next().and_then(|line| line.strip_prefix("version=")?.parse::<u32>().ok());
+        let has_known_length = [Past::Member, Past::Joined].iter().any(|past| past.text().len() == bytes.len());
+        if version > Some(1) || (version != Some(1) && !has_known_length) {
+            Past::Newer
+        } else if text.contains(JOINED) || bytes.len() == Past::Joined.text().len() {
+            Past::Joined
+        } else {
+            Past::Member
+        }
+    }
+
+    /// The content of the [`MEMBER`] file.
+    pub fn text(self) -> String {
+        format!("{VERSION}\n{}\n", if self == Past::Joined { JOINED } else { "" })
+    }
+
+    /// Writes down that the folder is a member's, unless it is already. A corrupt file is rewritten.
+    pub fn mark(self, data: &Path) -> io::Result<()> {
+        let path = data.join(MEMBER);
+        if path.exists() {
+            let Ok(stored) = fs::read(&path) else { return Ok(()) };
+            let past = Past::of_member_file(&stored);
+            if past == Past::Newer || stored.trim_ascii_end() == past.text().trim_end().as_bytes() {
+                return Ok(());
+            }
+            tracing::warn!("{} is corrupt, and is rewritten", path.display());
+            return identity::replace(&path, past.text().as_bytes());
+        }
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        fs::File::create(data.join(NOT_BY_FIRST))?;
+        identity::replace(&path, self.text().as_bytes())?;
+        fs::File::open(data)?.sync_all()
+    }
+}
+
+/// Keeps what a Kafka knew of its replicas, before the folders are a member's: how far each was committed, and that it lost nothing.
+pub fn inherit(dirs: &[PathBuf]) -> io::Result<()> {
+    let text = |path: PathBuf| std::fs::read_to_string(path).unwrap_or_default();
+    let keep = |name: &str, bytes: &[u8]| identity::replace(&dirs[0].join(PRIVATE).join(name), &log::seal_copy(bytes));
+    let (mut committed, mut epochs) = (HighWatermarks::default(), BTreeSet::new());
+    for dir in dirs {
+        let offsets = log::offsets_of_text(&text(dir.join("replication-offset-checkpoint")));
+        for (name, index, offset) in offsets.iter().flatten() {
+            if let Some(id) = log::topic_id_of_text(&text(dir.join(format!("{name}-{index}/partition.metadata")))) {
+                committed.inherit(PartitionKey { topic: Uuid(id), index: *index }, *offset);
+            }
+        }
+        let clean = text(dir.join(KAFKA_WAS_HERE));
+        let epoch = clean
+            .split_once("\"brokerEpoch\":")
+            .and_then(|(_, rest)| rest.split([',', '}']).next()?.trim().parse::<i64>().ok());
+        // One for the metadata alone is never marked.
+        if offsets.is_some_and(|of_replicas| !of_replicas.is_empty()) {
+            epochs.insert(epoch);
+        }
+    }
+    if committed != HighWatermarks::default() {
+        keep(&format!("{HIGH_WATERMARKS}0"), &committed.encode())?;
+    }
+    match Vec::from_iter(epochs)[..] {
+        [Some(epoch)] => keep(KAFKA_EPOCH, &epoch.to_be_bytes()),
+        _ => Ok(()),
+    }
+}
+
+/// Who had the folder.
+pub async fn predecessors(io: &Io, data: &Path) -> io::Result<Predecessors> {
+    let bytes = read_sealed(io, &data.join(PRIVATE).join(INCARNATIONS)).await?;
+    let epoch = read_sealed(io, &data.join(PRIVATE).join(KAFKA_EPOCH)).await?;
+    Ok(Predecessors {
+        incarnations: bytes.as_chunks().0.iter().copied().map(Uuid).collect(),
+        kafka_epoch: epoch.try_into().ok().map(i64::from_be_bytes),
+    })
+}
+
+/// Adds this process, durably, and gives those before it.
+pub async fn note_incarnation(io: &Io, data: &Path, own: Uuid) -> io::Result<Predecessors> {
+    let earlier = predecessors(io, data).await?;
+    let all: Vec<u8> =
+        std::iter::once(&own).chain(&earlier.incarnations).take(INCARNATIONS_MAX).flat_map(|id| id.0).collect();
+    log::replace(io, &data.join(PRIVATE).join(INCARNATIONS), log::seal_copy(&all)).await.map(|()| earlier)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flipped_bit_in_the_member_file_is_repaired_unless_it_spells_a_newer_version() {
+        for past in [Past::Member, Past::Joined] {
+            let text = past.text().into_bytes();
+            for (at, bit) in (0..text.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+                let mut bytes = text.clone();
+                bytes[at] ^= 1 << bit;
+                let is_newer = at == VERSION.len() - 1 && matches!(bytes[at], b'2'..=b'9');
+                assert_eq!(Past::of_member_file(&bytes), if is_newer { Past::Newer } else { past }, "{bytes:?}");
+            }
+        }
+
+        assert_eq!(Past::of_member_file(b""), Past::Newer, "it may have been either");
+
+        let data = tempfile::tempdir().unwrap();
+        Past::Joined.mark(data.path()).unwrap();
+        fs::write(data.path().join(MEMBER), "wersion=1\njoined=true\n").unwrap();
+        Past::Member.mark(data.path()).unwrap();
+        assert_eq!(fs::read_to_string(data.path().join(MEMBER)).unwrap(), Past::Joined.text());
+    }
+}

@@ -21,9 +21,9 @@ const QUICK: &[&[&str]] = &[
     &["--nodes", "--seed", "1", "--seconds", "2", "--links", "tcp", "--only", "damaged-last-copy"],
     &["--nodes", "--seed", "1", "--seconds", "2", "--links", "tcp", "--only", "damaged-voters"],
     &["--nodes", "--seed", "1", "--seconds", "2", "--links", "tcp", "--only", "unlinked-metadata"],
-    // A full disk, and a hanging one.
+    // A hanging disk, and a full one.
     &["--nodes", "--seed", "4", "--seconds", "3", "--links", "tcp", "--only", "sick-node"],
-    &["--nodes", "--seed", "6", "--seconds", "3", "--links", "tcp", "--only", "sick-node"],
+    &["--nodes", "--seed", "10", "--seconds", "3", "--links", "tcp", "--only", "sick-node"],
     &["--nodes", "--seed", "4", "--seconds", "2", "--links", "tcp", "--only", "slow-flushes"],
     &["--nodes", "--seed", "2", "--seconds", "2", "--links", "tcp", "--only", "slow-dns"],
 ];

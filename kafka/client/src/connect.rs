@@ -118,7 +118,7 @@ fn introduce(mut connection: Connection, end: Instant, within: Duration) -> Resu
             continue;
         }
         if response.error_code != 0 {
-            return Err(Cause::NotKafka(format!("it answers ApiVersions with error {}", response.error_code)));
+            return Err(Cause::NotKafka(format!("it responds to ApiVersions with error {}", response.error_code)));
         }
         let served = Served::new(&response);
         return Ok(connection.serves(served));
@@ -136,7 +136,7 @@ fn stranger(error: Error, within: Duration) -> Cause {
             let text = cause.to_string();
             // The length of a frame that begins with the four letters of an answer of the web.
             let is_web = text.contains(&u32::from_be_bytes(*b"HTTP").to_string());
-            Cause::NotKafka(if is_web { "it answers as a web server or proxy does".to_owned() } else { text })
+            Cause::NotKafka(if is_web { "it responds as a web server or proxy does".to_owned() } else { text })
         }
         Error::Lost { cause: error, .. } => cause(error, within),
         Error::Unreadable { cause, .. } => Cause::NotKafka(cause.to_string()),

@@ -145,7 +145,7 @@ pub(super) fn no_answer(api: ApiKey, address: &Address, error: AnswerError) -> E
     match error {
         AnswerError::Unreadable(cause) => Error::Unreadable { address, api, cause },
         AnswerError::OtherRequest { got, .. } => {
-            let cause = io::Error::new(io::ErrorKind::InvalidData, format!("an answer to request {got}"));
+            let cause = io::Error::new(io::ErrorKind::InvalidData, format!("a response to request {got}"));
             Error::Lost { address, cause }
         }
     }

@@ -112,7 +112,7 @@ impl Error {
 
     /// The response has no entry for `what`, which must not count as success.
     pub(crate) fn omitted(what: String) -> Error {
-        let message = Some("the broker's answer says nothing about it".to_owned());
+        let message = Some("the broker's response omits it".to_owned());
         Error::Refused { what, code: ErrorCode::UnknownServerError, message }
     }
 

@@ -126,7 +126,7 @@ impl Region {
             return cx.note_trouble(Some(format!("DescribeConfigs returns {error} in the other region")));
         } else if own.configs.is_empty() {
             return cx.note_trouble(Some(format!(
-                "what answers at {PEER} knows no regions: it has to be a cluster of Ringlogs"
+                "the cluster at {PEER} does not support regions: it must run Ringlog"
             )));
         }
 

@@ -9,6 +9,6 @@ use protocol::ErrorCode;
 
 /// An answer that passes over what was asked must not count as a yes, nor as "there is none".
 fn unanswered(what: String) -> Error {
-    let message = Some("the broker's answer leaves it out".to_owned());
+    let message = Some("the broker's response omits it".to_owned());
     Error::Refused { what, code: ErrorCode::UnknownServerError, message }
 }

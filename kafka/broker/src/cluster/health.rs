@@ -243,7 +243,7 @@ mod tests {
             watchdog.poll(&mut Timer { now_ms, wake_ms: u64::MAX });
             watchdog.probed(DirId(0), &free(bytes), now_ms);
         }
-        assert_eq!(watchdog.deadline_ms(), Some(1_200));
+        assert_eq!(watchdog.dirs[0].due_ms, 1_200);
     }
 
     #[test]

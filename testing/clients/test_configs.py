@@ -435,7 +435,7 @@ def test_the_scrub_keeps_to_its_rate(standalone):
     standalone.stop()
     standalone.configure({"log.scrub.interval.ms": 100, "log.scrub.bytes.per.second": 100_000})
     begun = time.monotonic()
-    # The first pass begins at a random log. A whole one has the four partitions and the metadata log.
+    # The first pass begins at a random log. A whole one has the four partitions.
     standalone.start().says("scrub finished segments=4")
     assert time.monotonic() - begun > 1.4, "only the first segment is read without a pause"
 

@@ -102,6 +102,10 @@ pub struct EngineStore {
     earlier: BTreeMap<([u8; 16], i32), Option<DirId>>,
     /// Folders that have a partition's name and do not say whose they are, and those among them that cannot be read.
     nameless: BTreeMap<PathBuf, bool>,
+    /// Ignored.
+    #[deprecated(note = "the metadata log is part of `cluster`")]
+    #[allow(deprecated, reason = "a released field")]
+    pub metadata: Option<(LogId, Rc<crate::metadata_log::snapshots::Writer>)>,
     /// What the shard stores beside its logs.
     pub cluster: Option<Rc<ClusterFiles>>,
     /// Bytes of record sets that were appended as they came, ever.
@@ -139,6 +143,8 @@ impl EngineStore {
             promised,
             earlier: BTreeMap::new(),
             nameless,
+            #[expect(deprecated, reason = "a released field")]
+            metadata: None,
             cluster: None,
             produced_bytes: 0,
             rebuilt,

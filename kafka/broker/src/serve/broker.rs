@@ -434,6 +434,8 @@ impl<S: Store> Broker<S> {
                 self.effects.push_back(Effect::Send { to: from, msg: Message::ImageApplied { version } });
             }
             Message::ImageApplied { version } => self.shard_applied(from, version),
+            #[expect(deprecated, reason = "released variants")]
+            Message::AllLeft { .. } | Message::WantProducerIds | Message::ProducerIds { .. } => {}
             Message::Left => self.cluster.leave(),
             Message::Stranded => self.send_clients_away(),
             Message::Damaged(is_damaged) => self.note_shard_damage(from, is_damaged),

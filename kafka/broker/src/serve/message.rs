@@ -120,6 +120,21 @@ pub enum Message<C: Chunk> {
     },
     /// The node has handed over to the cluster what it could, and may stop.
     Left,
+    /// Never sent, and ignored.
+    #[deprecated(note = "deleted topics are forgotten with old snapshots")]
+    AllLeft {
+        /// The image's version.
+        version: i64,
+    },
+    /// Never sent, and ignored.
+    #[deprecated(note = "shards send AllocateProducerIds to the controller")]
+    WantProducerIds,
+    /// Never sent, and ignored.
+    #[deprecated(note = "shards send AllocateProducerIds to the controller")]
+    ProducerIds {
+        /// The first id.
+        first: Option<i64>,
+    },
     /// The sender's partitions probably have other leaders by now: disconnect clients, so that they find out.
     Stranded,
     /// Whether the sender has a replica that awaits repair; sent when that changes.

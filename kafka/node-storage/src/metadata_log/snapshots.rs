@@ -5,7 +5,10 @@ use super::{FILE_BYTES_MAX, MetadataLog, MetadataLogError, list, segments};
 use broker::metadata::snapshot::{self, Reader, SnapshotId};
 use engine::log::{self, Advice, Finding};
 use engine::shard::Io;
+use protocol::batch::BatchView;
+use std::cell::Cell;
 use std::path::PathBuf;
+use std::rc::Rc;
 
 /// The snapshot that a replay begins with.
 #[derive(Debug, Default)]
@@ -70,4 +73,55 @@ pub(crate) async fn ids(io: &Io, ours: &MetadataLog) -> Result<Vec<SnapshotId>, 
         list(io, &ours.dir()).await?.iter().filter_map(|entry| SnapshotId::of_file(&entry.name)).collect();
     ids.sort_unstable();
     Ok(ids)
+}
+
+/// Writes snapshots in the background, one at a time; of several in a row the last one counts.
+#[deprecated(note = "`QuorumLog` writes the snapshots")]
+pub struct Writer {
+    io: Io,
+    ours: MetadataLog,
+    next: Cell<Option<(SnapshotId, Vec<u8>)>>,
+    is_writing: Cell<bool>,
+}
+
+#[expect(deprecated, reason = "a released type")]
+impl Writer {
+    /// The newest, and one for a reader that is not done with it.
+    const KEPT: usize = 2;
+
+    /// One that has nothing to write yet.
+    pub fn new(io: &Io, ours: MetadataLog) -> Rc<Writer> {
+        Rc::new(Writer { io: io.clone(), ours, next: Cell::new(None), is_writing: Cell::new(false) })
+    }
+
+    /// Keeps a snapshot of what is durable below `end_offset`.
+    pub fn put(self: &Rc<Self>, end_offset: i64, bytes: Vec<u8>) {
+        let epoch = BatchView::parse(&bytes).map_or(0, |(header, _)| header.leader_epoch());
+        self.next.set(Some((SnapshotId { end_offset, epoch }, bytes)));
+        if !self.is_writing.replace(true) {
+            self.io.spawn(Rc::clone(self).write_all());
+        }
+    }
+
+    /// Whether one is on its way.
+    pub fn is_writing(&self) -> bool {
+        self.is_writing.get()
+    }
+
+    async fn write_all(self: Rc<Self>) {
+        let (io, dir) = (&self.io, self.ours.dir());
+        while let Some((id, bytes)) = self.next.take() {
+            let path = dir.join(id.file_name());
+            if let Err(error) = log::replace(io, &path, bytes).await {
+                tracing::warn!(file = %path.display(), %error, "snapshot not written: a start reads more of the log instead");
+                continue;
+            }
+            let all = ids(io, &self.ours).await.unwrap_or_default();
+            for old in all.into_iter().rev().filter(|id| id.end_offset > self.ours.from).skip(Self::KEPT) {
+                // One too many does no harm.
+                let _ = log::unlink(io, &dir.join(old.file_name())).await;
+            }
+        }
+        self.is_writing.set(false);
+    }
 }

@@ -131,7 +131,9 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
     make_home(io, data, &data.join(if accepts_peers { ".ringlog" } else { released::HOME })).await?;
     let mut dirs = Vec::new();
     for path in data_dirs {
-        dirs.push(log::scan_data_dir(io, path).await?);
+        let mut dir = log::scan_data_dir(io, path).await?;
+        node_storage::unfinished::remove_all(io, &mut dir).await;
+        dirs.push(dir);
     }
     log::settle_moves(io, &mut dirs).await?;
 

@@ -15,7 +15,7 @@ const PRIVATE: &str = ".ringlog";
 /// Whose folder it is, as Kafka calls it.
 const LOCK: &str = ".lock";
 /// What a log's folder has if we wrote all of it.
-const ORIGIN: &str = "ringlog.origin";
+pub(crate) const ORIGIN: &str = "ringlog.origin";
 /// What it has instead if another broker began it or went on with it.
 const ADOPTED: &str = "ringlog.adopted";
 /// In the folder of an adopted log: all of it was read once.

@@ -15,5 +15,6 @@ pub mod metadata_log;
 pub mod quorum_log;
 pub mod stopped;
 pub mod sys;
+pub mod unfinished;
 
 pub use error::RecoverError;

@@ -138,3 +138,19 @@ fn a_folder_in_the_way_is_put_aside() {
     broker.stop();
     assert_eq!(fs::read(aside.join("00000000000000000000.log")).expect("it is kept"), b"somebody's records");
 }
+
+#[test]
+fn startup_removes_a_half_created_partition_directory_unless_it_has_a_segment() {
+    let data = folder();
+    Broker::start(data.path(), &[]).stop();
+    let segment = "b-0/00000000000000000000.log";
+    for file in ["a-0/ringlog.origin", "a-0/partition.metadata.rtmp", "b-0/ringlog.origin", segment] {
+        let path = data.path().join(file);
+        fs::create_dir_all(path.parent().expect("a directory")).expect("writable");
+        fs::write(path, "").expect("writable");
+    }
+
+    Broker::start(data.path(), &[]).stop();
+    assert!(!data.path().join("a-0").exists());
+    assert!(data.path().join(segment).exists());
+}

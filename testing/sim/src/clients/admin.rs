@@ -93,10 +93,6 @@ pub(crate) async fn audit(me: &mut Actor) -> Checked {
     let deleted = names(me, TopicState::Deleted);
     me.until(5_000, |scene| {
         for (path, _) in scene.nodes.borrow().iter().flat_map(|node| node.machine.fs_list()) {
-            // A crash before `partition.metadata` is written leaves this file, in a directory that startup ignores.
-            if path.ends_with("ringlog.origin") {
-                continue;
-            }
             let mut logs = path.iter().filter_map(|part| log_of_folder(part.to_str()?));
             ensure!(
                 logs.all(|(topic, _)| deleted.iter().all(|it| it != topic)),

@@ -40,6 +40,8 @@ pub(crate) const CREATE_TOPICS: InFlight = InFlight { key: ApiKey::CreateTopics,
 pub(crate) const PRINCIPAL_VERSION: [u8; 2] = [0, 0];
 
 type Context<'a> = super::context::Context<'a, ForwardCall>;
+/// A completed request: who sent it, and its response.
+pub(crate) type Ended<C> = (Asker<C>, Result<Vec<u8>, Rejection>);
 
 /// What a request to the controller is for.
 #[derive(Debug)]
@@ -89,7 +91,7 @@ pub(crate) struct Forwards<C> {
     next_id: u64,
     /// When the first users are sent next; never, once the metadata has had a user.
     first_users_ms: u64,
-    ended: VecDeque<(Asker<C>, Result<Vec<u8>, Rejection>)>,
+    ended: VecDeque<Ended<C>>,
 }
 
 impl<C: Chunk> Forwards<C> {
@@ -98,7 +100,7 @@ impl<C: Chunk> Forwards<C> {
     }
 
     /// The next request that is complete, with the header and body of its response. Poll after every other call.
-    pub(crate) fn poll_ended(&mut self) -> Option<(Asker<C>, Result<Vec<u8>, Rejection>)> {
+    pub(crate) fn poll_ended(&mut self) -> Option<Ended<C>> {
         self.ended.pop_front()
     }
 

@@ -1,8 +1,6 @@
 //! The metadata log and its snapshots: a start takes up the newest one and replays what follows. If this breaks, a start reads
 //! the whole history of the cluster, or a crash between a snapshot and its log makes topics appear or vanish.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
-
 use broker::ConnId;
 use broker::controller::limits::SNAPSHOT_EVERY_BYTES;
 use broker::settings::BrokerSettings;

@@ -125,9 +125,8 @@ impl Region {
             let error = error_name(own.error_code);
             return cx.note_trouble(Some(format!("DescribeConfigs returns {error} in the other region")));
         } else if own.configs.is_empty() {
-            return cx.note_trouble(Some(format!(
-                "the cluster at {PEER} does not support regions: it must run Ringlog"
-            )));
+            return cx
+                .note_trouble(Some(format!("the cluster at {PEER} does not support regions: it must run Ringlog")));
         }
 
         let theirs = |key: &str| {

@@ -117,7 +117,17 @@ fn with_effect(key: &BrokerKey) -> Vec<String> {
         Scope::Cluster => "live",
     };
     let about = key.about.strip_prefix(OWN).unwrap_or(key.about);
-    vec![code(key.name), code(key.default.unwrap_or_default()), change.to_owned(), sentence(about)]
+    vec![code(key.name), effective_default(key), change.to_owned(), sentence(about)]
+}
+
+/// DescribeConfigs reports Kafka's default. A description that ends in "250 unless set." has the one in effect.
+fn effective_default(key: &BrokerKey) -> String {
+    let kafka = code(key.default.unwrap_or_default());
+    let last_clause = key.about.strip_suffix(" unless set.").and_then(|text| text.rsplit(['.', ';']).next());
+    match last_clause.map(str::trim).filter(|clause| clause.starts_with(|first: char| first.is_ascii_digit())) {
+        Some(own) => format!("{own} (Kafka: {kafka})"),
+        None => kafka,
+    }
 }
 
 /// A heading, a sentence and a table, its rows by name.

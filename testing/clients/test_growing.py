@@ -132,18 +132,28 @@ def test_a_first_node_needs_no_format_and_restarts_within_its_session(tmp_path):
         assert "already runs" in ours(*single.arguments(), "--controller", single.controller, quorum, code=1).err
 
 
+def test_kafkas_quickstart_opens_no_controller_port(tmp_path):
+    node = Node(tmp_path, 1)
+    with Cluster([node], quorum="bootstrap.servers"):
+        ours("kafka-storage", "format", "--standalone", "-t", CLUSTER_ID, "-c", node.file)
+        node.start().ready()
+        assert not servers.is_open(node.controller_port)
+
+
 @pytest.mark.full
-@pytest.mark.parametrize("is_formatted", [True, False])
-def test_kafkas_steps(tmp_path, is_formatted):
+@pytest.mark.parametrize("is_founder", [True, False])
+def test_kafkas_steps(tmp_path, is_founder):
     first = Node(tmp_path, 1)
     with Cluster([first], quorum="bootstrap.servers") as cluster:
-        if is_formatted:
+        if is_founder:
+            ours("format", "--standalone", first.file)
+        else:
             ours("kafka-storage", "format", "--standalone", "-t", CLUSTER_ID, "-c", first.file)
         first.start().ready()
-        assert servers.is_open(first.controller_port) == is_formatted
+        assert servers.is_open(first.controller_port) == is_founder
         cluster.create("t", 1, 1)
         assert cluster.write("t", [b"kept"]) == []
-        if not is_formatted:
+        if not is_founder:
             first.stop()
             first.line = lambda: command("--join", first.file)
             first.start().ready()

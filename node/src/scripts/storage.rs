@@ -80,20 +80,7 @@ fn load(path: &Path) -> Result<Config, Failure> {
 
 fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
     let users = args.founding.users()?;
-    let mut config = load(&args.config)?;
-    // As in Kafka, other nodes can join a node that was formatted with --standalone, if its file describes a dynamic quorum.
-    if args.founding.standalone && config.cluster.is_none() && !config.data_dirs.iter().any(|dir| has_more(dir)) {
-        let member =
-            Config::load(&StartArgs { properties: Some(args.config.clone()), is_member: true, ..StartArgs::default() });
-        config = member
-            .ok()
-            .filter(|it| it.cluster.as_ref().is_some_and(|cluster| cluster.voters.is_empty()))
-            .unwrap_or(config);
-        if let Some(own) = config.cluster.as_ref().and_then(|cluster| cluster.controller.as_ref()) {
-            io.notice(format!("the node opens its controller listener, {}, so that others can join", own.bind));
-        }
-    }
-
+    let config = load(&args.config)?;
     let ignored = [("--release-version", args.release_version.is_some()), ("--feature", !args.feature.is_empty())];
     for (option, _) in ignored.into_iter().filter(|(_, is_given)| *is_given) {
         io.notice(format!("{option} has no effect: change feature levels with kafka-features once the broker runs"));

@@ -92,6 +92,23 @@ def test_one_restart_and_one_command_for_each_new_node(tmp_path):
         cluster.settled("t")
 
 
+def test_internal_topics_are_replicated_after_a_rebalance_between_two_nodes(tmp_path):
+    first, second, third = nodes = [FlagNode(tmp_path, node) for node in (1, 2, 3)]
+    with Cluster(nodes) as cluster:
+        first.start_with()
+        cluster.create("t", 1, 1)
+        with consumer(cluster) as member:
+            member.commit(offsets=[TopicPartition("t", 0, 0)], asynchronous=False)
+        first.stop()
+
+        grow(first, second)
+        ours("configs", "set", "broker", "default", "balancer.disk.low.percent=100", "balancer.disk.high.percent=100", "-b", first.address)
+        ours("cluster", "rebalance", "-b", first.address)
+        wait_for(lambda: {it.leader for it in cluster.partitions("__consumer_offsets")} == {1, 2})
+        third.start_with("--node-id", 3, "--join", first.controller)
+        await_three_replicas(cluster, "__consumer_offsets")
+
+
 def test_a_refused_start_leaves_a_single_node(tmp_path):
     node, other = FlagNode(tmp_path, 1), FlagNode(tmp_path, 2)
     with Cluster([node]) as cluster:

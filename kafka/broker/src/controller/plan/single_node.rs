@@ -63,17 +63,19 @@ impl Plan {
             else {
                 continue;
             };
-            let Some(&[first]) = topic.partitions.first().map(|it| &it.replicas[..]) else { continue };
             let factor = usize::from(factor.unsigned_abs());
-            if brokers.len() < factor
-                || !brokers.contains(&first)
-                || topic.partitions.iter().any(|it| it.replicas != [first])
-            {
+            if brokers.len() < factor {
                 continue;
             }
 
-            tracing::info!("{}: raising the replication factor from 1 to {factor}", topic.name);
+            // A rebalance may have spread the single replicas over the brokers, or be moving them now.
             for (index, partition) in topic.partitions.iter().enumerate() {
+                let first = partition.leader;
+                if partition.replicas.len() != partition.removing_replicas.len() + 1 || !brokers.contains(&first) {
+                    continue;
+                }
+
+                tracing::info!("{}-{index}: raising the replication factor from 1 to {factor}", topic.name);
                 let others = brokers.iter().filter(|id| **id != first).cycle().skip(index).take(factor - 1);
                 let mut target: Vec<i32> = [&first].into_iter().chain(others).copied().collect();
                 // Preferred leader elections then spread the coordinators.

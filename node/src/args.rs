@@ -92,7 +92,7 @@ pub enum Command {
     /// Proxy Kafka clients from TCP to brokers over QUIC.
     #[cfg_attr(not(feature = "gateway"), command(hide = true))]
     Gateway(GatewayArgs),
-    /// Start a local cluster, show a cluster's health, or recover a lost controller quorum.
+    /// Show a cluster's health, rebalance it, maintain or decommission nodes, recover its quorum, or start a local one.
     #[command(subcommand)]
     Cluster(ClusterCommand),
     /// Migrate a running Kafka cluster in place, node by node, or roll back.

@@ -93,7 +93,10 @@ impl fmt::Display for Obstacle {
                 write!(f, "{partition} is offline, so it cannot be copied. Start one of its brokers")
             }
             Obstacle::Paused { broker } => {
-                write!(f, "broker {broker} is down or in maintenance. Bring it back, or decommission it")
+                write!(
+                    f,
+                    "broker {broker} is down or in maintenance. Start it, run `ringlog cluster maintenance off {broker}`, or decommission it"
+                )
             }
             Obstacle::StaysFull { broker, percent } => write!(
                 f,

@@ -13,7 +13,7 @@ use std::process::ExitCode;
 /// Everything that talks to a running cluster.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {
-    /// List, describe, create and delete topics, and add partitions.
+    /// List, describe, create and delete topics, add partitions, and change the replication factor.
     Topics(topics::TopicsArgs),
     /// List, describe and delete consumer groups, check consumer lag, and reset offsets.
     Groups(groups::GroupsArgs),

@@ -96,7 +96,7 @@ impl RecommissionArgs {
     pub fn run(&self, io: &mut Io<'_>) -> Outcome {
         let (client, node) = (&mut self.cluster.connect(io)?, self.node);
         if !balancing::status(client)?.decommissioned.contains(&node) {
-            return Err(Failure::not_found(format!("node {node} is not decommissioned")).hint(SEE_MOVES));
+            return Err(Failure::not_found(format!("node {node} is not decommissioned")));
         }
         balancing::recommission(client, node)?;
         Ok(writeln!(io.out, "node {node} is recommissioned; `ringlog cluster rebalance` fills it")?)

@@ -129,6 +129,8 @@ impl TopicsArgs {
             let failure = Failure::usage(format!("{option} is only valid with {}", with.join(", ")));
             return Err(if *option == "--config" {
                 failure.hint("kafka-configs changes the settings of a topic")
+            } else if *option == "--replication-factor" {
+                failure.hint("`ringlog topics set-replication-factor` changes that of an existing topic")
             } else {
                 failure
             });

@@ -143,7 +143,7 @@ fn replay_makes_the_same_image_with_and_without_a_snapshot() {
     assert_eq!(whole, **controller.newest());
     assert_eq!(image_of(empty(), Some((middle.0, &middle.1)), views()), Ok(whole));
     let gap = image_of(empty(), None, views().skip(1)).expect_err("the first batch is missing");
-    assert_eq!(gap, ReplayError::Gap { expected: 0, got: 1 });
+    assert_eq!(gap, ReplayError::Gap { expected: 0, got: 2 });
     for cut in 0..middle.1.len() {
         assert!(snapshot::check(&middle.1[..cut]).is_err(), "cut at {cut}");
         for bit in 0..8 {
@@ -233,7 +233,7 @@ fn producer_ids_survive_a_restart_without_repeating() {
     controller.stage(plan);
     let (_, log) = settle(&mut controller, 1);
     let (batch, _) = BatchView::parse(&log[0]).expect("a batch");
-    let image = empty().with(&[], 1).expect("fits");
+    let image = empty().with(&[], 2).expect("fits");
     let again = image_of(image, None, [batch]).expect("replays");
     assert_eq!(producer_ids::reserve(&mut Plan::new(again)), 1000);
 }

@@ -222,6 +222,7 @@ impl Plan {
             let message = format!("The topic '{}' belongs to the broker itself and cannot be deleted", topic.name);
             return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
         }
+        self.drop_job_of(&topic.name);
         self.push(record::remove_topic(topic.id));
         Ok(())
     }

@@ -280,3 +280,15 @@ fn a_single_replica_stays_writable_when_a_new_one_fails() {
     let by_kafka = PartitionImage { eligible_leader_replicas: Some(vec![2]), ..topic.partitions[0].clone() };
     assert_eq!([&topic.partitions[0], &by_kafka].map(|it| topic.min_isr_to_commit(it)), [1, 2]);
 }
+
+#[test]
+fn a_replication_factor_job_leaves_a_recreated_topic_alone() {
+    let mut rig = Rig::new("aaa", vec![vec![1]]);
+    rig.set(JOB, "replication-factor t 2").unwrap();
+    let topic = Arc::clone(rig.controller.newest().topic("t").unwrap());
+    rig.change(|plan| plan.delete_topic(&topic)).unwrap();
+    rig.create("t", Layout::Manual(vec![vec![1, 2, 3]]));
+
+    rig.run(10);
+    assert_eq!(rig.replicas(), [1, 1, 1]);
+}

@@ -43,6 +43,14 @@ impl Plan {
         }
     }
 
+    /// A job has only the name of its topic, so it would go on with a new topic of that name.
+    pub(super) fn drop_job_of(&mut self, deleted: &str) {
+        if matches!(self.image.job(), Some(Job { task: Task::ReplicationFactor(topic, _), .. }) if topic == deleted) {
+            self.set_balancer_state(JOB, "");
+            self.set_balancer_state(LAST_JOB, "");
+        }
+    }
+
     pub(super) fn end_maintenance(&mut self, broker: i32) {
         let mut ids = self.image.brokers_in_maintenance();
         ids.retain(|id| *id != broker);

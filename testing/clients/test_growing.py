@@ -11,6 +11,7 @@ from ours import command, ours, wait_for
 
 pytestmark = pytest.mark.ours
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+MAP = "--override=listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:"
 INTERNAL = ["__consumer_offsets", "__transaction_state"]
 SETTINGS = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3, **servers.HTTP_PORTS}
 
@@ -123,6 +124,8 @@ def test_a_refused_start_leaves_a_single_node(tmp_path):
             (node, ["--controller", node.address], str(node.port)),
             (node, ["--controller", node.controller, "--node-id", 5], "node.id"),
             (node, ["--controller", node.controller, f"--override=authorizer.class.name={AUTHORIZER}"], "open to anyone"),
+            (node, ["--controller", node.controller, f"{MAP}SSL"], "ssl.keystore.location"),
+            (node, ["--controller", node.controller, f"{MAP}PLAINTEXT", f"--override=authorizer.class.name={AUTHORIZER}"], "User:ANONYMOUS"),
             (other, ["--join", node.controller], "has no node.id"),
         ]:
             ran = ours(*who.arguments(), *options, code=None)

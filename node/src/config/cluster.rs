@@ -124,11 +124,29 @@ fn check_protection(from: &Gathered) -> Result<(), ConfigError> {
 /// A node with a private metadata log can only become the first node of a cluster.
 pub(super) fn check_growth(from: &Gathered, args: &StartArgs) -> Result<(), ConfigError> {
     if args.join_address().is_none() && words(from, ROLES).len() != 1 {
-        return check_protection(from);
+        return check_protection(from).and_then(|()| check_own_access(from));
     }
     let why = "it has the metadata of a single-node cluster, so this node stays broker and controller of that cluster, and others \
                can join it. To join another cluster, use an empty directory";
     Err(from.unfit("log.dirs", why))
+}
+
+/// Sharing the metadata log cannot be undone, so a broker that its own controller would refuse must not get that far.
+fn check_own_access(from: &Gathered) -> Result<(), ConfigError> {
+    let Some(name) = words(from, NAMES).first().map(|name| name.to_ascii_uppercase()) else { return Ok(()) };
+    let value = |key| from.value(key).unwrap_or_default().trim();
+    let is_allowed = value("authorizer.class.name").is_empty()
+        || value("allow.everyone.if.no.acl.found").eq_ignore_ascii_case("true")
+        || value("super.users").split(';').any(|user| user.trim() == "User:ANONYMOUS");
+    if is_allowed || listeners::protocol(from, &name)? != Protocol::Plaintext {
+        return Ok(());
+    }
+
+    let why = format!(
+        "{name} is plaintext, so nodes would reach the controller as User:ANONYMOUS and be refused. Give it SASL or mTLS in \
+         listener.security.protocol.map, and add the nodes' principal to super.users"
+    );
+    Err(from.unfit("authorizer.class.name", why))
 }
 
 fn words<'a>(from: &'a Gathered, key: &str) -> Vec<&'a str> {

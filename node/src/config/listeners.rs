@@ -53,6 +53,14 @@ pub(super) fn is_followed(from: &Gathered, key: &str) -> bool {
     FORMER.iter().any(|(former, newer)| *former == key && !from.is_set(newer))
 }
 
+/// The default protocol map plus the controller listener's configured entry, if it has one. `--listen` must not downgrade it.
+pub(super) fn map_for_controllers(from: &Gathered) -> Result<Option<String>, ConfigError> {
+    let names = words(from.value("controller.listener.names").unwrap_or("CONTROLLER"));
+    let configured = protocol_map(from)?;
+    let defaults = PROTOCOLS.map(|name| format!("{name}:{name}")).join(",");
+    Ok(names.first().and_then(|name| Some(format!("{defaults},{name}:{}", configured.get(name)?))))
+}
+
 /// Removes everything that a listener on the command line replaces.
 pub(super) fn forget(from: &mut Gathered) {
     let names = FORMER.iter().map(|(former, _)| *former);

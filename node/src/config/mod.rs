@@ -427,7 +427,13 @@ impl Gathered {
                 let text = "--listen replaces it; use --override listeners=PLAINTEXT://HOST:PORT instead to keep both";
                 notices.push(self.warning("advertised.listeners", text.to_owned()));
             }
+            let kept = if args.controller.is_some() || args.join.is_some() {
+                listeners::map_for_controllers(self)?
+            } else {
+                None
+            };
             listeners::forget(self);
+            self.settings.extend(kept.map(|map| ("listener.security.protocol.map".to_owned(), (map, Place::Flag))));
             let listener = listeners::from_flag(listen).ok_or_else(|| ConfigError::Listen(listen.clone()))?;
             self.settings.insert("listeners".to_owned(), (listener, Place::Flag));
         }

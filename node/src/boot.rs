@@ -112,7 +112,9 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
         join::Past::Alone
     } else {
         let past = join::wait_for_cluster(&mut config, args.properties.as_deref())?;
-        join::check_levels(&config).map_err(|why| ShardsError::Cluster(format!("nothing was changed; {why}")))?;
+        join::check_levels(&config)
+            .and_then(|()| join::check_same_cluster(&config, args))
+            .map_err(|why| ShardsError::Cluster(format!("nothing was changed; {why}")))?;
         past
     };
     if let Some(renewal) = &renewal {

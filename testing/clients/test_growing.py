@@ -150,6 +150,9 @@ def test_a_first_node_needs_no_format_and_restarts_within_its_session(tmp_path):
         single.stop()
         quorum = f"--override=controller.quorum.bootstrap.servers={first.controller}"
         assert "already runs" in ours(*single.arguments(), "--controller", single.controller, quorum, code=1).err
+        single.start_with("--controller", single.controller)
+        single.stop()
+        assert "belongs to cluster" in ours(*single.arguments(), *single.options, "--join", first.controller, code=1).err
 
 
 def test_kafkas_quickstart_opens_no_controller_port(tmp_path):

@@ -45,6 +45,28 @@ pub(crate) fn check_no_quorum(config: &Config) -> Result<(), String> {
     }
 }
 
+/// A node that lost its disk may have created a cluster of its own. With `--join`, it must not go on serving that one.
+pub(crate) fn check_same_cluster(config: &Config, args: &StartArgs) -> Result<(), String> {
+    let (Some(cluster), Some(_), Ok(Some(own))) = (&config.cluster, args.join_address(), stored(&config.data_dirs))
+    else {
+        return Ok(());
+    };
+    // A member of a larger cluster must start even if one of the addresses has become such a node's.
+    let image = crate::stopped::metadata_of_member(&config.data_dirs[0]);
+    if image.is_none_or(|image| image.brokers() != [own.node_id]) {
+        return Ok(());
+    }
+
+    match ask_controllers(cluster, &config.security.to_controllers) {
+        Some((id, _)) if id != own.cluster_id => Err(format!(
+            "--join names cluster {id}, but {} belongs to cluster {}. To join, use an empty log directory",
+            config.data_dirs[0].display(),
+            own.cluster_id
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// Returns once the data folders have a cluster's id, or `config` has one for them. No folder is locked meanwhile.
 pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past, IdentityError> {
     let Some(cluster) = &mut config.cluster else { return Ok(Past::Alone) };

@@ -37,13 +37,18 @@ impl<C: Chunk> Parked<C> {
     }
 }
 
+/// The producer fields of a record set that has not been validated yet.
+#[inline(always)]
+fn sequenced(records: &[u8]) -> Option<Sequenced> {
+    records.first_chunk().and_then(|header| Sequenced::of(&BatchHeader::decode(header)))
+}
+
 impl<S: Store> Partitions<S> {
     /// Appends one record set of a Produce request. The result is reported once, now or later.
     #[inline(always)]
     pub(crate) fn produce(&mut self, now: Now, ticket: PartTicket, key: PartitionKey, mut ask: ProduceAsk<S::Chunk>) {
         if (self.settings.accepts_peers() || ask.enlisting.is_some())
-            && let Some(batch) =
-                ask.records.first_chunk().and_then(|header| Sequenced::of(&BatchHeader::decode(header)))
+            && let Some(batch) = sequenced(&ask.records)
             && let Some(partition) = self.by_key.get_mut(&key)
         {
             partition.producers.note_arrival(&batch);
@@ -126,11 +131,12 @@ impl<S: Store> Partitions<S> {
             return Outcome::Settled;
         }
         if let Err(failure) = partition.check_appends(ask.acks) {
+            sequenced(&ask.records).iter().for_each(|batch| partition.producers.expect_retry(batch.producer_id));
             self.tell_produced(ticket, Err(failure));
             return Outcome::Settled;
         }
         if partition.is_disk_full {
-            let batch = ask.records.first_chunk().and_then(|header| Sequenced::of(&BatchHeader::decode(header)));
+            let batch = sequenced(&ask.records);
             batch.iter().for_each(|batch| partition.producers.note_refusal(batch, now.wall_ms));
             self.tell_produced(ticket, Err(storage_failure(AppendRefused::Full)));
             return Outcome::Settled;
@@ -154,7 +160,15 @@ impl<S: Store> Partitions<S> {
         let now_ms = now.wall_ms;
         let verdict = accept(&ask.records, ask.zstd_allowed, &partition.rules, &partition.producers, now_ms);
         let (end, produced) = match verdict {
-            Err(failure) => {
+            Err(mut failure) => {
+                // Unlike Kafka. On this error librdkafka bumps its epoch and renumbers all unacknowledged batches, which duplicates
+                // those that the previous leader has replicated.
+                if failure.code == ErrorCode::OutOfOrderSequenceNumber
+                    && partition.is_replicated
+                    && sequenced(&ask.records).is_some_and(|batch| partition.producers.excuse_gap(batch.producer_id))
+                {
+                    failure.code = ErrorCode::NotLeaderOrFollower;
+                }
                 self.tell_produced(ticket, Err(failure));
                 return Outcome::Settled;
             }

@@ -131,13 +131,15 @@ pub struct Producers {
     dropped: BTreeMap<i64, (i64, i16, i32)>,
     /// Unknown producers that have sent something: the epoch, the lowest sequence, and whether that has come more than once.
     doubted: BTreeMap<i64, (i16, i32, bool)>,
+    /// Producers that were told to retry a batch, with how many more of their batches may have been in flight behind it.
+    retrying: BTreeMap<i64, usize>,
     /// What they have begun and ended.
     pub transactions: Transactions,
 }
 
 impl PartialEq for Producers {
     fn eq(&self, other: &Self) -> bool {
-        let Producers { by_id, by_age: _, dropped, doubted, transactions } = self;
+        let Producers { by_id, by_age: _, retrying: _, dropped, doubted, transactions } = self;
         (by_id, dropped, doubted, transactions) == (&other.by_id, &other.dropped, &other.doubted, &other.transactions)
     }
 }
@@ -223,6 +225,23 @@ impl Producers {
         {
             self.dropped.insert(batch.producer_id, (now_ms, batch.epoch, 0));
         }
+    }
+
+    /// A batch of the producer has got a retriable error, so its next ones may arrive before the retry.
+    pub(super) fn expect_retry(&mut self, producer_id: i64) {
+        if self.retrying.len() >= PRODUCERS_PER_PARTITION_MAX {
+            self.retrying.clear();
+        }
+        self.retrying.insert(producer_id, PRODUCER_BATCHES_MAX);
+    }
+
+    /// Whether that explains a gap in its sequence. Each call counts, so a real gap is reported after a few retries.
+    pub(super) fn excuse_gap(&mut self, producer_id: i64) -> bool {
+        let Some(left) = self.retrying.remove(&producer_id) else { return false };
+        if left > 1 {
+            self.retrying.insert(producer_id, left - 1);
+        }
+        true
     }
 
     /// Whether it is known which sequence a producer has to go on with.
@@ -351,6 +370,7 @@ impl Producers {
         });
         self.by_age = None;
         self.doubted.clear();
+        self.retrying.retain(|id, _| self.by_id.contains_key(id));
         self.dropped.retain(|_, (seen_ms, ..)| now_ms.saturating_sub(*seen_ms) < expiration_ms);
     }
 

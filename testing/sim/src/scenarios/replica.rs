@@ -10,6 +10,7 @@ use crate::faults::unlinking::files_of;
 use crate::scene::Scene;
 use broker::metadata::PartitionImage;
 use broker::partition::ReplicaState;
+use protocol::batch::BatchBuilder;
 use protocol::messages::ElectLeadersRequest;
 use protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
@@ -19,6 +20,8 @@ use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
+use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use protocol::{ErrorCode, Records};
 
 /// Records of 900 bytes, which fill several segments.
 const END: i64 = 30;
@@ -49,6 +52,38 @@ fn a_forwarded_change_is_applied_before_the_response_although_the_controller_die
         let code = response.read::<CreateTopicsRequest<'_>>("a test")?.topics[0].error_code;
         ensure!(code == 0 && has_topic(&me), "the broker responds with {code} before it has the topic");
         Ok(())
+    });
+}
+
+#[test]
+fn a_batch_behind_one_that_came_before_the_election_gets_a_retriable_error() {
+    async fn check(me: &mut Actor, node: i32, sequence: i32, expected: ErrorCode) -> Checked {
+        let mut builder = BatchBuilder::new().producer(77, 0, sequence);
+        builder.append(0, None, Some(b"v"), &[]);
+        let batch = builder.build();
+        let partition_data = vec![PartitionProduceData { records: Records::Bytes(&batch), ..Default::default() }];
+        let topic_data = vec![TopicProduceData { name: "t0".into(), partition_data, ..Default::default() }];
+        let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 10_000, topic_data };
+        let response = me.ask(node, 7, &request).await?.ok_or("no response")?;
+        let code = response.read::<ProduceRequest<'_>>("a test")?.responses[0].partition_responses[0].error_code;
+        ensure!(ErrorCode::try_from(code).ok() == Some(expected), "sequence {sequence} got {code}, not {expected:?}");
+        Ok(())
+    }
+
+    play(async |mut me| {
+        fill(&mut me, &[1, 2, 3], &[]).await?;
+        check(&mut me, 1, 0, ErrorCode::None).await?;
+        check(&mut me, 2, 1, ErrorCode::NotLeaderOrFollower).await?;
+        stop(&me, 1).await?;
+        me.sleep(2_000).await;
+
+        for _ in 0..5 {
+            check(&mut me, 2, 2, ErrorCode::NotLeaderOrFollower).await?;
+        }
+        // More batches than can be in flight: the gap is real.
+        check(&mut me, 2, 2, ErrorCode::OutOfOrderSequenceNumber).await?;
+        check(&mut me, 2, 1, ErrorCode::None).await?;
+        check(&mut me, 2, 2, ErrorCode::None).await
     });
 }
 

@@ -8,7 +8,19 @@ use std::path::Path;
 /// The quick tier runs the same seeds every time, so a failure comes from the change. `testing/sim/tests/seeds` has more.
 const QUICK: &[&[&str]] = &[
     &["--seeds", "4", "--seconds", "6"],
-    &["--nodes", "--seeds", "3", "--seconds", "8", "--twice"],
+    &["--nodes", "--seed", "1", "--seeds", "1", "--seconds", "8", "--twice"],
+    &["--nodes", "--seed", "3", "--seeds", "1", "--seconds", "8", "--twice"],
+    &[
+        "--nodes",
+        "--seed",
+        "2",
+        "--seconds",
+        "6",
+        "--links",
+        "tcp",
+        "--only",
+        "groups,operator,power-cut,partitions,balancer",
+    ],
     &["--nodes", "--garbled", "--seeds", "4", "--seconds", "8"],
     &["--nodes", "--regions", "--seeds", "2", "--seconds", "8"],
     &["--nodes", "--seed", "1", "--seconds", "8", "--only", "rules,kill,partitions"],
@@ -44,6 +56,8 @@ const REGRESSIONS: &[&[&str]] = &[
     &["--seed", "1", "--seeds", "1"],
     // A region creates its shadow topics again, and an old checkpoint still has their logs.
     &["--nodes", "--regions", "--seed", "123"],
+    // Groups and large batches through several disasters: minutes on the quick tier's debug build.
+    &["--nodes", "--seed", "2", "--seeds", "1", "--seconds", "8", "--twice"],
     // A leader becomes unreachable twice within a minute.
     &["--nodes", "--seed", "950008"],
     // The metadata log has lost its partition.metadata, and a journal has records of a deleted topic.

@@ -266,7 +266,9 @@ impl Fetchers {
                         max_bytes: match limits {
                             Some(limits) if request.session_epoch == 0 => limits.opening_bytes as i32,
                             Some(limits) => limits.bytes as i32,
-                            None if lane == Lane::Throttled => cluster.replica_fetch_max_bytes,
+                            None if lane == Lane::Throttled => {
+                                cluster.replica_fetch_max_bytes.min(self.throttle.fetch_bytes(timer.now_ms))
+                            }
                             None => cluster.replica_fetch_response_max_bytes,
                         },
                         rack_id: if is_quiet { QUIET_RACK } else { "" }.into(),

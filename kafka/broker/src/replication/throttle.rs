@@ -4,6 +4,9 @@ use crate::config::topic_settings::ThrottledReplicas;
 use crate::metadata::MetadataImage;
 use crate::quota::{Allowance, Kind};
 
+/// A fetch takes this much of the rate in advance. Producers' flushes queue behind its write, so many small ones delay them less.
+const FETCH_INTERVAL_MS: u64 = 10;
+
 /// The bytes of one direction.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Throttle {
@@ -24,6 +27,11 @@ impl Throttle {
     /// When more may go, in monotonic milliseconds.
     pub(crate) fn free_ms(&self) -> u64 {
         self.allowance.as_ref().map_or(0, Allowance::free_ms)
+    }
+
+    /// The size of the next fetch. It grows with the unused rate, so a long round trip does not lower the throughput.
+    pub(crate) fn fetch_bytes(&self, now_ms: u64) -> i32 {
+        self.allowance.as_ref().map_or(i32::MAX, |it| it.available(now_ms + FETCH_INTERVAL_MS) as i32).max(1)
     }
 
     /// So many bytes went.
@@ -49,6 +57,17 @@ mod tests {
     use super::*;
     use crate::config::resource::ResourceType;
     use crate::metadata::record::config;
+
+    #[test]
+    fn a_fetch_is_sized_by_the_unused_rate() {
+        let record = config(ResourceType::Broker, "", Kind::ReplicationIn.key(), Some("1000000"));
+        let mut throttle = Throttle::default();
+        assert_eq!(throttle.fetch_bytes(1000), i32::MAX);
+
+        throttle.configure(&MetadataImage::default().with(&[record], 1).unwrap(), Kind::ReplicationIn, 1000);
+        throttle.charge(250_000, 1000);
+        assert_eq!([1000, 1090, 9000].map(|now_ms| throttle.fetch_bytes(now_ms)), [10_000, 100_000, 250_000]);
+    }
 
     #[test]
     fn shards_share_the_lower_of_both_rates() {

@@ -143,6 +143,12 @@ impl Allowance {
         self.meter.0.load(Ordering::Relaxed).saturating_sub(nanos(now_ms)).max(0).unsigned_abs() / 1_000_000
     }
 
+    /// How much can be charged by `at_ms` without owing anything.
+    pub(crate) fn saved(&self, at_ms: u64) -> f64 {
+        let saved_ns = nanos(at_ms).saturating_sub(self.meter.0.load(Ordering::Relaxed));
+        saved_ns.min(self.burst_ns).max(0) as f64 * self.per_second / 1e9
+    }
+
     /// When nothing is owed any more, in monotonic milliseconds.
     pub(crate) fn free_ms(&self) -> u64 {
         self.owed_ms(0)

@@ -31,7 +31,7 @@ impl Throttle {
 
     /// The size of the next fetch. It grows with the unused rate, so a long round trip does not lower the throughput.
     pub(crate) fn fetch_bytes(&self, now_ms: u64) -> i32 {
-        self.allowance.as_ref().map_or(i32::MAX, |it| it.available(now_ms + FETCH_INTERVAL_MS) as i32).max(1)
+        self.allowance.as_ref().map_or(i32::MAX, |it| it.saved(now_ms + FETCH_INTERVAL_MS) as i32).max(1)
     }
 
     /// So many bytes went.

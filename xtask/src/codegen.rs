@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::codegen_model::File;
-use crate::{codegen_answers, codegen_keys, codegen_parse, codegen_rust, codegen_samples, codegen_shapes};
+use crate::{
+    codegen_answers, codegen_frozen, codegen_keys, codegen_parse, codegen_rust, codegen_samples, codegen_shapes,
+};
 
 /// Where the schema lies, from the workspace's folder.
 pub(crate) const SCHEMA: &str = "kafka/protocol/schema";
@@ -66,13 +68,13 @@ fn stale(root: &Path, files: &[(PathBuf, String)]) -> Result<Vec<PathBuf>, Strin
 
 /// Every generated file: path from the workspace's folder, and text.
 fn generate(root: &Path) -> Result<Vec<(PathBuf, String)>, String> {
-    let (files, keys) = codegen_parse::read_all(&root.join(SCHEMA))?;
-    let shown = codegen_parse::read_shown(&root.join(SCHEMA))?;
-    let records: Vec<&File> = files.iter().filter(|f| f.api.is_none() && f.module != "header").chain(&shown).collect();
+    let (schemas, keys) = codegen_parse::read_all(&root.join(SCHEMA))?;
+    let files: Vec<File> = schemas.iter().flat_map(codegen_frozen::modules).collect();
+    let records: Vec<&File> = files.iter().filter(|f| f.api.is_none() && f.module != "header").collect();
     let mut out = vec![
         (format!("{MESSAGES}/shapes.rs"), codegen_shapes::source(&records)),
         (format!("{MESSAGES}/mod.rs"), messages_mod(&files)),
-        (format!("{MESSAGES}/keys.rs"), codegen_keys::source(&files, &keys)?),
+        (format!("{MESSAGES}/keys.rs"), codegen_keys::source(&schemas, &keys)?),
         (format!("{MESSAGES}/answers.rs"), codegen_answers::source(&files)?),
         (SAMPLES.to_owned(), codegen_samples::source(&files)),
     ];
@@ -93,7 +95,7 @@ fn messages_mod(files: &[File]) -> String {
         let _ = writeln!(out, "pub mod {};", file.module);
     }
     out.push('\n');
-    for file in files.iter().filter(|f| f.module != "header") {
+    for file in files.iter().filter(|f| f.is_reexported()) {
         let names: Vec<&str> = file.messages.iter().map(|m| m.body.name.as_str()).collect();
         let _ = writeln!(out, "pub use {}::{{{}}};", file.module, names.join(", "));
     }

@@ -36,5 +36,6 @@ crate::client::answers! { 'a;
 
 fn type_of(file: &File, message: &Message, lifetime: &str) -> String {
     let name = &message.body.name;
-    if file.struct_borrows(&message.body) { format!("{name}<{lifetime}>") } else { name.clone() }
+    let name = if file.is_reexported() { name.clone() } else { format!("{}::{name}", file.module) };
+    if file.struct_borrows(&message.body) { format!("{name}<{lifetime}>") } else { name }
 }

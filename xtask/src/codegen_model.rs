@@ -81,6 +81,8 @@ pub(crate) struct Field {
     pub(crate) inflexible: bool,
     /// Kafka's name of the struct, where another struct of the file has that name already.
     pub(crate) called: Option<String>,
+    /// The name in the frozen module, if Kafka has renamed the field since.
+    pub(crate) was: Option<String>,
     pub(crate) note: Option<String>,
 }
 
@@ -119,6 +121,8 @@ pub(crate) struct Api {
     pub(crate) unstable: Option<i16>,
     /// Versions that Kafka 4.0 removed (KIP-896): decodable, never advertised as Kafka's own.
     pub(crate) legacy: Option<Range>,
+    /// The last version of the released structs, if later ones add fields. See `codegen_frozen`.
+    pub(crate) frozen: Option<i16>,
 }
 
 /// One schema file.
@@ -136,6 +140,11 @@ pub(crate) struct File {
 }
 
 impl File {
+    /// Whether `messages` re-exports the file's messages. A frozen module keeps the names that it shares with its successor.
+    pub(crate) fn is_reexported(&self) -> bool {
+        self.module != "header" && self.api.as_ref().is_none_or(|api| api.frozen.is_none())
+    }
+
     pub(crate) fn find(&self, name: &str) -> Option<&Struct> {
         self.structs.iter().find(|s| s.name == name)
     }

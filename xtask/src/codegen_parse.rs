@@ -4,14 +4,9 @@ use std::path::Path;
 
 use crate::codegen_model::{Api, Field, File, KeyRow, Kind, Message, Range, Struct, Type};
 
-/// All schema files that have codecs, in order of their names, and the table of keys.
+/// All schema files, in order of their names, and the table of keys.
 pub(crate) fn read_all(folder: &Path) -> Result<(Vec<File>, Vec<KeyRow>), String> {
     Ok((read_files(folder)?, keys(&read(folder, "api_keys.table")?)?))
-}
-
-/// The schema files of messages that are shown and have no codec.
-pub(crate) fn read_shown(folder: &Path) -> Result<Vec<File>, String> {
-    read_files(&folder.join("shown"))
 }
 
 fn read_files(folder: &Path) -> Result<Vec<File>, String> {
@@ -78,10 +73,11 @@ pub(crate) fn file(source: &str, text: &str) -> Result<File, String> {
     if file.messages.is_empty() { Err(format!("{source}: no message")) } else { Ok(file) }
 }
 
-/// `api 0 Produce  versions 3-13  [legacy 0-2]  flexible 9+  [unstable 6]`; the messages have both ranges.
+/// `api 0 Produce  versions 3-13  [legacy 0-2]  flexible 9+  [unstable 6]  [frozen 4]`; the messages have both ranges.
 fn api(file: &mut File, words: &[&str]) -> Result<(Range, Option<i16>), String> {
     let [_, key, name, ..] = words else { return Err("api needs a key and a name".into()) };
     let unstable = attribute(words, "unstable").map(number).transpose()?;
+    let frozen = attribute(words, "frozen").map(number).transpose()?;
     let (mut all, flexible) = versions(words)?;
     let legacy = attribute(words, "legacy").map(|text| range(text, Range { min: 0, max: i16::MAX })).transpose()?;
     if let Some(legacy) = legacy {
@@ -90,7 +86,7 @@ fn api(file: &mut File, words: &[&str]) -> Result<(Range, Option<i16>), String> 
         }
         all.min = legacy.min;
     }
-    file.api = Some(Api { key: number(key)?, name: (*name).to_owned(), unstable, legacy });
+    file.api = Some(Api { key: number(key)?, name: (*name).to_owned(), unstable, legacy, frozen });
     Ok((all, flexible))
 }
 
@@ -162,7 +158,7 @@ fn nested_struct(f: &mut File, field: &Field, body: &[Line<'_>], depth: usize, n
     }
 }
 
-/// `NAME TYPE [VERSIONS] [= DEFAULT] [tag N] [key] [ignorable] [inflexible] [called STRUCT]`
+/// `NAME TYPE [VERSIONS] [= DEFAULT] [tag N] [key] [ignorable] [inflexible] [called STRUCT] [was NAME]`
 fn field(line: &Line<'_>, scope: Range) -> Result<Field, String> {
     let [name, ty, attributes @ ..] = line.words.as_slice() else { return Err("a field has a name and a type".into()) };
     let (ty, null) = ty.split_once('?').map_or((*ty, None), |(ty, versions)| (ty, Some(versions)));
@@ -186,6 +182,7 @@ fn field(line: &Line<'_>, scope: Range) -> Result<Field, String> {
         ignorable: false,
         inflexible: false,
         called: None,
+        was: None,
         note: line.note.map(str::to_owned),
     };
     loop {
@@ -197,6 +194,7 @@ fn field(line: &Line<'_>, scope: Range) -> Result<Field, String> {
             ["ignorable", tail @ ..] => (field.ignorable = true, tail).1,
             ["inflexible", tail @ ..] => (field.inflexible = true, tail).1,
             ["called", name, tail @ ..] => (field.called = Some((*name).to_owned()), tail).1,
+            ["was", name, tail @ ..] => (field.was = Some((*name).to_owned()), tail).1,
             [word, ..] => return Err(format!("`{word}` is no attribute of a field")),
         };
     }

@@ -10,6 +10,7 @@ mod check;
 mod clients;
 mod codegen;
 mod codegen_answers;
+mod codegen_frozen;
 mod codegen_keys;
 mod codegen_model;
 mod codegen_parse;

@@ -1,6 +1,6 @@
 //! `validate-schema`: our tables against the definitions inside Kafka's own jars, field by field, version by version.
 //!
-//! Versions that Kafka 4.0 removed are held against the last jar that has them, all others against 4.3.1's.
+//! Versions that Kafka 4.0 removed are held against the last jar that has them, all others against 4.4.0's.
 //!
 //! Both sides are turned into the same list of lines for each version of each message; the first line that differs is
 //! shown. Finding and opening jars is in `validate_schema_jar`.
@@ -23,8 +23,7 @@ const NEVER_CLIENTS: &[&str] =
 
 /// Compares everything; the error lists what differs.
 pub(crate) fn run(root: &Path, jar: Option<&Path>) -> Result<(), String> {
-    let (mut files, keys) = codegen_parse::read_all(&root.join(SCHEMA))?;
-    files.extend(codegen_parse::read_shown(&root.join(SCHEMA))?);
+    let (files, keys) = codegen_parse::read_all(&root.join(SCHEMA))?;
     let theirs = validate_schema_jar::definitions(root, jar)?;
     let older = validate_schema_jar::legacy_definitions(root)?;
     let mut faults = key_faults(&keys, &theirs);
@@ -76,7 +75,7 @@ fn message_faults(file: &File, m: &Message, theirs: &Definitions) -> Vec<String>
     faults
 }
 
-/// The versions that are Kafka 4.3.1's.
+/// The versions that are Kafka 4.4.0's.
 fn current(file: &File, m: &Message) -> Range {
     Range { min: legacy(file).map_or(m.body.versions.min, |old| old.max + 1), ..m.body.versions }
 }
@@ -85,7 +84,7 @@ fn legacy(file: &File) -> Option<Range> {
     file.api.as_ref().and_then(|api| api.legacy)
 }
 
-/// The versions below those of 4.3.1, of which there must be as many as a broker of the older release served.
+/// The versions below those of 4.4.0, of which there must be as many as a broker of the older release served.
 fn legacy_faults(file: &File, m: &Message, older: &Definitions) -> Vec<String> {
     let name = &m.body.name;
     let Some(json) = older.get(name).filter(|json| file.api.is_some() && json["latestVersionUnstable"] != true) else {

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 /// The release that the tables describe.
-pub(crate) const RELEASE: &str = "4.3.1";
+pub(crate) const RELEASE: &str = "4.4.0";
 /// The last release with the versions that 4.0 removed.
 pub(crate) const LEGACY_RELEASE: &str = "3.9.1";
 /// Definitions are stored under these folders of a jar.

@@ -1,6 +1,6 @@
 //! Kafka's error codes, as numbers on the wire. Errors of the codec itself are in `error`.
 //!
-//! Codes, names and what is worth a retry are Kafka 4.3.1's (`org.apache.kafka.common.protocol.Errors`); the messages are
+//! Codes, names and what is worth a retry are Kafka 4.4.0's (`org.apache.kafka.common.protocol.Errors`); the messages are
 //! ours.
 
 /// One row a code: variant, number, Kafka's constant, whether a client may retry, message.
@@ -60,7 +60,7 @@ macro_rules! error_codes {
     (@fatal) => { false };
 }
 
-/// A number that Kafka 4.3.1 has no error for.
+/// A number that Kafka 4.4.0 has no error for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("error code {got} is unknown")]
 pub struct UnknownErrorCode {
@@ -218,6 +218,9 @@ error_codes! {
     StreamsInvalidTopologyEpoch = 131, "STREAMS_INVALID_TOPOLOGY_EPOCH", fatal, "the streams topology epoch is not acceptable";
     StreamsTopologyFenced = 132, "STREAMS_TOPOLOGY_FENCED", fatal, "the streams topology epoch is outdated";
     ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", retry, "the broker has no room for another share session";
+    GroupDeletionFailed = 134, "GROUP_DELETION_FAILED", fatal, "the group could not be deleted";
+    StreamsTopologyDescriptionUpdateFailed = 135, "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED", fatal, "the topology description could not be stored";
+    ControllerIdNotRegistered = 136, "CONTROLLER_ID_NOT_REGISTERED", fatal, "no controller of that id is registered";
 }
 
 #[cfg(test)]
@@ -227,11 +230,11 @@ mod tests {
     #[test]
     fn codes_are_dense_and_come_back() {
         let codes: Vec<i16> = ErrorCode::ALL.iter().map(|e| e.code()).collect();
-        assert_eq!(codes, (-1..=133).collect::<Vec<i16>>());
+        assert_eq!(codes, (-1..=136).collect::<Vec<i16>>());
         for &error in ErrorCode::ALL {
             assert_eq!(ErrorCode::try_from(error.code()), Ok(error));
         }
-        assert_eq!(ErrorCode::try_from(134), Err(UnknownErrorCode { got: 134 }));
+        assert_eq!(ErrorCode::try_from(137), Err(UnknownErrorCode { got: 137 }));
     }
 
     #[test]

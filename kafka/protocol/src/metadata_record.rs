@@ -178,6 +178,7 @@ metadata_records! {
     RemoveDelegationToken(RemoveDelegationTokenRecord<'a>),
     RegisterController(RegisterControllerRecord<'a>),
     ClearElr(ClearElrRecord<'a>),
+    UnregisterController(UnregisterControllerRecord),
 }
 
 impl Wire for UnknownRecord<'_> {

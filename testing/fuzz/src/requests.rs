@@ -3,14 +3,14 @@
 use protocol::{ApiKey, DecodeError, Reader, messages};
 
 macro_rules! requests {
-    ($($key:ident => $message:ident,)*) => {
+    ($($key:ident => $($message:ident)::+,)*) => {
         /// The keys that [`decode`] knows.
         pub const KEYS: &[ApiKey] = &[$(ApiKey::$key),*];
 
         /// Decodes the body of a request; versions out of range and unknown keys are errors like any other.
         pub fn decode(key: i16, version: i16, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
             match ApiKey::try_from(key)? {
-                $(ApiKey::$key => messages::$message::decode(reader, version).map(drop),)*
+                $(ApiKey::$key => messages::$($message)::+::decode(reader, version).map(drop),)*
                 _ => Ok(()),
             }
         }
@@ -31,7 +31,7 @@ requests! {
     SyncGroup => SyncGroupRequest,
     DescribeGroups => DescribeGroupsRequest,
     ListGroups => ListGroupsRequest,
-    ApiVersions => ApiVersionsRequest,
+    ApiVersions => api_versions_v5::ApiVersionsRequest,
     CreateTopics => CreateTopicsRequest,
     DeleteTopics => DeleteTopicsRequest,
     DeleteRecords => DeleteRecordsRequest,
@@ -41,7 +41,7 @@ requests! {
     AlterConfigs => AlterConfigsRequest,
     DescribeLogDirs => DescribeLogDirsRequest,
     CreatePartitions => CreatePartitionsRequest,
-    DeleteGroups => DeleteGroupsRequest,
+    DeleteGroups => delete_groups_v3::DeleteGroupsRequest,
     IncrementalAlterConfigs => IncrementalAlterConfigsRequest,
     OffsetDelete => OffsetDeleteRequest,
     DescribeCluster => DescribeClusterRequest,
@@ -51,7 +51,7 @@ requests! {
     AddOffsetsToTxn => AddOffsetsToTxnRequest,
     EndTxn => EndTxnRequest,
     WriteTxnMarkers => WriteTxnMarkersRequest,
-    TxnOffsetCommit => TxnOffsetCommitRequest,
+    TxnOffsetCommit => txn_offset_commit_v6::TxnOffsetCommitRequest,
     DescribeAcls => DescribeAclsRequest,
     CreateAcls => CreateAclsRequest,
     DeleteAcls => DeleteAclsRequest,
@@ -90,11 +90,13 @@ requests! {
     WriteShareGroupState => WriteShareGroupStateRequest,
     DeleteShareGroupState => DeleteShareGroupStateRequest,
     ReadShareGroupStateSummary => ReadShareGroupStateSummaryRequest,
-    StreamsGroupHeartbeat => StreamsGroupHeartbeatRequest,
-    StreamsGroupDescribe => StreamsGroupDescribeRequest,
+    StreamsGroupHeartbeat => streams_group_heartbeat_v1::StreamsGroupHeartbeatRequest,
+    StreamsGroupDescribe => streams_group_describe_v1::StreamsGroupDescribeRequest,
     DescribeShareGroupOffsets => DescribeShareGroupOffsetsRequest,
     AlterShareGroupOffsets => AlterShareGroupOffsetsRequest,
     DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest,
+    StreamsGroupTopologyDescriptionUpdate => StreamsGroupTopologyDescriptionUpdateRequest,
+    UnregisterController => UnregisterControllerRequest,
 }
 
 #[cfg(test)]

@@ -128,7 +128,9 @@ impl Coordinator {
         match self.groups.get(&request.group) {
             Some(group) => group.check_commit(request, &self.fx.image),
             None if request.generation < 0 => Ok(()),
-            None if request.version >= GROUP_ID_NOT_FOUND_SINCE => Err(ErrorCode::GroupIdNotFound),
+            None if request.version >= GROUP_ID_NOT_FOUND_SINCE || request.transaction.is_some() => {
+                Err(ErrorCode::GroupIdNotFound)
+            }
             None => Err(ErrorCode::IllegalGeneration),
         }
     }

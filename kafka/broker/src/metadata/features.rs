@@ -8,6 +8,10 @@ pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// Level 1 has the consumer rebalance protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
+/// Level 1 has share groups (KIP-932), level 2 their dead-letter topics (KIP-1191).
+pub const SHARE_VERSION: &str = "share.version";
+/// Level 1 has streams groups (KIP-1071).
+pub const STREAMS_VERSION: &str = "streams.version";
 /// The node adds the levels of Kafka's `bootstrap.checkpoint` to its static settings, under this prefix and the feature's name.
 pub const BOOTSTRAP_PREFIX: &str = "internal.bootstrap.feature.";
 /// Voters in the log (KIP-853).
@@ -47,13 +51,18 @@ pub const SUPPORTED: [(&str, i16, i16); 7] = [
     (TRANSACTION_VERSION, 0, 2),
     (GROUP_VERSION, 0, 1),
     (ELR_VERSION, 0, 1),
-    ("share.version", 0, 0),
-    ("streams.version", 0, 0),
+    (SHARE_VERSION, 0, 2),
+    (STREAMS_VERSION, 0, 1),
 ];
 
 /// All features that can be finalized.
 pub fn finalizable() -> impl Iterator<Item = (&'static str, i16, i16)> {
     SUPPORTED.into_iter().chain([RINGLOG_VERSIONS])
+}
+
+/// The highest supported level of a feature.
+pub(crate) fn highest(feature: &str) -> i16 {
+    finalizable().find(|(name, ..)| *name == feature).map_or(0, |(.., max)| max)
 }
 
 /// What a node registers with.
@@ -75,7 +84,6 @@ pub fn check<'a>(levels: impl Iterator<Item = (&'a str, i16)>) -> Result<(), Str
     if lacking.is_empty() {
         return Ok(());
     }
-    let highest = |name: &str| finalizable().find(|(known, ..)| *known == name).map_or(0, |(.., max)| max);
     let levels: Vec<String> = lacking.iter().map(|(name, level)| format!("{name}={level}")).collect();
     let options: Vec<String> = lacking.iter().map(|(name, _)| format!("--feature {name}={}", highest(name))).collect();
     Err(format!(

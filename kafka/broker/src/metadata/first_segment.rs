@@ -41,7 +41,8 @@ pub fn encode(log: &Replay, target: &MetadataImage) -> Vec<u8> {
     }
     if level == 0 {
         level = *METADATA_VERSIONS.end();
-        out.data(FEATURES.map(|(name, level)| record::feature(name, level)), level);
+        let group_types = record::GROUP_TYPE_FEATURES.into_iter().filter(|_| target.version() == 0);
+        out.data(FEATURES.into_iter().chain(group_types).map(|(name, level)| record::feature(name, level)), level);
     }
     // The note comes last: it alone says which topics' folders may be removed.
     out.data(changes(before, target).into_iter().chain(target.note()), level);

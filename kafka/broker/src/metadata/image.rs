@@ -195,6 +195,16 @@ impl MetadataImage {
         self.features.get(METADATA_VERSION).copied().unwrap_or(0)
     }
 
+    /// The finalized level of `share.version`: 1 enables share groups, 2 their dead-letter topics.
+    pub fn share_version(&self) -> i16 {
+        self.features.get(super::features::SHARE_VERSION).copied().unwrap_or(0)
+    }
+
+    /// The finalized level of `streams.version`: 1 enables streams groups.
+    pub fn streams_version(&self) -> i16 {
+        self.features.get(super::features::STREAMS_VERSION).copied().unwrap_or(0)
+    }
+
     /// The brokers and controllers that have registered.
     pub fn members(&self) -> &Members {
         &self.members

@@ -16,9 +16,12 @@ pub type Record = MetadataRecord<'static>;
 pub const METADATA_VERSION: &str = "metadata.version";
 /// Its levels that are read and written: Kafka 3.3 to 4.3.
 pub const METADATA_VERSIONS: RangeInclusive<i16> = 7..=30;
-/// The levels of a cluster that begins here.
+/// The levels of a converted log directory, all of which release 19c43844 supports.
 pub const FEATURES: [(&str, i16); 3] =
     [(METADATA_VERSION, *METADATA_VERSIONS.end()), ("group.version", 1), (super::features::TRANSACTION_VERSION, 2)];
+/// The levels that a new cluster has in addition.
+pub const GROUP_TYPE_FEATURES: [(&str, i16); 2] =
+    [(super::features::SHARE_VERSION, 1), (super::features::STREAMS_VERSION, 1)];
 
 /// Makes a topic without partitions.
 pub fn topic(name: &str, topic_id: Uuid) -> Record {

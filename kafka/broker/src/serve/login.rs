@@ -14,9 +14,9 @@ use crate::io::ReplyPart;
 use crate::limits::{GUESS_DELAY_MS, LOGIN_MS, RELOGIN_MS_MIN};
 use crate::request::{Disconnect, Header, Request};
 use crate::{Broker, Client, ConnId, Origin, Store};
+use protocol::messages::api_versions_v5::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
-    SaslHandshakeResponse,
+    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use protocol::{ApiKey, EncodeError, ErrorCode, Writer};
 use security::listener::Certificates;

@@ -1897,6 +1897,50 @@ impl Wire for ClearElrRecord<'_> {
     }
 }
 
+/// `UnregisterControllerRecord`, versions 0.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UnregisterControllerRecord {
+    /// `ControllerId`.
+    pub controller_id: i32,
+}
+
+impl UnregisterControllerRecord {
+    /// The number that tells records of this kind from others.
+    pub const RECORD_TYPE: i16 = 29;
+    /// Versions that can be decoded and encoded.
+    pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
+
+    /// Reads a message of `version`; bytes behind it are left in `r`.
+    pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+        if !Self::VERSIONS.contains(version) {
+            return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
+        }
+        FieldReader::run(r, |r| Self::read(r, version))
+    }
+
+    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        if !Self::VERSIONS.contains(version) {
+            return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
+        }
+        w.message(self, version)
+    }
+
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let controller_id = r.i32();
+        r.skip_tags();
+        Self { controller_id }
+    }
+}
+
+impl Wire for UnregisterControllerRecord {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+        s.i32(self.controller_id);
+        s.varint(0);
+        Ok(())
+    }
+}
+
 /// Nested; versions 0-4.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BrokerEndpoint<'a> {

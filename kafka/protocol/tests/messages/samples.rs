@@ -59,6 +59,8 @@ macro_rules! each_message {
         $check!(sasl_handshake, SaslHandshakeResponse);
         $check!(api_versions, ApiVersionsRequest);
         $check!(api_versions, ApiVersionsResponse);
+        $check!(api_versions_v5, ApiVersionsRequest);
+        $check!(api_versions_v5, ApiVersionsResponse);
         $check!(create_topics, CreateTopicsRequest);
         $check!(create_topics, CreateTopicsResponse);
         $check!(delete_topics, DeleteTopicsRequest);
@@ -79,6 +81,8 @@ macro_rules! each_message {
         $check!(write_txn_markers, WriteTxnMarkersResponse);
         $check!(txn_offset_commit, TxnOffsetCommitRequest);
         $check!(txn_offset_commit, TxnOffsetCommitResponse);
+        $check!(txn_offset_commit_v6, TxnOffsetCommitRequest);
+        $check!(txn_offset_commit_v6, TxnOffsetCommitResponse);
         $check!(describe_acls, DescribeAclsRequest);
         $check!(describe_acls, DescribeAclsResponse);
         $check!(create_acls, CreateAclsRequest);
@@ -107,6 +111,8 @@ macro_rules! each_message {
         $check!(describe_delegation_token, DescribeDelegationTokenResponse);
         $check!(delete_groups, DeleteGroupsRequest);
         $check!(delete_groups, DeleteGroupsResponse);
+        $check!(delete_groups_v3, DeleteGroupsRequest);
+        $check!(delete_groups_v3, DeleteGroupsResponse);
         $check!(elect_leaders, ElectLeadersRequest);
         $check!(elect_leaders, ElectLeadersResponse);
         $check!(incremental_alter_configs, IncrementalAlterConfigsRequest);
@@ -199,14 +205,22 @@ macro_rules! each_message {
         $check!(read_share_group_state_summary, ReadShareGroupStateSummaryResponse);
         $check!(streams_group_heartbeat, StreamsGroupHeartbeatRequest);
         $check!(streams_group_heartbeat, StreamsGroupHeartbeatResponse);
+        $check!(streams_group_heartbeat_v1, StreamsGroupHeartbeatRequest);
+        $check!(streams_group_heartbeat_v1, StreamsGroupHeartbeatResponse);
         $check!(streams_group_describe, StreamsGroupDescribeRequest);
         $check!(streams_group_describe, StreamsGroupDescribeResponse);
+        $check!(streams_group_describe_v1, StreamsGroupDescribeRequest);
+        $check!(streams_group_describe_v1, StreamsGroupDescribeResponse);
         $check!(describe_share_group_offsets, DescribeShareGroupOffsetsRequest);
         $check!(describe_share_group_offsets, DescribeShareGroupOffsetsResponse);
         $check!(alter_share_group_offsets, AlterShareGroupOffsetsRequest);
         $check!(alter_share_group_offsets, AlterShareGroupOffsetsResponse);
         $check!(delete_share_group_offsets, DeleteShareGroupOffsetsRequest);
         $check!(delete_share_group_offsets, DeleteShareGroupOffsetsResponse);
+        $check!(streams_group_topology_description_update, StreamsGroupTopologyDescriptionUpdateRequest);
+        $check!(streams_group_topology_description_update, StreamsGroupTopologyDescriptionUpdateResponse);
+        $check!(unregister_controller, UnregisterControllerRequest);
+        $check!(unregister_controller, UnregisterControllerResponse);
         $check!(metadata_records, RegisterBrokerRecord);
         $check!(metadata_records, UnregisterBrokerRecord);
         $check!(metadata_records, TopicRecord);
@@ -233,6 +247,7 @@ macro_rules! each_message {
         $check!(metadata_records, RemoveDelegationTokenRecord);
         $check!(metadata_records, RegisterControllerRecord);
         $check!(metadata_records, ClearElrRecord);
+        $check!(metadata_records, UnregisterControllerRecord);
         $check!(offset_commit_record, LegacyOffsetCommitKey);
         $check!(offset_commit_record, LegacyOffsetCommitValue);
         $check!(offset_commit_record, OffsetCommitKey);
@@ -242,6 +257,34 @@ macro_rules! each_message {
         $check!(quorum_records, SnapshotFooterRecord);
         $check!(quorum_records, KRaftVersionRecord);
         $check!(quorum_records, VotersRecord);
+        $check!(share_group_records, ShareGroupMemberMetadataKey);
+        $check!(share_group_records, ShareGroupMemberMetadataValue);
+        $check!(share_group_records, ShareGroupMetadataKey);
+        $check!(share_group_records, ShareGroupMetadataValue);
+        $check!(share_group_records, ShareGroupTargetAssignmentMetadataKey);
+        $check!(share_group_records, ShareGroupTargetAssignmentMetadataValue);
+        $check!(share_group_records, ShareGroupTargetAssignmentMemberKey);
+        $check!(share_group_records, ShareGroupTargetAssignmentMemberValue);
+        $check!(share_group_records, ShareGroupCurrentMemberAssignmentKey);
+        $check!(share_group_records, ShareGroupCurrentMemberAssignmentValue);
+        $check!(share_group_records, ShareGroupStatePartitionMetadataKey);
+        $check!(share_group_records, ShareGroupStatePartitionMetadataValue);
+        $check!(share_state_records, ShareSnapshotKey);
+        $check!(share_state_records, ShareSnapshotValue);
+        $check!(share_state_records, ShareUpdateKey);
+        $check!(share_state_records, ShareUpdateValue);
+        $check!(streams_group_records, StreamsGroupMetadataKey);
+        $check!(streams_group_records, StreamsGroupMetadataValue);
+        $check!(streams_group_records, StreamsGroupMemberMetadataKey);
+        $check!(streams_group_records, StreamsGroupMemberMetadataValue);
+        $check!(streams_group_records, StreamsGroupTargetAssignmentMetadataKey);
+        $check!(streams_group_records, StreamsGroupTargetAssignmentMetadataValue);
+        $check!(streams_group_records, StreamsGroupTargetAssignmentMemberKey);
+        $check!(streams_group_records, StreamsGroupTargetAssignmentMemberValue);
+        $check!(streams_group_records, StreamsGroupCurrentMemberAssignmentKey);
+        $check!(streams_group_records, StreamsGroupCurrentMemberAssignmentValue);
+        $check!(streams_group_records, StreamsGroupTopologyKey);
+        $check!(streams_group_records, StreamsGroupTopologyValue);
         $check!(transaction_log_record, TransactionLogKey);
         $check!(transaction_log_record, TransactionLogValue);
     };
@@ -1586,6 +1629,86 @@ impl Sample for api_versions::FinalizedFeatureKey<'static> {
     }
 }
 
+impl Sample for api_versions_v5::ApiVersionsRequest<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            client_software_name: if version >= 3 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().client_software_name
+            },
+            client_software_version: if version >= 3 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().client_software_version
+            },
+            cluster_id: if version == 5 {
+                if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) }
+            } else {
+                Self::default().cluster_id
+            },
+            node_id: if version == 5 { Sample::sample(rng, version) } else { Self::default().node_id },
+        }
+    }
+}
+
+impl Sample for api_versions_v5::ApiVersionsResponse<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            error_code: Sample::sample(rng, version),
+            api_keys: rng.vec(version),
+            throttle_time_ms: if version >= 1 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().throttle_time_ms
+            },
+            supported_features: if version >= 3 { rng.vec(version) } else { Self::default().supported_features },
+            finalized_features_epoch: if version >= 3 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().finalized_features_epoch
+            },
+            finalized_features: if version >= 3 { rng.vec(version) } else { Self::default().finalized_features },
+            zk_migration_ready: if version >= 3 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().zk_migration_ready
+            },
+            ringlog: if version >= 3 { Sample::sample(rng, version) } else { Self::default().ringlog },
+        }
+    }
+}
+
+impl Sample for api_versions_v5::ApiVersion {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            api_key: Sample::sample(rng, version),
+            min_version: Sample::sample(rng, version),
+            max_version: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for api_versions_v5::SupportedFeatureKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: Sample::sample(rng, version),
+            min_version: Sample::sample(rng, version),
+            max_version: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for api_versions_v5::FinalizedFeatureKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: Sample::sample(rng, version),
+            max_version_level: Sample::sample(rng, version),
+            min_version_level: Sample::sample(rng, version),
+        }
+    }
+}
+
 impl Sample for create_topics::CreateTopicsRequest<'static> {
     fn sample(rng: &mut Rng, version: i16) -> Self {
         Self {
@@ -2087,6 +2210,76 @@ impl Sample for txn_offset_commit::TxnOffsetCommitResponseTopic<'static> {
 }
 
 impl Sample for txn_offset_commit::TxnOffsetCommitResponsePartition {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { partition_index: Sample::sample(rng, version), error_code: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for txn_offset_commit_v6::TxnOffsetCommitRequest<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            transactional_id: Sample::sample(rng, version),
+            group_id: Sample::sample(rng, version),
+            producer_id: Sample::sample(rng, version),
+            producer_epoch: Sample::sample(rng, version),
+            generation_id_or_member_epoch: if version >= 3 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().generation_id_or_member_epoch
+            },
+            member_id: if version >= 3 { Sample::sample(rng, version) } else { Self::default().member_id },
+            group_instance_id: if version >= 3 {
+                if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) }
+            } else {
+                Self::default().group_instance_id
+            },
+            topics: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for txn_offset_commit_v6::TxnOffsetCommitResponse<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { throttle_time_ms: Sample::sample(rng, version), topics: rng.vec(version) }
+    }
+}
+
+impl Sample for txn_offset_commit_v6::TxnOffsetCommitRequestTopic<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: if version <= 5 { Sample::sample(rng, version) } else { Self::default().name },
+            topic_id: if version == 6 { Sample::sample(rng, version) } else { Self::default().topic_id },
+            partitions: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for txn_offset_commit_v6::TxnOffsetCommitRequestPartition<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            partition_index: Sample::sample(rng, version),
+            committed_offset: Sample::sample(rng, version),
+            committed_leader_epoch: if version >= 2 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().committed_leader_epoch
+            },
+            committed_metadata: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+        }
+    }
+}
+
+impl Sample for txn_offset_commit_v6::TxnOffsetCommitResponseTopic<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: if version <= 5 { Sample::sample(rng, version) } else { Self::default().name },
+            topic_id: if version == 6 { Sample::sample(rng, version) } else { Self::default().topic_id },
+            partitions: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for txn_offset_commit_v6::TxnOffsetCommitResponsePartition {
     fn sample(rng: &mut Rng, version: i16) -> Self {
         Self { partition_index: Sample::sample(rng, version), error_code: Sample::sample(rng, version) }
     }
@@ -2662,6 +2855,32 @@ impl Sample for delete_groups::DeleteGroupsResponse<'static> {
 impl Sample for delete_groups::DeletableGroupResult<'static> {
     fn sample(rng: &mut Rng, version: i16) -> Self {
         Self { group_id: Sample::sample(rng, version), error_code: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for delete_groups_v3::DeleteGroupsRequest<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { groups_names: rng.vec(version) }
+    }
+}
+
+impl Sample for delete_groups_v3::DeleteGroupsResponse<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { throttle_time_ms: Sample::sample(rng, version), results: rng.vec(version) }
+    }
+}
+
+impl Sample for delete_groups_v3::DeletableGroupResult<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            group_id: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            error_message: if version == 3 {
+                if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) }
+            } else {
+                Self::default().error_message
+            },
+        }
     }
 }
 
@@ -5013,6 +5232,156 @@ impl Sample for streams_group_heartbeat::TopicPartition<'static> {
     }
 }
 
+impl Sample for streams_group_heartbeat_v1::StreamsGroupHeartbeatRequest<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            group_id: Sample::sample(rng, version),
+            member_id: Sample::sample(rng, version),
+            member_epoch: Sample::sample(rng, version),
+            endpoint_information_epoch: Sample::sample(rng, version),
+            instance_id: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            rack_id: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            rebalance_timeout_ms: Sample::sample(rng, version),
+            topology: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            active_tasks: if rng.one_in(4) { None } else { Some(rng.vec(version)) },
+            standby_tasks: if rng.one_in(4) { None } else { Some(rng.vec(version)) },
+            warmup_tasks: if rng.one_in(4) { None } else { Some(rng.vec(version)) },
+            process_id: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            user_endpoint: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            client_tags: if rng.one_in(4) { None } else { Some(rng.vec(version)) },
+            task_offsets: if rng.one_in(4) { None } else { Some(rng.vec(version)) },
+            task_end_offsets: if rng.one_in(4) { None } else { Some(rng.vec(version)) },
+            shutdown_application: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for streams_group_heartbeat_v1::StreamsGroupHeartbeatResponse<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            throttle_time_ms: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            error_message: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            member_id: Sample::sample(rng, version),
+            member_epoch: Sample::sample(rng, version),
+            heartbeat_interval_ms: Sample::sample(rng, version),
+            acceptable_recovery_lag_legacy: if version == 0 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().acceptable_recovery_lag_legacy
+            },
+            task_offset_interval_ms: Sample::sample(rng, version),
+            acceptable_recovery_lag: if version == 1 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().acceptable_recovery_lag
+            },
+            status: if rng.one_in(4) { None } else { Some(rng.vec(version)) },
+            active_tasks: if rng.one_in(4) { None } else { Some(rng.vec(version)) },
+            standby_tasks: if rng.one_in(4) { None } else { Some(rng.vec(version)) },
+            warmup_tasks: if rng.one_in(4) { None } else { Some(rng.vec(version)) },
+            topology_description_required: if version == 1 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().topology_description_required
+            },
+            endpoint_information_epoch: Sample::sample(rng, version),
+            partitions_by_user_endpoint: if rng.one_in(4) { None } else { Some(rng.vec(version)) },
+        }
+    }
+}
+
+impl Sample for streams_group_heartbeat_v1::Topology<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { epoch: Sample::sample(rng, version), subtopologies: rng.vec(version) }
+    }
+}
+
+impl Sample for streams_group_heartbeat_v1::Subtopology<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            subtopology_id: Sample::sample(rng, version),
+            source_topics: rng.vec(version),
+            source_topic_regex: rng.vec(version),
+            state_changelog_topics: rng.vec(version),
+            repartition_sink_topics: rng.vec(version),
+            repartition_source_topics: rng.vec(version),
+            copartition_groups: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for streams_group_heartbeat_v1::TopicInfo<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: Sample::sample(rng, version),
+            partitions: Sample::sample(rng, version),
+            replication_factor: Sample::sample(rng, version),
+            topic_configs: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for streams_group_heartbeat_v1::KeyValue<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { key: Sample::sample(rng, version), value: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_heartbeat_v1::CopartitionGroup {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            source_topics: rng.vec(version),
+            source_topic_regex: rng.vec(version),
+            repartition_source_topics: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for streams_group_heartbeat_v1::TaskIds<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { subtopology_id: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for streams_group_heartbeat_v1::Endpoint<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { host: Sample::sample(rng, version), port: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_heartbeat_v1::TaskOffset<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            subtopology_id: Sample::sample(rng, version),
+            partition: Sample::sample(rng, version),
+            offset: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for streams_group_heartbeat_v1::Status<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { status_code: Sample::sample(rng, version), status_detail: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_heartbeat_v1::EndpointToPartitions<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            user_endpoint: Sample::sample(rng, version),
+            active_partitions: rng.vec(version),
+            standby_partitions: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for streams_group_heartbeat_v1::TopicPartition<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
 impl Sample for streams_group_describe::StreamsGroupDescribeRequest<'static> {
     fn sample(rng: &mut Rng, version: i16) -> Self {
         Self { group_ids: rng.vec(version), include_authorized_operations: Sample::sample(rng, version) }
@@ -5126,6 +5495,176 @@ impl Sample for streams_group_describe::Assignment<'static> {
 impl Sample for streams_group_describe::TaskIds<'static> {
     fn sample(rng: &mut Rng, version: i16) -> Self {
         Self { subtopology_id: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for streams_group_describe_v1::StreamsGroupDescribeRequest<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            group_ids: rng.vec(version),
+            include_authorized_operations: Sample::sample(rng, version),
+            include_topology_description: if version == 1 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().include_topology_description
+            },
+        }
+    }
+}
+
+impl Sample for streams_group_describe_v1::StreamsGroupDescribeResponse<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { throttle_time_ms: Sample::sample(rng, version), groups: rng.vec(version) }
+    }
+}
+
+impl Sample for streams_group_describe_v1::DescribedGroup<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            error_code: Sample::sample(rng, version),
+            error_message: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            group_id: Sample::sample(rng, version),
+            group_state: Sample::sample(rng, version),
+            group_epoch: Sample::sample(rng, version),
+            assignment_epoch: Sample::sample(rng, version),
+            topology: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            members: rng.vec(version),
+            authorized_operations: Sample::sample(rng, version),
+            topology_description: if version == 1 {
+                if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) }
+            } else {
+                Self::default().topology_description
+            },
+            topology_description_status: if version == 1 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().topology_description_status
+            },
+            assignor_name: if version == 1 {
+                if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) }
+            } else {
+                Self::default().assignor_name
+            },
+        }
+    }
+}
+
+impl Sample for streams_group_describe_v1::Topology<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            epoch: Sample::sample(rng, version),
+            subtopologies: if rng.one_in(4) { None } else { Some(rng.vec(version)) },
+        }
+    }
+}
+
+impl Sample for streams_group_describe_v1::Subtopology<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            subtopology_id: Sample::sample(rng, version),
+            source_topics: rng.vec(version),
+            repartition_sink_topics: rng.vec(version),
+            state_changelog_topics: rng.vec(version),
+            repartition_source_topics: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for streams_group_describe_v1::TopicInfo<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: Sample::sample(rng, version),
+            partitions: Sample::sample(rng, version),
+            replication_factor: Sample::sample(rng, version),
+            topic_configs: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for streams_group_describe_v1::KeyValue<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { key: Sample::sample(rng, version), value: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_describe_v1::Member<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            member_id: Sample::sample(rng, version),
+            member_epoch: Sample::sample(rng, version),
+            instance_id: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            rack_id: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            client_id: Sample::sample(rng, version),
+            client_host: Sample::sample(rng, version),
+            topology_epoch: Sample::sample(rng, version),
+            process_id: Sample::sample(rng, version),
+            user_endpoint: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            client_tags: rng.vec(version),
+            task_offsets: rng.vec(version),
+            task_end_offsets: rng.vec(version),
+            assignment: Sample::sample(rng, version),
+            target_assignment: Sample::sample(rng, version),
+            is_classic: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for streams_group_describe_v1::Endpoint<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { host: Sample::sample(rng, version), port: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_describe_v1::TaskOffset<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            subtopology_id: Sample::sample(rng, version),
+            partition: Sample::sample(rng, version),
+            offset: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for streams_group_describe_v1::Assignment<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { active_tasks: rng.vec(version), standby_tasks: rng.vec(version), warmup_tasks: rng.vec(version) }
+    }
+}
+
+impl Sample for streams_group_describe_v1::TaskIds<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { subtopology_id: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for streams_group_describe_v1::TopologyDescription<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { subtopologies: rng.vec(version), global_stores: rng.vec(version) }
+    }
+}
+
+impl Sample for streams_group_describe_v1::TopologyDescriptionSubtopology<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { subtopology_id: Sample::sample(rng, version), nodes: rng.vec(version) }
+    }
+}
+
+impl Sample for streams_group_describe_v1::TopologyDescriptionNode<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: Sample::sample(rng, version),
+            node_type: Sample::sample(rng, version),
+            source_topics: rng.vec(version),
+            sink_topic: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            stores: rng.vec(version),
+            successors: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for streams_group_describe_v1::TopologyDescriptionGlobalStore<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { source: Sample::sample(rng, version), processor: Sample::sample(rng, version) }
     }
 }
 
@@ -5267,6 +5806,74 @@ impl Sample for delete_share_group_offsets::DeleteShareGroupOffsetsResponseTopic
         Self {
             topic_name: Sample::sample(rng, version),
             topic_id: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            error_message: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+        }
+    }
+}
+
+impl Sample for streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            group_id: Sample::sample(rng, version),
+            member_id: Sample::sample(rng, version),
+            topology_epoch: Sample::sample(rng, version),
+            topology_description: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateResponse<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            throttle_time_ms: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            error_message: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+        }
+    }
+}
+
+impl Sample for streams_group_topology_description_update::TopologyDescription<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { subtopologies: rng.vec(version), global_stores: rng.vec(version) }
+    }
+}
+
+impl Sample for streams_group_topology_description_update::TopologyDescriptionSubtopology<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { subtopology_id: Sample::sample(rng, version), nodes: rng.vec(version) }
+    }
+}
+
+impl Sample for streams_group_topology_description_update::TopologyDescriptionNode<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: Sample::sample(rng, version),
+            node_type: Sample::sample(rng, version),
+            source_topics: rng.vec(version),
+            sink_topic: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            stores: rng.vec(version),
+            successors: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for streams_group_topology_description_update::TopologyDescriptionGlobalStore<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { source: Sample::sample(rng, version), processor: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for unregister_controller::UnregisterControllerRequest {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { controller_id: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for unregister_controller::UnregisterControllerResponse<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            throttle_time_ms: Sample::sample(rng, version),
             error_code: Sample::sample(rng, version),
             error_message: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
         }
@@ -5558,6 +6165,12 @@ impl Sample for metadata_records::ClearElrRecord<'static> {
     }
 }
 
+impl Sample for metadata_records::UnregisterControllerRecord {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { controller_id: Sample::sample(rng, version) }
+    }
+}
+
 impl Sample for metadata_records::BrokerEndpoint<'static> {
     fn sample(rng: &mut Rng, version: i16) -> Self {
         Self {
@@ -5730,6 +6343,352 @@ impl Sample for quorum_records::KRaftVersionFeature {
         Self {
             min_supported_version: Sample::sample(rng, version),
             max_supported_version: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for share_group_records::ShareGroupMemberMetadataKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { group_id: Sample::sample(rng, version), member_id: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for share_group_records::ShareGroupMemberMetadataValue<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            rack_id: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            client_id: Sample::sample(rng, version),
+            client_host: Sample::sample(rng, version),
+            subscribed_topic_names: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for share_group_records::ShareGroupMetadataKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { group_id: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for share_group_records::ShareGroupMetadataValue {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { epoch: Sample::sample(rng, version), metadata_hash: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for share_group_records::ShareGroupTargetAssignmentMetadataKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { group_id: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for share_group_records::ShareGroupTargetAssignmentMetadataValue {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { assignment_epoch: Sample::sample(rng, version), assignment_timestamp: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for share_group_records::ShareGroupTargetAssignmentMemberKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { group_id: Sample::sample(rng, version), member_id: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for share_group_records::ShareGroupTargetAssignmentMemberValue {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic_partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for share_group_records::ShareGroupCurrentMemberAssignmentKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { group_id: Sample::sample(rng, version), member_id: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for share_group_records::ShareGroupCurrentMemberAssignmentValue {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            member_epoch: Sample::sample(rng, version),
+            previous_member_epoch: Sample::sample(rng, version),
+            state: Sample::sample(rng, version),
+            assigned_partitions: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for share_group_records::ShareGroupStatePartitionMetadataKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { group_id: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for share_group_records::ShareGroupStatePartitionMetadataValue<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            initializing_topics: rng.vec(version),
+            initialized_topics: rng.vec(version),
+            deleting_topics: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for share_group_records::TopicPartition {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic_id: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for share_group_records::TopicPartitions {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic_id: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for share_group_records::TopicPartitionsInfo<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            topic_id: Sample::sample(rng, version),
+            topic_name: Sample::sample(rng, version),
+            partitions: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for share_group_records::TopicInfo<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic_id: Sample::sample(rng, version), topic_name: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for share_state_records::ShareSnapshotKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            group_id: Sample::sample(rng, version),
+            topic_id: Sample::sample(rng, version),
+            partition: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for share_state_records::ShareSnapshotValue {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            snapshot_epoch: Sample::sample(rng, version),
+            state_epoch: Sample::sample(rng, version),
+            leader_epoch: Sample::sample(rng, version),
+            start_offset: Sample::sample(rng, version),
+            delivery_complete_count: Sample::sample(rng, version),
+            create_timestamp: Sample::sample(rng, version),
+            write_timestamp: Sample::sample(rng, version),
+            state_batches: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for share_state_records::ShareUpdateKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            group_id: Sample::sample(rng, version),
+            topic_id: Sample::sample(rng, version),
+            partition: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for share_state_records::ShareUpdateValue {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            snapshot_epoch: Sample::sample(rng, version),
+            leader_epoch: Sample::sample(rng, version),
+            start_offset: Sample::sample(rng, version),
+            delivery_complete_count: Sample::sample(rng, version),
+            state_batches: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for share_state_records::StateBatch {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            first_offset: Sample::sample(rng, version),
+            last_offset: Sample::sample(rng, version),
+            delivery_state: Sample::sample(rng, version),
+            delivery_count: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for streams_group_records::StreamsGroupMetadataKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { group_id: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_records::StreamsGroupMetadataValue<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            epoch: Sample::sample(rng, version),
+            metadata_hash: Sample::sample(rng, version),
+            validated_topology_epoch: Sample::sample(rng, version),
+            last_assignment_configs: if rng.one_in(4) { None } else { Some(rng.vec(version)) },
+            stored_description_topology_epoch: Sample::sample(rng, version),
+            failed_description_topology_epoch: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for streams_group_records::StreamsGroupMemberMetadataKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { group_id: Sample::sample(rng, version), member_id: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_records::StreamsGroupMemberMetadataValue<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            instance_id: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            rack_id: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            client_id: Sample::sample(rng, version),
+            client_host: Sample::sample(rng, version),
+            rebalance_timeout_ms: Sample::sample(rng, version),
+            topology_epoch: Sample::sample(rng, version),
+            process_id: Sample::sample(rng, version),
+            user_endpoint: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            client_tags: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for streams_group_records::StreamsGroupTargetAssignmentMetadataKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { group_id: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_records::StreamsGroupTargetAssignmentMetadataValue {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { assignment_epoch: Sample::sample(rng, version), assignment_timestamp: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_records::StreamsGroupTargetAssignmentMemberKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { group_id: Sample::sample(rng, version), member_id: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_records::StreamsGroupTargetAssignmentMemberValue<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { active_tasks: rng.vec(version), standby_tasks: rng.vec(version), warmup_tasks: rng.vec(version) }
+    }
+}
+
+impl Sample for streams_group_records::StreamsGroupCurrentMemberAssignmentKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { group_id: Sample::sample(rng, version), member_id: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_records::StreamsGroupCurrentMemberAssignmentValue<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            member_epoch: Sample::sample(rng, version),
+            previous_member_epoch: Sample::sample(rng, version),
+            state: Sample::sample(rng, version),
+            active_tasks: rng.vec(version),
+            standby_tasks: rng.vec(version),
+            warmup_tasks: rng.vec(version),
+            active_tasks_pending_revocation: rng.vec(version),
+            standby_tasks_pending_revocation: rng.vec(version),
+            warmup_tasks_pending_revocation: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for streams_group_records::StreamsGroupTopologyKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { group_id: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_records::StreamsGroupTopologyValue<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { epoch: Sample::sample(rng, version), subtopologies: rng.vec(version) }
+    }
+}
+
+impl Sample for streams_group_records::LastAssignmentConfig<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { key: Sample::sample(rng, version), value: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_records::Endpoint<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { host: Sample::sample(rng, version), port: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_records::KeyValue<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { key: Sample::sample(rng, version), value: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_records::TaskIds<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { subtopology_id: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for streams_group_records::AssignedTaskIds<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            subtopology_id: Sample::sample(rng, version),
+            partitions: rng.vec(version),
+            assignment_epochs: if rng.one_in(4) { None } else { Some(rng.vec(version)) },
+        }
+    }
+}
+
+impl Sample for streams_group_records::Subtopology<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            subtopology_id: Sample::sample(rng, version),
+            source_topics: rng.vec(version),
+            source_topic_regex: rng.vec(version),
+            state_changelog_topics: rng.vec(version),
+            repartition_sink_topics: rng.vec(version),
+            repartition_source_topics: rng.vec(version),
+            copartition_groups: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for streams_group_records::TopicInfo<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: Sample::sample(rng, version),
+            partitions: Sample::sample(rng, version),
+            replication_factor: Sample::sample(rng, version),
+            topic_configs: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for streams_group_records::TopicConfig<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { key: Sample::sample(rng, version), value: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for streams_group_records::CopartitionGroup {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            source_topics: rng.vec(version),
+            source_topic_regex: rng.vec(version),
+            repartition_source_topics: rng.vec(version),
         }
     }
 }

@@ -1,9 +1,10 @@
-//! The advertised table against what stock brokers of 4.3.1 answer, row by row.
+//! The advertised table against what stock brokers of 4.4.0 answer, row by row.
 
 use protocol::messages::keys::{CONTROLLER_VERSIONS, TELEMETRY_VERSIONS};
 use protocol::{ApiKey, VERSIONS, VersionRange, legacy, supported};
 
-/// Key, name, lowest and highest version, first flexible version (-1: none), as captured from `apache/kafka:4.3.1`.
+/// Key, name, lowest and highest version, first flexible version (-1: none), as captured from `apache/kafka:4.3.1`,
+/// with the additions in 4.4.0's definitions.
 const CAPTURED: &[(i16, &str, i16, i16, i16)] = &[
     (0, "Produce", 0, 13, 9),
     (1, "Fetch", 4, 18, 12),
@@ -19,7 +20,7 @@ const CAPTURED: &[(i16, &str, i16, i16, i16)] = &[
     (15, "DescribeGroups", 0, 6, 5),
     (16, "ListGroups", 0, 5, 3),
     (17, "SaslHandshake", 0, 1, -1),
-    (18, "ApiVersions", 0, 4, 3),
+    (18, "ApiVersions", 0, 5, 3),
     (19, "CreateTopics", 2, 7, 5),
     (20, "DeleteTopics", 1, 6, 4),
     (21, "DeleteRecords", 0, 2, 2),
@@ -29,7 +30,7 @@ const CAPTURED: &[(i16, &str, i16, i16, i16)] = &[
     (25, "AddOffsetsToTxn", 0, 4, 3),
     (26, "EndTxn", 0, 5, 3),
     (27, "WriteTxnMarkers", 1, 2, 1),
-    (28, "TxnOffsetCommit", 0, 5, 3),
+    (28, "TxnOffsetCommit", 0, 6, 3),
     (29, "DescribeAcls", 1, 3, 2),
     (30, "CreateAcls", 1, 3, 2),
     (31, "DeleteAcls", 1, 3, 2),
@@ -43,7 +44,7 @@ const CAPTURED: &[(i16, &str, i16, i16, i16)] = &[
     (39, "RenewDelegationToken", 1, 2, 2),
     (40, "ExpireDelegationToken", 1, 2, 2),
     (41, "DescribeDelegationToken", 1, 3, 2),
-    (42, "DeleteGroups", 0, 2, 2),
+    (42, "DeleteGroups", 0, 3, 2),
     (43, "ElectLeaders", 0, 2, 2),
     (44, "IncrementalAlterConfigs", 0, 1, 1),
     (45, "AlterPartitionReassignments", 0, 1, 0),
@@ -75,11 +76,13 @@ const CAPTURED: &[(i16, &str, i16, i16, i16)] = &[
     (85, "WriteShareGroupState", 0, 1, 0),
     (86, "DeleteShareGroupState", 0, 0, 0),
     (87, "ReadShareGroupStateSummary", 0, 1, 0),
-    (88, "StreamsGroupHeartbeat", 0, 0, 0),
-    (89, "StreamsGroupDescribe", 0, 0, 0),
+    (88, "StreamsGroupHeartbeat", 0, 1, 0),
+    (89, "StreamsGroupDescribe", 0, 1, 0),
     (90, "DescribeShareGroupOffsets", 0, 1, 0),
     (91, "AlterShareGroupOffsets", 0, 0, 0),
     (92, "DeleteShareGroupOffsets", 0, 0, 0),
+    (93, "StreamsGroupTopologyDescriptionUpdate", 0, 0, 0),
+    (94, "UnregisterController", 0, 0, 0),
 ];
 
 #[test]
@@ -87,7 +90,7 @@ fn the_advertised_table() {
     let ours: Vec<_> = VERSIONS.iter().map(|row| (row.key as i16, row.key.name(), row.min, row.max)).collect();
     let captured: Vec<_> = CAPTURED.iter().map(|&(key, name, min, max, _)| (key, name, min, max)).collect();
     assert_eq!(ours, captured);
-    assert_eq!(ours.len(), 75);
+    assert_eq!(ours.len(), 77);
 }
 
 /// A version below the first flexible one that Kafka still serves decides between two encodings; where all served

@@ -37,10 +37,11 @@ impl Plan {
     pub(crate) fn bootstrap(&mut self) {
         if self.image.metadata_version() == 0 {
             // Eligible leader replicas would pin `min.insync.replicas`, and are of no use to a single node.
-            for (name, newest) in
-                record::FEATURES.into_iter().chain([(ELR_VERSION, self.image.settings().accepts_peers().into())])
-            {
-                let level = self.bootstrap_level(name).map_or(newest, |level| level.min(newest));
+            let elr = i16::from(self.image.settings().accepts_peers());
+            let others = [(ELR_VERSION, elr)].into_iter().chain(record::GROUP_TYPE_FEATURES);
+            for (name, default) in record::FEATURES.into_iter().chain(others) {
+                let highest = if name == ELR_VERSION { elr } else { features::highest(name) };
+                let level = self.bootstrap_level(name).map_or(default, |level| level.min(highest));
                 // Kafka's formatter omits level 0. Where its default is 1, the operator has disabled the feature.
                 if level > 0 || (name == GROUP_VERSION && self.image.metadata_version() >= GROUPS_SINCE) {
                     self.push_level(name, level);

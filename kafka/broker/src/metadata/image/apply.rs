@@ -97,6 +97,7 @@ impl MetadataImage {
             FenceBroker(broker) => Arc::make_mut(&mut self.members).broker_mut(broker.id)?.fenced = true,
             UnfenceBroker(broker) => Arc::make_mut(&mut self.members).broker_mut(broker.id)?.fenced = false,
             RegisterController(controller) => Arc::make_mut(&mut self.members).register_controller(controller),
+            UnregisterController(gone) => _ = Arc::make_mut(&mut self.members).controllers.remove(&gone.controller_id),
             ClientQuota(_)
             | AccessControlEntry(_)
             | RemoveAccessControlEntry(_)

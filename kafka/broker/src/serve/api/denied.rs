@@ -64,8 +64,9 @@ fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, code: E
             send!(OffsetCommitResponse { topics: topics.collect() });
         }
         ApiKey::TxnOffsetCommit => {
-            use txn_offset_commit::{
-                TxnOffsetCommitResponsePartition as Partition, TxnOffsetCommitResponseTopic as Topic,
+            use txn_offset_commit_v6::{
+                TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition as Partition,
+                TxnOffsetCommitResponseTopic as Topic,
             };
             let topics = request.body(TxnOffsetCommitRequest::decode)?.topics.into_iter().map(|topic| Topic {
                 partitions: topic
@@ -74,6 +75,7 @@ fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, code: E
                     .map(|it| Partition { partition_index: it.partition_index, error_code })
                     .collect(),
                 name: topic.name,
+                topic_id: topic.topic_id,
             });
             send!(TxnOffsetCommitResponse { topics: topics.collect() });
         }

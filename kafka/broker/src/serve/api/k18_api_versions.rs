@@ -1,4 +1,4 @@
-//! ApiVersions, key 18, versions 0 to 4.
+//! ApiVersions, key 18, versions 0 to 5.
 //!
 //! Behaviour: every version is answered; one that is not known gets the answer of version 0 with UNSUPPORTED_VERSION and all
 //! keys, from which the client picks again (KIP-511). The response header is always version 0. From version 3 on the
@@ -19,7 +19,7 @@ use crate::request::{Disconnect, Request};
 use crate::{Broker, Client, Store};
 use protocol::btree::CollectBTree;
 use protocol::client::Api;
-use protocol::messages::api_versions::{
+use protocol::messages::api_versions_v5::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
 use protocol::messages::keys::{TELEMETRY_VERSIONS, VERSIONS};
@@ -66,7 +66,11 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(ApiVersionsRequest::decode)?;
     let named =
         request.header.version < 3 || (is_valid(&body.client_software_name) && is_valid(&body.client_software_version));
-    let response = if named {
+    let response = if !named || body.cluster_id.is_some() != (body.node_id != -1) {
+        ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..ApiVersionsResponse::default() }
+    } else if is_misrouted(broker, &body) {
+        ApiVersionsResponse { error_code: ErrorCode::RebootstrapRequired.code(), ..ApiVersionsResponse::default() }
+    } else {
         if let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) {
             conn.client.heartbeat_wait = HeartbeatWait::of(&body.client_software_name, &body.client_software_version);
             conn.software =
@@ -88,14 +92,23 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             response(broker, &request.client, ErrorCode::None, request.header.version, broker.image.version());
         if &*body.client_software_name == cluster_probe::CLIENT_SOFTWARE_NAME {
             let cluster_id = broker.image.cluster_id().or(broker.settings.cluster_id.as_deref());
-            response.supported_features.extend(cluster_id.map(cluster_probe::encode));
+            response.supported_features.extend(cluster_id.map(cluster_probe::encode).map(|it| SupportedFeatureKey {
+                name: it.name,
+                min_version: it.min_version,
+                max_version: it.max_version,
+            }));
         }
         ApiVersionsResponse { ringlog, ..response }
-    } else {
-        ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..ApiVersionsResponse::default() }
     };
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
+}
+
+/// Whether the client expects another cluster or node at this address (KIP-1242).
+fn is_misrouted<S: Store>(broker: &Broker<S>, request: &ApiVersionsRequest<'_>) -> bool {
+    let Some(expected) = request.cluster_id.as_deref() else { return false };
+    let cluster_id = broker.image.cluster_id().or(broker.settings.cluster_id.as_deref());
+    cluster_id.is_some_and(|id| id != expected) || broker.settings.node_of(request.node_id) != broker.settings.node_id
 }
 
 fn response<S: Store>(

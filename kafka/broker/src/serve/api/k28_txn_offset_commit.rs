@@ -1,10 +1,10 @@
-//! TxnOffsetCommit, key 28, versions 0 to 5.
+//! TxnOffsetCommit, key 28, versions 0 to 6.
 //!
 //! Behaviour: as OffsetCommit, but the offsets count only when their transaction commits; until it ends, OffsetFetch with
 //! `require_stable` says that they are unstable. The group's partition of `__consumer_offsets` must be in the transaction, and from
 //! version 5 on is added to it. A member that names itself must be of the group's generation; who does not, may always commit.
 //!
-//! KIPs: 98, 320, 447, 890. Deviations: none known.
+//! KIPs: 98, 320, 447, 890, 1319 (topic ids). Deviations: none known.
 
 use crate::group::commit::{CommitPartition, CommitReply, CommitRequest, CommitTopic};
 use crate::group::transactional::InTransaction;
@@ -12,10 +12,10 @@ use crate::io::Origin;
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::groups::Route;
 use crate::{Broker, Store};
-use protocol::ErrorCode;
-use protocol::messages::txn_offset_commit::{
+use protocol::messages::txn_offset_commit_v6::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
+use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 
 /// Clients before this version end at COORDINATOR_LOAD_IN_PROGRESS (KAFKA-9656).
@@ -23,6 +23,8 @@ const LOADING_SINCE: i16 = 2;
 const ABORTABLE_SINCE: i16 = 4;
 /// First version of the second protocol.
 const ADDS_SINCE: i16 = 5;
+/// First version with topic ids, GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH.
+const TOPIC_IDS_SINCE: i16 = 6;
 
 /// Stages the offsets of one request.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
@@ -40,7 +42,12 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         (body.producer_id < 0 || body.producer_epoch < 0).then_some(ErrorCode::InvalidProducerIdMapping)
     };
     let topics = body.topics.iter().map(|asked| {
-        let topic = broker.access(request).topic(&asked.name);
+        let access = broker.access(request);
+        let topic = if request.header.version >= TOPIC_IDS_SINCE {
+            access.topic_by_id(asked.topic_id)
+        } else {
+            access.topic(&asked.name)
+        };
         let partitions = asked.partitions.iter().map(|it| CommitPartition {
             index: it.partition_index,
             offset: it.committed_offset,
@@ -53,7 +60,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                 Err(code) => Some(*code),
             },
         });
-        CommitTopic { name: Arc::from(&*asked.name), id: [0; 16], partitions: partitions.collect() }
+        let name = topic.as_ref().map_or_else(|_| Arc::from(&*asked.name), |topic| topic.name.clone());
+        CommitTopic { name, id: asked.topic_id.0, partitions: partitions.collect() }
     });
     let enlisting = broker.enlisting(&body.transactional_id, request.header.version >= ADDS_SINCE);
     let commit = CommitRequest {
@@ -61,7 +69,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         group: (&*body.group_id).into(),
         member: (&*body.member_id).into(),
         instance: body.group_instance_id.as_deref().map(Into::into),
-        generation: body.generation_id,
+        generation: body.generation_id_or_member_epoch,
         retention_ms: None,
         topics: topics.collect(),
         transaction: Some(InTransaction { producer_id: body.producer_id, epoch: body.producer_epoch, enlisting }),
@@ -80,13 +88,16 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &
                 ErrorCode::CoordinatorNotAvailable
             }
             ErrorCode::TransactionAbortable if header.version < ABORTABLE_SINCE => ErrorCode::InvalidTxnState,
-            ErrorCode::StaleMemberEpoch | ErrorCode::GroupIdNotFound => ErrorCode::IllegalGeneration,
+            ErrorCode::StaleMemberEpoch | ErrorCode::GroupIdNotFound if header.version < TOPIC_IDS_SINCE => {
+                ErrorCode::IllegalGeneration
+            }
             other => other,
         };
         TxnOffsetCommitResponsePartition { partition_index, error_code: code.code() }
     };
     let topics = reply.topics.iter().map(|topic| TxnOffsetCommitResponseTopic {
         name: (&*topic.name).into(),
+        topic_id: Uuid(topic.id),
         partitions: topic.partitions.iter().map(partition).collect(),
     });
     let response = TxnOffsetCommitResponse { throttle_time_ms: 0, topics: topics.collect() };

@@ -1,4 +1,4 @@
-//! DeleteGroups, key 42, versions 0 to 2.
+//! DeleteGroups, key 42, versions 0 to 3.
 //!
 //! Behaviour: groups without members go with all their offsets, once the tombstones are durable; each group has its own error:
 //! NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND. KIPs: 229. Deviations: none known.
@@ -8,7 +8,7 @@ use crate::group::ids::GroupId;
 use crate::request::{Disconnect, Request};
 use crate::serve::group_gather::GroupGather;
 use crate::{Broker, Store};
-use protocol::messages::delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
+use protocol::messages::delete_groups_v3::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
 
 /// Deletes the groups of one request.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
@@ -27,9 +27,11 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 /// Answers once every group is gone, or stays.
 pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tells: &[GroupAnswer]) {
     let results = tells.iter().filter_map(|tell| match tell {
-        GroupAnswer::Deleted(group, error) => {
-            Some(DeletableGroupResult { group_id: group.as_str().into(), error_code: error.code() })
-        }
+        GroupAnswer::Deleted(group, error) => Some(DeletableGroupResult {
+            group_id: group.as_str().into(),
+            error_code: error.code(),
+            error_message: None,
+        }),
         GroupAnswer::Fetched(..)
         | GroupAnswer::Described { .. }
         | GroupAnswer::DescribedConsumer { .. }

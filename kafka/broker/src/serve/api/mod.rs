@@ -94,7 +94,7 @@ pub(crate) type Handler<S> = fn(&mut Broker<S>, &Request<<S as Store>::Chunk>) -
 
 /// What becomes of requests of one key.
 pub(crate) enum Api<S: Store> {
-    /// They are served in the versions that Kafka 4.3.1 has and, where `legacy.clients` says so, in those that it removed.
+    /// They are served in the versions that Kafka 4.4.0 has and, where `legacy.clients` says so, in those that it removed.
     Served(Handler<S>),
     /// The same, by the active controller.
     Change(answer::Planner<S::Chunk>),
@@ -213,6 +213,9 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::DescribeCluster => Api::Served(k60_describe_cluster::handle),
         Key::DescribeProducers => Api::Served(k61_describe_producers::handle),
         Key::UnregisterBroker => Api::Change(k64_unregister_broker::change),
+        Key::UnregisterController => {
+            unserved(whole!(UnregisterControllerRequest => UnregisterControllerResponse, text))
+        }
         Key::DescribeTransactions => Api::Served(k65_describe_transactions::handle),
         Key::ListTransactions => Api::Served(k66_list_transactions::handle),
         Key::ConsumerGroupHeartbeat => Api::Served(k68_consumer_group_heartbeat::handle),
@@ -234,6 +237,7 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::DeleteShareGroupState => unserved(each::delete_share_group_state),
         Key::ReadShareGroupStateSummary => unserved(each::read_share_group_state_summary),
         Key::StreamsGroupHeartbeat => {
+            use streams_group_heartbeat_v1::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
             unserved(whole!(StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse, text))
         }
         Key::StreamsGroupDescribe => unserved(each::streams_groups),
@@ -244,6 +248,9 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::DeleteShareGroupOffsets => {
             unserved(whole!(DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse, text))
         }
+        Key::StreamsGroupTopologyDescriptionUpdate => unserved(
+            whole!(StreamsGroupTopologyDescriptionUpdateRequest => StreamsGroupTopologyDescriptionUpdateResponse, text),
+        ),
         _ => Api::Foreign,
     }
 }

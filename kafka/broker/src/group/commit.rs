@@ -183,13 +183,15 @@ impl Group {
         // Producers before KIP-447 do not say which member they are of.
         let is_nameless =
             request.transaction.is_some() && request.member.as_str().is_empty() && request.instance.is_none();
-        if request.generation < 0 && (self.is_empty() || is_nameless) {
+        if request.generation < 0 && (self.is_empty() || is_nameless) && self.commits_offsets() {
             return Ok(());
         }
         match &self.kind {
             GroupKind::OffsetsOnly => Err(ErrorCode::UnknownMemberId),
             GroupKind::Classic(classic) => classic.check_commit(request),
-            GroupKind::Consumer(consumer) => consumer.check_commit(request, image),
+            GroupKind::Modern(state) => {
+                state.offset_rules().ok_or(ErrorCode::GroupIdNotFound)?.check_commit(request, image)
+            }
         }
     }
 

@@ -117,7 +117,7 @@ impl Coordinator {
             Timer::Session(_, member) => match &mut group.kind {
                 GroupKind::OffsetsOnly => {}
                 GroupKind::Classic(classic) => classic.on_session_timeout(&mut self.fx, member),
-                GroupKind::Consumer(_) => {
+                GroupKind::Modern(_) => {
                     group.on_member_overdue(&mut self.fx, member, "its session timed out");
                 }
             },
@@ -178,10 +178,10 @@ impl Coordinator {
                 }
                 self.fx.reply(ticket, Reply::Commit(commit::committed(reply, result)));
             }
-            Then::Consumer { held } => {
+            Then::Modern { held } => {
                 let group = self.groups.get_mut(&id).filter(|group| group.incarnation == incarnation);
-                if let Some(state) = group.and_then(Group::consumer_mut) {
-                    state.on_stored(&id, token, result);
+                if let Some(Group { kind: GroupKind::Modern(state), .. }) = group {
+                    state.journal().on_stored(&id, token, result);
                 }
                 held.into_iter().for_each(|held| held.settle(&mut self.fx, result));
             }

@@ -1,7 +1,6 @@
 //! DeleteGroups, OffsetDelete (KIP-496), and what a deleted topic takes along. A deletion writes tombstones; until they are
 //! durable a deleted group is out of sight but not forgotten, so that a failure brings it back.
 
-use super::consumer::records::group_tombstones;
 use super::coordinator::Coordinator;
 use super::effects::{Effects, Reply, Then, append_error};
 use super::ids::{GroupId, RequestTicket};
@@ -55,13 +54,13 @@ impl Coordinator {
 
     /// Writes the tombstones of an Empty group and of all its offsets, also of those that are still being written.
     pub(crate) fn bury_group(&mut self, id: &GroupId, ticket: Option<RequestTicket>) {
-        let Some(group) = self.groups.remove(id) else { return };
+        let Some(mut group) = self.groups.remove(id) else { return };
         assert!(group.is_empty(), "only an Empty group is deleted");
         let offsets = group.offsets.names();
         let mut tombstones: Vec<_> = offsets.iter().map(|at| records::offset_tombstone(id, at)).collect();
-        match group.consumer() {
-            Some(consumer) => tombstones.extend(group_tombstones(id, consumer)),
-            None => tombstones.push(records::group_tombstone(id)),
+        match &mut group.kind {
+            GroupKind::Modern(state) => tombstones.extend(state.all_tombstones(id)),
+            GroupKind::OffsetsOnly | GroupKind::Classic(_) => tombstones.push(records::group_tombstone(id)),
         }
         for member in group.classic().iter().flat_map(|classic| &classic.expected) {
             self.fx.timers.cancel(Timer::Session(id.clone(), member.clone()));
@@ -178,7 +177,8 @@ impl Group {
             GroupKind::Classic(classic) if !classic.is_empty() && !classic.is_of_consumers() => {
                 Err(ErrorCode::NonEmptyGroup)
             }
-            GroupKind::OffsetsOnly | GroupKind::Classic(_) | GroupKind::Consumer(_) => Ok(self),
+            GroupKind::Modern(_) if !self.commits_offsets() => Err(ErrorCode::GroupIdNotFound),
+            GroupKind::OffsetsOnly | GroupKind::Classic(_) | GroupKind::Modern(_) => Ok(self),
         }
     }
 

@@ -1,7 +1,6 @@
 //! ListGroups and DescribeGroups: groups as an administrator sees them.
 
 use super::classic::state::State;
-use super::consumer::describe::TYPE;
 use super::coordinator::Coordinator;
 use super::ids::{GroupId, InstanceId, MemberId};
 use super::state::{Group, GroupKind};
@@ -117,7 +116,7 @@ impl Group {
     }
 
     fn type_name(&self) -> &'static str {
-        if self.consumer().is_some() { TYPE } else { CLASSIC }
+        self.kind.modern().map_or(CLASSIC, |state| state.type_name())
     }
 
     /// None for one of the new protocol.
@@ -125,7 +124,7 @@ impl Group {
         let classic = match &self.kind {
             GroupKind::OffsetsOnly => None,
             GroupKind::Classic(classic) => Some(classic),
-            GroupKind::Consumer(_) => return None,
+            GroupKind::Modern(_) => return None,
         };
         let protocol = classic.and_then(|classic| match &classic.state {
             State::Stable(formed) => Some(&formed.protocol),

@@ -6,17 +6,17 @@ use super::classic::sync::SyncReply;
 use super::commit::{CommitReply, Written};
 use super::consumer::heartbeat::HeartbeatReply;
 use super::consumer::settings::GroupConfig;
-use super::consumer::state::Refused;
-use super::consumer::store::Held;
 use super::delete::OffsetDeleteReply;
 use super::ids::{AppendToken, GroupId, Incarnation, MemberId, MemberIds, RequestTicket};
-use super::memory::MemberMemory;
+use super::memory::{Charge, MemberMemory};
+use super::modern::{Held, Refused};
 use super::offsets::TopicPartition;
 use super::records::GroupRecord;
 use super::settings::GroupSettings;
 use super::timers::{Timer, Timers};
 use super::transactional::InTransaction;
 use crate::Now;
+use crate::config;
 use crate::metadata::MetadataImage;
 use protocol::ErrorCode;
 use protocol::batch::HEADER_LEN;
@@ -98,8 +98,8 @@ pub(crate) enum Then {
         /// The waiting DeleteGroups; none for expiry.
         ticket: Option<RequestTicket>,
     },
-    /// Members of a consumer group learn what was written.
-    Consumer {
+    /// Members of a modern group learn what was written.
+    Modern {
         /// Answers that wait for it.
         held: Vec<Held>,
     },
@@ -183,6 +183,20 @@ impl Effects {
         ErrorCode::GroupMaxSizeReached
     }
 
+    /// Whether a member of a modern group may hold `bytes` in place of what it is charged with now.
+    pub(crate) fn check_memory(
+        &mut self,
+        group: &GroupId,
+        bytes: usize,
+        instead: Option<&Charge>,
+    ) -> Result<(), Refused> {
+        if self.memory.has_room_for(bytes, instead) {
+            return Ok(());
+        }
+        let message = "member metadata exceeds group.members.bytes.max, the memory limit for all groups together";
+        Err(Refused::new(self.refuse_for_memory(group), message))
+    }
+
     /// Appends records of a group and remembers what follows. Records that no batch can hold fail at once.
     pub(crate) fn append(&mut self, partition: i32, records: Vec<GroupRecord>, pending: Pending) -> AppendToken {
         self.append_in(None, partition, records, pending)
@@ -208,10 +222,10 @@ impl Effects {
         token
     }
 
-    /// The answers that wait for an append of a consumer group; none once that has ended.
+    /// The answers that wait for an append of a modern group; none once that has ended.
     pub(crate) fn held_by(&mut self, token: AppendToken) -> Option<&mut Vec<Held>> {
         match self.pending.get_mut(&token).map(|pending| &mut pending.then) {
-            Some(Then::Consumer { held }) => Some(held),
+            Some(Then::Modern { held }) => Some(held),
             Some(_) | None => None,
         }
     }
@@ -227,6 +241,20 @@ impl Effects {
         self.settings.consumer.group_config(|key| {
             own.and_then(|own| own.get(key)).map(String::as_str).or_else(|| dynamic(key))?.trim().parse().ok()
         })
+    }
+
+    /// The effective value of a numeric group config such as `streams.session.timeout.ms`: the group's override within the
+    /// broker's bounds, or else the broker's value.
+    pub(crate) fn group_number(&self, group: &GroupId, name: &str) -> u64 {
+        let Some(key) = config::group::find(name) else { unreachable!("{name} is not a group config") };
+        let layers = self.image.layers();
+        let bound = |bound: config::group::Bound| layers.broker_parsed::<u64>(bound?.0);
+
+        let own = self.image.group_configs(group.as_str()).and_then(|own| own.get(name)?.trim().parse::<u64>().ok());
+        match own {
+            Some(own) => own.max(bound(key.least).unwrap_or(0)).min(bound(key.most).unwrap_or(u64::MAX)),
+            None => key.value(layers, None).0.trim().parse().unwrap_or(0),
+        }
     }
 
     /// `group.heartbeat.hold.ms`; none where every heartbeat is answered at once.

@@ -26,7 +26,7 @@ impl Coordinator {
         let ids: Vec<GroupId> = self.groups.keys().cloned().collect();
         for id in ids {
             let Some(group) = self.groups.get(&id) else { continue };
-            if self.check_partition(Some(group.partition)).is_err() {
+            if self.check_partition(Some(group.partition)).is_err() || !group.commits_offsets() {
                 continue;
             }
             match group.judge(self.fx.settings.offsets_retention_ms, self.fx.now.wall_ms) {
@@ -55,7 +55,7 @@ impl Group {
     fn expired(&self, retention_ms: i64, wall_ms: i64) -> Vec<TopicPartition> {
         let counts_from = |committed: &Committed| match &self.kind {
             // A group of the new protocol keeps what it reads, and drops the rest by its age.
-            GroupKind::OffsetsOnly | GroupKind::Consumer(_) => Some(committed.committed_ms),
+            GroupKind::OffsetsOnly | GroupKind::Modern(_) => Some(committed.committed_ms),
             GroupKind::Classic(classic) => classic.age_counts_from(committed),
         };
         let is_over = |committed: &Committed| match (committed.expires_ms, counts_from(committed)) {

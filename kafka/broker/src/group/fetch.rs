@@ -2,7 +2,7 @@
 //! business.
 
 use super::coordinator::Coordinator;
-use super::ids::GroupId;
+use super::ids::{GroupId, MemberId};
 use super::offsets::{Committed, TopicPartition};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
@@ -33,6 +33,12 @@ impl Coordinator {
     pub(crate) fn unstable_offsets(&self, group: &GroupId) -> BTreeSet<TopicPartition> {
         let group = self.groups.get(group).filter(|_| !marks::planted!("coordinator: call staged offsets stable"));
         group.into_iter().flat_map(|group| group.offsets.unstable()).collect_set()
+    }
+
+    /// Validates the member and epoch that an OffsetFetch names, if it names any.
+    pub(crate) fn check_reader(&self, group: &GroupId, reader: Option<(MemberId, i32)>) -> Result<(), ErrorCode> {
+        let rules = self.groups.get(group).and_then(|group| group.kind.modern()?.offset_rules());
+        rules.zip(reader).map_or(Ok(()), |(rules, (member, epoch))| rules.check_reader(&member, epoch))
     }
 
     /// Whether requests for the group can be served here and now.

@@ -11,12 +11,11 @@
 use super::classic::heartbeat::HeartbeatRequest;
 use super::classic::state::State;
 use super::consumer::heartbeat::ConsumerHeartbeat;
-use super::consumer::member::Progress;
-use super::consumer::store::Held;
 use super::coordinator::Coordinator;
 use super::effects::Reply;
 use super::ids::{GroupId, MemberId, RequestTicket};
 use super::limits::{HOLD_MARGIN_MS_MIN, HOLD_MS_MIN};
+use super::modern::{Held, Progress};
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
 use crate::Now;
@@ -112,7 +111,7 @@ impl Group {
         match &self.kind {
             GroupKind::OffsetsOnly => false,
             GroupKind::Classic(classic) => classic.members.contains_key(id),
-            GroupKind::Consumer(state) => state.members.contains_key(id),
+            GroupKind::Modern(state) => state.has_member(id),
         }
     }
 
@@ -125,8 +124,8 @@ impl Group {
                 let member = classic.members.get(id).filter(|_| matches!(classic.state, State::Stable(_)))?;
                 (&member.instance, classic.protocol().cloned(), member.session_timeout_ms)
             }
-            GroupKind::Consumer(state) => {
-                let facts = &state.members.get(id)?.facts;
+            GroupKind::Modern(_) => {
+                let facts = &self.consumer()?.members.get(id)?.facts;
                 let classic = facts.classic.as_ref()?;
                 (&facts.instance, classic.protocols.first().map(|p| p.name.clone()), classic.session_timeout_ms)
             }

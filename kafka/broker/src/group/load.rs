@@ -2,9 +2,9 @@
 
 use super::classic::rebalance::refuse_awaiting;
 use super::classic::state::ClassicGroup;
-use super::consumer::membership::cancel_timers;
 use super::coordinator::Coordinator;
 use super::ids::GroupId;
+use super::modern::{Journal, cancel_timers};
 use super::records::{self, Fact};
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
@@ -56,19 +56,7 @@ impl Coordinator {
                 group.kind = GroupKind::Classic(Box::new(ClassicGroup::restored(group, &value)));
             }
             Fact::Group { group, value: None } => self.replay_tombstone(&group, partition),
-            Fact::Consumer { group, fact } if fact.is_tombstone() => {
-                let Some(known) = self.groups.get_mut(&group) else { return Ok(()) };
-                known.replay_consumer(fact);
-                let has_members = match &known.kind {
-                    GroupKind::OffsetsOnly => false,
-                    GroupKind::Classic(classic) => !classic.members.is_empty(),
-                    GroupKind::Consumer(_) => true,
-                };
-                if !has_members && known.offsets.is_empty() {
-                    self.groups.remove(&group);
-                }
-            }
-            Fact::Consumer { group, fact } => self.replayed_group(&group, partition).replay_consumer(fact),
+            Fact::Consumer { group, fact } => self.replay_consumer(&group, partition, fact),
             Fact::Foreign { kind } => tracing::debug!(kind, "record of another kind of group skipped"),
         }
         Ok(())
@@ -97,7 +85,10 @@ impl Coordinator {
             match &mut group.kind {
                 GroupKind::OffsetsOnly => {}
                 GroupKind::Classic(classic) => classic.finish_replay(&mut self.fx),
-                GroupKind::Consumer(consumer) => consumer.finish_replay(&mut self.fx, &group.id),
+                GroupKind::Modern(state) => {
+                    *state.journal() = Journal::default();
+                    state.finish_replay(&mut self.fx, &group.id);
+                }
             }
         }
     }
@@ -124,8 +115,8 @@ impl Coordinator {
                         refuse_awaiting(&mut self.fx, state.awaiting, member.as_str(), ErrorCode::NotCoordinator);
                     }
                 }
-                GroupKind::Consumer(consumer) => {
-                    consumer.members.keys().for_each(|member| cancel_timers(&mut self.fx, &id, member));
+                GroupKind::Modern(state) => {
+                    state.member_ids().for_each(|member| cancel_timers(&mut self.fx, &id, member));
                 }
             }
         }

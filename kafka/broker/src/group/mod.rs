@@ -1,4 +1,4 @@
-//! Consumer groups of both protocols: a pure coordinator machine and its record formats. [`service`] is its interface.
+//! Groups of every type: a pure coordinator machine and its record formats. [`service`] is its interface.
 //! The APIs' requests are decoded and their answers encoded in `api`.
 
 pub(crate) mod ask;
@@ -16,6 +16,7 @@ pub(crate) mod ids;
 mod limits;
 mod load;
 mod memory;
+pub(crate) mod modern;
 pub(crate) mod offsets;
 pub(crate) mod records;
 mod replay;

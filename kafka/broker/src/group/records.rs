@@ -207,6 +207,17 @@ pub(crate) fn decode<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Result<Fact<
     }
 }
 
+/// A value behind its version.
+pub(crate) fn versioned<'a, T>(
+    value: Option<&'a [u8]>,
+    decode: impl FnOnce(&mut Reader<'a>, i16) -> Result<T, DecodeError>,
+) -> Result<Option<T>, DecodeError> {
+    let Some(value) = value else { return Ok(None) };
+    let mut r = Reader::new(value);
+    let version = r.i16()?;
+    decode(&mut r, version).map(Some)
+}
+
 fn decode_offset(group: &str, topic: &str, partition: i32, value: Option<&[u8]>) -> Result<Fact<'static>, DecodeError> {
     let at = TopicPartition { topic: topic.into(), partition };
     let committed = value.map(decode_offset_value).transpose()?;

@@ -7,6 +7,7 @@ use super::consumer::state::ConsumerGroup;
 use super::effects::{Pending, Then};
 use super::ids::{GroupId, Incarnation, InstanceId, MemberId};
 use super::memory::{Charge, MemberMemory};
+use super::modern::ModernGroup;
 use super::offsets::Offsets;
 use std::sync::Arc;
 
@@ -35,8 +36,8 @@ pub(crate) enum GroupKind {
     OffsetsOnly,
     /// Its members assign partitions among themselves.
     Classic(Box<ClassicGroup>),
-    /// The coordinator assigns partitions (KIP-848).
-    Consumer(Box<ConsumerGroup>),
+    /// The coordinator assigns partitions or tasks: a consumer, share or streams group.
+    Modern(Box<dyn ModernGroup>),
 }
 
 impl Group {
@@ -57,23 +58,12 @@ impl Group {
 
     /// Its part of the new protocol, if that is its own.
     pub(crate) fn consumer(&self) -> Option<&ConsumerGroup> {
-        if let GroupKind::Consumer(consumer) = &self.kind { Some(consumer) } else { None }
+        self.kind.of()
     }
 
-    /// Its part of the new protocol, if that is its own.
-    pub(crate) fn consumer_mut(&mut self) -> Option<&mut ConsumerGroup> {
-        if let GroupKind::Consumer(consumer) = &mut self.kind { Some(consumer) } else { None }
-    }
-
-    /// Takes its part of the new protocol out; the group is left with its offsets.
-    pub(crate) fn take_consumer(&mut self) -> Option<Box<ConsumerGroup>> {
-        match std::mem::replace(&mut self.kind, GroupKind::OffsetsOnly) {
-            GroupKind::Consumer(consumer) => Some(consumer),
-            other => {
-                self.kind = other;
-                None
-            }
-        }
+    /// Whether its type has committed offsets. Share groups do not.
+    pub(crate) fn commits_offsets(&self) -> bool {
+        self.kind.modern().is_none_or(|state| state.offset_rules().is_some())
     }
 
     /// Whether it has no members, and nobody is about to become one.
@@ -81,7 +71,7 @@ impl Group {
         match &self.kind {
             GroupKind::OffsetsOnly => true,
             GroupKind::Classic(classic) => classic.is_empty(),
-            GroupKind::Consumer(consumer) => consumer.members.is_empty(),
+            GroupKind::Modern(state) => state.is_empty(),
         }
     }
 
@@ -90,7 +80,7 @@ impl Group {
         match &self.kind {
             GroupKind::OffsetsOnly => "Empty",
             GroupKind::Classic(classic) => classic.state_name(),
-            GroupKind::Consumer(consumer) => consumer.state_name(),
+            GroupKind::Modern(state) => state.state_name(),
         }
     }
 
@@ -99,7 +89,7 @@ impl Group {
         match &self.kind {
             GroupKind::OffsetsOnly => "".into(),
             GroupKind::Classic(classic) => classic.protocol_type.clone().unwrap_or_else(|| "".into()),
-            GroupKind::Consumer(_) => CONSUMER.into(),
+            GroupKind::Modern(state) => state.type_name().into(),
         }
     }
 
@@ -111,7 +101,7 @@ impl Group {
                 let id = instance.and_then(|instance| classic.statics.get(instance)).unwrap_or(id);
                 classic.members.get(id).map(|member| &member.charge)
             }
-            GroupKind::Consumer(consumer) => consumer.charge_of(id, instance),
+            GroupKind::Modern(state) => state.charge_of(id, instance),
         }
     }
 
@@ -120,7 +110,7 @@ impl Group {
         match &mut self.kind {
             GroupKind::OffsetsOnly => {}
             GroupKind::Classic(classic) => classic.members.values_mut().for_each(|member| member.charge_to(memory)),
-            GroupKind::Consumer(consumer) => consumer.members.values_mut().for_each(|member| member.charge_to(memory)),
+            GroupKind::Modern(state) => state.charge_all_to(memory),
         }
     }
 
@@ -129,7 +119,7 @@ impl Group {
         match &self.kind {
             GroupKind::OffsetsOnly => false,
             GroupKind::Classic(classic) => classic.reads(topic),
-            GroupKind::Consumer(consumer) => consumer.reads(topic),
+            GroupKind::Modern(state) => state.reads(topic),
         }
     }
 

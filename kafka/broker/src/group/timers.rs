@@ -8,13 +8,13 @@ use std::collections::{BTreeSet, HashMap};
 pub(crate) enum Timer {
     /// A member, or one that was only given an id, was silent for its session timeout.
     Session(GroupId, MemberId),
-    /// A member of a consumer group was to give partitions up, or, of the classic protocol, to join again.
+    /// A member of a modern group was to revoke partitions or tasks, or, of the classic protocol, to join again.
     Rebalance(GroupId, MemberId),
     /// A member of the classic protocol in a consumer group was to send SyncGroup.
     MemberSync(GroupId, MemberId),
     /// The wait of a heartbeat that has nothing to tell its member ends.
     Hold(GroupId, MemberId),
-    /// Targets of a consumer group are to be computed.
+    /// Targets of a modern group are to be computed.
     Assign(GroupId),
     /// The join phase of a rebalance ends.
     Join(GroupId),

@@ -31,7 +31,11 @@ impl Coordinator {
             match &group.kind {
                 GroupKind::OffsetsOnly => {}
                 GroupKind::Classic(classic) => classic.restart_session(&mut self.fx, &request.member),
-                GroupKind::Consumer(state) => state.restart_session(&mut self.fx, &request.group, &request.member),
+                GroupKind::Modern(_) => {
+                    if let Some(state) = group.consumer() {
+                        state.restart_session(&mut self.fx, &request.group, &request.member);
+                    }
+                }
             }
         }
         verdict
@@ -48,7 +52,7 @@ impl Coordinator {
         match &group.kind {
             GroupKind::OffsetsOnly => Err(ErrorCode::UnknownMemberId),
             GroupKind::Classic(classic) => classic.verdict(request),
-            GroupKind::Consumer(_) => group.verdict_in_consumer(&mut self.fx, request),
+            GroupKind::Modern(_) => group.verdict_in_consumer(&mut self.fx, request),
         }
     }
 }

@@ -168,13 +168,14 @@ impl Coordinator {
 }
 
 impl Group {
-    /// Requires a group that is not of the new protocol.
+    /// Requires a group that is not a consumer group.
     fn join(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest) {
         if let GroupKind::OffsetsOnly = self.kind {
             self.kind = GroupKind::Classic(Box::new(ClassicGroup::new(self, Some(fx.now.wall_ms))));
         }
-        if let Some(classic) = self.classic_mut() {
-            classic.join(fx, to, request);
+        match self.classic_mut() {
+            Some(classic) => classic.join(fx, to, request),
+            None => fx.reply(to, Reply::Join(JoinReply::error("", ErrorCode::InconsistentGroupProtocol))),
         }
     }
 }

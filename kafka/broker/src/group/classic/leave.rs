@@ -37,7 +37,7 @@ impl Coordinator {
             Some(group) => match &mut group.kind {
                 GroupKind::OffsetsOnly => Ok(nobody),
                 GroupKind::Classic(classic) => Ok(classic.leave(&mut self.fx, leaving)),
-                GroupKind::Consumer(_) => Ok(group.leave_consumer(&mut self.fx, leaving)),
+                GroupKind::Modern(_) => Ok(group.leave_consumer(&mut self.fx, leaving)),
             },
             None => Ok(nobody),
         }

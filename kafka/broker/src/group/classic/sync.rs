@@ -74,7 +74,7 @@ impl Coordinator {
                     Ok(()) => classic.sync(&mut self.fx, to, request),
                     Err(error) => self.fx.reply(to, Reply::Sync(SyncReply::error(error))),
                 },
-                GroupKind::Consumer(_) => group.sync_in_consumer(&mut self.fx, to, &request),
+                GroupKind::Modern(_) => group.sync_in_consumer(&mut self.fx, to, &request),
             },
         }
     }

@@ -2,14 +2,14 @@
 //! it, and the member towards its target. The first two happen once for each change, not for each heartbeat.
 
 use super::assignor::{Assignor, Spec, SpecMember};
-use super::member::{ConsumerMember, Progress};
+use super::member::ConsumerMember;
 use super::partitions::PartitionSet;
 use super::reconcile::{self, Target};
 use super::records;
-use super::state::{ConsumerGroup, Turn};
-use super::subscriptions::partition_count;
+use super::state::ConsumerGroup;
 use crate::group::effects::timeout_ms;
 use crate::group::ids::{InstanceId, MemberId};
+use crate::group::modern::{Progress, Turn, partition_count};
 use crate::group::timers::Timer;
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
@@ -45,16 +45,12 @@ impl ConsumerGroup {
             return;
         }
         let interval_ms = turn.fx.group_config(turn.group).assignment_interval_ms;
-        let since_ms = turn.fx.now.wall_ms.saturating_sub(self.assigned_wall_ms);
-        match u64::try_from(since_ms).ok().and_then(|since_ms| interval_ms.checked_sub(since_ms)) {
-            Some(wait_ms) if wait_ms > 0 => turn.fx.set_timer(Timer::Assign(turn.group.clone()), wait_ms),
-            // A clock that was set back does not hold assignments up.
-            Some(_) | None => self.assign(turn),
+        if turn.is_assignment_due(self.assigned_wall_ms, interval_ms) {
+            self.assign(turn);
         }
     }
 
     fn assign(&mut self, turn: &mut Turn<'_>) {
-        turn.fx.timers.cancel(Timer::Assign(turn.group.clone()));
         let assignor = self.assignor(turn.fx.settings.consumer.default_assignor());
         let targets = assignor.assign(&self.spec(turn));
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();

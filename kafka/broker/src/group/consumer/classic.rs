@@ -2,12 +2,11 @@
 //! heartbeat that tells everything, its answer names the member's epoch as the generation, and SyncGroup fetches what the
 //! coordinator assigned. Nobody leads.
 
-use super::member::{Classic, ConsumerMember, Facts, Progress, sorted_names};
-use super::membership::{Place, newer};
+use super::member::{Classic, ConsumerMember, Facts, sorted_names};
+use super::membership::Place;
 use super::migrate;
 use super::partitions::PartitionSet;
-use super::state::{ConsumerGroup, Turn};
-use super::store::Held;
+use super::state::ConsumerGroup;
 use crate::group::classic::heartbeat::HeartbeatRequest;
 use crate::group::classic::join::{JoinReply, JoinRequest, MEMBER_ID_REQUIRED_SINCE};
 use crate::group::classic::leave::Leaving;
@@ -17,7 +16,8 @@ use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply, timeout_ms};
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::limits::SUBSCRIPTION_BYTES_MAX;
-use crate::group::state::{CONSUMER, Group, GroupKind};
+use crate::group::modern::{Held, Progress, Turn, newer};
+use crate::group::state::{CONSUMER, Group};
 use crate::group::timers::Timer;
 use protocol::ErrorCode;
 
@@ -44,8 +44,8 @@ impl Coordinator {
         let replaces_consumer =
             matches!(&place, Place::Of(old) if state.members.get(old).is_some_and(|member| !member.is_classic()));
 
-        let Group { kind: GroupKind::Consumer(state), id: name, .. } = &mut *group else { return false };
-        let mut turn = Turn::new(&mut self.fx, name);
+        let Some(state) = group.kind.of_mut::<ConsumerGroup>() else { return false };
+        let mut turn = Turn::new(&mut self.fx, &group.id);
         if let Place::Of(old) = place {
             state.replace(&mut turn, &old, &id);
         }
@@ -224,7 +224,7 @@ impl Group {
     /// LeaveGroup in a group of the new protocol. It removes members of both protocols, because it is also the request behind
     /// `removeMembersFromConsumerGroup`.
     pub(crate) fn leave_consumer(&mut self, fx: &mut Effects, leaving: &[Leaving]) -> Vec<Result<(), ErrorCode>> {
-        let GroupKind::Consumer(state) = &mut self.kind else {
+        let Some(state) = self.kind.of_mut::<ConsumerGroup>() else {
             return vec![Err(ErrorCode::UnknownMemberId); leaving.len()];
         };
         let mut turn = Turn::new(fx, &self.id);
@@ -240,23 +240,5 @@ impl Group {
         let records = turn.records;
         self.store_and_settle(fx, records, None);
         outcomes
-    }
-
-    /// A member was silent for its session, or did not do in time what it was told to.
-    pub(crate) fn on_member_overdue(&mut self, fx: &mut Effects, id: &MemberId, why: &'static str) {
-        let GroupKind::Consumer(state) = &mut self.kind else { return };
-        if !state.members.contains_key(id) {
-            return;
-        }
-        tracing::info!(group = %self.id, member = %id, why, "member fenced");
-        let mut turn = Turn::new(fx, &self.id);
-        state.fence(&mut turn, id);
-        let records = turn.records;
-        self.store_and_settle(fx, records, None);
-    }
-
-    /// Changes were collected for long enough.
-    pub(crate) fn on_assignment_due(&mut self, fx: &mut Effects) {
-        self.step(fx, |state, turn| state.assign_if_due(turn));
     }
 }

@@ -3,6 +3,7 @@
 use super::partitions::PartitionSet;
 use crate::group::coordinator::Coordinator;
 use crate::group::ids::GroupId;
+use crate::group::modern::ModernGroup;
 use crate::group::state::Group;
 use protocol::ErrorCode;
 use std::sync::Arc;

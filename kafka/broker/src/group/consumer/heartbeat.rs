@@ -1,28 +1,24 @@
 //! ConsumerGroupHeartbeat: the one request of the new protocol. It joins, tells what changed, acknowledges what was given up, stays
 //! alive and leaves.
 
-use super::member::{Facts, LEFT_FOR_NOW, Progress, sorted_names};
-use super::membership::{Place, newer};
+use super::describe::TYPE;
+use super::member::{Facts, sorted_names};
+use super::membership::Place;
 use super::partitions::PartitionSet;
 use super::pattern::Pattern;
-use super::state::{ConsumerGroup, Refused, Turn};
-use super::store::Held;
+use super::state::ConsumerGroup;
 use crate::Now;
 use crate::client::HeartbeatWait;
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
 use crate::group::hold::Beat;
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
-use crate::group::limits::{PATTERNS_MAX, RECORD_TEXT_BYTES_MAX, SUBSCRIPTION_BYTES_MAX};
+use crate::group::limits::{PATTERNS_MAX, SUBSCRIPTION_BYTES_MAX};
+use crate::group::modern::{self, Held, JOINS, LEAVES, LEFT_FOR_NOW, Progress, Refused, Turn, newer};
 use crate::group::records::GroupRecord;
-use crate::group::state::{Group, GroupKind};
+use crate::group::state::Group;
 use protocol::ErrorCode;
 use std::sync::Arc;
-
-/// Epoch of a member that joins.
-pub(super) const JOINS: i32 = 0;
-/// Epoch of a member that leaves.
-pub(super) const LEAVES: i32 = -1;
 
 /// A ConsumerGroupHeartbeat request. `None` stands for "as before".
 #[derive(Clone, Debug)]
@@ -123,9 +119,7 @@ impl ConsumerHeartbeat {
             self.instance.as_ref().map_or("", InstanceId::as_str),
             self.rack.as_deref().unwrap_or_default(),
         ];
-        if let Some(long) = texts.iter().map(|text| text.len()).find(|len| *len > RECORD_TEXT_BYTES_MAX) {
-            return invalid(format!("an id has {long} bytes; at most {RECORD_TEXT_BYTES_MAX} are allowed"));
-        }
+        modern::check_id_lengths(texts)?;
         let names = self.names.iter().flatten().map(|name| name.len() + 4).sum::<usize>();
         if names > SUBSCRIPTION_BYTES_MAX {
             return invalid(format!(
@@ -223,16 +217,12 @@ impl Coordinator {
         }
         let group = self.groups.get(&request.group);
         let charge = group.and_then(|group| group.charge_of(&request.member, request.instance.as_ref()));
-        if self.fx.memory.has_room_for(request.facts(None).bytes(), charge) {
-            return Ok(());
-        }
-        let message = "member metadata exceeds group.members.bytes.max, the memory limit for all groups together";
-        Err(Refused::new(self.fx.refuse_for_memory(&request.group), message))
+        self.fx.check_memory(&request.group, request.facts(None).bytes(), charge)
     }
 
     fn consumer_beat(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
         let group = find_consumer(self.groups.get_mut(&request.group), &request.group)?;
-        let Group { kind: GroupKind::Consumer(state), id, .. } = group else {
+        let (Some(state), id) = (group.kind.of_mut::<ConsumerGroup>(), &group.id) else {
             return Err(no_such_group(&request.group));
         };
         let member = state.find(id, &request.member, request.instance.as_ref())?;
@@ -283,7 +273,7 @@ impl Coordinator {
     fn consumer_leave(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
         self.holds.stir(&request.group);
         let group = find_consumer(self.groups.get_mut(&request.group), &request.group)?;
-        let Group { kind: GroupKind::Consumer(state), id, .. } = &mut *group else {
+        let (Some(state), id) = (group.kind.of_mut::<ConsumerGroup>(), &group.id) else {
             return Err(no_such_group(&request.group));
         };
         state.find(id, &request.member, request.instance.as_ref())?;
@@ -321,7 +311,7 @@ impl Coordinator {
     ) -> Result<Option<HeartbeatReply>, Refused> {
         self.check_active(&waiting.group)?;
         let group = find_consumer(self.groups.get_mut(&waiting.group), &waiting.group)?;
-        let Group { kind: GroupKind::Consumer(state), id, .. } = group else {
+        let (Some(state), id) = (group.kind.of_mut::<ConsumerGroup>(), &group.id) else {
             return Err(no_such_group(&waiting.group));
         };
         let member = state.find(id, &waiting.member, waiting.instance.as_ref())?;
@@ -352,9 +342,8 @@ impl ConsumerGroup {
     fn check_join(&self, request: &ConsumerHeartbeat, members_max: usize) -> Result<Place, Refused> {
         let place = self.place_for(&request.member, request.instance.as_ref(), false)?;
         let is_more = place == Place::Own && !self.members.contains_key(&request.member);
-        if is_more && self.members.len() >= members_max {
-            let message = format!("The consumer group has reached its maximum capacity of {members_max} members.");
-            return Err(Refused::new(ErrorCode::GroupMaxSizeReached, message));
+        if is_more {
+            modern::check_size(TYPE, self.members.len(), members_max)?;
         }
         self.check_pattern(request)?;
         Ok(place)

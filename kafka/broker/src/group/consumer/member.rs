@@ -4,11 +4,9 @@ use super::partitions::{self, PartitionSet};
 use crate::group::classic::member::{Protocol, bytes_of};
 use crate::group::ids::InstanceId;
 use crate::group::memory::{Charge, MemberMemory};
+use crate::group::modern::Progress;
 use protocol::Uuid;
 use std::sync::Arc;
-
-/// Member epoch of a static member that said it would be back (KIP-848).
-pub(crate) const LEFT_FOR_NOW: i32 = -2;
 
 /// Bytes of a name of a topic in memory besides its letters: reference counts, and the pointer to it.
 const NAME_OVERHEAD_BYTES: usize = 32;
@@ -87,34 +85,12 @@ pub(crate) fn sorted_names<'a>(names: impl Iterator<Item = &'a str>) -> Arc<[Arc
     sorted.into()
 }
 
-/// How far a member is. The numbers are those of Kafka's record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
-    /// It has all of its target.
-    Stable = 0,
-    /// It has to give partitions up first.
-    Unrevoked = 1,
-    /// Others have to give partitions up first.
-    Unreleased = 2,
-}
-
-impl From<i8> for Progress {
-    /// A state that Kafka may have later counts as one in which everything is compared with the target again.
-    fn from(code: i8) -> Self {
-        match code {
-            0 => Progress::Stable,
-            1 => Progress::Unrevoked,
-            _ => Progress::Unreleased,
-        }
-    }
-}
-
 /// A member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConsumerMember {
     /// What it said.
     pub(crate) facts: Facts,
-    /// The target it has reached; 0 before the first, [`LEFT_FOR_NOW`] while it is away.
+    /// The target it has reached; 0 before the first, `LEFT_FOR_NOW` while it is away.
     pub(crate) epoch: i32,
     /// The epoch before: what a member says that missed an answer.
     pub(crate) previous_epoch: i32,

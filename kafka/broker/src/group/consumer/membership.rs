@@ -1,14 +1,15 @@
 //! Who comes and who goes: new members, static members under a new id, members that leave or fall silent.
 
-use super::member::{ConsumerMember, Facts, LEFT_FOR_NOW, Progress};
+use super::describe::TYPE;
+use super::member::{ConsumerMember, Facts};
 use super::partitions::{self, PartitionSet};
 use super::records;
-use super::state::{ConsumerGroup, Owner, Refused, Turn};
+use super::state::{ConsumerGroup, Owner};
 use crate::group::effects::{Effects, timeout_ms};
 use crate::group::ids::{GroupId, InstanceId, MemberId};
+use crate::group::modern::{self, LEFT_FOR_NOW, Progress, Refused, Turn, cancel_timers};
 use crate::group::timers::Timer;
 use protocol::ErrorCode;
-use std::sync::Arc;
 
 /// Whose place a member takes that joins.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,21 +49,8 @@ impl ConsumerGroup {
         epoch: i32,
         owned: Option<&PartitionSet>,
     ) -> Result<(), Refused> {
-        let is_current = epoch == member.epoch;
-        let missed_answer = epoch == member.previous_epoch
-            && epoch < member.epoch
-            && owned.is_some_and(|owned| partitions::is_subset(owned, &member.assigned));
-        if is_current || missed_answer || marks::planted!("broker: listen to a member of an old epoch") {
-            return Ok(());
-        }
-        marks::reached!("broker: a member of an old epoch was fenced");
-        let message = format!(
-            "The consumer group member has a {} member epoch ({epoch}) than the one known by the group coordinator \
-             ({}). The member must abandon all its partitions and rejoin.",
-            if epoch > member.epoch { "greater" } else { "smaller" },
-            member.epoch
-        );
-        Err(Refused::new(ErrorCode::FencedMemberEpoch, message))
+        let owns_only_assigned = || owned.is_some_and(|owned| partitions::is_subset(owned, &member.assigned));
+        modern::check_epoch(TYPE, epoch, member.epoch, member.previous_epoch, owns_only_assigned)
     }
 
     /// A static member comes back under another id, and has what it had.
@@ -146,21 +134,5 @@ impl ConsumerGroup {
             None => fx.group_config(group).session_timeout_ms,
         };
         fx.set_timer(Timer::Session(group.clone(), id.clone()), session_ms);
-    }
-}
-
-/// Ends whatever is being waited for of a member.
-pub(crate) fn cancel_timers(fx: &mut Effects, group: &GroupId, id: &MemberId) {
-    for timer in [Timer::Session, Timer::Rebalance, Timer::MemberSync] {
-        fx.timers.cancel(timer(group.clone(), id.clone()));
-    }
-}
-
-/// A text, or what was there before where nothing came.
-pub(super) fn newer(said: Option<&str>, before: &Option<Arc<str>>) -> Option<Arc<str>> {
-    match said {
-        Some(said) if before.as_deref() == Some(said) => before.clone(),
-        Some(said) => Some(said.into()),
-        None => before.clone(),
     }
 }

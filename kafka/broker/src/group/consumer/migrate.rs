@@ -8,8 +8,7 @@
 use super::member::{Classic, ConsumerMember, Facts, sorted_names};
 use super::partitions::{self, PartitionSet};
 use super::records;
-use super::state::{ConsumerGroup, INITIAL_EPOCH, Refused};
-use super::store::Held;
+use super::state::ConsumerGroup;
 use crate::group::classic::member::{Awaiting, Member};
 use crate::group::classic::rebalance::refuse_awaiting;
 use crate::group::classic::state::{ClassicGroup, Formed, State};
@@ -17,6 +16,7 @@ use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
 use crate::group::ids::GroupId;
 use crate::group::memory::Charge;
+use crate::group::modern::{Held, INITIAL_EPOCH, Refused, cancel_timers};
 use crate::group::records::{GroupRecord, group_metadata, group_tombstone};
 use crate::group::state::{CONSUMER, Group, GroupKind};
 use crate::group::timers::Timer;
@@ -59,8 +59,11 @@ impl Coordinator {
     pub(super) fn enter_consumer(&mut self, id: &GroupId) -> Result<Entry, Refused> {
         let new = |records| Entry { state: Box::new(ConsumerGroup::initial()), origin: Origin::New, records };
         let Some(group) = self.groups.get_mut(id) else { return Ok(new(Vec::new())) };
-        if let Some(state) = group.take_consumer() {
+        if let Some(state) = group.kind.take::<ConsumerGroup>() {
             return Ok(Entry { state, origin: Origin::Own, records: Vec::new() });
+        }
+        if group.kind.modern().is_some() {
+            return Err(Refused::new(ErrorCode::GroupIdNotFound, format!("Group {id} is not a consumer group.")));
         }
         let Some(classic) = group.classic().filter(|classic| !classic.is_empty()) else {
             return Ok(new(vec![group_tombstone(id)]));
@@ -74,7 +77,7 @@ impl Coordinator {
     /// The member was refused: the group stays as it was.
     pub(super) fn abandon_consumer(&mut self, id: &GroupId, entry: Entry) {
         if let Some(group) = self.groups.get_mut(id).filter(|_| entry.origin == Origin::Own) {
-            group.kind = GroupKind::Consumer(entry.state);
+            group.kind = GroupKind::Modern(entry.state);
         }
     }
 
@@ -94,7 +97,7 @@ impl Coordinator {
             }
             classic.end(fx);
         }
-        group.kind = GroupKind::Consumer(entry.state);
+        group.kind = GroupKind::Modern(entry.state);
         if entry.origin != Origin::Own {
             group.charge_all_to(&fx.memory);
         }
@@ -179,7 +182,7 @@ impl ClassicGroup {
     }
 
     /// It ends: who waits joins again, and finds the other protocol.
-    fn end(&mut self, fx: &mut Effects) {
+    pub(crate) fn end(&mut self, fx: &mut Effects) {
         for timer in [Timer::Join(self.id.clone()), Timer::Sync(self.id.clone())] {
             fx.timers.cancel(timer);
         }
@@ -194,7 +197,7 @@ impl ClassicGroup {
 
 impl Group {
     /// Writes what a member's going left; the group becomes a classic one again if nobody else speaks the new protocol.
-    pub(super) fn store_and_settle(&mut self, fx: &mut Effects, mut records: Vec<GroupRecord>, mut held: Option<Held>) {
+    pub(crate) fn store_and_settle(&mut self, fx: &mut Effects, mut records: Vec<GroupRecord>, mut held: Option<Held>) {
         let members_max = fx.settings.members_max;
         let falls_back = fx.settings.consumer.migration.downgrades
             && self.consumer().is_some_and(|state| state.is_all_classic() && state.members.len() <= members_max);
@@ -215,14 +218,14 @@ impl Group {
 
     /// Becomes a classic group with the members that there are, and returns what that takes in records.
     fn downgrade(&mut self, fx: &mut Effects) -> Vec<GroupRecord> {
-        let Some(state) = self.take_consumer() else { return Vec::new() };
+        let Some(state) = self.kind.take::<ConsumerGroup>() else { return Vec::new() };
         tracing::info!(group = %self.id, members = state.members.len(), "the group changes to the classic protocol");
         let mut records = records::group_tombstones(&self.id, &state);
         fx.timers.cancel(Timer::Assign(self.id.clone()));
         let mut classic = ClassicGroup::new(self, None);
         classic.generation = state.epoch;
         for (id, member) in &state.members {
-            super::membership::cancel_timers(fx, &self.id, id);
+            cancel_timers(fx, &self.id, id);
             if let Some(spoken) = &member.facts.classic {
                 let mut member = classic_member(member, spoken, &fx.image);
                 member.charge_to(&fx.memory);
@@ -237,17 +240,19 @@ impl Group {
         records
     }
 
-    /// A group of the new protocol without members becomes a classic one for whoever joins.
+    /// An empty consumer or streams group becomes a classic group when a classic member joins.
     pub(super) fn become_classic(&mut self, fx: &mut Effects) {
-        if self.consumer().is_none_or(|state| !state.members.is_empty()) {
+        let generation = self.consumer().map_or(0, |state| state.epoch);
+        let GroupKind::Modern(state) = &mut self.kind else { return };
+        if !state.is_empty() || state.offset_rules().is_none() {
             return;
         }
-        let Some(state) = self.take_consumer() else { return };
+
+        let mut records = state.all_tombstones(&self.id);
         fx.timers.cancel(Timer::Assign(self.id.clone()));
         let mut classic = ClassicGroup::new(self, Some(fx.now.wall_ms));
         classic.protocol_type = Some(CONSUMER.into());
-        classic.generation = state.epoch;
-        let mut records = records::group_tombstones(&self.id, &state);
+        classic.generation = generation;
         records.push(group_metadata(&classic, &Default::default()));
         self.kind = GroupKind::Classic(Box::new(classic));
         self.store(fx, records, None);

@@ -25,6 +25,5 @@ pub(crate) mod records;
 pub(crate) mod replay;
 pub(crate) mod settings;
 pub(crate) mod state;
-pub(crate) mod store;
 mod subscriptions;
 mod uniform;

@@ -2,18 +2,18 @@
 
 use super::state::ConsumerGroup;
 use crate::group::commit::CommitRequest;
-use crate::group::coordinator::Coordinator;
-use crate::group::ids::{GroupId, MemberId};
+use crate::group::ids::MemberId;
+use crate::group::modern::OffsetRules;
 use crate::metadata::MetadataImage;
 use protocol::ErrorCode;
 
 /// First version of OffsetCommit that knows STALE_MEMBER_EPOCH.
 const EPOCHS_SINCE: i16 = 9;
 
-impl ConsumerGroup {
+impl OffsetRules for ConsumerGroup {
     /// Whether a member may commit. In an earlier epoch it may as well, for what it has had since then (KIP-1251): its commit was
     /// under way while its epoch rose.
-    pub(crate) fn check_commit(&self, request: &CommitRequest, image: &MetadataImage) -> Result<(), ErrorCode> {
+    fn check_commit(&self, request: &CommitRequest, image: &MetadataImage) -> Result<(), ErrorCode> {
         let member = self.members.get(&request.member).ok_or(ErrorCode::UnknownMemberId)?;
         if member.is_classic() {
             let is_current = request.generation == member.epoch;
@@ -32,6 +32,17 @@ impl ConsumerGroup {
         Err(ErrorCode::StaleMemberEpoch)
     }
 
+    fn check_reader(&self, member: &MemberId, epoch: i32) -> Result<(), ErrorCode> {
+        match self.members.get(member) {
+            None => Err(ErrorCode::UnknownMemberId),
+            Some(member) if member.epoch == epoch => Ok(()),
+            Some(member) if member.is_classic() => Err(ErrorCode::IllegalGeneration),
+            Some(_) => Err(ErrorCode::StaleMemberEpoch),
+        }
+    }
+}
+
+impl ConsumerGroup {
     /// Whether the member has had all these partitions since the epoch that it names, or longer.
     fn has_had(&self, request: &CommitRequest, image: &MetadataImage) -> bool {
         let at = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |p| (&topic.name, p.index)));
@@ -39,19 +50,5 @@ impl ConsumerGroup {
             let owner = image.topic(name).and_then(|topic| self.owners.get(&(topic.id, index)));
             owner.is_some_and(|owner| owner.member == request.member && owner.since <= request.generation)
         })
-    }
-}
-
-impl Coordinator {
-    /// Whether who reads offsets is a member in its epoch, where it says who it is.
-    pub(crate) fn check_reader(&self, group: &GroupId, reader: Option<(MemberId, i32)>) -> Result<(), ErrorCode> {
-        let state = self.groups.get(group).and_then(|group| group.consumer());
-        let (Some(state), Some((member, epoch))) = (state, reader) else { return Ok(()) };
-        match state.members.get(&member) {
-            None => Err(ErrorCode::UnknownMemberId),
-            Some(member) if member.epoch == epoch => Ok(()),
-            Some(member) if member.is_classic() => Err(ErrorCode::IllegalGeneration),
-            Some(_) => Err(ErrorCode::StaleMemberEpoch),
-        }
     }
 }

@@ -1,8 +1,9 @@
 //! How a member gets from what it has to its target: it gives up first, reports that it did, and is given what nobody holds any
 //! more. A pure function; who calls it and writes the outcome down is `advance`.
 
-use super::member::{ConsumerMember, Progress};
+use super::member::ConsumerMember;
 use super::partitions::{self, PartitionSet};
+use crate::group::modern::Progress;
 use protocol::Uuid;
 
 /// Where a member is to go.

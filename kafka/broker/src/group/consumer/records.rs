@@ -7,13 +7,14 @@
 //! ```
 //! Key type 4, which Kafka wrote before 4.1, is read over. Values are in version 0, the only one.
 
-use super::member::{Classic, Facts, Progress, sorted_names};
+use super::member::{Classic, Facts, sorted_names};
 use super::partitions::PartitionSet;
 use super::state::{ConsumerGroup, Owner};
 use super::subscriptions::Resolved;
 use crate::group::classic::member::Protocol;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
-use crate::group::records::{GroupRecord, check_text, prefixed};
+use crate::group::modern::Progress;
+use crate::group::records::{GroupRecord, check_text, prefixed, versioned};
 use protocol::btree::CollectBTree;
 use protocol::messages::consumer_group_records::{
     ClassicMemberMetadata, ClassicProtocol, ConsumerGroupCurrentMemberAssignmentKey,
@@ -234,17 +235,6 @@ pub(crate) fn decode(
         }
         _ => return Ok(None),
     }))
-}
-
-/// A value behind its version.
-fn versioned<'a, T>(
-    value: Option<&'a [u8]>,
-    decode: impl FnOnce(&mut Reader<'a>, i16) -> Result<T, DecodeError>,
-) -> Result<Option<T>, DecodeError> {
-    let Some(value) = value else { return Ok(None) };
-    let mut r = Reader::new(value);
-    let version = r.i16()?;
-    decode(&mut r, version).map(Some)
 }
 
 /// Texts that only flexible records can carry are refused: the group may have to be written as a classic one.

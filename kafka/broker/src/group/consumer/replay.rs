@@ -4,29 +4,26 @@ use super::member::{ConsumerMember, Facts};
 use super::partitions::{self, PartitionSet};
 use super::records::{ConsumerFact, Current};
 use super::state::{ConsumerGroup, Owner};
+use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, timeout_ms};
 use crate::group::ids::{GroupId, MemberId};
-use crate::group::state::{Group, GroupKind};
+use crate::group::modern::Progress;
 use crate::group::timers::Timer;
 use protocol::Uuid;
 use std::sync::Arc;
 
-impl Group {
+impl Coordinator {
     /// Takes one record over.
-    pub(crate) fn replay_consumer(&mut self, fact: ConsumerFact) {
+    pub(crate) fn replay_consumer(&mut self, id: &GroupId, partition: i32, fact: ConsumerFact) {
         match fact {
-            gone if gone.is_tombstone() && self.consumer().is_none() => {}
-            ConsumerFact::Epoch(None) => self.kind = GroupKind::OffsetsOnly,
-            ConsumerFact::TopicMetadata => {}
+            ConsumerFact::Epoch(None) => self.replay_end::<ConsumerGroup>(id),
             ConsumerFact::Current(..) if marks::planted!("broker: forget who holds what at a start") => {}
-            other => {
-                if self.consumer().is_none() {
-                    self.kind = GroupKind::Consumer(Box::new(ConsumerGroup::initial()));
-                }
-                if let Some(state) = self.consumer_mut() {
-                    state.replay(other);
+            tombstone if tombstone.is_tombstone() => {
+                if let Some(state) = self.modern_mut::<ConsumerGroup>(id) {
+                    state.replay(tombstone);
                 }
             }
+            fact => self.replayed(id, partition, ConsumerGroup::initial).replay(fact),
         }
     }
 }
@@ -120,13 +117,12 @@ impl ConsumerGroup {
         for text in self.members.values().filter_map(|member| member.facts.pattern()) {
             self.patterns.entry(text.clone()).or_default();
         }
-        self.gone.clear();
         self.assignment_epoch = self.assignment_epoch.min(self.epoch);
         // Topics may have changed while nobody looked: the first heartbeat does.
         self.topics_seen = u64::MAX;
         for (id, member) in &self.members {
             self.restart_session(fx, group, id);
-            if member.progress == super::member::Progress::Unrevoked && !member.is_classic() {
+            if member.progress == Progress::Unrevoked && !member.is_classic() {
                 let timer = Timer::Rebalance(group.clone(), id.clone());
                 fx.set_timer(timer, timeout_ms(member.facts.rebalance_timeout_ms));
             }

@@ -1,20 +1,19 @@
 //! A consumer group: members, targets, who holds which partition. How it changes is in `membership`, `advance` and
 //! `subscriptions`; what of it is written down, in `records`.
 
+use super::describe::TYPE;
 use super::member::{ConsumerMember, Facts};
 use super::partitions::PartitionSet;
-use super::subscriptions::{NO_TOPICS_HASH, Resolved};
+use super::records;
+use super::subscriptions::Resolved;
 use crate::group::effects::Effects;
-use crate::group::ids::{AppendToken, GroupId, InstanceId, MemberId};
-use crate::group::memory::Charge;
+use crate::group::ids::{GroupId, InstanceId, MemberId};
+use crate::group::memory::{Charge, MemberMemory};
+use crate::group::modern::{self, INITIAL_EPOCH, Journal, ModernGroup, NO_TOPICS_HASH, OffsetRules, Refused, Turn};
 use crate::group::records::GroupRecord;
-use protocol::{ErrorCode, Uuid};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use protocol::Uuid;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-
-/// Group epoch and assignment epoch of a new group. As in Kafka it stands for the empty assignment, so the first computed one has
-/// epoch 2. It is not 0, because a heartbeat with member epoch 0 is a join.
-pub(super) const INITIAL_EPOCH: i32 = 1;
 
 /// Who holds a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,52 +53,7 @@ pub(crate) struct ConsumerGroup {
     pub(crate) topics_seen: u64,
     /// When the patterns were last matched, in monotonic milliseconds.
     pub(crate) matched_ms: u64,
-    /// A record was refused: everything is to be written again.
-    pub(crate) unsaved: bool,
-    /// Members that are gone and whose tombstones are not known to be durable.
-    pub(crate) gone: BTreeSet<MemberId>,
-    /// The last append that was asked for.
-    pub(crate) last_append: Option<AppendToken>,
-}
-
-/// One step of a consumer group: what it may touch, and what it has to write down.
-#[derive(Debug)]
-pub(crate) struct Turn<'a> {
-    /// Timers, settings, topics, the time.
-    pub(crate) fx: &'a mut Effects,
-    /// The group's name.
-    pub(crate) group: &'a GroupId,
-    /// Records so far.
-    pub(crate) records: Vec<GroupRecord>,
-}
-
-impl<'a> Turn<'a> {
-    /// A step that has written nothing yet.
-    pub(crate) fn new(fx: &'a mut Effects, group: &'a GroupId) -> Self {
-        Turn { fx, group, records: Vec::new() }
-    }
-}
-
-/// Why a request is refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refused {
-    /// The code.
-    pub(crate) error: ErrorCode,
-    /// What was got, what was expected, what to do.
-    pub(crate) message: Option<String>,
-}
-
-impl Refused {
-    /// With words.
-    pub(crate) fn new(error: ErrorCode, message: impl Into<String>) -> Self {
-        Refused { error, message: Some(message.into()) }
-    }
-}
-
-impl From<ErrorCode> for Refused {
-    fn from(error: ErrorCode) -> Self {
-        Refused { error, message: None }
-    }
+    pub(crate) journal: Journal,
 }
 
 impl ConsumerGroup {
@@ -111,24 +65,6 @@ impl ConsumerGroup {
             topics_hash: NO_TOPICS_HASH,
             ..ConsumerGroup::default()
         }
-    }
-
-    /// Kafka's name of its state.
-    pub(crate) fn state_name(&self) -> &'static str {
-        if self.members.is_empty() {
-            "Empty"
-        } else if self.epoch > self.assignment_epoch {
-            "Assigning"
-        } else if self.members.values().all(|member| member.has_reached(self.assignment_epoch)) {
-            "Stable"
-        } else {
-            "Reconciling"
-        }
-    }
-
-    /// What the member with that id, or of that instance, costs.
-    pub(crate) fn charge_of(&self, id: &MemberId, instance: Option<&InstanceId>) -> Option<&Charge> {
-        self.members.get(instance.and_then(|i| self.statics.get(i)).unwrap_or(id)).map(|member| &member.charge)
     }
 
     /// Adds a member, or takes over what it says now.
@@ -167,7 +103,7 @@ impl ConsumerGroup {
     pub(crate) fn take(&mut self, id: &MemberId) -> Option<ConsumerMember> {
         self.forget_facts(id);
         let member = self.members.remove(id)?;
-        self.gone.insert(id.clone());
+        self.journal.note_removed(id);
         self.targets.remove(id);
         for at in member.held() {
             self.owners.remove(&at);
@@ -192,11 +128,6 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether anybody reads the topic.
-    pub(crate) fn reads(&self, topic: &str) -> bool {
-        self.names.contains_key(topic) || self.patterns.values().any(|resolved| resolved.topics.contains(topic))
-    }
-
     /// Whether there are members, and all of them speak the classic protocol.
     pub(crate) fn is_all_classic(&self) -> bool {
         !self.members.is_empty() && self.members.values().all(ConsumerMember::is_classic)
@@ -209,18 +140,72 @@ impl ConsumerGroup {
         id: &MemberId,
         instance: Option<&InstanceId>,
     ) -> Result<&ConsumerMember, Refused> {
-        let unknown = |message: String| Refused::new(ErrorCode::UnknownMemberId, message);
-        if let Some(instance) = instance {
-            match self.statics.get(instance) {
-                None => return Err(unknown(format!("Instance id {instance} is unknown."))),
-                Some(current) if current != id => {
-                    let message =
-                        format!("Static member {id} with instance id {instance} was fenced by member {current}.");
-                    return Err(Refused::new(ErrorCode::FencedInstanceId, message));
-                }
-                Some(_) => {}
-            }
+        modern::find_member(group, &self.members, &self.statics, id, instance)
+    }
+}
+
+impl ModernGroup for ConsumerGroup {
+    fn type_name(&self) -> &'static str {
+        TYPE
+    }
+
+    fn state_name(&self) -> &'static str {
+        if self.members.is_empty() {
+            "Empty"
+        } else if self.epoch > self.assignment_epoch {
+            "Assigning"
+        } else if self.members.values().all(|member| member.has_reached(self.assignment_epoch)) {
+            "Stable"
+        } else {
+            "Reconciling"
         }
-        self.members.get(id).ok_or_else(|| unknown(format!("Member {id} is not a member of group {group}.")))
+    }
+
+    fn charge_of(&self, id: &MemberId, instance: Option<&InstanceId>) -> Option<&Charge> {
+        self.members.get(instance.and_then(|i| self.statics.get(i)).unwrap_or(id)).map(|member| &member.charge)
+    }
+
+    fn reads(&self, topic: &str) -> bool {
+        self.names.contains_key(topic) || self.patterns.values().any(|resolved| resolved.topics.contains(topic))
+    }
+
+    fn member_ids(&self) -> Box<dyn Iterator<Item = &MemberId> + '_> {
+        Box::new(self.members.keys())
+    }
+
+    fn charge_all_to(&mut self, memory: &MemberMemory) {
+        self.members.values_mut().for_each(|member| member.charge_to(memory));
+    }
+
+    fn fence(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
+        ConsumerGroup::fence(self, turn, id);
+    }
+
+    fn assign_if_due(&mut self, turn: &mut Turn<'_>) {
+        ConsumerGroup::assign_if_due(self, turn);
+    }
+
+    fn journal(&mut self) -> &mut Journal {
+        &mut self.journal
+    }
+
+    fn snapshot(&self, group: &GroupId) -> Vec<GroupRecord> {
+        records::snapshot(group, self)
+    }
+
+    fn member_tombstones(&self, group: &GroupId, id: &MemberId) -> Vec<GroupRecord> {
+        records::member_tombstones(group, id).into()
+    }
+
+    fn tombstones(&self, group: &GroupId) -> Vec<GroupRecord> {
+        records::group_tombstones(group, self)
+    }
+
+    fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId) {
+        ConsumerGroup::finish_replay(self, fx, group);
+    }
+
+    fn offset_rules(&self) -> Option<&dyn OffsetRules> {
+        Some(self)
     }
 }

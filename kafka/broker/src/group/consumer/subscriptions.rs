@@ -4,18 +4,16 @@
 use super::member::ConsumerMember;
 use super::pattern::Pattern;
 use super::records;
-use super::state::{ConsumerGroup, Turn};
+use super::state::ConsumerGroup;
 use crate::access::Access;
 use crate::group::limits::PATTERN_REFRESH_MS_MIN;
-use crate::metadata::{MetadataImage, TopicImage};
+use crate::group::modern::{Turn, hash_topics};
+use crate::metadata::MetadataImage;
 use protocol::btree::CollectBTree;
 use protocol::{ApiKey, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
-
-/// The topics hash of a group that reads no topic: FNV's offset basis.
-pub(super) const NO_TOPICS_HASH: i64 = 0xcbf2_9ce4_8422_2325_u64.cast_signed();
 
 /// What a pattern matches.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,7 +41,7 @@ impl ConsumerGroup {
         if self.patterns.is_empty() || matches_again {
             self.topics_seen = turn.fx.topics_changes;
         }
-        let hash = self.hash_topics(&turn.fx.image);
+        let hash = hash_topics(&turn.fx.image, self.topic_names());
         std::mem::replace(&mut self.topics_hash, hash) != hash || matches_changed
     }
 
@@ -108,21 +106,6 @@ impl ConsumerGroup {
         self.names.keys().chain(self.patterns.values().flat_map(|resolved| resolved.topics.iter())).collect_set()
     }
 
-    /// FNV over those that exist. Kafka hashes otherwise: a group that it wrote gets one rebalance when it comes here.
-    fn hash_topics(&self, image: &MetadataImage) -> i64 {
-        let mut hash = NO_TOPICS_HASH.cast_unsigned();
-        let mut take = |bytes: &[u8]| {
-            for byte in bytes {
-                hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
-            }
-        };
-        for topic in self.topic_names().into_iter().filter_map(|name| image.topic(name)) {
-            take(&topic.id.0);
-            take(&partition_count(topic).to_be_bytes());
-        }
-        hash as i64
-    }
-
     /// The ids of what each member subscribes to; equal subscriptions share them.
     pub(super) fn topics_by_member(&self, image: &MetadataImage) -> Vec<Rc<[Uuid]>> {
         type Key<'a> = (&'a [Arc<str>], Option<&'a Arc<str>>);
@@ -140,9 +123,4 @@ impl ConsumerGroup {
         }
         topics
     }
-}
-
-/// Partitions of a topic.
-pub(super) fn partition_count(topic: &TopicImage) -> i32 {
-    i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)
 }

@@ -88,10 +88,7 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tel
     let version = gather.header.version;
     let fetched = tells.iter().filter_map(|tell| match tell {
         GroupAnswer::Fetched(fetched) => Some(fetched),
-        GroupAnswer::Described { .. }
-        | GroupAnswer::DescribedConsumer { .. }
-        | GroupAnswer::Deleted(..)
-        | GroupAnswer::Listed(..) => None,
+        _ => None,
     });
     let access = broker.access_of(&gather.client, gather.header.key);
     let response = if version >= GROUPS_SINCE {

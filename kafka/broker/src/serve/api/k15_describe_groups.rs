@@ -41,10 +41,7 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tel
         GroupAnswer::Described { group, operations, described } => {
             Some(encode(group, *operations, described, gather.header.version))
         }
-        GroupAnswer::Fetched(..)
-        | GroupAnswer::DescribedConsumer { .. }
-        | GroupAnswer::Deleted(..)
-        | GroupAnswer::Listed(..) => None,
+        _ => None,
     });
     let response = DescribeGroupsResponse { groups: groups.collect(), ..DescribeGroupsResponse::default() };
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));

@@ -38,10 +38,7 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tel
                 group_type: group.group_type.into(),
             })),
             GroupAnswer::Listed(Err(error)) => response.error_code = error.code(),
-            GroupAnswer::Fetched(..)
-            | GroupAnswer::Described { .. }
-            | GroupAnswer::DescribedConsumer { .. }
-            | GroupAnswer::Deleted(..) => {}
+            _ => {}
         }
     }
     let access = broker.access_of(&gather.client, gather.header.key).quietly();

@@ -32,10 +32,7 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tel
             error_code: error.code(),
             error_message: None,
         }),
-        GroupAnswer::Fetched(..)
-        | GroupAnswer::Described { .. }
-        | GroupAnswer::DescribedConsumer { .. }
-        | GroupAnswer::Listed(..) => None,
+        _ => None,
     });
     let response = DeleteGroupsResponse { results: results.collect(), ..DeleteGroupsResponse::default() };
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));

@@ -11,7 +11,7 @@
 
 use crate::group::consumer::heartbeat::{ConsumerHeartbeat, HeartbeatReply};
 use crate::group::consumer::partitions::{self, PartitionSet};
-use crate::group::consumer::state::Refused;
+use crate::group::modern::Refused;
 use crate::io::Origin;
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::groups::{Route, java_host};

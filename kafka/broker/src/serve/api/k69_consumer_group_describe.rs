@@ -53,10 +53,7 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tel
         GroupAnswer::DescribedConsumer { group, operations, described } => {
             Some(encode(&image, access, group, *operations, described))
         }
-        GroupAnswer::Fetched(..)
-        | GroupAnswer::Described { .. }
-        | GroupAnswer::Deleted(..)
-        | GroupAnswer::Listed(..) => None,
+        _ => None,
     });
     let response =
         ConsumerGroupDescribeResponse { groups: groups.collect(), ..ConsumerGroupDescribeResponse::default() };

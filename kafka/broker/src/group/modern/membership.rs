@@ -1,0 +1,142 @@
+//! Member epochs, and the checks that every heartbeat goes through.
+
+use crate::group::effects::Effects;
+use crate::group::ids::{GroupId, InstanceId, MemberId};
+use crate::group::limits::RECORD_TEXT_BYTES_MAX;
+use crate::group::timers::Timer;
+use protocol::ErrorCode;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+/// Group epoch and assignment epoch of a new group. As in Kafka it stands for the empty assignment, so the first computed one has
+/// epoch 2. It is not 0, because a heartbeat with member epoch 0 is a join.
+pub(crate) const INITIAL_EPOCH: i32 = 1;
+
+/// Epoch of a member that joins.
+pub(crate) const JOINS: i32 = 0;
+/// Epoch of a member that leaves.
+pub(crate) const LEAVES: i32 = -1;
+
+/// Member epoch of a static member that said it would be back (KIP-848).
+pub(crate) const LEFT_FOR_NOW: i32 = -2;
+
+/// How far a member is. The numbers are those of Kafka's record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Progress {
+    /// It has all of its target.
+    Stable = 0,
+    /// It has to give partitions up first.
+    Unrevoked = 1,
+    /// Others have to give partitions up first.
+    Unreleased = 2,
+}
+
+impl From<i8> for Progress {
+    /// A state that Kafka may have later counts as one in which everything is compared with the target again.
+    fn from(code: i8) -> Self {
+        match code {
+            0 => Progress::Stable,
+            1 => Progress::Unrevoked,
+            _ => Progress::Unreleased,
+        }
+    }
+}
+
+/// Why a request is refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Refused {
+    /// The code.
+    pub(crate) error: ErrorCode,
+    /// What was got, what was expected, what to do.
+    pub(crate) message: Option<String>,
+}
+
+impl Refused {
+    /// With words.
+    pub(crate) fn new(error: ErrorCode, message: impl Into<String>) -> Self {
+        Refused { error, message: Some(message.into()) }
+    }
+}
+
+impl From<ErrorCode> for Refused {
+    fn from(error: ErrorCode) -> Self {
+        Refused { error, message: None }
+    }
+}
+
+/// The member that a request names. A static member must be the current holder of its instance id.
+pub(crate) fn find_member<'a, M>(
+    group: &GroupId,
+    members: &'a BTreeMap<MemberId, M>,
+    statics: &HashMap<InstanceId, MemberId>,
+    id: &MemberId,
+    instance: Option<&InstanceId>,
+) -> Result<&'a M, Refused> {
+    let unknown = |message: String| Refused::new(ErrorCode::UnknownMemberId, message);
+    if let Some(instance) = instance {
+        match statics.get(instance) {
+            None => return Err(unknown(format!("Instance id {instance} is unknown."))),
+            Some(current) if current != id => {
+                let message = format!("Static member {id} with instance id {instance} was fenced by member {current}.");
+                return Err(Refused::new(ErrorCode::FencedInstanceId, message));
+            }
+            Some(_) => {}
+        }
+    }
+    members.get(id).ok_or_else(|| unknown(format!("Member {id} is not a member of group {group}.")))
+}
+
+/// Validates the member epoch of a heartbeat. A response may have been lost, so the previous epoch is accepted as long as the
+/// member owns nothing outside its current assignment.
+pub(crate) fn check_epoch(
+    group_type: &str,
+    received: i32,
+    current: i32,
+    previous: i32,
+    owns_only_assigned: impl FnOnce() -> bool,
+) -> Result<(), Refused> {
+    let missed_response = received == previous && received < current && owns_only_assigned();
+    if received == current || missed_response || marks::planted!("broker: listen to a member of an old epoch") {
+        return Ok(());
+    }
+
+    marks::reached!("broker: a member of an old epoch was fenced");
+    let message = format!(
+        "The {group_type} group member has a {} member epoch ({received}) than the one known by the group coordinator \
+         ({current}). The member must abandon all its partitions and rejoin.",
+        if received > current { "greater" } else { "smaller" },
+    );
+    Err(Refused::new(ErrorCode::FencedMemberEpoch, message))
+}
+
+/// Whether a group of `members` has room for one more.
+pub(crate) fn check_size(group_type: &str, members: usize, members_max: usize) -> Result<(), Refused> {
+    if members < members_max {
+        return Ok(());
+    }
+    let message = format!("The {group_type} group has reached its maximum capacity of {members_max} members.");
+    Err(Refused::new(ErrorCode::GroupMaxSizeReached, message))
+}
+
+/// Refuses ids that do not fit a record.
+pub(crate) fn check_id_lengths<'a>(ids: impl IntoIterator<Item = &'a str>) -> Result<(), Refused> {
+    let Some(long) = ids.into_iter().map(str::len).find(|len| *len > RECORD_TEXT_BYTES_MAX) else { return Ok(()) };
+    let message = format!("an id has {long} bytes; at most {RECORD_TEXT_BYTES_MAX} are allowed");
+    Err(Refused::new(ErrorCode::InvalidRequest, message))
+}
+
+/// Ends whatever is being waited for of a member.
+pub(crate) fn cancel_timers(fx: &mut Effects, group: &GroupId, id: &MemberId) {
+    for timer in [Timer::Session, Timer::Rebalance, Timer::MemberSync] {
+        fx.timers.cancel(timer(group.clone(), id.clone()));
+    }
+}
+
+/// A text, or what was there before where nothing came.
+pub(crate) fn newer(said: Option<&str>, before: &Option<Arc<str>>) -> Option<Arc<str>> {
+    match said {
+        Some(said) if before.as_deref() == Some(said) => before.clone(),
+        Some(said) => Some(said.into()),
+        None => before.clone(),
+    }
+}

@@ -1,0 +1,54 @@
+//! One step of a modern group, and the two conditions for a new target assignment: changed topics and an elapsed interval.
+
+use crate::group::effects::Effects;
+use crate::group::ids::GroupId;
+use crate::group::records::GroupRecord;
+use crate::group::timers::Timer;
+use crate::metadata::{MetadataImage, TopicImage};
+use std::sync::Arc;
+
+/// The topics hash of a group that reads no topic: FNV's offset basis.
+pub(crate) const NO_TOPICS_HASH: i64 = 0xcbf2_9ce4_8422_2325_u64.cast_signed();
+
+/// One step of a group: what it may touch, and what it has to write down.
+#[derive(Debug)]
+pub(crate) struct Turn<'a> {
+    /// Timers, settings, topics, the time.
+    pub(crate) fx: &'a mut Effects,
+    /// The group's name.
+    pub(crate) group: &'a GroupId,
+    /// Records so far.
+    pub(crate) records: Vec<GroupRecord>,
+}
+
+impl<'a> Turn<'a> {
+    /// A step that has written nothing yet.
+    pub(crate) fn new(fx: &'a mut Effects, group: &'a GroupId) -> Self {
+        Turn { fx, group, records: Vec::new() }
+    }
+
+    /// Whether `interval_ms` have passed since the last target assignment (KIP-1263). If not, sets `Timer::Assign` for the rest.
+    pub(crate) fn is_assignment_due(&mut self, assigned_wall_ms: i64, interval_ms: u64) -> bool {
+        // A clock that was set back does not hold assignments up.
+        let since_ms = u64::try_from(self.fx.now.wall_ms.saturating_sub(assigned_wall_ms)).unwrap_or(u64::MAX);
+        let timer = Timer::Assign(self.group.clone());
+        match interval_ms.saturating_sub(since_ms) {
+            0 => self.fx.timers.cancel(timer),
+            wait_ms => self.fx.set_timer(timer, wait_ms),
+        }
+        since_ms >= interval_ms
+    }
+}
+
+/// FNV over the ids and partition counts of those topics that exist; `names` are sorted. Kafka hashes differently, so the epoch
+/// of a group that it wrote is raised once.
+pub(crate) fn hash_topics<'a>(image: &MetadataImage, names: impl IntoIterator<Item = &'a Arc<str>>) -> i64 {
+    let topics = names.into_iter().filter_map(|name| image.topic(name));
+    let bytes = topics.flat_map(|topic| topic.id.0.into_iter().chain(partition_count(topic).to_be_bytes()));
+    bytes.fold(NO_TOPICS_HASH, |hash, byte| (hash ^ i64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3))
+}
+
+/// Partitions of a topic.
+pub(crate) fn partition_count(topic: &TopicImage) -> i32 {
+    i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)
+}

@@ -99,6 +99,13 @@ impl Rights {
             Key::DescribeTransactions => Rights { topic: Some(Describe), transactional_id: Some(Describe), ..NONE },
             Key::ListTransactions => Rights { transactional_id: Some(Describe), ..NONE },
             Key::ConsumerGroupHeartbeat => Rights { topic: Some(Describe), ..group(Read) },
+            Key::StreamsGroupHeartbeat => Rights {
+                topic: Some(Describe),
+                also: "Creating internal topics needs CREATE on the cluster or the topics",
+                ..group(Read)
+            },
+            Key::StreamsGroupDescribe => Rights { topic: Some(Describe), ..group(Describe) },
+            Key::StreamsGroupTopologyDescriptionUpdate => group(Read),
             Key::DescribeAcls
             | Key::DescribeLogDirs
             | Key::ListPartitionReassignments

@@ -58,6 +58,8 @@ pub(crate) enum Asker<C> {
     Client(Request<C>),
     /// This node, for topics that it needs or that a Metadata request names.
     Topics(Option<Request<C>>),
+    /// A member of the streams group with this id, for its internal topics.
+    StreamsTopics(String, Box<Client>),
     /// This node, for the users that it was formatted with.
     FirstUsers,
 }
@@ -140,16 +142,7 @@ impl<C: Chunk> Forwards<C> {
                     .collect(),
             }
         };
-        let request = CreateTopicsRequest {
-            topics: names.iter().map(topic).collect(),
-            timeout_ms: settings.request_timeout_ms,
-            validate_only: false,
-        };
-        #[expect(clippy::expect_used, reason = "the names were checked, and the version has every field")]
-        let frame = CREATE_TOPICS
-            .frame("ringlog", |w| request.encode(w, CREATE_TOPICS.version))
-            .expect("it can be written")
-            .split_off(size_of::<u32>());
+        let frame = create_topics_frame(names.iter().map(topic).collect(), settings.request_timeout_ms);
         if metadata.is_some() || self.by_id.values().all(|other| *other.request != frame) {
             self.begin(cx, C::from_vec(frame), Asker::Topics(metadata.cloned()));
         }
@@ -232,6 +225,7 @@ impl<C: Chunk> Forwards<C> {
             forward.step = Step::Sent;
             let call = match &forward.asker {
                 Asker::Client(request) | Asker::Topics(Some(request)) => enveloped(&forward.request, &request.client),
+                Asker::StreamsTopics(_, client) => enveloped(&forward.request, client),
                 Asker::Topics(None) => direct(&forward.request, CREATE_TOPICS),
                 Asker::FirstUsers => direct(&forward.request, ADD_USERS),
             };
@@ -254,7 +248,9 @@ impl<C: Chunk> Forwards<C> {
     fn forward_answered(&mut self, cx: &mut Context<'_>, id: u64, outcome: &Outcome<C>) {
         let Some(mut forward) = self.by_id.remove(&id) else { return };
         let response = match forward.asker {
-            Asker::Client(_) | Asker::Topics(Some(_)) => outcome.read(EnvelopeResponse::decode),
+            Asker::Client(_) | Asker::Topics(Some(_)) | Asker::StreamsTopics(..) => {
+                outcome.read(EnvelopeResponse::decode)
+            }
             Asker::Topics(None) => as_envelope(outcome, CREATE_TOPICS),
             Asker::FirstUsers => as_envelope(outcome, ADD_USERS),
         };
@@ -291,6 +287,24 @@ impl<C: Chunk> Forwards<C> {
             _ => *describe_at_ms = Some(cx.now.mono_ms + CONTROLLER_RETRY_MS),
         }
     }
+}
+
+/// Header and body of a CreateTopics request.
+#[expect(clippy::expect_used, reason = "the names were checked, and the version has every field")]
+pub(crate) fn create_topics_frame(topics: Vec<CreatableTopic<'_>>, timeout_ms: i32) -> Vec<u8> {
+    let request = CreateTopicsRequest { topics, timeout_ms, validate_only: false };
+    let frame = CREATE_TOPICS.frame("ringlog", |w| request.encode(w, CREATE_TOPICS.version));
+    frame.expect("it can be written").split_off(size_of::<u32>())
+}
+
+/// The failures in the response to a [`create_topics_frame`].
+pub(crate) fn refused_topics(response: &[u8]) -> impl Iterator<Item = (String, Rejection)> {
+    let body = CREATE_TOPICS.body(response).unwrap_or_default();
+    let response = CreateTopicsResponse::decode(&mut Reader::new(body), CREATE_TOPICS.version).unwrap_or_default();
+    response.topics.into_iter().filter_map(|topic| {
+        let code = ErrorCode::try_from(topic.error_code).ok().filter(|code| *code != ErrorCode::None)?;
+        Some((topic.name.into_owned(), Rejection::new(code, topic.error_message.unwrap_or_default())))
+    })
 }
 
 /// A request that the controller authorizes as `client`.

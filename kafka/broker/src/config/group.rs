@@ -2,7 +2,8 @@
 //! broker keys that supply its value and others that bound it, so that one group cannot ask for what the operator forbids.
 
 use super::layers::{Layers, Said, Source, Values};
-use super::value::{InvalidValue, Kind, Rule, check};
+use super::value::{InvalidValue, Kind, Rule, check, words_of};
+use std::collections::HashSet;
 
 /// A broker key that bounds a group's value, and its default.
 pub type Bound = Option<(&'static str, i64)>;
@@ -54,6 +55,7 @@ pub fn validate(layers: Layers<'_>, values: &Values) -> Result<(), InvalidValue>
         check(name, key.kind, key.rule, value)?;
         check_reset(key, value)?;
         check_bounds(layers, key, value)?;
+        check_rack_tags(key, value)?;
     }
     for (session, heartbeat) in SESSIONS {
         check_session(layers, values, session, heartbeat)?;
@@ -81,6 +83,17 @@ fn check_bounds(layers: Layers<'_>, key: &GroupKey, value: &str) -> Result<(), I
         (_, Some((name, most))) if number > most => refused("less", name, most),
         _ => Ok(()),
     }
+}
+
+const RACK_TAGS: &str = "streams.rack.aware.assignment.tags";
+
+fn check_rack_tags(key: &GroupKey, value: &str) -> Result<(), InvalidValue> {
+    let mut seen = HashSet::new();
+    if key.name != RACK_TAGS || words_of(value).all(|tag| seen.insert(tag)) {
+        return Ok(());
+    }
+    let message = format!("{RACK_TAGS} must not contain duplicate tag keys.");
+    Err(InvalidValue::saying(RACK_TAGS, value, message, "each tag may be listed once"))
 }
 
 /// A member that is expected to heartbeat more rarely than its session lasts would be thrown out all the time.
@@ -302,6 +315,17 @@ pub const KEYS: &[GroupKey] = &[
         (Some(("group.share.min.session.timeout.ms", 45_000)), Some(("group.share.max.session.timeout.ms", 60_000))),
         "Session timeout: time without a heartbeat after which a member is removed from the share group.",
     ),
+    GroupKey {
+        kind: Kind::Long,
+        ..number(
+            "streams.acceptable.recovery.lag",
+            0,
+            "10000",
+            "group.streams.acceptable.recovery.lag",
+            (None, None),
+            "Changelog lag, in offsets, up to which a member of the streams group counts as caught up.",
+        )
+    },
     number(
         "streams.assignment.interval.ms",
         0,
@@ -312,6 +336,13 @@ pub const KEYS: &[GroupKey] = &[
             Some(("group.streams.max.assignment.interval.ms", 15_000)),
         ),
         "Minimum time between computations of the streams group's assignment.",
+    ),
+    own(
+        "streams.assignor.name",
+        Kind::String,
+        Rule::OneOf(&["sticky"]),
+        "sticky",
+        "Task assignor of the streams group.",
     ),
     number(
         "streams.heartbeat.interval.ms",
@@ -341,6 +372,18 @@ pub const KEYS: &[GroupKey] = &[
         "Standby replicas of each task of the streams group.",
     ),
     number(
+        "streams.num.warmup.replicas",
+        0,
+        "2",
+        "group.streams.num.warmup.replicas",
+        (None, Some(("group.streams.max.warmup.replicas", 20))),
+        "No effect: warm-up tasks are never assigned, as in Kafka 4.4.",
+    ),
+    GroupKey {
+        synonym: Some("group.streams.rack.aware.assignment.tags"),
+        ..own(RACK_TAGS, Kind::List, Rule::Any, "", "Client tags that every member of the streams group should have.")
+    },
+    number(
         "streams.session.timeout.ms",
         1,
         "45000",
@@ -350,6 +393,14 @@ pub const KEYS: &[GroupKey] = &[
             Some(("group.streams.max.session.timeout.ms", 60_000)),
         ),
         "Session timeout: time without a heartbeat after which a member is removed from the streams group.",
+    ),
+    number(
+        "streams.task.offset.interval.ms",
+        1,
+        "60000",
+        "group.streams.task.offset.interval.ms",
+        (Some(("group.streams.min.task.offset.interval.ms", 15_000)), None),
+        "How often members of the streams group report the changelog offsets of their tasks.",
     ),
 ];
 
@@ -372,7 +423,7 @@ mod tests {
 
     #[test]
     fn the_table_is_kafkas_and_fits_the_brokers() {
-        assert_eq!(KEYS.len(), 17);
+        assert_eq!(KEYS.len(), 22);
         assert!(KEYS.is_sorted_by_key(|key| key.name));
         for key in KEYS {
             check(&[(key.name, key.default)], &[], Ok(()));
@@ -399,6 +450,7 @@ mod tests {
         let statics = [("group.consumer.min.session.timeout.ms", "1000")];
         let message = "consumer.session.timeout.ms must be greater than consumer.heartbeat.interval.ms";
         check(&[(session, "5000")], &statics, Err(message));
+        check(&[(RACK_TAGS, "az, az")], &[], Err(&format!("{RACK_TAGS} must not contain duplicate tag keys.")));
         check(&[("nokey", "1")], &[], Err("Unknown group config name: nokey"));
         let low = "Invalid value 1 for configuration share.record.lock.duration.ms: Value must be at least 1000";
         check(&[("share.record.lock.duration.ms", "1")], &[], Err(low));

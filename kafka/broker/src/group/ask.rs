@@ -4,6 +4,7 @@ use super::consumer::describe::DescribedConsumerGroup;
 use super::describe::{DescribedGroup, ListedGroup, Undescribed};
 use super::ids::{GroupId, MemberId};
 use super::offsets::{Committed, TopicPartition};
+use super::streams::describe::DescribedStreamsGroup;
 use crate::io::Origin;
 use protocol::ErrorCode;
 use std::collections::BTreeSet;
@@ -36,6 +37,8 @@ pub(crate) enum GroupQuestion {
         /// What the client may do with it, passed through.
         operations: i32,
     },
+    /// What it looks like as a streams group. The other fields are passed through.
+    DescribeStreams { group: GroupId, operations: i32, wants_description: bool },
     /// Delete it.
     Delete(GroupId),
     /// All groups here.
@@ -69,6 +72,13 @@ pub(crate) enum GroupAnswer {
         operations: i32,
         /// The group, or why it is not described.
         described: Result<DescribedConsumerGroup, Undescribed>,
+    },
+    /// To [`GroupQuestion::DescribeStreams`].
+    DescribedStreams {
+        group: GroupId,
+        operations: i32,
+        wants_description: bool,
+        described: Result<DescribedStreamsGroup, Undescribed>,
     },
     /// To [`GroupQuestion::Delete`].
     Deleted(GroupId, ErrorCode),
@@ -124,6 +134,7 @@ impl GroupQuestion {
             GroupQuestion::Fetch(OffsetsQuestion { group, .. })
             | GroupQuestion::Describe { group, .. }
             | GroupQuestion::DescribeConsumer { group, .. }
+            | GroupQuestion::DescribeStreams { group, .. }
             | GroupQuestion::Delete(group) => Some(group),
             GroupQuestion::List { .. } => None,
         }
@@ -138,6 +149,10 @@ impl GroupQuestion {
             }
             GroupQuestion::DescribeConsumer { group, operations } => {
                 GroupAnswer::DescribedConsumer { group, operations, described: Err(Undescribed::Failed(code)) }
+            }
+            GroupQuestion::DescribeStreams { group, operations, wants_description } => {
+                let described = Err(Undescribed::Failed(code));
+                GroupAnswer::DescribedStreams { group, operations, wants_description, described }
             }
             GroupQuestion::Delete(group) => GroupAnswer::Deleted(group, code),
             GroupQuestion::List { .. } => GroupAnswer::Listed(Err(code)),

@@ -92,9 +92,12 @@ impl Coordinator {
     /// COORDINATOR_LOAD_IN_PROGRESS while any partition is being read: the list would have gaps.
     pub(crate) fn list(&self, states: &[&str], types: &[&str]) -> Result<Vec<ListedGroup>, ErrorCode> {
         self.check_all_loaded()?;
+        // Kafka's filter knows the state that it lists as NotReady by another name.
+        let states: Vec<&str> =
+            states.iter().map(|it| if it.eq_ignore_ascii_case("not_ready") { "NotReady" } else { it }).collect();
         let wants =
             |filter: &[&str], word: &str| filter.is_empty() || filter.iter().any(|f| f.eq_ignore_ascii_case(word));
-        let groups = self.groups.values().filter(|g| wants(types, g.type_name()) && wants(states, g.state_name()));
+        let groups = self.groups.values().filter(|g| wants(types, g.type_name()) && wants(&states, g.state_name()));
         Ok(groups.filter(|group| group.id.as_str() != BASELINE_GROUP).map(Group::listed).collect())
     }
 

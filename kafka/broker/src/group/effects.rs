@@ -13,6 +13,7 @@ use super::modern::{Held, Refused};
 use super::offsets::TopicPartition;
 use super::records::GroupRecord;
 use super::settings::GroupSettings;
+use super::streams::heartbeat::StreamsReply;
 use super::timers::{Timer, Timers};
 use super::transactional::InTransaction;
 use crate::Now;
@@ -20,6 +21,7 @@ use crate::config;
 use crate::metadata::MetadataImage;
 use protocol::ErrorCode;
 use protocol::batch::HEADER_LEN;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
@@ -64,6 +66,8 @@ pub(crate) enum Reply {
     OffsetsDeleted(OffsetDeleteReply),
     /// To ConsumerGroupHeartbeat.
     ConsumerHeartbeat(Result<HeartbeatReply, Refused>),
+    /// To StreamsGroupHeartbeat.
+    StreamsHeartbeat(Result<StreamsReply, Refused>),
 }
 
 /// What happens when records are durable, or refused.
@@ -255,6 +259,12 @@ impl Effects {
             Some(own) => own.max(bound(key.least).unwrap_or(0)).min(bound(key.most).unwrap_or(u64::MAX)),
             None => key.value(layers, None).0.trim().parse().unwrap_or(0),
         }
+    }
+
+    /// The effective value of a group config that is not a number.
+    pub(crate) fn group_text(&self, group: &GroupId, name: &str) -> Cow<'_, str> {
+        let Some(key) = config::group::find(name) else { unreachable!("{name} is not a group config") };
+        key.value(self.image.layers(), self.image.group_configs(group.as_str())).0
     }
 
     /// `group.heartbeat.hold.ms`; none where every heartbeat is answered at once.

@@ -53,4 +53,42 @@ pub(crate) const PATTERNS_MAX: usize = 100;
 /// Least milliseconds between two times that a group's regular expressions are matched against all topics because topics changed.
 pub(crate) const PATTERN_REFRESH_MS_MIN: u64 = 1_000;
 
+/// Bytes of a StreamsGroupHeartbeat request.
+pub(crate) const STREAMS_HEARTBEAT_BYTES_MAX: usize = 4 << 20;
+
+/// Subtopologies in a topology.
+pub(crate) const SUBTOPOLOGIES_MAX: usize = 1_000;
+
+/// Bytes of a subtopology id. Kafka Streams uses small numbers.
+pub(crate) const SUBTOPOLOGY_ID_BYTES_MAX: usize = 100;
+
+/// Topics, topic configs and copartition entries in a topology. Deriving its layout takes time in proportion.
+pub(crate) const TOPOLOGY_ENTRIES_MAX: usize = 20_000;
+
+/// Tasks of a streams group. The assignor runs on the shard, in time proportional to this.
+pub(crate) const STREAMS_TASKS_MAX: usize = 32_768;
+
+/// Input and changelog partitions of all tasks of a streams group. Bounds its endpoint directory and the topics created for it.
+pub(crate) const TASK_PARTITIONS_MAX: usize = 200_000;
+
+/// Bytes of one member's client tags.
+pub(crate) const CLIENT_TAGS_BYTES_MAX: usize = 4_096;
+
+/// Bytes of one topic's creation error in a heartbeat's status.
+pub(crate) const CREATION_ERROR_BYTES_MAX: usize = 1_024;
+
+/// Passes over all standby tasks to balance them. Further imbalance is left to the next assignment.
+pub(crate) const STANDBY_BALANCE_PASSES_MAX: usize = 8;
+
+/// Estimated bytes in memory of one entry of a topology, besides its text.
+pub(crate) const TOPOLOGY_ENTRY_BYTES: usize = 384;
+
+/// Estimated bytes in memory of one replica of a task: in a target, in a current assignment and in the index of holders.
+pub(crate) const STREAMS_TASK_BYTES: usize = 384;
+
+/// Estimated bytes in memory of one partition in the endpoint directory.
+pub(crate) const TASK_PARTITION_BYTES: usize = 32;
+
+// The current assignment of a member that has every task, in four lists, fits a batch of the default size.
+const _: () = assert!(STREAMS_TASKS_MAX * 12 + 4 * SUBTOPOLOGIES_MAX * (SUBTOPOLOGY_ID_BYTES_MAX + 16) < 1 << 20);
 const _: () = assert!(PATTERN_BYTES_MAX < SUBSCRIPTION_BYTES_MAX);

@@ -57,6 +57,7 @@ impl Coordinator {
             }
             Fact::Group { group, value: None } => self.replay_tombstone(&group, partition),
             Fact::Consumer { group, fact } => self.replay_consumer(&group, partition, fact),
+            Fact::Streams(group, fact) => self.replay_streams(&group, partition, fact),
             Fact::Foreign { kind } => tracing::debug!(kind, "record of another kind of group skipped"),
         }
         Ok(())

@@ -13,6 +13,7 @@ use super::consumer::records::{self as consumer, ConsumerFact};
 use super::ids::{GroupId, MemberId};
 use super::limits::{RECORD_OVERHEAD_BYTES_MAX, RECORD_TEXT_BYTES_MAX};
 use super::offsets::{Committed, TopicPartition};
+use super::streams::records::{self as streams, StreamsFact};
 use super::transactional::InTransaction;
 use crate::metadata::MetadataImage;
 use protocol::batch::{BatchBuilder, HEADER_LEN, Header};
@@ -73,6 +74,8 @@ pub(crate) enum Fact<'a> {
         /// What about it.
         fact: ConsumerFact,
     },
+    /// A streams group changed.
+    Streams(GroupId, StreamsFact),
     /// A kind that other coordinators write.
     Foreign {
         /// The number in front of the key.
@@ -199,6 +202,9 @@ pub(crate) fn decode<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Result<Fact<
                 Ok(value)
             };
             Ok(Fact::Group { group, value: value.map(decode).transpose()? })
+        }
+        kind if streams::is_kind(kind) => {
+            streams::decode(kind, &mut r, value).map(|(group, fact)| Fact::Streams(group, fact))
         }
         kind => Ok(match consumer::decode(kind, &mut r, value)? {
             Some((group, fact)) => Fact::Consumer { group, fact },

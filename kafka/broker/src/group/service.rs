@@ -118,6 +118,10 @@ impl Groups {
                 let described = self.coordinator.explain(&group, self.coordinator.describe_consumer(&group));
                 GroupAnswer::DescribedConsumer { group, operations, described }
             }
+            GroupQuestion::DescribeStreams { group, operations, wants_description } => {
+                let described = self.coordinator.explain(&group, self.coordinator.describe_streams(&group));
+                GroupAnswer::DescribedStreams { group, operations, wants_description, described }
+            }
             GroupQuestion::Delete(group) => {
                 let waits = self.wait(Waiting::Delete(ticket, group.clone()));
                 self.coordinator.delete_group(now, waits, &group);

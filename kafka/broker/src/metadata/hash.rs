@@ -10,7 +10,7 @@ pub(crate) fn partition_of(group: &str, partitions: i32) -> i32 {
 }
 
 /// `s[0]*31^(n-1) + … + s[n-1]`, wrapping.
-fn java_hash(text: &str) -> i32 {
+pub(crate) fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 

@@ -185,9 +185,17 @@ impl MetadataImage {
     /// Unlike Kafka it does so where `group.version` was never set, as in a cluster that began with Kafka 3: earlier releases served
     /// the protocol there, and an upgrade must not stop their consumers.
     pub(crate) fn serves_consumer_protocol(&self) -> bool {
+        self.has_rebalance_protocol("consumer") && !self.is_group_version_disabled
+    }
+
+    /// Whether streams groups are enabled, both by their feature and by the broker's settings.
+    pub(crate) fn serves_streams_protocol(&self) -> bool {
+        self.has_rebalance_protocol("streams") && self.streams_version() >= 1
+    }
+
+    fn has_rebalance_protocol(&self, protocol: &str) -> bool {
         let protocols = self.settings.statics.get("group.coordinator.rebalance.protocols");
-        protocols.is_none_or(|list| words_of(list).any(|name| name.eq_ignore_ascii_case("consumer")))
-            && !self.is_group_version_disabled
+        protocols.is_none_or(|list| words_of(list).any(|name| name.eq_ignore_ascii_case(protocol)))
     }
 
     /// The level of `metadata.version`; 0 where no record has set it.

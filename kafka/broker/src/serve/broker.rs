@@ -441,6 +441,7 @@ impl<S: Store> Broker<S> {
             Message::Damaged(is_damaged) => self.note_shard_damage(from, is_damaged),
             Message::LostVote(has_lost_vote) => self.cluster.has_lost_vote = has_lost_vote,
             Message::EnsureTopic { name } => self.ensure_topic(&name),
+            Message::StreamsTopics(message) => self.handle_streams_topics(message),
         }
     }
 }

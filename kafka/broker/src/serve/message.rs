@@ -1,6 +1,7 @@
 //! What the brokers of two shards say to each other. Mailboxes keep the order of a pair, which is what keeps pipelined
 //! appends to one partition in order.
 
+use super::cluster::streams_topics::StreamsTopics;
 use crate::connections::Client;
 use crate::connections::heartbeat_wait::Ending;
 use crate::group::ask::{GroupAsk, GroupTell};
@@ -118,6 +119,8 @@ pub enum Message<C: Chunk> {
         /// Its name.
         name: Arc<str>,
     },
+    /// Internal topics of a streams group are to be created, or were not.
+    StreamsTopics(StreamsTopics),
     /// The node has handed over to the cluster what it could, and may stop.
     Left,
     /// Never sent, and ignored.

@@ -72,7 +72,7 @@ fn tables() -> String {
     section(
         &mut page,
         "Groups",
-        "Keys of share groups and streams groups are stored and have no effect yet.",
+        "Keys of share groups are stored and have no effect yet.",
         &["key", "default", "broker key", "what it does"],
         group::KEYS.iter().map(|key| {
             vec![code(key.name), code(key.default), code(key.synonym.unwrap_or_default()), key.doc.to_owned()]

@@ -9,7 +9,6 @@ use crate::group::effects::{Effects, timeout_ms};
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::modern::{self, LEFT_FOR_NOW, Progress, Refused, Turn, cancel_timers};
 use crate::group::timers::Timer;
-use protocol::ErrorCode;
 
 /// Whose place a member takes that joins.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,11 +32,7 @@ impl ConsumerGroup {
         let Some(member) = self.members.get(current) else { return Ok(Place::Own) };
         // Members of the classic protocol never say that they will be back, so that their instance is taken over without.
         if !is_classic && !member.is_classic() && member.epoch != LEFT_FOR_NOW {
-            let message = format!(
-                "Static member {id} with instance id {instance} cannot join the group because the instance id is owned \
-                 by {current} member."
-            );
-            return Err(Refused::new(ErrorCode::UnreleasedInstanceId, message));
+            return Err(modern::unreleased_instance(id, instance, current));
         }
         Ok(Place::Of(current.clone()))
     }

@@ -1,5 +1,6 @@
 //! Member epochs, and the checks that every heartbeat goes through.
 
+use crate::group::commit::{CommitRequest, CommitTopic};
 use crate::group::effects::Effects;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::limits::RECORD_TEXT_BYTES_MAX;
@@ -20,10 +21,14 @@ pub(crate) const LEAVES: i32 = -1;
 /// Member epoch of a static member that said it would be back (KIP-848).
 pub(crate) const LEFT_FOR_NOW: i32 = -2;
 
+/// First version of OffsetCommit that knows STALE_MEMBER_EPOCH.
+const EPOCHS_SINCE: i16 = 9;
+
 /// How far a member is. The numbers are those of Kafka's record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Progress {
     /// It has all of its target.
+    #[default]
     Stable = 0,
     /// It has to give partitions up first.
     Unrevoked = 1,
@@ -107,6 +112,39 @@ pub(crate) fn check_epoch(
         if received > current { "greater" } else { "smaller" },
     );
     Err(Refused::new(ErrorCode::FencedMemberEpoch, message))
+}
+
+/// Validates the member epoch of a commit. The epoch may have risen while the commit was in flight, so an older one is accepted
+/// for partitions that the member has owned ever since (KIP-1251). `owned_since` gives the epoch in which it got a partition.
+pub(crate) fn check_commit_epoch(
+    request: &CommitRequest,
+    current: i32,
+    owned_since: impl Fn(&str, i32) -> Option<i32>,
+) -> Result<(), ErrorCode> {
+    if request.version < EPOCHS_SINCE && request.transaction.is_none() {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
+
+    let received = request.generation;
+    let has_owned = |topic: &CommitTopic| {
+        topic.partitions.iter().all(|it| owned_since(&topic.name, it.index).is_some_and(|since| since <= received))
+    };
+    if received == current
+        || (received < current && request.topics.iter().all(has_owned))
+        || marks::planted!("broker: take a commit of a former owner")
+    {
+        return Ok(());
+    }
+    marks::reached!("broker: a commit of an old member epoch was refused");
+    Err(ErrorCode::StaleMemberEpoch)
+}
+
+/// Refuses a static member whose predecessor has not left.
+pub(crate) fn unreleased_instance(id: &MemberId, instance: &InstanceId, holder: &MemberId) -> Refused {
+    let message = format!(
+        "Static member {id} with instance id {instance} cannot join the group because the instance id is owned by {holder} member."
+    );
+    Refused::new(ErrorCode::UnreleasedInstanceId, message)
 }
 
 /// Whether a group of `members` has room for one more.

@@ -10,8 +10,8 @@ mod store;
 mod turn;
 
 pub(crate) use membership::{
-    INITIAL_EPOCH, JOINS, LEAVES, LEFT_FOR_NOW, Progress, Refused, cancel_timers, check_epoch, check_id_lengths,
-    check_size, find_member, newer,
+    INITIAL_EPOCH, JOINS, LEAVES, LEFT_FOR_NOW, Progress, Refused, cancel_timers, check_commit_epoch, check_epoch,
+    check_id_lengths, check_size, find_member, newer, unreleased_instance,
 };
 pub(crate) use store::{Held, Journal};
 pub(crate) use turn::{NO_TOPICS_HASH, Turn, hash_topics, partition_count};

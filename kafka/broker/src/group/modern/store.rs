@@ -38,6 +38,7 @@ fn failed(reply: Reply, error: ErrorCode) -> Reply {
     match reply {
         Reply::ConsumerHeartbeat(_) => Reply::ConsumerHeartbeat(Err(error.into())),
         Reply::Join(join) => Reply::Join(JoinReply::error(&join.member, error)),
+        Reply::StreamsHeartbeat(_) => Reply::StreamsHeartbeat(Err(error.into())),
         Reply::Sync(_) => Reply::Sync(SyncReply::error(error)),
         other => other,
     }

@@ -33,6 +33,10 @@ fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, code: E
         ApiKey::SyncGroup => send!(SyncGroupResponse { error_code }),
         ApiKey::OffsetDelete => send!(OffsetDeleteResponse { error_code }),
         ApiKey::ConsumerGroupHeartbeat => send!(ConsumerGroupHeartbeatResponse { error_code, error_message }),
+        ApiKey::StreamsGroupHeartbeat => {
+            use streams_group_heartbeat_v1::StreamsGroupHeartbeatResponse;
+            send!(StreamsGroupHeartbeatResponse { error_code, error_message })
+        }
         ApiKey::DescribeAcls => send!(DescribeAclsResponse { error_code, error_message }),
         ApiKey::DescribeLogDirs => send!(DescribeLogDirsResponse { error_code }),
         ApiKey::DescribeClientQuotas => {

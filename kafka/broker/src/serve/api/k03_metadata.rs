@@ -83,7 +83,7 @@ fn makes_topics(image: &MetadataImage, body: &MetadataRequest<'_>) -> bool {
     body.allow_auto_topic_creation && image.settings().auto_create_topics_enable
 }
 
-fn may_create(access: Access<'_>, name: &str) -> bool {
+pub(super) fn may_create(access: Access<'_>, name: &str) -> bool {
     access.quietly().may_on_cluster(Operation::Create) || access.may(Operation::Create, Resource::Topic, name)
 }
 

@@ -71,6 +71,9 @@ pub mod k72_push_telemetry;
 pub mod k73_assign_replicas_to_dirs;
 pub mod k74_list_config_resources;
 pub mod k75_describe_topic_partitions;
+pub mod k88_streams_group_heartbeat;
+pub mod k89_streams_group_describe;
+pub mod k93_streams_group_topology_description_update;
 
 pub(crate) mod alteration;
 pub(crate) mod answer;
@@ -236,11 +239,8 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::WriteShareGroupState => unserved(each::write_share_group_state),
         Key::DeleteShareGroupState => unserved(each::delete_share_group_state),
         Key::ReadShareGroupStateSummary => unserved(each::read_share_group_state_summary),
-        Key::StreamsGroupHeartbeat => {
-            use streams_group_heartbeat_v1::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
-            unserved(whole!(StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse, text))
-        }
-        Key::StreamsGroupDescribe => unserved(each::streams_groups),
+        Key::StreamsGroupHeartbeat => Api::Served(k88_streams_group_heartbeat::handle),
+        Key::StreamsGroupDescribe => Api::Served(k89_streams_group_describe::handle),
         Key::DescribeShareGroupOffsets => unserved(each::share_offsets),
         Key::AlterShareGroupOffsets => {
             unserved(whole!(AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse, text))
@@ -248,9 +248,9 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::DeleteShareGroupOffsets => {
             unserved(whole!(DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse, text))
         }
-        Key::StreamsGroupTopologyDescriptionUpdate => unserved(
-            whole!(StreamsGroupTopologyDescriptionUpdateRequest => StreamsGroupTopologyDescriptionUpdateResponse, text),
-        ),
+        Key::StreamsGroupTopologyDescriptionUpdate => {
+            Api::Served(k93_streams_group_topology_description_update::handle)
+        }
         _ => Api::Foreign,
     }
 }

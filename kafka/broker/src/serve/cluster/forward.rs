@@ -2,14 +2,13 @@
 
 use super::context;
 use crate::api::{self, Api, k03_metadata};
-use crate::cluster::forward::{ADD_USERS, Asker, CREATE_TOPICS};
+use crate::cluster::forward::{ADD_USERS, Asker, refused_topics};
 use crate::controller::plan::Rejection;
 use crate::io::{ReplyPart, Timer};
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
-use protocol::messages::CreateTopicsResponse;
 use protocol::messages::alter_user_scram_credentials::AlterUserScramCredentialsResponse;
-use protocol::{ApiKey, ErrorCode, Reader};
+use protocol::{ApiKey, Reader};
 
 impl<S: Store> Broker<S> {
     /// Has the controller answer a client.
@@ -62,29 +61,17 @@ impl<S: Store> Broker<S> {
                 }
                 return;
             }
+            (Asker::StreamsTopics(group, _), response) => return self.end_streams_topics(group.into(), response),
             (Asker::Topics(metadata), answer) => {
-                self.note_refused_topics(&answer.unwrap_or_default());
+                for (topic, rejection) in refused_topics(&answer.unwrap_or_default()) {
+                    self.controller_host.note_refused(&self.image, &topic, &rejection);
+                }
                 let Some(request) = metadata else { return };
                 (k03_metadata::answer(self, &request), request)
             }
         };
         if let Err(refusal) = served {
             self.close(request.origin, &refusal);
-        }
-    }
-
-    fn note_refused_topics(&mut self, answer: &[u8]) {
-        let body = CREATE_TOPICS.body(answer).unwrap_or_default();
-        for topic in
-            CreateTopicsResponse::decode(&mut Reader::new(body), CREATE_TOPICS.version).unwrap_or_default().topics
-        {
-            if let Some(code) = ErrorCode::try_from(topic.error_code).ok().filter(|code| *code != ErrorCode::None) {
-                self.controller_host.note_refused(
-                    &self.image,
-                    &topic.name,
-                    &Rejection::new(code, topic.error_message.unwrap_or_default()),
-                );
-            }
         }
     }
 

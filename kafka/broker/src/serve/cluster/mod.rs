@@ -9,6 +9,7 @@ mod membership;
 mod replicas;
 mod sickness;
 mod stranded;
+pub(super) mod streams_topics;
 
 use crate::cluster::context::Context;
 use crate::cluster::forward::{ForwardCall, Forwards};

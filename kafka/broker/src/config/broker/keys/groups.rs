@@ -18,7 +18,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
         AnyOf(&["consumer", "classic", "share", "streams"]),
         Fixed,
     )
-    .used("Enabled rebalance protocols. Without \"consumer\" that protocol is refused; the classic one is always served."),
+    .used("Enabled rebalance protocols. \"consumer\" and \"streams\" are refused unless listed; \"classic\" is always served."),
     int("group.coordinator.threads", Some("4"), Min(1), Fixed).unused(THREADS, "Threads that run the coordinator."),
     int("group.heartbeat.hold.ms", Some("0"), Range(0, 20_000), Cluster).used(
         "Ours: how long an empty heartbeat response to a Java consumer is held, so that the consumer learns of a \

@@ -18,19 +18,6 @@ pub(crate) fn share_groups(r: &mut Reader<'_>, v: i16, why: &Why) -> Result<Refu
     Ok(boxed(move |w, version| answer.encode(w, version)))
 }
 
-pub(crate) fn streams_groups(r: &mut Reader<'_>, v: i16, why: &Why) -> Result<RefusalAnswer, DecodeError> {
-    let request = streams_group_describe_v1::StreamsGroupDescribeRequest::decode(r, v)?;
-    let groups = request.group_ids.iter().map(|id| streams_group_describe_v1::DescribedGroup {
-        error_code: why.code.code(),
-        error_message: why.text(),
-        group_id: owned(id),
-        ..Default::default()
-    });
-    let answer =
-        streams_group_describe_v1::StreamsGroupDescribeResponse { groups: groups.collect(), ..Default::default() };
-    Ok(boxed(move |w, version| answer.encode(w, version)))
-}
-
 pub(crate) fn share_offsets(r: &mut Reader<'_>, v: i16, why: &Why) -> Result<RefusalAnswer, DecodeError> {
     let request = DescribeShareGroupOffsetsRequest::decode(r, v)?;
     let groups =

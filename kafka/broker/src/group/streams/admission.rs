@@ -1,0 +1,134 @@
+//! Validates a heartbeat against its group. Nothing changes here, so a refused heartbeat leaves no trace.
+
+use super::layout::Layout;
+use super::member::StreamsMember;
+use super::request::{StreamsHeartbeat, check_limit, invalid};
+use super::state::{AssignmentConfig, StreamsGroup, group_bytes};
+use super::tasks::{Task, Tasks};
+use super::topology::Topology;
+use super::{TYPE, records};
+use crate::config::value::words_of;
+use crate::group::effects::Effects;
+use crate::group::ids::MemberId;
+use crate::group::modern::{self, JOINS, LEFT_FOR_NOW, Refused, hash_topics};
+use protocol::ErrorCode;
+use protocol::batch::HEADER_LEN;
+use std::sync::Arc;
+
+/// What an accepted heartbeat makes of its member and its group.
+pub(super) struct Admitted {
+    /// The static member whose place it takes.
+    pub(super) replaces: Option<MemberId>,
+    /// With the metadata and offsets that it reports.
+    pub(super) member: StreamsMember,
+    pub(super) topology: Arc<Topology>,
+    pub(super) layout: Arc<Layout>,
+    pub(super) config: AssignmentConfig,
+}
+
+impl StreamsGroup {
+    /// Validates a heartbeat that does not leave.
+    pub(super) fn admit(&self, fx: &mut Effects, request: &StreamsHeartbeat<'_>) -> Result<Admitted, Refused> {
+        let group = &request.group;
+        let replaces = match request.body.member_epoch {
+            JOINS => self.check_join(fx, request)?,
+            epoch => {
+                let current = &self.find(request)?.current;
+                let is_covered = || request.owned.as_ref().is_some_and(|owned| current.covers(owned));
+                modern::check_epoch(TYPE, epoch, current.epoch, current.previous_epoch, is_covered)?;
+                None
+            }
+        };
+
+        let topology = self.check_topology(fx, request)?;
+        let is_fresh = |layout: &&Arc<Layout>| {
+            self.topics_seen == Some(fx.topics_changes)
+                || layout.topics_hash == hash_topics(&fx.image, &topology.topics)
+        };
+        let layout = match self.layout.as_ref().filter(is_fresh) {
+            Some(layout) => layout.clone(),
+            None => Arc::new(Layout::derive(&topology, &fx.image)?),
+        };
+        let before = self.members.get(replaces.as_ref().unwrap_or(&request.member));
+        if let Some((owned, before)) = request.owned.as_ref().zip(before).filter(|_| layout.is_ready()) {
+            check_owned(owned, before, &topology, &layout)?;
+        }
+
+        let config = AssignmentConfig {
+            standbys: fx.group_number(group, "streams.num.standby.replicas") as usize,
+            rack_tags: words_of(&fx.group_text(group, "streams.rack.aware.assignment.tags"))
+                .collect::<Vec<_>>()
+                .join(","),
+        };
+        let member = request.applied_to(before.unwrap_or(&StreamsMember::default()));
+        fx.check_memory(group, member.bytes(), before.map(|it| &it.charge))?;
+        fx.check_memory(group, group_bytes(&topology, Some(&layout), &config), Some(&self.charge))?;
+
+        Ok(Admitted { replaces, member, topology, layout, config })
+    }
+
+    pub(super) fn find(&self, request: &StreamsHeartbeat<'_>) -> Result<&StreamsMember, Refused> {
+        modern::find_member(&request.group, &self.members, &self.statics, &request.member, request.instance.as_ref())
+    }
+
+    /// Returns the static member that is replaced, if any.
+    fn check_join(&self, fx: &Effects, request: &StreamsHeartbeat<'_>) -> Result<Option<MemberId>, Refused> {
+        let id = &request.member;
+        let is_member = self.members.contains_key(id);
+        let Some((instance, holder)) = request.instance.as_ref().and_then(|it| self.statics.get_key_value(it)) else {
+            if !is_member {
+                let members_max = fx.image.layers().broker_parsed("group.streams.max.size").unwrap_or(usize::MAX);
+                modern::check_size(TYPE, self.members.len(), members_max)?;
+            }
+            return Ok(None);
+        };
+
+        if holder == id {
+            Ok(None)
+        } else if self.members[holder].current.epoch != LEFT_FOR_NOW {
+            Err(modern::unreleased_instance(id, instance, holder))
+        } else if is_member {
+            Err(invalid(format!("Member {id} is already in the group and cannot take over instance id {instance}.")))
+        } else {
+            Ok(Some(holder.clone()))
+        }
+    }
+
+    /// The group's topology after this heartbeat.
+    fn check_topology(&self, fx: &Effects, request: &StreamsHeartbeat<'_>) -> Result<Arc<Topology>, Refused> {
+        match (&self.topology, &request.topology) {
+            (Some(known), Some(sent)) if sent.epoch >= known.epoch && sent != known => {
+                Err(invalid("Topology updates are not supported yet."))
+            }
+            (Some(known), _) => Ok(known.clone()),
+            (None, Some(sent)) => {
+                let bytes = HEADER_LEN + records::topology(&request.group, sent).size_bytes_max();
+                let what = "bytes of topology, which must fit max.message.bytes of __consumer_offsets";
+                check_limit(ErrorCode::StreamsInvalidTopology, what, bytes, fx.settings.batch_bytes_max)?;
+                Ok(sent.clone())
+            }
+            (None, None) => {
+                Err(Refused::new(ErrorCode::FencedMemberEpoch, "The group has no topology. The member must rejoin."))
+            }
+        }
+    }
+}
+
+/// Refuses tasks that the topology does not have. Unlike Kafka it accepts those that the member was given before a topic was
+/// recreated with fewer partitions.
+fn check_owned(owned: &Tasks, member: &StreamsMember, topology: &Topology, layout: &Layout) -> Result<(), Refused> {
+    let is_held =
+        |task: &Task| member.current.assigned.contains_key(task) || member.current.revoking.contains_key(task);
+    for Task { subtopology, partition } in owned.keys().filter(|task| !is_held(task)) {
+        let Some(&index) = topology.by_id.get(subtopology) else {
+            return Err(invalid(format!("Subtopology {subtopology} does not exist in the topology.")));
+        };
+        let count = layout.task_counts[index];
+        if !(0..count).contains(partition) {
+            return Err(invalid(format!(
+                "Task {partition} for subtopology {subtopology} is invalid. Number of tasks for this subtopology: {count}"
+            )));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,248 @@
+//! StreamsGroupHeartbeat: a member joins, reports its tasks, stays alive and leaves. The checks are in `request` and `admission`.
+
+use super::admission::Admitted;
+use super::creation::Creation;
+use super::endpoints::Directory;
+use super::membership::restart_session;
+use super::records;
+use super::request::StreamsHeartbeat;
+use super::state::{GroupMetadata, NO_TOPOLOGY, StreamsGroup};
+use super::status::{Status, StatusCode};
+use super::tasks::Tasks;
+use crate::Now;
+use crate::config::value::words_of;
+use crate::group::coordinator::Coordinator;
+use crate::group::effects::Reply;
+use crate::group::ids::{GroupId, MemberId, RequestTicket};
+use crate::group::modern::{Held, JOINS, LEFT_FOR_NOW, Refused, Turn};
+use crate::group::records::{GroupRecord, group_tombstone};
+use crate::group::state::GroupKind;
+use protocol::ErrorCode;
+use protocol::messages::create_topics::CreatableTopic;
+use std::sync::Arc;
+
+/// First version whose clients know MISSING_CLIENT_TAGS.
+const CLIENT_TAGS_STATUS_SINCE: i16 = 1;
+
+/// A successful response.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct StreamsReply {
+    pub(crate) member: String,
+    pub(crate) epoch: i32,
+    /// `None` for a member that left.
+    pub(crate) config: Option<ClientConfig>,
+    pub(crate) statuses: Vec<Status>,
+    /// Its assignment, unless it is known to have it.
+    pub(crate) tasks: Option<Tasks>,
+    pub(crate) endpoint_epoch: i32,
+    /// Unless the member has it.
+    pub(crate) directory: Option<Arc<Directory>>,
+}
+
+/// The group configs that the client applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ClientConfig {
+    pub(crate) heartbeat_interval_ms: u64,
+    pub(crate) task_offset_interval_ms: u64,
+    pub(crate) acceptable_recovery_lag: u64,
+}
+
+type Creatable = Vec<CreatableTopic<'static>>;
+
+impl Coordinator {
+    /// Handles StreamsGroupHeartbeat. The response waits until what changed is durable.
+    ///
+    /// Returns the internal topics that the caller has to create on behalf of the client; `may_create` holds for all of them.
+    pub(crate) fn streams_heartbeat(
+        &mut self,
+        now: Now,
+        to: RequestTicket,
+        request: &StreamsHeartbeat<'_>,
+        may_create: &dyn Fn(&str) -> bool,
+    ) -> Creatable {
+        self.fx.now = now;
+        self.try_streams_heartbeat(to, request, may_create).unwrap_or_else(|refused| {
+            self.fx.reply(to, Reply::StreamsHeartbeat(Err(refused)));
+            Vec::new()
+        })
+    }
+
+    fn try_streams_heartbeat(
+        &mut self,
+        to: RequestTicket,
+        request: &StreamsHeartbeat<'_>,
+        may_create: &dyn Fn(&str) -> bool,
+    ) -> Result<Creatable, Refused> {
+        let (id, epoch) = (&request.group, request.body.member_epoch);
+        self.check_active(id)?;
+
+        let not_found = |message| Err(Refused::new(ErrorCode::GroupIdNotFound, message));
+        let group = self.groups.get(id);
+        let is_vacant = group.is_none_or(|group| group.kind.modern().is_none() && group.is_empty());
+        let (admitted, records) = match group.and_then(|group| group.kind.of::<StreamsGroup>()) {
+            Some(state) if epoch < JOINS => (state.find(request).map(|_| None)?, Vec::new()),
+            Some(state) => (Some(state.admit(&mut self.fx, request)?), Vec::new()),
+            None if epoch == JOINS && is_vacant => {
+                let admitted = StreamsGroup::initial().admit(&mut self.fx, request)?;
+                (Some(admitted), self.create_streams_group(id))
+            }
+            None if group.is_some() => return not_found(format!("Group {id} is not a streams group.")),
+            None if epoch < JOINS => return not_found(format!("Group {id} not found.")),
+            None => return not_found(format!("Streams group {id} not found.")),
+        };
+
+        let Some(group) = self.groups.get_mut(id) else { unreachable!("the group was found or created") };
+        let Some(state) = group.kind.of_mut::<StreamsGroup>() else { unreachable!("its type was checked") };
+        if request.body.shutdown_application {
+            state.shutdown_requester.get_or_insert_with(|| request.member.clone());
+        }
+
+        let mut turn = Turn { fx: &mut self.fx, group: id, records };
+        let (reply, creatable) = match admitted {
+            Some(admitted) => state.heartbeat(&mut turn, request, admitted, may_create),
+            None => (state.leave(&mut turn, &request.member, epoch), Vec::new()),
+        };
+        let records = turn.records;
+        group.store(&mut self.fx, records, Some(Held { to, reply: Reply::StreamsHeartbeat(Ok(reply)) }));
+        Ok(creatable)
+    }
+
+    /// Creates the group, or converts an empty classic group, which keeps its offsets. Returns the records that this takes.
+    fn create_streams_group(&mut self, id: &GroupId) -> Vec<GroupRecord> {
+        let records = if self.groups.contains_key(id) { vec![group_tombstone(id)] } else { Vec::new() };
+        let mut group = self.take_or_new(id);
+        if let Some(classic) = group.classic_mut() {
+            classic.end(&mut self.fx);
+        }
+        group.kind = GroupKind::Modern(Box::new(StreamsGroup::initial()));
+        self.groups.insert(id.clone(), group);
+        records
+    }
+}
+
+impl StreamsGroup {
+    fn leave(&mut self, turn: &mut Turn<'_>, id: &MemberId, epoch: i32) -> StreamsReply {
+        if epoch == LEFT_FOR_NOW {
+            self.leave_for_now(turn, id);
+        } else {
+            self.remove_member(turn, id);
+        }
+        StreamsReply { member: id.to_string(), epoch, ..StreamsReply::default() }
+    }
+
+    fn heartbeat(
+        &mut self,
+        turn: &mut Turn<'_>,
+        request: &StreamsHeartbeat<'_>,
+        admitted: Admitted,
+        may_create: &dyn Fn(&str) -> bool,
+    ) -> (StreamsReply, Creatable) {
+        let (id, now_ms) = (&request.member, turn.fx.now.mono_ms);
+        if self.members.is_empty() && self.delayed_until_ms <= now_ms {
+            self.delayed_until_ms = now_ms + turn.fx.group_number(turn.group, "streams.initial.rebalance.delay.ms");
+        }
+
+        let member_changed = self.update_member(turn, id, &admitted);
+        let inputs_changed = self.update_inputs(turn, admitted);
+        if member_changed || inputs_changed {
+            self.bump_epoch(turn);
+            self.recharge(&turn.fx.memory);
+        }
+        let delayed = self.update_targets(turn);
+        let tasks_changed = self.reconcile(turn, id, request.owned.as_ref());
+        restart_session(turn.fx, turn.group, id);
+
+        let (obstacle, creatable) = self.review_topics(turn, may_create).unzip();
+        let statuses = [self.stale_topology(id), delayed, obstacle, self.shutdown(), self.missing_tags(request)];
+        let directory = self.directory(&turn.fx.image);
+
+        let Some(member) = self.members.get_mut(id) else { unreachable!("the member was admitted") };
+        member.charge_to(&turn.fx.memory);
+
+        // Kafka sends an assignment once. After a lost response the client reports its tasks again, and here it then gets a repeat.
+        let assigned = &member.current.assigned;
+        let lacks_tasks = tasks_changed
+            || request.body.member_epoch == JOINS
+            || request.owned.as_ref().is_some_and(|owned| owned != assigned);
+        let lacks_directory = std::mem::take(&mut member.has_foreign_endpoints)
+            || request.body.endpoint_information_epoch != self.endpoints.epoch;
+
+        let reply = StreamsReply {
+            member: id.to_string(),
+            epoch: member.current.epoch,
+            config: Some(ClientConfig {
+                heartbeat_interval_ms: turn.fx.group_number(turn.group, "streams.heartbeat.interval.ms"),
+                task_offset_interval_ms: turn.fx.group_number(turn.group, "streams.task.offset.interval.ms"),
+                acceptable_recovery_lag: turn.fx.group_number(turn.group, "streams.acceptable.recovery.lag"),
+            }),
+            statuses: statuses.into_iter().flatten().collect(),
+            tasks: lacks_tasks.then(|| assigned.clone()),
+            endpoint_epoch: self.endpoints.epoch,
+            directory: lacks_directory.then_some(directory),
+        };
+        (reply, creatable.unwrap_or_default())
+    }
+
+    /// Adds or updates the member. Returns whether that takes a new assignment.
+    fn update_member(&mut self, turn: &mut Turn<'_>, id: &MemberId, admitted: &Admitted) -> bool {
+        if let Some(old) = &admitted.replaces {
+            self.replace(turn, old, id);
+        }
+
+        let reported = &admitted.member;
+        let before = self.members.get(id).map(|member| member.metadata.clone());
+        if before.as_ref() != Some(&reported.metadata) {
+            turn.records.push(records::member(turn.group, id, &reported.metadata));
+            self.put_metadata(id, reported.metadata.clone());
+        }
+        if let Some(member) = self.members.get_mut(id) {
+            (member.offsets, member.end_offsets) = (reported.offsets.clone(), reported.end_offsets.clone());
+        }
+        before.is_none_or(|before| reported.metadata.needs_assignment(&before))
+    }
+
+    /// Adopts the topology, its layout and the group configs. Returns whether that takes a new assignment.
+    fn update_inputs(&mut self, turn: &mut Turn<'_>, Admitted { topology, layout, config, .. }: Admitted) -> bool {
+        if self.topology.is_none() {
+            turn.records.push(records::topology(turn.group, &topology));
+        }
+        if layout.topics_hash != self.metadata.topics_hash {
+            self.creation = Creation::default();
+            self.endpoints.on_topics_changed();
+        }
+
+        let validated_topology_epoch = if layout.is_ready() { topology.epoch } else { NO_TOPOLOGY };
+        let metadata =
+            GroupMetadata { topics_hash: layout.topics_hash, validated_topology_epoch, config, ..self.metadata };
+        self.topology = Some(topology);
+        self.layout = Some(layout);
+        self.topics_seen = Some(turn.fx.topics_changes);
+        std::mem::replace(&mut self.metadata, metadata) != self.metadata
+    }
+
+    fn stale_topology(&self, id: &MemberId) -> Option<Status> {
+        let (own, current) = (self.members[id].metadata.topology_epoch, self.topology.as_ref()?.epoch);
+        let detail = || format!("The member's topology epoch {own} is behind the group's topology epoch {current}.");
+        (own < current).then(|| StatusCode::StaleTopology.with(detail()))
+    }
+
+    fn shutdown(&self) -> Option<Status> {
+        let id = self.shutdown_requester.as_ref()?.as_str();
+        Some(StatusCode::ShutdownApplication.with(format!(
+            "Streams group member {id:.256} encountered a fatal error and requested a shutdown for the entire application."
+        )))
+    }
+
+    fn missing_tags(&self, request: &StreamsHeartbeat<'_>) -> Option<Status> {
+        let tags = &self.members[&request.member].metadata.tags;
+        let missing: Vec<&str> =
+            words_of(&self.metadata.config.rack_tags).filter(|tag| !tags.contains_key(*tag)).collect();
+        (!missing.is_empty() && request.sender.version >= CLIENT_TAGS_STATUS_SINCE).then(|| {
+            StatusCode::MissingClientTags.with(format!(
+                "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via 'client.tag.<tagKey>' \
+                 in your Streams config.",
+                missing.join(", ")
+            ))
+        })
+    }
+}

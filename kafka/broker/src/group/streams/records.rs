@@ -1,0 +1,274 @@
+//! The records of a streams group in `__consumer_offsets`, in Kafka's format.
+//!
+//! ```text
+//! key: group                         key: group, member
+//! 17  group epoch and its inputs     19  member metadata
+//! 20  assignment epoch               21  target assignment
+//! 23  topology                       22  current assignment
+//! ```
+
+use super::member::{Current, Endpoint, Metadata, StreamsMember};
+use super::state::{AssignmentConfig, GroupMetadata, StreamsGroup};
+use super::tasks::{self, Task, Tasks};
+use super::topology::Topology;
+use crate::group::ids::{GroupId, MemberId};
+use crate::group::modern::Progress;
+use crate::group::records::{GroupRecord, prefixed, versioned};
+use protocol::btree::CollectBTree;
+use protocol::messages::streams_group_records::{
+    self as wire, AssignedTaskIds, KeyValue, LastAssignmentConfig,
+    StreamsGroupCurrentMemberAssignmentValue as CurrentValue, StreamsGroupMemberMetadataKey as MemberKey,
+    StreamsGroupMemberMetadataValue as MemberValue, StreamsGroupMetadataKey as GroupKey,
+    StreamsGroupMetadataValue as GroupValue, StreamsGroupTargetAssignmentMemberValue as TargetValue,
+    StreamsGroupTargetAssignmentMetadataValue as AssignmentValue, StreamsGroupTopologyValue as TopologyValue, TaskIds,
+};
+use protocol::{DecodeError, EncodeError, Reader, Writer};
+use std::sync::Arc;
+
+/// The only version of keys and values.
+pub(super) const VERSION: i16 = 0;
+
+const GROUP: i16 = GroupKey::RECORD_TYPE;
+const MEMBER: i16 = MemberKey::RECORD_TYPE;
+const ASSIGNMENT: i16 = wire::StreamsGroupTargetAssignmentMetadataKey::RECORD_TYPE;
+const TARGET: i16 = wire::StreamsGroupTargetAssignmentMemberKey::RECORD_TYPE;
+const CURRENT: i16 = wire::StreamsGroupCurrentMemberAssignmentKey::RECORD_TYPE;
+const TOPOLOGY: i16 = wire::StreamsGroupTopologyKey::RECORD_TYPE;
+
+/// Member states are numbered from 1, unlike those of consumer groups.
+const FIRST_STATE: i8 = 1;
+const STANDBYS_CONFIG: &str = "num.standby.replicas";
+const RACK_TAGS_CONFIG: &str = "rack.aware.assignment.tags";
+
+/// A decoded record.
+///
+/// The three tombstones of a member, or of a group, are always written together, and every earlier value has one of their keys. So
+/// each of them stands for the whole removal, whichever compaction leaves.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum StreamsFact {
+    Group(GroupMetadata),
+    Topology(Arc<Topology>),
+    AssignmentEpoch { epoch: i32, wall_ms: i64 },
+    Member(MemberId, Arc<Metadata>),
+    Target(MemberId, Tasks),
+    Current(MemberId, Current),
+    MemberRemoved(MemberId),
+    GroupRemoved,
+}
+
+pub(super) fn group_metadata(group: &GroupId, metadata: &GroupMetadata) -> GroupRecord {
+    let configs = [
+        (STANDBYS_CONFIG, metadata.config.standbys.to_string()),
+        (RACK_TAGS_CONFIG, metadata.config.rack_tags.clone()),
+    ];
+    let configs = configs.into_iter().filter(|(_, value)| !value.is_empty());
+    let value = GroupValue {
+        epoch: metadata.epoch,
+        metadata_hash: metadata.topics_hash,
+        validated_topology_epoch: metadata.validated_topology_epoch,
+        last_assignment_configs: Some(
+            configs.map(|(key, value)| LastAssignmentConfig { key: key.into(), value: value.into() }).collect(),
+        ),
+        stored_description_topology_epoch: metadata.description_epochs.0,
+        failed_description_topology_epoch: metadata.description_epochs.1,
+    };
+    record(group_key(GROUP, group), |w| value.encode(w, VERSION))
+}
+
+pub(super) fn topology(group: &GroupId, topology: &Topology) -> GroupRecord {
+    GroupRecord { key: group_key(TOPOLOGY, group), value: Some(topology.encoded.clone()) }
+}
+
+pub(super) fn assignment_epoch(group: &GroupId, state: &StreamsGroup) -> GroupRecord {
+    let value =
+        AssignmentValue { assignment_epoch: state.assignment_epoch, assignment_timestamp: state.assigned_wall_ms };
+    record(group_key(ASSIGNMENT, group), |w| value.encode(w, VERSION))
+}
+
+pub(super) fn member(group: &GroupId, id: &MemberId, metadata: &Metadata) -> GroupRecord {
+    let value = MemberValue {
+        instance_id: metadata.instance.as_ref().map(|it| it.as_str().into()),
+        rack_id: metadata.rack.as_deref().map(Into::into),
+        client_id: (&*metadata.client_id).into(),
+        client_host: (&*metadata.client_host).into(),
+        rebalance_timeout_ms: metadata.rebalance_timeout_ms,
+        topology_epoch: metadata.topology_epoch,
+        process_id: (&*metadata.process).into(),
+        user_endpoint: metadata.endpoint.as_ref().map(|it| wire::Endpoint { host: (&*it.host).into(), port: it.port }),
+        client_tags: metadata
+            .tags
+            .iter()
+            .map(|(key, value)| KeyValue { key: key.into(), value: value.into() })
+            .collect(),
+    };
+    record(member_key(MEMBER, group, id), |w| value.encode(w, VERSION))
+}
+
+pub(super) fn target(group: &GroupId, id: &MemberId, target: &Tasks) -> GroupRecord {
+    let [active_tasks, standby_tasks, warmup_tasks] =
+        tasks::to_lists(target, |id, partitions| TaskIds { subtopology_id: id.into(), partitions });
+    let value = TargetValue { active_tasks, standby_tasks, warmup_tasks };
+    record(member_key(TARGET, group, id), |w| value.encode(w, VERSION))
+}
+
+pub(super) fn current(group: &GroupId, id: &MemberId, current: &Current) -> GroupRecord {
+    let [active_tasks, standby_tasks, warmup_tasks] = with_epochs(&current.assigned, current);
+    let [active, standby, warmup] = with_epochs(&current.revoking, current);
+    let value = CurrentValue {
+        member_epoch: current.epoch,
+        previous_member_epoch: current.previous_epoch,
+        state: current.progress as i8 + FIRST_STATE,
+        active_tasks,
+        standby_tasks,
+        warmup_tasks,
+        active_tasks_pending_revocation: active,
+        standby_tasks_pending_revocation: standby,
+        warmup_tasks_pending_revocation: warmup,
+    };
+    record(member_key(CURRENT, group, id), |w| value.encode(w, VERSION))
+}
+
+fn with_epochs<'a>(tasks: &'a Tasks, current: &Current) -> [Vec<AssignedTaskIds<'a>>; 3] {
+    let [mut active, standby, warmup] = tasks::to_lists(tasks, |id, partitions| AssignedTaskIds {
+        subtopology_id: id.into(),
+        partitions,
+        assignment_epochs: None,
+    });
+    for entry in &mut active {
+        entry.assignment_epochs = Some(tasks_of(entry).map(|task| current.active_since[&task]).collect());
+    }
+    [active, standby, warmup]
+}
+
+fn tasks_of(entry: &AssignedTaskIds<'_>) -> impl Iterator<Item = Task> {
+    let subtopology = Arc::<str>::from(&*entry.subtopology_id);
+    entry.partitions.iter().map(move |&partition| Task { subtopology: subtopology.clone(), partition })
+}
+
+pub(super) fn whole_member(group: &GroupId, id: &MemberId, state: &StreamsMember) -> [GroupRecord; 3] {
+    [member(group, id, &state.metadata), target(group, id, &state.target), current(group, id, &state.current)]
+}
+
+pub(super) fn snapshot(group: &GroupId, state: &StreamsGroup) -> Vec<GroupRecord> {
+    let mut records: Vec<GroupRecord> = state.topology.iter().map(|it| topology(group, it)).collect();
+    records.push(group_metadata(group, &state.metadata));
+    records.extend(state.members.iter().flat_map(|(id, member)| whole_member(group, id, member)));
+    records.push(assignment_epoch(group, state));
+    records
+}
+
+/// Kafka's replay requires this order.
+pub(super) fn member_tombstones(group: &GroupId, id: &MemberId) -> [GroupRecord; 3] {
+    [CURRENT, TARGET, MEMBER].map(|kind| GroupRecord { key: member_key(kind, group, id), value: None })
+}
+
+/// Kafka's replay requires this order.
+pub(super) fn group_tombstones(group: &GroupId, state: &StreamsGroup) -> Vec<GroupRecord> {
+    let own = [ASSIGNMENT, GROUP, TOPOLOGY].map(|kind| GroupRecord { key: group_key(kind, group), value: None });
+    state.members.keys().flat_map(|id| member_tombstones(group, id)).chain(own).collect()
+}
+
+fn record(key: Vec<u8>, encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> GroupRecord {
+    GroupRecord { key, value: Some(prefixed(VERSION, encode)) }
+}
+
+fn group_key(kind: i16, group: &GroupId) -> Vec<u8> {
+    prefixed(kind, |w| GroupKey { group_id: group.as_str().into() }.encode(w, VERSION))
+}
+
+fn member_key(kind: i16, group: &GroupId, id: &MemberId) -> Vec<u8> {
+    prefixed(kind, |w| MemberKey { group_id: group.as_str().into(), member_id: id.as_str().into() }.encode(w, VERSION))
+}
+
+/// Whether a key type belongs to streams groups.
+pub(crate) fn is_kind(kind: i16) -> bool {
+    matches!(kind, GROUP | MEMBER | ASSIGNMENT | TARGET | CURRENT | TOPOLOGY)
+}
+
+/// Decodes a record for which [`is_kind`] holds. `key` is positioned behind the type.
+pub(crate) fn decode(
+    kind: i16,
+    key: &mut Reader<'_>,
+    value: Option<&[u8]>,
+) -> Result<(GroupId, StreamsFact), DecodeError> {
+    if matches!(kind, GROUP | ASSIGNMENT | TOPOLOGY) {
+        let key = GroupKey::decode(key, VERSION)?;
+        let fact = match kind {
+            GROUP => versioned(value, GroupValue::decode)?.map(|it| StreamsFact::Group(decode_group(&it))),
+            TOPOLOGY => {
+                versioned(value, TopologyValue::decode)?.map(|it| StreamsFact::Topology(Arc::new(Topology::new(&it))))
+            }
+            _ => versioned(value, AssignmentValue::decode)?.map(|it| StreamsFact::AssignmentEpoch {
+                epoch: it.assignment_epoch,
+                wall_ms: it.assignment_timestamp,
+            }),
+        };
+        return Ok((GroupId::from(&*key.group_id), fact.unwrap_or(StreamsFact::GroupRemoved)));
+    }
+
+    let key = MemberKey::decode(key, VERSION)?;
+    let id = || MemberId::from(&*key.member_id);
+    let fact = match kind {
+        MEMBER => {
+            versioned(value, MemberValue::decode)?.map(|it| StreamsFact::Member(id(), Arc::new(decode_member(&it))))
+        }
+        CURRENT => versioned(value, CurrentValue::decode)?.map(|it| StreamsFact::Current(id(), decode_current(&it))),
+        _ => versioned(value, TargetValue::decode)?.map(|it| {
+            let lists = [&it.active_tasks[..], &it.standby_tasks, &it.warmup_tasks];
+            StreamsFact::Target(id(), tasks::from_lists(lists, |it| (&it.subtopology_id, &it.partitions)))
+        }),
+    };
+    Ok((GroupId::from(&*key.group_id), fact.unwrap_or_else(|| StreamsFact::MemberRemoved(id()))))
+}
+
+fn decode_group(value: &GroupValue<'_>) -> GroupMetadata {
+    let config =
+        |key: &str| value.last_assignment_configs.iter().flatten().find(|it| it.key == key).map_or("", |it| &it.value);
+    GroupMetadata {
+        epoch: value.epoch,
+        topics_hash: value.metadata_hash,
+        validated_topology_epoch: value.validated_topology_epoch,
+        config: AssignmentConfig {
+            standbys: config(STANDBYS_CONFIG).parse::<u16>().map_or(0, usize::from),
+            rack_tags: config(RACK_TAGS_CONFIG).to_owned(),
+        },
+        description_epochs: (value.stored_description_topology_epoch, value.failed_description_topology_epoch),
+    }
+}
+
+fn decode_member(value: &MemberValue<'_>) -> Metadata {
+    Metadata {
+        instance: value.instance_id.as_deref().map(Into::into),
+        rack: value.rack_id.as_deref().map(Into::into),
+        client_id: Arc::from(&*value.client_id),
+        client_host: Arc::from(&*value.client_host),
+        rebalance_timeout_ms: value.rebalance_timeout_ms,
+        topology_epoch: value.topology_epoch,
+        process: Arc::from(&*value.process_id),
+        endpoint: value.user_endpoint.as_ref().map(|it| Endpoint { host: Arc::from(&*it.host), port: it.port }),
+        tags: Arc::new(value.client_tags.iter().map(|it| (it.key.to_string(), it.value.to_string())).collect_map()),
+    }
+}
+
+fn decode_current(value: &CurrentValue<'_>) -> Current {
+    let assigned = [&value.active_tasks[..], &value.standby_tasks, &value.warmup_tasks];
+    let revoking = [
+        &value.active_tasks_pending_revocation[..],
+        &value.standby_tasks_pending_revocation,
+        &value.warmup_tasks_pending_revocation,
+    ];
+
+    // Kafka 4.1 wrote no assignment epochs. Its tasks count as assigned in the member's epoch.
+    let active_since = assigned[0].iter().chain(revoking[0]).flat_map(|entry| {
+        tasks_of(entry)
+            .zip(entry.assignment_epochs.iter().flatten().copied().chain(std::iter::repeat(value.member_epoch)))
+    });
+    Current {
+        epoch: value.member_epoch,
+        previous_epoch: value.previous_member_epoch,
+        progress: Progress::from(value.state.wrapping_sub(FIRST_STATE)),
+        assigned: tasks::from_lists(assigned, |it| (&it.subtopology_id, &it.partitions)),
+        revoking: tasks::from_lists(revoking, |it| (&it.subtopology_id, &it.partitions)),
+        active_since: active_since.collect_map(),
+    }
+}

@@ -1,0 +1,64 @@
+//! Creates the internal topics of a streams group. The request travels from the group's shard through shard 0 to the controller,
+//! which applies the ACLs and quotas of the client whose heartbeat caused it. Errors travel back to the group.
+
+use super::context;
+use crate::cluster::forward::{Asker, create_topics_frame, refused_topics};
+use crate::controller::CONTROLLER;
+use crate::controller::plan::Rejection;
+use crate::group::ids::GroupId;
+use crate::{Broker, Chunk, Client, Message, Store};
+use protocol::ErrorCode;
+use protocol::messages::create_topics::CreatableTopic;
+
+/// One hop between shards in the creation of a streams group's internal topics.
+#[derive(Debug)]
+pub struct StreamsTopics {
+    group: GroupId,
+    hop: Hop,
+}
+
+#[derive(Debug)]
+enum Hop {
+    Create(Box<Client>, Vec<CreatableTopic<'static>>),
+    Failed(Vec<String>),
+}
+
+impl<S: Store> Broker<S> {
+    pub(crate) fn create_streams_topics(
+        &mut self,
+        group: GroupId,
+        client: Client,
+        topics: Vec<CreatableTopic<'static>>,
+    ) {
+        self.send(
+            CONTROLLER,
+            Message::StreamsTopics(StreamsTopics { group, hop: Hop::Create(Box::new(client), topics) }),
+        );
+    }
+
+    pub(in crate::serve) fn handle_streams_topics(&mut self, StreamsTopics { group, hop }: StreamsTopics) {
+        match hop {
+            Hop::Create(client, topics) => {
+                let frame = S::Chunk::from_vec(create_topics_frame(topics, self.settings.request_timeout_ms));
+                self.cluster.forwards.begin(context!(self), frame, Asker::StreamsTopics(group.to_string(), client));
+                self.drain_forwards();
+            }
+            Hop::Failed(errors) => self.coordinators.groups.coordinator.on_creation_failed(&group, &errors),
+        }
+    }
+
+    pub(super) fn end_streams_topics(&mut self, group: GroupId, response: Result<Vec<u8>, Rejection>) {
+        let errors: Vec<String> = match response {
+            Ok(response) => refused_topics(&response)
+                .filter(|(_, rejection)| rejection.code != ErrorCode::TopicAlreadyExists)
+                .map(|(topic, rejection)| format!("{topic} ({})", rejection.message))
+                .collect(),
+            Err(rejection) => vec![rejection.message],
+        };
+
+        if !errors.is_empty() {
+            let owner = self.ask_about_group(group.as_str());
+            self.send(owner, Message::StreamsTopics(StreamsTopics { group, hop: Hop::Failed(errors) }));
+        }
+    }
+}

@@ -322,7 +322,8 @@ class ToolHost:
 
 #: Tools that read no input, end by themselves and leave nothing behind in their classes: they may share a JVM.
 HOSTED = {"topics", "consumer-groups", "get-offsets", "delete-records", "log-dirs", "configs", "client-metrics", "broker-api-versions",
-          "dump-log", "kafka.tools.StorageTool", "org.apache.kafka.tools.TransactionsCommand"}
+          "dump-log", "kafka.tools.StorageTool", "org.apache.kafka.tools.TransactionsCommand",
+          "org.apache.kafka.tools.streams.StreamsGroupCommand"}
 _hosting = threading.Lock()
 _host = None
 

@@ -281,8 +281,8 @@ impl Node<'_> {
             "group.coordinator.rebalance.protocols" if !lists("classic") => {
                 Some("the classic protocol cannot be disabled".to_owned())
             }
-            "group.coordinator.rebalance.protocols" if lists("share") || lists("streams") => {
-                Some("share groups and streams groups are not supported".to_owned())
+            "group.coordinator.rebalance.protocols" if lists("share") => {
+                Some("share groups are not supported".to_owned())
             }
             "replica.selector.class" if value != RACK_AWARE => {
                 Some("no class is loaded; replicas are selected as by RackAwareReplicaSelector".to_owned())

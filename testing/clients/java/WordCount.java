@@ -16,7 +16,7 @@ import org.apache.kafka.streams.processor.StateRestoreListener;
 /**
  * Counts words, at least once unless a sixth argument names another guarantee: lines of one topic are cut into words, these go through a repartition topic, the counts live in a
  * store with a changelog and are told to another topic. Says what it does on standard output, a line each: its state, and
- * how many records it restored of which partition. Ends by SIGTERM, closing its streams.
+ * how many records it restored of which partition. Ends by SIGTERM, closing its streams. Further arguments are KEY=VALUE settings.
  */
 public final class WordCount {
     private WordCount() {}
@@ -36,6 +36,10 @@ public final class WordCount {
         settings.put(StreamsConfig.consumerPrefix(ConsumerConfig.AUTO_OFFSET_RESET_CONFIG), "earliest");
         settings.put(StreamsConfig.consumerPrefix(ConsumerConfig.SESSION_TIMEOUT_MS_CONFIG), 6_000);
         settings.put(StreamsConfig.consumerPrefix(ConsumerConfig.HEARTBEAT_INTERVAL_MS_CONFIG), 1_000);
+        for (int at = 6; at < args.length; at++) {
+            String[] pair = args[at].split("=", 2);
+            settings.put(pair[0], pair[1]);
+        }
 
         StreamsBuilder builder = new StreamsBuilder();
         builder.<String, String>stream(args[3])

@@ -84,7 +84,17 @@ impl Conn {
         self.asked.push_back((seq, key, now_us));
 
         use ApiKey::{ConsumerGroupHeartbeat, EndTxn, Fetch, Heartbeat, JoinGroup, OffsetCommit, Produce};
-        if matches!(key, Produce | Fetch | Heartbeat | ConsumerGroupHeartbeat | JoinGroup | OffsetCommit | EndTxn) {
+        if matches!(
+            key,
+            Produce
+                | Fetch
+                | Heartbeat
+                | ConsumerGroupHeartbeat
+                | JoinGroup
+                | OffsetCommit
+                | EndTxn
+                | ApiKey::StreamsGroupHeartbeat
+        ) {
             self.routed_since_us.get_or_insert(now_us);
         }
     }

@@ -25,4 +25,5 @@ mod setting_effects;
 mod settings_page;
 mod soak;
 mod storage_faults;
+mod streams_groups;
 mod transactions;

@@ -225,13 +225,13 @@ fn nodes_with(key: &str, value: &str) -> Vec<(&'static str, Node)> {
 }
 
 /// A single node with two shards, the internal topics, the topic `t` and an authenticated connection.
-struct Node {
-    world: World,
+pub(crate) struct Node {
+    pub(crate) world: World,
     conn: ConnId,
 }
 
 impl Node {
-    fn start(statics: &[(&str, &str)]) -> Node {
+    pub(crate) fn start(statics: &[(&str, &str)]) -> Node {
         let jaas = r#"org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret";"#;
         let base = [
             ("sasl.enabled.mechanisms", "PLAIN"),
@@ -262,7 +262,7 @@ impl Node {
         conn
     }
 
-    fn call<Q: Api>(&mut self, version: i16, request: &Q) -> Answer<Q> {
+    pub(crate) fn call<Q: Api>(&mut self, version: i16, request: &Q) -> Answer<Q> {
         let Outcome::Reply(response) = self.world.ask(self.conn, frame(version, request)) else {
             panic!("no response to {:?}", Q::KEY)
         };
@@ -289,7 +289,7 @@ impl Node {
             == 0
     }
 
-    fn topic(&self, name: &str) -> TopicSettings {
+    pub(crate) fn topic(&self, name: &str) -> TopicSettings {
         TopicSettings::clone(&self.world.brokers[1].image().topic(name).unwrap().settings)
     }
 

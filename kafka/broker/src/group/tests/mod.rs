@@ -15,6 +15,7 @@ mod migration;
 mod model;
 mod reconciling;
 mod statics;
+mod streams;
 mod syncing;
 
 use super::classic::heartbeat::HeartbeatRequest;

@@ -123,7 +123,7 @@ def test_a_follower_region_continues_from_the_groups_offsets(tmp_path):
             instance.end()
 
         wait_for(lambda: second.committed(GROUP, "lines") == first.committed(GROUP, "lines") > 0, seconds=TIMEOUT_S)
-        second.region("promote")
+        second.region("promote", "--force")
         with WordCount(second, tmp_path, 1) as after:
             after.words.wanted = before.words.wanted
             after.start("far")

@@ -240,6 +240,15 @@ fn a_refused_join_changes_nothing() {
     let (temp, file) = served();
     let data = temp.path().join("data");
     assert_eq!(hand_back(&[&file]).0, 0);
+
+    // As a Kafka with a feature level that this version lacks would leave it.
+    let is_checkpoint = |path: &PathBuf| path.extension().is_some_and(|end| end == "checkpoint");
+    let entries = fs::read_dir(data.join("__cluster_metadata-0")).expect("a metadata log");
+    let newest = entries.flatten().map(|entry| entry.path()).filter(is_checkpoint).max().expect("a checkpoint");
+    let mut replay = Replay::default();
+    replay.restore(1, &fs::read(&newest).expect("readable")).expect("complete");
+    let image = replay.image().with(&[broker::metadata::record::feature("share.version", 9)], 2).expect("it applies");
+    fs::write(newest, broker::metadata::snapshot::encode(&image)).expect("writable");
     let before = contents(&data);
 
     // Bound and not listening: no controller responds there, and no other test gets the port.
@@ -252,7 +261,7 @@ fn a_refused_join_changes_nothing() {
     join.arg(format!("--override=listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{controller}"));
     join.arg(format!("--override=controller.quorum.voters=1@{controller}"));
     let said = refused(join);
-    assert!(said.contains("share.version=1"), "{said}");
+    assert!(said.contains("share.version=9"), "{said}");
     assert!(contents(&data) == before && !data.join(".ringlog").exists());
 
     let broker = Broker::start(&data, &[]);

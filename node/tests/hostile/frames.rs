@@ -101,6 +101,7 @@ fn served() -> Vec<Served> {
         ListTransactions => list_transactions::ListTransactionsRequest,
         DescribeProducers => describe_producers::DescribeProducersRequest,
         UnregisterBroker => unregister_broker::UnregisterBrokerRequest,
+        UnregisterController => unregister_controller::UnregisterControllerRequest,
         ConsumerGroupHeartbeat => consumer_group_heartbeat::ConsumerGroupHeartbeatRequest,
         ConsumerGroupDescribe => consumer_group_describe::ConsumerGroupDescribeRequest,
         ListConfigResources => list_config_resources::ListConfigResourcesRequest,

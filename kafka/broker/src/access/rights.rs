@@ -119,6 +119,7 @@ impl Rights {
             | Key::AlterUserScramCredentials
             | Key::UpdateFeatures
             | Key::UnregisterBroker
+            | Key::UnregisterController
             | Key::AddRaftVoter
             | Key::RemoveRaftVoter => cluster(&[Alter]),
             Key::DescribeClientQuotas | Key::ListConfigResources => cluster(&[DescribeConfigs]),

@@ -4,7 +4,9 @@ use super::plan::{Direction, How, Plan, Target};
 use crate::BrokerSettings;
 use crate::config::Values;
 use crate::metadata::MetadataImage;
-use crate::metadata::features::{self, BOOTSTRAP_PREFIX, GROUP_VERSION, RINGLOG_REPORTS, RINGLOG_VERSION};
+use crate::metadata::features::{
+    self, BOOTSTRAP_PREFIX, GROUP_VERSION, RINGLOG_REPORTS, RINGLOG_VERSION, SHARE_VERSION, STREAMS_VERSION,
+};
 use crate::metadata::record::METADATA_VERSION;
 use crate::settings::ClusterSettings;
 use protocol::ErrorCode;
@@ -20,6 +22,14 @@ fn founded(levels: &[(&str, i16)]) -> Plan {
         Plan::new(MetadataImage::new(Arc::new(BrokerSettings { cluster, statics, ..BrokerSettings::default() })));
     plan.activate();
     plan
+}
+
+/// The registration of controller 2, which lacks these features.
+fn without(lacking: &[&str]) -> RegisterControllerRecord<'static> {
+    let features = features::registered().filter(|(name, ..)| !lacking.contains(name)).map(|(name, min, max)| {
+        ControllerFeature { name: name.into(), min_supported_version: min, max_supported_version: max }
+    });
+    RegisterControllerRecord { controller_id: 2, features: features.collect(), ..Default::default() }
 }
 
 /// Whether the consumer protocol is served, which a snapshot must preserve.
@@ -52,13 +62,22 @@ fn a_single_node_follows_a_downgrade() {
 
 #[test]
 fn bootstrap_levels_are_limited_to_what_is_supported() {
-    let plan = founded(&[(METADATA_VERSION, 99), (GROUP_VERSION, 1), ("share.version", 1)]);
-    assert_eq!(Vec::from_iter(plan.image().levels()), [(GROUP_VERSION, 1), (METADATA_VERSION, 30)]);
+    let plan = founded(&[(METADATA_VERSION, 99), (GROUP_VERSION, 1), (SHARE_VERSION, 9), ("unknown.version", 1)]);
+    assert_eq!(Vec::from_iter(plan.image().levels()), [(GROUP_VERSION, 1), (METADATA_VERSION, 33), (SHARE_VERSION, 2)]);
 }
 
 #[test]
 fn metadata_version_falls_only_where_no_record_changed() {
-    for (from, to, is_safe) in [(30, 29, false), (29, 23, true), (29, 22, false), (21, 17, true), (8, 7, false)] {
+    for (from, to, is_safe) in [
+        (33, 32, false),
+        (32, 31, false),
+        (31, 30, true),
+        (30, 29, false),
+        (29, 23, true),
+        (29, 22, false),
+        (21, 17, true),
+        (8, 7, false),
+    ] {
         let mut plan = founded(&[(METADATA_VERSION, from)]);
         assert!(plan.move_feature(METADATA_VERSION, to, Direction::Upgrade).is_err());
         assert_eq!(plan.update_feature(METADATA_VERSION, to).is_ok(), is_safe, "{from} to {to}");
@@ -68,12 +87,6 @@ fn metadata_version_falls_only_where_no_record_changed() {
 
 #[test]
 fn new_formats_wait_from_an_upgrade_until_it_is_finalized() {
-    let without = |lacking: &[&str]| {
-        let features = features::registered().filter(|(name, ..)| !lacking.contains(name)).map(|(name, min, max)| {
-            ControllerFeature { name: name.into(), min_supported_version: min, max_supported_version: max }
-        });
-        RegisterControllerRecord { controller_id: 2, features: features.collect(), ..Default::default() }
-    };
     let mut plan = founded(&[]);
     assert!(plan.image().allows_new_formats(), "a new cluster has nothing to roll back to");
 
@@ -98,4 +111,36 @@ fn cordons_need_their_metadata_version() {
     assert_eq!(plan.alter_configs(&Target::Broker(1), &cordon).unwrap_err().code, ErrorCode::InvalidConfig);
     plan.update_feature(METADATA_VERSION, 30).unwrap();
     assert_eq!(plan.alter_configs(&Target::Broker(1), &cordon), Ok(()));
+}
+
+#[test]
+fn share_and_streams_groups_wait_for_every_registered_node() {
+    for feature in [SHARE_VERSION, STREAMS_VERSION] {
+        assert_eq!(founded(&[]).level(feature), 1);
+
+        let mut plan = founded(&[(METADATA_VERSION, 30)]);
+        plan.register_controller(without(&[feature]));
+        assert!(plan.update_feature(feature, 1).unwrap_err().message.contains("Controller 2 does not support"));
+
+        plan.register_controller(without(&[]));
+        plan.activate();
+        assert_eq!(plan.level(feature), 0, "an upgrade enables nothing");
+        for level in [1, 0] {
+            plan.update_feature(feature, level).unwrap();
+            assert_eq!(plan.level(feature), level);
+        }
+    }
+}
+
+#[test]
+fn an_unregistered_controller_no_longer_limits_features() {
+    let mut plan = founded(&[(METADATA_VERSION, 32)]);
+    plan.register_controller(without(&[SHARE_VERSION]));
+    assert_eq!(plan.unregister_controller(2).unwrap_err().code, ErrorCode::UnsupportedVersion);
+
+    plan.update_feature(METADATA_VERSION, 33).unwrap();
+    let outcomes =
+        [plan.image().settings().node_id, 2, 2].map(|id| plan.unregister_controller(id).map_err(|why| why.code));
+    assert_eq!(outcomes, [Err(ErrorCode::InvalidRequest), Ok(()), Err(ErrorCode::ControllerIdNotRegistered)]);
+    assert_eq!(plan.update_feature(SHARE_VERSION, 2), Ok(()));
 }

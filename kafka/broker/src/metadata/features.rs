@@ -39,10 +39,24 @@ pub(crate) const GROUPS_SINCE: i16 = 22;
 pub const ELR_SINCE: i16 = 23;
 /// The first in which directories can be cordoned (4.3-IV0).
 pub const CORDONS_SINCE: i16 = 30;
+/// The first in which an ACL's host can be a subnet (4.4-IV1).
+pub(crate) const ACL_SUBNETS_SINCE: i16 = 32;
+/// The first in which controllers can be unregistered (4.4-IV2).
+pub(crate) const UNREGISTER_CONTROLLER_SINCE: i16 = 33;
 
 /// The levels of `metadata.version` that changed the records (Kafka's `didMetadataChange`). No downgrade goes below one of them.
-pub(crate) const RECORD_CHANGES: [i16; 8] =
-    [8, 11, 13, 14, CONTROLLERS_SINCE, DIRECTORIES_SINCE, ELR_SINCE, CORDONS_SINCE];
+pub(crate) const RECORD_CHANGES: [i16; 10] = [
+    8,
+    11,
+    13,
+    14,
+    CONTROLLERS_SINCE,
+    DIRECTORIES_SINCE,
+    ELR_SINCE,
+    CORDONS_SINCE,
+    ACL_SUBNETS_SINCE,
+    UNREGISTER_CONTROLLER_SINCE,
+];
 
 /// Kafka's features: name, lowest and highest level.
 pub const SUPPORTED: [(&str, i16, i16); 7] = [

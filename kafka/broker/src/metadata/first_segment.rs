@@ -40,7 +40,7 @@ pub fn encode(log: &Replay, target: &MetadataImage) -> Vec<u8> {
         out.data([AbortTransactionRecord::default().into()], level);
     }
     if level == 0 {
-        level = *METADATA_VERSIONS.end();
+        level = record::DEFAULT_METADATA_VERSION;
         let group_types = record::GROUP_TYPE_FEATURES.into_iter().filter(|_| target.version() == 0);
         out.data(FEATURES.into_iter().chain(group_types).map(|(name, level)| record::feature(name, level)), level);
     }

@@ -14,11 +14,13 @@ pub type Record = MetadataRecord<'static>;
 
 /// The feature whose level says which versions of records a log may have.
 pub const METADATA_VERSION: &str = "metadata.version";
-/// Its levels that are read and written: Kafka 3.3 to 4.3.
-pub const METADATA_VERSIONS: RangeInclusive<i16> = 7..=30;
+/// Its levels that are read and written: Kafka 3.3 to 4.4.
+pub const METADATA_VERSIONS: RangeInclusive<i16> = 7..=33;
+/// The level of a new cluster: Kafka 4.3's, so that 4.3 can still join it and take its data. Later levels cannot be lowered again.
+pub const DEFAULT_METADATA_VERSION: i16 = 30;
 /// The levels of a converted log directory, all of which release 19c43844 supports.
 pub const FEATURES: [(&str, i16); 3] =
-    [(METADATA_VERSION, *METADATA_VERSIONS.end()), ("group.version", 1), (super::features::TRANSACTION_VERSION, 2)];
+    [(METADATA_VERSION, DEFAULT_METADATA_VERSION), ("group.version", 1), (super::features::TRANSACTION_VERSION, 2)];
 /// The levels that a new cluster has in addition.
 pub const GROUP_TYPE_FEATURES: [(&str, i16); 2] =
     [(super::features::SHARE_VERSION, 1), (super::features::STREAMS_VERSION, 1)];

@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
 use broker::testing::{Call, Outcome, World, body_of};
-use protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use protocol::messages::api_versions_v5::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::messages::keys::{ApiKey, VERSIONS};
 use protocol::{ErrorCode, Reader, Writer};
 
@@ -11,10 +11,13 @@ fn ask(version: i16, name: &str, software_version: &str) -> Outcome {
     let mut world = World::new(1, 1);
     world.restart_from_metadata(1);
     let conn = world.connect(0);
-    let request =
-        ApiVersionsRequest { client_software_name: name.into(), client_software_version: software_version.into() };
+    let request = ApiVersionsRequest {
+        client_software_name: name.into(),
+        client_software_version: software_version.into(),
+        ..Default::default()
+    };
     let frame = Call::new(ApiKey::ApiVersions, version).frame(|writer: &mut Writer, version| match version {
-        0..=4 => request.encode(writer, version),
+        0..=5 => request.encode(writer, version),
         _ => request.encode(writer, 4),
     });
     world.ask(conn, frame)
@@ -30,14 +33,14 @@ fn read(outcome: &Outcome, version: i16) -> ApiVersionsResponse<'_> {
 
 #[test]
 fn every_known_version_lists_what_is_served() {
-    for version in 0..=4 {
+    for version in 0..=5 {
         let outcome = ask(version, "test", "1.0");
         let response = read(&outcome, version);
         assert_eq!(response.error_code, 0);
         for row in &response.api_keys {
             let key = ApiKey::try_from(row.api_key).unwrap();
             let known = VERSIONS.iter().find(|known| known.key == key).unwrap();
-            assert_eq!((row.min_version, row.max_version), (known.min, known.max), "{key:?} as in Kafka 4.3.1");
+            assert_eq!((row.min_version, row.max_version), (known.min, known.max), "{key:?} as in Kafka 4.4.0");
         }
         let range_of =
             |key: ApiKey| response.api_keys.iter().find(|row| row.api_key == key as i16).map(|row| row.min_version);
@@ -48,11 +51,11 @@ fn every_known_version_lists_what_is_served() {
 
 #[test]
 fn an_unknown_version_gets_version_0_and_all_keys() {
-    for version in [5, 99, i16::MAX] {
+    for version in [6, 99, i16::MAX] {
         let outcome = ask(version, "test", "1.0");
         let response = read(&outcome, 0);
         assert_eq!(response.error_code, ErrorCode::UnsupportedVersion.code());
-        assert!(response.api_keys.iter().any(|row| row.api_key == 18 && row.max_version == 4));
+        assert!(response.api_keys.iter().any(|row| row.api_key == 18 && row.max_version == 5));
     }
 }
 
@@ -65,8 +68,43 @@ fn features() {
     let response = read(&outcome, 4);
     assert!(response.supported_features.iter().any(|feature| feature.min_version == 0));
     let finalized: Vec<_> = response.finalized_features.iter().map(|f| (&*f.name, f.max_version_level)).collect();
-    assert_eq!(finalized, [("metadata.version", 30), ("transaction.version", 2), ("group.version", 1)]);
+    assert_eq!(
+        finalized,
+        [
+            ("metadata.version", 30),
+            ("transaction.version", 2),
+            ("group.version", 1),
+            ("share.version", 1),
+            ("streams.version", 1)
+        ]
+    );
     assert!(response.finalized_features_epoch >= 0);
+}
+
+#[test]
+fn a_client_that_expects_another_node_must_bootstrap_again() {
+    let mut world = World::new(1, 1);
+    world.restart_from_metadata(1);
+    let conn = world.connect(0);
+    let image = std::sync::Arc::clone(world.brokers[0].image());
+    let (cluster, node) = (image.cluster_id().unwrap(), image.settings().node_id);
+
+    for (cluster_id, node_id, expected) in [
+        (Some(cluster), node, ErrorCode::None),
+        (Some(cluster), node + 1, ErrorCode::RebootstrapRequired),
+        (Some("other"), node, ErrorCode::RebootstrapRequired),
+        (Some(cluster), -1, ErrorCode::InvalidRequest),
+        (None, node, ErrorCode::InvalidRequest),
+    ] {
+        let request = ApiVersionsRequest {
+            client_software_name: "a".into(),
+            client_software_version: "1".into(),
+            cluster_id: cluster_id.map(Into::into),
+            node_id,
+        };
+        let frame = Call::new(ApiKey::ApiVersions, 5).frame(|writer, version| request.encode(writer, version));
+        assert_eq!(read(&world.ask(conn, frame), 5).error_code, expected.code(), "{cluster_id:?} {node_id}");
+    }
 }
 
 #[test]
@@ -92,7 +130,11 @@ fn keys_that_are_not_served_close_the_connection() {
 fn a_body_that_is_cut_closes_the_connection() {
     let mut world = World::new(1, 1);
     let conn = world.connect(0);
-    let request = ApiVersionsRequest { client_software_name: "a".into(), client_software_version: "1".into() };
+    let request = ApiVersionsRequest {
+        client_software_name: "a".into(),
+        client_software_version: "1".into(),
+        ..Default::default()
+    };
     let frame = Call::new(ApiKey::ApiVersions, 3).frame(|writer, version| request.encode(writer, version));
     for len in 0..frame.len() {
         assert!(matches!(world.ask(conn, frame[..len].to_vec()), Outcome::Close(_)), "{len} bytes");

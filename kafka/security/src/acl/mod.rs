@@ -2,8 +2,10 @@
 
 #[cfg(test)]
 mod oracle;
+mod subnet;
 mod words;
 
+pub use subnet::Subnet;
 pub use words::{Operation, Pattern, Permission, Resource};
 
 use protocol::Uuid;
@@ -108,7 +110,9 @@ impl Acl {
 
     /// Kafka compares text, so that `::1` never matches there.
     fn is_from(&self, host: IpAddr) -> bool {
-        self.host == WILDCARD || self.host.parse::<IpAddr>().is_ok_and(|own| own.to_canonical() == host.to_canonical())
+        self.host == WILDCARD
+            || self.host.parse::<IpAddr>().is_ok_and(|own| own.to_canonical() == host.to_canonical())
+            || self.host.parse::<Subnet>().is_ok_and(|subnet| subnet.contains(host))
     }
 
     /// Who may change a thing may look at it; who may not change it may still.

@@ -286,7 +286,8 @@ fn describe_groups(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> {
 }
 
 fn delete_groups(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> {
-    DeleteGroupsRequest { groups_names: vec![v.group(), v.group()] }.encode(w, v.version)
+    protocol::messages::delete_groups_v3::DeleteGroupsRequest { groups_names: vec![v.group(), v.group()] }
+        .encode(w, v.version)
 }
 
 fn offset_delete(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> {
@@ -302,7 +303,12 @@ fn describe_configs(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> 
 }
 
 fn api_versions(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> {
-    let named = ApiVersionsRequest { client_software_name: "rogue".into(), client_software_version: "1.0".into() };
+    use protocol::messages::api_versions_v5::ApiVersionsRequest;
+    let named = ApiVersionsRequest {
+        client_software_name: "rogue".into(),
+        client_software_version: "1.0".into(),
+        ..Default::default()
+    };
     let request = if v.version >= 3 { named } else { ApiVersionsRequest::default() };
     request.encode(w, v.version)
 }

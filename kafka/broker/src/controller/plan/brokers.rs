@@ -9,7 +9,7 @@ use crate::metadata::record::METADATA_VERSION;
 use protocol::btree::CollectBTree;
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationChangeRecord, RegisterBrokerRecord,
-    RegisterControllerRecord, UnregisterBrokerRecord,
+    RegisterControllerRecord, UnregisterBrokerRecord, UnregisterControllerRecord,
 };
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeSet;
@@ -85,6 +85,27 @@ impl Plan {
         if self.image.members().controllers.get(&new.controller_id) != Some(&new) {
             self.push(new.into());
         }
+    }
+
+    /// Removes the registration of another controller.
+    pub(crate) fn unregister_controller(&mut self, controller_id: i32) -> Result<(), Rejection> {
+        if controller_id == self.image.settings().node_id {
+            return Err(Rejection::new(
+                ErrorCode::InvalidRequest,
+                "Controller cannot unregister itself while it is active.",
+            ));
+        }
+        if self.image.metadata_version() < features::UNREGISTER_CONTROLLER_SINCE {
+            let why = "Unregistering a controller needs metadata.version 4.4-IV2: upgrade it with kafka-features.";
+            return Err(Rejection::new(ErrorCode::UnsupportedVersion, why));
+        }
+        if !self.image.members().controllers.contains_key(&controller_id) {
+            let why = format!("Controller ID {controller_id} is not currently registered.");
+            return Err(Rejection::new(ErrorCode::ControllerIdNotRegistered, why));
+        }
+
+        self.push(UnregisterControllerRecord { controller_id }.into());
+        Ok(())
     }
 
     /// Takes a broker that is gone out of the metadata. Its replicas stay assigned to it.

@@ -83,6 +83,7 @@ answers! {
     BrokerRegistration BrokerRegistrationResponse,
     BrokerHeartbeat BrokerHeartbeatResponse,
     UnregisterBroker UnregisterBrokerResponse<'static>,
+    UnregisterController UnregisterControllerResponse<'static>,
     AllocateProducerIds AllocateProducerIdsResponse,
     ControllerRegistration ControllerRegistrationResponse<'static>,
     AssignReplicasToDirs AssignReplicasToDirsResponse,
@@ -135,6 +136,7 @@ impl Answer {
                 each!([answer]);
             }
             Self::UnregisterBroker(answer) => each!([answer]),
+            Self::UnregisterController(answer) => each!([answer]),
             Self::ControllerRegistration(answer) => each!([answer]),
             Self::AlterPartition(answer) => *answer = AlterPartitionResponse { error_code, ..Default::default() },
             Self::BrokerRegistration(answer) => {

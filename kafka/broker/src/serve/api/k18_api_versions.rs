@@ -2,7 +2,8 @@
 //!
 //! Behaviour: every version is answered; one that is not known gets the answer of version 0 with UNSUPPORTED_VERSION and all
 //! keys, from which the client picks again (KIP-511). The response header is always version 0. From version 3 on the
-//! client's software name and version must match Kafka's pattern, or the answer is INVALID_REQUEST.
+//! client's software name and version must match Kafka's pattern, or the answer is INVALID_REQUEST. A version 5 request that
+//! names another cluster or node gets REBOOTSTRAP_REQUIRED (KIP-1242).
 //!
 //! KIPs: 35, 511 (names), 482 (flexible), 584 and 1022 (features). Version 3 leaves out features whose lowest level is 0, which
 //! clients before 3.9 refuse (KAFKA-17011); version 4 has them.

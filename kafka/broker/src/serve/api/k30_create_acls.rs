@@ -2,16 +2,17 @@
 //!
 //! Behaviour: each rule is added or refused by itself; one that is there is a success. The answer leaves once every shard decides by them.
 //!
-//! KIPs: 140, 290, 373, 801. Deviations: a rule has at most 8 KiB. Hosts are compared as addresses, so `::1` matches.
+//! KIPs: 140, 290, 373, 801, 1276 (subnets). Deviations: a rule has at most 8 KiB. Hosts are compared as addresses, so `::1` matches.
 
 use super::answer::{Change, Planning, error_of};
 use super::k29_describe_acls::check_authorizer;
 use crate::controller::plan::Rejection;
+use crate::metadata::features::ACL_SUBNETS_SINCE;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use protocol::ErrorCode;
 use protocol::messages::create_acls::{AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse};
-use security::acl::{Acl, CLUSTER, Operation, Pattern, Permission, Resource};
+use security::acl::{Acl, CLUSTER, Operation, Pattern, Permission, Resource, Subnet};
 
 /// Adds rules.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
@@ -20,6 +21,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     let allowed = planning.access.cluster().map_err(Rejection::from).and_then(|()| check_authorizer(plan.image()));
     let results = body.creations.iter().map(|creation| {
         let acl = allowed.clone().and_then(|()| checked(creation));
+        let acl = acl.and_then(|acl| check_host(&acl.host, plan.image().metadata_version()).map(|()| acl));
         let (error_code, error_message) =
             error_of(acl.and_then(|acl| plan.create_acl(&acl, planning.controller.random())));
         AclCreationResult { error_code, error_message }
@@ -57,4 +59,25 @@ fn checked(creation: &AclCreation<'_>) -> Result<Acl, Rejection> {
         _ => return Ok(acl),
     };
     Err(Rejection::new(ErrorCode::InvalidRequest, why))
+}
+
+/// A node from before subnets would ignore a DENY for one, so they wait for the level that keeps such nodes out.
+fn check_host(host: &str, metadata_version: i16) -> Result<(), Rejection> {
+    if host.is_empty() {
+        return Err(Rejection::new(ErrorCode::InvalidRequest, "The host is empty: use * for all hosts"));
+    }
+    if !host.contains('/') {
+        return Ok(());
+    }
+    if metadata_version < ACL_SUBNETS_SINCE {
+        let why = "A subnet as an ACL's host needs metadata.version 4.4-IV1: upgrade it with kafka-features";
+        return Err(Rejection::new(ErrorCode::UnsupportedVersion, why));
+    }
+
+    host.parse::<Subnet>().map(drop).map_err(|why| {
+        Rejection::new(
+            ErrorCode::InvalidRequest,
+            format!("Invalid CIDR notation '{}': {why}", security::printable(host)),
+        )
+    })
 }

@@ -74,6 +74,7 @@ pub mod k75_describe_topic_partitions;
 pub mod k88_streams_group_heartbeat;
 pub mod k89_streams_group_describe;
 pub mod k93_streams_group_topology_description_update;
+mod k94_unregister_controller;
 
 pub(crate) mod alteration;
 pub(crate) mod answer;
@@ -216,9 +217,7 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::DescribeCluster => Api::Served(k60_describe_cluster::handle),
         Key::DescribeProducers => Api::Served(k61_describe_producers::handle),
         Key::UnregisterBroker => Api::Change(k64_unregister_broker::change),
-        Key::UnregisterController => {
-            unserved(whole!(UnregisterControllerRequest => UnregisterControllerResponse, text))
-        }
+        Key::UnregisterController => Api::Change(k94_unregister_controller::change),
         Key::DescribeTransactions => Api::Served(k65_describe_transactions::handle),
         Key::ListTransactions => Api::Served(k66_list_transactions::handle),
         Key::ConsumerGroupHeartbeat => Api::Served(k68_consumer_group_heartbeat::handle),

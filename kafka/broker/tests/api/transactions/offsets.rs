@@ -120,6 +120,37 @@ fn staged_offsets_do_not_expire_and_go_with_their_timeout() {
 }
 
 #[test]
+fn version_6_has_topic_ids_and_reports_a_missing_group() {
+    use txn_offset_commit_v6::{TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+    each_rig(|rig| {
+        let (producer_id, producer_epoch) = rig.init();
+        let topics = rig.ask(12, &MetadataRequest { topics: None, ..Default::default() }).topics;
+        let known = topics.iter().find(|topic| topic.name.as_deref() == Some("t")).unwrap().topic_id;
+
+        for (topic_id, generation_id_or_member_epoch, expected) in [
+            (known, 3, Err(ErrorCode::GroupIdNotFound)),
+            (protocol::Uuid([9; 16]), -1, Err(ErrorCode::UnknownTopicId)),
+            (known, -1, Ok(())),
+        ] {
+            let partitions = vec![TxnOffsetCommitRequestPartition::default()];
+            let topics = vec![TxnOffsetCommitRequestTopic { topic_id, partitions, ..Default::default() }];
+            let request = TxnOffsetCommitRequest {
+                transactional_id: ID.into(),
+                group_id: "g".into(),
+                producer_id,
+                producer_epoch,
+                generation_id_or_member_epoch,
+                topics,
+                ..Default::default()
+            };
+            let topic = rig.ask(6, &request).topics.remove(0);
+            assert_eq!((topic.topic_id, told(topic.partitions[0].error_code)), (topic_id, expected));
+        }
+        assert_eq!(rig.offset(true), Err(ErrorCode::UnstableOffsetCommit));
+    });
+}
+
+#[test]
 fn who_names_a_generation_must_be_a_member() {
     each_rig(|rig| {
         let producer = rig.init();

@@ -99,7 +99,7 @@ fn the_level_of_the_protocol_is_in_the_metadata() {
         for (feature, level, upgrade_type, outcome) in [
             ("transaction.version", 2, 1, Ok(())),
             ("transaction.version", 1, 2, Ok(())),
-            ("share.version", 1, 1, Err(InvalidUpdateVersion)),
+            ("share.version", 3, 1, Err(InvalidUpdateVersion)),
         ] {
             let update = update_features::FeatureUpdateKey {
                 feature: feature.into(),

@@ -11,10 +11,10 @@ use protocol::messages::keys::supported;
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use std::collections::BTreeMap;
 
-/// Keys of Kafka 4.3.1 that brokers and controllers speak among themselves: clients are not told of them.
+/// Keys of Kafka 4.4.0 that brokers and controllers speak among themselves: clients are not told of them.
 const INTERNAL: [i16; 16] = [4, 5, 6, 7, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82];
-/// The last key of Kafka 4.3.1.
-const LAST_KEY: i16 = 92;
+/// The last key of Kafka 4.4.0.
+const LAST_KEY: i16 = 94;
 
 /// The options of `kafka-broker-api-versions`.
 #[derive(Clone, Debug, Default, Args)]

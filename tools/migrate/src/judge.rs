@@ -43,7 +43,7 @@ pub(super) fn blockers(survey: &Survey, inventory: &Inventory, to: Program) -> V
         .hint("name a broker's server.properties, or a super user in --command-config")
     });
     let found = match to {
-        Program::Ringlog => [of_versions(survey), of_use(survey, inventory), of_brokers(survey, inventory)].concat(),
+        Program::Ringlog => [of_versions(survey), of_tiers(survey), of_brokers(survey, inventory)].concat(),
         Program::Kafka => of_ours(survey, inventory).into_iter().chain(of_own_level(survey)).collect(),
     };
     hidden.into_iter().chain(found).collect()
@@ -59,7 +59,7 @@ fn of_versions(survey: &Survey) -> Vec<Failure> {
     let old = hellos().filter(|(_, hello)| hello.supported.get(METADATA_VERSION).is_none_or(|max| *max < KAFKA_4_0));
     let mut found = Vec::from_iter(named(old.map(|(id, _)| id.to_string())).map(|ids| {
         Failure::failed(format!("these nodes run a Kafka before 4.0: {ids}"))
-            .hint("upgrade them to Kafka 4.0 to 4.3, or copy the cluster with `ringlog mirror`")
+            .hint("upgrade them to Kafka 4.0 to 4.4, or copy the cluster with `ringlog mirror`")
     }));
     let in_force: BTreeMap<&str, i16> =
         hellos().flat_map(|(_, hello)| &hello.finalized).map(|(name, level)| (name.as_str(), *level)).collect_map();
@@ -67,7 +67,7 @@ fn of_versions(survey: &Survey) -> Vec<Failure> {
     let lacking = in_force.into_iter().filter(|(name, level)| !features::has(SUPPORTED, name, *level));
     let (newer, lowered): (Vec<_>, Vec<_>) = lacking.partition(|(name, _)| *name == METADATA_VERSION);
     found.extend(newer.first().map(|(name, level)| {
-        Failure::failed(format!("the cluster has {name}={level}, of a Kafka after 4.3, and Kafka does not lower that"))
+        Failure::failed(format!("the cluster has {name}={level}, of a Kafka after 4.4, and Kafka does not lower that"))
             .hint("take a newer Ringlog, or copy the cluster with `ringlog mirror`")
     }));
     found.extend(named(lowered.iter().map(|(name, level)| format!("{name}={level}"))).map(|levels| {
@@ -80,11 +80,7 @@ fn of_versions(survey: &Survey) -> Vec<Failure> {
     found
 }
 
-fn of_use(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
-    let groups = named(inventory.other_groups.iter().map(|(id, kind)| format!("{id} ({kind})"))).map(|groups| {
-        Failure::failed(format!("Ringlog does not coordinate these groups: {groups}"))
-            .hint("move their clients to consumer groups (Streams: group.protocol=classic), and delete them with kafka-share-groups.sh or kafka-streams-groups.sh")
-    });
+fn of_tiers(survey: &Survey) -> Vec<Failure> {
     let is_tiered = |topic: &&Topic| {
         topic.own.get("remote.storage.enable").is_some_and(|word| word.trim().eq_ignore_ascii_case("true"))
     };
@@ -92,7 +88,7 @@ fn of_use(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
         Failure::failed(format!("these topics have records in tiered storage, which Ringlog does not read: {topics}"))
             .hint("`ringlog mirror` copies them whole. remote.storage.enable=false with remote.log.delete.on.disable=true DELETES those records")
     });
-    groups.into_iter().chain(tiered).collect()
+    Vec::from_iter(tiered)
 }
 
 fn of_brokers(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
@@ -294,12 +290,11 @@ mod tests {
         fn set(inventory: &mut Inventory, key: &str, value: &str) {
             inventory.settings.entry(2).or_default().insert(key.to_owned(), value.to_owned());
         }
-        let cases: [(Change, &str); 10] = [
+        let cases: [(Change, &str); 9] = [
             (|_, it| _ = it.hidden.insert("secret".into()), "may not describe"),
             (|it, _| hello(it, 2).supported = levels(&[(METADATA_VERSION, 21)]), "before 4.0: 2"),
-            (|it, _| hello(it, 4).finalized = levels(&[(METADATA_VERSION, 31)]), "after 4.3"),
-            (|it, _| hello(it, 2).finalized = levels(&[("share.version", 1)]), "downgrade --feature share.version=0"),
-            (|_, it| _ = it.other_groups.insert("queue".into(), "share".into()), "queue (share)"),
+            (|it, _| hello(it, 4).finalized = levels(&[(METADATA_VERSION, 34)]), "after 4.4"),
+            (|it, _| hello(it, 2).finalized = levels(&[("share.version", 3)]), "downgrade --feature share.version=2"),
             (|it, _| _ = it.topics[0].own.insert("remote.storage.enable".into(), "true".into()), "tiered storage"),
             (|_, it| set(it, "authorizer.class.name", "com.example.Own"), "com.example.Own"),
             (|_, it| set(it, "sasl.mechanism.inter.broker.protocol", "GSSAPI"), "Kerberos"),

@@ -10,7 +10,7 @@ use crate::table::Table;
 use clap::{Args, Subcommand};
 use client::admin::acls::{self, ALL};
 use protocol::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
-use security::acl::{Acl, Filter, Operation, Pattern, Permission, Resource};
+use security::acl::{Acl, Filter, Operation, Pattern, Permission, Resource, Subnet};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -61,9 +61,16 @@ struct RuleArgs {
     /// Treat resource names as prefixes.
     #[arg(long)]
     prefixed: bool,
-    /// Only for clients at this address.
-    #[arg(long, value_name = "ADDRESS")]
-    host: Option<IpAddr>,
+    /// Only for clients at this address, or in this subnet (10.0.0.0/8).
+    #[arg(long, value_name = "ADDRESS", value_parser = host)]
+    host: Option<String>,
+}
+
+fn host(text: &str) -> Result<String, String> {
+    if text.contains('/') {
+        return text.parse::<Subnet>().map(|_| text.to_owned()).map_err(str::to_owned);
+    }
+    text.parse::<IpAddr>().map(|address| address.to_string()).map_err(|error| error.to_string())
 }
 
 fn principal(text: &str) -> Result<String, std::convert::Infallible> {
@@ -124,7 +131,7 @@ impl RuleArgs {
                 if self.prefixed && resource != Resource::Cluster { Pattern::Prefixed } else { Pattern::Literal };
             for operation in operations {
                 rules::check_operation(resource, operation)?;
-                let host = self.host.map_or_else(|| "*".to_owned(), |host| host.to_string());
+                let host = self.host.clone().unwrap_or_else(|| "*".to_owned());
                 all.insert(Acl {
                     resource,
                     name: name.to_owned(),

@@ -55,6 +55,9 @@ enum Action {
         /// Its directory id, which `describe --replication` shows.
         #[arg(short = 'd', long, value_name = "ID", allow_hyphen_values = true)]
         controller_directory_id: Uuid,
+        /// Also remove its registration.
+        #[arg(long)]
+        unregister: bool,
         /// Print what would be done; change nothing.
         #[arg(long)]
         dry_run: bool,
@@ -101,7 +104,12 @@ pub fn run(args: &QuorumArgs, io: &mut Io<'_>) -> Outcome {
             let endpoints = joined(voter.listeners.iter().map(|(name, address)| format!("{name}://{address}")), ", ");
             format!("{done} controller {} with directory id {directory} and endpoints: {endpoints}", voter.id)
         }
-        Some(Action::RemoveController { controller_id: id, controller_directory_id: directory, dry_run }) => {
+        Some(Action::RemoveController {
+            controller_id: id,
+            controller_directory_id: directory,
+            unregister,
+            dry_run,
+        }) => {
             if !dry_run {
                 let request = RemoveRaftVoterRequest { cluster_id: None, voter_id: id, voter_directory_id: directory };
                 let answer = args.cluster.connect(io)?.active(&request, |response| response.error_code)?;
@@ -110,7 +118,17 @@ pub fn run(args: &QuorumArgs, io: &mut Io<'_>) -> Outcome {
             }
             let done = if dry_run { "DRY RUN of removing" } else { "Removed" };
             // The two blanks are Kafka's.
-            format!("{done}  KRaft controller {id} with directory id {directory}")
+            writeln!(io.out, "{done}  KRaft controller {id} with directory id {directory}")?;
+            if !unregister {
+                return Ok(());
+            }
+
+            if !dry_run {
+                nodes::unregister_controller(&mut args.cluster.connect(io)?, id).map_err(|failure| {
+                    failure.hint(format!("retry with kafka-cluster unregister-controller --id {id}"))
+                })?;
+            }
+            format!("{} KRaft controller {id}", if dry_run { "DRY RUN of unregistering" } else { "Unregistered" })
         }
     };
     Ok(writeln!(io.out, "{text}")?)

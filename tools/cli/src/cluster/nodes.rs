@@ -1,4 +1,4 @@
-//! `kafka-cluster`: the cluster's id, its nodes, and taking a broker's registration away.
+//! `kafka-cluster`: the cluster's id, its nodes, and taking a node's registration away.
 
 use crate::client::{Client, Endpoints, Error, Nodes, Topics};
 use crate::failure::{Failure, Outcome};
@@ -6,7 +6,7 @@ use crate::io::Io;
 use crate::java;
 use crate::options::ControllerArgs;
 use clap::{Args, Subcommand};
-use protocol::messages::UnregisterBrokerRequest;
+use protocol::messages::{UnregisterBrokerRequest, UnregisterControllerRequest};
 
 /// The options of `kafka-cluster`.
 #[derive(Clone, Debug, Args)]
@@ -28,6 +28,14 @@ enum Action {
         #[command(flatten)]
         to: Lettered,
         /// The broker.
+        #[arg(short, long)]
+        id: i32,
+    },
+    /// Unregister a controller that was removed from the quorum.
+    UnregisterController {
+        #[command(flatten)]
+        to: Lettered,
+        /// The controller.
         #[arg(short, long)]
         id: i32,
     },
@@ -55,7 +63,10 @@ struct Lettered {
 
 /// Runs the tool.
 pub fn run(args: &ClusterArgs, io: &mut Io<'_>) -> Outcome {
-    let (Action::ClusterId { to } | Action::Unregister { to, .. } | Action::ListEndpoints { to, .. }) = &args.action;
+    let (Action::ClusterId { to }
+    | Action::Unregister { to, .. }
+    | Action::UnregisterController { to, .. }
+    | Action::ListEndpoints { to, .. }) = &args.action;
     if to.cluster.common.version {
         return crate::applet::print_version(io);
     }
@@ -78,6 +89,10 @@ pub fn run(args: &ClusterArgs, io: &mut Io<'_>) -> Outcome {
                 }
             }
         }
+        Action::UnregisterController { id, .. } => {
+            unregister_controller(&mut client, id)?;
+            writeln!(io.out, "Controller {id} is no longer registered.")?;
+        }
         Action::ListEndpoints { include_fenced_brokers, .. } => {
             let mut nodes = client.nodes()?;
             nodes.all.retain(|node| include_fenced_brokers || !nodes.fenced.contains(&node.id));
@@ -86,6 +101,12 @@ pub fn run(args: &ClusterArgs, io: &mut Io<'_>) -> Outcome {
         }
     }
     Ok(())
+}
+
+pub(super) fn unregister_controller(client: &mut Client, id: i32) -> Outcome {
+    let answer = client.active(&UnregisterControllerRequest { controller_id: id }, |response| response.error_code)?;
+    let response = answer.read();
+    Ok(Error::check(response.error_code, response.error_message.as_deref(), || format!("controller {id}"))?)
 }
 
 pub(super) fn cluster_id(client: &mut Client) -> Result<String, Failure> {

@@ -1,4 +1,4 @@
-//! `kafka-features`: Kafka 4.3.1's options and standard output.
+//! `kafka-features`: Kafka 4.4.0's options and standard output.
 
 mod levels;
 
@@ -55,7 +55,7 @@ enum Action {
     /// Print the levels of a release of Kafka; needs no cluster.
     VersionMapping {
         /// The release.
-        #[arg(long, value_name = "RELEASE", default_value = levels::LATEST)]
+        #[arg(long, value_name = "RELEASE", default_value = levels::DEFAULT)]
         release_version: String,
     },
     /// Print the dependencies of a feature level; needs no cluster.
@@ -210,7 +210,7 @@ fn dependencies((name, level): &Level, io: &mut Io<'_>) -> Outcome {
     if name == METADATA && levels::name(*level).is_some() {
         return Ok(writeln!(io.out, "{} has no dependencies.", metadata(*level))?);
     }
-    let feature = levels::FEATURES.iter().find(|feature| feature.name == name && *level <= feature.level_max);
+    let feature = levels::FEATURES.iter().find(|feature| feature.name == name && *level <= feature.level_at(i16::MAX));
     let feature =
         feature.ok_or_else(|| Failure::failed(format!("there is no feature `{name}` with a level {level}")))?;
     match feature.needs.filter(|_| *level > 0) {

@@ -1,4 +1,4 @@
-//! The configuration keys of a topic: Kafka 4.3.1's thirty-three and [our own](OWN), each with its type, rule,
+//! The configuration keys of a topic: Kafka 4.3.1's thirty-three, [those of 4.4](SINCE_4_4) and [our own](OWN), each with its type, rule,
 //! default, the broker keys that stand in where the topic says nothing, and what it means.
 //!
 //! What the values come to for one topic is in [`topic_settings`](super::topic_settings).
@@ -64,12 +64,14 @@ pub struct TopicKey {
 
 /// The key of that name.
 pub fn find(name: &str) -> Option<&'static TopicKey> {
-    KEYS.iter().chain([&INTERNAL_SEGMENT_BYTES]).find(|key| key.name == name)
+    KEYS.iter().chain(SINCE_4_4).chain([&INTERNAL_SEGMENT_BYTES]).find(|key| key.name == name)
 }
 
 /// The keys that describe a topic with these overrides: an internal key is listed only where it is set.
 pub(crate) fn described(overrides: &Values) -> impl Iterator<Item = &'static TopicKey> {
-    KEYS.iter().chain(overrides.contains_key(INTERNAL_SEGMENT_BYTES.name).then_some(&INTERNAL_SEGMENT_BYTES))
+    KEYS.iter()
+        .chain(SINCE_4_4)
+        .chain(overrides.contains_key(INTERNAL_SEGMENT_BYTES.name).then_some(&INTERNAL_SEGMENT_BYTES))
 }
 
 /// Checks one override. Unknown keys are refused, as Kafka does for topics.
@@ -92,8 +94,8 @@ pub fn validate_inherited(broker_key: &str, value: &str) -> Result<(), InvalidVa
 
 /// Whether a topic's value would make a difference only with tiered storage.
 pub(crate) fn needs_tiered_storage(name: &str, value: &str) -> bool {
-    (name.starts_with("local.retention.") || name.starts_with("remote.log."))
-        && KEYS.iter().any(|key| key.name == name && key.default != value)
+    ["local.retention.", "remote.copy.", "remote.log."].iter().any(|prefix| name.starts_with(prefix))
+        && find(name).is_some_and(|key| key.default != value)
 }
 
 /// Tiered storage would move data; taking the setting without acting on it would mislead.
@@ -131,6 +133,36 @@ pub(crate) const INTERNAL_SEGMENT_BYTES: TopicKey = key(
     &[],
     "Overrides segment.bytes, without its lower bound of 1 MiB. Meant for tests.",
 );
+
+pub(crate) const MAX_DECOMPRESSED_MESSAGE_BYTES: TopicKey = key(
+    "max.decompressed.message.bytes",
+    Kind::Int,
+    Rule::Range(1, 2_147_483_639),
+    "2147483639",
+    &[same("max.decompressed.message.bytes")],
+    "Maximum size of one record of a compressed batch, after decompression. Checked when it is produced.",
+);
+
+/// Keys that Kafka 4.4 added. They are described only where they are set, so that a copy of a topic's configuration suits older brokers.
+pub const SINCE_4_4: &[TopicKey] = &[
+    MAX_DECOMPRESSED_MESSAGE_BYTES,
+    key(
+        "remote.copy.lag.bytes",
+        Kind::Long,
+        Rule::Min(-1),
+        "-1",
+        &[same("log.remote.copy.lag.bytes")],
+        "With tiered storage, the bytes of newer log after which a segment is copied.",
+    ),
+    key(
+        "remote.copy.lag.ms",
+        Kind::Long,
+        Rule::Min(-1),
+        "0",
+        &[same("log.remote.copy.lag.ms")],
+        "With tiered storage, the age at which a segment is copied.",
+    ),
+];
 
 /// Keys that Kafka does not have.
 pub const OWN: &[&str] = &["durability", "mirror.source"];

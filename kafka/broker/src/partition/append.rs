@@ -6,7 +6,7 @@ use super::ask::{Acks, Enlisting, Failure, PartTicket, ProduceAsk, Produced, Tel
 use super::convert::{UpConverted, up_convert};
 use super::producers::{SequenceError, Sequenced};
 use super::state::{Health, Parked, Partition, PendingAppend, Role, Waiter, wait};
-use super::{PartitionKey, Partitions, snapshot};
+use super::{PartitionKey, Partitions, record_size, snapshot};
 use crate::io::Now;
 use crate::limits::{
     PENDING_APPENDS_MAX, SNAPSHOT_BYTES_MAX, SNAPSHOT_INTERVAL_BYTES, SNAPSHOT_SHARE, SPARSE_BYTES_MAX,
@@ -156,6 +156,12 @@ impl<S: Store> Partitions<S> {
                 }
             }
             ask.message_set = false;
+        }
+        if let Some(bytes_max) = partition.record_bytes_max
+            && let Err(failure) = record_size::check(&ask.records, bytes_max, &partition.rules)
+        {
+            self.tell_produced(ticket, Err(failure));
+            return Outcome::Settled;
         }
         let now_ms = now.wall_ms;
         let verdict = accept(&ask.records, ask.zstd_allowed, &partition.rules, &partition.producers, now_ms);

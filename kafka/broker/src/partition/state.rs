@@ -80,6 +80,8 @@ pub(crate) struct Partition<C> {
     pub(crate) name: Arc<str>,
     pub(crate) log: LogId,
     pub(crate) rules: AppendRules,
+    /// `max.decompressed.message.bytes`, where it can reject a batch.
+    pub(super) record_bytes_max: Option<u32>,
     pub(crate) leader_epoch: i32,
     /// The last leader epoch in which it was in sync, or found no difference between its log and its leader's.
     pub(crate) agreed_epoch: i32,
@@ -184,6 +186,7 @@ impl<C> Partition<C> {
             name,
             log,
             rules,
+            record_bytes_max: None,
             leader_epoch,
             is_offline: false,
             refused_by_disk: false,

@@ -32,6 +32,12 @@ impl<S: Store> Broker<S> {
         if !self.image.has_same_broker_configs(&old) {
             self.configure_log_dirs();
             self.partitions.take_region(&self.image);
+            let limit = crate::config::topic::MAX_DECOMPRESSED_MESSAGE_BYTES.name;
+            if self.image.layers().dynamic(limit) != old.layers().dynamic(limit) {
+                for key in Vec::from_iter(self.partitions.keys().copied()) {
+                    self.partitions.limit_record_size(&key, &self.image);
+                }
+            }
             self.partitions.store_mut().set_cleaner(&CleanerSettings::resolve(self.image.layers()));
             if self.me == CONTROLLER {
                 self.effects.push_back(Effect::Reconfigured);
@@ -122,6 +128,7 @@ impl<S: Store> Broker<S> {
         }
         let epoch = topic.partition(key.index).map_or(0, |partition| partition.leader_epoch);
         self.partitions.open(key, Arc::clone(&topic.name), &spec, AppendRules::of(&topic.settings), epoch);
+        self.partitions.limit_record_size(&key, &self.image);
         self.assign_role(key, topic);
         self.suspect_transactions(key);
     }
@@ -164,6 +171,7 @@ impl<S: Store> Broker<S> {
 
     fn configure_partition(&mut self, key: PartitionKey, topic: &TopicImage) {
         self.partitions.configure(&key, &self.log_settings(topic), AppendRules::of(&topic.settings));
+        self.partitions.limit_record_size(&key, &self.image);
         self.assign_role(key, topic);
     }
 

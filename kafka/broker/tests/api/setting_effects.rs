@@ -12,6 +12,7 @@ use broker::{BrokerSettings, ConnId, Control};
 use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 use protocol::client::{Answer, Api, InFlight};
+use protocol::compress::Codec;
 use protocol::messages::*;
 use security::{Keys, ListenerSecurity, Protocol};
 use std::sync::Arc;
@@ -53,6 +54,7 @@ const EFFECTS: &[Effect] = &[
         assert!(node.set(ResourceType::ClientMetrics, "all", "metrics", "*"));
         node.call(0, &GetTelemetrySubscriptionsRequest::default()).read().telemetry_max_bytes == 777
     }),
+    ("max.decompressed.message.bytes", "1000", |node| produce_sized(node, Codec::Gzip, 1000) != 0),
     ("producer.id.expiration.ms", "1000", |node| {
         let mut builder = BatchBuilder::new().producer(7, 0, 0);
         builder.append(node.world.now.wall_ms, None, Some(b"v"), &[]);
@@ -135,6 +137,27 @@ fn each_key_has_its_effect() {
             assert!(holds(&mut node), "{how} {key}={value} has no effect");
         }
     }
+}
+
+/// The error code for a batch of three records, the last with a value of this size.
+fn produce_sized(node: &mut Node, codec: Codec, value_bytes: usize) -> i16 {
+    let mut builder = BatchBuilder::new().compression(codec, None);
+    for size in [900, 900, value_bytes] {
+        builder.append(node.world.now.wall_ms, None, Some(&vec![0; size]), &[]);
+    }
+    produce(&mut node.world, node.conn, &[("t", 0, &builder.build())])[0].code.code()
+}
+
+#[test]
+fn a_topic_limits_each_decompressed_record() {
+    let mut node = Node::start(&[]);
+    // A record has 7 bytes besides its value.
+    assert!(node.set(ResourceType::Topic, "t", "max.decompressed.message.bytes", "1007"));
+    for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+        let codes = [1000, 1001].map(|size| produce_sized(&mut node, codec, size));
+        assert_eq!(codes, [0, ErrorCode::InvalidRecord.code()], "{codec:?}");
+    }
+    assert_eq!(produce_sized(&mut node, Codec::None, 1001), 0);
 }
 
 /// The effects of the topic keys themselves are observed in `test_topic_configs.py`.

@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
 const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
+const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
+const ANY_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
 /// Tokens with keys that nobody knows make no more fetches than one in this time, however many different ones there are.
 const MISS_PAUSE: Duration = Duration::from_secs(10);
 /// A file is read so often.
@@ -51,6 +53,7 @@ pub struct Validator {
     has_missed: AtomicBool,
     schedule: Mutex<Schedule>,
     audiences: Vec<String>,
+    accepts_any_audience: bool,
     issuer: Option<String>,
     skew_ms: i64,
     subject_claim: String,
@@ -87,7 +90,14 @@ impl Validator {
         };
         let every = if endpoint.path().is_some() { FILE_PAUSE } else { pause("refresh.ms", 3_600_000)? };
         let backoff = (pause("retry.backoff.ms", 100)?, pause("retry.backoff.max.ms", 10_000)?);
-        if keys.get(AUDIENCE).is_none() || keys.get(ISSUER).is_none() {
+
+        // Kafka 4.4 also refuses to start where the opt-out is unset. Files written for earlier releases must keep working here.
+        let mut unverified = vec![(AUDIENCE, ANY_AUDIENCE), (ISSUER, ANY_ISSUER)];
+        unverified.retain(|(expected, opt_out)| keys.get(expected).is_none() && !keys.is_on(opt_out));
+        if let Some((expected, opt_out)) = unverified.iter().find(|(_, opt_out)| keys.get(opt_out).is_some()) {
+            return Err(keys.error(opt_out, format!("false requires {expected}")));
+        }
+        if !unverified.is_empty() {
             warnings.push(keys.error(
                 URL,
                 format!("without {AUDIENCE} and {ISSUER}, tokens issued for other services may be accepted"),
@@ -99,6 +109,7 @@ impl Validator {
             has_missed: AtomicBool::new(false),
             schedule: Mutex::new(Schedule { every, backoff, last: None, failures: 0 }),
             audiences: keys.list(AUDIENCE).into_iter().map(str::to_owned).collect(),
+            accepts_any_audience: keys.get(AUDIENCE).is_none() && keys.is_on(ANY_AUDIENCE),
             issuer: keys.get(ISSUER).map(str::to_owned),
             skew_ms: i64::from(keys.number("sasl.oauthbearer.clock.skew.seconds", 30_i32)?) * 1_000,
             subject_claim: keys.get("sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned(),
@@ -177,7 +188,7 @@ impl Validator {
         let audiences = claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
         let is_ours = audiences.iter().any(|named| self.audiences.iter().any(|own| named == own));
         check(
-            is_ours || (self.audiences.is_empty() && claims["aud"].is_null()),
+            is_ours || self.accepts_any_audience || (self.audiences.is_empty() && claims["aud"].is_null()),
             "its audience is not in sasl.oauthbearer.expected.audience",
         )?;
 
@@ -267,6 +278,21 @@ mod tests {
     use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
     use serde_json::json;
     use std::collections::BTreeMap;
+
+    #[test]
+    fn unverified_claims_need_an_opt_out() {
+        let check = |pairs: &[(&str, &str)]| {
+            let pairs = pairs.iter().chain(&[(URL, "file:/none")]);
+            let values = pairs.map(|(key, value)| (key.to_string(), value.to_string())).collect();
+            let mut warnings = Vec::new();
+            let validator = Validator::read(Keys::new(&values), Keys::new(&values), &mut warnings).ok()?;
+            Some((validator.accepts_any_audience, warnings.len()))
+        };
+        assert_eq!(check(&[]), Some((false, 1)));
+        assert_eq!(check(&[(ANY_AUDIENCE, "true"), (ANY_ISSUER, "true")]), Some((true, 0)));
+        assert_eq!(check(&[(ANY_AUDIENCE, "true"), (AUDIENCE, "kafka"), (ISSUER, "idp")]), Some((false, 0)));
+        assert_eq!([ANY_AUDIENCE, ANY_ISSUER].map(|key| check(&[(key, "false")])), [None, None]);
+    }
 
     #[test]
     fn only_a_signed_token_for_us_and_for_now_is_taken() {

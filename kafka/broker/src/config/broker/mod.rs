@@ -1,4 +1,4 @@
-//! The configuration keys of a broker: all of Kafka 4.3.1's public ones and our own, each with type, rule, default and what
+//! The configuration keys of a broker: all of Kafka 4.4.0's public ones and our own, each with type, rule, default and what
 //! becomes of it here. Nothing is ignored in silence: a key has an effect, or a notice says why not, or the start is refused
 //! because going on without it would remove protection or data.
 //!
@@ -139,7 +139,7 @@ pub fn is_secret(name: &str) -> bool {
 
 /// Whether a key is described even where nobody set it.
 pub fn is_listed(name: &str) -> bool {
-    !UNLISTED.contains(&name)
+    !UNLISTED.contains(&name) && !super::topic::SINCE_4_4.iter().any(|key| key.name == name)
 }
 
 /// Keys that say the same in other units, the strongest first.

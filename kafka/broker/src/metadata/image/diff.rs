@@ -67,6 +67,11 @@ pub(super) fn changed_topics<'a>(
     })
 }
 
+/// The one override that partitions act on and `TopicSettings`, whose fields are released, lacks.
+fn record_limit(topic: &TopicImage) -> Option<&String> {
+    topic.overrides.get(crate::config::topic::MAX_DECOMPRESSED_MESSAGE_BYTES.name)
+}
+
 /// `is_wanted` gets an image that has the partition.
 fn diff_where(
     old: &MetadataImage,
@@ -81,7 +86,8 @@ fn diff_where(
     }
 
     for (before, topic) in changed_topics(old, new) {
-        let settings_differ = before.is_some_and(|before| before.settings != topic.settings);
+        let settings_differ = before
+            .is_some_and(|before| before.settings != topic.settings || record_limit(before) != record_limit(topic));
         for (partition, state) in (0..).zip(&topic.partitions).filter(|(index, _)| is_wanted(new, topic.id, *index)) {
             let what = match before.and_then(|before| before.partition(partition)) {
                 None => Change::Created,

@@ -93,6 +93,8 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Size at which a segment is rolled, for topics without a segment.bytes."),
     long("log.segment.delete.delay.ms", Some("60000"), Min(0), Cluster)
         .used("Delay before a deleted segment's file is removed, for topics without a file.delete.delay.ms."),
+    int("max.decompressed.message.bytes", Some("2147483639"), Range(1, 2_147_483_639), Cluster)
+        .used("Maximum size of one record of a compressed batch, for topics without their own limit."),
     int("message.max.bytes", Some("1048588"), Min(0), Cluster)
         .used("Maximum record batch size, for topics without a max.message.bytes."),
     int("min.insync.replicas", Some("1"), Min(1), Cluster)

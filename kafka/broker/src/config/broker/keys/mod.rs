@@ -1,4 +1,4 @@
-//! The table of all broker keys, a file for each family: all of Kafka 4.3.1's public ones and our own. A row says a key's type,
+//! The table of all broker keys, a file for each family: all of Kafka 4.4.0's public ones and our own. A row says a key's type,
 //! name, default, rule and who may change it at run time; then what becomes of it here, and what it is for, in our own words.
 //!
 //! What the table is asked is in the module above.

@@ -48,6 +48,10 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("SASL mechanism for connections to controllers."),
     string("sasl.mechanism.inter.broker.protocol", Some("GSSAPI"), Any, Broker)
         .used("SASL mechanism for inter-broker connections."),
+    boolean("sasl.oauthbearer.allow.unverified.audience", Some("false"), Any, Fixed)
+        .used("Without an expected audience: true accepts any, false stops the start, and unset logs a warning."),
+    boolean("sasl.oauthbearer.allow.unverified.issuer", Some("false"), Any, Fixed)
+        .used("Without an expected issuer: true accepts any, false stops the start, and unset logs a warning."),
     string("sasl.oauthbearer.assertion.algorithm", Some("RS256"), Any, Fixed)
         .refused(NO_ASSERTIONS, "Algorithm that assertions to a provider of tokens are signed with."),
     string("sasl.oauthbearer.assertion.claim.aud", None, Any, Fixed)

@@ -8,6 +8,10 @@ use crate::config::value::Rule::{Any, Min};
 pub(super) const KEYS: &[BrokerKey] = &[
     boolean("follower.fetch.last.tiered.offset.enable", Some("false"), Any, Cluster)
         .unused(TIERED, "Whether a new follower begins where the tiered part of a log ends."),
+    long("log.remote.copy.lag.bytes", Some("-1"), Min(-1), Cluster)
+        .unused(TIERED, "Bytes of newer log after which a segment is copied to tiered storage."),
+    long("log.remote.copy.lag.ms", Some("0"), Min(-1), Cluster)
+        .unused(TIERED, "Age at which a segment is copied to tiered storage."),
     int("remote.fetch.max.wait.ms", Some("500"), Min(1), Cluster)
         .unused(TIERED, "Maximum time that a fetch waits for tiered storage."),
     long("remote.list.offsets.request.timeout.ms", Some("30000"), Min(1), Cluster)

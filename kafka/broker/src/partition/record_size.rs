@@ -1,0 +1,65 @@
+//! `max.decompressed.message.bytes`: a limit on each record of a compressed batch.
+//!
+//! Unlike Kafka, only Produce enforces it. Compaction and timestamp lookups bound their memory without it, and keep working after the
+//! limit is lowered.
+
+use super::accept::{AppendRules, failure};
+use super::ask::Failure;
+use super::{PartitionKey, Partitions};
+use crate::config::topic::MAX_DECOMPRESSED_MESSAGE_BYTES;
+use crate::metadata::MetadataImage;
+use crate::store::Store;
+use protocol::ErrorCode;
+use protocol::batch::{BatchView, Limits};
+use protocol::compress::{Codec, Decoder};
+use std::io::{self, BufReader, Read};
+
+impl<S: Store> Partitions<S> {
+    /// Gives a partition its topic's limit.
+    pub(crate) fn limit_record_size(&mut self, key: &PartitionKey, image: &MetadataImage) {
+        let (Some(partition), Some(topic)) = (self.by_key.get_mut(key), image.topic_by_id(key.topic)) else { return };
+        let (value, _) = image.layers().topic_value(&MAX_DECOMPRESSED_MESSAGE_BYTES, &topic.overrides);
+
+        // The check decompresses a second time, so it is skipped where the bound on the whole batch is stricter.
+        let batch_bytes_max = Limits::for_batches_of(partition.rules.batch_bytes_max).decompressed_bytes_max;
+        partition.record_bytes_max =
+            value.trim().parse::<u32>().ok().filter(|bytes| (*bytes as usize) < batch_bytes_max);
+    }
+}
+
+/// Rejects a compressed batch with a larger record. Every other flaw is left to [`accept`](super::accept::accept).
+#[inline(never)]
+pub(super) fn check(records: &[u8], record_bytes_max: u32, rules: &AppendRules) -> Result<(), Failure> {
+    let Some(size) = first_oversized(records, record_bytes_max.into(), rules) else { return Ok(()) };
+    let message = format!("a record of {size} bytes exceeds max.decompressed.message.bytes={record_bytes_max}");
+    Err(failure(ErrorCode::InvalidRecord, message))
+}
+
+fn first_oversized(records: &[u8], record_bytes_max: u64, rules: &AppendRules) -> Option<u64> {
+    let (batch, _) = BatchView::parse(records).ok().filter(|(batch, _)| batch.codec() != Codec::None)?;
+    batch.check_crc().ok()?;
+
+    let cap_bytes = Limits::for_batches_of(rules.batch_bytes_max).decompressed_bytes_max;
+    let mut plain = BufReader::new(Decoder::for_consumers(batch.codec(), batch.body(), cap_bytes).ok()?);
+    for _ in 0..batch.record_count() {
+        let size = read_size(&mut plain)?;
+        if size > record_bytes_max {
+            return Some(size);
+        }
+        io::copy(&mut plain.by_ref().take(size), &mut io::sink()).ok()?;
+    }
+    None
+}
+
+/// The zigzag varint before a record, if it is positive.
+fn read_size(plain: &mut impl Read) -> Option<u64> {
+    let (mut zigzag, mut byte) = (0_u32, [0]);
+    for shift in [0, 7, 14, 21, 28] {
+        plain.read_exact(&mut byte).ok()?;
+        zigzag |= u32::from(byte[0] & 0x7f) << shift;
+        if byte[0] < 0x80 {
+            return (zigzag > 0 && zigzag & 1 == 0).then_some(u64::from(zigzag >> 1));
+        }
+    }
+    None
+}

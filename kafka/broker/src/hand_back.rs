@@ -13,6 +13,7 @@ use crate::config::resource::ResourceType;
 use crate::config::topic;
 use crate::controller::plan::passed_over;
 use crate::metadata::batches::Batches;
+use crate::metadata::features::RINGLOG_VERSION;
 use crate::metadata::quorum::QuorumState;
 use crate::metadata::record::{self, METADATA_VERSION, Record, broker_version, partition_version};
 use crate::metadata::snapshot::SnapshotId;
@@ -112,10 +113,25 @@ impl HandBack<'_> {
         Checkpoint { name, bytes: out.bytes, left_out, broker_epoch: self.broker_epoch() }
     }
 
-    /// The levels that Kafka had, or those of a new cluster.
+    /// The levels that Kafka had, or those of a new cluster, with those that were raised beyond the latter since. Kafka does not
+    /// start with a feature that it lacks, so ours is left out.
     fn features(&self) -> Vec<(&str, i16)> {
         let known = self.before.features();
-        if known.is_empty() { FEATURES.to_vec() } else { known.iter().map(|(name, l)| (name.as_str(), *l)).collect() }
+        let mut levels = if known.is_empty() {
+            FEATURES.to_vec()
+        } else {
+            known.iter().map(|(name, l)| (name.as_str(), *l)).collect()
+        };
+        levels.retain(|(name, _)| *name != RINGLOG_VERSION);
+
+        for (name, default) in FEATURES {
+            let Some(&raised) = self.image.features().get(name).filter(|level| **level > default) else { continue };
+            match levels.iter_mut().find(|(known, _)| *known == name) {
+                Some((_, level)) => *level = raised.max(*level),
+                None => levels.push((name, raised)),
+            }
+        }
+        levels
     }
 
     /// Below the epoch that the broker gets when it comes back, which is an offset of the log.
@@ -310,6 +326,23 @@ mod tests {
         let (again, _) = handed_back(&log);
         assert!(again.name > checkpoint.name, "a second hand-back counts before the first");
         assert_eq!(again.bytes.len(), checkpoint.bytes.len());
+    }
+
+    #[test]
+    fn raised_levels_go_back_and_ours_does_not() {
+        let with = |levels: [(&str, i16); 2]| {
+            image().with(&levels.map(|(name, level)| record::feature(name, level)), 12).expect("they fit")
+        };
+        let hand_back = HandBack {
+            image: &with([(METADATA_VERSION, 33), ("share.version", 2)]),
+            before: &with([(METADATA_VERSION, 30), (RINGLOG_VERSION, 1)]),
+            quorum: &QuorumState::default(),
+            directories: &[FOLDER],
+            logs: &BTreeMap::new(),
+            end: 12,
+            now_ms: 77,
+        };
+        assert_eq!(hand_back.features(), [(METADATA_VERSION, 33), ("share.version", 2)]);
     }
 
     #[test]

@@ -6,6 +6,7 @@ use super::links::IN_PROCESS;
 use super::{FoundMetadata, empty_image};
 use crate::controller::limits::SNAPSHOT_EVERY_BYTES;
 use crate::io::Now;
+use crate::metadata::features::RINGLOG_VERSION;
 use crate::metadata::replay::{Replay, ReplayError};
 use crate::metadata::{MetadataImage, snapshot};
 use crate::settings::{BrokerSettings, ClusterSettings};
@@ -127,7 +128,12 @@ impl MetadataReplica {
             }
             Effect::Committed(offset) => {
                 while let Some((_, batch)) = self.unapplied.pop_front_if(|(end, _)| *end <= *offset) {
+                    let was_finalized = self.image().features().contains_key(RINGLOG_VERSION);
                     self.bytes_since_snapshot += self.replay.batches(&batch)?;
+                    // A Kafka controller exits when it replays a level that it lacks, even if a later record lowers it.
+                    if was_finalized && !self.image().features().contains_key(RINGLOG_VERSION) {
+                        self.replace_log();
+                    }
                 }
                 self.applied(now)?;
             }

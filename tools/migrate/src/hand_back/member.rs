@@ -7,6 +7,7 @@ use super::steps::{self, Done, Handed, Job};
 use super::{Trouble, say};
 use broker::PartitionKey;
 use broker::metadata::MetadataImage;
+use broker::metadata::features::RINGLOG_VERSION;
 use broker::metadata::replay::Replay;
 use engine::io::Op;
 use engine::log::{self, FoundLog};
@@ -14,7 +15,7 @@ use engine::shard::Io;
 use node_storage::member::MEMBER;
 use node_storage::metadata_log::{self, FOLDER};
 use node_storage::quorum_log::QuorumLog;
-use node_storage::{checkpoints, member};
+use node_storage::{checkpoints, kafka_folder, member};
 use protocol::Uuid;
 use std::path::Path;
 use std::sync::Arc;
@@ -39,6 +40,7 @@ pub(super) async fn go_through(
         )));
     }
     steps::check_folders(io, job).await?;
+    check_features(io, home).await?;
     if dry_run {
         say(&format!("{shown} would go back to Kafka, as node {} of its cluster.", job.settings.node_id));
         return Ok(None);
@@ -75,6 +77,18 @@ pub(super) async fn go_through(
     let epoch = image.and_then(|image| predecessors.vouches_for(&image, &ids));
     steps::let_go(io, job, &folders, Some(epoch.filter(|_| has_file).unwrap_or(-1))).await?;
     Ok(Some(Done::default()))
+}
+
+/// Kafka cannot join a cluster that has finalized our feature. A log that cannot be read is judged when it is closed.
+async fn check_features(io: &Io, home: &Path) -> Result<(), Trouble> {
+    let log = kafka_folder::read_log(io, &home.join(FOLDER), None).await.ok().flatten();
+    if log.is_some_and(|log| log.image().features().contains_key(RINGLOG_VERSION)) {
+        return Err(Trouble::InTheWay(format!(
+            "the cluster has finalized {RINGLOG_VERSION}, so Kafka cannot join it. Start this node, disable the feature, and hand \
+             back again:\nringlog kafka-features --bootstrap-server HOST:PORT disable --feature {RINGLOG_VERSION}"
+        )));
+    }
+    Ok(())
 }
 
 /// Ends the metadata log with its last whole batch; what it comes to, unless it has records that only a Kafka can read.

@@ -456,9 +456,19 @@ async fn write_metadata(
     if known.in_place.is_some() {
         (quorum.epoch, end) = (image.quorum().epoch, image.version());
     }
+
+    // A log that continues Kafka's began with Kafka's levels, so every difference is an operator's change.
+    let mut before = kafka.image().clone();
+    if known.in_place.is_some() && before.metadata_version() > 0 {
+        for name in kafka.image().features().keys().chain(image.features().keys()) {
+            let level = image.features().get(name).copied().unwrap_or(0);
+            before.apply(&broker::metadata::record::feature(name, level)).map_err(std::io::Error::other)?;
+        }
+    }
+
     let hand_back = HandBack {
         image,
-        before: kafka.image(),
+        before: &before,
         quorum: &quorum,
         directories: &directories,
         logs: &lies,

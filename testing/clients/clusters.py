@@ -130,15 +130,16 @@ class Node:
 
 
 class KafkaNode(Node):
-    """The same of Kafka 4.3.1, with a log."""
+    """The same of Kafka, with a log."""
 
     READY = "Kafka Server started"
+    release = "4.3.1"
 
     def format(self, *options, cluster_id=CLUSTER_ID):
-        servers.java("kafka.tools.StorageTool", "format", "-t", cluster_id, "-c", self.file, *options)
+        servers.java("kafka.tools.StorageTool", "format", "-t", cluster_id, "-c", self.file, *options, release=self.release)
 
     def line(self):
-        return servers.java_command("kafka.Kafka", self.file, classes=servers.ECOSYSTEM_LIBS.glob("slf4j-simple*"))
+        return servers.java_command("kafka.Kafka", self.file, classes=servers.ECOSYSTEM_LIBS.glob("slf4j-simple*"), release=self.release)
 
     def complaints(self):
         """What Kafka says of peers that break its protocol."""

@@ -62,6 +62,7 @@ jars() {
 with_maven() {
   has mvn && has java || return 0
   jars kafka pom.xml kafka/libs dependency:copy-dependencies
+  jars kafka-4.4 pom-kafka-4.4.xml kafka-4.4/libs dependency:copy-dependencies
   jars ecosystem pom-ecosystem.xml ecosystem/libs dependency:copy-dependencies -DexcludeTransitive=true
   jars legacy-java legacy/pom.xml legacy/java dependency:copy
   $full || return 0

@@ -14,7 +14,7 @@ import figures
 import servers
 from clusters import Cluster
 from confluent_kafka.admin import AdminClient, NewTopic
-from migrations import Site, Walker, WithZooKeeper, lower_features, status
+from migrations import Site, Walker, WithZooKeeper, status
 from ours import command, ours, wait_for
 
 BROKER_BYTES, PARTITIONS, MIRRORED_BYTES, TURNS = 10**10, 10_000, 2 * 10**9, 3
@@ -37,7 +37,7 @@ def three_kafkas(folder, settings=None):
 
 def gaps(folder, settings):
     with three_kafkas(folder, settings) as cluster:
-        lower_features(cluster.start()[1])
+        cluster.start()
         with Walker(cluster, folder) as walker:
             time.sleep(20)
             walker.goes_on()
@@ -78,7 +78,7 @@ def copied_rows(folder):
     """The other broker goes on alone, and takes records while this one is down."""
     first, second = Site(folder, 1), Site(folder, 2, "broker")
     with Cluster([first, second], {"min.insync.replicas": 1}) as cluster:
-        lower_features(cluster.start()[1])
+        cluster.start()
         cluster.create("large", 1, -1, replica_assignment=[[1, 2]])
 
         def size(node):
@@ -103,7 +103,7 @@ def copied_rows(folder):
 
 def walk_rows(folder):
     with three_kafkas(folder) as cluster:
-        lower_features(cluster.start()[1])
+        cluster.start()
         admin = AdminClient(cluster.client)
         for n in range(PARTITIONS // 500):
             admin.create_topics([NewTopic(f"topic-{n}", 500, 3)])[f"topic-{n}"].result(120)

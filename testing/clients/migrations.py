@@ -20,8 +20,9 @@ class Site(KafkaNode):
     """A file and its data folders. What runs on them is not always a child of this process, and is known by the file in its command line.
     `LOG_DIR` has to name `folder`."""
 
-    def __init__(self, folder, node_id, roles="broker,controller"):
+    def __init__(self, folder, node_id, roles="broker,controller", release="4.3.1"):
         super().__init__(folder, node_id, roles)
+        self.release = release
         self.own_log = folder / f"ringlog-{node_id}.log"
         self.overrides = []
 
@@ -85,21 +86,9 @@ def status(node):
     return json.loads(ours("migrate", "status", node.file, "-o", "json").out)
 
 
-def lower_features(node):
-    """Does what the plan says."""
-    plan = ours("migrate", "plan", node.file, code=None)
-    assert plan.out, plan.err
-    if plan.code:
-        advice = plan.out.decode().split("kafka-features.sh ")[1].splitlines()[0].split()
-        advice[1] = node.address
-        assert servers.hosted("org.apache.kafka.tools.FeatureCommand", *advice).code == 0
-
-    def has_applied():
-        """Brokers apply the downgrade after the controller has responded."""
-        plan = ours("migrate", "plan", node.file, code=None)
-        assert plan.code == 0 or b"which Ringlog lacks" in plan.out, plan
-        return plan.code == 0 and plan.out.decode()
-    return wait_for(has_applied)
+def plan(node):
+    """The plan of a cluster that nothing blocks."""
+    return ours("migrate", "plan", node.file).out.decode()
 
 
 class Walker:
@@ -108,12 +97,15 @@ class Walker:
     def __init__(self, cluster, folder):
         for topic in ("plain", "ledger"):
             cluster.create(topic, 3)
-        line = servers.java_command("Walker", cluster.client["bootstrap.servers"], classes=[servers.compiled(folder, "Walker")])
-        self.process = subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+        with open(folder / "walker.log", "wb") as log:
+            self.process = subprocess.Popen(self.line(cluster, folder), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
+
+    def line(self, cluster, folder):
+        return servers.java_command("Walker", cluster.client["bootstrap.servers"], classes=[servers.compiled(folder, "Walker")])
 
     def told(self):
         gap_ms, noticed = self.process.stdout.readline().strip().split(" ", 1)
-        assert noticed == "[]"
+        assert noticed == "[]", noticed
         return int(gap_ms)
 
     def goes_on(self):
@@ -137,6 +129,21 @@ class Walker:
         finally:
             self.process.kill()
             self.process.wait()
+
+
+class GroupWalker(Walker):
+    """java/GroupWalker.java, with the clients of the cluster's Kafka release: also a share group and a streams group."""
+
+    def __init__(self, cluster, folder):
+        ours("kafka-configs", "--bootstrap-server", cluster.nodes[0].address, "--alter", "--entity-type", "groups", "--entity-name", "share",
+             "--add-config", "share.auto.offset.reset=earliest,share.record.lock.duration.ms=15000")
+        cluster.create("plain-counted", 3)
+        super().__init__(cluster, folder)
+
+    def line(self, cluster, folder):
+        jars = [f"{servers.ECOSYSTEM_LIBS}/*"]
+        classes = [servers.compiled(folder, "GroupWalker", "Walker", jars=jars), *jars]
+        return servers.java_command("GroupWalker", cluster.client["bootstrap.servers"], folder / "state", classes=classes, release=cluster.nodes[0].release)
 
 
 class WithZooKeeper:

@@ -23,6 +23,8 @@ HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 KAFKA_LIBS = CACHE / "kafka" / "libs"
 ECOSYSTEM_LIBS = CACHE / "ecosystem" / "libs"
+#: Where the jars of each release are in the cache.
+RELEASES = {"4.3.1": "kafka/libs", "4.4.0": "kafka-4.4/libs"}
 CLASS_ARCHIVE = CACHE / "kafka" / "classes.jsa"
 #: A JVM that starts cheaply. The archive counts only where Kafka's jars come first on the class path.
 JAVA = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Xlog:disable", f"-XX:SharedArchiveFile={CLASS_ARCHIVE}"]
@@ -241,9 +243,9 @@ def jvm():
     return [*JAVA, f"-Djava.io.tmpdir={tempfile.gettempdir()}"]
 
 
-def java_command(main, *args, classes=()):
+def java_command(main, *args, classes=(), release="4.3.1"):
     """The command that runs a class of Kafka's jars, or of `classes` (folders and jars)."""
-    path = ":".join([f"{KAFKA_LIBS}/*", *map(str, classes)])
+    path = ":".join([f"{needs.installed(RELEASES[release])}/*", *map(str, classes)])
     return [*jvm(), "-Dlog4j2.level=WARN", "-cp", path, main, *map(str, args)]
 
 
@@ -337,12 +339,12 @@ def hosted(tool, *args, timeout=90):
         return _host.run(tool, *args, timeout=timeout)
 
 
-def java(main, *args, stdin=None, timeout=90, check=True):
+def java(main, *args, stdin=None, timeout=90, check=True, release="4.3.1"):
     """Runs one of Kafka's own tools (a name of TOOLS, or a class) and returns (stdout, stderr)."""
-    if main in HOSTED and stdin is None:
+    if main in HOSTED and stdin is None and release == "4.3.1":
         code, out, err = hosted(main, *args, timeout=timeout)
     else:
-        done = subprocess.run(java_command(TOOLS.get(main, main), *args), input=stdin, capture_output=True, text=True, timeout=timeout)
+        done = subprocess.run(java_command(TOOLS.get(main, main), *args, release=release), input=stdin, capture_output=True, text=True, timeout=timeout)
         code, out, err = done.returncode, done.stdout, done.stderr
     if check and code != 0:
         raise AssertionError(f"{main} {' '.join(map(str, args))} ended with {code}\n{out}\n{err}")

@@ -237,10 +237,10 @@ def test_versions_and_help(host, tool, tmp_path):
     assert not missing, missing
 
 
-def test_health_checks_of_containers(host, target):
+def test_health_checks_of_containers(target):
     """The tools that compose files call until a broker is there."""
     address = ("--bootstrap-server", target.address)
-    assert ours("kafka-broker-api-versions", *address).out == host.run("broker-api-versions", *address).out
+    assert ours("kafka-broker-api-versions", *address).out == servers.java("broker-api-versions", *address, release="4.4.0")[0]
     assert re.fullmatch(r"Cluster ID: [\w-]{22}\n", ours("kafka-cluster", "cluster-id", *address).out)
     assert ours("kafka-broker-api-versions", "--bootstrap-server", f"127.0.0.1:{servers.free_port()}").code == 3
 

@@ -69,13 +69,6 @@ def miss_an_abort(cluster, kafka, node):
 def test_our_brokers_under_kafkas_controller(tmp_path):
     kafka = KafkaNode(tmp_path, 1)
     with Cluster([kafka, Node(tmp_path, 2, "broker"), Node(tmp_path, 3, "broker")], QUICK) as cluster:
-        kafka.format()
-        kafka.start().ready()
-        refused = cluster[2].start()
-        assert refused.process.wait(60) == 1
-        advice = refused.said().split("HOST:PORT ")[1].split()
-        assert "share.version=0" in advice
-        assert servers.hosted("org.apache.kafka.tools.FeatureCommand", "--bootstrap-server", kafka.address, *advice).code == 0
         kill_in_turn(cluster.start(), [cluster[2], kafka])
         assert kafka.complaints() == []
 
@@ -87,9 +80,6 @@ def test_internal_topics_under_kafkas_controller_with_an_authorizer(tmp_path):
     with Cluster([kafka, node], settings):
         kafka.format()
         kafka.start().ready()
-        assert node.start().process.wait(60) == 1
-        advice = node.said().split("HOST:PORT ")[1].split()
-        assert servers.hosted("org.apache.kafka.tools.FeatureCommand", "--bootstrap-server", kafka.address, *advice).code == 0
         node.start().ready()
         # A client library might ask Kafka's broker, which would create the topics itself.
         for key_type in (0, 1):
@@ -120,8 +110,6 @@ def test_a_new_partition_does_not_wait_for_a_long_poll_at_kafka(tmp_path):
     kafka = KafkaNode(tmp_path, 1)
     with Cluster([kafka], ENDLESS_FETCHES) as cluster:
         cluster.start()
-        for feature in ("share", "streams"):
-            servers.hosted("org.apache.kafka.tools.FeatureCommand", "--bootstrap-server", kafka.address, "disable", "--feature", f"{feature}.version")
         cluster.add(Node(tmp_path, 2, "broker"))
         cluster.start()
         for topic in ("quiet", "new", "newer"):

@@ -124,7 +124,7 @@ def test_every_kind_of_damage_is_fetched_again(tmp_path, victim):
 @pytest.mark.full
 def test_a_static_voter_fetches_its_log_from_kafka(tmp_path):
     with Cluster([KafkaNode(tmp_path, 1, "controller"), Node(tmp_path, 2)], {"min.insync.replicas": 1}) as cluster:
-        cluster[1].format("--feature", "share.version=0", "--feature", "streams.version=0")
+        cluster[1].format()
         cluster[2].format()
         cluster.start().create("t", 1, 1)
         assert cluster.write("t", VALUES) == []

@@ -124,7 +124,8 @@ def test_nodes_quorum_and_features(cluster, way):
     stranger = ("remove-controller", "-i", 9, "-d", "aXT7qwddSlKLrBKfS6NqUw")
     same("metadata-quorum", *at, *stranger, "--dry-run")
     same("metadata-quorum", *at, *stranger, code=1)
-    assert "metadata.version" in same("features", *at, "describe", "--node-id", 3, varies=r"Epoch: \d+")
+    # The tool of 4.3.1 has no name for the highest level.
+    assert "metadata.version" in same("features", *at, "describe", "--node-id", 3, varies=r"Epoch: \d+|UNKNOWN 33|4\.4-IV2   ")
     same("features", *at, "upgrade", "--feature", "group.version=1")
     same("features", *at, "downgrade", "--feature", "metadata.version=3", "--dry-run", code=1)
     same("features", *at, "disable", "--feature", "metadata.version", code=1)

@@ -20,6 +20,8 @@ DELIBERATE = [
     (r"config of the broker ((admin|metrics)\.listener|burrow\..*)", "settings of ours"),
     (r"versions of (GET_TELEMETRY_SUBSCRIPTIONS|PUSH_TELEMETRY)", "a subscription exists, and Kafka has no receiver without a plugin"),
     (r"config of (topic|the broker) durability", "ours: the flush interval of SETTINGS weakens it"),
+    (r"config of the broker (log\.remote\.copy\.lag|sasl\.oauthbearer\.allow\.unverified)\..*", "settings of Kafka 4.4"),
+    (r"versions of (API_VERSIONS|TXN_OFFSET_COMMIT|DELETE_GROUPS)", "versions of Kafka 4.4"),
     (r"config of the broker log\.dir", "where the data is; Kafka shows a default that does not count"),
     (r"config of topic (flush\.ms|retention\.ms|segment\.jitter\.ms|segment\.ms)|value of (retention|flush)\.ms of TOPIC 't''*",
      "set for the broker in another unit or under another name: that is told, while Kafka shows the value and calls it a default"),

@@ -1,5 +1,6 @@
 """`ringlog migrate` on running Kafkas: to Ringlog and back under load, with every step killed on its way."""
 import json
+import re
 import signal
 
 import pytest
@@ -7,7 +8,7 @@ import servers
 from clusters import CLUSTER_ID, Cluster, Load, Node
 from confluent_kafka import Producer
 from kafka.record import MemoryRecords
-from migrations import SMALL, Site, Walker, kill_at, lower_features, status
+from migrations import SMALL, GroupWalker, Site, Walker, kill_at, plan, status
 from ours import Running, command, ours, wait_for
 from secured import issue, jaas
 from test_kafka_records import old_messages
@@ -67,7 +68,7 @@ def test_a_ringlog_joins_a_kafka_and_another_replaces_it(tmp_path):
     kafka = Site(tmp_path, 1)
     with Cluster([kafka], {**SMALL, "min.insync.replicas": 1}) as cluster:
         cluster.start()
-        assert "Nothing blocks" in lower_features(kafka)
+        assert "Nothing blocks" in plan(kafka)
         cluster.add(Node(tmp_path, 2, "broker"))
         cluster.start().create("counted", 2, -1, replica_assignment=[[1, 2], [2, 1]])
         with Load(cluster, "counted") as load:
@@ -90,7 +91,7 @@ def test_three_kafkas_become_three_ringlogs_and_go_back(tmp_path, kind):
                 ran = servers.hosted("kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", node.file, "--initial-controllers", voters)
                 assert ran.code == 0, ran
         cluster.start().create("kept", 1, config=EAGER)
-        assert "Nothing blocks" in lower_features(nodes[0])
+        assert "Nothing blocks" in plan(nodes[0])
         overwrite(cluster, "of Kafka")
         cluster.create("alone", 1, -1, replica_assignment=[[1]])
         assert "have no replica: alone-0" in nodes[0].migrate("step", code=1)
@@ -128,6 +129,50 @@ def test_three_kafkas_become_three_ringlogs_and_go_back(tmp_path, kind):
         assert set(map(str, tmp_path.glob("*/*-stray"))) <= tails, "no replica was copied anew"
 
 
+@pytest.mark.parametrize("release", servers.RELEASES)
+@pytest.mark.full
+def test_share_and_streams_groups_migrate_with_default_features(tmp_path, release):
+    nodes = [Site(tmp_path, node_id, release=release) for node_id in (1, 2, 3)]
+
+    def levels():
+        described = ours("kafka-features", "--bootstrap-server", nodes[0].address, "describe").out.decode()
+        return dict(re.findall(r"Feature: (?!kraft|ringlog)(\S+) .* FinalizedVersionLevel: (\S+)", described))
+
+    with Cluster(nodes, {**SMALL, "share.coordinator.state.topic.num.partitions": 3}) as cluster, GroupWalker(cluster.start(), tmp_path) as walker:
+        defaults = levels()
+        expected = {"4.3.1": ["4.3-IV0", "1", "1"], "4.4.0": ["4.4-IV2", "2", "1"]}[release]
+        assert [defaults[f"{name}.version"] for name in ("metadata", "share", "streams")] == expected
+        assert "Nothing blocks" in plan(nodes[0])
+
+        for verb, program, order in [("step", "Ringlog", nodes), ("undo", "Kafka", nodes[::-1])]:
+            for node in order:
+                assert f"Node {node.id} runs {program} and is in sync" in node.migrate(verb)
+                print(node.id, f"to {program}:", walker.goes_on())
+            assert levels() == defaults
+    assert [line for node in nodes for line in node.own_log.read_text().splitlines() if " ERROR " in line or "panicked" in line] == []
+
+
+@pytest.mark.full
+def test_a_node_goes_back_only_without_ringlog_version(tmp_path):
+    node = Node(tmp_path, 1)
+    features = ("kafka-features", "--bootstrap-server", node.address)
+    with Cluster([node], {**SMALL, "min.insync.replicas": 1}) as cluster:
+        cluster.start().create("t", 1, 1)
+        assert cluster.write("t", [b"kept"]) == []
+        ours(*features, "upgrade", "--feature", "ringlog.version=1")
+        node.stop()
+        for options in (["--dry-run"], []):
+            assert "disable --feature ringlog.version" in ours("hand-back", *options, node.file, code=1).err
+
+        node.start().ready()
+        ours(*features, "disable", "--feature", "ringlog.version")
+        node.stop()
+        ours("hand-back", node.file)
+        node.line = lambda: servers.java_command("kafka.Kafka", node.file, classes=servers.ECOSYSTEM_LIBS.glob("slf4j-simple*"))
+        node.start().says(Site.READY)
+        assert cluster.read("t") == {0: [b"kept"]}
+
+
 @pytest.mark.full
 def test_the_quorum_goes_to_other_controllers_and_back(tmp_path):
     kafkas, broker = [Site(tmp_path, node_id, "controller") for node_id in (1, 2, 3)], Site(tmp_path, 7, "broker")
@@ -139,7 +184,7 @@ def test_the_quorum_goes_to_other_controllers_and_back(tmp_path):
         broker.format("--no-initial-controllers")
         for node in [node.start() for node in (*kafkas, broker)]:
             node.ready()
-        lower_features(broker)
+        plan(broker)
         assert "0 controllers run Ringlog" in broker.migrate("step", "--quorum", code=1)
         for node in new:
             node.format("--no-initial-controllers")
@@ -165,7 +210,7 @@ def test_old_messages_are_taken_over_and_copied(tmp_path):
     first, second = Site(tmp_path, 1), Site(tmp_path, 2, "broker")
     with Cluster([first, second], {**SMALL, "min.insync.replicas": 1}) as cluster:
         cluster.start()
-        lower_features(first)
+        plan(first)
         expected, segments = {}, {}
         for magic in (0, 1):
             cluster.create(f"old-{magic}", 1, -1, replica_assignment=[[1, 2]], config={"retention.ms": "-1"})

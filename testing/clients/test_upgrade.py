@@ -15,6 +15,7 @@ from ours import Running, command, ours, wait_for
 pytestmark = [pytest.mark.ours, pytest.mark.full]
 SETTINGS = {**LONG_TIMEOUTS, "transaction.state.log.num.partitions": 3, "metadata.log.max.record.bytes.between.snapshots": 4096}
 FINALIZE = ("upgrade", "--feature", "ringlog.version=1")
+GROUP_TYPES = ("share.version", "streams.version")
 UNFINALIZE = ("downgrade", "--feature", "ringlog.version=0")
 
 
@@ -130,7 +131,15 @@ def test_upgrade_roll_back_and_finalize_under_load(tmp_path, links):
                 all_go_on()
                 for node in cluster.nodes:
                     assert "Could not upgrade" in features(cluster, *FINALIZE, code=1)
+                    for name in GROUP_TYPES:
+                        assert "Could not upgrade" in features(cluster, "upgrade", "--feature", f"{name}=1", code=1)
                     replace(node, new())
+
+                # An upgrade enables neither, and disabling them again allows the rollback below.
+                for name in GROUP_TYPES:
+                    assert re.search(f"{name} .* FinalizedVersionLevel: 0", features(cluster, "describe"))
+                    wait_for(lambda name=name: "was upgraded" in features(cluster, "upgrade", "--feature", f"{name}=1", code=None))
+                    features(cluster, "disable", "--feature", name)
                 assert re.search("ringlog.version .* FinalizedVersionLevel: 0", features(cluster, "describe"))
                 cluster.create("new", 1)
                 assert cluster.write("new", [b"written by the new version"]) == []

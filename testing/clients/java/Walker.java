@@ -22,6 +22,9 @@ public class Walker {
     static final Map<String, Long> next = new ConcurrentHashMap<>();
     static volatile boolean writes = true, reads = true;
     static String brokers;
+    static final List<String> topics = new ArrayList<>(List.of("plain", "ledger"));
+    /** Entries of {@code next} that other readers add. */
+    static int otherPlaces = 0;
 
     interface Work { void run() throws Exception; }
 
@@ -71,7 +74,7 @@ public class Walker {
         Map<String, Object> config = Map.of("bootstrap.servers", brokers, "group.id", protocol, "group.protocol", protocol,
             "isolation.level", "read_committed", "auto.offset.reset", "earliest", "auto.commit.interval.ms", 500);
         try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new LongDeserializer())) {
-            consumer.subscribe(List.of("plain", "ledger"), new ConsumerRebalanceListener() {
+            consumer.subscribe(topics, new ConsumerRebalanceListener() {
                 public void onPartitionsAssigned(Collection<TopicPartition> partitions) {}
                 public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
                     if (reads && !partitions.isEmpty()) noticed.add(protocol + " lost " + partitions);
@@ -91,7 +94,7 @@ public class Walker {
     static void awaitRead(long plain, long ledger) throws InterruptedException {
         for (long end = System.nanoTime() + 90_000_000_000L; noticed.isEmpty(); Thread.sleep(50)) {
             long there = next.entrySet().stream().filter(it -> it.getValue() >= (it.getKey().contains("plain") ? plain : ledger)).count();
-            if (there == 4 * PARTITIONS) return;
+            if (there == 2 * topics.size() * PARTITIONS + otherPlaces) return;
             if (System.nanoTime() > end) noticed.add("they stand at " + next + ", not " + plain + " and " + ledger);
         }
     }

@@ -44,7 +44,7 @@ const USAGE: &str = "usage: cargo xtask <command>
   kafka-tests [CLASS…]          Apache Kafka's own integration tests against Ringlog; see testing/kafka-tests/README.md
   clients [PYTEST ARGS]         only the client suite, e.g. `clients -k groups`, `clients --against kafka`
   deb                           build the Debian package into target/debian
-  install                       install the clients and Kafka 4.3.1 into .cache/
+  install                       install the clients and Kafka into .cache/
   install-peers                 build NATS JetStream's server into .cache/bin, for the comparison; needs Go
   bench-regress [--save] [PERCENT]  criterion's benches of the hot path: keep them as baseline, or fail when one is slower by more than so much (15)
   loom                          only the models of the lock-free parts

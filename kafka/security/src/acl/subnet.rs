@@ -33,7 +33,7 @@ impl FromStr for Subnet {
         }
 
         let bits_max = if address.is_ipv4() { 32 } else { 128 };
-        let prefix_bits = prefix.parse().ok().filter(|bits| *bits <= bits_max && !prefix.starts_with('+'));
+        let prefix_bits = prefix.parse().ok().filter(|bits| *bits <= bits_max);
         Ok(Subnet { address, prefix_bits: prefix_bits.ok_or("the prefix length must be 0 to 32, or to 128 for IPv6")? })
     }
 }

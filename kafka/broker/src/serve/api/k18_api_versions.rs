@@ -69,7 +69,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         request.header.version < 3 || (is_valid(&body.client_software_name) && is_valid(&body.client_software_version));
     let response = if !named || body.cluster_id.is_some() != (body.node_id != -1) {
         ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..ApiVersionsResponse::default() }
-    } else if is_misrouted(broker, &body) {
+    } else if !request.client.is_at_controller && is_misrouted(broker, &body) {
         ApiVersionsResponse { error_code: ErrorCode::RebootstrapRequired.code(), ..ApiVersionsResponse::default() }
     } else {
         if let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) {

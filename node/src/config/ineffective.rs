@@ -166,6 +166,8 @@ impl Node<'_> {
                 "offsets.topic.replication.factor"
                     | "transaction.state.log.replication.factor"
                     | "transaction.state.log.min.isr"
+                    | "share.coordinator.state.topic.replication.factor"
+                    | "share.coordinator.state.topic.min.isr"
             );
             let needs_peers = is_among(OF_CLUSTERS) || (counts_replicas && number > 1);
             return needs_peers.then(|| "this is a single-node cluster".to_owned());

@@ -56,7 +56,11 @@ impl Rights {
             }
             Key::OffsetCommit => Rights { topic: Some(Read), ..group(Read) },
             Key::OffsetFetch | Key::ConsumerGroupDescribe => Rights { topic: Some(Describe), ..group(Describe) },
-            Key::FindCoordinator => Rights { transactional_id: Some(Describe), ..group(Describe) },
+            Key::FindCoordinator => Rights {
+                transactional_id: Some(Describe),
+                also: "For a share coordinator: CLUSTER_ACTION on the cluster",
+                ..group(Describe)
+            },
             Key::JoinGroup | Key::Heartbeat | Key::LeaveGroup | Key::SyncGroup => group(Read),
             Key::DescribeGroups => group(Describe),
             Key::ListGroups => Rights { also: "DESCRIBE on the cluster lists all groups", ..group(Describe) },

@@ -54,6 +54,8 @@ pub(crate) enum Lane {
     Verifications,
     /// What these send to leaders.
     Markers,
+    /// Requests to share coordinators.
+    ShareState,
     /// Fetches from another region.
     Observing(Queue),
     /// Probes of the round-trip time to its leaders.

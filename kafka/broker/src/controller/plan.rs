@@ -36,7 +36,9 @@ use crate::config::value::boolean;
 use crate::config::{InvalidValue, Values};
 use crate::metadata::ensemble;
 use crate::metadata::record::{self, Record};
-use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicImage, cluster_id, random_uuid};
+use crate::metadata::{
+    MetadataImage, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, TopicImage, cluster_id, random_uuid,
+};
 use protocol::messages::PartitionRecord;
 use protocol::metadata_record::Note;
 use protocol::{ErrorCode, Uuid};
@@ -411,6 +413,15 @@ pub fn auto_topic(image: &MetadataImage, name: &str) -> NewTopic {
         OFFSETS_TOPIC => (settings.offsets_topic_num_partitions, settings.offsets_topic_replication_factor),
         TRANSACTIONS_TOPIC => {
             (settings.transaction_state_log_num_partitions, settings.transaction_state_log_replication_factor)
+        }
+        SHARE_STATE_TOPIC => {
+            let partitions = image.layers().broker_parsed("share.coordinator.state.topic.num.partitions");
+            // A small cluster that was configured before it had share groups would otherwise wait for a third broker.
+            let factor = settings
+                .statics
+                .get("share.coordinator.state.topic.replication.factor")
+                .and_then(|it| it.trim().parse().ok());
+            (partitions.unwrap_or(1), factor.unwrap_or(settings.offsets_topic_replication_factor.min(3)))
         }
         _ => return NewTopic { name, layout: Layout::Count { partitions: None, replication_factor: None }, configs },
     };

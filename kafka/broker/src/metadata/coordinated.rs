@@ -1,6 +1,6 @@
 //! What lives in an internal topic: each name belongs to one partition, and whoever leads that coordinates it.
 
-use super::{MetadataImage, OFFSETS_TOPIC, PartitionImage, TRANSACTIONS_TOPIC};
+use super::{MetadataImage, OFFSETS_TOPIC, PartitionImage, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::metadata::hash;
 
 /// The kinds of coordinators.
@@ -10,10 +10,16 @@ pub enum Coordinated {
     Groups,
     /// By transactional id.
     Transactions,
+    /// By share partition, as `group:topicId:partition`.
+    ShareState,
 }
 
 impl Coordinated {
     /// Every kind.
+    pub const KINDS: &[Coordinated] = &[Coordinated::Groups, Coordinated::Transactions, Coordinated::ShareState];
+
+    /// The kinds that clients talk to.
+    #[deprecated(note = "use `KINDS`")]
     pub const ALL: [Coordinated; 2] = [Coordinated::Groups, Coordinated::Transactions];
 
     /// Where its records are.
@@ -21,6 +27,7 @@ impl Coordinated {
         match self {
             Coordinated::Groups => OFFSETS_TOPIC,
             Coordinated::Transactions => TRANSACTIONS_TOPIC,
+            Coordinated::ShareState => SHARE_STATE_TOPIC,
         }
     }
 

@@ -39,6 +39,8 @@ impl MetadataImage {
     pub(crate) fn internal_factor_max(&self, topic: &str) -> i16 {
         let key = if topic == OFFSETS_TOPIC {
             "offsets.topic.replication.factor"
+        } else if topic == super::SHARE_STATE_TOPIC {
+            "share.coordinator.state.topic.replication.factor"
         } else {
             "transaction.state.log.replication.factor"
         };

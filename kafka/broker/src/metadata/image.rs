@@ -45,8 +45,11 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The topic that holds transactional ids.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
+/// The topic of the share coordinator.
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+
 /// Topics that the broker writes for itself.
-pub const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"];
+pub const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
 
 /// Where one partition lives: its record, with every change since.
 pub type PartitionImage = protocol::messages::PartitionRecord;

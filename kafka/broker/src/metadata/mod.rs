@@ -23,6 +23,6 @@ pub mod snapshot;
 
 pub use coordinated::Coordinated;
 pub use image::{
-    ApplyError, Change, INTERNAL_TOPICS, MetadataImage, OFFSETS_TOPIC, PartitionChange, PartitionImage, ShardMap,
-    TRANSACTIONS_TOPIC, TopicId, TopicImage, cluster_id, diff, random_uuid, shard_of,
+    ApplyError, Change, INTERNAL_TOPICS, MetadataImage, OFFSETS_TOPIC, PartitionChange, PartitionImage,
+    SHARE_STATE_TOPIC, ShardMap, TRANSACTIONS_TOPIC, TopicId, TopicImage, cluster_id, diff, random_uuid, shard_of,
 };

@@ -25,6 +25,8 @@ pub enum CallBack {
     Transaction(u64),
     /// Unused: the controller appends to the quorum.
     Controller(u64),
+    /// This shard's share coordinator.
+    ShareState(u64),
 }
 
 impl<S: Store> Partitions<S> {

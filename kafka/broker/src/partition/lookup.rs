@@ -147,8 +147,13 @@ impl<S: Store> Partitions<S> {
         self.raise_start(key, to);
     }
 
+    /// The high watermark; 0 for a partition that is not here.
+    pub(crate) fn committed_end(&self, key: &PartitionKey) -> i64 {
+        self.by_key.get(key).map_or(0, |partition| partition.high_watermark)
+    }
+
     /// Deletes a leader's records below `to`.
-    pub(super) fn raise_start(&mut self, key: PartitionKey, to: i64) {
+    pub(crate) fn raise_start(&mut self, key: PartitionKey, to: i64) {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
         if to > partition.intended_start() {
             self.store.advance_start(partition.log, to);

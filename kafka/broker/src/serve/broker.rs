@@ -29,6 +29,8 @@ use crate::serve::response_buffer::ResponseBuffer;
 use crate::serve::transactions::TxnGather;
 use crate::serve::users;
 use crate::settings::BrokerSettings;
+use crate::share_state::Persister;
+use crate::share_state::coordinator::ShareCoordinator;
 use crate::store::{LogId, Store};
 use crate::txn::service::Transactions;
 use protocol::ApiKey;
@@ -68,6 +70,8 @@ pub struct Broker<S: Store> {
     pub(crate) outbox: BTreeMap<ShardId, Vec<TellPart<S::Chunk>>>,
     pub(crate) coordinators: Coordinators,
     pub(super) group_gathers: BTreeMap<u64, GroupGather>,
+    pub(crate) persister: Persister,
+    pub(super) state_requests: BTreeMap<u64, api::k83_share_group_state::StateRequest>,
     pub(super) txn_gathers: BTreeMap<u64, TxnGather<S::Chunk>>,
     /// Transactions that were open at the start, until a coordinator is known to end them; and when that is checked.
     pub(super) suspects: (Suspects, u64),
@@ -107,8 +111,11 @@ impl<S: Store> Broker<S> {
             coordinators: Coordinators {
                 groups: Groups::new(&settings, me, shards),
                 transactions: Transactions::new(&settings),
+                share_state: ShareCoordinator::new(&settings),
             },
             group_gathers: BTreeMap::new(),
+            persister: Persister::new(me),
+            state_requests: BTreeMap::new(),
             txn_gathers: BTreeMap::new(),
             suspects: (Vec::new(), 0),
             dirs: LogDirs::default(),
@@ -229,7 +236,7 @@ impl<S: Store> Broker<S> {
         let (produces, waits) = (self.produces.next_deadline(), self.gathers.next_deadline());
         let partitions = Some(self.partitions.next_deadline(self.now));
         let suspects = (!self.suspects.0.is_empty()).then_some(self.suspects.1);
-        let cluster = Some(self.cluster.wake_ms);
+        let cluster = Some(self.cluster.wake_ms.min(self.persister.next_deadline().unwrap_or(u64::MAX)));
         let connections = self.connections.dues.first_key_value().map(|((ms, _), _)| *ms);
         let (coordinators, changes) = (self.coordinators.next_deadline(), self.controller_host.deadline());
         [produces, waits, partitions, coordinators, suspects, cluster, changes, connections, self.audit.deadline()]
@@ -247,11 +254,12 @@ impl<S: Store> Broker<S> {
         self.audit.on_time(self.now.mono_ms);
         self.retry_parked();
         self.expire_producers();
-        for kind in Coordinated::ALL {
+        for &kind in Coordinated::KINDS {
             self.coordinators.of(kind).on_time(self.now);
             self.drain_coordinator(kind);
         }
         self.look_for_hanging();
+        self.drive_share_state();
         self.drive_cluster();
     }
 
@@ -422,6 +430,7 @@ impl<S: Store> Broker<S> {
                 }
             }
             Message::TxnTell { ticket, tell } => self.transaction_told(ticket, tell),
+            Message::ShareState(message) => self.handle_state_message(message),
             Message::DirsAsk { gather, wanted } => {
                 let replicas = self.partitions.replicas(&wanted);
                 self.effects.push_back(Effect::Send { to: from, msg: Message::DirsTell { gather, replicas } });

@@ -9,7 +9,7 @@ use crate::controller::plan::{Rejection, TakeOver};
 use crate::controller::producer_ids::Block;
 use crate::controller::{CONTROLLER, ChangeTicket, Controller, ControllerOutput};
 use crate::loggers::Loggers;
-use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::metadata::{MetadataImage, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::effects::Effect;
 use crate::{Broker, Message, Origin, Store};
@@ -85,6 +85,9 @@ impl<C> ControllerHost<C> {
             }
             ErrorCode::InvalidReplicationFactor if topic == TRANSACTIONS_TOPIC => {
                 " Start more brokers, or lower transaction.state.log.replication.factor"
+            }
+            ErrorCode::InvalidReplicationFactor if topic == SHARE_STATE_TOPIC => {
+                " Start more brokers, or lower share.coordinator.state.topic.replication.factor"
             }
             ErrorCode::InvalidReplicationFactor => " Start more brokers, or lower default.replication.factor",
             _ => "",

@@ -6,6 +6,7 @@ use crate::group::service::Groups;
 use crate::io::{ReadFault, ShardId};
 use crate::metadata::{Coordinated, MetadataImage};
 use crate::partition::replay::ReplayOf;
+use crate::share_state::coordinator::ShareCoordinator;
 use crate::txn::service::Transactions;
 use crate::{Broker, PartitionKey, Store};
 use protocol::{ErrorCode, Uuid};
@@ -15,6 +16,7 @@ use protocol::{ErrorCode, Uuid};
 pub(crate) struct Coordinators {
     pub(crate) groups: Groups,
     pub(crate) transactions: Transactions,
+    pub(crate) share_state: ShareCoordinator,
 }
 
 impl Coordinators {
@@ -22,12 +24,13 @@ impl Coordinators {
         match kind {
             Coordinated::Groups => &mut self.groups,
             Coordinated::Transactions => &mut self.transactions,
+            Coordinated::ShareState => &mut self.share_state,
         }
     }
 
     pub(super) fn next_deadline(&self) -> Option<u64> {
-        let Coordinators { groups, transactions } = self;
-        [groups.next_deadline(), transactions.next_deadline()].into_iter().flatten().min()
+        let Coordinators { groups, transactions, share_state } = self;
+        [groups.next_deadline(), transactions.next_deadline(), share_state.next_deadline()].into_iter().flatten().min()
     }
 }
 
@@ -39,7 +42,7 @@ impl<S: Store> Broker<S> {
 
     /// This shard has a newer image than `old`, and has yet to open and close partitions.
     pub(super) fn coordinators_follow_image(&mut self, old: &MetadataImage) {
-        for kind in Coordinated::ALL {
+        for &kind in Coordinated::KINDS {
             self.coordinators.of(kind).follow_image(self.now, old, &self.image);
             self.drain_coordinator(kind);
         }
@@ -47,7 +50,7 @@ impl<S: Store> Broker<S> {
 
     /// This broker has begun or ceased to lead a partition of `topic`.
     pub(super) fn coordinate(&mut self, topic: &str, key: PartitionKey) {
-        let Some(kind) = Coordinated::ALL.into_iter().find(|kind| kind.topic() == topic) else { return };
+        let Some(kind) = Coordinated::KINDS.iter().copied().find(|kind| kind.topic() == topic) else { return };
         if self.partitions.leads(&key) {
             self.coordinators.of(kind).begin_load(key.index);
             let from = if marks::planted!("leader: coordinate without reading the commits") { i64::MAX } else { 0 };
@@ -81,6 +84,7 @@ impl<S: Store> Broker<S> {
             Coordinated::Groups => self.drain_groups(),
             // `drive_transactions` does it once the input is handled, so that writes are batched.
             Coordinated::Transactions => {}
+            Coordinated::ShareState => self.drain_share_coordinator(),
         }
     }
 

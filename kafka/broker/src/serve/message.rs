@@ -86,6 +86,8 @@ pub enum Message<C: Chunk> {
         /// The answer.
         tell: TxnTell,
     },
+    /// Between a persister and a share coordinator.
+    ShareState(super::share_state::StateMessage),
     /// Which replicas the shard has in the log directories.
     DirsAsk {
         /// A number of the asking shard's.

@@ -30,6 +30,7 @@ pub(crate) mod pending_produces;
 mod readings;
 mod respond;
 pub(crate) mod response_buffer;
+mod share_state;
 mod stores;
 mod strays;
 pub(crate) mod throttle;

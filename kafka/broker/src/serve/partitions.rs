@@ -127,6 +127,7 @@ impl<S: Store> Broker<S> {
                 }
                 CallBack::Marker { .. } => {}
                 CallBack::Transaction(token) => self.coordinator_appended(Coordinated::Transactions, token, result),
+                CallBack::ShareState(token) => self.coordinator_appended(Coordinated::ShareState, token, result),
                 CallBack::Controller(_) => {}
             }
         }

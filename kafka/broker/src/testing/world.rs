@@ -329,7 +329,9 @@ impl World {
         choices.extend((0..self.events.len()).filter(|shard| !self.events[*shard].is_empty()).map(Choice::Event));
         choices.extend((0..self.disk.len()).filter(|shard| !self.disk[*shard].is_empty()).map(Choice::Disk));
         choices.extend(
-            (0..self.brokers.len()).filter(|shard| self.brokers[*shard].cluster.wake_ms == 0).map(Choice::Tick),
+            (0..self.brokers.len())
+                .filter(|shard| self.brokers[*shard].cluster.wake_ms == 0 || self.brokers[*shard].is_share_state_due())
+                .map(Choice::Tick),
         );
         if choices.is_empty() {
             return false;

@@ -28,12 +28,6 @@ pub(crate) enum TxnCall {
     Markers(Vec<Sent>),
 }
 
-/// A broker that is fenced may never answer, and its partitions have other leaders.
-pub(crate) fn hang_up_on_fenced(cx: &mut Context<'_>) {
-    let alive = cx.image.broker_addresses();
-    cx.links.hang_up(&|to, lane| matches!(lane, Lane::Verifications | Lane::Markers) && !alive.contains(to));
-}
-
 fn call_broker(cx: &mut Context<'_>, id: i32, lane: Lane, call: Call, purpose: TxnCall) {
     match cx.image.broker_address(id) {
         Some(to) => cx.links.call(&to, lane, call, purpose, cx.now.mono_ms + CALL_MS),

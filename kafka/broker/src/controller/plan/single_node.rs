@@ -5,7 +5,7 @@ use crate::config::resource::ResourceType;
 use crate::metadata::features::{self, DIRECTORIES_SINCE, ELR_SINCE, ELR_VERSION};
 use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY};
 use crate::metadata::quorum::QuorumState;
-use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, record};
+use crate::metadata::{INTERNAL_TOPICS, MetadataImage, record};
 use protocol::Uuid;
 use protocol::messages::metadata_records::{BrokerEndpoint, BrokerFeature};
 use protocol::messages::{PartitionChangeRecord, RegisterBrokerRecord};
@@ -58,7 +58,7 @@ impl Plan {
         }
         brokers.retain(|id| before.is_active(*id) && !before.is_fully_cordoned(*id));
 
-        for topic in [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].into_iter().filter_map(|name| before.topic(name)) {
+        for topic in INTERNAL_TOPICS.iter().filter_map(|name| before.topic(name)) {
             let Layout::Count { replication_factor: Some(factor @ 2..), .. } = auto_topic(&before, &topic.name).layout
             else {
                 continue;

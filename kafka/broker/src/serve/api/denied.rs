@@ -116,6 +116,11 @@ fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, code: E
             });
             send!(WriteTxnMarkersResponse { markers: markers.collect() });
         }
+        ApiKey::InitializeShareGroupState
+        | ApiKey::ReadShareGroupState
+        | ApiKey::WriteShareGroupState
+        | ApiKey::DeleteShareGroupState
+        | ApiKey::ReadShareGroupStateSummary => super::k83_share_group_state::refuse(broker, request, code)?,
         key if raft::VERSIONS.iter().any(|known| known.key == key) => broker.refuse(request, &code.into())?,
         key => return Err(Disconnect::Denied(key)),
     }

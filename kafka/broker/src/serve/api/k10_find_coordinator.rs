@@ -6,11 +6,12 @@
 //!
 //! KIPs: 98 (key types), 699 (batches), 932 (key type 2, version 6).
 //!
-//! Share coordinators (key type 2) are for brokers and INVALID_REQUEST, as in Kafka without share groups; so are unknown key types.
+//! Share coordinators (key type 2) lead `__share_group_state`, and only brokers may look for them. Unknown key types are INVALID_REQUEST.
 
 use crate::cores::Endpoint;
 use crate::metadata::Coordinated;
 use crate::request::{Disconnect, Request};
+use crate::share_state::ShareKey;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
@@ -20,6 +21,8 @@ use std::net::SocketAddr;
 const BATCH_SINCE: i16 = 4;
 const KEY_TYPE_GROUP: i8 = 0;
 const KEY_TYPE_TRANSACTION: i8 = 1;
+const KEY_TYPE_SHARE: i8 = 2;
+const SHARE_SINCE: i16 = 6;
 const NO_NODE: i32 = -1;
 
 /// Why there is no coordinator, and what is said of it.
@@ -31,6 +34,11 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let denial = |broker: &Broker<S>, key: &str| match body.key_type {
         KEY_TYPE_GROUP => broker.access(request).group(key).map_err(plain),
         KEY_TYPE_TRANSACTION => broker.access(request).transactional_id(key).map_err(plain),
+        KEY_TYPE_SHARE if request.header.version < SHARE_SINCE => Err(plain(ErrorCode::InvalidRequest)),
+        KEY_TYPE_SHARE => {
+            broker.access(request).as_node().cluster().map_err(plain)?;
+            ShareKey::parse(key).map(drop).ok_or(plain(ErrorCode::InvalidRequest))
+        }
         _ => Ok(()),
     };
     // Who has no right has no topic made either.
@@ -94,6 +102,7 @@ fn find<S: Store>(broker: &mut Broker<S>, key_type: i8) -> Result<Coordinated, R
     let kind = match key_type {
         KEY_TYPE_GROUP => Coordinated::Groups,
         KEY_TYPE_TRANSACTION => Coordinated::Transactions,
+        KEY_TYPE_SHARE => Coordinated::ShareState,
         _ => return Err(plain(ErrorCode::InvalidRequest)),
     };
     if broker.image.topic(kind.topic()).is_none() {

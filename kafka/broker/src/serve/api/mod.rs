@@ -71,6 +71,7 @@ pub mod k72_push_telemetry;
 pub mod k73_assign_replicas_to_dirs;
 pub mod k74_list_config_resources;
 pub mod k75_describe_topic_partitions;
+pub mod k83_share_group_state;
 pub mod k88_streams_group_heartbeat;
 pub mod k89_streams_group_describe;
 pub mod k93_streams_group_topology_description_update;
@@ -233,11 +234,11 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::ShareFetch => unserved(whole!(ShareFetchRequest => ShareFetchResponse, text)),
         Key::ShareAcknowledge => unserved(whole!(ShareAcknowledgeRequest => ShareAcknowledgeResponse, text)),
 
-        Key::InitializeShareGroupState => unserved(each::initialize_share_group_state),
-        Key::ReadShareGroupState => unserved(each::read_share_group_state),
-        Key::WriteShareGroupState => unserved(each::write_share_group_state),
-        Key::DeleteShareGroupState => unserved(each::delete_share_group_state),
-        Key::ReadShareGroupStateSummary => unserved(each::read_share_group_state_summary),
+        Key::InitializeShareGroupState
+        | Key::ReadShareGroupState
+        | Key::WriteShareGroupState
+        | Key::DeleteShareGroupState
+        | Key::ReadShareGroupStateSummary => Api::Served(k83_share_group_state::handle),
         Key::StreamsGroupHeartbeat => Api::Served(k88_streams_group_heartbeat::handle),
         Key::StreamsGroupDescribe => Api::Served(k89_streams_group_describe::handle),
         Key::DescribeShareGroupOffsets => unserved(each::share_offsets),

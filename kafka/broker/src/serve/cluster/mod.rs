@@ -24,6 +24,7 @@ use crate::quota::Kind;
 use crate::region::{Region, RegionCall};
 use crate::replication::checkpoint::HighWatermarks;
 use crate::settings::ClusterSettings;
+use crate::share_state::persister::StateCall;
 use crate::txn::remote::{self, TxnCall};
 use crate::{Broker, Chunk, Effect, Store};
 use protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, DescribeLogDirsResponse};
@@ -60,7 +61,7 @@ macro_rules! purposes {
         })*
     };
 }
-purposes! { Member(MemberCall), Forward(ForwardCall), Review(ReviewCall), Fetch(FetchCall), Txn(TxnCall), Region(RegionCall), Balancer(Measurement) }
+purposes! { Member(MemberCall), Forward(ForwardCall), Review(ReviewCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), Region(RegionCall), Balancer(Measurement) }
 
 /// A shard's part in the cluster.
 #[derive(Debug)]
@@ -262,6 +263,10 @@ impl<S: Store> Broker<S> {
             Purpose::Txn(TxnCall::Markers(sent)) => {
                 remote::markers_answered(&mut self.coordinators.transactions.coordinator, self.now, &sent, outcome)
             }
+            Purpose::ShareState(call) => {
+                self.persister.handle_response(self.now, &self.image, call, outcome);
+                self.drain_persister();
+            }
             Purpose::Region(call) => self.with_region(|region, cx| region.handle_response(cx, call, outcome)),
         }
     }
@@ -290,7 +295,11 @@ impl<S: Store> Broker<S> {
         let has_same_members = self.image.has_same_members(old);
 
         if !self.image.has_same_topics(old) || !has_same_members {
-            remote::hang_up_on_fenced(context!(self));
+            // A fenced broker may never respond, and its partitions have other leaders.
+            let alive = self.image.broker_addresses();
+            self.cluster.links.hang_up(|to, lane| {
+                matches!(lane, Lane::Verifications | Lane::Markers | Lane::ShareState) && !alive.contains(to)
+            });
         }
         if !has_same_members || self.image.features() != old.features() {
             self.partitions.unsettle_all();

@@ -2,75 +2,76 @@
 
 use super::{BrokerKey, int, list, short};
 use crate::config::broker::Scope::{Cluster, Fixed};
-use crate::config::broker::why::{PURGATORY, SHARE, THREADS};
+use crate::config::broker::why::{BUFFERS, PURGATORY, SHARE, SHARE_APPENDS, THREADS};
 use crate::config::value::Rule::{Any, Min, Range};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     int("group.share.assignment.interval.ms", Some("1000"), Min(0), Cluster)
-        .unused(SHARE, "Minimum time between assignments of a share group."),
-    list("group.share.assignors", Some("simple"), Any, Fixed).unused(SHARE, "Assignors that share groups may use."),
+        .used("Minimum time between assignments of a share group."),
+    list("group.share.assignors", Some("simple"), Any, Fixed).used("Assignors that share groups may use."),
     int("group.share.delivery.count.limit", Some("5"), Range(2, 10), Fixed)
         .unused(SHARE, "Maximum delivery attempts for a record."),
     int("group.share.heartbeat.interval.ms", Some("5000"), Min(1), Fixed)
-        .unused(SHARE, "Heartbeat interval of share group members."),
+        .used("Heartbeat interval of share group members."),
     int("group.share.max.assignment.interval.ms", Some("15000"), Min(0), Fixed)
-        .unused(SHARE, "Maximum assignment interval that a share group may configure."),
+        .used("Maximum assignment interval that a share group may configure."),
     int("group.share.max.delivery.count.limit", Some("10"), Range(5, 25), Fixed)
         .unused(SHARE, "Maximum number of deliveries that a share group may configure."),
     int("group.share.max.heartbeat.interval.ms", Some("15000"), Min(1), Fixed)
-        .unused(SHARE, "Maximum heartbeat interval that a share group may configure."),
+        .used("Maximum heartbeat interval that a share group may configure."),
     int("group.share.max.partition.max.record.locks", Some("4000"), Range(2000, 10000), Fixed)
         .unused(SHARE, "Maximum number of record locks per partition that a share group may configure."),
     int("group.share.max.record.lock.duration.ms", Some("60000"), Range(30000, 3_600_000), Fixed)
         .unused(SHARE, "Maximum record lock duration that a share group may configure."),
     int("group.share.max.session.timeout.ms", Some("60000"), Min(1), Fixed)
-        .unused(SHARE, "Maximum session timeout that a share group may configure."),
+        .used("Maximum session timeout that a share group may configure."),
     int("group.share.max.share.sessions", Some("2000"), Min(1), Fixed)
         .unused(SHARE, "Maximum number of fetch sessions of share groups."),
-    int("group.share.max.size", Some("200"), Range(1, 1000), Fixed)
-        .unused(SHARE, "Maximum number of members of a share group."),
+    int("group.share.max.size", Some("200"), Range(1, 1000), Fixed).used("Maximum number of members of a share group."),
     int("group.share.min.assignment.interval.ms", Some("0"), Min(0), Fixed)
-        .unused(SHARE, "Minimum assignment interval that a share group may configure."),
+        .used("Minimum assignment interval that a share group may configure."),
     int("group.share.min.delivery.count.limit", Some("2"), Range(2, 5), Fixed)
         .unused(SHARE, "Minimum number of deliveries that a share group may configure."),
     int("group.share.min.heartbeat.interval.ms", Some("5000"), Min(1), Fixed)
-        .unused(SHARE, "Minimum heartbeat interval that a share group may configure."),
+        .used("Minimum heartbeat interval that a share group may configure."),
     int("group.share.min.partition.max.record.locks", Some("100"), Range(100, 2000), Fixed)
         .unused(SHARE, "Minimum number of record locks per partition that a share group may configure."),
     int("group.share.min.record.lock.duration.ms", Some("15000"), Range(1000, 30000), Fixed)
         .unused(SHARE, "Minimum record lock duration that a share group may configure."),
     int("group.share.min.session.timeout.ms", Some("45000"), Min(1), Fixed)
-        .unused(SHARE, "Minimum session timeout that a share group may configure."),
+        .used("Minimum session timeout that a share group may configure."),
     int("group.share.partition.max.record.locks", Some("2000"), Range(100, 10000), Fixed)
         .unused(SHARE, "Maximum record locks per partition."),
     int("group.share.record.lock.duration.ms", Some("30000"), Range(1000, 3_600_000), Fixed)
         .unused(SHARE, "Record lock duration in share groups."),
     int("group.share.session.timeout.ms", Some("45000"), Min(1), Fixed)
-        .unused(SHARE, "Time without a heartbeat after which a member of a share group is removed."),
+        .used("Time without a heartbeat after which a member of a share group is removed."),
     int("share.coordinator.append.linger.ms", Some("-1"), Min(-1), Fixed).unused(
-        SHARE,
+        SHARE_APPENDS,
         "How long the coordinator of share groups collects records before it writes them; -1 decides by load.",
     ),
     int("share.coordinator.cached.buffer.max.bytes", Some("1048588"), Min(524_288), Cluster)
-        .unused(SHARE, "Largest buffer that the coordinator of share groups keeps for its next write."),
+        .unused(BUFFERS, "Largest buffer that the coordinator of share groups keeps for its next write."),
     int("share.coordinator.load.buffer.size", Some("5242880"), Min(1), Fixed)
-        .unused(SHARE, "Bytes that are read at a time when a coordinator takes over share groups."),
+        .unused(BUFFERS, "Bytes that are read at a time when a coordinator takes over share groups."),
     int("share.coordinator.snapshot.update.records.per.snapshot", Some("500"), Range(0, 500), Fixed)
-        .unused(SHARE, "Changes of a share group's partition after which its state is written as a whole."),
+        .used("Update records of a share partition between two snapshots."),
     int("share.coordinator.state.topic.compression.codec", Some("0"), Any, Fixed)
-        .unused(SHARE, "Id of the codec that states of share groups are stored with."),
+        .unused(SHARE_APPENDS, "Id of the codec that states of share groups are stored with."),
     short("share.coordinator.state.topic.min.isr", Some("2"), Min(1), Fixed)
-        .unused(SHARE, "In-sync replicas that a state of a share group needs."),
+        .used("Minimum ISR of __share_group_state."),
     int("share.coordinator.state.topic.num.partitions", Some("50"), Min(1), Fixed)
-        .unused(SHARE, "Partitions of __share_group_state."),
+        .used("Partitions of __share_group_state."),
+    int("share.coordinator.state.topic.prune.interval.ms", Some("300000"), Min(1), Fixed)
+        .used("Interval at which redundant records are deleted from __share_group_state."),
     short("share.coordinator.state.topic.replication.factor", Some("3"), Min(1), Fixed)
-        .unused(SHARE, "Replication factor of __share_group_state."),
+        .used("Replication factor of __share_group_state. If unset, at most that of __consumer_offsets."),
     int("share.coordinator.state.topic.segment.bytes", Some("104857600"), Min(1), Fixed)
-        .unused(SHARE, "Segment size of __share_group_state."),
+        .used("Segment size of __share_group_state."),
     int("share.coordinator.threads", Some("1"), Min(1), Fixed)
         .unused(THREADS, "Threads that run the coordinator of share groups."),
     int("share.coordinator.write.timeout.ms", Some("5000"), Min(1), Fixed)
-        .unused(SHARE, "How long a state of a share group may wait for the followers."),
+        .used("How long a write to __share_group_state waits for its commit."),
     int("share.fetch.purgatory.purge.interval.requests", Some("1000"), Any, Fixed)
         .unused(PURGATORY, "Purge interval of the ShareFetch purgatory, in requests."),
 ];

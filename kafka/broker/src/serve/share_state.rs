@@ -1,0 +1,90 @@
+//! Connects the persister to the share coordinators of this broker, and hands its results to their callers.
+
+use super::cluster::context;
+use crate::api::k83_share_group_state;
+use crate::coordinator::Coordinator;
+use crate::metadata::{Coordinated, SHARE_STATE_TOPIC};
+use crate::share_state::coordinator::Output;
+use crate::share_state::persister::Job;
+use crate::share_state::{Caller, ShareKey, StateResult};
+use crate::{Broker, Message, PartitionKey, Store};
+
+/// Between a persister and a share coordinator.
+#[derive(Debug)]
+pub struct StateMessage(Payload);
+
+#[derive(Debug)]
+enum Payload {
+    Jobs(Vec<Job>),
+    Results(Vec<(Job, StateResult)>),
+}
+
+impl<S: Store> Broker<S> {
+    pub(crate) fn is_share_state_due(&self) -> bool {
+        let deadlines = [self.persister.next_deadline(), self.coordinators.share_state.next_deadline()];
+        deadlines.into_iter().flatten().any(|ms| ms <= self.now.mono_ms)
+    }
+
+    /// Runs once per turn, so that the turn's operations share messages, requests and record batches.
+    pub(super) fn drive_share_state(&mut self) {
+        if !self.is_share_state_due() {
+            return;
+        }
+
+        let routed = self.persister.route(context!(self), self.shards);
+        if routed.needs_topic {
+            self.ensure_topic(SHARE_STATE_TOPIC);
+        }
+        for (shard, jobs) in routed.local {
+            self.send(shard, Message::ShareState(StateMessage(Payload::Jobs(jobs))));
+        }
+        self.drain_persister();
+
+        let topic = self.key_of(SHARE_STATE_TOPIC, 0).topic;
+        let key = |index| PartitionKey { topic, index };
+        loop {
+            let high_watermark = |index| self.partitions.committed_end(&key(index));
+            match self.coordinators.share_state.poll(self.now, &high_watermark) {
+                Some(Output::Append(append)) => self.append_for(Coordinated::ShareState, append),
+                Some(Output::Prune { partition, offset }) => self.partitions.raise_start(key(partition), offset),
+                None => return,
+            }
+        }
+    }
+
+    pub(super) fn handle_state_message(&mut self, StateMessage(payload): StateMessage) {
+        match payload {
+            Payload::Jobs(jobs) => {
+                jobs.into_iter().for_each(|job| self.coordinators.share_state.execute(self.now, job));
+                self.drain_share_coordinator();
+            }
+            Payload::Results(results) => {
+                for (job, result) in results {
+                    self.persister.handle_result(self.now, &self.image, job, result);
+                }
+                self.drain_persister();
+            }
+        }
+    }
+
+    /// Returns completed jobs to their shards.
+    pub(super) fn drain_share_coordinator(&mut self) {
+        while let Some(shard) = self.coordinators.share_state.completed.first().map(|(job, _)| job.shard) {
+            let results =
+                self.coordinators.share_state.completed.extract_if(.., |(job, _)| job.shard == shard).collect();
+            self.send(shard, Message::ShareState(StateMessage(Payload::Results(results))));
+        }
+    }
+
+    pub(super) fn drain_persister(&mut self) {
+        while let Some((caller, key, result)) = self.persister.poll_result() {
+            match caller {
+                Caller::Partition(token) => self.share_partition_persisted(token, key, result),
+                Caller::Peer(id, slot) => k83_share_group_state::resolve(self, id, slot, result),
+                Caller::Group(_) | Caller::Offsets(_) => {}
+            }
+        }
+    }
+
+    fn share_partition_persisted(&mut self, _: u64, _: ShareKey, _: StateResult) {}
+}

@@ -99,6 +99,12 @@ impl Rights {
             Key::DescribeCluster => {
                 Rights { also: "On a controller listener: ALTER or CLUSTER_ACTION on the cluster", ..NONE }
             }
+            Key::ShareGroupHeartbeat => Rights { topic: Some(Describe), ..group(Read) },
+            Key::ShareGroupDescribe | Key::DescribeShareGroupOffsets => {
+                Rights { topic: Some(Describe), ..group(Describe) }
+            }
+            Key::AlterShareGroupOffsets => Rights { topic: Some(Read), ..group(Read) },
+            Key::DeleteShareGroupOffsets => Rights { topic: Some(Read), ..group(Delete) },
             Key::DescribeProducers => topic(Read),
             Key::DescribeTransactions => Rights { topic: Some(Describe), transactional_id: Some(Describe), ..NONE },
             Key::ListTransactions => Rights { transactional_id: Some(Describe), ..NONE },

@@ -56,6 +56,8 @@ pub(crate) enum Lane {
     Markers,
     /// Requests to share coordinators.
     ShareState,
+    /// Requests for high watermarks, for the lag of share groups.
+    ShareLag,
     /// Fetches from another region.
     Observing(Queue),
     /// Probes of the round-trip time to its leaders.

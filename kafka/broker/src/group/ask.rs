@@ -4,6 +4,7 @@ use super::consumer::describe::DescribedConsumerGroup;
 use super::describe::{DescribedGroup, ListedGroup, Undescribed};
 use super::ids::{GroupId, MemberId};
 use super::offsets::{Committed, TopicPartition};
+use super::share::admin::DescribedShareGroup;
 use super::streams::describe::DescribedStreamsGroup;
 use crate::io::Origin;
 use protocol::ErrorCode;
@@ -30,6 +31,10 @@ pub(crate) enum GroupQuestion {
         /// What the client may do with it, passed through.
         operations: i32,
     },
+    /// The same for a share group.
+    DescribeShare { group: GroupId, operations: i32 },
+    /// The partitions of a DescribeShareGroupOffsets: `topics`, or else those that the group has initialized.
+    SharePartitions { group: GroupId, topics: Option<Vec<OffsetsTopic>> },
     /// What it looks like as a group of the new protocol.
     DescribeConsumer {
         /// Which group.
@@ -64,6 +69,10 @@ pub(crate) enum GroupAnswer {
         /// The group, or why it is not described.
         described: Result<DescribedGroup, Undescribed>,
     },
+    /// To [`GroupQuestion::DescribeShare`].
+    DescribedShare { group: GroupId, operations: i32, described: Result<DescribedShareGroup, Undescribed> },
+    /// To [`GroupQuestion::SharePartitions`].
+    SharePartitions { group: GroupId, is_of_all: bool, topics: Result<Vec<OffsetsTopic>, ErrorCode> },
     /// To [`GroupQuestion::DescribeConsumer`].
     DescribedConsumer {
         /// Which group.
@@ -133,6 +142,8 @@ impl GroupQuestion {
         match self {
             GroupQuestion::Fetch(OffsetsQuestion { group, .. })
             | GroupQuestion::Describe { group, .. }
+            | GroupQuestion::DescribeShare { group, .. }
+            | GroupQuestion::SharePartitions { group, .. }
             | GroupQuestion::DescribeConsumer { group, .. }
             | GroupQuestion::DescribeStreams { group, .. }
             | GroupQuestion::Delete(group) => Some(group),
@@ -146,6 +157,12 @@ impl GroupQuestion {
             GroupQuestion::Fetch(question) => GroupAnswer::Fetched(question.refused(code)),
             GroupQuestion::Describe { group, operations } => {
                 GroupAnswer::Described { group, operations, described: Err(Undescribed::Failed(code)) }
+            }
+            GroupQuestion::DescribeShare { group, operations } => {
+                GroupAnswer::DescribedShare { group, operations, described: Err(Undescribed::Failed(code)) }
+            }
+            GroupQuestion::SharePartitions { group, topics } => {
+                GroupAnswer::SharePartitions { group, is_of_all: topics.is_none(), topics: Err(code) }
             }
             GroupQuestion::DescribeConsumer { group, operations } => {
                 GroupAnswer::DescribedConsumer { group, operations, described: Err(Undescribed::Failed(code)) }

@@ -8,6 +8,7 @@ use super::ids::{AppendToken, GroupId, Incarnation};
 use super::load::Load;
 use super::offsets::TopicPartition;
 use super::settings::GroupSettings;
+use super::share::change::Changes;
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
 use crate::Now;
@@ -45,6 +46,7 @@ pub(crate) struct Coordinator {
     pub(super) fx: Effects,
     /// Heartbeats that wait for news.
     pub(super) holds: Holds,
+    pub(super) share_changes: Changes,
     next_incarnation: u64,
 }
 
@@ -63,6 +65,7 @@ impl Coordinator {
             staged: BTreeMap::new(),
             fx,
             holds: Holds::default(),
+            share_changes: Changes::default(),
             next_incarnation: 0,
         }
     }
@@ -136,11 +139,16 @@ impl Coordinator {
 
     /// The next thing to do.
     pub(crate) fn poll_output(&mut self) -> Option<GroupOutput> {
-        while let Some(token) = self.fx.pop_oversized() {
-            self.appended(self.fx.now, token, Err(ErrorCode::MessageTooLarge));
+        loop {
+            while let Some(token) = self.fx.pop_oversized() {
+                self.appended(self.fx.now, token, Err(ErrorCode::MessageTooLarge));
+            }
+            self.tell_news();
+            match self.fx.pop()? {
+                GroupOutput::Reply { to, reply: Reply::ShareIntent(result) } => self.share_intent_stored(to.0, result),
+                output => return Some(output),
+            }
         }
-        self.tell_news();
-        self.fx.pop()
     }
 
     /// The records of [`GroupOutput::Append`] are durable, or will never be.

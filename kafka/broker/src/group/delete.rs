@@ -7,6 +7,7 @@ use super::ids::{GroupId, RequestTicket};
 use super::load::Load;
 use super::offsets::TopicPartition;
 use super::records;
+use super::share::state::ShareGroup;
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
 use crate::Now;
@@ -47,6 +48,7 @@ impl Coordinator {
             Some(_) => Ok(()),
         });
         match outcome {
+            Ok(()) if self.modern_mut::<ShareGroup>(id).is_some() => self.delete_share_group(to, id),
             Ok(()) => self.bury_group(id, Some(to)),
             Err(error) => self.fx.reply(to, Reply::Deleted(error)),
         }
@@ -199,6 +201,7 @@ impl Group {
 
     /// The offsets of a deleted topic are gone at once, since the log takes no tombstones while its ISR is too small.
     fn drop_topic(&mut self, fx: &mut Effects, topic: &str) {
+        self.forget_share_topic(fx, topic);
         let removed = self.offsets.names_of(topic);
         self.forget_offsets(&removed, Ok(()));
         self.drop_offsets(fx, removed);

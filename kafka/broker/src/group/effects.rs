@@ -13,6 +13,7 @@ use super::modern::{Held, Refused};
 use super::offsets::TopicPartition;
 use super::records::GroupRecord;
 use super::settings::GroupSettings;
+use super::share::admin::TopicResult;
 use super::streams::heartbeat::StreamsReply;
 use super::timers::{Timer, Timers};
 use super::transactional::InTransaction;
@@ -64,6 +65,12 @@ pub(crate) enum Reply {
     Deleted(ErrorCode),
     /// To OffsetDelete.
     OffsetsDeleted(OffsetDeleteReply),
+    /// To ShareGroupHeartbeat.
+    ShareHeartbeat(Result<HeartbeatReply, Refused>),
+    /// To AlterShareGroupOffsets or DeleteShareGroupOffsets.
+    ShareOffsets(Result<Vec<TopicResult>, Refused>),
+    /// To the coordinator itself, with the token of a [change](super::share::change) as the ticket: the result of its first commit.
+    ShareIntent(Result<(), ErrorCode>),
     /// To ConsumerGroupHeartbeat.
     ConsumerHeartbeat(Result<HeartbeatReply, Refused>),
     /// To StreamsGroupHeartbeat.

@@ -38,6 +38,12 @@ pub(crate) const NEW_MEMBER_JOIN_TIMEOUT_MS: u64 = 5 * 60 * 1000;
 /// `__consumer_offsets` with room to spare.
 pub(crate) const SUBSCRIPTION_BYTES_MAX: usize = 256 << 10;
 
+/// Characters of a share group member's id, as in Kafka.
+pub(crate) const SHARE_MEMBER_ID_CHARS_MAX: usize = 36;
+
+/// Milliseconds between a failed initialization of share state and the next attempt.
+pub(crate) const SHARE_INITIALIZE_BACKOFF_MS: u64 = 5_000;
+
 /// Bytes of a subscription's regular expression.
 pub(crate) const PATTERN_BYTES_MAX: usize = 4_096;
 

@@ -56,6 +56,7 @@ impl Coordinator {
                 group.kind = GroupKind::Classic(Box::new(ClassicGroup::restored(group, &value)));
             }
             Fact::Group { group, value: None } => self.replay_tombstone(&group, partition),
+            Fact::Share(group, fact) => self.replay_share(&group, partition, fact),
             Fact::Consumer { group, fact } => self.replay_consumer(&group, partition, fact),
             Fact::Streams(group, fact) => self.replay_streams(&group, partition, fact),
             Fact::Foreign { kind } => tracing::debug!(kind, "record of another kind of group skipped"),

@@ -22,6 +22,7 @@ pub(crate) mod records;
 mod replay;
 pub(crate) mod service;
 pub(crate) mod settings;
+pub(crate) mod share;
 mod state;
 pub(crate) mod streams;
 mod subscription;

@@ -13,6 +13,7 @@ use super::consumer::records::{self as consumer, ConsumerFact};
 use super::ids::{GroupId, MemberId};
 use super::limits::{RECORD_OVERHEAD_BYTES_MAX, RECORD_TEXT_BYTES_MAX};
 use super::offsets::{Committed, TopicPartition};
+use super::share::records::{self as share, ShareFact};
 use super::streams::records::{self as streams, StreamsFact};
 use super::transactional::InTransaction;
 use crate::metadata::MetadataImage;
@@ -67,6 +68,8 @@ pub(crate) enum Fact<'a> {
         /// Its new shape.
         value: Option<GroupMetadataValue<'a>>,
     },
+    /// A share group changed.
+    Share(GroupId, ShareFact),
     /// A group of the new protocol changed.
     Consumer {
         /// Which.
@@ -191,6 +194,9 @@ pub(crate) fn decode<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Result<Fact<
         OffsetCommitKey::RECORD_TYPE => {
             let key = OffsetCommitKey::decode(&mut r, KEY_VERSION)?;
             decode_offset(&key.group, &key.topic, key.partition, value)
+        }
+        kind if share::TYPES.contains(&kind) => {
+            share::decode(kind, &mut r, value).map(|(group, fact)| Fact::Share(group, fact))
         }
         GroupMetadataKey::RECORD_TYPE => {
             let group = GroupId::from(&*GroupMetadataKey::decode(&mut r, KEY_VERSION)?.group);

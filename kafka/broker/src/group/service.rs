@@ -16,6 +16,7 @@ use crate::partition::append_then::CallBack;
 use crate::partition::ask::PartTicket;
 use crate::request::{Header, Request};
 use crate::settings::BrokerSettings;
+use crate::share_state::{Operation, ShareKey};
 use crate::store::Chunk;
 use protocol::batch::BatchView;
 use protocol::btree::CollectBTree;
@@ -27,6 +28,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) enum GroupEvent {
     Append(Append),
+    /// An operation for the share coordinator, with the token for its result.
+    Persist(u64, ShareKey, Operation),
     Respond(Origin, Header, Reply),
     /// The result of a [`Groups::query`] that had to wait.
     Answer(PartTicket, GroupAnswer),
@@ -114,6 +117,15 @@ impl Groups {
                 let described = self.coordinator.explain(&group, self.coordinator.describe(&group));
                 GroupAnswer::Described { group, operations, described }
             }
+            GroupQuestion::DescribeShare { group, operations } => {
+                let described = self.coordinator.explain(&group, self.coordinator.describe_share(&group));
+                GroupAnswer::DescribedShare { group, operations, described }
+            }
+            GroupQuestion::SharePartitions { group, topics } => {
+                let is_of_all = topics.is_none();
+                let topics = topics.map_or_else(|| self.coordinator.initialized_share_partitions(&group), Ok);
+                GroupAnswer::SharePartitions { group, is_of_all, topics }
+            }
             GroupQuestion::DescribeConsumer { group, operations } => {
                 let described = self.coordinator.explain(&group, self.coordinator.describe_consumer(&group));
                 GroupAnswer::DescribedConsumer { group, operations, described }
@@ -143,7 +155,11 @@ impl Groups {
             }
         }
 
-        Some(match self.coordinator.poll_output()? {
+        let Some(output) = self.coordinator.poll_output() else {
+            let (token, key, operation) = self.coordinator.share_changes.unsent.pop_front()?;
+            return Some(GroupEvent::Persist(token, key, operation));
+        };
+        Some(match output {
             GroupOutput::Reply { to, reply } => self.route_reply(to, reply),
             GroupOutput::Append { partition, records, token, transaction } => GroupEvent::Append(Append {
                 partition,

@@ -12,7 +12,7 @@ mod offsets;
 mod promotion;
 mod report;
 mod rounds;
-mod sample;
+pub(crate) mod sample;
 mod shadows;
 mod stalls;
 mod topics;

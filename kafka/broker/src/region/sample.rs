@@ -211,7 +211,7 @@ impl Sampler {
 }
 
 /// Requests the high watermarks of partitions at these leader epochs.
-pub(super) fn list_ends(
+pub(crate) fn list_ends(
     partitions: &[(PartitionKey, i32)],
     name: &dyn Fn(Uuid) -> String,
 ) -> ListOffsetsRequest<'static> {
@@ -223,7 +223,7 @@ pub(super) fn list_ends(
     ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }
 }
 
-pub(super) fn listed_offsets(
+pub(crate) fn listed_offsets(
     response: &ListOffsetsResponse<'_>,
     id: &dyn Fn(&str) -> Option<Uuid>,
 ) -> Vec<(PartitionKey, i64)> {

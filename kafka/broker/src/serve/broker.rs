@@ -72,6 +72,7 @@ pub struct Broker<S: Store> {
     pub(super) group_gathers: BTreeMap<u64, GroupGather>,
     pub(crate) persister: Persister,
     pub(super) state_requests: BTreeMap<u64, api::k83_share_group_state::StateRequest>,
+    pub(super) share_descriptions: BTreeMap<u64, api::k90_describe_share_group_offsets::Description>,
     pub(super) txn_gathers: BTreeMap<u64, TxnGather<S::Chunk>>,
     /// Transactions that were open at the start, until a coordinator is known to end them; and when that is checked.
     pub(super) suspects: (Suspects, u64),
@@ -116,6 +117,7 @@ impl<S: Store> Broker<S> {
             group_gathers: BTreeMap::new(),
             persister: Persister::new(me),
             state_requests: BTreeMap::new(),
+            share_descriptions: BTreeMap::new(),
             txn_gathers: BTreeMap::new(),
             suspects: (Vec::new(), 0),
             dirs: LogDirs::default(),

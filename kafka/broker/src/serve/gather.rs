@@ -246,6 +246,11 @@ impl<S: Store> Broker<S> {
         if let Tell::Produced(result) = tell {
             return api::k00_produce::resolve(self, ticket, result.map_or_else(Part::failed, Part::Appended));
         }
+        if let Tell::Listed(end) = tell
+            && self.share_descriptions.contains_key(&ticket.gather)
+        {
+            return api::k90_describe_share_group_offsets::local_end_read(self, ticket, end);
+        }
         if let Tell::Marked(result) = tell
             && self.coordinators.transactions.marker_told(self.now, ticket, result)
         {

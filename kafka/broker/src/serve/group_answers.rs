@@ -3,7 +3,9 @@
 use crate::api::{
     k08_offset_commit, k09_offset_fetch, k11_join_group, k12_heartbeat, k14_sync_group, k15_describe_groups,
     k16_list_groups, k28_txn_offset_commit, k42_delete_groups, k47_offset_delete, k68_consumer_group_heartbeat,
-    k69_consumer_group_describe, k88_streams_group_heartbeat, k89_streams_group_describe,
+    k69_consumer_group_describe, k76_share_group_heartbeat, k77_share_group_describe, k88_streams_group_heartbeat,
+    k89_streams_group_describe, k90_describe_share_group_offsets, k91_alter_share_group_offsets,
+    k92_delete_share_group_offsets,
 };
 use crate::group::ask::GroupAnswer;
 use crate::group::effects::Reply;
@@ -24,6 +26,12 @@ pub(crate) fn answered<S: Store>(broker: &mut Broker<S>, origin: Origin, header:
         }
         Reply::Commit(reply) => k08_offset_commit::answer(broker, origin, header, &reply),
         Reply::OffsetsDeleted(reply) => k47_offset_delete::answer(broker, origin, header, &reply),
+        Reply::ShareHeartbeat(reply) => k76_share_group_heartbeat::answer(broker, origin, header, reply),
+        Reply::ShareOffsets(reply) if header.key == ApiKey::AlterShareGroupOffsets => {
+            k91_alter_share_group_offsets::answer(broker, origin, header, &reply)
+        }
+        Reply::ShareOffsets(reply) => k92_delete_share_group_offsets::answer(broker, origin, header, &reply),
+        Reply::ShareIntent(_) => unreachable!("it stays in the coordinator"),
         Reply::ConsumerHeartbeat(reply) => k68_consumer_group_heartbeat::answer(broker, origin, header, &reply),
         Reply::StreamsHeartbeat(reply) => k88_streams_group_heartbeat::answer(broker, origin, header, &reply),
         Reply::Deleted(_) => unreachable!("DeleteGroups is gathered"),
@@ -37,6 +45,8 @@ pub(crate) fn gathered<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, t
         ApiKey::DescribeGroups => k15_describe_groups::answer(broker, gather, &tells),
         ApiKey::ListGroups => k16_list_groups::answer(broker, gather, &tells),
         ApiKey::DeleteGroups => k42_delete_groups::answer(broker, gather, &tells),
+        ApiKey::ShareGroupDescribe => k77_share_group_describe::answer(broker, gather, &tells),
+        ApiKey::DescribeShareGroupOffsets => k90_describe_share_group_offsets::read_offsets(broker, gather, tells),
         ApiKey::ConsumerGroupDescribe => k69_consumer_group_describe::answer(broker, gather, &tells),
         ApiKey::StreamsGroupDescribe => k89_streams_group_describe::answer(broker, gather, &tells),
         other => unreachable!("{other:?} gathers no groups"),

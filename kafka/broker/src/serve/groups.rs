@@ -5,8 +5,10 @@ use crate::group::service::GroupEvent;
 use crate::io::{ConnId, ShardId};
 use crate::metadata::Coordinated;
 use crate::request::Request;
+use crate::share_state::Caller;
 use crate::store::Store;
 use crate::{Broker, Message};
+use protocol::ErrorCode;
 use std::net::IpAddr;
 
 /// Where a request about one group is served.
@@ -32,6 +34,15 @@ impl<S: Store> Broker<S> {
         }
         self.forward(owner, request);
         Route::Done
+    }
+
+    /// The same for a request that needs `share.version`.
+    pub(crate) fn route_share_group(&mut self, request: &Request<S::Chunk>, group: &str) -> Route {
+        if self.image.share_version() == 0 {
+            self.deny(request, ErrorCode::UnsupportedVersion);
+            return Route::Done;
+        }
+        self.route_group(request, group)
     }
 
     /// The shard to be asked about a group: its owner, or this one for the right error.
@@ -62,6 +73,9 @@ impl<S: Store> Broker<S> {
         while let Some(event) = self.coordinators.groups.poll_event(self.now, &self.image) {
             match event {
                 GroupEvent::Append(append) => self.append_for(Coordinated::Groups, append),
+                GroupEvent::Persist(token, key, operation) => {
+                    self.persister.submit(self.now, Caller::Group(token), key, operation)
+                }
                 GroupEvent::Respond(origin, header, reply) => {
                     super::group_answers::answered(self, origin, &header, reply)
                 }

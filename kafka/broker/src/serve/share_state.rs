@@ -1,7 +1,7 @@
 //! Connects the persister to the share coordinators of this broker, and hands its results to their callers.
 
 use super::cluster::context;
-use crate::api::k83_share_group_state;
+use crate::api::{k83_share_group_state, k90_describe_share_group_offsets};
 use crate::coordinator::Coordinator;
 use crate::metadata::{Coordinated, SHARE_STATE_TOPIC};
 use crate::share_state::coordinator::Output;
@@ -81,7 +81,18 @@ impl<S: Store> Broker<S> {
             match caller {
                 Caller::Partition(token) => self.share_partition_persisted(token, key, result),
                 Caller::Peer(id, slot) => k83_share_group_state::resolve(self, id, slot, result),
-                Caller::Group(_) | Caller::Offsets(_) => {}
+                Caller::Offsets(id, group) => {
+                    k90_describe_share_group_offsets::summary_read(self, id, group, key.partition, result)
+                }
+                Caller::Group(token) => {
+                    self.coordinators.groups.coordinator.share_state_changed(
+                        self.now,
+                        token,
+                        key.partition,
+                        result.map(drop),
+                    );
+                    self.drain_groups();
+                }
             }
         }
     }

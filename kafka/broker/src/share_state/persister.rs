@@ -23,8 +23,8 @@ pub(crate) enum Caller {
     Partition(u64),
     /// The group coordinator.
     Group(u64),
-    /// A DescribeShareGroupOffsets request.
-    Offsets(u64),
+    /// A DescribeShareGroupOffsets request, and one of its groups.
+    Offsets(u64, usize),
     /// Another broker's request, and a position in it. That broker routes and retries.
     Peer(u64, usize),
 }

@@ -6,6 +6,7 @@ use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::limits::RECORD_TEXT_BYTES_MAX;
 use crate::group::timers::Timer;
 use protocol::ErrorCode;
+use protocol::types::Str;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -60,6 +61,12 @@ impl Refused {
     /// With words.
     pub(crate) fn new(error: ErrorCode, message: impl Into<String>) -> Self {
         Refused { error, message: Some(message.into()) }
+    }
+
+    /// The error code and message of a response. The message defaults to that of the code.
+    pub(crate) fn fields(refused: Option<&Refused>) -> (i16, Option<Str<'_>>) {
+        refused
+            .map_or((0, None), |it| (it.error.code(), Some(it.message.as_deref().unwrap_or(it.error.message()).into())))
     }
 }
 

@@ -36,6 +36,9 @@ impl Held {
 
 fn failed(reply: Reply, error: ErrorCode) -> Reply {
     match reply {
+        Reply::ShareHeartbeat(_) => Reply::ShareHeartbeat(Err(error.into())),
+        Reply::ShareOffsets(_) => Reply::ShareOffsets(Err(error.into())),
+        Reply::ShareIntent(_) => Reply::ShareIntent(Err(error)),
         Reply::ConsumerHeartbeat(_) => Reply::ConsumerHeartbeat(Err(error.into())),
         Reply::Join(join) => Reply::Join(JoinReply::error(&join.member, error)),
         Reply::StreamsHeartbeat(_) => Reply::StreamsHeartbeat(Err(error.into())),

@@ -32,6 +32,9 @@ fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, code: E
         ApiKey::LeaveGroup => send!(LeaveGroupResponse { error_code }),
         ApiKey::SyncGroup => send!(SyncGroupResponse { error_code }),
         ApiKey::OffsetDelete => send!(OffsetDeleteResponse { error_code }),
+        ApiKey::ShareGroupHeartbeat => send!(ShareGroupHeartbeatResponse { error_code }),
+        ApiKey::AlterShareGroupOffsets => send!(AlterShareGroupOffsetsResponse { error_code, error_message }),
+        ApiKey::DeleteShareGroupOffsets => send!(DeleteShareGroupOffsetsResponse { error_code, error_message }),
         ApiKey::ConsumerGroupHeartbeat => send!(ConsumerGroupHeartbeatResponse { error_code, error_message }),
         ApiKey::StreamsGroupHeartbeat => {
             use streams_group_heartbeat_v1::StreamsGroupHeartbeatResponse;

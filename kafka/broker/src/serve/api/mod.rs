@@ -71,9 +71,14 @@ pub mod k72_push_telemetry;
 pub mod k73_assign_replicas_to_dirs;
 pub mod k74_list_config_resources;
 pub mod k75_describe_topic_partitions;
+pub mod k76_share_group_heartbeat;
+pub mod k77_share_group_describe;
 pub mod k83_share_group_state;
 pub mod k88_streams_group_heartbeat;
 pub mod k89_streams_group_describe;
+pub mod k90_describe_share_group_offsets;
+pub mod k91_alter_share_group_offsets;
+pub mod k92_delete_share_group_offsets;
 pub mod k93_streams_group_topology_description_update;
 mod k94_unregister_controller;
 
@@ -92,7 +97,7 @@ use crate::request::{Disconnect, Request};
 use crate::{Broker, Client, Store};
 use protocol::messages::keys::ApiKey;
 use protocol::messages::*;
-use unserved::{Refused, each, unserved, whole};
+use unserved::{Refused, unserved, whole};
 
 /// Serves one request.
 pub(crate) type Handler<S> = fn(&mut Broker<S>, &Request<<S as Store>::Chunk>) -> Result<(), Disconnect>;
@@ -161,7 +166,7 @@ fn controller_row<S: Store>(key: ApiKey) -> Api<S> {
     }
 }
 
-/// The keys of a broker's listener: what serves each, or what its refusal says and how that is written.
+/// The keys of a broker's listener: what serves or what its refusal says and how that is written.
 pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
     use ApiKey as Key;
     match key {
@@ -229,8 +234,8 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::PushTelemetry => unserved(whole!(PushTelemetryRequest => PushTelemetryResponse)),
         Key::ListConfigResources => Api::Served(k74_list_config_resources::handle),
         Key::DescribeTopicPartitions => Api::Served(k75_describe_topic_partitions::handle),
-        Key::ShareGroupHeartbeat => unserved(whole!(ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse, text)),
-        Key::ShareGroupDescribe => unserved(each::share_groups),
+        Key::ShareGroupHeartbeat => Api::Served(k76_share_group_heartbeat::handle),
+        Key::ShareGroupDescribe => Api::Served(k77_share_group_describe::handle),
         Key::ShareFetch => unserved(whole!(ShareFetchRequest => ShareFetchResponse, text)),
         Key::ShareAcknowledge => unserved(whole!(ShareAcknowledgeRequest => ShareAcknowledgeResponse, text)),
 
@@ -239,15 +244,11 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         | Key::WriteShareGroupState
         | Key::DeleteShareGroupState
         | Key::ReadShareGroupStateSummary => Api::Served(k83_share_group_state::handle),
+        Key::DescribeShareGroupOffsets => Api::Served(k90_describe_share_group_offsets::handle),
+        Key::AlterShareGroupOffsets => Api::Served(k91_alter_share_group_offsets::handle),
+        Key::DeleteShareGroupOffsets => Api::Served(k92_delete_share_group_offsets::handle),
         Key::StreamsGroupHeartbeat => Api::Served(k88_streams_group_heartbeat::handle),
         Key::StreamsGroupDescribe => Api::Served(k89_streams_group_describe::handle),
-        Key::DescribeShareGroupOffsets => unserved(each::share_offsets),
-        Key::AlterShareGroupOffsets => {
-            unserved(whole!(AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse, text))
-        }
-        Key::DeleteShareGroupOffsets => {
-            unserved(whole!(DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse, text))
-        }
         Key::StreamsGroupTopologyDescriptionUpdate => {
             Api::Served(k93_streams_group_topology_description_update::handle)
         }

@@ -11,6 +11,7 @@ mod sickness;
 mod stranded;
 pub(super) mod streams_topics;
 
+use crate::api::k90_describe_share_group_offsets::{EndsCall, remote_ends_read};
 use crate::cluster::context::Context;
 use crate::cluster::forward::{ForwardCall, Forwards};
 use crate::cluster::links::{Call, Lane, Links, Outcome};
@@ -61,7 +62,7 @@ macro_rules! purposes {
         })*
     };
 }
-purposes! { Member(MemberCall), Forward(ForwardCall), Review(ReviewCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), Region(RegionCall), Balancer(Measurement) }
+purposes! { Member(MemberCall), Forward(ForwardCall), Review(ReviewCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(EndsCall), Region(RegionCall), Balancer(Measurement) }
 
 /// A shard's part in the cluster.
 #[derive(Debug)]
@@ -267,6 +268,7 @@ impl<S: Store> Broker<S> {
                 self.persister.handle_response(self.now, &self.image, call, outcome);
                 self.drain_persister();
             }
+            Purpose::ShareLag(call) => remote_ends_read(self, call, outcome),
             Purpose::Region(call) => self.with_region(|region, cx| region.handle_response(cx, call, outcome)),
         }
     }

@@ -3,12 +3,15 @@
 use super::{BrokerKey, int, list, short};
 use crate::config::broker::Scope::{Cluster, Fixed};
 use crate::config::broker::why::{BUFFERS, PURGATORY, SHARE, SHARE_APPENDS, THREADS};
-use crate::config::value::Rule::{Any, Min, Range};
+use crate::config::value::Rule::{Any, AnyOf, Min, Range};
+
+/// By name, and by Kafka's class.
+const ASSIGNORS: &[&str] = &["simple", "org.apache.kafka.coordinator.group.assignor.SimpleAssignor"];
 
 pub(super) const KEYS: &[BrokerKey] = &[
     int("group.share.assignment.interval.ms", Some("1000"), Min(0), Cluster)
         .used("Minimum time between assignments of a share group."),
-    list("group.share.assignors", Some("simple"), Any, Fixed).used("Assignors that share groups may use."),
+    list("group.share.assignors", Some("simple"), AnyOf(ASSIGNORS), Fixed).used("Assignors that share groups may use."),
     int("group.share.delivery.count.limit", Some("5"), Range(2, 10), Fixed)
         .unused(SHARE, "Maximum delivery attempts for a record."),
     int("group.share.heartbeat.interval.ms", Some("5000"), Min(1), Fixed)

@@ -1,10 +1,7 @@
 //! Keys that Kafka 4.3.1 has and this broker does not serve: each is refused in its own answer, so that a client which asks
 //! without looking at ApiVersions learns what is missing instead of losing its connection.
 //!
-//! Which keys those are is said in the [table](super::row). Answers that carry one code are written by
-//! `whole!`, those that carry one for each thing asked about are in [`each`].
-
-pub(super) mod each;
+//! Which keys those are is said in the [table](super::row).
 
 use super::Api;
 use crate::request::{Disconnect, Request};

@@ -1,0 +1,106 @@
+//! The steps behind a heartbeat: the group epoch, the target assignment, and the member's own assignment. Epochs rise exactly when
+//! they do in Kafka.
+
+use super::assignor::{self, Topic};
+use super::records;
+use super::state::{Assignment, ShareGroup};
+use crate::group::ids::MemberId;
+use crate::group::modern::{ModernGroup, Turn, hash_topics, partition_count};
+use crate::io::PartitionKey;
+use crate::metadata::MetadataImage;
+use protocol::btree::CollectBTree;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl ShareGroup {
+    /// Returns whether the member's partitions have changed.
+    pub(super) fn advance(&mut self, turn: &mut Turn<'_>, id: &MemberId, subscription_changed: bool) -> bool {
+        let mut is_stale = subscription_changed;
+        if self.topics_seen.replace(turn.fx.topics_changes) != Some(turn.fx.topics_changes) || is_stale {
+            self.initialize_ms.get_or_insert(0);
+            is_stale = is_stale
+                || hash_topics(&turn.fx.image, self.subscribed()) != self.topics_hash
+                || (self.epoch == self.assignment_epoch && self.has_unassigned(&turn.fx.image));
+        }
+        if is_stale {
+            self.bump_epoch(turn);
+        }
+        self.assign_if_due(turn);
+
+        let epoch = self.assignment_epoch;
+        let Some(member) = self.members.get_mut(id).filter(|it| is_stale || it.current.epoch != epoch) else {
+            return false;
+        };
+
+        // The target may be older than the subscription.
+        let mut partitions = member.target.clone();
+        partitions
+            .retain(|id, _| turn.fx.image.topic_by_id(*id).is_some_and(|it| member.metadata.subscribes_to(&it.name)));
+        let has_changed = partitions != member.current.partitions;
+
+        let previous_epoch =
+            if member.current.epoch == epoch { member.current.previous_epoch } else { member.current.epoch };
+        member.current = Assignment { epoch, previous_epoch, partitions };
+        turn.records.push(records::current(turn.group, id, &member.current));
+        has_changed
+    }
+
+    pub(super) fn bump_epoch(&mut self, turn: &mut Turn<'_>) {
+        self.epoch = self.epoch.saturating_add(1);
+        self.topics_hash = hash_topics(&turn.fx.image, self.subscribed());
+        turn.records.push(records::group_epoch(turn.group, self));
+
+        // No heartbeat will compute the empty assignment (KAFKA-20442).
+        if self.members.is_empty() {
+            self.assignment_epoch = self.epoch;
+            turn.records.push(records::assignment_epoch(turn.group, self));
+        }
+    }
+
+    pub(super) fn assign(&mut self, turn: &mut Turn<'_>) {
+        let before = Vec::from_iter(self.members.values().map(|member| &member.target));
+        let targets = assignor::assign(&self.assignable(&turn.fx.image), &before);
+        for ((id, member), target) in self.members.iter_mut().zip(targets) {
+            if member.target != target {
+                turn.records.push(records::target(turn.group, id, &target));
+                member.target = target;
+            }
+        }
+
+        (self.assignment_epoch, self.assigned_wall_ms) = (self.epoch, turn.fx.now.wall_ms);
+        turn.records.push(records::assignment_epoch(turn.group, self));
+        tracing::info!(group = %turn.group, epoch = self.epoch, members = self.members.len(), "share partitions assigned");
+    }
+
+    /// Subscribed partitions without state.
+    pub(super) fn uninitialized(&self, image: &MetadataImage) -> Vec<PartitionKey> {
+        let topics = self.subscribed().into_iter().filter_map(|name| image.topic(name));
+        let keys = topics.flat_map(|it| (0..partition_count(it)).map(|index| PartitionKey { topic: it.id, index }));
+        keys.filter(|key| self.topics.get(&key.topic).is_none_or(|it| !it.initialized.contains(&key.index))).collect()
+    }
+
+    fn subscribed(&self) -> BTreeSet<&Arc<str>> {
+        self.members.values().flat_map(|member| member.metadata.topics.iter()).collect_set()
+    }
+
+    /// The initialized partitions of topics that exist and have subscribers.
+    fn assignable(&self, image: &MetadataImage) -> Vec<Topic<'_>> {
+        let topics = self.topics.iter().filter_map(|(id, topic)| {
+            let name = &image.topic_by_id(*id)?.name;
+            let subscribers = self.members.values().enumerate().filter(|(_, it)| it.metadata.subscribes_to(name));
+            Some(Topic {
+                id: *id,
+                partitions: &topic.initialized,
+                subscribers: subscribers.map(|(index, _)| index).collect(),
+            })
+        });
+        topics.filter(|topic| !topic.subscribers.is_empty() && !topic.partitions.is_empty()).collect()
+    }
+
+    fn has_unassigned(&self, image: &MetadataImage) -> bool {
+        self.assignable(image).iter().any(|topic| {
+            let assigned = self.members.values().filter_map(|member| member.target.get(&topic.id)).flatten();
+            assigned.copied().collect_set() != *topic.partitions
+        })
+    }
+}

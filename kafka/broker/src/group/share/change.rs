@@ -1,0 +1,236 @@
+//! Changes to a group's state in the share coordinator: initialization, offset resets and deletion. They span two logs:
+//!
+//! ```text
+//! record the intent ──commit──► share coordinator ──all results──► record the outcome ──commit──► respond
+//! ```
+//! The first commit keeps a replaced group coordinator from touching the state. A group has one change at a time, so retries of
+//! different changes cannot overtake each other.
+
+use super::admin::TopicResult;
+use super::records;
+use super::state::{ShareGroup, StateTopic};
+use crate::group::coordinator::Coordinator;
+use crate::group::effects::{Effects, Reply};
+use crate::group::ids::{GroupId, RequestTicket};
+use crate::group::limits::SHARE_INITIALIZE_BACKOFF_MS;
+use crate::group::modern::{Held, Turn, partition_count};
+use crate::group::state::Group;
+use crate::io::{Now, PartitionKey};
+use crate::share_state::{Operation, ShareKey};
+use protocol::{ErrorCode, Uuid};
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Arc;
+
+#[derive(Debug)]
+pub(super) enum Cause {
+    Subscription,
+    /// AlterShareGroupOffsets or DeleteShareGroupOffsets, with the response if nothing fails.
+    Offsets(RequestTicket, Vec<TopicResult>),
+    DeleteGroup(RequestTicket),
+}
+
+type Operations = Vec<(PartitionKey, Operation)>;
+
+#[derive(Debug)]
+struct Change {
+    group: GroupId,
+    cause: Cause,
+    operations: Operations,
+    open: usize,
+    errors: BTreeMap<PartitionKey, ErrorCode>,
+}
+
+impl Change {
+    /// The error of any of the topic's partitions.
+    fn topic_error(&self, topic: Uuid) -> Option<ErrorCode> {
+        let (key, error) = self.errors.range(PartitionKey { topic, index: 0 }..).next()?;
+        (key.topic == topic).then_some(*error)
+    }
+}
+
+/// The changes in progress on one shard.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    by_token: HashMap<u64, Change>,
+    next_token: u64,
+    /// For the persister. Each result goes to [`Coordinator::share_state_changed`] with the token.
+    pub(in crate::group) unsent: VecDeque<(u64, ShareKey, Operation)>,
+}
+
+impl Changes {
+    /// Whether the group must stay without members until its change ends.
+    pub(super) fn needs_empty(&self, state: &ShareGroup) -> bool {
+        state.change.is_some_and(|token| !matches!(self.by_token[&token].cause, Cause::Subscription))
+    }
+}
+
+impl Coordinator {
+    /// Initializes the subscribed partitions that lack state, if that is due.
+    pub(super) fn initialize_share_state(&mut self, id: &GroupId) {
+        let Some(state) = self.groups.get_mut(id).and_then(|group| group.kind.of_mut::<ShareGroup>()) else { return };
+        if state.change.is_some() || state.initialize_ms.is_none_or(|ms| self.fx.now.mono_ms < ms) {
+            return;
+        }
+
+        let starts = Vec::from_iter(state.uninitialized(&self.fx.image).into_iter().map(|key| (key, -1)));
+        if starts.is_empty() {
+            state.initialize_ms = None;
+        } else {
+            self.begin_change(id, Cause::Subscription, |state, turn| state.plan_initialization(turn, starts));
+        }
+    }
+
+    pub(super) fn begin_change(
+        &mut self,
+        id: &GroupId,
+        cause: Cause,
+        plan: impl FnOnce(&mut ShareGroup, &mut Turn<'_>) -> Operations,
+    ) {
+        self.share_changes.next_token += 1;
+        let (token, mut operations) = (self.share_changes.next_token, Vec::new());
+        self.share_step(id, |state, turn| {
+            assert!(state.change.is_none(), "a group has one change at a time");
+            state.change = Some(token);
+            operations = plan(state, turn);
+            turn.records.push(records::state_topics(turn.group, state));
+            Some(Held { to: RequestTicket(token), reply: Reply::ShareIntent(Ok(())) })
+        });
+
+        let change = Change { group: id.clone(), cause, open: operations.len(), operations, errors: BTreeMap::new() };
+        self.share_changes.by_token.insert(token, change);
+    }
+
+    pub(in crate::group) fn share_intent_stored(&mut self, token: u64, result: Result<(), ErrorCode>) {
+        let change = &self.share_changes.by_token[&token];
+        if result.is_err() || change.open == 0 {
+            return self.end_change(token, result);
+        }
+
+        let group: Arc<str> = change.group.as_str().into();
+        for (partition, operation) in change.operations.iter().cloned() {
+            self.share_changes.unsent.push_back((token, ShareKey { partition, group: Arc::clone(&group) }, operation));
+        }
+    }
+
+    pub(crate) fn share_state_changed(
+        &mut self,
+        now: Now,
+        token: u64,
+        key: PartitionKey,
+        result: Result<(), ErrorCode>,
+    ) {
+        self.fx.now = now;
+        let Some(change) = self.share_changes.by_token.get_mut(&token) else {
+            unreachable!("a change outlives its operations")
+        };
+        match (result, &change.cause) {
+            // A deleted group of this name has left state with a higher epoch. Retrying would never succeed, and it is usable.
+            (Err(ErrorCode::FencedStateEpoch), Cause::Subscription) | (Ok(()), _) => {}
+            // The state goes with its topic.
+            (Err(ErrorCode::UnknownTopicOrPartition), Cause::Subscription | Cause::DeleteGroup(_)) => {}
+            (Err(error), _) => _ = change.errors.insert(key, error),
+        }
+
+        change.open -= 1;
+        if change.open == 0 {
+            self.end_change(token, Ok(()));
+        }
+    }
+
+    /// `intent` is the result of the first commit.
+    fn end_change(&mut self, token: u64, intent: Result<(), ErrorCode>) {
+        let Some(change) = self.share_changes.by_token.remove(&token) else { unreachable!("a change ends once") };
+        let id = &change.group;
+
+        // The group may have been unloaded, and even loaded again.
+        let is_ours =
+            self.modern_mut::<ShareGroup>(id).and_then(|state| state.change.take_if(|it| *it == token)).is_some();
+        let failure = if is_ours { intent.err() } else { Some(ErrorCode::NotCoordinator) };
+        let partial_failure = change.errors.values().next().copied();
+
+        match (&change.cause, failure) {
+            (Cause::Subscription, Some(_)) => {}
+            (Cause::Subscription, None) => self.share_step(id, |state, turn| {
+                if let Some(error) = partial_failure {
+                    let partitions = change.errors.len();
+                    tracing::warn!(
+                        group = %id, partitions, ?error,
+                        "share partitions were not initialized and stay unassigned; check __share_group_state, and delete unused share groups"
+                    );
+                    state.initialize_ms = Some(turn.fx.now.mono_ms + SHARE_INITIALIZE_BACKOFF_MS);
+                }
+                state.record_outcome(turn, &change);
+                None
+            }),
+            (Cause::Offsets(to, _), Some(error)) => self.fx.reply(*to, Reply::ShareOffsets(Err(error.into()))),
+            (Cause::Offsets(to, topics), None) => self.share_step(id, |state, turn| {
+                state.record_outcome(turn, &change);
+                let mut topics = topics.clone();
+                for topic in &mut topics {
+                    topic.error = topic.error.take().or(change.topic_error(topic.id).map(Into::into));
+                    for (index, error) in &mut topic.partitions {
+                        *error = error.or(change.errors.get(&PartitionKey { topic: topic.id, index: *index }).copied());
+                    }
+                }
+                Some(Held { to: *to, reply: Reply::ShareOffsets(Ok(topics)) })
+            }),
+            (Cause::DeleteGroup(to), _) => match failure.or(partial_failure) {
+                Some(error) => self.fx.reply(*to, Reply::Deleted(error)),
+                None => self.bury_group(id, Some(*to)),
+            },
+        }
+    }
+}
+
+impl ShareGroup {
+    /// `starts` are existing partitions with their start offsets.
+    pub(super) fn plan_initialization(&mut self, turn: &Turn<'_>, starts: Vec<(PartitionKey, i64)>) -> Operations {
+        let plan = |(key, start_offset): (PartitionKey, i64)| {
+            let new = || StateTopic { name: turn.fx.image.topic_name(key.topic).into(), ..StateTopic::default() };
+            let topic = self.topics.entry(key.topic).or_insert_with(new);
+            topic.initializing.insert(key.index);
+            topic.is_deleting = false;
+            (key, Operation::Initialize { state_epoch: self.epoch, start_offset })
+        };
+        starts.into_iter().map(plan).collect()
+    }
+
+    /// Covers every partition, because an interrupted deletion no longer records which ones had state.
+    pub(super) fn plan_deletion(&mut self, turn: &Turn<'_>, is_wanted: &dyn Fn(Uuid) -> bool) -> Operations {
+        let mut operations = Vec::new();
+        for (id, topic) in self.topics.iter_mut().filter(|(id, _)| is_wanted(**id)) {
+            *topic = StateTopic { name: Arc::clone(&topic.name), is_deleting: true, ..StateTopic::default() };
+            let count = turn.fx.image.topic_by_id(*id).map_or(0, |it| partition_count(it));
+            operations.extend((0..count).map(|index| (PartitionKey { topic: *id, index }, Operation::Delete)));
+        }
+        operations
+    }
+
+    fn record_outcome(&mut self, turn: &mut Turn<'_>, change: &Change) {
+        for (key, operation) in &change.operations {
+            match (operation, self.topics.get_mut(&key.topic)) {
+                (Operation::Delete, _) if change.topic_error(key.topic).is_none() => _ = self.topics.remove(&key.topic),
+                (Operation::Initialize { .. }, Some(topic)) if !change.errors.contains_key(key) => {
+                    topic.initializing.remove(&key.index);
+                    topic.initialized.insert(key.index);
+                }
+                _ => {}
+            }
+        }
+        self.topics_seen = None;
+        turn.records.push(records::state_topics(turn.group, self));
+    }
+}
+
+impl Group {
+    /// A topic was deleted. The share coordinator deletes its state without being asked.
+    pub(in crate::group) fn forget_share_topic(&mut self, fx: &mut Effects, name: &str) {
+        let Some(state) = self.kind.of_mut::<ShareGroup>() else { return };
+        let count = state.topics.len();
+        state.topics.retain(|id, topic| *topic.name != *name || fx.image.topic_by_id(*id).is_some());
+        if state.topics.len() < count {
+            let records = vec![records::state_topics(&self.id, state)];
+            self.store(fx, records, None);
+        }
+    }
+}

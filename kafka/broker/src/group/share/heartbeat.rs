@@ -1,0 +1,185 @@
+//! ShareGroupHeartbeat: a member joins, changes its subscription, stays alive or leaves.
+
+use super::records;
+use super::state::{MemberMetadata, ShareGroup, TYPE, restart_session};
+use crate::Now;
+use crate::group::consumer::heartbeat::HeartbeatReply;
+use crate::group::coordinator::Coordinator;
+use crate::group::effects::Reply;
+use crate::group::ids::{GroupId, MemberId, RequestTicket};
+use crate::group::limits::{SHARE_MEMBER_ID_CHARS_MAX, SUBSCRIPTION_BYTES_MAX};
+use crate::group::modern::{
+    Held, JOINS, LEAVES, ModernGroup, Refused, Turn, check_epoch, check_id_lengths, check_size, newer,
+};
+use crate::group::state::GroupKind;
+use protocol::ErrorCode;
+use std::sync::Arc;
+
+/// `None` means unchanged.
+#[derive(Debug)]
+pub(crate) struct ShareHeartbeat {
+    pub(crate) group: GroupId,
+    pub(crate) member: MemberId,
+    pub(crate) epoch: i32,
+    pub(crate) rack: Option<Arc<str>>,
+    pub(crate) client_id: Arc<str>,
+    pub(crate) client_host: Arc<str>,
+    /// Sorted.
+    pub(crate) topics: Option<Arc<[Arc<str>]>>,
+}
+
+impl ShareHeartbeat {
+    fn validate(&self) -> Result<(), Refused> {
+        let invalid = |message: &str| Err(Refused::new(ErrorCode::InvalidRequest, message));
+        let (group, member, rack) = (self.group.as_str(), self.member.as_str(), self.rack.as_deref());
+        if !(1..=SHARE_MEMBER_ID_CHARS_MAX).contains(&member.chars().count()) {
+            return invalid("Invalid member id in the request.");
+        }
+        for (name, text) in [("MemberId", Some(member)), ("GroupId", Some(group)), ("RackId", rack)] {
+            if text.is_some_and(|text| text.trim().is_empty()) {
+                return invalid(&format!("{name} can't be empty."));
+            }
+        }
+
+        let topics = self.topics.as_deref().unwrap_or_default();
+        match (self.epoch, topics.iter().map(|name| name.len() + 4).sum()) {
+            (..LEAVES, _) => invalid("MemberEpoch is invalid."),
+            (JOINS, 0) => invalid("SubscribedTopicNames must be set in first request."),
+            (_, 0..=SUBSCRIPTION_BYTES_MAX) => {
+                check_id_lengths(topics.iter().map(|name| &**name).chain([group, &*self.client_id]).chain(rack))
+            }
+            (_, bytes) => invalid(&format!(
+                "the subscription has {bytes} bytes of topic names; at most {SUBSCRIPTION_BYTES_MAX} are allowed"
+            )),
+        }
+    }
+
+    fn metadata(&self, before: &MemberMetadata) -> MemberMetadata {
+        MemberMetadata {
+            rack: newer(self.rack.as_deref(), &before.rack),
+            client_id: Arc::clone(&self.client_id),
+            client_host: Arc::clone(&self.client_host),
+            topics: Arc::clone(self.topics.as_ref().unwrap_or(&before.topics)),
+        }
+    }
+}
+
+impl Coordinator {
+    /// The response waits for the commit of what has changed, but not for the share coordinator.
+    pub(crate) fn share_heartbeat(&mut self, now: Now, to: RequestTicket, request: ShareHeartbeat) {
+        self.fx.now = now;
+        let metadata = match self.check_share_heartbeat(&request) {
+            Ok(metadata) => metadata,
+            Err(refused) => return self.fx.reply(to, Reply::ShareHeartbeat(Err(refused))),
+        };
+
+        self.share_step(&request.group, |state, turn| {
+            let reply = if request.epoch == LEAVES {
+                state.fence(turn, &request.member);
+                HeartbeatReply { member: request.member.clone(), epoch: LEAVES, interval_ms: 0, assignment: None }
+            } else {
+                state.heartbeat(turn, &request, metadata)
+            };
+            Some(Held { to, reply: Reply::ShareHeartbeat(Ok(reply)) })
+        });
+        self.initialize_share_state(&request.group);
+    }
+
+    /// Returns the member's new metadata.
+    fn check_share_heartbeat(&mut self, request: &ShareHeartbeat) -> Result<MemberMetadata, Refused> {
+        let ShareHeartbeat { group, member: id, epoch, .. } = request;
+        request.validate()?;
+        if self.find_share_group(group)?.is_none() && *epoch != JOINS {
+            return Err(Refused::new(ErrorCode::GroupIdNotFound, format!("Share group {group} not found.")));
+        }
+
+        let state = self.groups.get(group).and_then(|it| it.kind.of::<ShareGroup>());
+        let member = state.and_then(|state| state.members.get(id));
+        match (member, *epoch) {
+            // A member that was fenced may rejoin under its id (KAFKA-19233).
+            (Some(_), JOINS | LEAVES) => {}
+            (Some(member), _) => {
+                check_epoch(TYPE, *epoch, member.current.epoch, member.current.previous_epoch, || true)?
+            }
+            (None, JOINS) => {
+                if state.is_some_and(|state| self.share_changes.needs_empty(state)) {
+                    return Err(Refused::new(
+                        ErrorCode::CoordinatorLoadInProgress,
+                        "The group's offsets are being changed.",
+                    ));
+                }
+                let members_max = self.fx.image.layers().broker_parsed("group.share.max.size").unwrap_or(usize::MAX);
+                check_size(TYPE, state.map_or(0, |state| state.members.len()), members_max)?;
+            }
+            (None, _) => {
+                return Err(Refused::new(
+                    ErrorCode::UnknownMemberId,
+                    format!("Member {id} is not a member of group {group}."),
+                ));
+            }
+        }
+
+        let metadata = request.metadata(member.map_or(&MemberMetadata::default(), |member| &member.metadata));
+        if *epoch != LEAVES {
+            self.fx.check_memory(group, metadata.bytes(), member.map(|member| &member.charge))?;
+        }
+        Ok(metadata)
+    }
+
+    /// `None` if the id is free. A group of another type is never converted.
+    pub(super) fn find_share_group(&self, id: &GroupId) -> Result<Option<&ShareGroup>, Refused> {
+        self.check_named_and_active(id)?;
+        let other_type = || Refused::new(ErrorCode::GroupIdNotFound, format!("Group {id} is not a share group."));
+        self.groups.get(id).map(|group| group.kind.of().ok_or_else(other_type)).transpose()
+    }
+
+    /// Runs one step of a share group, which is created if necessary, and appends its records.
+    pub(super) fn share_step(
+        &mut self,
+        id: &GroupId,
+        step: impl FnOnce(&mut ShareGroup, &mut Turn<'_>) -> Option<Held>,
+    ) {
+        let mut group = self.take_or_new(id);
+        if matches!(group.kind, GroupKind::OffsetsOnly) {
+            group.kind = GroupKind::Modern(Box::new(ShareGroup::initial()));
+        }
+        let Some(state) = group.kind.of_mut() else { unreachable!("the caller has checked the group's type") };
+
+        let mut turn = Turn::new(&mut self.fx, id);
+        let held = step(state, &mut turn);
+        let records = turn.records;
+        group.store(&mut self.fx, records, held);
+        self.groups.insert(id.clone(), group);
+    }
+}
+
+impl ShareGroup {
+    fn heartbeat(&mut self, turn: &mut Turn<'_>, request: &ShareHeartbeat, metadata: MemberMetadata) -> HeartbeatReply {
+        let id = &request.member;
+        let member = self.members.entry(id.clone()).or_default();
+        let missed_response = request.epoch != member.current.epoch;
+        let subscription_changed = member.metadata.topics != metadata.topics;
+        if member.metadata != metadata {
+            turn.records.push(records::member(turn.group, id, &metadata));
+            member.charge = turn.fx.memory.charge(metadata.bytes());
+            member.metadata = metadata;
+        }
+        restart_session(turn.fx, turn.group, id);
+        let has_changed = self.advance(turn, id, subscription_changed);
+
+        // Otherwise a new group would wait a whole interval for its first partitions.
+        let mut interval_ms = turn.fx.group_number(turn.group, "share.heartbeat.interval.ms");
+        if self.epoch > self.assignment_epoch || self.initialize_ms.is_some() {
+            interval_ms = interval_ms.min(turn.fx.settings.consumer.reconciliation_interval_ms);
+        }
+
+        let current = &self.members[id].current;
+        let sends_assignment = has_changed || request.topics.is_some() || missed_response;
+        HeartbeatReply {
+            member: id.clone(),
+            epoch: current.epoch,
+            interval_ms: i32::try_from(interval_ms).unwrap_or(i32::MAX),
+            assignment: sends_assignment.then(|| current.partitions.clone()),
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! A share group: its members, and the partitions that have state in the share coordinator.
+
+use super::records;
+use crate::group::consumer::partitions::PartitionSet;
+use crate::group::effects::Effects;
+use crate::group::ids::{GroupId, InstanceId, MemberId};
+use crate::group::memory::{Charge, MemberMemory};
+use crate::group::modern::{INITIAL_EPOCH, Journal, ModernGroup, NO_TOPICS_HASH, OffsetRules, Turn};
+use crate::group::records::GroupRecord;
+use crate::group::timers::Timer;
+use protocol::Uuid;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Kafka's name of the group type.
+pub(crate) const TYPE: &str = "share";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MemberMetadata {
+    pub(crate) rack: Option<Arc<str>>,
+    pub(crate) client_id: Arc<str>,
+    pub(crate) client_host: Arc<str>,
+    /// The subscription, sorted.
+    pub(crate) topics: Arc<[Arc<str>]>,
+}
+
+impl MemberMetadata {
+    /// Approximate memory.
+    pub(super) fn bytes(&self) -> usize {
+        let texts = self.topics.iter().chain(&self.rack).chain([&self.client_id, &self.client_host]);
+        texts.map(|text| text.len() + 2 * size_of::<Arc<str>>()).sum()
+    }
+
+    pub(super) fn subscribes_to(&self, topic: &str) -> bool {
+        self.topics.binary_search_by(|name| (**name).cmp(topic)).is_ok()
+    }
+}
+
+/// What a member was last sent.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Assignment {
+    pub(crate) epoch: i32,
+    pub(crate) previous_epoch: i32,
+    pub(crate) partitions: PartitionSet,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ShareMember {
+    pub(super) metadata: MemberMetadata,
+    pub(super) target: PartitionSet,
+    pub(super) current: Assignment,
+    pub(super) charge: Charge,
+}
+
+/// A topic for which the share coordinator may have state.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct StateTopic {
+    pub(super) name: Arc<str>,
+    /// Recorded before the share coordinator is called, so that deleting the group leaves no state behind.
+    pub(super) initializing: BTreeSet<i32>,
+    pub(super) initialized: BTreeSet<i32>,
+    pub(super) is_deleting: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ShareGroup {
+    /// Grows with every change of members, subscriptions, topics and start offsets.
+    pub(super) epoch: i32,
+    pub(super) topics_hash: i64,
+    /// The group epoch of the targets. Invariant: at most `epoch`.
+    pub(super) assignment_epoch: i32,
+    pub(super) assigned_wall_ms: i64,
+    pub(super) members: BTreeMap<MemberId, ShareMember>,
+    pub(super) topics: BTreeMap<Uuid, StateTopic>,
+    /// The value of `topics_changes` when subscriptions, topics and targets were last compared; `None` forces a comparison.
+    pub(super) topics_seen: Option<u64>,
+    /// The token of the [change](super::change) in progress.
+    pub(super) change: Option<u64>,
+    /// No initialization is attempted before this, in monotonic milliseconds; `None` if none is needed.
+    pub(super) initialize_ms: Option<u64>,
+    pub(super) journal: Journal,
+}
+
+impl ShareGroup {
+    pub(super) fn initial() -> Self {
+        ShareGroup {
+            epoch: INITIAL_EPOCH,
+            assignment_epoch: INITIAL_EPOCH,
+            topics_hash: NO_TOPICS_HASH,
+            ..Self::default()
+        }
+    }
+}
+
+pub(super) fn restart_session(fx: &mut Effects, group: &GroupId, id: &MemberId) {
+    fx.set_timer(Timer::Session(group.clone(), id.clone()), fx.group_number(group, "share.session.timeout.ms"));
+}
+
+impl ModernGroup for ShareGroup {
+    fn type_name(&self) -> &'static str {
+        TYPE
+    }
+
+    fn state_name(&self) -> &'static str {
+        if self.members.is_empty() { "Empty" } else { "Stable" }
+    }
+
+    fn member_ids(&self) -> Box<dyn Iterator<Item = &MemberId> + '_> {
+        Box::new(self.members.keys())
+    }
+
+    fn charge_of(&self, id: &MemberId, _: Option<&InstanceId>) -> Option<&Charge> {
+        self.members.get(id).map(|member| &member.charge)
+    }
+
+    fn charge_all_to(&mut self, memory: &MemberMemory) {
+        self.members.values_mut().for_each(|member| member.charge = memory.charge(member.metadata.bytes()));
+    }
+
+    fn reads(&self, topic: &str) -> bool {
+        self.members.values().any(|member| member.metadata.subscribes_to(topic))
+    }
+
+    fn fence(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
+        turn.fx.timers.cancel(Timer::Session(turn.group.clone(), id.clone()));
+        self.members.remove(id);
+        self.journal.note_removed(id);
+        turn.records.extend(records::member_tombstones(turn.group, id));
+        self.bump_epoch(turn);
+    }
+
+    fn assign_if_due(&mut self, turn: &mut Turn<'_>) {
+        if self.epoch > self.assignment_epoch
+            && turn.is_assignment_due(
+                self.assigned_wall_ms,
+                turn.fx.group_number(turn.group, "share.assignment.interval.ms"),
+            )
+        {
+            self.assign(turn);
+        }
+    }
+
+    fn journal(&mut self) -> &mut Journal {
+        &mut self.journal
+    }
+
+    fn snapshot(&self, group: &GroupId) -> Vec<GroupRecord> {
+        records::snapshot(group, self)
+    }
+
+    fn member_tombstones(&self, group: &GroupId, id: &MemberId) -> Vec<GroupRecord> {
+        records::member_tombstones(group, id).into()
+    }
+
+    fn tombstones(&self, group: &GroupId) -> Vec<GroupRecord> {
+        assert!(self.members.is_empty(), "a share group is never converted, and only deleted when empty");
+        records::group_tombstones(group).into()
+    }
+
+    fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId) {
+        self.assignment_epoch = self.assignment_epoch.min(self.epoch);
+        self.members.keys().for_each(|id| restart_session(fx, group, id));
+    }
+
+    fn offset_rules(&self) -> Option<&dyn OffsetRules> {
+        None
+    }
+}

@@ -1,0 +1,70 @@
+//! ShareGroupHeartbeat, key 76, version 1.
+//!
+//! Behaviour: epoch 0 joins, and -1 leaves. A change to the group is committed before the response. The response has the assignment if
+//! that has changed or the request has a subscription. UNSUPPORTED_VERSION while `share.version` is 0.
+//!
+//! KIPs: 932, 1263 (assignments at intervals). Deviations: while an assignment is pending, the heartbeat interval is at most
+//! `group.consumer.reconciliation.heartbeat.interval.ms`. A join during an offset reset or deletion is COORDINATOR_LOAD_IN_PROGRESS.
+
+use crate::group::consumer::heartbeat::HeartbeatReply;
+use crate::group::consumer::member::sorted_names;
+use crate::group::modern::Refused;
+use crate::group::share::heartbeat::ShareHeartbeat;
+use crate::io::Origin;
+use crate::request::{Disconnect, Header, Request};
+use crate::serve::groups::{Route, java_host};
+use crate::{Broker, Store};
+use protocol::messages::share_group_heartbeat::{
+    Assignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicPartitions,
+};
+
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+    let body = request.body(ShareGroupHeartbeatRequest::decode)?;
+    if broker.route_share_group(request, &body.group_id) == Route::Done {
+        return Ok(());
+    }
+    if let Err(code) =
+        body.subscribed_topic_names.iter().flatten().try_for_each(|name| broker.access(request).topic_name(name))
+    {
+        broker.deny(request, code);
+        return Ok(());
+    }
+
+    let heartbeat = ShareHeartbeat {
+        group: (&*body.group_id).into(),
+        member: (&*body.member_id).into(),
+        epoch: body.member_epoch,
+        rack: body.rack_id.as_deref().map(Into::into),
+        client_id: request.header.client_id.clone().unwrap_or_default(),
+        client_host: java_host(request.client.peer.ip()).into(),
+        topics: body.subscribed_topic_names.map(|names| sorted_names(names.iter().map(|name| &**name))),
+    };
+    let ticket = broker.coordinators.groups.register(request);
+    broker.coordinators.groups.coordinator.share_heartbeat(broker.now, ticket, heartbeat);
+    broker.drain_groups();
+    Ok(())
+}
+
+pub(crate) fn answer<S: Store>(
+    broker: &mut Broker<S>,
+    origin: Origin,
+    header: &Header,
+    reply: Result<HeartbeatReply, Refused>,
+) {
+    let topic = |(topic_id, partitions)| TopicPartitions { topic_id, partitions: Vec::from_iter(partitions) };
+    let response = match reply {
+        Ok(reply) => ShareGroupHeartbeatResponse {
+            member_id: Some(reply.member.to_string().into()),
+            member_epoch: reply.epoch,
+            heartbeat_interval_ms: reply.interval_ms,
+            assignment: reply.assignment.map(|it| Assignment { topic_partitions: it.into_iter().map(topic).collect() }),
+            ..Default::default()
+        },
+        Err(Refused { error, message }) => ShareGroupHeartbeatResponse {
+            error_code: error.code(),
+            error_message: message.map(Into::into),
+            ..Default::default()
+        },
+    };
+    broker.respond(origin, header, |writer, version| response.encode(writer, version));
+}

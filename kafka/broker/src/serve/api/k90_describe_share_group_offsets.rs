@@ -1,0 +1,211 @@
+//! DescribeShareGroupOffsets, key 90, versions 0 and 1.
+//!
+//! Behaviour: the start offset and lag of the requested partitions, or of all that the group has initialized. Both are -1 for a
+//! partition that is unknown or has not been consumed. The lag is the high watermark, less the start offset and the records after it
+//! that are acknowledged or archived.
+//!
+//! ```text
+//! group coordinators: partitions ─┬─► share coordinators: summaries ─┬─► response
+//!                                 └─► leaders: high watermarks ──────┘
+//! ```
+//!
+//! KIPs: 932, 1226 (lag, version 1). Deviations: an unavailable share coordinator is an error of the partition, where Kafka reports
+//! start offset -1. An unavailable leader gives lag -1, where Kafka reports an error.
+
+use crate::cluster::links::{Call, Lane, Outcome};
+use crate::group::ask::{GroupAnswer, GroupQuestion, OffsetsTopic};
+use crate::io::Origin;
+use crate::partition::ask::{Ask, ListAsk, Listed, PartTicket};
+use crate::partition::lookup::LATEST;
+use crate::region::sample::{list_ends, listed_offsets};
+use crate::request::{Disconnect, Header, Request};
+use crate::serve::gather::MostlyOne;
+use crate::serve::group_gather::GroupGather;
+use crate::share_state::{Caller, Operation, ShareKey, ShareState, StateResult};
+use crate::{Broker, PartitionKey, Store};
+use protocol::limits::CLASSIC_STRING_BYTES_MAX;
+use protocol::messages::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequestTopic as RequestTopic, DescribeShareGroupOffsetsResponseGroup as Group,
+    DescribeShareGroupOffsetsResponsePartition as Partition, DescribeShareGroupOffsetsResponseTopic as Topic,
+};
+use protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ListOffsetsResponse};
+use protocol::{ErrorCode, Uuid};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+const LAG_SINCE: i16 = 1;
+/// How long another broker has to report its high watermarks.
+const ENDS_MS: u64 = 5_000;
+
+/// A request that waits for summaries and high watermarks.
+#[derive(Debug)]
+pub(crate) struct Description {
+    origin: Origin,
+    header: Header,
+    /// The response without offsets, and the summaries so far.
+    groups: Vec<(Group<'static>, BTreeMap<PartitionKey, StateResult>)>,
+    /// The partitions that this broker leads, by the slot of their ticket.
+    local: Vec<PartitionKey>,
+    ends: BTreeMap<PartitionKey, i64>,
+    open: usize,
+}
+
+/// A ListOffsets request for the description with this id.
+#[derive(Debug)]
+pub(crate) struct EndsCall(u64);
+
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+    let topic =
+        |it: RequestTopic<'_>| OffsetsTopic { name: (&*it.topic_name).into(), id: [0; 16], partitions: it.partitions };
+    let queries =
+        Vec::from_iter(request.body(DescribeShareGroupOffsetsRequest::decode)?.groups.into_iter().map(|it| {
+            let topics = it.topics.map(|topics| topics.into_iter().map(topic).collect());
+            (
+                broker.ask_about_group(&it.group_id),
+                GroupQuestion::SharePartitions { group: (&*it.group_id).into(), topics },
+            )
+        }));
+    broker.gather_groups(request, queries);
+    Ok(())
+}
+
+/// The partitions of every group are known.
+pub(crate) fn read_offsets<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, answers: Vec<GroupAnswer>) {
+    let id = broker.gathers.next_id();
+    let (mut groups, mut lagging, mut open) = (Vec::new(), BTreeSet::new(), 0);
+    for (slot, answer) in answers.into_iter().enumerate() {
+        let (group, partitions) = outline(broker, gather, answer);
+        let name: Arc<str> = Arc::from(&*group.group_id);
+        for &partition in &partitions {
+            let key = ShareKey { partition, group: Arc::clone(&name) };
+            broker.persister.submit(broker.now, Caller::Offsets(id, slot), key, Operation::Summarize);
+        }
+        open += partitions.len();
+        lagging.extend(partitions.into_iter().filter(|_| gather.header.version >= LAG_SINCE));
+        groups.push((group, BTreeMap::new()));
+    }
+
+    let mut by_leader: BTreeMap<i32, Vec<(PartitionKey, i32)>> = BTreeMap::new();
+    for key in lagging {
+        let leader =
+            broker.image.topic_by_id(key.topic).and_then(|it| it.partition(key.index)).map_or(-1, |it| it.leader);
+        by_leader.entry(leader).or_default().push((key, -1));
+    }
+    let local = Vec::from_iter(by_leader.remove(&broker.settings.node_id).into_iter().flatten().map(|(key, _)| key));
+    for (leader, partitions) in by_leader {
+        let Some(to) = broker.image.broker_address(leader) else { continue };
+        let call = Call::of(list_ends(&partitions, &|id| broker.image.topic_name(id)));
+        broker.cluster.links.call(&to, Lane::ShareLag, call, EndsCall(id).into(), broker.now.mono_ms + ENDS_MS);
+        broker.cluster.wake_ms = 0;
+        open += 1;
+    }
+    let lookups = MostlyOne::from_iter((0..).zip(&local).map(|(slot, key)| {
+        let latest = ListAsk { timestamp: LATEST, current_epoch: -1, replica_id: -1, read_committed: false };
+        (broker.image.owner(key.topic, key.index, broker.shards), slot, *key, Ask::ListOffset(latest))
+    }));
+
+    // This function counts as a part too, so that a request without partitions completes.
+    let (origin, header, open) = (gather.origin, gather.header.clone(), open + local.len() + 1);
+    broker.share_descriptions.insert(id, Description { origin, header, groups, local, ends: BTreeMap::new(), open });
+    broker.ask_owners(id, lookups);
+    resolve(broker, id, |_| {});
+}
+
+/// One group's response without offsets, and the partitions that may have some.
+fn outline<S: Store>(
+    broker: &Broker<S>,
+    gather: &GroupGather,
+    answer: GroupAnswer,
+) -> (Group<'static>, BTreeSet<PartitionKey>) {
+    let GroupAnswer::SharePartitions { group, is_of_all, mut topics } = answer else { unreachable!("{answer:?}") };
+    if broker.image.share_version() == 0 {
+        topics = Err(ErrorCode::UnsupportedVersion);
+    } else if group.as_str().len() > CLASSIC_STRING_BYTES_MAX {
+        topics = Err(ErrorCode::InvalidGroupId);
+    }
+    let error_code = topics.as_ref().err().map_or(0, |error| error.code());
+    let (mut group, mut keys) =
+        (Group { group_id: group.to_string().into(), error_code, ..Group::default() }, BTreeSet::new());
+
+    let access = broker.access_of(&gather.client, gather.header.key);
+    for OffsetsTopic { name, partitions, .. } in topics.unwrap_or_default() {
+        let topic = if is_of_all { access.quietly() } else { access }.topic_ref(&name);
+        let summary = match topic {
+            Err(_) if is_of_all => continue,
+            Err(error @ ErrorCode::TopicAuthorizationFailed) => Err(error),
+            _ => Ok(ShareState::NONE),
+        };
+
+        let topic_id = topic.map_or(Uuid::ZERO, |topic| topic.id);
+        let existing = partitions.iter().filter(|index| topic.is_ok_and(|topic| topic.partition(**index).is_some()));
+        keys.extend(existing.map(|&index| PartitionKey { topic: topic_id, index }));
+        let partitions = partitions.into_iter().map(|index| encode(index, &summary, None)).collect();
+        group.topics.push(Topic { topic_name: name.to_string().into(), topic_id, partitions });
+    }
+    (group, keys)
+}
+
+pub(crate) fn summary_read<S: Store>(
+    broker: &mut Broker<S>,
+    id: u64,
+    group: usize,
+    key: PartitionKey,
+    summary: StateResult,
+) {
+    resolve(broker, id, |it| _ = it.groups[group].1.insert(key, summary));
+}
+
+pub(crate) fn local_end_read<S: Store>(broker: &mut Broker<S>, ticket: PartTicket, end: Result<Listed, ErrorCode>) {
+    resolve(broker, ticket.gather, |it| it.ends.extend(end.map(|end| (it.local[ticket.slot as usize], end.offset))));
+}
+
+pub(crate) fn remote_ends_read<S: Store>(broker: &mut Broker<S>, EndsCall(id): EndsCall, outcome: &Outcome<S::Chunk>) {
+    let response = outcome.read(ListOffsetsResponse::decode).unwrap_or_default();
+    let ends = listed_offsets(&response, &|name| broker.image.topic(name).map(|topic| topic.id));
+    resolve(broker, id, |it| it.ends.extend(ends));
+}
+
+/// Stores one part, and responds after the last.
+fn resolve<S: Store>(broker: &mut Broker<S>, id: u64, store: impl FnOnce(&mut Description)) {
+    let Some(pending) = broker.share_descriptions.get_mut(&id) else { unreachable!("a request outlives its parts") };
+    store(pending);
+    pending.open -= 1;
+    if pending.open == 0
+        && let Some(complete) = broker.share_descriptions.remove(&id)
+    {
+        respond(broker, complete);
+    }
+}
+
+fn respond<S: Store>(broker: &mut Broker<S>, Description { origin, header, groups, ends, .. }: Description) {
+    let mut response = DescribeShareGroupOffsetsResponse::default();
+    for (mut group, summaries) in groups {
+        for topic in &mut group.topics {
+            for partition in &mut topic.partitions {
+                let key = PartitionKey { topic: topic.topic_id, index: partition.partition_index };
+                if let Some(summary) = summaries.get(&key) {
+                    *partition = encode(key.index, summary, ends.get(&key).copied());
+                }
+            }
+        }
+        response.groups.push(group);
+    }
+    broker.respond(origin, &header, |writer, version| response.encode(writer, version));
+}
+
+fn encode(partition_index: i32, summary: &StateResult, end: Option<i64>) -> Partition<'static> {
+    let unknown = Partition { partition_index, start_offset: -1, ..Partition::default() };
+    match *summary {
+        Ok(ShareState { start_offset, leader_epoch, delivery_complete_count: complete, .. }) => {
+            // The high watermark may have been read before the summary.
+            let lag = |end: i64| end.saturating_sub(start_offset).saturating_sub(complete.into()).max(0);
+            Partition {
+                start_offset,
+                leader_epoch,
+                lag: end.filter(|_| start_offset >= 0 && complete >= 0).map_or(-1, lag),
+                ..unknown
+            }
+        }
+        Err(error) => Partition { error_code: error.code(), error_message: Some(error.message().into()), ..unknown },
+    }
+}

@@ -1,0 +1,71 @@
+//! AlterShareGroupOffsets, key 91, version 0.
+//!
+//! Behaviour: sets start offsets and discards the partitions' delivery state. The group is created if necessary; with members it is
+//! NON_EMPTY_GROUP. Offset -1 applies `share.auto.offset.reset` again. If a partition is named twice, the last offset counts.
+//!
+//! KIPs: 932. Deviations: the group epoch is raised, which fences writes of the old state. An offset below -1 is INVALID_REQUEST.
+
+use crate::group::modern::Refused;
+use crate::group::share::admin::TopicResult;
+use crate::io::Origin;
+use crate::request::{Disconnect, Header, Request};
+use crate::serve::groups::Route;
+use crate::{Broker, Store};
+use protocol::messages::alter_share_group_offsets::{
+    AlterShareGroupOffsetsResponsePartition as Partition, AlterShareGroupOffsetsResponseTopic as Topic,
+};
+use protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
+use protocol::{ErrorCode, Uuid};
+use std::collections::BTreeMap;
+
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+    let body = request.body(AlterShareGroupOffsetsRequest::decode)?;
+    if broker.route_share_group(request, &body.group_id) == Route::Done {
+        return Ok(());
+    }
+
+    let (mut starts, mut topics) = (BTreeMap::new(), Vec::new());
+    for requested in &body.topics {
+        let topic = broker.access(request).topic_ref(&requested.topic_name);
+        let mut partitions = Vec::new();
+        for it in &requested.partitions {
+            let checked = match topic.and_then(|topic| broker.locate(topic, it.partition_index)) {
+                Ok(_) if it.start_offset < -1 => Err(ErrorCode::InvalidRequest),
+                located => located.map(|(_, key)| (key, it.start_offset)),
+            };
+            starts.extend(checked);
+            partitions.push((it.partition_index, checked.err()));
+        }
+        let id = topic.map_or(Uuid::ZERO, |topic| topic.id);
+        topics.push(TopicResult { name: (&*requested.topic_name).into(), id, error: None, partitions });
+    }
+
+    let (groups, group) = (&mut broker.coordinators.groups, (&*body.group_id).into());
+    let ticket = groups.register(request);
+    groups.coordinator.alter_share_offsets(broker.now, ticket, &group, Vec::from_iter(starts), topics);
+    broker.drain_groups();
+    Ok(())
+}
+
+pub(crate) fn answer<S: Store>(
+    broker: &mut Broker<S>,
+    origin: Origin,
+    header: &Header,
+    reply: &Result<Vec<TopicResult>, Refused>,
+) {
+    let partition = |&(partition_index, error): &(i32, Option<ErrorCode>)| Partition {
+        partition_index,
+        error_code: error.map_or(0, |error| error.code()),
+        error_message: error.map(|error| error.message().into()),
+    };
+    let topics = reply.iter().flatten().map(|it| Topic {
+        topic_name: (&*it.name).into(),
+        topic_id: it.id,
+        partitions: it.partitions.iter().map(partition).collect(),
+    });
+
+    let (error_code, error_message) = Refused::fields(reply.as_ref().err());
+    let response =
+        AlterShareGroupOffsetsResponse { error_code, error_message, responses: topics.collect(), ..Default::default() };
+    broker.respond(origin, header, |writer, version| response.encode(writer, version));
+}

@@ -1,0 +1,54 @@
+//! DeleteShareGroupOffsets, key 92, version 0.
+//!
+//! Behaviour: deletes a group's state for whole topics. A group with members is NON_EMPTY_GROUP, and a topic without state
+//! UNKNOWN_TOPIC_OR_PARTITION. Repeating the request completes a deletion that failed.
+//!
+//! KIPs: 932.
+
+use crate::group::modern::Refused;
+use crate::group::share::admin::TopicResult;
+use crate::io::Origin;
+use crate::request::{Disconnect, Header, Request};
+use crate::serve::groups::Route;
+use crate::{Broker, Store};
+use protocol::Uuid;
+use protocol::messages::delete_share_group_offsets::DeleteShareGroupOffsetsResponseTopic as Topic;
+use protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
+
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+    let body = request.body(DeleteShareGroupOffsetsRequest::decode)?;
+    if broker.route_share_group(request, &body.group_id) == Route::Done {
+        return Ok(());
+    }
+
+    let topics = Vec::from_iter(body.topics.iter().map(|it| {
+        let id = broker.access(request).topic_ref(&it.topic_name).map(|topic| topic.id);
+        let (name, error) = ((&*it.topic_name).into(), id.err().map(Into::into));
+        TopicResult { name, id: id.unwrap_or(Uuid::ZERO), error, partitions: Vec::new() }
+    }));
+    let ticket = broker.coordinators.groups.register(request);
+    broker.coordinators.groups.coordinator.delete_share_offsets(broker.now, ticket, &(&*body.group_id).into(), topics);
+    broker.drain_groups();
+    Ok(())
+}
+
+pub(crate) fn answer<S: Store>(
+    broker: &mut Broker<S>,
+    origin: Origin,
+    header: &Header,
+    reply: &Result<Vec<TopicResult>, Refused>,
+) {
+    let topics = reply.iter().flatten().map(|it| {
+        let (error_code, error_message) = Refused::fields(it.error.as_ref());
+        Topic { topic_name: (&*it.name).into(), topic_id: it.id, error_code, error_message }
+    });
+
+    let (error_code, error_message) = Refused::fields(reply.as_ref().err());
+    let response = DeleteShareGroupOffsetsResponse {
+        error_code,
+        error_message,
+        responses: topics.collect(),
+        ..Default::default()
+    };
+    broker.respond(origin, header, |writer, version| response.encode(writer, version));
+}

@@ -16,6 +16,13 @@ pub(super) struct Committed {
     pub(super) metadata: Option<String>,
 }
 
+impl Committed {
+    /// Without an epoch and metadata.
+    pub(super) fn at(offset: i64) -> Self {
+        Committed { offset, leader_epoch: -1, metadata: Some(String::new()) }
+    }
+}
+
 /// By group.
 pub(super) type GroupOffsets = BTreeMap<String, BTreeMap<PartitionKey, Committed>>;
 
@@ -24,6 +31,8 @@ pub(super) type GroupOffsets = BTreeMap<String, BTreeMap<PartitionKey, Committed
 #[derive(Debug, Default)]
 pub(super) struct Checkpoint {
     pub(super) offsets: GroupOffsets,
+    /// The groups whose `offsets` are [start offsets](super::share_offsets).
+    pub(super) share_groups: BTreeSet<String>,
     /// Producers with an ongoing transaction. The markers of their earlier transactions lie below `ends` too.
     pub(super) ongoing: BTreeSet<i64>,
     /// The high watermark of every partition that can be replicated; `None` if its leader did not respond.
@@ -120,6 +129,10 @@ impl Pending {
         self.0.last()
     }
 
+    pub(super) fn share_groups(&self) -> impl Iterator<Item = &String> {
+        self.0.iter().flat_map(|it| &it.share_groups)
+    }
+
     /// Lower bounds for the offsets that have been held back since `since_ms` or longer. A group whose offset is missing or out of
     /// range would fall back to `auto.offset.reset`, which by default skips to the end, so it is kept at the log start.
     pub(super) fn floors(&self, positions: &Positions, since_ms: u64) -> GroupOffsets {
@@ -128,7 +141,7 @@ impl Pending {
         {
             floors.entry(group.clone()).or_default().extend(offsets.iter().filter_map(|(key, held)| {
                 let offset = positions.get(key)?.log_start?.min(held.offset);
-                Some((*key, Committed { offset, leader_epoch: -1, metadata: Some(String::new()) }))
+                Some((*key, Committed::at(offset)))
             }));
         }
         floors

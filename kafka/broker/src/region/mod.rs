@@ -14,6 +14,7 @@ mod report;
 mod rounds;
 pub(crate) mod sample;
 mod shadows;
+mod share_offsets;
 mod stalls;
 mod topics;
 

@@ -12,7 +12,7 @@ use super::checkpoint::{Checkpoint, GroupOffsets, Pending, Positions};
 use super::context::Context;
 use super::sample::{ROUND_MS, fetched_offsets, list_ends, listed_offsets, offset_fetches};
 use super::stalls::Stalls;
-use super::{Duty, Region, error_name};
+use super::{Duty, Region, error_name, share_offsets};
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::controller::plan::auto_topic;
 use crate::io::Timer;
@@ -23,8 +23,8 @@ use crate::{Chunk, PartitionKey};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use protocol::messages::{
-    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeProducersResponse, ListOffsetsRequest,
-    ListOffsetsResponse, OffsetCommitResponse, OffsetFetchResponse,
+    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeProducersResponse, DescribeShareGroupOffsetsResponse,
+    ListOffsetsRequest, ListOffsetsResponse, OffsetCommitResponse, OffsetFetchResponse,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,6 +40,8 @@ pub(crate) enum Asked {
     Producers,
     Offsets,
     Commit(String),
+    ShareOffsets,
+    ShareCommit(String),
 }
 
 #[derive(Debug, Default)]
@@ -69,6 +71,8 @@ pub(super) struct OffsetCopy {
     pub(super) stalls: Stalls,
     baseline: Baseline,
     local: GroupOffsets,
+    /// Of this round's checkpoints.
+    share_groups: BTreeSet<String>,
     /// The time of the last checkpoint that was applied in full.
     pub(super) applied_ms: Option<u64>,
     /// The round of the last checkpoint that was reached.
@@ -81,6 +85,21 @@ pub(super) struct OffsetCopy {
 impl OffsetCopy {
     pub(super) fn enqueue(&mut self, checkpoint: Checkpoint) {
         self.incoming = Some(checkpoint);
+    }
+
+    fn note_commit(&mut self, group: &str, code: i16) {
+        let not_copied = |why: &str| format!("the offsets of group {group:?} are not copied: {why}");
+        match ErrorCode::try_from(code) {
+            Ok(ErrorCode::None) => {}
+            Ok(ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup) => {
+                self.notes.push(not_copied("it has members in the follower"))
+            }
+            Ok(ErrorCode::UnsupportedVersion) => {
+                self.problems.push(not_copied("enable share.version in the follower with kafka-features"))
+            }
+            Ok(code) if code.is_retriable() => self.stage = Stage::Committing(None),
+            _ => self.problems.push(not_copied(&format!("the follower returns {}", error_name(code)))),
+        }
     }
 }
 
@@ -107,6 +126,9 @@ impl Region {
                 }
                 Stage::Transactions => {
                     let reached = copy.pending.take_reached(&copy.positions);
+                    let share_groups =
+                        reached.iter().flat_map(|it| &it.share_groups).chain(copy.pending.share_groups());
+                    copy.share_groups = share_groups.cloned().collect_set();
                     copy.round = reached.as_ref().map_or(copy.round, |it| it.round);
                     let shadows = SHADOWS.iter().filter_map(|(name, _)| Some(cx.image.shadow(name)?.id)).collect();
                     copy.baseline.advance(shadows, &copy.positions, reached.as_ref(), timer.now_ms);
@@ -191,6 +213,10 @@ impl Region {
             }
         }
         for (leader, groups) in by_leader {
+            let (share_groups, groups): (Vec<_>, Vec<_>) =
+                groups.into_iter().partition(|it| self.duties.offsets.share_groups.contains(it));
+            share_offsets::describe_calls(&share_groups)
+                .for_each(|call| _ = self.call_local(cx, leader, call, Asked::ShareOffsets));
             offset_fetches(&groups).for_each(|call| _ = self.call_local(cx, leader, call, Asked::Offsets));
         }
     }
@@ -212,12 +238,13 @@ impl Region {
                 continue;
             }
 
-            is_sent &= self.call_local(
-                cx,
-                cx.group_coordinator(&group),
-                cx.commit_call(&group, offsets),
-                Asked::Commit(group),
-            );
+            let coordinator = cx.group_coordinator(&group);
+            let (call, asked) = if self.duties.offsets.share_groups.contains(&group) {
+                (share_offsets::alter_call(cx.image, &group, offsets), Asked::ShareCommit(group))
+            } else {
+                (cx.commit_call(&group, offsets), Asked::Commit(group))
+            };
+            is_sent &= self.call_local(cx, coordinator, call, asked);
         }
         is_sent
     }
@@ -302,18 +329,17 @@ impl Region {
                 copy.local
                     .extend(fetched_offsets(image, &outcome.read(OffsetFetchResponse::decode).unwrap_or_default()));
             }
+            Asked::ShareOffsets => {
+                let response = outcome.read(DescribeShareGroupOffsetsResponse::decode).unwrap_or_default();
+                copy.local.extend(share_offsets::described(&response));
+            }
+            Asked::ShareCommit(group) => copy.note_commit(&group, share_offsets::alter_error(outcome)),
             Asked::Commit(group) => {
                 let code = commit_error(outcome);
                 if code != 0 && group == BASELINE_GROUP {
                     copy.baseline.restart();
                 }
-                let not_copied = |why: &str| format!("the offsets of group {group:?} are not copied: {why}");
-                match ErrorCode::try_from(code) {
-                    Ok(ErrorCode::None) => {}
-                    Ok(ErrorCode::UnknownMemberId) => copy.notes.push(not_copied("it has members in the follower")),
-                    Ok(code) if code.is_retriable() => copy.stage = Stage::Committing(None),
-                    _ => copy.problems.push(not_copied(&format!("the follower returns {}", error_name(code)))),
-                }
+                copy.note_commit(&group, code);
             }
         }
     }

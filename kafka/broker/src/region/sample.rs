@@ -6,8 +6,9 @@
 
 use super::checkpoint::{Checkpoint, Committed, GroupOffsets};
 use super::context::Context;
-use super::{Duty, Peer, Region, error_name, metadata_call, partitions_of};
+use super::{Duty, Peer, Region, error_name, metadata_call, partitions_of, share_offsets};
 use crate::cluster::links::{Call, Lane, Outcome};
+use crate::group::share;
 use crate::io::Timer;
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC};
 use crate::partition::lookup::LATEST;
@@ -17,8 +18,8 @@ use protocol::btree::CollectBTree;
 use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::offset_fetch::OffsetFetchRequestGroup;
 use protocol::messages::{
-    ListGroupsRequest, ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, ListTransactionsRequest,
-    ListTransactionsResponse, MetadataResponse, OffsetFetchRequest, OffsetFetchResponse,
+    DescribeShareGroupOffsetsResponse, ListGroupsRequest, ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse,
+    ListTransactionsRequest, ListTransactionsResponse, MetadataResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
 use protocol::{ErrorCode, Uuid, VersionRange};
 use raft::Address;
@@ -26,8 +27,8 @@ use std::collections::BTreeMap;
 
 /// The shortest pause between rounds. Each partition adds a quarter of a millisecond, and each group offset a tenth.
 pub(super) const ROUND_MS: u64 = 1_000;
-/// Groups per OffsetFetch.
-const GROUPS_MAX: usize = 200;
+/// Groups per request.
+pub(super) const GROUPS_MAX: usize = 200;
 /// The versions of OffsetFetch that take several groups, and of OffsetCommit that have epochs. Both identify topics by name.
 pub(super) const BY_NAME: VersionRange = VersionRange::new(8, 9);
 
@@ -35,6 +36,7 @@ pub(super) const BY_NAME: VersionRange = VersionRange::new(8, 9);
 pub(crate) enum Asked {
     Groups(Address),
     Offsets,
+    ShareOffsets,
     Topics,
     Transactions,
     Ends,
@@ -141,7 +143,7 @@ impl Region {
     }
 
     pub(super) fn sample_answered(&mut self, cx: &mut Context<'_>, asked: Asked, outcome: &Outcome<impl Chunk>) {
-        let Sampler { waiting, checkpoint, responsive, primary, problems, .. } = &mut self.duties.sampler;
+        let Sampler { waiting, checkpoint, responsive, primary, .. } = &mut self.duties.sampler;
         *waiting -= 1;
         match asked {
             Asked::Groups(to) => {
@@ -149,23 +151,31 @@ impl Region {
                 checkpoint.is_partial |= !response.as_ref().is_ok_and(|it| it.error_code == 0);
                 let Ok(response) = response else { return };
                 responsive.push(to.clone());
-                let groups: Vec<String> = response.groups.iter().map(|it| it.group_id.to_string()).collect();
+                let [groups, share_groups] = [false, true].map(|is_share| {
+                    let listed = response.groups.iter().filter(|it| (it.group_type == share::state::TYPE) == is_share);
+                    Vec::from_iter(listed.map(|it| it.group_id.to_string()))
+                });
+                checkpoint.share_groups.extend(share_groups.iter().cloned());
                 offset_fetches(&groups).for_each(|call| self.call_for_sample(cx, &to, call, Asked::Offsets));
+                share_offsets::describe_calls(&share_groups)
+                    .for_each(|call| self.call_for_sample(cx, &to, call, Asked::ShareOffsets));
             }
             Asked::Offsets => {
                 let response = outcome.read(OffsetFetchResponse::decode);
                 checkpoint.is_partial |= response.is_err();
                 let response = response.unwrap_or_default();
-                for group in response.groups.iter().filter(|it| it.error_code != 0) {
-                    if ErrorCode::try_from(group.error_code).is_ok_and(ErrorCode::is_retriable) {
-                        checkpoint.is_partial = true;
-                    } else {
-                        let (id, error) = (&*group.group_id, error_name(group.error_code));
-                        problems
-                            .push(format!("the offsets of group {id:?} are not copied: the primary returns {error}"));
-                    }
-                }
                 checkpoint.offsets.extend(fetched_offsets(cx.image, &response));
+                response.groups.iter().for_each(|it| self.duties.sampler.note_error(&it.group_id, it.error_code));
+            }
+            Asked::ShareOffsets => {
+                let response = outcome.read(DescribeShareGroupOffsetsResponse::decode);
+                checkpoint.is_partial |= response.is_err();
+                let response = response.unwrap_or_default();
+                checkpoint.offsets.extend(share_offsets::described(&response));
+                // Groups that were left behind when `share.version` was disabled are not a problem.
+                for group in response.groups.iter().filter(|it| it.error_code != ErrorCode::UnsupportedVersion.code()) {
+                    self.duties.sampler.note_error(&group.group_id, share_offsets::describe_error(group));
+                }
             }
             Asked::Topics => {
                 let response = outcome.read(MetadataResponse::decode).unwrap_or_default();
@@ -190,6 +200,15 @@ impl Region {
 }
 
 impl Sampler {
+    fn note_error(&mut self, group: &str, code: i16) {
+        if ErrorCode::try_from(code).is_ok_and(ErrorCode::is_retriable) {
+            self.checkpoint.is_partial = true;
+        } else if code != 0 {
+            let error = error_name(code);
+            self.problems.push(format!("the offsets of group {group:?} are not copied: the primary returns {error}"));
+        }
+    }
+
     fn request_ends(&mut self, image: &MetadataImage) -> Vec<(Address, Call, Asked)> {
         let Some(primary) = &self.primary else { return Vec::new() };
         let mut by_leader: BTreeMap<i32, Vec<(PartitionKey, i32)>> = BTreeMap::new();

@@ -7,6 +7,7 @@ use super::persister::Job;
 use super::{Operation, StateResult};
 use crate::coordinator::{Append, Coordinator};
 use crate::io::{Now, ReadFault, Timer};
+use crate::metadata::region::RegionRole;
 use crate::metadata::{MetadataImage, SHARE_STATE_TOPIC};
 use crate::partition::append_then::CallBack;
 use crate::settings::BrokerSettings;
@@ -74,6 +75,8 @@ struct Partition {
 #[derive(Debug)]
 pub(crate) struct ShareCoordinator {
     image: Arc<MetadataImage>,
+    /// This region is handing over to another.
+    is_yielding: bool,
     partitions: BTreeMap<i32, Partition>,
     /// Partitions that may have output.
     dirty: BTreeSet<i32>,
@@ -97,6 +100,7 @@ impl ShareCoordinator {
             prune_interval_ms: setting("share.coordinator.state.topic.prune.interval.ms").into(),
             updates_per_snapshot: setting("share.coordinator.snapshot.update.records.per.snapshot"),
             image,
+            is_yielding: false,
             partitions: BTreeMap::new(),
             dirty: BTreeSet::new(),
             appends: FxHashMap::default(),
@@ -138,6 +142,11 @@ impl ShareCoordinator {
         }
         let topic = self.image.topic_by_id(key.partition.topic);
         topic.and_then(|topic| topic.partition(key.partition.index)).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+
+        // A region switchover compares start offsets, so they must not move.
+        if *operation != Operation::Summarize && self.is_yielding {
+            return Err(ErrorCode::CoordinatorLoadInProgress);
+        }
 
         let is_new = matches!(operation, Operation::Initialize { .. }) && !partition.log.contains(key);
         if is_new && self.partitions.values().map(|it| it.log.entries_bytes()).sum::<usize>() >= ENTRIES_BYTES_MAX {
@@ -190,6 +199,7 @@ impl ShareCoordinator {
 impl Coordinator for ShareCoordinator {
     fn follow_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>) {
         self.image = Arc::clone(new);
+        self.is_yielding = new.region_role() == RegionRole::Yielding;
         if new.has_same_topic_ids(old) {
             return;
         }

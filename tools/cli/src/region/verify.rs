@@ -7,8 +7,13 @@ use crate::failure::{Failure, Outcome};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use protocol::messages::describe_configs::DescribeConfigsResource;
+use protocol::messages::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsResponseGroup,
+};
 use protocol::messages::offset_fetch::OffsetFetchRequestGroup;
-use protocol::messages::{DescribeConfigsRequest, ListGroupsRequest, OffsetFetchRequest};
+use protocol::messages::{
+    DescribeConfigsRequest, DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest,
+};
 use protocol::region::{LOCAL_KEYS, RETENTION_KEYS};
 use std::collections::BTreeMap;
 
@@ -268,7 +273,18 @@ fn groups(client: &mut Client, cluster: &Cluster) -> Result<BTreeMap<String, Gro
                 !matches!(&*it.group_state, "Empty" | "Dead");
         }
 
-        for batch in listed.groups.chunks(BATCH) {
+        let (share_groups, others): (Vec<_>, Vec<_>) = listed.groups.iter().partition(|it| it.group_type == "share");
+        for batch in share_groups.chunks(BATCH) {
+            let wanted = batch
+                .iter()
+                .map(|it| DescribeShareGroupOffsetsRequestGroup { group_id: it.group_id.clone(), topics: None });
+            let request = DescribeShareGroupOffsetsRequest { groups: wanted.collect() };
+            for described in client.broker(broker.id, &request)?.read().groups {
+                groups.entry(described.group_id.to_string()).or_default().offsets = start_offsets(&described)?;
+            }
+        }
+
+        for batch in others.chunks(BATCH) {
             let wanted = batch.iter().map(|it| OffsetFetchRequestGroup {
                 group_id: it.group_id.clone(),
                 topics: None,
@@ -296,6 +312,25 @@ fn groups(client: &mut Client, cluster: &Cluster) -> Result<BTreeMap<String, Gro
         }
     }
     Ok(groups)
+}
+
+/// A share group has none while `share.version` is disabled.
+fn start_offsets(group: &DescribeShareGroupOffsetsResponseGroup<'_>) -> Result<Offsets, Error> {
+    let what = || format!("offsets of share group {:?}", &*group.group_id);
+    if group.error_code != ErrorCode::UnsupportedVersion.code() {
+        Error::check(group.error_code, None, what)?;
+    }
+
+    let mut offsets = Offsets::new();
+    for topic in &group.topics {
+        for it in &topic.partitions {
+            Error::check(it.error_code, None, what)?;
+            if it.start_offset >= 0 {
+                offsets.insert((topic.topic_name.to_string(), it.partition_index), it.start_offset);
+            }
+        }
+    }
+    Ok(offsets)
 }
 
 #[cfg(test)]

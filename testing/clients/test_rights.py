@@ -25,9 +25,10 @@ DENIED = {29, 30, 31, 53, 65}
 #: What tells of the broker, or of the time, and not of rights.
 OWN = re.compile(r"errorMessage|.*[pP]ort|clusterId|topicId|.*Timestamp(Ms)?|tokenId|hmac|producerId|memberId|leaderEpoch|.*Bytes|logDir|"
                  r"rack|offlineReplicas|eligibleLeaderReplicas|lastKnownElr|throttleTimeMs|sessionId|generationId|protocolName")
+SHARE_STATE = [*(f"{verb}_SHARE_GROUP_STATE" for verb in ("INITIALIZE", "READ", "WRITE", "DELETE")), "READ_SHARE_GROUP_STATE_SUMMARY"]
 #: Where a request is allowed, these answer with the broker's own state: only that it is allowed is compared.
 OF_STATE = {"DESCRIBE_CONFIGS", "CREATE_TOPICS", "DESCRIBE_LOG_DIRS", "DESCRIBE_QUORUM", "LIST_CONFIG_RESOURCES", "DESCRIBE_ACLS",
-            "UPDATE_FEATURES", "ALTER_REPLICA_LOG_DIRS", "CONSUMER_GROUP_HEARTBEAT", "WRITE_TXN_MARKERS"}
+            "UPDATE_FEATURES", "ALTER_REPLICA_LOG_DIRS", "CONSUMER_GROUP_HEARTBEAT", "WRITE_TXN_MARKERS", *SHARE_STATE}
 
 
 def batch(transactional):
@@ -72,6 +73,13 @@ def requests(user):
         ("LIST_GROUPS", 5, {}),
         ("CONSUMER_GROUP_DESCRIBE", 1, {"groupIds": [user]}),
         ("CONSUMER_GROUP_HEARTBEAT", 1, {**group, "memberId": "m", "memberEpoch": 5, "subscribedTopicNames": [user]}),
+        ("SHARE_GROUP_HEARTBEAT", 1, {**group, "memberId": "m", "memberEpoch": 5, "subscribedTopicNames": [user]}),
+        ("SHARE_GROUP_DESCRIBE", 1, {"groupIds": [user]}),
+        ("DESCRIBE_SHARE_GROUP_OFFSETS", 1, {"groups": [{**group, "topics": topics("partitions", [0], "topicName")[1:]}]}),
+        ("ALTER_SHARE_GROUP_OFFSETS", 0, {"groupId": f"{user}-share", "topics": topics("partitions", [zero], "topicName")[1:]}),
+        ("DELETE_SHARE_GROUP_OFFSETS", 0, {**group, "topics": [{"topicName": user}]}),
+        ("FIND_COORDINATOR", 6, {"keyType": 2, "coordinatorKeys": ["malformed"]}),
+        *((api, 0, {**group, "topics": [{"partitions": [{"partition": 0}]}]}) for api in SHARE_STATE),
         ("OFFSET_DELETE", 0, {**group, "topics": topics("partitions", [zero])}),
         ("DELETE_GROUPS", 2, {"groupsNames": [f"{user}-none"]}),
         ("CREATE_TOPICS", 7, {"topics": [{"name": it, "numPartitions": 1, "replicationFactor": 1} for it in names], "validateOnly": True}),

@@ -73,7 +73,7 @@ mod tests {
     #[test]
     fn batches_agree_with_a_model_of_single_offsets() {
         let mut random = Random::new(1);
-        let mut below = |bound: u64| (random.draw() % bound) as i64;
+        let mut below = |bound: u128| (random.draw() % bound) as i64;
         for _ in 0..300 {
             let (mut state, mut model, mut start) = (ShareState::NONE, [None; 24], -1);
             for _ in 0..5 {

@@ -23,6 +23,7 @@ mod questions;
 mod security;
 mod setting_effects;
 mod settings_page;
+mod share_groups;
 mod soak;
 mod storage_faults;
 mod streams_groups;

@@ -17,7 +17,8 @@ impl ShareGroup {
     pub(super) fn advance(&mut self, turn: &mut Turn<'_>, id: &MemberId, subscription_changed: bool) -> bool {
         let mut is_stale = subscription_changed;
         if self.topics_seen.replace(turn.fx.topics_changes) != Some(turn.fx.topics_changes) || is_stale {
-            self.initialize_ms.get_or_insert(0);
+            let lacks_state = !self.uninitialized(&turn.fx.image).is_empty();
+            self.initialize_ms = lacks_state.then_some(self.initialize_ms.unwrap_or(0));
             is_stale = is_stale
                 || hash_topics(&turn.fx.image, self.subscribed()) != self.topics_hash
                 || (self.epoch == self.assignment_epoch && self.has_unassigned(&turn.fx.image));

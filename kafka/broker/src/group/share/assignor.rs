@@ -70,7 +70,7 @@ mod tests {
     #[test]
     fn any_previous_assignment_becomes_balanced_and_then_stays() {
         let mut random = Random::new(1);
-        let mut below = |bound: u64| (random.draw() % bound) as usize;
+        let mut below = |bound: u128| (random.draw() % bound) as usize;
         for _ in 0..2_000 {
             let (members, partitions) = (1 + below(12), 1 + below(9));
             let before = (0..members).map(|_| (0..partitions).filter(|_| below(3) == 0).collect()).collect();

@@ -6,5 +6,5 @@
 mod ending;
 mod offsets;
 mod reading;
-mod rig;
+pub(crate) mod rig;
 mod writing;

@@ -1,0 +1,82 @@
+//! Describing, resetting and deleting offsets, and deleting the group.
+
+use super::calls::*;
+use broker::testing::{produce, records};
+use protocol::ErrorCode;
+use protocol::messages::*;
+
+fn delete_request() -> DeleteGroupsRequest<'static> {
+    DeleteGroupsRequest { groups_names: vec![GROUP.into()] }
+}
+
+fn delete_group(rig: &mut Rig) -> Told {
+    told(rig.ask(2, &delete_request()).results[0].error_code)
+}
+
+fn delete_offsets(rig: &mut Rig) -> Told {
+    let topics = vec![delete_share_group_offsets::DeleteShareGroupOffsetsRequestTopic { topic_name: "t".into() }];
+    let response = rig.ask(0, &DeleteShareGroupOffsetsRequest { group_id: GROUP.into(), topics });
+    told(response.error_code).and_then(|()| told(response.responses[0].error_code))
+}
+
+#[test]
+fn lag_excludes_completed_records_until_a_reset() {
+    each_group(&[], |rig| {
+        let (conn, batch) = (rig.world.connect(0), records(rig.world.now.wall_ms, &["v"; 10]));
+        produce(&mut rig.world, conn, &[("t", 0, &batch)]);
+        write(rig, (2, 0), 3, &[(5, 5, 2, 1)]).unwrap();
+        assert_eq!(offsets(rig), [(3, 6)]);
+
+        assert_eq!(alter(rig, 2, 0), Err(ErrorCode::UnknownTopicOrPartition));
+        assert_eq!(alter(rig, 0, -2), Err(ErrorCode::InvalidRequest));
+        alter(rig, 0, 1).unwrap();
+        assert_eq!(write(rig, (2, 0), 4, &[]), Err(ErrorCode::FencedStateEpoch));
+        assert_eq!((offsets(rig), read(rig, 0)), (vec![(1, 9)], Ok((1, vec![]))));
+    });
+}
+
+#[test]
+fn only_an_empty_group_is_changed() {
+    each_group(&[], |rig| {
+        heartbeat(rig, "a", 0).unwrap();
+        assert_eq!([alter(rig, 0, 0), delete_offsets(rig), delete_group(rig)], [Err(ErrorCode::NonEmptyGroup); 3]);
+
+        heartbeat(rig, "a", -1).unwrap();
+        assert_eq!([delete_offsets(rig), delete_offsets(rig)], [Ok(()), Err(ErrorCode::UnknownTopicOrPartition)]);
+        rig.restart();
+        assert_eq!((offsets(rig), read(rig, 0)), (vec![], Err(ErrorCode::InvalidRequest)));
+        assert_eq!(rig.ask(5, &ListGroupsRequest::default()).groups[0].group_type, "share");
+    });
+}
+
+#[test]
+fn an_interrupted_deletion_can_be_repeated_and_leaves_no_state() {
+    for flushes in 0..2 {
+        each_group(&[], |rig| {
+            rig.world.flushes = false;
+            rig.send(2, &delete_request());
+            (0..flushes).for_each(|_| rig.flush());
+            assert_eq!(heartbeat(rig, "a", 0), Err(ErrorCode::CoordinatorLoadInProgress));
+            assert_eq!(alter(rig, 0, 0), Err(ErrorCode::CoordinatorLoadInProgress));
+
+            rig.restart();
+            delete_group(rig).unwrap();
+            rig.restart();
+            assert_eq!(read(rig, 0), Err(ErrorCode::InvalidRequest));
+            assert_eq!(told(describe(rig).error_code), Err(ErrorCode::GroupIdNotFound));
+        });
+    }
+}
+
+#[test]
+fn a_reset_fails_once_its_retries_are_exhausted() {
+    each_group(&[], |rig| {
+        let (store, log) = state_log(rig);
+        store.fence(log);
+        let seq = rig.send(0, &alter_request(0, 5));
+        settle(rig);
+        assert_eq!(altered(rig, seq), None);
+        rig.world.advance(15_000);
+        assert_eq!(altered(rig, seq), Some(Err(ErrorCode::CoordinatorNotAvailable)));
+    });
+}

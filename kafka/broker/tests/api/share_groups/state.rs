@@ -1,0 +1,105 @@
+//! The share coordinator, as another broker sees it.
+
+use super::calls::*;
+use protocol::ErrorCode;
+use protocol::messages::*;
+
+const EPOCHS: (i32, i32) = (2, 0);
+
+#[test]
+fn snapshots_and_updates_survive_pruning_and_restarts() {
+    each_group(&[("share.coordinator.snapshot.update.records.per.snapshot", "2")], |rig| {
+        for (start, batch) in [(-1, (0, 9, 0, 1)), (2, (4, 5, 2, 1)), (-1, (6, 6, 2, 1)), (3, (9, 9, 0, 2))] {
+            write(rig, EPOCHS, start, &[batch]).unwrap();
+        }
+        assert_eq!(state_records(rig), "SUUSU");
+
+        rig.restart();
+        rig.world.flushes = false;
+        rig.world.advance(PRUNE_MS);
+        assert_eq!(state_records(rig), "SUUSUS", "nothing is pruned before the new snapshot is durable");
+        rig.flush();
+        rig.world.advance(PRUNE_MS);
+        assert_eq!(state_records(rig), "S", "an idle log is not rewritten");
+
+        rig.restart();
+        assert_eq!(read(rig, 0), Ok((3, vec![(3, 3, 0, 1), (4, 6, 2, 1), (7, 8, 0, 1), (9, 9, 0, 2)])));
+    });
+}
+
+#[test]
+fn old_epochs_and_malformed_batches_are_refused() {
+    each_group(&[], |rig| {
+        read(rig, 5).unwrap();
+        rig.restart();
+        assert_eq!(read(rig, 4), Err(ErrorCode::FencedLeaderEpoch));
+        assert_eq!(write(rig, (2, 4), 1, &[]), Err(ErrorCode::FencedLeaderEpoch));
+        assert_eq!(write(rig, (1, 5), 1, &[]), Err(ErrorCode::FencedStateEpoch));
+        for (first, last) in [(-1, 0), (3, 2), (0, i64::MAX)] {
+            assert_eq!(write(rig, (2, 5), 1, &[(first, last, 2, 1)]), Err(ErrorCode::InvalidRequest));
+        }
+        assert_eq!(write(rig, (2, 5), 1, &vec![(1, 1, 2, 1); 15_001]), Err(ErrorCode::InvalidRequest));
+        assert_eq!(read(rig, 5), Ok((0, vec![])));
+    });
+}
+
+#[test]
+fn late_duplicates_revive_no_records() {
+    each_group(&[], |rig| {
+        use initialize_share_group_state::*;
+        write(rig, EPOCHS, 7, &[(9, 9, 2, 2)]).unwrap();
+        write(rig, EPOCHS, 3, &[(9, 9, 0, 1)]).unwrap();
+        for (state_epoch, expected) in [(2, Ok(())), (1, Err(ErrorCode::FencedStateEpoch))] {
+            let partitions = vec![PartitionData { partition: 0, state_epoch, start_offset: -1 }];
+            let topics = vec![InitializeStateData { topic_id: topic_id(rig, "t"), partitions }];
+            let response = rig.ask(0, &InitializeShareGroupStateRequest { group_id: GROUP.into(), topics });
+            assert_eq!(told(response.results[0].partitions[0].error_code), expected);
+        }
+        assert_eq!(read(rig, 0), Ok((7, vec![(9, 9, 2, 2)])));
+    });
+}
+
+#[test]
+fn a_write_waits_for_its_commit_until_the_timeout() {
+    each_group(&[("share.coordinator.write.timeout.ms", "100")], |rig| {
+        rig.world.flushes = false;
+        let seq = send_write(rig, EPOCHS, 1, &[]);
+        assert_eq!(written(rig, seq), None);
+        rig.world.advance(100);
+        assert_eq!(written(rig, seq), Some(Err(ErrorCode::CoordinatorNotAvailable)));
+    });
+}
+
+#[test]
+fn a_failed_append_is_followed_by_a_snapshot() {
+    each_group(&[], |rig| {
+        rig.world.flushes = false;
+        let seq = send_write(rig, EPOCHS, 1, &[]);
+        rig.world.run();
+        let (store, log) = state_log(rig);
+        store.reject(log);
+        assert_eq!(written(rig, seq), Some(Err(ErrorCode::NotCoordinator)));
+
+        rig.world.flushes = true;
+        write(rig, EPOCHS, -1, &[(5, 5, 2, 1)]).unwrap();
+        assert_eq!(state_records(rig), "SS");
+    });
+}
+
+#[test]
+fn find_coordinator_validates_the_key_and_creates_the_topic() {
+    each_rig(&[], |rig| {
+        let key = format!("a:b:{}:0", topic_id(rig, "t"));
+        for (version, key, expected) in [
+            (5, &*key, Err(ErrorCode::InvalidRequest)),
+            (6, "g:t:0", Err(ErrorCode::InvalidRequest)),
+            (6, &key, Err(ErrorCode::CoordinatorNotAvailable)),
+            (6, &key, Ok(())),
+        ] {
+            let request =
+                FindCoordinatorRequest { key_type: 2, coordinator_keys: vec![key.into()], ..Default::default() };
+            assert_eq!(told(rig.ask(version, &request).coordinators[0].error_code), expected);
+        }
+        assert_eq!(read(rig, 0), Err(ErrorCode::InvalidRequest), "not initialized");
+    });
+}

@@ -41,7 +41,13 @@ pub(crate) fn defaults(image: &MetadataImage, name: &str) -> Values {
         let isr = taken("min.insync.replicas", "transaction.state.log.min.isr");
         fixed.into_iter().chain(isr).chain(taken("segment.bytes", "transaction.state.log.segment.bytes")).collect_map()
     } else if name == *shares {
-        let fixed = [own("cleanup.policy", "delete"), own("compression.type", "producer"), own("retention.ms", "-1")];
+        // Kafka leaves `retention.bytes` to the broker default, which could delete a snapshot that is still needed.
+        let fixed = [
+            own("cleanup.policy", "delete"),
+            own("compression.type", "producer"),
+            own("retention.ms", "-1"),
+            own("retention.bytes", "-1"),
+        ];
         let isr = taken("min.insync.replicas", "share.coordinator.state.topic.min.isr");
         fixed
             .into_iter()

@@ -88,7 +88,7 @@ fn a_failed_append_is_followed_by_a_snapshot() {
 
 #[test]
 fn find_coordinator_validates_the_key_and_creates_the_topic() {
-    each_rig(&[], |rig| {
+    each_rig(&[("log.retention.bytes", "1")], |rig| {
         let key = format!("a:b:{}:0", topic_id(rig, "t"));
         for (version, key, expected) in [
             (5, &*key, Err(ErrorCode::InvalidRequest)),
@@ -101,5 +101,6 @@ fn find_coordinator_validates_the_key_and_creates_the_topic() {
             assert_eq!(told(rig.ask(version, &request).coordinators[0].error_code), expected);
         }
         assert_eq!(read(rig, 0), Err(ErrorCode::InvalidRequest), "not initialized");
+        assert_eq!(rig.world.brokers[0].image().topic(STATE_TOPIC).unwrap().settings.retention_bytes, -1);
     });
 }

@@ -43,7 +43,7 @@ impl ShareHeartbeat {
 
         let topics = self.topics.as_deref().unwrap_or_default();
         match (self.epoch, topics.iter().map(|name| name.len() + 4).sum()) {
-            (..LEAVES, _) => invalid("MemberEpoch is invalid."),
+            (epoch, _) if epoch < LEAVES => invalid("MemberEpoch is invalid."),
             (JOINS, 0) => invalid("SubscribedTopicNames must be set in first request."),
             (_, 0..=SUBSCRIPTION_BYTES_MAX) => {
                 check_id_lengths(topics.iter().map(|name| &**name).chain([group, &*self.client_id]).chain(rack))

@@ -54,9 +54,6 @@ def commands(home: pathlib.Path) -> Rows:
         wait_for(lambda: (group := described(broker, "g")) and group["state"] == "Stable")
         yield "a group member exits on Ctrl-C (ms)", elapsed_ms(consumer.interrupt), 4000
 
-        share = output(servers.java_command("Unserved", broker.address, "t", classes=[servers.compiled(home, "Unserved")]))
-        yield "Java's share consumer is rejected (ms)", int(share.split()[1]), 8000
-
 
 def heartbeats(home: pathlib.Path) -> Rows:
     """What takes less than half a heartbeat interval has not waited for a heartbeat."""

@@ -1,4 +1,4 @@
-"""Tests of transactions that others have published with their clients, run from the packages as they are."""
+"""Tests of transactions and share groups that others have published with their clients, run from the packages as they are."""
 import contextlib
 import os
 import subprocess
@@ -59,3 +59,11 @@ def test_the_chain_of_transactions_of_franz_go(broker, request, tmp_path):
     done = subprocess.run([needs.installed("franz-go/bin") / "kgo.test", "-test.v", "-test.run", "^TestTxnEtl$"], cwd=tmp_path,
                           env=env, capture_output=True, text=True, timeout=900, check=False)
     assert done.returncode == 0 and "--- PASS: TestTxnEtl" in done.stdout, (done.stdout + done.stderr)[-3000:]
+
+
+def test_the_share_groups_of_franz_go(broker, tmp_path):
+    names = ["TestShareGroup", "TestShareGroupETL", "TestShareGroupAckOnClose", "TestShareGroupOffsetsAdmin", "TestConsumeRegexShareSkipsInternal"]
+    env = dict(os.environ, KGO_SEEDS=broker.address, KGO_TEST_RF="1", KGO_TEST_RECORDS="20000")
+    done = subprocess.run([needs.installed("franz-go/bin") / "kgo.test", "-test.v", "-test.run", f"^({'|'.join(names)})$"], cwd=tmp_path,
+                          env=env, capture_output=True, text=True, timeout=900, check=False)
+    assert done.returncode == 0 and all(f"--- PASS: {name} " in done.stdout for name in names), (done.stdout + done.stderr)[-3000:]

@@ -79,6 +79,32 @@ pub struct ReplicationCounters {
     pub consumer_fetches: Latency,
 }
 
+/// One shard's counts about share groups. The first three are current, the others since its start.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct ShareCounters {
+    /// Share sessions.
+    pub sessions: u64,
+    /// Loaded share partitions.
+    pub partitions: u64,
+    /// Offsets between their start offsets and the last ones delivered.
+    pub in_flight: u64,
+    /// Deliveries of records.
+    pub acquired: u64,
+    /// Acknowledged offsets by type: gap, accept, release, reject, renew.
+    pub acknowledged: [u64; 5],
+    /// Records whose locks have expired.
+    pub lock_timeouts: u64,
+    /// Writes to share coordinators.
+    pub state_writes: u64,
+    /// Those that failed.
+    pub failed_state_writes: u64,
+    /// Records written to dead-letter topics.
+    pub dead_letters: u64,
+    /// Those that could not be.
+    pub dropped_dead_letters: u64,
+}
+
 /// One replica.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicaReading {

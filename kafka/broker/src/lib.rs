@@ -32,6 +32,7 @@ mod region;
 pub mod replication;
 pub mod request;
 pub mod serve;
+mod share;
 mod share_state;
 pub mod txn;
 

@@ -74,7 +74,12 @@ pub(crate) struct Meters {
     /// Samples and the length of each, in milliseconds.
     window: (i64, i64),
     mutation_window: (i64, i64),
+    /// Each share session holds a reference.
+    share_sessions: Arc<()>,
 }
+
+/// Counts against `group.share.max.share.sessions` until it is dropped.
+pub(crate) type SessionSlot = Arc<()>;
 
 /// A quota, with the meter of those who share it.
 #[derive(Clone, Debug)]
@@ -87,7 +92,12 @@ pub(crate) struct Allowance {
 
 impl Meters {
     pub(crate) fn new(window: (i64, i64), mutation_window: (i64, i64)) -> Meters {
-        Meters { all: Mutex::default(), window, mutation_window }
+        Meters { all: Mutex::default(), window, mutation_window, share_sessions: Arc::new(()) }
+    }
+
+    /// `None` if the shards together have `max` share sessions.
+    pub(crate) fn share_session(&self, max: usize) -> Option<SessionSlot> {
+        Some(Arc::clone(&self.share_sessions)).filter(|slot| Arc::strong_count(slot) - 1 <= max)
     }
 
     /// The length of a sample, which is the longest delay for time and for connections.

@@ -5,6 +5,7 @@ mod families;
 mod probe;
 mod regions;
 mod requests;
+mod shares;
 mod summary;
 mod ways;
 
@@ -250,6 +251,7 @@ impl Node for Observed {
         if ours {
             families::ours(&readings, running, &self.certificates(), out);
             regions::families(&readings, out);
+            shares::families(&readings, out);
         }
         if jmx {
             families::of_jmx(&readings, out);

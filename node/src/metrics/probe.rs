@@ -3,7 +3,9 @@
 use crate::store::Folder;
 use broker::PartitionKey;
 use broker::cluster::health::DirHealth;
-use broker::counters::{Counters, Latency, QuorumReading, ReplicaReading, ReplicationCounters, TopicCounts};
+use broker::counters::{
+    Counters, Latency, QuorumReading, ReplicaReading, ReplicationCounters, ShareCounters, TopicCounts,
+};
 use broker::metadata::MetadataImage;
 use engine::io::Waker;
 use engine::log::DiskWork;
@@ -59,6 +61,7 @@ pub(crate) struct Supplement {
     pub(crate) regions: Vec<protocol::region::Report>,
     pub(crate) region_skipped_records: u64,
     pub(crate) replication: ReplicationCounters,
+    pub(crate) shares: ShareCounters,
 }
 
 /// A shard updates its slot before it responds to [`Probe::Read`].

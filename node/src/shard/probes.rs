@@ -46,6 +46,7 @@ impl Shard {
             regions: self.broker.region_reports(),
             region_skipped_records: self.broker.region_skipped_records(),
             replication: self.broker.replication_counters(),
+            shares: self.broker.share_counters(),
         };
         if let Ok(mut slot) = self.supplement.lock() {
             *slot = supplement;

@@ -105,6 +105,7 @@ impl Rights {
             }
             Key::AlterShareGroupOffsets => Rights { topic: Some(Read), ..group(Read) },
             Key::DeleteShareGroupOffsets => Rights { topic: Some(Read), ..group(Delete) },
+            Key::ShareFetch | Key::ShareAcknowledge => Rights { topic: Some(Read), ..group(Read) },
             Key::DescribeProducers => topic(Read),
             Key::DescribeTransactions => Rights { topic: Some(Describe), transactional_id: Some(Describe), ..NONE },
             Key::ListTransactions => Rights { transactional_id: Some(Describe), ..NONE },

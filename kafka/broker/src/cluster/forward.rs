@@ -118,7 +118,13 @@ impl<C: Chunk> Forwards<C> {
     }
 
     /// Has the controller make topics with the defaults for their names, and then answers a Metadata request.
-    pub(crate) fn request_topics(&mut self, cx: &mut Context<'_>, names: &[String], metadata: Option<&Request<C>>) {
+    pub(crate) fn request_topics(
+        &mut self,
+        cx: &mut Context<'_>,
+        names: &[String],
+        configs: &[(&str, &str)],
+        metadata: Option<&Request<C>>,
+    ) {
         let settings = cx.settings;
         let topic = |name: &String| {
             let (mut partitions, mut factor) = (None, None);
@@ -127,7 +133,9 @@ impl<C: Chunk> Forwards<C> {
             }
             // What this broker's file leaves open, the controller's says.
             let is_set = |key| settings.statics.contains_key(key);
-            let configs = internal_defaults(cx.image, name).into_iter();
+            let configs = internal_defaults(cx.image, name)
+                .into_iter()
+                .chain(configs.iter().map(|&(key, value)| (key.into(), value.into())));
             CreatableTopic {
                 name: name.clone().into(),
                 num_partitions: partitions

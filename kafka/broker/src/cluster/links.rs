@@ -46,6 +46,8 @@ pub(crate) enum Lane {
     Repairs,
     /// The controller's requests for the brokers' disk use.
     Balancer,
+    /// Produce requests to the dead-letter topics of share groups.
+    DeadLetters,
     /// Probes of the neighbouring brokers.
     Probes,
     /// What a follower asks that is answered at once.

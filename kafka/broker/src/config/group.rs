@@ -53,6 +53,7 @@ pub fn validate(layers: Layers<'_>, values: &Values) -> Result<(), InvalidValue>
             return Err(InvalidValue::saying(name, value, message, "this is not a configuration of groups"));
         };
         check(name, key.kind, key.rule, value)?;
+        check_dead_letter_topic(key, value)?;
         check_reset(key, value)?;
         check_bounds(layers, key, value)?;
         check_rack_tags(key, value)?;
@@ -131,7 +132,8 @@ fn check_reset(key: &GroupKey, value: &str) -> Result<(), InvalidValue> {
         return Ok(());
     }
     let value = value.trim();
-    let known = ["earliest", "latest"].contains(&value) || value.strip_prefix("by_duration:").is_some_and(is_duration);
+    let known =
+        ["earliest", "latest"].contains(&value) || value.strip_prefix("by_duration:").and_then(duration_ms).is_some();
     if known {
         return Ok(());
     }
@@ -144,37 +146,38 @@ fn check_reset(key: &GroupKey, value: &str) -> Result<(), InvalidValue> {
 
 const RESET: &str = "share.auto.offset.reset";
 
-/// Whether the text is an ISO 8601 duration of days, hours, minutes and seconds that is not negative.
-fn is_duration(text: &str) -> bool {
-    let Some(rest) = text.strip_prefix(['P', 'p']) else { return false };
-    let (days, time) = match rest.split_once(['T', 't']) {
-        Some((days, time)) => (days, Some(time)),
-        None => (rest, None),
-    };
-    let days_fit = days.is_empty() || are_parts(days, &['D']);
-    let time_fits = time.is_none_or(|time| !time.is_empty() && are_parts(time, &['H', 'M', 'S']));
-    days_fit && time_fits && !(days.is_empty() && time.is_none())
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+
+fn check_dead_letter_topic(key: &GroupKey, value: &str) -> Result<(), InvalidValue> {
+    if key.name != DEAD_LETTER_TOPIC || !value.trim().starts_with("__") {
+        return Ok(());
+    }
+    let message = format!("{DEAD_LETTER_TOPIC}: DLQ topic name must not start with '__'");
+    Err(InvalidValue::saying(DEAD_LETTER_TOPIC, value, message, "such names are for internal topics"))
 }
 
-/// Numbers, each before one of `units`, in their order. Only seconds have a fraction.
-fn are_parts(mut text: &str, mut units: &[char]) -> bool {
+/// An ISO 8601 duration of days, hours, minutes and seconds that is not negative, in milliseconds.
+pub(crate) fn duration_ms(text: &str) -> Option<i64> {
+    let rest = text.strip_prefix(['P', 'p']).filter(|rest| !rest.is_empty() && !rest.ends_with(['T', 't']))?;
+    let (days, time) = rest.split_once(['T', 't']).unwrap_or((rest, ""));
+    let total = seconds(days, &[(b'D', 86_400.0)])? + seconds(time, &[(b'H', 3_600.0), (b'M', 60.0), (b'S', 1.0)])?;
+    Some((total * 1e3).round() as i64)
+}
+
+/// Adds up numbers, each before one of `units`, in their order. Only seconds have a fraction.
+fn seconds(mut text: &str, units: &[(u8, f64)]) -> Option<f64> {
+    let (mut units, mut total) = (units.iter(), 0.0);
     while !text.is_empty() {
-        let Some(at) = text.find(|letter: char| letter.is_ascii_alphabetic()) else { return false };
-        let number = &text[..at];
-        let unit = text.as_bytes()[at].to_ascii_uppercase() as char;
-        let Some(place) = units.iter().position(|known| *known == unit) else { return false };
-        units = &units[place + 1..];
-        let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        let fits = match number.split_once('.') {
-            Some((whole, fraction)) => unit == 'S' && digits(whole) && digits(fraction),
-            None => digits(number),
-        };
-        if !fits {
-            return false;
+        let (number, rest) = text.split_at(text.find(|letter: char| letter.is_ascii_alphabetic())?);
+        let (unit, factor) = units.find(|(unit, _)| unit.eq_ignore_ascii_case(&rest.as_bytes()[0]))?;
+        let mut parts = number.splitn(if *unit == b'S' { 2 } else { 1 }, '.');
+        if !parts.all(|part| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit())) {
+            return None;
         }
-        text = &text[at + 1..];
+        total += number.parse::<f64>().ok()? * factor;
+        text = &rest[1..];
     }
-    true
+    Some(total)
 }
 
 const fn number(
@@ -235,6 +238,20 @@ pub const KEYS: &[GroupKey] = &[
             Some(("group.consumer.max.session.timeout.ms", 60_000)),
         ),
         "Session timeout: time without a heartbeat after which a member is removed from the group.",
+    ),
+    own(
+        "errors.deadletterqueue.copy.record.enable",
+        Kind::Boolean,
+        Rule::Any,
+        "false",
+        "Whether dead letters have the original key and value.",
+    ),
+    own(
+        DEAD_LETTER_TOPIC,
+        Kind::String,
+        Rule::Any,
+        "",
+        "Topic for the records that the share group rejects or fails to process; empty for none.",
     ),
     number(
         "share.assignment.interval.ms",
@@ -423,7 +440,7 @@ mod tests {
 
     #[test]
     fn the_table_is_kafkas_and_fits_the_brokers() {
-        assert_eq!(KEYS.len(), 22);
+        assert_eq!(KEYS.len(), 24);
         assert!(KEYS.is_sorted_by_key(|key| key.name));
         for key in KEYS {
             check(&[(key.name, key.default)], &[], Ok(()));
@@ -458,11 +475,13 @@ mod tests {
 
     #[test]
     fn durations() {
-        for good in ["P1D", "PT1H", "PT1.5S", "P2DT3H4M5S", "pt0s"] {
-            assert!(is_duration(good), "{good}");
+        for (good, ms) in
+            [("P1D", 86_400_000), ("PT1H", 3_600_000), ("PT1.5S", 1_500), ("P2DT3H4M5S", 183_845_000), ("pt0s", 0)]
+        {
+            assert_eq!(duration_ms(good), Some(ms), "{good}");
         }
         for bad in ["", "P", "PT", "P1DT", "1D", "PT1", "PT1S2H", "PT1.5H", "P-1D", "PT-1S", "xx", "PTS", "PT1.S"] {
-            assert!(!is_duration(bad), "{bad}");
+            assert_eq!(duration_ms(bad), None, "{bad}");
         }
     }
 }

@@ -145,6 +145,14 @@ pub(crate) const MAX_DECOMPRESSED_MESSAGE_BYTES: TopicKey = key(
 
 /// Keys that Kafka 4.4 added. They are described only where they are set, so that a copy of a topic's configuration suits older brokers.
 pub const SINCE_4_4: &[TopicKey] = &[
+    key(
+        "errors.deadletterqueue.group.enable",
+        Kind::Boolean,
+        Rule::Any,
+        "false",
+        &[],
+        "Whether share groups may use the topic for dead letters.",
+    ),
     MAX_DECOMPRESSED_MESSAGE_BYTES,
     key(
         "remote.copy.lag.bytes",

@@ -15,7 +15,7 @@ pub use crate::client::{self, Client, door, heartbeat_wait};
 pub use heartbeat_wait::HeartbeatWait;
 pub use traffic::MovedState;
 
-use crate::io::ConnId;
+use crate::io::{ConnId, Origin};
 use follower_wait::FollowerWait;
 use header_cache::HeaderCache;
 use heartbeat_wait::OpenHeartbeat;
@@ -36,6 +36,8 @@ pub(crate) struct Conn {
     pub(crate) traffic: Traffic,
     /// The fetch session that it used last.
     pub(crate) session: Option<i32>,
+    /// Its name in share sessions, once it has used one.
+    pub(crate) share_identity: Option<Origin>,
     /// Its heartbeat that may be waiting.
     pub(crate) open_heartbeat: Option<OpenHeartbeat>,
     pub(crate) follower_wait: FollowerWait,
@@ -65,6 +67,7 @@ impl Conn {
             header_cache: HeaderCache::default(),
             traffic,
             session: None,
+            share_identity: None,
             open_heartbeat: None,
             follower_wait,
             is_follower: false,
@@ -94,6 +97,7 @@ impl Conn {
                 | OffsetCommit
                 | EndTxn
                 | ApiKey::StreamsGroupHeartbeat
+                | ApiKey::ShareFetch
         ) {
             self.routed_since_us.get_or_insert(now_us);
         }

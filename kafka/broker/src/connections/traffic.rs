@@ -3,7 +3,7 @@
 
 use crate::connections::Client;
 use crate::connections::sessions::Session;
-use crate::io::ShardId;
+use crate::io::{Origin, ShardId};
 
 /// What a request weighs beside its records, in bytes: crossing costs something for each of them, too.
 pub(crate) const REQUEST_BYTES: u64 = 1 << 10;
@@ -42,6 +42,7 @@ pub struct MovedState {
     pub(crate) login: Option<Box<super::login::Login>>,
     pub(crate) software: Option<Box<(String, String)>>,
     pub(crate) client: Client,
+    pub(crate) share_identity: Option<Origin>,
     /// Its fetch session, with its id.
     pub(crate) session: Option<(i32, Box<Session>)>,
 }

@@ -41,6 +41,7 @@ pub(crate) mod restore;
 pub(crate) mod role;
 mod salvage;
 mod settled;
+pub(crate) mod shared;
 pub mod snapshot;
 mod source_check;
 mod state;

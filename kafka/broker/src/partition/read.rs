@@ -90,6 +90,16 @@ impl<S: Store> Partitions<S> {
         }
     }
 
+    /// Reads at once; `None` if the records are not in memory.
+    pub(crate) fn read_memory(&mut self, key: PartitionKey, ask: &FetchAsk) -> Option<Fetched<S::Chunk>> {
+        let budget = Budget { left: ask.budget, found: 0, failed: false, reads_disk: false };
+        match self.by_key.get(&key).ok_or(self.absent()).and_then(|it| find(&mut self.store, it, ask, &budget)) {
+            Ok(Found::Now(fetched)) => Some(fetched),
+            Ok(Found::Disk(..)) => None,
+            Err(code) => Some(Fetched::failed(code)),
+        }
+    }
+
     /// The disk answered a fetch.
     pub(super) fn fetched_from_disk(
         &mut self,

@@ -18,6 +18,7 @@ pub(super) enum Subscriber {
     IdleWatches,
     Review,
     Fetchers,
+    Shares,
     Checkpoint,
 }
 
@@ -83,7 +84,9 @@ impl<C> PartitionTable<C> {
     pub(super) fn remove(&mut self, key: &PartitionKey) -> Option<Partition<C>> {
         self.keys.remove(key);
         self.announce(*key);
-        self.entries.remove(key).map(|entry| entry.partition)
+        let entry = self.entries.remove(key)?;
+        notify(&mut self.changes, *key, entry.subscribers & (1 << Subscriber::Shares as u8));
+        Some(entry.partition)
     }
 
     /// Notifies the standing subscribers of a partition, which need not be open.

@@ -29,6 +29,7 @@ use crate::serve::response_buffer::ResponseBuffer;
 use crate::serve::transactions::TxnGather;
 use crate::serve::users;
 use crate::settings::BrokerSettings;
+use crate::share::Shares;
 use crate::share_state::Persister;
 use crate::share_state::coordinator::ShareCoordinator;
 use crate::store::{LogId, Store};
@@ -65,6 +66,8 @@ pub struct Broker<S: Store> {
     /// Other requests that wait for parts.
     pub(crate) gathers: Gathers<S::Chunk>,
     pub(crate) sessions: Sessions,
+    /// From the first use of a share group on.
+    pub(super) shares: Option<Box<Shares<S::Chunk>>>,
     pub(crate) partitions: Partitions<S>,
     /// What this turn has to tell other shards.
     pub(crate) outbox: BTreeMap<ShardId, Vec<TellPart<S::Chunk>>>,
@@ -106,6 +109,7 @@ impl<S: Store> Broker<S> {
             patterns: Default::default(),
             produces: PendingProduces::default(),
             gathers: Gathers::new(),
+            shares: None,
             sessions: Sessions::new(slots, settings.incarnation, me, shards),
             partitions: Partitions::new(store, Arc::clone(&settings)),
             outbox: BTreeMap::new(),
@@ -147,6 +151,9 @@ impl<S: Store> Broker<S> {
             Input::Arrived { conn, state } => self.arrive(conn, state),
             Input::Closed { conn } => {
                 self.end_wait(conn, Ending::Closed);
+                if let Some(identity) = self.connections.by_id.get(&conn).and_then(|known| known.share_identity) {
+                    self.end_share_sessions(identity);
+                }
                 if let Some(ms) = self.connections.remove(conn).and_then(|known| known.login?.deadline_ms) {
                     self.connections.dues.remove(&(ms, conn));
                 }
@@ -192,11 +199,17 @@ impl<S: Store> Broker<S> {
     pub fn depart(&mut self, conn: ConnId) -> Option<MovedState> {
         let known = self.connections.remove(conn)?;
         let session = known.session.and_then(|id| Some((id, Box::new(self.sessions.take(id)?))));
-        Some(MovedState { client: known.client, session, login: known.login, software: known.software })
+        let Conn { client, login, software, share_identity, .. } = known;
+        Some(MovedState { client, session, login, software, share_identity })
     }
 
     fn arrive(&mut self, conn: ConnId, state: MovedState) {
-        let mut known = Conn { login: state.login, software: state.software, ..Conn::new(state.client) };
+        let mut known = Conn {
+            login: state.login,
+            software: state.software,
+            share_identity: state.share_identity,
+            ..Conn::new(state.client)
+        };
         if known.login.as_ref().is_some_and(|login| matches!(login.stage, Stage::Refused)) {
             self.control(conn, Control::End("it was rejected while moving to another shard".to_owned()));
         }
@@ -244,6 +257,7 @@ impl<S: Store> Broker<S> {
         [produces, waits, partitions, coordinators, suspects, cluster, changes, connections, self.audit.deadline()]
             .into_iter()
             .flatten()
+            .chain(self.shares.as_ref().and_then(|shares| shares.next_deadline()))
             .min()
     }
 
@@ -256,6 +270,7 @@ impl<S: Store> Broker<S> {
         self.audit.on_time(self.now.mono_ms);
         self.retry_parked();
         self.expire_producers();
+        self.shares_on_time();
         for &kind in Coordinated::KINDS {
             self.coordinators.of(kind).on_time(self.now);
             self.drain_coordinator(kind);
@@ -269,7 +284,7 @@ impl<S: Store> Broker<S> {
     fn settle(&mut self) {
         self.call_back();
         self.settle_admin();
-        while self.drive_transactions() {
+        while self.drive_transactions() || (self.shares.is_some() && self.drive_shares()) {
             self.call_back();
         }
         self.drive_idle_fetches();
@@ -420,6 +435,7 @@ impl<S: Store> Broker<S> {
                 }
             }
             Message::Unwatch { gather } => self.partitions.unwatch(from, gather),
+            Message::Share(payload) => self.handle_share_payload(from, payload),
             Message::Idle(message) => self.handle_idle_message(from, message),
             Message::GroupAsk { ticket, ask } => match self.coordinators.groups.query(self.now, ticket, ask.0) {
                 Some(answer) => self.tell_group(ticket, answer),

@@ -9,6 +9,8 @@ use crate::partition::PartitionKey;
 use crate::partition::ask::{Ask, AskPart, PartTicket, Tell, is_trouble};
 use crate::request::Header;
 use crate::serve::effects::Effect;
+use crate::settings::Endpoint;
+use crate::share::{dead_letters, leader};
 use crate::store::Store;
 use crate::{Broker, Message, api};
 use protocol::{ErrorCode, Uuid};
@@ -172,6 +174,14 @@ impl<S: Store> Broker<S> {
         Ok((self.image.owner(topic.id, index, self.shards), PartitionKey { topic: topic.id, index }))
     }
 
+    /// The endpoint and epoch of a partition's leader for a client of ours, if that is another broker.
+    pub(crate) fn other_leader(&self, conn: crate::ConnId, key: PartitionKey) -> Option<(Endpoint, i32)> {
+        let topic = self.image.topic_by_id(key.topic)?;
+        let state = topic.partition(key.index).filter(|state| state.leader != self.settings.node_id)?;
+        let listener = self.settings.listener_at(self.connections.by_id.get(&conn)?.client.local);
+        Some((self.image.endpoint(state.leader, listener)?, state.leader_epoch))
+    }
+
     /// Sends the parts of a request to their owners and answers it once all, or the deadline, have come.
     pub(crate) fn gather(
         &mut self,
@@ -245,6 +255,9 @@ impl<S: Store> Broker<S> {
     pub(crate) fn told(&mut self, from: ShardId, ticket: PartTicket, tell: Tell<S::Chunk>) {
         if let Tell::Produced(result) = tell {
             return api::k00_produce::resolve(self, ticket, result.map_or_else(Part::failed, Part::Appended));
+        }
+        if matches!(ticket.slot, leader::SLOT | dead_letters::SLOT) {
+            return self.share_log_read(ticket, tell);
         }
         if let Tell::Listed(end) = tell
             && self.share_descriptions.contains_key(&ticket.gather)

@@ -146,6 +146,8 @@ pub enum Message<C: Chunk> {
     Damaged(bool),
     /// Whether a recovery has left this controller an observer; sent when that changes.
     LostVote(bool),
+    /// About a ShareFetch or ShareAcknowledge request.
+    Share(super::shares::SharePayload<C>),
     /// About the idle partitions of fetch sessions.
     Idle(super::idle_fetches::IdleMessage),
 }

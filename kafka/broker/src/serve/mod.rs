@@ -31,6 +31,7 @@ mod readings;
 mod respond;
 pub(crate) mod response_buffer;
 mod share_state;
+pub mod shares;
 mod stores;
 mod strays;
 pub(crate) mod throttle;

@@ -6,7 +6,7 @@ use crate::coordinator::Coordinator;
 use crate::metadata::{Coordinated, SHARE_STATE_TOPIC};
 use crate::share_state::coordinator::Output;
 use crate::share_state::persister::Job;
-use crate::share_state::{Caller, ShareKey, StateResult};
+use crate::share_state::{Caller, StateResult};
 use crate::{Broker, Message, PartitionKey, Store};
 
 /// Between a persister and a share coordinator.
@@ -79,7 +79,7 @@ impl<S: Store> Broker<S> {
     pub(super) fn drain_persister(&mut self) {
         while let Some((caller, key, result)) = self.persister.poll_result() {
             match caller {
-                Caller::Partition(token) => self.share_partition_persisted(token, key, result),
+                Caller::Partition => self.share_partition_persisted(&key, result),
                 Caller::Peer(id, slot) => k83_share_group_state::resolve(self, id, slot, result),
                 Caller::Offsets(id, group) => {
                     k90_describe_share_group_offsets::summary_read(self, id, group, key.partition, result)
@@ -96,6 +96,4 @@ impl<S: Store> Broker<S> {
             }
         }
     }
-
-    fn share_partition_persisted(&mut self, _: u64, _: ShareKey, _: StateResult) {}
 }

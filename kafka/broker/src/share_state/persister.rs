@@ -20,7 +20,7 @@ type Context<'a> = crate::cluster::context::Context<'a, StateCall>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Caller {
     /// The leader of a share partition.
-    Partition(u64),
+    Partition,
     /// The group coordinator.
     Group(u64),
     /// A DescribeShareGroupOffsets request, and one of its groups.

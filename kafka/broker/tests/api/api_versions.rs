@@ -45,7 +45,7 @@ fn every_known_version_lists_what_is_served() {
         let range_of =
             |key: ApiKey| response.api_keys.iter().find(|row| row.api_key == key as i16).map(|row| row.min_version);
         assert_eq!(range_of(ApiKey::Produce), Some(0), "KAFKA-18659");
-        assert_eq!(range_of(ApiKey::ShareFetch), None, "what does not work is not listed");
+        assert_eq!(range_of(ApiKey::PushTelemetry), None, "what does not work is not listed");
     }
 }
 

@@ -24,6 +24,7 @@ mod security;
 mod setting_effects;
 mod settings_page;
 mod share_groups;
+mod shares;
 mod soak;
 mod storage_faults;
 mod streams_groups;

@@ -27,7 +27,6 @@ pub(super) const PURGATORY: &str = "waiting requests are kept without purgatorie
 pub(super) const QUORUM: &str = "controllers use built-in sizes and timeouts";
 pub(super) const RECOVERY: &str = "checkpoints and recovery follow the engine's own schedule";
 pub(super) const SCOPES: &str = "authorization uses only the token's subject";
-pub(super) const SHARE: &str = "share groups are not supported";
 pub(super) const SHARE_APPENDS: &str = "share state is appended at once and uncompressed; the log groups the flushes";
 pub(super) const STEADY: &str = "replicas are copied at a steady rate, without a window";
 pub(super) const SWEEP: &str = "expired tokens are removed when one is created";

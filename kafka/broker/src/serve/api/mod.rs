@@ -73,6 +73,8 @@ pub mod k74_list_config_resources;
 pub mod k75_describe_topic_partitions;
 pub mod k76_share_group_heartbeat;
 pub mod k77_share_group_describe;
+pub mod k78_share_fetch;
+pub mod k79_share_acknowledge;
 pub mod k83_share_group_state;
 pub mod k88_streams_group_heartbeat;
 pub mod k89_streams_group_describe;
@@ -89,6 +91,7 @@ pub(crate) mod description;
 mod mutations;
 mod observer_fetch;
 pub(crate) mod region;
+mod share_request;
 pub mod telemetry;
 mod tokens;
 pub(crate) mod unserved;
@@ -236,8 +239,8 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::DescribeTopicPartitions => Api::Served(k75_describe_topic_partitions::handle),
         Key::ShareGroupHeartbeat => Api::Served(k76_share_group_heartbeat::handle),
         Key::ShareGroupDescribe => Api::Served(k77_share_group_describe::handle),
-        Key::ShareFetch => unserved(whole!(ShareFetchRequest => ShareFetchResponse, text)),
-        Key::ShareAcknowledge => unserved(whole!(ShareAcknowledgeRequest => ShareAcknowledgeResponse, text)),
+        Key::ShareFetch => Api::Served(k78_share_fetch::handle),
+        Key::ShareAcknowledge => Api::Served(k79_share_acknowledge::handle),
 
         Key::InitializeShareGroupState
         | Key::ReadShareGroupState

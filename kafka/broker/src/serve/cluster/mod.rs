@@ -25,6 +25,7 @@ use crate::quota::Kind;
 use crate::region::{Region, RegionCall};
 use crate::replication::checkpoint::HighWatermarks;
 use crate::settings::ClusterSettings;
+use crate::share::dead_letters::DeadLetterCall;
 use crate::share_state::persister::StateCall;
 use crate::txn::remote::{self, TxnCall};
 use crate::{Broker, Chunk, Effect, Store};
@@ -62,7 +63,7 @@ macro_rules! purposes {
         })*
     };
 }
-purposes! { Member(MemberCall), Forward(ForwardCall), Review(ReviewCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(EndsCall), Region(RegionCall), Balancer(Measurement) }
+purposes! { Member(MemberCall), Forward(ForwardCall), Review(ReviewCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(EndsCall), Region(RegionCall), Balancer(Measurement), DeadLetter(DeadLetterCall) }
 
 /// A shard's part in the cluster.
 #[derive(Debug)]
@@ -249,6 +250,7 @@ impl<S: Store> Broker<S> {
                         .handle_measurement(measurement, outcome.read(DescribeLogDirsResponse::decode).ok().as_ref());
                 }
             }
+            Purpose::DeadLetter(call) => self.dead_letter_call_ended(&call, outcome),
             Purpose::Review(call) => {
                 self.cluster.review.handle_response(context!(self), &mut self.partitions, call, outcome)
             }

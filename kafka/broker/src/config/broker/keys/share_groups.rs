@@ -1,52 +1,56 @@
 //! Keys about share groups (KIP-932).
 
-use super::{BrokerKey, int, list, short};
+use super::{BrokerKey, boolean, int, list, short, string};
 use crate::config::broker::Scope::{Cluster, Fixed};
-use crate::config::broker::why::{BUFFERS, PURGATORY, SHARE, SHARE_APPENDS, THREADS};
+use crate::config::broker::why::{BUFFERS, PURGATORY, SHARE_APPENDS, THREADS};
 use crate::config::value::Rule::{Any, AnyOf, Min, Range};
 
 /// By name, and by Kafka's class.
 const ASSIGNORS: &[&str] = &["simple", "org.apache.kafka.coordinator.group.assignor.SimpleAssignor"];
 
 pub(super) const KEYS: &[BrokerKey] = &[
+    boolean("errors.deadletterqueue.auto.create.topics.enable", Some("false"), Any, Cluster)
+        .used("Whether the dead-letter topic of a share group is created on first use."),
+    string("errors.deadletterqueue.topic.name.prefix", Some("dlq."), Any, Cluster)
+        .used("Required prefix of dead-letter topic names; empty allows any name."),
     int("group.share.assignment.interval.ms", Some("1000"), Min(0), Cluster)
         .used("Minimum time between assignments of a share group."),
     list("group.share.assignors", Some("simple"), AnyOf(ASSIGNORS), Fixed).used("Assignors that share groups may use."),
     int("group.share.delivery.count.limit", Some("5"), Range(2, 10), Fixed)
-        .unused(SHARE, "Maximum delivery attempts for a record."),
+        .used("Maximum delivery attempts for a record."),
     int("group.share.heartbeat.interval.ms", Some("5000"), Min(1), Fixed)
         .used("Heartbeat interval of share group members."),
     int("group.share.max.assignment.interval.ms", Some("15000"), Min(0), Fixed)
         .used("Maximum assignment interval that a share group may configure."),
     int("group.share.max.delivery.count.limit", Some("10"), Range(5, 25), Fixed)
-        .unused(SHARE, "Maximum number of deliveries that a share group may configure."),
+        .used("Maximum number of deliveries that a share group may configure."),
     int("group.share.max.heartbeat.interval.ms", Some("15000"), Min(1), Fixed)
         .used("Maximum heartbeat interval that a share group may configure."),
     int("group.share.max.partition.max.record.locks", Some("4000"), Range(2000, 10000), Fixed)
-        .unused(SHARE, "Maximum number of record locks per partition that a share group may configure."),
+        .used("Maximum number of record locks per partition that a share group may configure."),
     int("group.share.max.record.lock.duration.ms", Some("60000"), Range(30000, 3_600_000), Fixed)
-        .unused(SHARE, "Maximum record lock duration that a share group may configure."),
+        .used("Maximum record lock duration that a share group may configure."),
     int("group.share.max.session.timeout.ms", Some("60000"), Min(1), Fixed)
         .used("Maximum session timeout that a share group may configure."),
     int("group.share.max.share.sessions", Some("2000"), Min(1), Fixed)
-        .unused(SHARE, "Maximum number of fetch sessions of share groups."),
+        .used("Maximum number of fetch sessions of share groups."),
     int("group.share.max.size", Some("200"), Range(1, 1000), Fixed).used("Maximum number of members of a share group."),
     int("group.share.min.assignment.interval.ms", Some("0"), Min(0), Fixed)
         .used("Minimum assignment interval that a share group may configure."),
     int("group.share.min.delivery.count.limit", Some("2"), Range(2, 5), Fixed)
-        .unused(SHARE, "Minimum number of deliveries that a share group may configure."),
+        .used("Minimum number of deliveries that a share group may configure."),
     int("group.share.min.heartbeat.interval.ms", Some("5000"), Min(1), Fixed)
         .used("Minimum heartbeat interval that a share group may configure."),
     int("group.share.min.partition.max.record.locks", Some("100"), Range(100, 2000), Fixed)
-        .unused(SHARE, "Minimum number of record locks per partition that a share group may configure."),
+        .used("Minimum number of record locks per partition that a share group may configure."),
     int("group.share.min.record.lock.duration.ms", Some("15000"), Range(1000, 30000), Fixed)
-        .unused(SHARE, "Minimum record lock duration that a share group may configure."),
+        .used("Minimum record lock duration that a share group may configure."),
     int("group.share.min.session.timeout.ms", Some("45000"), Min(1), Fixed)
         .used("Minimum session timeout that a share group may configure."),
     int("group.share.partition.max.record.locks", Some("2000"), Range(100, 10000), Fixed)
-        .unused(SHARE, "Maximum record locks per partition."),
+        .used("Maximum record locks per partition."),
     int("group.share.record.lock.duration.ms", Some("30000"), Range(1000, 3_600_000), Fixed)
-        .unused(SHARE, "Record lock duration in share groups."),
+        .used("Record lock duration in share groups."),
     int("group.share.session.timeout.ms", Some("45000"), Min(1), Fixed)
         .used("Time without a heartbeat after which a member of a share group is removed."),
     int("share.coordinator.append.linger.ms", Some("-1"), Min(-1), Fixed).unused(

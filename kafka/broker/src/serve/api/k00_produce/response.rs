@@ -5,6 +5,7 @@ use crate::partition::ask::{Failure, PartTicket};
 use crate::request::{Disconnect, Header};
 use crate::serve::effects::Effect;
 use crate::serve::pending_produces::{Part, PendingProduce};
+use crate::share::dead_letters;
 use crate::{Broker, ConnId, Store};
 use protocol::flat_produce::PartitionSuccess;
 use protocol::messages::produce::{
@@ -21,7 +22,12 @@ const ABORTABLE_SINCE: i16 = 11;
 /// Takes the result of one partition, and responds if it was the request's last.
 #[inline(always)]
 pub(crate) fn resolve<S: Store>(broker: &mut Broker<S>, ticket: PartTicket, result: Part) {
-    if let Some(complete) = broker.produces.resolve(ticket, result) {
+    if ticket.slot == dead_letters::SLOT {
+        broker.dead_letters_written(
+            ticket.gather,
+            if let Part::Failed(failure) = result { failure.code } else { ErrorCode::None },
+        );
+    } else if let Some(complete) = broker.produces.resolve(ticket, result) {
         finish(broker, complete);
     }
 }
@@ -111,10 +117,8 @@ fn respond_in_full<S: Store>(broker: &mut Broker<S>, request: &PendingProduce) {
 /// Tells a producer that has asked the wrong broker which is the right one, which spares it a pause and a Metadata request.
 fn name_leaders<S: Store>(broker: &Broker<S>, conn: ConnId, response: &mut ProduceResponse<'_>) {
     let leader_of = |name: &str, id: Uuid, index| {
-        let topic = if id == Uuid::ZERO { broker.image.topic(name) } else { broker.image.topic_by_id(id) };
-        let state = topic?.partition(index).filter(|state| state.leader != broker.settings.node_id)?;
-        let listener = broker.settings.listener_at(broker.connections.by_id.get(&conn)?.client.local);
-        Some((broker.image.endpoint(state.leader, listener)?, state.leader_epoch))
+        let topic = if id == Uuid::ZERO { broker.image.topic(name)?.id } else { id };
+        broker.other_leader(conn, crate::PartitionKey { topic, index })
     };
     for topic in &mut response.responses {
         for partition in

@@ -1,0 +1,82 @@
+//! What share groups need of a partition. Their own state is in `share`.
+
+use super::ask::{FetchAsk, Fetched, Fetcher};
+use super::restore::restore;
+use super::table::Subscriber;
+use super::{PartitionKey, Partitions};
+use crate::store::Store;
+use protocol::ErrorCode;
+use protocol::batch::iter_batches;
+
+/// The offsets of a partition that this broker leads.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LeaderView {
+    pub(crate) epoch: i32,
+    /// Records below it are gone for good.
+    pub(crate) start: i64,
+    pub(crate) high_watermark: i64,
+    last_stable_offset: i64,
+}
+
+impl LeaderView {
+    /// Exclusive end of what a consumer may get.
+    pub(crate) fn end(&self, read_committed: bool) -> i64 {
+        if read_committed { self.last_stable_offset } else { self.high_watermark }
+    }
+}
+
+impl FetchAsk {
+    /// A consumer's read of at least one batch, which does not wait for records.
+    pub(crate) fn of_leader(offset: i64, bytes_max: usize, read_committed: bool) -> FetchAsk {
+        FetchAsk {
+            offset,
+            bytes_max,
+            budget: bytes_max,
+            current_epoch: -1,
+            last_epoch: -1,
+            bytes_min: 0,
+            first_of_each: true,
+            read_committed,
+            fetcher: Fetcher::OfLeader,
+        }
+    }
+}
+
+impl<S: Store> Partitions<S> {
+    pub(crate) fn leader_view(&self, key: PartitionKey) -> Result<LeaderView, ErrorCode> {
+        let partition = self.by_key.get(&key).ok_or(self.absent())?;
+        partition.check_leader(-1)?;
+        Ok(LeaderView {
+            epoch: partition.leader_epoch,
+            start: if partition.awaits_start() { partition.intended_start() } else { partition.offsets.start },
+            high_watermark: partition.high_watermark,
+            last_stable_offset: partition.last_stable_offset(),
+        })
+    }
+
+    /// Restores the batches that clients cannot read, and gives the aborted transactions their exact ranges.
+    pub(crate) fn prepare_for_sharing(&mut self, key: PartitionKey, ask: &FetchAsk, fetched: &mut Fetched<S::Chunk>) {
+        let mut records = [std::mem::take(&mut fetched.pieces)];
+        restore(&mut self.store, &self.settings, &[&*fetched], &mut records);
+        [fetched.pieces] = records;
+
+        if !fetched.aborted.is_empty()
+            && let Some(partition) = self.by_key.get(&key)
+            && let Some(last) = fetched.pieces.last().and_then(|piece| iter_batches(piece).flatten().last())
+        {
+            fetched.aborted = partition.producers.transactions.touching(ask.offset, last.next_offset());
+        }
+    }
+
+    /// The partition's next change comes out of [`Partitions::poll_changed_for_sharing`].
+    pub(crate) fn watch_for_sharing(&mut self, key: PartitionKey) {
+        // Subscribing would discard a change that other groups have not seen.
+        if !self.by_key.changed(Subscriber::Shares).contains(&key) {
+            self.by_key.subscribe(Subscriber::Shares, &key);
+        }
+    }
+
+    pub(crate) fn poll_changed_for_sharing(&mut self) -> Option<PartitionKey> {
+        self.by_key.pop_changed(Subscriber::Shares)
+    }
+}

@@ -1,0 +1,203 @@
+//! Drives the data path of share groups: delivers the messages between its machines, and lends them the log and the persister.
+
+use super::cluster::context;
+use crate::api::{k78_share_fetch, k79_share_acknowledge};
+use crate::cluster::links::{Call, Lane, Outcome};
+use crate::controller::CONTROLLER;
+use crate::counters::ShareCounters;
+use crate::partition::ask::{Acks, Ask, PartTicket, ProduceAsk, Tell};
+use crate::share::dead_letters::{self, DeadLetterCall, Output};
+use crate::share::limits::DEAD_LETTER_PRODUCE_MS;
+use crate::share::message::ShareMessage;
+use crate::share::{Shares, leader, requests};
+use crate::share_state::{ShareKey, StateResult};
+use crate::{Broker, Chunk, Effect, Message, Origin, PartitionKey, ShardId, Store};
+use protocol::flat_produce::TOPIC_IDS_SINCE;
+use protocol::messages::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData};
+use protocol::{ApiKey, ErrorCode, Records, VersionRange, Writer};
+use smallvec::smallvec;
+
+/// Between the shards of a share consumer's connection, session and partitions.
+#[derive(Debug)]
+pub struct SharePayload<C>(Box<ShareMessage<C>>);
+
+impl<S: Store> Broker<S> {
+    /// What this shard has counted of share groups.
+    pub fn share_counters(&self) -> ShareCounters {
+        self.shares.as_ref().map_or_else(ShareCounters::default, |shares| ShareCounters {
+            sessions: shares.requests.session_count() as u64,
+            partitions: shares.leader.partition_count() as u64,
+            in_flight: shares.leader.in_flight_count(),
+            dead_letters: shares.dead_letters.written,
+            dropped_dead_letters: shares.dead_letters.dropped,
+            ..shares.counters
+        })
+    }
+
+    /// The message leaves when the current input is settled.
+    pub(super) fn send_share(&mut self, to: ShardId, message: ShareMessage<S::Chunk>) {
+        self.shares.get_or_insert_default().outbox.push_back((to, message));
+    }
+
+    pub(super) fn end_share_sessions(&mut self, connection: Origin) {
+        (0..self.shards).for_each(|shard| self.send_share(ShardId(shard), ShareMessage::Disconnected(connection)));
+    }
+
+    /// Takes one step; false if there was none. Not inlined, because most brokers have no share groups.
+    #[inline(never)]
+    pub(super) fn drive_shares(&mut self) -> bool {
+        let Some(shares) = &mut self.shares else { return false };
+        if let Some((to, message)) = shares.outbox.pop_front() {
+            if to == self.me {
+                self.handle_share_message(to, message);
+            } else {
+                self.effects.push_back(Effect::Send { to, msg: Message::Share(SharePayload(Box::new(message))) });
+            }
+        } else if let Some(partition) = self.partitions.poll_changed_for_sharing() {
+            self.with_share_leader(|leader, cx| leader.handle_change(cx, partition));
+        } else if let Some(output) = shares.dead_letters.poll(self.now, &self.image) {
+            self.act_on_dead_letters(output);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    pub(super) fn shares_on_time(&mut self) {
+        if self.shares.is_some() {
+            self.with_share_leader(|leader, cx| leader.on_time(cx));
+            self.with_share_requests(|requests, cx| requests.on_time(cx));
+        }
+    }
+
+    pub(super) fn handle_share_payload(&mut self, from: ShardId, payload: SharePayload<S::Chunk>) {
+        self.handle_share_message(from, *payload.0);
+    }
+
+    pub(super) fn share_partition_persisted(&mut self, key: &ShareKey, result: StateResult) {
+        self.with_share_leader(|leader, cx| leader.handle_persisted(cx, key, result));
+    }
+
+    pub(super) fn share_log_read(&mut self, ticket: PartTicket, tell: Tell<S::Chunk>) {
+        match (&mut self.shares, tell) {
+            (Some(shares), Tell::Fetched(fetched)) if ticket.slot == dead_letters::SLOT => {
+                shares.dead_letters.handle_read(self.now, &self.image, ticket.gather, &fetched);
+            }
+            (_, tell) => self.with_share_leader(|leader, cx| leader.handle_read(cx, ticket.gather, tell)),
+        }
+    }
+
+    #[cold]
+    pub(super) fn dead_letters_written(&mut self, ticket: u64, code: ErrorCode) {
+        let result = if code == ErrorCode::None { Ok(()) } else { Err(code) };
+        self.shares.get_or_insert_default().dead_letters.handle_written(self.now, ticket, result);
+    }
+
+    pub(super) fn dead_letter_call_ended(&mut self, call: &DeadLetterCall, outcome: &Outcome<S::Chunk>) {
+        let response = outcome.read(ProduceResponse::decode).unwrap_or_default();
+        let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
+        let code = partition.and_then(|it| ErrorCode::try_from(it.error_code).ok());
+        self.dead_letters_written(call.0, code.unwrap_or(ErrorCode::NetworkException));
+    }
+
+    fn handle_share_message(&mut self, from: ShardId, message: ShareMessage<S::Chunk>) {
+        match message {
+            ShareMessage::Request(request) => {
+                // The authorizer borrows the broker.
+                let (mut shares, client) = (self.shares.take().unwrap_or_default(), request.client.clone());
+                let (now_ms, image, outbox) = (self.now.mono_ms, &self.image, &mut shares.outbox);
+                let cx = &mut requests::Context { now_ms, me: self.me, shards: self.shards, image, outbox };
+                shares.requests.handle_request(cx, &self.access_of(&client, request.header.key), request);
+                self.shares = Some(shares);
+            }
+            ShareMessage::Response(request, result) if request.header.key == ApiKey::ShareFetch => {
+                let bytes = k78_share_fetch::respond(self, request.origin, &request.header, result);
+                self.note_traffic(request.origin, from, bytes);
+            }
+            ShareMessage::Response(request, result) => {
+                k79_share_acknowledge::respond(self, request.origin, &request.header, result);
+            }
+
+            ShareMessage::Disconnected(conn) => self.with_share_requests(|it, cx| it.handle_disconnected(cx, conn)),
+            ShareMessage::Acknowledged(ticket, result) => {
+                self.with_share_requests(|it, cx| it.handle_acknowledged(cx, ticket, result));
+            }
+            ShareMessage::Acquired(visit) => self.with_share_requests(|it, cx| it.handle_acquired(cx, from, visit)),
+            ShareMessage::Wake(id) => self.with_share_requests(|it, cx| it.handle_wake(cx, from, id)),
+
+            ShareMessage::Acknowledge { ticket, key, member, acks } => {
+                self.with_share_leader(|it, cx| it.handle_acknowledge(cx, ticket, &key, &member, &acks));
+            }
+            ShareMessage::Release { key, member } => {
+                self.with_share_leader(|it, cx| it.handle_release(cx, &key, &member))
+            }
+            ShareMessage::Acquire(visit) => self.with_share_leader(|it, cx| it.handle_acquire(cx, visit)),
+            ShareMessage::Cancel(id) => self.with_share_leader(|it, cx| it.handle_cancel(cx, (from, id))),
+
+            ShareMessage::CreateDeadLetterTopic(name) => self.request_topic_with(name, dead_letters::TOPIC_CONFIGS),
+        }
+    }
+
+    fn act_on_dead_letters(&mut self, output: Output) {
+        match output {
+            Output::Create(name) => self.send_share(CONTROLLER, ShareMessage::CreateDeadLetterTopic(name)),
+            Output::Read { ticket, source, ask } => {
+                self.ask_owners(ticket, smallvec![(self.me, dead_letters::SLOT, source, Ask::Fetch(ask))])
+            }
+            Output::Write { ticket, target, leader, batch } if leader == self.settings.node_id => {
+                let ask = ProduceAsk {
+                    records: S::Chunk::from_vec(batch),
+                    acks: Acks::All,
+                    zstd_allowed: true,
+                    message_set: false,
+                    enlisting: None,
+                    mirror_at: None,
+                };
+                let owner = self.image.owner(target.topic, target.index, self.shards);
+                self.ask_owners(ticket, smallvec![(owner, dead_letters::SLOT, target, Ask::Produce(ask))]);
+            }
+            Output::Write { ticket, target, leader, batch } => {
+                let Some(to) = self.image.broker_address(leader) else {
+                    return self.dead_letters_written(ticket, ErrorCode::LeaderNotAvailable);
+                };
+                let (cx, call) = (context!(self), produce_call(target, batch));
+                cx.links.call(
+                    &to,
+                    Lane::DeadLetters,
+                    call,
+                    DeadLetterCall(ticket),
+                    cx.now.mono_ms + DEAD_LETTER_PRODUCE_MS,
+                );
+                cx.wake();
+            }
+            Output::Done(key, letters) => self.with_share_leader(|it, cx| it.handle_dead_lettered(cx, &key, &letters)),
+        }
+    }
+
+    fn with_share_requests(
+        &mut self,
+        act: impl FnOnce(&mut requests::Requests<S::Chunk>, &mut requests::Context<'_, S::Chunk>),
+    ) {
+        let Shares { requests, outbox, .. } = &mut **self.shares.get_or_insert_default();
+        let (now_ms, image) = (self.now.mono_ms, &self.image);
+        act(requests, &mut requests::Context { now_ms, me: self.me, shards: self.shards, image, outbox });
+    }
+
+    fn with_share_leader(&mut self, act: impl FnOnce(&mut leader::Leader<S::Chunk>, &mut leader::Context<'_, S>)) {
+        let Broker { now, me, ref image, ref mut partitions, ref mut persister, ref mut shares, .. } = *self;
+        let Shares { leader, dead_letters, outbox, counters, .. } = &mut **shares.get_or_insert_default();
+        act(leader, &mut leader::Context { now, me, image, partitions, persister, dead_letters, outbox, counters });
+    }
+}
+
+fn produce_call(target: PartitionKey, batch: Vec<u8>) -> Call {
+    let encode = move |writer: &mut Writer, version| {
+        let partition = PartitionProduceData { index: target.index, records: Records::Bytes(&batch), mirror_at: -1 };
+        let topic_data =
+            vec![TopicProduceData { name: "".into(), topic_id: target.topic, partition_data: vec![partition] }];
+        let timeout_ms = DEAD_LETTER_PRODUCE_MS as i32;
+        ProduceRequest { transactional_id: None, acks: -1, timeout_ms, topic_data }.encode(writer, version)
+    };
+    let versions = VersionRange::new(TOPIC_IDS_SINCE, ProduceRequest::VERSIONS.max);
+    Call { key: ApiKey::Produce, versions, encode: Box::new(encode) }
+}

@@ -1,0 +1,40 @@
+//! The bounds of the data path that no setting controls.
+
+/// The length of a UUID with hyphens, as in Kafka.
+pub(crate) const MEMBER_ID_CHARS_MAX: usize = 36;
+
+/// Offsets by which the end of a record batch may exceed `share.partition.max.record.locks`. Kafka has no such limit.
+pub(super) const OVERSHOOT_MAX: i64 = 20_000;
+
+/// Acknowledged ranges in one request. A range can be one byte on the wire, and is 24 in memory.
+pub(super) const ACK_RANGES_MAX: usize = 1 << 18;
+
+/// Share partitions that a shard keeps loaded. One without locks takes under 1 KB.
+pub(super) const SHARE_PARTITIONS_MAX: usize = 100_000;
+
+/// A share partition without locks or fetches is unloaded after this time.
+pub(super) const IDLE_MS: u64 = 60_000;
+
+/// The pause after a failed load, state write or log read.
+pub(super) const BACKOFF_MS: u64 = 100;
+
+/// Added to the estimated size of a read, since it ends with a whole batch.
+pub(super) const READ_SLACK_BYTES: usize = 32 << 10;
+
+/// The largest read.
+pub(super) const READ_BYTES_MAX: usize = 4 << 20;
+
+/// A fetch that holds records waits for `min_bytes` during at most the lock duration divided by this.
+pub(super) const LOCK_WAIT_DIVISOR: u64 = 10;
+
+/// Dead-letter batches that a shard reads or writes at a time.
+pub(super) const DEAD_LETTER_JOBS_MAX: usize = 16;
+
+/// The most records in one of them.
+pub(super) const DEAD_LETTER_RECORDS_MAX: usize = 1_000;
+
+/// How long a dead-letter topic may be unavailable before records are archived without it.
+pub(super) const DEAD_LETTER_TIMEOUT_MS: u64 = 60_000;
+
+/// The timeout of one Produce request to it.
+pub(crate) const DEAD_LETTER_PRODUCE_MS: u64 = 15_000;

@@ -1,0 +1,88 @@
+//! Dead-letter topics.
+
+use super::queue::*;
+use broker::config::resource::ResourceType;
+use broker::metadata::record;
+use broker::testing::Memory;
+use protocol::batch::{Limits, iter_batches};
+
+const ENABLE: &str = "errors.deadletterqueue.group.enable";
+const NAME: &str = "errors.deadletterqueue.topic.name";
+
+fn enable(q: &mut Queue<'_>) {
+    q.rig.world.change(&[record::feature("share.version", 2)]);
+    q.set(NAME, "dlq.g");
+}
+
+/// The header values and the value of each record.
+fn letters(q: &Queue<'_>) -> Vec<String> {
+    let world = &q.rig.world;
+    let (shard, log) = world.log_of(world.brokers[0].image().topic("dlq.g").unwrap().id, 0);
+    let mut letters = Vec::new();
+    for batch in iter_batches(&world.brokers[shard].store().bytes_of(log)) {
+        for record in batch.unwrap().records(&Limits::default()).unwrap().iter().map(Result::unwrap) {
+            let values = record.headers().filter_map(|header| header.value).chain(record.value);
+            letters.push(Vec::from_iter(values.map(String::from_utf8_lossy)).join("|"));
+        }
+    }
+    letters
+}
+
+#[test]
+fn rejected_and_exhausted_records_are_copied_if_they_fit() {
+    each_queue(|q| {
+        let [a] = &mut q.members();
+        q.rig.world.topic("dlq.g", 1, &[(ENABLE, "true"), ("max.message.bytes", "400")]);
+        enable(q);
+        q.set("errors.deadletterqueue.copy.record.enable", "true");
+        q.set("share.delivery.count.limit", "2");
+        q.produce_values(0, &["a", "b", "c", &"d".repeat(400), "e"]);
+        q.rig.stores(Memory::cool);
+
+        q.fetch(a, 5);
+        q.ack(a, &[(0, 4, &[RELEASE, REJECT, ACCEPT, REJECT, GAP])]).unwrap();
+        q.fetch(a, 5);
+        q.rig.world.advance(LOCK_MS);
+        let expected = [
+            "t|0|1|g|1|Offset rejected by client.|b",
+            "t|0|3|g|1|Offset rejected by client.",
+            "t|0|0|g|2|Offset delivery count exceeded the threshold.|a",
+        ];
+        assert_eq!(letters(q), expected);
+        assert_eq!((q.stored(0), q.count(|it| it.dead_letters)), ((5, 0), 3));
+    });
+}
+
+#[test]
+fn a_pending_letter_survives_a_restart_and_its_topic_is_created() {
+    each_queue_with(&[("errors.deadletterqueue.auto.create.topics.enable", "true")], |q| {
+        let [a] = &mut q.members();
+        enable(q);
+        q.produce(0, &[1]);
+        q.fetch(a, 1);
+        q.ack(a, &[(0, 0, &[REJECT])]).unwrap();
+        q.rig.restart();
+        assert_eq!((letters(q).len(), q.stored(0)), (0, (0, 0)));
+
+        let [b] = &mut q.members();
+        assert_eq!((q.fetch(b, 1), q.stored(0)), (vec![], (1, 0)));
+        assert_eq!(letters(q), ["t|0|0|g|1|Offset rejected by client."]);
+    });
+}
+
+#[test]
+fn nothing_is_written_to_a_topic_that_has_not_opted_in() {
+    each_queue(|q| {
+        let [a] = &mut q.members();
+        enable(q);
+        q.rig.create("dlq.g");
+        q.rig.world.change(&[record::config(ResourceType::Topic, "t", ENABLE, Some("true"))]);
+        q.produce(0, &[4]);
+        q.fetch(a, 4);
+        for (offset, name) in (0..).zip(["dlq.g", "t", "dlq.missing", "__consumer_offsets"]) {
+            q.set(NAME, name);
+            q.ack(a, &[(offset, offset, &[REJECT])]).unwrap();
+        }
+        assert_eq!((q.stored(0), q.count(|it| it.dropped_dead_letters)), ((4, 0), 4));
+    });
+}

@@ -1,0 +1,11 @@
+//! ShareFetch and ShareAcknowledge on one shard and on three. If this breaks, a queue loses a record, gives it to two workers, or
+//! repeats one that was accepted.
+
+#![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
+
+mod dead_letters;
+mod delivery;
+mod durability;
+mod model;
+mod queue;
+mod sessions;

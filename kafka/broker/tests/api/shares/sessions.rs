@@ -1,0 +1,139 @@
+//! Share sessions, and what is refused before a share partition sees it.
+
+use super::queue::*;
+use broker::Control;
+use broker::metadata::record;
+use protocol::messages::alter_client_quotas::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
+use protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
+use protocol::messages::share_fetch::{FetchPartition, ForgottenTopic};
+use security::acl::{Operation, Pattern, Permission, Resource};
+
+#[test]
+fn each_request_advances_the_epoch_by_one_on_any_connection() {
+    each_queue(|q| {
+        let [a, other] = &mut q.members();
+        assert_eq!(q.ack(&mut a.clone(), &[]), Err(ErrorCode::InvalidShareSessionEpoch));
+        q.produce(0, &[1, 1]);
+        q.fetch(a, 1);
+        assert_eq!(acquired(&q.fetch_with(a, piggyback(0, 0, ACCEPT)), 0), [(1, 1, 1)]);
+        for epoch in [1, 3, -2] {
+            assert_eq!(q.ack(&mut Member { epoch, ..a.clone() }, &[]), Err(ErrorCode::InvalidShareSessionEpoch));
+        }
+        a.conn = other.conn;
+        q.ack(a, &[(1, 1, &[ACCEPT])]).unwrap();
+        assert_eq!(q.stored(0), (2, 0));
+    });
+}
+
+/// KAFKA-17396.
+#[test]
+fn the_final_epoch_acknowledges_and_then_releases() {
+    each_queue(|q| {
+        let [a, b] = &mut q.members();
+        q.produce(0, &[4]);
+        q.fetch(a, 4);
+        a.epoch = -1;
+        assert_eq!(acquired(&q.fetch_with(a, piggyback(0, 1, ACCEPT)), 0), []);
+        assert_eq!(q.fetch(b, 4), [(2, 3, 2)]);
+        a.epoch = -1;
+        assert_eq!(q.ack(a, &[]), Err(ErrorCode::ShareSessionNotFound));
+    });
+}
+
+#[test]
+fn a_forgotten_partition_is_not_fetched() {
+    each_queue(|q| {
+        let ([a], topic_id) = (&mut q.members(), q.topic);
+        q.fetch(a, 1);
+        (0..2).for_each(|partition| q.produce(partition, &[1]));
+        let forgotten = vec![ForgottenTopic { topic_id, partitions: vec![0] }];
+        let response = q.fetch_with(a, |it| (it.topics, it.forgotten_topics_data) = (Vec::new(), forgotten));
+        assert_eq!([0, 1].map(|partition| acquired(&response, partition)), [vec![], vec![(0, 0, 1)]]);
+    });
+}
+
+#[test]
+fn the_session_limit_holds_for_all_shards_together() {
+    each_queue_with(&[("group.share.max.share.sessions", "2")], |q| {
+        let [a, b, c] = &mut q.members();
+        q.fetch(a, 1);
+        q.fetch(b, 1);
+        let refused = q.send_fetch(&mut c.clone(), |_| {});
+        assert_eq!(q.fetched(refused), None);
+        q.rig.world.advance(WAIT_MS);
+        assert_eq!(told(q.response::<Fetch>(refused).unwrap().error_code), Err(ErrorCode::ShareSessionLimitReached));
+        q.close(a);
+        q.fetch(c, 1);
+    });
+}
+
+#[test]
+fn malformed_requests_leave_no_session() {
+    let invalid: [fn(&mut Fetch); 5] = [
+        |it| it.group_id = None,
+        |it| it.member_id = Some("".into()),
+        |it| it.member_id = Some("x".repeat(37).into()),
+        |it| it.is_renew_ack = true,
+        |it| it.share_acquire_mode = 2,
+    ];
+    each_queue(|q| {
+        let [a] = q.members();
+        let error = |q: &mut Queue<'_>, adjust: fn(&mut Fetch)| told(q.fetch_with(&mut a.clone(), adjust).error_code);
+        invalid.into_iter().for_each(|adjust| assert_eq!(error(q, adjust), Err(ErrorCode::InvalidRequest)));
+        let unknown = |it: &mut Fetch| {
+            it.topics[0]
+                .partitions
+                .extend((2..600).map(|partition_index| FetchPartition { partition_index, ..Default::default() }));
+        };
+        assert_eq!(error(q, unknown), Err(ErrorCode::ShareSessionLimitReached));
+
+        q.rig.world.change(&[record::feature("share.version", 0)]);
+        assert_eq!((error(q, |_| {}), q.count(|it| it.sessions)), (Err(ErrorCode::UnsupportedVersion), 0));
+    });
+}
+
+#[test]
+fn an_open_session_needs_read_on_its_topic_and_group() {
+    let authorizer = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+    let deny = |q: &mut Queue<'_>, resource: Resource, name: &str| {
+        let rules = [(Operation::All, Permission::Allow), (Operation::Read, Permission::Deny)];
+        let creations = rules.map(|(operation, permission)| AclCreation {
+            resource_type: resource as i8,
+            resource_name: name.into(),
+            resource_pattern_type: Pattern::Literal as i8,
+            principal: "User:*".into(),
+            host: "*".into(),
+            operation: operation as i8,
+            permission_type: permission as i8,
+        });
+        q.rig.ask(3, &CreateAclsRequest { creations: creations.into() });
+    };
+    each_queue_with(&[authorizer, ("allow.everyone.if.no.acl.found", "true")], |q| {
+        let [a] = &mut q.members();
+        q.produce(0, &[1, 1]);
+        assert_eq!(q.fetch(a, 1), [(0, 0, 1)]);
+
+        deny(q, Resource::Topic, "t");
+        let response = q.fetch_with(a, |it| it.topics.clear());
+        assert_eq!(told(response.responses[0].partitions[0].error_code), Err(ErrorCode::TopicAuthorizationFailed));
+        assert_eq!(q.ack(a, &[(0, 0, &[ACCEPT])]), Err(ErrorCode::TopicAuthorizationFailed));
+        deny(q, Resource::Group, "g");
+        assert_eq!(told(q.fetch_with(a, |_| {}).error_code), Err(ErrorCode::GroupAuthorizationFailed));
+        assert_eq!(q.ack(a, &[]), Err(ErrorCode::GroupAuthorizationFailed));
+    });
+}
+
+#[test]
+fn fetched_bytes_count_against_the_consumer_quota() {
+    each_queue(|q| {
+        let entity = vec![EntityData { entity_type: "user".into(), entity_name: None }];
+        let ops = vec![OpData { key: "consumer_byte_rate".into(), value: 50.0, remove: false }];
+        q.rig.ask(1, &AlterClientQuotasRequest { entries: vec![EntryData { entity, ops }], validate_only: false });
+        q.produce(0, &[100, 100]);
+
+        let [a] = &mut q.members();
+        let response = q.fetch_with(a, |_| {});
+        assert!(response.throttle_time_ms > 0 && acquired(&response, 0).iter().all(|it| it.1 < 100));
+        assert!(q.rig.world.controls.contains(&(a.conn, Control::Mute(true))));
+    });
+}

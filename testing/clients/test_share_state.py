@@ -47,8 +47,10 @@ def member(cluster, group):
 
 
 @pytest.mark.with_kafka
-def test_kafka_and_ringlog_coordinate_for_each_other_and_load_each_others_records(tmp_path):
+@pytest.mark.parametrize("release", servers.RELEASES)
+def test_kafka_and_ringlog_coordinate_for_each_other_and_load_each_others_records(tmp_path, release):
     kafka, node = KafkaNode(tmp_path, 2, "broker"), Node(tmp_path, 3, "broker")
+    kafka.release = release
     # Each broker coordinates one group. With 24 share partitions, both are almost certain to call the other's share coordinator.
     groups, partitions = ["a", "b"], 12
     settings = {**QUICK, "broker.session.timeout.ms": 30_000, "min.insync.replicas": 1, "offsets.topic.replication.factor": 2,
@@ -60,7 +62,8 @@ def test_kafka_and_ringlog_coordinate_for_each_other_and_load_each_others_record
         for partition in range(partitions):
             assert cluster.write("t", [VALUES[offset]], partition) == []
         for group in groups:
-            wait_for(lambda group=group: offsets(address, group) == [(offset, 1)] * partitions, seconds=60)
+            # A Kafka leader stores the start offset only with its next write, so just the lag is the same on both.
+            wait_for(lambda group=group: [lag for _, lag in offsets(address, group)] == [1] * partitions, seconds=60)
             with member(cluster, group) as consume:
                 assert consume(partitions) == [VALUES[offset]] * partitions
 

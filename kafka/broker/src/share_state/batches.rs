@@ -4,7 +4,7 @@ use super::{ShareState, StateBatch};
 use std::collections::BinaryHeap;
 
 impl ShareState {
-    /// Unlike in Kafka the start offset never decreases, so a write that arrives late cannot revive acknowledged records.
+    /// As in Kafka 4.4, the start offset never decreases, so a write that arrives late cannot revive acknowledged records.
     pub(super) fn apply(&mut self, change: &ShareState) {
         self.leader_epoch = self.leader_epoch.max(change.leader_epoch);
         if change.start_offset == -1 || change.start_offset >= self.start_offset {

@@ -4,7 +4,7 @@
 //! Behaviour: each partition succeeds or fails on its own, and the response waits for the commit. Reading or writing an uninitialized
 //! share partition is INVALID_REQUEST; an old epoch is FENCED_LEADER_EPOCH or FENCED_STATE_EPOCH.
 //!
-//! KIPs: 932, 1226 (delivery complete count). Deviations: a write never lowers the start offset. An empty group id or a malformed
+//! KIPs: 932, 1226 (delivery complete count). Deviations from 4.3: a write never lowers the start offset. An empty group id or a malformed
 //! state batch is INVALID_REQUEST.
 
 use crate::io::Origin;

@@ -68,8 +68,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "marks",
         ],
     ),
-    ("rigs", &["protocol"]),
-    ("bench", &["protocol", "security", "gateway", "engine", "rigs", "transport", "transport-quic"]),
+    ("requests", &["protocol"]),
+    ("rigs", &["protocol", "requests"]),
+    ("bench", &["protocol", "security", "gateway", "engine", "requests", "rigs", "transport", "transport-quic"]),
     ("loom-tests", &["engine"]),
     (
         "fuzz",
@@ -85,6 +86,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "zookeeper",
             "console",
             "node",
+            "requests",
             "sim",
         ],
     ),
@@ -93,7 +95,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
 
 /// What tests and benches of a crate may use on top.
 const TESTS_MAY: &[(&str, &[&str])] = &[
-    ("node", &["faultfs", "skips"]),
+    ("node", &["faultfs", "requests", "skips"]),
+    ("broker", &["requests"]),
     ("engine", &["faultfs", "skips"]),
     ("raft", &["skips"]),
     ("security", &["skips"]),

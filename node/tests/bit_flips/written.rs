@@ -4,7 +4,7 @@
 use crate::common::{Broker, Client, files, folder, until};
 use engine::log::CheckpointFile;
 use protocol::batch::BatchBuilder;
-use protocol::messages::{create_topics, find_coordinator, offset_commit};
+use protocol::messages::{find_coordinator, offset_commit};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -75,18 +75,7 @@ fn await_checkpoints(client: &mut Client, data: &Path) {
 }
 
 fn create(client: &mut Client, name: &str, partitions: i32, configs: &[(&str, &str)]) {
-    let config = |&(name, value): &(&str, &str)| create_topics::CreatableTopicConfig {
-        name: name.to_owned().into(),
-        value: Some(value.to_owned().into()),
-    };
-    let topic = create_topics::CreatableTopic {
-        name: name.to_owned().into(),
-        num_partitions: partitions,
-        replication_factor: 1,
-        configs: configs.iter().map(config).collect(),
-        ..Default::default()
-    };
-    let request = create_topics::CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
+    let request = requests::create_topic(name, partitions, 1, configs);
     let error = client.ask(5, &request).read().topics[0].error_code;
     assert_eq!(error, 0, "{name}");
 }

@@ -4,7 +4,7 @@
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
 use crate::common::{Broker, Client, DRIVERS, binary, folder, refused, ringlog};
-use protocol::messages::{describe_cluster, find_coordinator, list_groups, metadata};
+use protocol::messages::{describe_cluster, find_coordinator, list_groups};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -17,10 +17,7 @@ fn start(data: &Path, driver: &str, shards: usize) -> Broker {
 
 /// Brokers with their addresses, and the leader of each partition of a topic, as Metadata tells them.
 fn told(client: &mut Client, topic: &str) -> (BTreeMap<i32, SocketAddr>, Vec<i32>) {
-    let version = 9;
-    let asked = metadata::MetadataRequestTopic { name: Some(topic.to_owned().into()), ..Default::default() };
-    let request = metadata::MetadataRequest { topics: Some(vec![asked]), ..Default::default() };
-    let answer = client.ask(version, &request);
+    let answer = client.ask(9, &requests::metadata(topic));
     let response = answer.read();
     let address = |host: &str, port: i32| format!("{host}:{port}").parse().expect("an address");
     let brokers = response.brokers.iter().map(|at| (at.node_id, address(&at.host, at.port))).collect();
@@ -81,11 +78,7 @@ fn groups_are_coordinated_and_listed_by_their_core() {
     let broker = start(data.path(), "posix", 2);
     let mut client = broker.client();
     assert_eq!(client.create_topic("t", 1), 0);
-    let end = std::time::Instant::now() + crate::common::PATIENCE;
-    while coordinator(&mut client, "g0").0 != 0 {
-        assert!(std::time::Instant::now() < end, "there is no coordinator");
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    }
+    crate::common::until(|| coordinator(&mut client, "g0").0 == 0, "there is a coordinator");
     let (brokers, _) = told(&mut client, "__consumer_offsets");
     let mut by_core: BTreeMap<i32, Vec<String>> = BTreeMap::new();
     for at in 0..10 {

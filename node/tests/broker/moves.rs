@@ -88,27 +88,8 @@ fn answered(client: &mut Client, sequence: i32, driver: &str) {
 /// A fetch in a session; its error and id.
 fn fetch(client: &mut Client, session: i32, epoch: i32, partitions: &[i32]) -> (i16, i32) {
     let version = 11;
-    let wanted = |partition: &i32| fetch::FetchPartition {
-        partition: *partition,
-        partition_max_bytes: 1 << 20,
-        current_leader_epoch: -1,
-        log_start_offset: -1,
-        ..Default::default()
-    };
-    let topic = fetch::FetchTopic {
-        topic: "t".into(),
-        partitions: partitions.iter().map(wanted).collect(),
-        ..Default::default()
-    };
-    let request = fetch::FetchRequest {
-        replica_id: -1,
-        max_wait_ms: 0,
-        max_bytes: 1 << 20,
-        session_id: session,
-        session_epoch: epoch,
-        topics: if partitions.is_empty() { Vec::new() } else { vec![topic] },
-        ..Default::default()
-    };
+    let wanted = requests::fetch_many(partitions.iter().map(|&partition| ("t", partition, 0)), 1 << 20);
+    let request = fetch::FetchRequest { max_bytes: 1 << 20, session_id: session, session_epoch: epoch, ..wanted };
     let answer = client.ask(version, &request);
     let response = answer.read();
     (response.error_code, response.session_id)

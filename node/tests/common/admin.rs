@@ -1,7 +1,7 @@
 //! What tests of storage ask besides records: topics with settings, deletions, committed offsets.
 
 use super::{Client, PATIENCE};
-use protocol::messages::{create_topics, delete_topics, find_coordinator, offset_commit, offset_fetch};
+use protocol::messages::{delete_topics, find_coordinator};
 use std::io::Write;
 use std::time::{Duration, Instant};
 
@@ -23,46 +23,20 @@ impl Client {
     /// Makes a topic of one partition with these settings; the error code is the answer.
     pub fn create_topic_with(&mut self, name: &str, settings: &[(&str, &str)]) -> i16 {
         let version = 5;
-        let configs = settings.iter().map(|(key, value)| create_topics::CreatableTopicConfig {
-            name: (*key).into(),
-            value: Some((*value).into()),
-        });
-        let topic = create_topics::CreatableTopic {
-            name: name.into(),
-            num_partitions: 1,
-            replication_factor: 1,
-            configs: configs.collect(),
-            ..Default::default()
-        };
-        let request =
-            create_topics::CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
+        let mut request = requests::create_topic(name, 1, 1, settings);
+        request.timeout_ms = 10_000;
         self.ask(version, &request).read().topics[0].error_code
     }
 
     /// Sets dynamic configs of one broker, or of all if `broker` is empty. Returns the error code.
     pub fn set_broker_configs(&mut self, broker: &str, settings: &[(&str, &str)]) -> i16 {
-        use protocol::messages::incremental_alter_configs::{
-            AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-        };
-        let configs = settings.iter().map(|(key, value)| AlterableConfig {
-            name: (*key).into(),
-            config_operation: 0,
-            value: Some((*value).into()),
-        });
-        let resource =
-            AlterConfigsResource { resource_type: 4, resource_name: broker.into(), configs: configs.collect() };
-        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-        self.ask(1, &request).read().responses[0].error_code
+        self.ask(1, &requests::set_configs(4, broker, settings)).read().responses[0].error_code
     }
 
     /// Deletes a topic; the error code is the answer.
     pub fn delete_topic(&mut self, name: &str) -> i16 {
         let version = 5;
-        let request = delete_topics::DeleteTopicsRequest {
-            topic_names: vec![name.into()],
-            timeout_ms: 10_000,
-            ..Default::default()
-        };
+        let request = delete_topics::DeleteTopicsRequest { timeout_ms: 10_000, ..requests::delete_topic(name) };
         self.ask(version, &request).read().responses[0].error_code
     }
 
@@ -75,17 +49,7 @@ impl Client {
 
     /// Commits an offset outside of any membership; the error code is the answer.
     pub fn commit(&mut self, group: &str, topic: &str, offset: i64) -> i16 {
-        let version = 7;
-        let partition = offset_commit::OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() };
-        let topics = vec![offset_commit::OffsetCommitRequestTopic {
-            name: topic.into(),
-            partitions: vec![partition],
-            ..Default::default()
-        }];
-        let request = offset_commit::OffsetCommitRequest { group_id: group.into(), topics, ..Default::default() };
-        let answer = self.ask(version, &request);
-        let response = answer.read();
-        response.topics[0].partitions[0].error_code
+        self.commit_as((group, "", -1), None, topic, offset)
     }
 
     /// Finds the coordinator and commits, again for as long as clients do.
@@ -107,10 +71,7 @@ impl Client {
     /// Error code and committed offset of partition 0 of `topic`.
     pub fn committed(&mut self, group: &str, topic: &str) -> (i16, i64) {
         let version = 5;
-        let topics =
-            Some(vec![offset_fetch::OffsetFetchRequestTopic { name: topic.into(), partition_indexes: vec![0] }]);
-        let request = offset_fetch::OffsetFetchRequest { group_id: group.into(), topics, ..Default::default() };
-        let answer = self.ask(version, &request);
+        let answer = self.ask(version, &requests::offset_fetch(group, topic, 0));
         let response = answer.read();
         let found = response.topics.first().map(|topic| &topic.partitions[0]);
         found.map_or((response.error_code, -1), |found| {

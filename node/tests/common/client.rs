@@ -1,10 +1,10 @@
 //! One connection that speaks as much Kafka as the tests need, one request at a time.
 
 use super::PATIENCE;
+use protocol::Reader;
 use protocol::batch::{BatchBuilder, iter_batches};
 use protocol::client::{Answer, Api, InFlight, Incoming};
-use protocol::messages::{create_topics, fetch, list_offsets, metadata, produce};
-use protocol::{Reader, Records};
+use protocol::messages::{fetch, produce};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
@@ -68,27 +68,15 @@ impl Client {
     /// Makes a topic; the error code is the answer.
     pub fn create_topic(&mut self, name: &str, partitions: i32) -> i16 {
         let version = 5;
-        let topic = create_topics::CreatableTopic {
-            name: name.into(),
-            num_partitions: partitions,
-            replication_factor: 1,
-            ..Default::default()
-        };
-        let request =
-            create_topics::CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
+        let mut request = requests::create_topic(name, partitions, 1, &[]);
+        request.timeout_ms = 10_000;
         self.ask(version, &request).read().topics[0].error_code
     }
 
     /// Error code, and partitions with their leaders' error codes, of a topic that may be made by asking.
     pub fn metadata(&mut self, topic: &str) -> (i16, Vec<i32>) {
         let version = 9;
-        let asked = metadata::MetadataRequestTopic { name: Some(topic.to_owned().into()), ..Default::default() };
-        let request = metadata::MetadataRequest {
-            topics: Some(vec![asked]),
-            allow_auto_topic_creation: true,
-            ..Default::default()
-        };
-        let answer = self.ask(version, &request);
+        let answer = self.ask(version, &requests::metadata(topic));
         let response = answer.read();
         let topic = &response.topics[0];
         (topic.error_code, topic.partitions.iter().map(|partition| partition.partition_index).collect())
@@ -106,13 +94,7 @@ impl Client {
     /// Produces these bytes with acks=all.
     pub fn produce_batch(&mut self, topic: &str, partition: i32, batch: &[u8]) -> (i16, i64) {
         let version = 9;
-        let data = produce::PartitionProduceData { index: partition, records: Records::Bytes(batch), mirror_at: -1 };
-        let topic_data = vec![produce::TopicProduceData {
-            name: topic.to_owned().into(),
-            partition_data: vec![data],
-            ..Default::default()
-        }];
-        let request = produce::ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 10_000, topic_data };
+        let request = produce::ProduceRequest { timeout_ms: 10_000, ..requests::produce(topic, partition, batch) };
         let answer = self.ask(version, &request);
         let response = answer.read();
         let partition = &response.responses[0].partition_responses[0];
@@ -121,13 +103,7 @@ impl Client {
 
     /// A Produce request with acks=all as it travels, for whoever sends it in pieces.
     pub fn produce_frame(&mut self, version: i16, topic: &str, partition: i32, batch: &[u8]) -> Vec<u8> {
-        let data = produce::PartitionProduceData { index: partition, records: Records::Bytes(batch), mirror_at: -1 };
-        let topic_data = vec![produce::TopicProduceData {
-            name: topic.to_owned().into(),
-            partition_data: vec![data],
-            ..Default::default()
-        }];
-        let request = produce::ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 10_000, topic_data };
+        let request = produce::ProduceRequest { timeout_ms: 10_000, ..requests::produce(topic, partition, batch) };
         self.frame(version, &request).1
     }
 
@@ -172,16 +148,7 @@ impl Client {
     /// Error code and offset for a timestamp or one of Kafka's sentinels.
     pub fn list_offset(&mut self, topic: &str, partition: i32, timestamp: i64) -> (i16, i64) {
         let version = 5;
-        let partition = list_offsets::ListOffsetsPartition {
-            partition_index: partition,
-            current_leader_epoch: -1,
-            timestamp,
-            ..Default::default()
-        };
-        let topics =
-            vec![list_offsets::ListOffsetsTopic { name: topic.to_owned().into(), partitions: vec![partition] }];
-        let request = list_offsets::ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
-        let answer = self.ask(version, &request);
+        let answer = self.ask(version, &requests::list_offsets(topic, partition, timestamp));
         let response = answer.read();
         let partition = &response.topics[0].partitions[0];
         (partition.error_code, partition.offset)
@@ -190,28 +157,9 @@ impl Client {
 
 const FETCH_VERSION: i16 = 11;
 
-fn fetch_request(topic: &str, partition: i32, offset: i64, max_wait_ms: i32) -> fetch::FetchRequest<'static> {
-    let wanted = fetch::FetchPartition {
-        partition,
-        fetch_offset: offset,
-        partition_max_bytes: 10 << 20,
-        current_leader_epoch: -1,
-        log_start_offset: -1,
-        ..Default::default()
-    };
-    fetch::FetchRequest {
-        replica_id: -1,
-        max_wait_ms,
-        min_bytes: 1,
-        max_bytes: 50 << 20,
-        session_epoch: -1,
-        topics: vec![fetch::FetchTopic {
-            topic: topic.to_owned().into(),
-            partitions: vec![wanted],
-            ..Default::default()
-        }],
-        ..Default::default()
-    }
+fn fetch_request(topic: &str, partition: i32, offset: i64, max_wait_ms: i32) -> fetch::FetchRequest<'_> {
+    let wanted = requests::fetch_many([(topic, partition, offset)], 10 << 20);
+    fetch::FetchRequest { max_wait_ms, min_bytes: 1, max_bytes: 50 << 20, ..wanted }
 }
 
 /// The records' values in these batches, from `offset` on.

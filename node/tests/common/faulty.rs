@@ -3,7 +3,6 @@
 use super::{Broker, folder};
 use faultfs::{FaultFs, RuleId};
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
 pub const EIO: i32 = 5;
 
@@ -41,10 +40,6 @@ impl FaultyDisk {
 
     /// Waits until a rule has struck.
     pub fn await_strike(&self, rule: RuleId) {
-        let end = Instant::now() + super::PATIENCE;
-        while self.faults.struck(rule) == 0 {
-            assert!(Instant::now() < end, "nothing did what {rule:?} waits for");
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        super::until(|| self.faults.struck(rule) > 0, &format!("{rule:?} strikes"));
     }
 }

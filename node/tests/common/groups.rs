@@ -188,19 +188,11 @@ impl Client {
         offset: i64,
     ) -> i16 {
         let version = 7;
-        let partition = offset_commit::OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() };
-        let topics = vec![offset_commit::OffsetCommitRequestTopic {
-            name: own(topic),
-            partitions: vec![partition],
-            ..Default::default()
-        }];
         let request = offset_commit::OffsetCommitRequest {
-            group_id: own(group),
             generation_id_or_member_epoch: generation,
             member_id: own(member),
             group_instance_id: instance.map(own),
-            topics,
-            ..Default::default()
+            ..requests::offset_commit(group, topic, 0, offset)
         };
         self.ask(version, &request).read().topics[0].partitions[0].error_code
     }
@@ -208,17 +200,9 @@ impl Client {
     /// Commits an offset that ends by itself, as clients before KIP-211 could; the error code is the answer.
     pub fn commit_for(&mut self, group: &str, topic: &str, offset: i64, retention_time_ms: i64) -> i16 {
         let version = 4;
-        let partition = offset_commit::OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() };
-        let topics = vec![offset_commit::OffsetCommitRequestTopic {
-            name: own(topic),
-            partitions: vec![partition],
-            ..Default::default()
-        }];
         let request = offset_commit::OffsetCommitRequest {
-            group_id: own(group),
             retention_time_ms,
-            topics,
-            ..Default::default()
+            ..requests::offset_commit(group, topic, 0, offset)
         };
         self.ask(version, &request).read().topics[0].partitions[0].error_code
     }

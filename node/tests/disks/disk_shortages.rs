@@ -6,24 +6,14 @@
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
 use crate::common::faulty::{EIO, FaultyDisk, KAFKA_STORAGE_ERROR};
-use crate::common::{Client, DRIVERS, PATIENCE, refused, ringlog};
+use crate::common::{DRIVERS, refused, ringlog};
+use crate::full::produce_in_time;
 use faultfs::{Fault, OpKind};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const EMFILE: i32 = 24;
 const ENOSPC: i32 = 28;
 const EOPNOTSUPP: i32 = 95;
-
-fn produce_in_time(client: &mut Client, topic: &str, value: &str) -> i64 {
-    let end = Instant::now() + PATIENCE;
-    loop {
-        match client.produce(topic, 0, &[value]) {
-            (0, offset) => return offset,
-            (error, _) => assert!(error == KAFKA_STORAGE_ERROR && Instant::now() < end, "{topic}: error {error}"),
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
 
 #[test]
 fn a_file_that_cannot_be_made_now_is_made_when_it_can() {

@@ -94,7 +94,7 @@ fn use_up_space(ballast: &Path) {
 }
 
 /// Tries until it is accepted.
-fn produce_in_time(client: &mut Client, topic: &str, value: &str) -> i64 {
+pub(crate) fn produce_in_time(client: &mut Client, topic: &str, value: &str) -> i64 {
     let end = Instant::now() + PATIENCE;
     loop {
         match client.produce(topic, 0, &[value]) {
@@ -224,11 +224,7 @@ fn topics_cannot_be_made_without_room_and_can_be_afterwards() {
         let refused = (0..400).map(|i| client.create_topic(&format!("t{i}"), 50)).find(|error| *error != 0);
         assert_eq!(refused, Some(KAFKA_STORAGE_ERROR), "{driver}");
         fs::remove_file(ballast).expect("ours");
-        let end = Instant::now() + PATIENCE;
-        while client.create_topic("afterwards", 1) != 0 {
-            assert!(Instant::now() < end, "{driver}: no topic can be made");
-            std::thread::sleep(std::time::Duration::from_millis(50));
-        }
+        crate::common::until(|| client.create_topic("afterwards", 1) == 0, &format!("{driver}: a topic is created"));
         assert_eq!(produce_in_time(&mut client, "afterwards", "x"), 0, "{driver}");
         broker.kill();
     }

@@ -5,11 +5,10 @@
 
 use crate::common::memory::MOVES_MAX_KIB;
 use crate::common::{Broker, Client, folder};
+use protocol::ErrorCode;
 use protocol::batch::{BatchBuilder, layout};
 use protocol::compress::{Codec, compress};
 use protocol::crc::crc32c;
-use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use protocol::{ErrorCode, Records};
 
 const NOW_MS: i64 = 1_700_000_000_000;
 
@@ -69,15 +68,7 @@ fn bomb(codec: Codec, len: usize) -> Vec<u8> {
 
 /// Produces these record sets, one a partition, in one request; each partition's error code and base offset.
 fn produce(client: &mut Client, topic: &str, version: i16, sets: &[&[u8]]) -> Vec<(i16, i64)> {
-    let data = |(index, set): (usize, &&'static [u8])| PartitionProduceData {
-        index: index as i32,
-        records: Records::Bytes(set),
-        mirror_at: -1,
-    };
-    let leaked: Vec<&'static [u8]> = sets.iter().map(|set| &*set.to_vec().leak()).collect();
-    let partition_data = leaked.iter().enumerate().map(data).collect();
-    let topic = TopicProduceData { name: topic.to_owned().into(), partition_data, ..Default::default() };
-    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 10_000, topic_data: vec![topic] };
+    let request = requests::produce_many((0..).zip(sets).map(|(index, set)| (topic, index, *set)));
     let answer = client.ask(version, &request);
     let response = answer.read();
     let partitions = &response.responses[0].partition_responses;

@@ -98,22 +98,7 @@ fn good() -> Vec<u8> {
 
 /// Makes a topic with settings.
 fn topic(client: &mut Client, name: &str, settings: &[(&str, &str)]) {
-    use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-    let config = |(name, value): &(&'static str, &'static str)| CreatableTopicConfig {
-        name: (*name).into(),
-        value: Some((*value).into()),
-    };
-    let settings: Vec<(&'static str, &'static str)> =
-        settings.iter().map(|(name, value)| (&*name.to_string().leak(), &*value.to_string().leak())).collect();
-    let topic = CreatableTopic {
-        name: name.to_owned().into(),
-        num_partitions: 1,
-        replication_factor: 1,
-        configs: settings.iter().map(config).collect(),
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
-    let code = client.ask(5, &request).read().topics[0].error_code;
+    let code = client.create_topic_with(name, settings);
     assert_eq!(code, 0, "{name}");
 }
 

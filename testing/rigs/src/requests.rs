@@ -3,12 +3,9 @@
 
 use crate::places::Place;
 use crate::wire::{Connection, WireError};
+use protocol::ErrorCode;
 use protocol::client::InFlight;
-use protocol::messages::{
-    create_topics, delete_topics, fetch, find_coordinator, init_producer_id, list_offsets, metadata, offset_commit,
-    offset_fetch, produce,
-};
-use protocol::{ErrorCode, Records};
+use protocol::messages::{delete_topics, fetch, find_coordinator, init_producer_id, metadata, produce};
 
 const PRODUCE_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 11;
@@ -34,23 +31,8 @@ pub struct ProduceEntry<'a> {
 
 /// Sends a Produce request with these batches, at most one a place, places in rising order.
 pub fn produce(to: &mut Connection, acks: i16, entries: &[ProduceEntry<'_>]) -> Result<InFlight, WireError> {
-    let topic_data = entries.chunk_by(|a, b| a.place.topic == b.place.topic).map(|of_topic| {
-        let partitions = of_topic.iter().map(|entry| (entry.place.partition, Records::Bytes(entry.batch)));
-        produce::TopicProduceData {
-            name: of_topic[0].place.topic.into(),
-            partition_data: partitions
-                .map(|(index, records)| produce::PartitionProduceData { index, records, mirror_at: -1 })
-                .collect(),
-            ..Default::default()
-        }
-    });
-    let request = produce::ProduceRequest {
-        transactional_id: None,
-        acks,
-        timeout_ms: TIMEOUT_MS,
-        topic_data: topic_data.collect(),
-    };
-    to.send(PRODUCE_VERSION, &request)
+    let request = requests::produce_many(entries.iter().map(|it| (it.place.topic, it.place.partition, it.batch)));
+    to.send(PRODUCE_VERSION, &produce::ProduceRequest { acks, timeout_ms: TIMEOUT_MS, ..request })
 }
 
 /// What became of one batch.
@@ -99,18 +81,8 @@ pub fn create_topic(
     configs: &[(&str, &str)],
 ) -> Result<i16, WireError> {
     let version = 5;
-    let configs = configs
-        .iter()
-        .map(|&(name, value)| create_topics::CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
-    let topic = create_topics::CreatableTopic {
-        name: name.into(),
-        num_partitions: partitions,
-        replication_factor: 1,
-        configs: configs.collect(),
-        ..Default::default()
-    };
-    let request =
-        create_topics::CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
+    let mut request = requests::create_topic(name, partitions, 1, configs);
+    request.timeout_ms = TIMEOUT_MS;
     let answer = on.ask(version, &request)?;
     let response = answer.read();
     Ok(response.topics.first().map_or(NO_ENTRY, |topic| topic.error_code))
@@ -119,11 +91,7 @@ pub fn create_topic(
 /// The error code of deleting one topic.
 pub fn delete_topic(on: &mut Connection, name: &str) -> Result<i16, WireError> {
     let version = 5;
-    let request = delete_topics::DeleteTopicsRequest {
-        topic_names: vec![name.into()],
-        timeout_ms: TIMEOUT_MS,
-        ..Default::default()
-    };
+    let request = delete_topics::DeleteTopicsRequest { timeout_ms: TIMEOUT_MS, ..requests::delete_topic(name) };
     let answer = on.ask(version, &request)?;
     let response = answer.read();
     Ok(response.responses.first().map_or(NO_ENTRY, |topic| topic.error_code))
@@ -142,18 +110,7 @@ pub fn topics(on: &mut Connection) -> Result<Vec<String>, WireError> {
 pub fn edge(on: &mut Connection, place: &Place, edge: Edge) -> Result<i64, WireError> {
     let version = 5;
     let timestamp = if edge == Edge::Start { -2 } else { -1 };
-    let partition = list_offsets::ListOffsetsPartition {
-        partition_index: place.partition,
-        current_leader_epoch: -1,
-        timestamp,
-        ..Default::default()
-    };
-    let request = list_offsets::ListOffsetsRequest {
-        replica_id: -1,
-        topics: vec![list_offsets::ListOffsetsTopic { name: place.topic.into(), partitions: vec![partition] }],
-        ..Default::default()
-    };
-    let answer = on.ask(version, &request)?;
+    let answer = on.ask(version, &requests::list_offsets(place.topic, place.partition, timestamp))?;
     let response = answer.read();
     let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     let (code, offset) = partition.map_or((NO_ENTRY, -1), |partition| (partition.error_code, partition.offset));
@@ -178,28 +135,9 @@ pub fn fetch(
     max_wait_ms: i32,
     mut each: impl FnMut(usize, Fetched<'_>),
 ) -> Result<(), WireError> {
-    let partition = |&(place, offset): &(&Place, i64)| fetch::FetchPartition {
-        partition: place.partition,
-        fetch_offset: offset,
-        partition_max_bytes: max_bytes,
-        current_leader_epoch: -1,
-        log_start_offset: -1,
-        ..Default::default()
-    };
-    let topics = wanted.chunk_by(|a, b| a.0.topic == b.0.topic).map(|of_topic| fetch::FetchTopic {
-        topic: of_topic[0].0.topic.into(),
-        partitions: of_topic.iter().map(partition).collect(),
-        ..Default::default()
-    });
-    let request = fetch::FetchRequest {
-        replica_id: -1,
-        max_wait_ms,
-        min_bytes: 1,
-        max_bytes,
-        session_epoch: -1,
-        topics: topics.collect(),
-        ..Default::default()
-    };
+    let entries = wanted.iter().map(|&(place, offset)| (place.topic, place.partition, offset));
+    let request =
+        fetch::FetchRequest { max_wait_ms, min_bytes: 1, max_bytes, ..requests::fetch_many(entries, max_bytes) };
     let answer = on.ask(FETCH_VERSION, &request)?;
     let response = answer.read();
     for topic in &response.responses {
@@ -225,21 +163,7 @@ pub fn find_coordinator(on: &mut Connection, group: &str) -> Result<i16, WireErr
 /// Error code of committing one offset for a group without members.
 pub fn commit(on: &mut Connection, group: &str, place: &Place, offset: i64) -> Result<i16, WireError> {
     let version = 7;
-    let partition = offset_commit::OffsetCommitRequestPartition {
-        partition_index: place.partition,
-        committed_offset: offset,
-        ..Default::default()
-    };
-    let request = offset_commit::OffsetCommitRequest {
-        group_id: group.into(),
-        topics: vec![offset_commit::OffsetCommitRequestTopic {
-            name: place.topic.into(),
-            partitions: vec![partition],
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
-    let answer = on.ask(version, &request)?;
+    let answer = on.ask(version, &requests::offset_commit(group, place.topic, place.partition, offset))?;
     let response = answer.read();
     let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     Ok(partition.map_or(NO_ENTRY, |partition| partition.error_code))
@@ -248,15 +172,7 @@ pub fn commit(on: &mut Connection, group: &str, place: &Place, offset: i64) -> R
 /// Error code and committed offset, -1 where nothing was committed.
 pub fn committed(on: &mut Connection, group: &str, place: &Place) -> Result<(i16, i64), WireError> {
     let version = 7;
-    let request = offset_fetch::OffsetFetchRequest {
-        group_id: group.into(),
-        topics: Some(vec![offset_fetch::OffsetFetchRequestTopic {
-            name: place.topic.into(),
-            partition_indexes: vec![place.partition],
-        }]),
-        ..Default::default()
-    };
-    let answer = on.ask(version, &request)?;
+    let answer = on.ask(version, &requests::offset_fetch(group, place.topic, place.partition))?;
     let response = answer.read();
     let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     let code = response.error_code;

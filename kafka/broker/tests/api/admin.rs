@@ -1,39 +1,22 @@
 //! Topics, configurations, cluster and producer ids as clients manage them, on one shard and on three, in every version. If this
 //! breaks, topics are made twice, vanish, or are announced before they can be written to.
 
+use crate::calls::{Calls, encoded};
 use broker::ConnId;
 use broker::settings::BrokerSettings;
-use broker::testing::{Call, World, body_of};
-use protocol::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic};
-use protocol::messages::create_topics::{
-    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse,
-};
-use protocol::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
-use protocol::messages::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
-use protocol::messages::describe_configs::{
-    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
-};
-use protocol::messages::describe_topic_partitions::{
-    Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicRequest,
-};
-use protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+use broker::testing::{World, body_of};
+use protocol::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
+use protocol::messages::create_topics::{CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse};
+use protocol::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
+use protocol::messages::describe_cluster::DescribeClusterRequest;
+use protocol::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResult};
+use protocol::messages::describe_topic_partitions::{Cursor, DescribeTopicPartitionsRequest, TopicRequest};
+use protocol::messages::init_producer_id::InitProducerIdRequest;
 use protocol::messages::keys::ApiKey;
-use protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
+use protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use protocol::{ErrorCode, Reader, Uuid};
 
 const OK: i16 = 0;
-
-/// Asks one request and decodes the answer.
-macro_rules! ask {
-    ($world:expr, $conn:expr, $version:expr, $request:expr, $response:ident) => {{
-        let version: i16 = $version;
-        let frame = Call::new($response::KEY, version).frame(|writer, version| $request.encode(writer, version));
-        let outcome = $world.ask($conn, frame);
-        let body = body_of(&outcome, $response::KEY, version).to_vec();
-        let body: &'static [u8] = body.leak();
-        $response::decode(&mut Reader::new(body), version).unwrap()
-    }};
-}
 
 /// Started brokers of one and of three shards, with a connection at the last shard.
 fn worlds() -> impl Iterator<Item = (World, ConnId)> {
@@ -41,27 +24,18 @@ fn worlds() -> impl Iterator<Item = (World, ConnId)> {
 }
 
 fn started(shards: u16, seed: u64, settings: BrokerSettings) -> (World, ConnId) {
-    let mut world = World::with(shards, seed, settings);
-    let now = world.now;
-    world.brokers.iter_mut().for_each(|broker| broker.start(now));
-    world.run();
+    let mut world = World::with(shards, seed, settings).started();
     assert!(world.brokers.iter().all(broker::Broker::is_ready));
     let conn = world.connect(usize::from(shards) - 1);
     (world, conn)
 }
 
 fn create(name: &str, partitions: i32) -> CreateTopicsRequest<'_> {
-    let topic = CreatableTopic {
-        name: name.into(),
-        num_partitions: partitions,
-        replication_factor: -1,
-        ..CreatableTopic::default()
-    };
-    CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() }
+    requests::create_topic(name, partitions, -1, &[])
 }
 
 fn make(world: &mut World, conn: ConnId, name: &str, partitions: i32) -> Uuid {
-    let made = ask!(world, conn, 7, create(name, partitions), CreateTopicsResponse);
+    let made = world.call(conn, 7, &create(name, partitions));
     assert_eq!(made.topics[0].error_code, OK, "{:?}", made.topics[0]);
     made.topics[0].topic_id
 }
@@ -70,26 +44,21 @@ fn fresh_producer() -> InitProducerIdRequest<'static> {
     InitProducerIdRequest { transactional_id: None, producer_id: -1, producer_epoch: -1, ..Default::default() }
 }
 
-fn by_name(name: &str) -> MetadataRequest<'_> {
-    let topic = MetadataRequestTopic { topic_id: Uuid::ZERO, name: Some(name.into()) };
-    MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() }
-}
-
 #[test]
 fn topics_are_made_shown_and_deleted_in_every_version() {
     for (mut world, conn) in worlds() {
         for version in 2..=7 {
             let name = format!("t{version}");
-            let made = ask!(world, conn, version, create(&name, 3), CreateTopicsResponse);
+            let made = world.call(conn, version, &create(&name, 3));
             let [topic] = &made.topics[..] else { panic!("{made:?}") };
             assert_eq!((topic.error_code, &*topic.name), (OK, &*name));
             assert_eq!(topic.topic_id.is_zero(), version < 7);
             assert_eq!(topic.num_partitions, if version < 5 { -1 } else { 3 });
-            let again = ask!(world, conn, version, create(&name, 3), CreateTopicsResponse);
+            let again = world.call(conn, version, &create(&name, 3));
             assert_eq!(again.topics[0].error_code, ErrorCode::TopicAlreadyExists.code());
         }
         for version in 0..=13 {
-            let shown = ask!(world, conn, version, by_name("t7"), MetadataResponse);
+            let shown = world.call(conn, version, &requests::metadata("t7"));
             let [topic] = &shown.topics[..] else { panic!("{shown:?}") };
             assert_eq!((topic.error_code, topic.partitions.len()), (OK, 3), "version {version}");
             assert_eq!(topic.topic_id.is_zero(), version < 10);
@@ -103,7 +72,7 @@ fn topics_are_made_shown_and_deleted_in_every_version() {
             let topics = if version < 6 { Vec::new() } else { topics };
             let request = DeleteTopicsRequest { topics, topic_names: names, timeout_ms: 1000 };
             for code in [OK, ErrorCode::UnknownTopicOrPartition.code()] {
-                let deleted = ask!(world, conn, version, request, DeleteTopicsResponse);
+                let deleted = world.call(conn, version, &request);
                 assert_eq!(deleted.responses[0].error_code, code, "version {version}");
             }
         }
@@ -114,13 +83,13 @@ fn topics_are_made_shown_and_deleted_in_every_version() {
 fn a_restart_remembers_and_ids_do_not_repeat() {
     let (mut world, conn) = started(3, 5, BrokerSettings::default());
     let id = make(&mut world, conn, "kept", 4);
-    let first = ask!(world, conn, 4, fresh_producer(), InitProducerIdResponse);
+    let first = world.call(conn, 4, &fresh_producer());
     let cluster = world.brokers[0].image().cluster_id().map(str::to_owned);
     world.restart_from_metadata(2);
     let conn = world.connect(1);
     assert_eq!(world.brokers[1].image().cluster_id().map(str::to_owned), cluster);
     assert_eq!(world.brokers[1].image().topic("kept").unwrap().id, id);
-    let next = ask!(world, conn, 4, fresh_producer(), InitProducerIdResponse);
+    let next = world.call(conn, 4, &fresh_producer());
     assert!(next.producer_id > first.producer_id, "{next:?} after {first:?}");
 }
 
@@ -131,9 +100,9 @@ fn metadata_names_lists_and_ids() {
         make(&mut world, conn, "b", 1);
         let all = MetadataRequest { topics: None, ..MetadataRequest::default() };
         let none = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
-        assert_eq!(ask!(world, conn, 0, none, MetadataResponse).topics.len(), 2, "version 0: empty is all");
-        assert_eq!(ask!(world, conn, 1, none, MetadataResponse).topics.len(), 0);
-        assert_eq!(ask!(world, conn, 1, all, MetadataResponse).topics.len(), 2);
+        assert_eq!(world.call(conn, 0, &none).topics.len(), 2, "version 0: empty is all");
+        assert_eq!(world.call(conn, 1, &none).topics.len(), 0);
+        assert_eq!(world.call(conn, 1, &all).topics.len(), 2);
         for (asked, version, code) in [
             (id, 12, ErrorCode::None),
             (Uuid([9; 16]), 13, ErrorCode::UnknownTopicId),
@@ -141,10 +110,10 @@ fn metadata_names_lists_and_ids() {
         ] {
             let topic = MetadataRequestTopic { topic_id: asked, name: (version < 12).then(|| "a".into()) };
             let request = MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() };
-            let answer = ask!(world, conn, version, request, MetadataResponse);
+            let answer = world.call(conn, version, &request);
             assert_eq!(answer.topics[0].error_code, code.code(), "version {version}");
         }
-        let invalid = ask!(world, conn, 9, by_name("no spaces"), MetadataResponse);
+        let invalid = world.call(conn, 9, &requests::metadata("no spaces"));
         assert_eq!(invalid.topics[0].error_code, ErrorCode::InvalidTopicException.code());
     }
 }
@@ -152,17 +121,17 @@ fn metadata_names_lists_and_ids() {
 #[test]
 fn asking_for_a_topic_makes_it_where_both_sides_allow_it() {
     for (mut world, conn) in worlds() {
-        let kept = MetadataRequest { allow_auto_topic_creation: false, ..by_name("auto") };
+        let kept = MetadataRequest { allow_auto_topic_creation: false, ..requests::metadata("auto") };
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
-        assert_eq!(ask!(world, conn, 12, kept, MetadataResponse).topics[0].error_code, unknown);
-        let made = ask!(world, conn, 12, by_name("auto"), MetadataResponse);
+        assert_eq!(world.call(conn, 12, &kept).topics[0].error_code, unknown);
+        let made = world.call(conn, 12, &requests::metadata("auto"));
         assert_eq!((made.topics[0].error_code, made.topics[0].partitions.len()), (OK, 1));
-        let offsets = ask!(world, conn, 12, by_name("__consumer_offsets"), MetadataResponse);
+        let offsets = world.call(conn, 12, &requests::metadata("__consumer_offsets"));
         assert_eq!((offsets.topics[0].is_internal, offsets.topics[0].partitions.len()), (true, 50));
     }
     let strict = BrokerSettings { auto_create_topics_enable: false, ..BrokerSettings::default() };
     let (mut world, conn) = started(1, 1, strict);
-    let answer = ask!(world, conn, 12, by_name("auto"), MetadataResponse);
+    let answer = world.call(conn, 12, &requests::metadata("auto"));
     assert_eq!(answer.topics[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
 }
 
@@ -171,8 +140,7 @@ fn an_answer_waits_for_the_disk_and_gives_up_in_time() {
     let (mut world, conn) = started(1, 1, BrokerSettings::default());
     world.flushes = false;
     let request = CreateTopicsRequest { timeout_ms: 500, ..create("late", 1) };
-    let seq =
-        world.send(conn, Call::new(ApiKey::CreateTopics, 7).frame(|writer, version| request.encode(writer, version)));
+    let seq = world.send(conn, encoded(7, &request));
     world.run();
     assert_eq!(world.outcome(conn, seq), None, "nothing is durable yet");
     world.advance(499);
@@ -190,7 +158,7 @@ fn a_refusal_waits_for_the_change_that_is_its_reason() {
     world.flushes = false;
     let ask = |world: &mut World, conn| {
         let request = CreateTopicsRequest { timeout_ms: 60_000, ..create("twice", 1) };
-        let frame = Call::new(ApiKey::CreateTopics, 7).frame(|writer, version| request.encode(writer, version));
+        let frame = encoded(7, &request);
         (conn, world.send(conn, frame))
     };
     let other = world.connect(0);
@@ -214,15 +182,15 @@ fn a_refusal_waits_for_the_change_that_is_its_reason() {
 fn requests_that_change_nothing() {
     for (mut world, conn) in worlds() {
         let dry = CreateTopicsRequest { validate_only: true, ..create("dry", 2) };
-        assert_eq!(ask!(world, conn, 7, dry, CreateTopicsResponse).topics[0].error_code, OK);
+        assert_eq!(world.call(conn, 7, &dry).topics[0].error_code, OK);
         let twice =
             CreateTopicsRequest { topics: [create("x", 1).topics, create("x", 1).topics].concat(), ..create("x", 1) };
-        let answer = ask!(world, conn, 7, twice, CreateTopicsResponse);
+        let answer = world.call(conn, 7, &twice);
         assert_eq!((answer.topics.len(), answer.topics[0].error_code), (1, ErrorCode::InvalidRequest.code()));
         let null = CreatableTopicConfig { name: "retention.ms".into(), value: None };
         let mut configured = create("x", 1);
         configured.topics[0].configs = vec![null];
-        let answer = ask!(world, conn, 7, configured, CreateTopicsResponse);
+        let answer = world.call(conn, 7, &configured);
         assert_eq!(answer.topics[0].error_code, ErrorCode::InvalidConfig.code());
         assert_eq!(world.brokers[0].image().topic_count(), 0);
     }
@@ -231,7 +199,7 @@ fn requests_that_change_nothing() {
     make(&mut world, conn, "t", 1);
     for (version, code) in [(1, ErrorCode::InvalidRequest), (3, ErrorCode::TopicDeletionDisabled)] {
         let request = DeleteTopicsRequest { topic_names: vec!["t".into()], ..DeleteTopicsRequest::default() };
-        let answer = ask!(world, conn, version, request, DeleteTopicsResponse);
+        let answer = world.call(conn, version, &request);
         assert_eq!(answer.responses[0].error_code, code.code());
     }
 }
@@ -249,7 +217,7 @@ fn partitions_are_added_on_every_shard() {
         ] {
             let topic = CreatePartitionsTopic { name: "t".into(), count, assignments: None };
             let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 1000, validate_only: false };
-            let answer = ask!(world, conn, version, request, CreatePartitionsResponse);
+            let answer = world.call(conn, version, &request);
             assert_eq!(answer.results[0].error_code, code.code(), "version {version}");
         }
         for partition in 0..6 {
@@ -266,7 +234,7 @@ fn producer_ids_are_new_on_every_shard() {
         for shard in 0..3 {
             let conn = world.connect(shard);
             let request = fresh_producer();
-            let answer = ask!(world, conn, version, request, InitProducerIdResponse);
+            let answer = world.call(conn, version, &request);
             assert_eq!((answer.error_code, answer.producer_epoch), (OK, 0), "version {version}");
             ids.push(answer.producer_id);
         }
@@ -282,23 +250,15 @@ fn producer_ids_are_new_on_every_shard() {
         (Some("tx".into()), -1, -1, ErrorCode::NotCoordinator),
     ] {
         let request = InitProducerIdRequest { transactional_id, producer_id, producer_epoch, ..Default::default() };
-        let answer = ask!(world, conn, 4, request, InitProducerIdResponse);
+        let answer = world.call(conn, 4, &request);
         assert_eq!(answer.error_code, code.code());
     }
 }
 
 fn described(world: &mut World, conn: ConnId, version: i16, kind: i8, name: &str) -> DescribeConfigsResult<'static> {
-    let resource = DescribeConfigsResource {
-        resource_type: kind,
-        resource_name: name.to_owned().into(),
-        configuration_keys: None,
-    };
-    let request = DescribeConfigsRequest {
-        resources: vec![resource],
-        include_synonyms: true,
-        include_documentation: version >= 3,
-    };
-    ask!(world, conn, version, request, DescribeConfigsResponse).results.remove(0)
+    let request =
+        DescribeConfigsRequest { include_documentation: version >= 3, ..requests::describe_configs(kind, name) };
+    world.call(conn, version, &request).results.remove(0)
 }
 
 #[test]
@@ -309,7 +269,7 @@ fn configurations_say_where_they_come_from() {
     let mut configured = create("t", 1);
     configured.topics[0].configs =
         vec![CreatableTopicConfig { name: "cleanup.policy".into(), value: Some("compact".into()) }];
-    assert_eq!(ask!(world, conn, 7, configured, CreateTopicsResponse).topics[0].error_code, OK);
+    assert_eq!(world.call(conn, 7, &configured).topics[0].error_code, OK);
     for version in 1..=4 {
         let topic = described(&mut world, conn, version, 2, "t");
         assert_eq!((topic.error_code, topic.configs.len()), (OK, 33), "durability is shown only where set");
@@ -355,7 +315,7 @@ fn the_cluster_is_described() {
                 endpoint_type,
                 include_fenced_brokers: false,
             };
-            let answer = ask!(world, conn, version, request, DescribeClusterResponse);
+            let answer = world.call(conn, version, &request);
             assert_eq!(answer.error_code, code.code());
             if code == ErrorCode::None {
                 assert_eq!(Some(&*answer.cluster_id), world.brokers[0].image().cluster_id());
@@ -387,14 +347,14 @@ fn partitions_are_described_page_by_page() {
             (page(&["b", "zz"], 9, None), (&[("b", 3), ("zz", 0)], None)),
         ];
         for (request, (topics, cursor)) in table {
-            let answer = ask!(world, conn, 0, request, DescribeTopicPartitionsResponse);
+            let answer = world.call(conn, 0, &request);
             let got: Vec<(&str, usize)> =
                 answer.topics.iter().map(|topic| (topic.name.as_deref().unwrap(), topic.partitions.len())).collect();
             assert_eq!(got, topics);
             let next = answer.next_cursor.as_ref().map(|cursor| (&*cursor.topic_name, cursor.partition_index));
             assert_eq!(next, cursor);
         }
-        let answer = ask!(world, conn, 0, page(&["a"], 0, None), DescribeTopicPartitionsResponse);
+        let answer = world.call(conn, 0, &page(&["a"], 0, None));
         assert_eq!(answer.topics[0].error_code, ErrorCode::InvalidRequest.code());
     }
 }

@@ -1,21 +1,21 @@
 //! Configurations altered at run time: what clients are answered, that shards act on what was acknowledged, and that a restart
 //! remembers it. If this breaks, settings that were acknowledged have no effect, come back half, or are lost.
 
+use crate::calls::{Calls, encoded};
 use broker::settings::BrokerSettings;
 use broker::store::Durability;
-use broker::testing::{Call, Memory, World, body_of, produce, records};
+use broker::testing::{Memory, World, body_of, produce, records};
 use broker::{Broker, ConnId};
-use protocol::messages::alter_configs::{self as legacy, AlterConfigsRequest, AlterConfigsResponse};
-use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
+use protocol::messages::alter_configs::{self as legacy, AlterConfigsRequest};
 use protocol::messages::describe_configs::{
-    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse,
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
 };
 use protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use protocol::messages::keys::ApiKey;
-use protocol::messages::list_config_resources::{ListConfigResourcesRequest, ListConfigResourcesResponse};
-use protocol::messages::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use protocol::messages::list_config_resources::ListConfigResourcesRequest;
+use protocol::messages::unregister_broker::UnregisterBrokerRequest;
 use protocol::{ErrorCode, Reader, Uuid};
 
 const TOPIC: i8 = 2;
@@ -36,18 +36,6 @@ type Step<'a> = (&'a str, i8, Option<&'a str>);
 /// A resource, what is asked, and the answer.
 type Case<'a> = (i8, &'a str, &'a [Step<'a>], (ErrorCode, &'a str));
 
-/// Asks one request and decodes the answer.
-macro_rules! ask {
-    ($cluster:expr, $version:expr, $request:expr, $response:ident) => {{
-        let version: i16 = $version;
-        let frame = Call::new($response::KEY, version).frame(|writer, version| $request.encode(writer, version));
-        let conn = $cluster.conn;
-        let outcome = $cluster.world.ask(conn, frame);
-        let body: &'static [u8] = body_of(&outcome, $response::KEY, version).to_vec().leak();
-        $response::decode(&mut Reader::new(body), version).unwrap()
-    }};
-}
-
 /// A started broker and a connection at its last shard.
 struct Cluster {
     world: World,
@@ -58,23 +46,14 @@ impl Cluster {
     fn started(shards: u16, statics: &[(&str, &str)]) -> Cluster {
         let statics = statics.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         let settings = BrokerSettings::new(1, BrokerSettings::default().listeners, statics);
-        let mut world = World::with(shards, 7, settings);
-        let now = world.now;
-        world.brokers.iter_mut().for_each(|broker| broker.start(now));
-        world.run();
+        let mut world = World::with(shards, 7, settings).started();
         let conn = world.connect(usize::from(shards) - 1);
         Cluster { world, conn }
     }
 
     fn topic(&mut self, name: &str, partitions: i32) -> Uuid {
-        let topic = CreatableTopic {
-            name: name.to_owned().into(),
-            num_partitions: partitions,
-            replication_factor: -1,
-            ..CreatableTopic::default()
-        };
-        let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
-        let made = ask!(self, 7, request, CreateTopicsResponse);
+        let request = requests::create_topic(name, partitions, -1, &[]);
+        let made = self.world.call(self.conn, 7, &request);
         assert_eq!(made.topics[0].error_code, 0, "{made:?}");
         made.topics[0].topic_id
     }
@@ -87,7 +66,7 @@ impl Cluster {
     fn alter_all(&mut self, resources: &[(i8, &str, &[Step<'_>])], validate_only: bool) -> Vec<(ErrorCode, String)> {
         let resources = resources.iter().map(|(kind, name, steps)| resource(*kind, name, steps)).collect();
         let request = IncrementalAlterConfigsRequest { resources, validate_only };
-        let answer = ask!(self, 1, request, IncrementalAlterConfigsResponse);
+        let answer = self.world.call(self.conn, 1, &request);
         answer.responses.iter().map(|result| said(result.error_code, result.error_message.as_deref())).collect()
     }
 
@@ -106,19 +85,13 @@ impl Cluster {
             configs: configs.collect(),
         };
         let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
-        let answer = ask!(self, 2, request, AlterConfigsResponse);
+        let answer = self.world.call(self.conn, 2, &request);
         said(answer.responses[0].error_code, answer.responses[0].error_message.as_deref())
     }
 
     fn described(&mut self, kind: i8, name: &str) -> Vec<DescribeConfigsResourceResult<'static>> {
-        let resource = DescribeConfigsResource {
-            resource_type: kind,
-            resource_name: name.to_owned().into(),
-            configuration_keys: None,
-        };
-        let request =
-            DescribeConfigsRequest { resources: vec![resource], include_synonyms: true, include_documentation: true };
-        ask!(self, 4, request, DescribeConfigsResponse).results.remove(0).configs
+        let request = DescribeConfigsRequest { include_documentation: true, ..requests::describe_configs(kind, name) };
+        self.world.call(self.conn, 4, &request).results.remove(0).configs
     }
 
     /// The value of a key and where it comes from.
@@ -131,7 +104,7 @@ impl Cluster {
     /// Names and types of resources that have a configuration.
     fn listed(&mut self, version: i16, kinds: &[i8]) -> Vec<(String, i8)> {
         let request = ListConfigResourcesRequest { resource_types: kinds.to_vec() };
-        let answer = ask!(self, version, request, ListConfigResourcesResponse);
+        let answer = self.world.call(self.conn, version, &request);
         let resources = answer.config_resources.iter();
         resources.map(|resource| (resource.resource_name.to_string(), resource.resource_type)).collect()
     }
@@ -145,6 +118,11 @@ impl Cluster {
         own.sort();
         own
     }
+}
+
+/// An IncrementalAlterConfigs frame for the topic `t`.
+fn alter_t(steps: &[Step<'_>]) -> Vec<u8> {
+    encoded(1, &IncrementalAlterConfigsRequest { resources: vec![resource(TOPIC, "t", steps)], validate_only: false })
 }
 
 fn resource<'a>(kind: i8, name: &'a str, steps: &[Step<'a>]) -> AlterConfigsResource<'a> {
@@ -214,10 +192,7 @@ fn a_change_is_answered_once_it_is_durable() {
     cluster.topic("t", 1);
     cluster.world.flushes = false;
     let steps = [("retention.ms", SET, Some("1"))];
-    let request =
-        IncrementalAlterConfigsRequest { resources: vec![resource(TOPIC, "t", &steps)], validate_only: false };
-    let frame = Call::new(ApiKey::IncrementalAlterConfigs, 1).frame(|writer, version| request.encode(writer, version));
-    let seq = cluster.world.send(cluster.conn, frame);
+    let seq = cluster.world.send(cluster.conn, alter_t(&steps));
     cluster.world.run();
     assert_eq!(cluster.world.outcome(cluster.conn, seq), None, "nothing is durable yet");
     assert_eq!(cluster.overrides("t"), pairs([]), "and nobody acts on it");
@@ -242,11 +217,7 @@ fn two_alterations_at_once_both_count() {
         // Right by itself, and not beside what the first one is about to set.
         (other, [("min.compaction.lag.ms", SET, Some("11")), ("segment.ms", SET, Some("1000"))]),
     ] {
-        let request =
-            IncrementalAlterConfigsRequest { resources: vec![resource(TOPIC, "t", &steps)], validate_only: false };
-        let call = Call::new(ApiKey::IncrementalAlterConfigs, 1);
-        let frame = call.frame(|writer, version| request.encode(writer, version));
-        sent.push((conn, cluster.world.send(conn, frame)));
+        sent.push((conn, cluster.world.send(conn, alter_t(&steps))));
         cluster.world.run();
     }
     cluster.world.flushes = true;
@@ -602,12 +573,8 @@ fn alterations_at_once_follow_each_other_and_are_answered_in_their_order() {
     cluster.topic("t", 1);
     let other = cluster.world.connect(0);
     cluster.world.flushes = false;
-    let send = |cluster: &mut Cluster, conn: ConnId, steps: &[Step<'_>]| {
-        let request =
-            IncrementalAlterConfigsRequest { resources: vec![resource(TOPIC, "t", steps)], validate_only: false };
-        let frame = Call::new(ApiKey::IncrementalAlterConfigs, 1).frame(|writer, at| request.encode(writer, at));
-        (conn, cluster.world.send(conn, frame))
-    };
+    let send =
+        |cluster: &mut Cluster, conn: ConnId, steps: &[Step<'_>]| (conn, cluster.world.send(conn, alter_t(steps)));
     // None of them is durable while the next one comes, over two connections.
     let conn = cluster.conn;
     let sent = [
@@ -690,7 +657,7 @@ fn groups_and_client_metrics_are_stored_described_and_listed() {
     assert_eq!(cluster.alter(CLIENT_METRICS, "m", &[("interval.ms", DELETE, None)]), expect(OK));
     assert_eq!(cluster.listed(1, &[GROUP, CLIENT_METRICS]), [], "without a value there is no resource");
     let unknown = ListConfigResourcesRequest { resource_types: vec![77] };
-    let answer = ask!(cluster, 1, unknown, ListConfigResourcesResponse);
+    let answer = cluster.world.call(cluster.conn, 1, &unknown);
     assert_eq!(answer.error_code, ErrorCode::UnsupportedVersion.code());
 }
 
@@ -739,7 +706,7 @@ fn loggers_have_levels_until_the_process_ends() {
 fn brokers_are_unregistered_when_they_are_gone() {
     let mut cluster = Cluster::started(2, &[]);
     for (broker_id, code) in [(9, ErrorCode::BrokerIdNotRegistered), (1, ErrorCode::InvalidRequest)] {
-        let answer = ask!(cluster, 0, UnregisterBrokerRequest { broker_id }, UnregisterBrokerResponse);
+        let answer = cluster.world.call(cluster.conn, 0, &UnregisterBrokerRequest { broker_id });
         assert_eq!(answer.error_code, code.code());
     }
 }
@@ -754,7 +721,7 @@ fn the_default_durability_is_described_on_request() {
     let resources =
         vec![DescribeConfigsResource { resource_type: TOPIC, resource_name: "t".into(), configuration_keys }];
     let request = DescribeConfigsRequest { resources, include_synonyms: false, include_documentation: false };
-    let configs = ask!(cluster, 4, request, DescribeConfigsResponse).results.remove(0).configs;
+    let configs = cluster.world.call(cluster.conn, 4, &request).results.remove(0).configs;
     assert_eq!(Vec::from_iter(configs.iter().map(|config| config.value.as_deref())), [Some("fsync")]);
 }
 

@@ -3,46 +3,32 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
+use crate::calls::Calls;
 use broker::ConnId;
 use broker::config::resource::ResourceType;
 use broker::controller::plan::{FoundTopic, TakeOver};
 use broker::metadata::record;
 use broker::settings::BrokerSettings;
-use broker::testing::{Call, World};
+use broker::testing::World;
 use protocol::Uuid;
-use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
-use protocol::messages::delete_topics::DeleteTopicsRequest;
-use protocol::messages::keys::ApiKey;
 
 const SHARDS: u16 = 3;
 
 fn started(seed: u64) -> (World, ConnId) {
-    let mut world = World::with(SHARDS, seed, BrokerSettings::default());
-    let now = world.now;
-    world.brokers.iter_mut().for_each(|broker| broker.start(now));
-    world.run();
+    let mut world = World::with(SHARDS, seed, BrokerSettings::default()).started();
     let conn = world.connect(0);
     (world, conn)
 }
 
 fn make(world: &mut World, conn: ConnId, name: &str) -> Uuid {
-    let topic = CreatableTopic {
-        name: name.to_owned().into(),
-        num_partitions: 5,
-        replication_factor: 1,
-        ..CreatableTopic::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 1000, ..CreateTopicsRequest::default() };
-    world.ask(conn, Call::new(ApiKey::CreateTopics, 7).frame(|writer, version| request.encode(writer, version)));
+    world.call(conn, 7, &requests::create_topic(name, 5, 1, &[]));
     world.brokers[0].image().topic(name).unwrap().id
 }
 
 /// Deletes a topic; its logs stay where they are, as when a crash follows at once.
 fn delete_and_crash(world: &mut World, conn: ConnId, name: &str) {
     world.brokers.iter_mut().for_each(|broker| broker.store_mut().keeps_names = true);
-    let request =
-        DeleteTopicsRequest { topic_names: vec![name.to_owned().into()], timeout_ms: 1000, ..Default::default() };
-    world.ask(conn, Call::new(ApiKey::DeleteTopics, 5).frame(|writer, version| request.encode(writer, version)));
+    world.call(conn, 5, &requests::delete_topic(name));
     assert!(world.brokers[0].image().topic(name).is_none());
     world.restart_from_metadata(SHARDS);
 }
@@ -102,10 +88,7 @@ fn what_nobody_deleted_stays() {
     let (mut world, conn) = started(3);
     make(&mut world, conn, "a");
     // Another broker's metadata: it knows neither of these.
-    let mut other = World::with(SHARDS, 4, BrokerSettings { incarnation: 9, ..BrokerSettings::default() });
-    let now = other.now;
-    other.brokers.iter_mut().for_each(|broker| broker.start(now));
-    other.run();
+    let mut other = World::with(SHARDS, 4, BrokerSettings { incarnation: 9, ..BrokerSettings::default() }).started();
     let conn = other.connect(0);
     make(&mut other, conn, "a");
     let strange = world.brokers[1].store().clone();

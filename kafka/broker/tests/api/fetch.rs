@@ -1,11 +1,9 @@
 //! Fetching: limits, long polls, reads from disk. If this breaks, consumers stall, spin or lose their place.
 
-use broker::testing::{
-    FetchCall, FetchedPart, Outcome, Spoiled, World, body_of, fetch, produce, produce_frame, records,
-};
-use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, ReplicaState};
-use protocol::messages::keys::ApiKey;
-use protocol::{ErrorCode, Reader, Uuid};
+use crate::calls::Calls;
+use broker::testing::{FetchCall, FetchedPart, Outcome, Spoiled, World, fetch, produce, produce_frame, records};
+use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic, ReplicaState};
+use protocol::{ErrorCode, Uuid};
 
 const NOW_MS: i64 = 1_700_000_000_000;
 
@@ -224,10 +222,7 @@ fn followers_are_refused_and_records_are_never_null() {
         if version < 15 {
             encoded.replica_state = ReplicaState::default();
         }
-        let call = broker::testing::Call::new(ApiKey::Fetch, version);
-        let outcome = world.ask(conn, call.frame(|writer, version| encoded.encode(writer, version)));
-        let body = body_of(&outcome, ApiKey::Fetch, version);
-        let response = FetchResponse::decode(&mut Reader::new(body), version).unwrap();
+        let response = world.call(conn, version, &encoded);
         let part = &response.responses[0].partitions[0];
         assert_eq!(part.error_code, ErrorCode::TopicAuthorizationFailed.code());
         assert_eq!(part.records.bytes(), Some(&[][..]));

@@ -1,8 +1,9 @@
 //! Fetch sessions (KIP-227): requests and answers carry what changed. If this breaks, consumers miss partitions.
 
+use crate::calls::encoded;
 use broker::BrokerSettings;
 use broker::testing::{FetchCall, World, body_of, produce, records};
-use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
+use protocol::messages::fetch::{FetchRequest, ForgottenTopic};
 use protocol::messages::keys::ApiKey;
 use protocol::{ErrorCode, Uuid};
 
@@ -83,8 +84,7 @@ fn topics_are_forgotten_by_id() {
             forgotten_topics_data: vec![ForgottenTopic { topic: "".into(), topic_id: id, partitions: vec![0] }],
             ..FetchRequest::default()
         };
-        let frame =
-            broker::testing::Call::new(ApiKey::Fetch, 15).frame(|writer, version| request.encode(writer, version));
+        let frame = encoded(15, &request);
         let outcome = world.ask(conn, frame);
         let told: Vec<_> = call.read(&outcome).2.iter().map(|part| part.partition).collect();
         assert_eq!(told, [1]);
@@ -136,17 +136,10 @@ fn a_partition_may_be_added_to_a_session() {
     for mut world in worlds() {
         world.topic("t", 3, &[]);
         let (_, id, _) = ask(&mut world, (0, 0), &ALL[..1]);
-        let partition = FetchPartition { partition: 2, partition_max_bytes: 1000, ..FetchPartition::default() };
-        let request = FetchRequest {
-            session_id: id,
-            session_epoch: 1,
-            topics: vec![FetchTopic { topic: "t".into(), topic_id: Uuid::ZERO, partitions: vec![partition] }],
-            ..FetchRequest::default()
-        };
+        let request = FetchRequest { session_id: id, session_epoch: 1, ..requests::fetch_many([("t", 2, 0)], 1000) };
         let conn = world.connect(0);
         let call = FetchCall { session: (id, 1), ..FetchCall::default() };
-        let frame =
-            broker::testing::Call::new(ApiKey::Fetch, 12).frame(|writer, version| request.encode(writer, version));
+        let frame = encoded(12, &request);
         let outcome = world.ask(conn, frame);
         let told: Vec<_> = call.read(&outcome).2.iter().map(|part| part.partition).collect();
         assert_eq!(told, [2]);

@@ -1,55 +1,24 @@
 //! Groups over the wire, with one shard and with several: every version of every API, answers put together from all shards,
 //! and what a power cut leaves. If this breaks, consumers cannot join, or start again from the wrong place.
 
-use broker::testing::{Call, World, body_of, fetch};
+use crate::calls::{Calls, encoded};
+use broker::testing::{World, fetch};
 use broker::{BrokerSettings, ConnId};
-use protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
-use protocol::messages::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
-use protocol::messages::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
-use protocol::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
-use protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
-use protocol::messages::join_group::{JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse};
-use protocol::messages::keys::ApiKey;
-use protocol::messages::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
-use protocol::messages::list_groups::{ListGroupsRequest, ListGroupsResponse};
-use protocol::messages::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
-};
-use protocol::messages::offset_delete::{
-    OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic, OffsetDeleteResponse,
-};
-use protocol::messages::offset_fetch::{
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics, OffsetFetchResponse,
-};
-use protocol::messages::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment, SyncGroupResponse};
-use protocol::{ErrorCode, Reader, Uuid};
+use protocol::messages::api_versions::ApiVersionsRequest;
+use protocol::messages::delete_groups::DeleteGroupsRequest;
+use protocol::messages::describe_groups::DescribeGroupsRequest;
+use protocol::messages::find_coordinator::FindCoordinatorRequest;
+use protocol::messages::heartbeat::HeartbeatRequest;
+use protocol::messages::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
+use protocol::messages::leave_group::{LeaveGroupRequest, MemberIdentity};
+use protocol::messages::list_groups::ListGroupsRequest;
+use protocol::messages::offset_commit::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::offset_delete::{OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
+use protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use protocol::messages::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
+use protocol::{ErrorCode, Uuid};
 
 const NONE: i16 = ErrorCode::None as i16;
-
-/// Asks and decodes the answer, which is leaked: tests are short.
-macro_rules! ask {
-    ($world:expr, $conn:expr, $key:ident, $version:expr, $request:expr => $response:ident) => {{
-        let seq = send!($world, $conn, $key, $version, $request);
-        $world.run();
-        answer!($world, $conn, $key, $version, seq => $response)
-    }};
-}
-
-macro_rules! send {
-    ($world:expr, $conn:expr, $key:ident, $version:expr, $request:expr) => {{
-        let request = $request;
-        let frame = Call::new(ApiKey::$key, $version).frame(|w, v| request.encode(w, v));
-        $world.send($conn, frame)
-    }};
-}
-
-macro_rules! answer {
-    ($world:expr, $conn:expr, $key:ident, $version:expr, $seq:expr => $response:ident) => {{
-        let outcome = $world.outcome($conn, $seq).cloned().expect("the request was answered");
-        let body: &'static [u8] = body_of(&outcome, ApiKey::$key, $version).to_vec().leak();
-        $response::decode(&mut Reader::new(body), $version).expect("the answer can be read")
-    }};
-}
 
 /// With one shard and with three, and `__consumer_offsets` there. Heartbeats wait where clients bear it.
 fn worlds() -> impl Iterator<Item = World> {
@@ -77,15 +46,15 @@ fn join_request(group: &str, member: &str) -> JoinGroupRequest<'static> {
 fn enter(world: &mut World, conn: ConnId, group: &str, version: i16) -> String {
     let mut member = String::new();
     if version >= 4 {
-        let told = ask!(world, conn, JoinGroup, version, join_request(group, "") => JoinGroupResponse);
+        let told = world.call(conn, version, &join_request(group, ""));
         assert_eq!(told.error_code, ErrorCode::MemberIdRequired.code());
         member = told.member_id.into_owned();
     }
-    let seq = send!(world, conn, JoinGroup, version, join_request(group, &member));
+    let seq = world.send(conn, encoded(version, &join_request(group, &member)));
     world.run();
     assert_eq!(world.outcome(conn, seq), None, "the join waits for company");
     world.advance(3_000);
-    let joined = answer!(world, conn, JoinGroup, version, seq => JoinGroupResponse);
+    let joined = world.response::<JoinGroupRequest>(conn, version, seq).unwrap();
     assert_eq!((joined.error_code, joined.generation_id, &joined.leader), (NONE, 1, &joined.member_id));
     assert_eq!(joined.members.len(), 1);
     joined.member_id.into_owned()
@@ -102,7 +71,7 @@ fn assign(world: &mut World, conn: ConnId, group: &str, member: &str, version: i
         }],
         ..SyncGroupRequest::default()
     };
-    let synced = ask!(world, conn, SyncGroup, version, request => SyncGroupResponse);
+    let synced = world.call(conn, version, &request);
     assert_eq!((synced.error_code, &*synced.assignment), (NONE, &b"mine"[..]));
 }
 
@@ -126,15 +95,14 @@ fn commit_request(group: &str, topic: (&str, Uuid), partition: i32, offset: i64)
 
 /// Commits without being a member; the partition's code.
 fn commit(world: &mut World, conn: ConnId, version: i16, request: OffsetCommitRequest<'_>) -> i16 {
-    let response = ask!(world, conn, OffsetCommit, version, request => OffsetCommitResponse);
+    let response = world.call(conn, version, &request);
     response.topics[0].partitions[0].error_code
 }
 
 /// What a group committed for partition 0 of a topic.
 fn committed(world: &mut World, conn: ConnId, group: &str, topic: (&str, Uuid), version: i16) -> i64 {
     let request = if version < 8 {
-        let topics = vec![OffsetFetchRequestTopic { name: topic.0.to_owned().into(), partition_indexes: vec![0] }];
-        OffsetFetchRequest { group_id: group.to_owned().into(), topics: Some(topics), ..Default::default() }
+        requests::offset_fetch(group, topic.0, 0)
     } else {
         let topics = vec![OffsetFetchRequestTopics {
             name: topic.0.to_owned().into(),
@@ -148,7 +116,7 @@ fn committed(world: &mut World, conn: ConnId, group: &str, topic: (&str, Uuid), 
         };
         OffsetFetchRequest { groups: vec![group], ..Default::default() }
     };
-    let response = ask!(world, conn, OffsetFetch, version, request => OffsetFetchResponse);
+    let response = world.call(conn, version, &request);
     if version < 8 {
         let partition = &response.topics[0].partitions[0];
         assert_eq!((response.error_code, partition.error_code), (NONE, NONE));
@@ -175,7 +143,7 @@ fn a_members_life_in_every_version() {
                 member_id: member.clone().into(),
                 ..HeartbeatRequest::default()
             };
-            let beat = ask!(world, conn, Heartbeat, version.min(4), heartbeat => HeartbeatResponse);
+            let beat = world.call(conn, version.min(4), &heartbeat);
             assert_eq!(beat.error_code, NONE);
             let offset = 100 + i64::from(version);
             let request = OffsetCommitRequest {
@@ -194,7 +162,7 @@ fn a_members_life_in_every_version() {
                     vec![MemberIdentity { member_id: member.into(), ..MemberIdentity::default() }]
                 },
             };
-            let left = ask!(world, conn, LeaveGroup, version.min(5), leave => LeaveGroupResponse);
+            let left = world.call(conn, version.min(5), &leave);
             assert_eq!(left.error_code, NONE);
             assert!(left.members.iter().all(|m| m.error_code == NONE));
         }
@@ -208,12 +176,12 @@ fn two_members_on_two_connections_share_a_group() {
         let (one, two) = (world.connect(0), world.connect(shards - 1));
         let first = enter(&mut world, one, "g", 9);
         assign(&mut world, one, "g", &first, 5);
-        let told = ask!(world, two, JoinGroup, 9, join_request("g", "") => JoinGroupResponse);
-        let second = send!(world, two, JoinGroup, 9, join_request("g", &told.member_id));
-        let rejoin = send!(world, one, JoinGroup, 9, join_request("g", &first));
+        let told = world.call(two, 9, &join_request("g", ""));
+        let second = world.send(two, encoded(9, &join_request("g", &told.member_id)));
+        let rejoin = world.send(one, encoded(9, &join_request("g", &first)));
         world.run();
-        let leader = answer!(world, one, JoinGroup, 9, rejoin => JoinGroupResponse);
-        let follower = answer!(world, two, JoinGroup, 9, second => JoinGroupResponse);
+        let leader = world.response::<JoinGroupRequest>(one, 9, rejoin).unwrap();
+        let follower = world.response::<JoinGroupRequest>(two, 9, second).unwrap();
         assert_eq!((leader.generation_id, follower.generation_id), (2, 2));
         assert_eq!((leader.members.len(), follower.members.len()), (2, 0));
     }
@@ -244,7 +212,7 @@ fn a_commit_waits_for_the_disk() {
         let id = world.topic("t", 1, &[]);
         let conn = world.connect(0);
         world.flushes = false;
-        let seq = send!(world, conn, OffsetCommit, 8, commit_request("g", ("t", id), 0, 5));
+        let seq = world.send(conn, encoded(8, &commit_request("g", ("t", id), 0, 5)));
         world.run();
         assert_eq!(world.outcome(conn, seq), None);
         let other = world.connect(0);
@@ -252,14 +220,14 @@ fn a_commit_waits_for_the_disk() {
 
         // On the committing connection, the read waits for the commit.
         let request = OffsetFetchRequest { group_id: "g".into(), topics: None, ..Default::default() };
-        let read = send!(world, conn, OffsetFetch, 7, request);
+        let read = world.send(conn, encoded(7, &request));
         world.run();
         assert_eq!(world.outcome(conn, read), None);
         world.flush();
         world.run();
-        let offsets = answer!(world, conn, OffsetFetch, 7, read => OffsetFetchResponse);
+        let offsets = world.response::<OffsetFetchRequest>(conn, 7, read).unwrap();
         assert_eq!(offsets.topics[0].partitions[0].committed_offset, 5);
-        let response = answer!(world, conn, OffsetCommit, 8, seq => OffsetCommitResponse);
+        let response = world.response::<OffsetCommitRequest>(conn, 8, seq).unwrap();
         assert_eq!(response.topics[0].partitions[0].error_code, NONE);
         assert_eq!(committed(&mut world, conn, "g", ("t", id), 8), 5);
     }
@@ -301,7 +269,7 @@ fn several_groups_are_fetched_at_once_with_all_their_offsets() {
                 ..OffsetFetchRequestGroup::default()
             });
             let request = OffsetFetchRequest { groups: groups.into(), ..OffsetFetchRequest::default() };
-            let response = ask!(world, conn, OffsetFetch, version, request => OffsetFetchResponse);
+            let response = world.call(conn, version, &request);
             let found: Vec<(&str, usize)> = response
                 .groups
                 .iter()
@@ -312,7 +280,7 @@ fn several_groups_are_fetched_at_once_with_all_their_offsets() {
             assert!(if version < 10 { &*topic.name == "t" } else { topic.topic_id == id });
         }
         let request = OffsetFetchRequest { group_id: "b".into(), topics: None, ..OffsetFetchRequest::default() };
-        let response = ask!(world, conn, OffsetFetch, 7, request => OffsetFetchResponse);
+        let response = world.call(conn, 7, &request);
         assert_eq!(response.topics[0].partitions.len(), 2);
     }
 }
@@ -328,11 +296,11 @@ fn lists_and_descriptions_cover_all_shards() {
             commit(&mut world, conn, 8, commit_request(&format!("simple{group}"), ("t", id), 0, 1));
         }
         for version in 0..=5 {
-            let list = ask!(world, conn, ListGroups, version, ListGroupsRequest::default() => ListGroupsResponse);
+            let list = world.call(conn, version, &ListGroupsRequest::default());
             assert_eq!((list.error_code, list.groups.len()), (NONE, 11));
         }
         let stable = ListGroupsRequest { states_filter: vec!["Stable".into()], ..ListGroupsRequest::default() };
-        let list = ask!(world, conn, ListGroups, 5, stable => ListGroupsResponse);
+        let list = world.call(conn, 5, &stable);
         let listed: Vec<_> = list.groups.iter().map(|g| (&*g.group_id, &*g.group_state, &*g.group_type)).collect();
         assert_eq!(listed, [("live", "Stable", "classic")]);
         for version in 0..=6 {
@@ -340,7 +308,7 @@ fn lists_and_descriptions_cover_all_shards() {
                 groups: vec!["simple3".into(), "live".into(), "nobody".into()],
                 include_authorized_operations: false,
             };
-            let response = ask!(world, conn, DescribeGroups, version, request => DescribeGroupsResponse);
+            let response = world.call(conn, version, &request);
             let states: Vec<_> = response.groups.iter().map(|g| (&*g.group_state, g.error_code)).collect();
             let missing = if version < 6 { NONE } else { ErrorCode::GroupIdNotFound.code() };
             assert_eq!(states, [("Empty", NONE), ("Stable", NONE), ("Dead", missing)]);
@@ -365,7 +333,7 @@ fn groups_and_offsets_are_deleted() {
         for version in 0..=2 {
             let name = ["a", "b", "a"][version as usize];
             let request = DeleteGroupsRequest { groups_names: vec![name.into(), "live".into()] };
-            let response = ask!(world, conn, DeleteGroups, version, request => DeleteGroupsResponse);
+            let response = world.call(conn, version, &request);
             let codes: Vec<_> = response.results.iter().map(|r| (&*r.group_id, r.error_code)).collect();
             let first = if version < 2 { NONE } else { ErrorCode::GroupIdNotFound.code() };
             assert_eq!(codes, [(name, first), ("live", ErrorCode::NonEmptyGroup.code())]);
@@ -378,7 +346,7 @@ fn groups_and_offsets_are_deleted() {
                 partitions: vec![OffsetDeleteRequestPartition { partition_index: 0 }],
             }],
         };
-        let response = ask!(world, conn, OffsetDelete, 0, request => OffsetDeleteResponse);
+        let response = world.call(conn, 0, &request);
         assert_eq!((response.error_code, response.topics[0].partitions[0].error_code), (NONE, NONE));
         world.restart(1);
         let conn = world.connect(0);
@@ -398,7 +366,7 @@ fn the_coordinator_is_the_broker_as_the_client_reached_it() {
                 key_type: 0,
                 coordinator_keys: if version < 4 { Vec::new() } else { vec!["g".into(), "h".into()] },
             };
-            let response = ask!(world, conn, FindCoordinator, version, request => FindCoordinatorResponse);
+            let response = world.call(conn, version, &request);
             if version < 4 {
                 let found = (response.error_code, response.node_id, &*response.host, response.port);
                 assert_eq!(found, (NONE, 1, "127.0.0.1", 9092));
@@ -409,11 +377,11 @@ fn the_coordinator_is_the_broker_as_the_client_reached_it() {
         }
         for (key_type, version, error) in [(2, 3, ErrorCode::InvalidRequest), (9, 3, ErrorCode::InvalidRequest)] {
             let request = FindCoordinatorRequest { key: "x".into(), key_type, coordinator_keys: Vec::new() };
-            let response = ask!(world, conn, FindCoordinator, version, request => FindCoordinatorResponse);
+            let response = world.call(conn, version, &request);
             assert_eq!((response.error_code, response.node_id), (error.code(), -1));
         }
         let request = FindCoordinatorRequest { key_type: 9, coordinator_keys: vec!["x".into()], ..Default::default() };
-        let response = ask!(world, conn, FindCoordinator, 6, request => FindCoordinatorResponse);
+        let response = world.call(conn, 6, &request);
         assert_eq!(response.coordinators[0].error_code, ErrorCode::InvalidRequest.code());
     }
 }
@@ -422,9 +390,9 @@ fn the_coordinator_is_the_broker_as_the_client_reached_it() {
 fn without_the_offsets_topic_there_is_no_coordinator() {
     let mut world = World::new(2, 1);
     let conn = world.connect(0);
-    let response = ask!(world, conn, JoinGroup, 9, join_request("g", "") => JoinGroupResponse);
+    let response = world.call(conn, 9, &join_request("g", ""));
     assert_eq!(response.error_code, ErrorCode::NotCoordinator.code());
-    let response = ask!(world, conn, ListGroups, 5, ListGroupsRequest::default() => ListGroupsResponse);
+    let response = world.call(conn, 5, &ListGroupsRequest::default());
     assert_eq!((response.error_code, response.groups.len()), (NONE, 0));
 }
 
@@ -458,7 +426,7 @@ fn a_deleted_topic_takes_its_offsets_along() {
 fn introduce(world: &mut World, conn: ConnId, software: &str) {
     let request =
         ApiVersionsRequest { client_software_name: software.to_owned().into(), client_software_version: "1".into() };
-    ask!(world, conn, ApiVersions, 3, request => ApiVersionsResponse);
+    world.call(conn, 3, &request);
 }
 
 fn heartbeat(group: &str, member: &str) -> HeartbeatRequest<'static> {
@@ -479,26 +447,26 @@ fn a_heartbeat_waits_for_news_on_whatever_shard_its_connection_is() {
             introduce(&mut world, conn, "apache-kafka-java");
             let member = enter(&mut world, conn, &group, 9);
             assign(&mut world, conn, &group, &member, 5);
-            let beat = send!(world, conn, Heartbeat, 4, heartbeat(&group, &member));
+            let beat = world.send(conn, encoded(4, &heartbeat(&group, &member)));
             world.run();
             world.advance(3_000);
             assert_eq!(world.outcome(conn, beat), None, "there is nothing to tell");
             // Whatever comes behind it ends the wait: its own answer could not overtake.
-            let committed = ask!(world, conn, OffsetCommit, 8, commit_request(&group, ("none", Uuid::ZERO), 0, 1) => OffsetCommitResponse);
+            let committed = world.call(conn, 8, &commit_request(&group, ("none", Uuid::ZERO), 0, 1));
             assert_eq!(committed.topics.len(), 1);
-            let beaten = answer!(world, conn, Heartbeat, 4, beat => HeartbeatResponse);
+            let beaten = world.response::<HeartbeatRequest>(conn, 4, beat).unwrap();
             assert_eq!(beaten.error_code, NONE);
             // In one go with the next request, so that the second is there before the first was taken for one that waits.
-            let beat = send!(world, conn, Heartbeat, 4, heartbeat(&group, &member));
-            let next = send!(world, conn, Heartbeat, 4, heartbeat(&group, &member));
+            let beat = world.send(conn, encoded(4, &heartbeat(&group, &member)));
+            let next = world.send(conn, encoded(4, &heartbeat(&group, &member)));
             world.run();
-            assert_eq!(answer!(world, conn, Heartbeat, 4, beat => HeartbeatResponse).error_code, NONE);
+            assert_eq!(world.response::<HeartbeatRequest>(conn, 4, beat).unwrap().error_code, NONE);
             assert_eq!(world.outcome(conn, next), None);
             // A rebalance is told when it begins.
-            let told = ask!(world, other, JoinGroup, 9, join_request(&group, "") => JoinGroupResponse);
-            send!(world, other, JoinGroup, 9, join_request(&group, &told.member_id));
+            let told = world.call(other, 9, &join_request(&group, ""));
+            world.send(other, encoded(9, &join_request(&group, &told.member_id)));
             world.run();
-            let beaten = answer!(world, conn, Heartbeat, 4, next => HeartbeatResponse);
+            let beaten = world.response::<HeartbeatRequest>(conn, 4, next).unwrap();
             assert_eq!(beaten.error_code, ErrorCode::RebalanceInProgress.code());
         }
     }
@@ -513,11 +481,11 @@ fn heartbeats_are_answered_at_once_to_clients_that_might_not_bear_it() {
             if let Some(name) = software {
                 let request =
                     ApiVersionsRequest { client_software_name: name.into(), client_software_version: "1".into() };
-                ask!(world, conn, ApiVersions, 3, request => ApiVersionsResponse);
+                world.call(conn, 3, &request);
             }
             let member = enter(&mut world, conn, &group, 9);
             assign(&mut world, conn, &group, &member, 5);
-            let beaten = ask!(world, conn, Heartbeat, 4, heartbeat(&group, &member) => HeartbeatResponse);
+            let beaten = world.call(conn, 4, &heartbeat(&group, &member));
             assert_eq!(beaten.error_code, NONE, "{software:?}");
         }
     }
@@ -531,20 +499,20 @@ fn a_client_that_lost_its_connection_while_it_waited_waits_no_more_and_no_stop_w
         introduce(&mut world, conn, "apache-kafka-java");
         let member = enter(&mut world, conn, "g", 9);
         assign(&mut world, conn, "g", &member, 5);
-        send!(world, conn, Heartbeat, 4, heartbeat("g", &member));
+        world.send(conn, encoded(4, &heartbeat("g", &member)));
         world.run();
         world.disconnect(conn);
         world.run();
         let conn = world.connect(0);
         introduce(&mut world, conn, "apache-kafka-java");
-        let beaten = ask!(world, conn, Heartbeat, 4, heartbeat("g", &member) => HeartbeatResponse);
+        let beaten = world.call(conn, 4, &heartbeat("g", &member));
         assert_eq!(beaten.error_code, NONE, "it may be one that waits for a shorter time only");
         let member = enter(&mut world, conn, "h", 9);
         assign(&mut world, conn, "h", &member, 5);
-        let beat = send!(world, conn, Heartbeat, 4, heartbeat("h", &member));
+        let beat = world.send(conn, encoded(4, &heartbeat("h", &member)));
         world.run();
         assert_eq!(world.outcome(conn, beat), None);
         world.stop();
-        assert_eq!(answer!(world, conn, Heartbeat, 4, beat => HeartbeatResponse).error_code, NONE);
+        assert_eq!(world.response::<HeartbeatRequest>(conn, 4, beat).unwrap().error_code, NONE);
     }
 }

@@ -2,12 +2,12 @@
 //!
 //! Work is counted as accesses to the state of partitions, and as messages between shards.
 
+use crate::calls::encoded;
 use broker::metadata::shard_of;
-use broker::testing::{Call, Memory, Produced, Replicas, produce_frame, produced, records};
+use broker::testing::{Memory, Produced, Replicas, produce_frame, produced, records};
 use broker::{Broker, PartitionKey, ShardId};
+use protocol::Uuid;
 use protocol::messages::PartitionChangeRecord;
-use protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
-use protocol::{ApiKey, Uuid};
 
 const ID: Uuid = Uuid([3; 16]);
 const FIRST: PartitionKey = PartitionKey { topic: ID, index: 0 };
@@ -84,13 +84,9 @@ fn idle_followers_stay_in_sync_and_get_changes_at_once() {
         cluster.advance(REST_MS);
         assert!(states(cluster).iter().map(|it| it.high_watermark).eq([2; 3]));
 
-        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 1 }];
-        let request = DeleteRecordsRequest {
-            topics: vec![DeleteRecordsTopic { name: "t".into(), partitions }],
-            timeout_ms: 9_000,
-        };
+        let request = requests::delete_records("t", 0, 1);
         let conn = cluster.connect(0);
-        cluster.ask(conn, Call::new(ApiKey::DeleteRecords, 2).frame(|writer, version| request.encode(writer, version)));
+        cluster.ask(conn, encoded(2, &request));
         assert!(states(cluster).iter().map(|it| it.offsets.start).eq([1; 3]));
 
         cluster.advance(REST_MS);

@@ -2,25 +2,16 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
+use crate::calls::Calls;
 use broker::log_dirs::LogDir;
-use broker::testing::{Call, World, body_of, produce, records};
+use broker::testing::{World, produce, records};
 use broker::{BrokerSettings, ConnId};
 use protocol::messages::*;
-use protocol::{ErrorCode, Reader, Uuid};
+use protocol::{ErrorCode, Uuid};
 
 const OFFSETS: &str = "__consumer_offsets";
 const CORDONED: &str = "cordoned.log.dirs";
 const OK: ErrorCode = ErrorCode::None;
-
-/// Sends a request and decodes its response, which is leaked.
-macro_rules! call {
-    ($node:expr, $version:expr, $request:expr, $response:ident) => {{
-        let frame = Call::new($response::KEY, $version).frame(|writer, version| $request.encode(writer, version));
-        let outcome = $node.world.ask($node.conn, frame);
-        let body: &'static [u8] = body_of(&outcome, $response::KEY, $version).to_vec().leak();
-        $response::decode(&mut Reader::new(body), $version).unwrap()
-    }};
-}
 
 /// A single node with three shards and the log directories `/a` and `/b`.
 struct Node {
@@ -35,10 +26,7 @@ impl Node {
         let mut settings = BrokerSettings::new(1, BrokerSettings::default().listeners, statics);
         settings.log_dirs = ["/a", "/b"].map(|path| LogDir { path: path.to_owned(), is_offline: false }).into();
 
-        let mut world = World::with(3, 7, settings);
-        let now = world.now;
-        world.brokers.iter_mut().for_each(|broker| broker.start(now));
-        world.run();
+        let mut world = World::with(3, 7, settings).started();
         Node { conn: world.connect(2), world }
     }
 
@@ -51,37 +39,24 @@ impl Node {
 
     /// Creates a topic with four partitions.
     fn create(&mut self, name: &str, configs: &[(&str, &str)]) -> create_topics::CreatableTopicResult<'static> {
-        let configs = configs
-            .iter()
-            .map(|&(key, value)| create_topics::CreatableTopicConfig { name: key.into(), value: Some(value.into()) });
-        let topic = create_topics::CreatableTopic {
-            name: name.into(),
-            num_partitions: 4,
-            replication_factor: 1,
-            configs: configs.collect(),
-            ..Default::default()
-        };
-        let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-        call!(self, 7, request, CreateTopicsResponse).topics.remove(0)
+        let request = requests::create_topic(name, 4, 1, configs);
+        self.world.call(self.conn, 7, &request).topics.remove(0)
     }
 
     fn delete(&mut self, name: &str) -> ErrorCode {
         let request = DeleteTopicsRequest { topic_names: vec![name.into()], timeout_ms: 1_000, ..Default::default() };
-        code(call!(self, 5, request, DeleteTopicsResponse).responses[0].error_code)
+        code(self.world.call(self.conn, 5, &request).responses[0].error_code)
     }
 
     /// Sets a dynamic key of the broker.
     fn set(&mut self, key: &str, value: &str) -> ErrorCode {
-        use incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-        let configs = vec![AlterableConfig { name: key.into(), config_operation: 0, value: Some(value.into()) }];
-        let resources = vec![AlterConfigsResource { resource_type: 4, resource_name: "1".into(), configs }];
-        let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
-        code(call!(self, 1, request, IncrementalAlterConfigsResponse).responses[0].error_code)
+        let request = requests::set_configs(4, "1", &[(key, value)]);
+        code(self.world.call(self.conn, 1, &request).responses[0].error_code)
     }
 
     /// For each log directory, whether it is cordoned and how many topics it has.
     fn log_dirs(&mut self) -> Vec<(bool, usize)> {
-        let response = call!(self, 5, DescribeLogDirsRequest { topics: None }, DescribeLogDirsResponse);
+        let response = self.world.call(self.conn, 5, &DescribeLogDirsRequest { topics: None });
         response.results.iter().map(|dir| (dir.is_cordoned, dir.topics.len())).collect()
     }
 
@@ -96,12 +71,12 @@ impl Node {
             topic_partitions: (member_epoch == 0).then(Vec::new),
             ..Default::default()
         };
-        call!(self, 1, request, ConsumerGroupHeartbeatResponse)
+        self.world.call(self.conn, 1, &request)
     }
 
     fn describe(&mut self, group: &str) -> consumer_group_describe::DescribedGroup<'static> {
         let request = ConsumerGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
-        call!(self, 1, request, ConsumerGroupDescribeResponse).groups.remove(0)
+        self.world.call(self.conn, 1, &request).groups.remove(0)
     }
 }
 
@@ -140,7 +115,7 @@ fn group_errors_have_kafkas_messages() {
     assert_eq!(node.describe("h").error_message.unwrap(), "Group h not found.");
 
     let request = DescribeGroupsRequest { groups: vec!["g".into(), "h".into()], ..Default::default() };
-    let messages = call!(node, 6, request, DescribeGroupsResponse).groups.into_iter().filter_map(|it| it.error_message);
+    let messages = node.world.call(node.conn, 6, &request).groups.into_iter().filter_map(|it| it.error_message);
     assert_eq!(Vec::from_iter(messages), ["Group g is not a classic group.", "Group h not found."]);
 }
 
@@ -157,7 +132,7 @@ fn groups_are_listed_by_id() {
     for group in ["d", "b", "f", "a", "e", "c"] {
         node.heartbeat(group, "m", 0);
     }
-    let listed = call!(node, 5, ListGroupsRequest::default(), ListGroupsResponse).groups;
+    let listed = node.world.call(node.conn, 5, &ListGroupsRequest::default()).groups;
     assert_eq!(String::from_iter(listed.iter().map(|group| &*group.group_id)), "abcdef");
 }
 
@@ -173,7 +148,7 @@ fn offset_fetch_puts_failed_topics_last() {
     });
     let group = OffsetFetchRequestGroup { group_id: "g".into(), topics: Some(topics.into()), ..Default::default() };
     let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
-    let fetched = call!(node, 10, request, OffsetFetchResponse).groups.remove(0).topics;
+    let fetched = node.world.call(node.conn, 10, &request).groups.remove(0).topics;
     assert_eq!(Vec::from_iter(fetched.iter().map(|topic| topic.topic_id)), [known, unknown]);
 }
 
@@ -238,7 +213,7 @@ fn a_quota_for_an_empty_name_is_refused() {
             let entity = vec![EntityData { entity_type: kind.into(), entity_name: name.map(Into::into) }];
             let ops = vec![OpData { key: "producer_byte_rate".into(), value: 1e6, remove: false }];
             let request = AlterClientQuotasRequest { entries: vec![EntryData { entity, ops }], validate_only: false };
-            assert_eq!(code(call!(node, 1, request, AlterClientQuotasResponse).entries[0].error_code), expected);
+            assert_eq!(code(node.world.call(node.conn, 1, &request).entries[0].error_code), expected);
         }
     }
 }
@@ -256,20 +231,14 @@ fn a_salted_password_of_the_wrong_length_is_refused() {
             salted_password: vec![2; size].into(),
         };
         let request = AlterUserScramCredentialsRequest { deletions: Vec::new(), upsertions: vec![upsertion] };
-        assert_eq!(code(call!(node, 0, request, AlterUserScramCredentialsResponse).results[0].error_code), expected);
+        assert_eq!(code(node.world.call(node.conn, 0, &request).results[0].error_code), expected);
     }
 }
 
 #[test]
 fn too_many_partitions_have_kafkas_message() {
     let mut node = Node::start(&[]);
-    let topic = create_topics::CreatableTopic {
-        name: "t".into(),
-        num_partitions: 10_001,
-        replication_factor: 1,
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    let refused = call!(node, 7, request, CreateTopicsResponse).topics.remove(0);
+    let request = requests::create_topic("t", 10_001, 1, &[]);
+    let refused = node.world.call(node.conn, 7, &request).topics.remove(0);
     assert_eq!(refused.error_message.unwrap(), "Excessively large number of partitions per request.");
 }

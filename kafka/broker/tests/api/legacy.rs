@@ -3,6 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
+use crate::calls::Calls;
 use broker::config::LegacyClients;
 use broker::testing::{
     Call, FetchCall, Outcome, Produced, World, body_of, fetch, produce, produce_frame, produced, records,
@@ -11,15 +12,8 @@ use broker::{BrokerSettings, ConnId};
 use protocol::batch::message_set::{DownRules, First, Magic, Message, down, messages};
 use protocol::batch::{BatchBuilder, Header, Limits};
 use protocol::compress::Codec;
-use protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use protocol::messages::api_versions::ApiVersionsRequest;
 use protocol::messages::fetch::FetchResponse;
-use protocol::messages::list_offsets::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
-};
-use protocol::messages::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
-};
-use protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic, OffsetFetchResponse};
 use protocol::{ApiKey, ErrorCode, Reader, Uuid, legacy};
 
 const NOW_MS: i64 = 1_700_000_000_000;
@@ -269,11 +263,7 @@ fn what_is_larger_than_the_budget_is_an_error() {
 fn listed(clients: LegacyClients) -> Vec<(i16, i16)> {
     let mut world = World::with(1, 1, BrokerSettings { legacy_clients: clients, ..BrokerSettings::default() });
     let conn = world.connect(0);
-    let request = ApiVersionsRequest::default();
-    let frame = Call::new(ApiKey::ApiVersions, 0).frame(|writer, version| request.encode(writer, version));
-    let outcome = world.ask(conn, frame);
-    let body = body_of(&outcome, ApiKey::ApiVersions, 0);
-    let response = ApiVersionsResponse::decode(&mut Reader::new(body), 0).unwrap();
+    let response = world.call(conn, 0, &ApiVersionsRequest::default());
     response.api_keys.iter().map(|row| (row.api_key, row.min_version)).collect()
 }
 
@@ -303,18 +293,9 @@ fn off_means_refused_as_kafka_refuses() {
 }
 
 fn list_v0(world: &mut World, conn: ConnId, timestamp: i64, max_num_offsets: i32) -> Vec<i64> {
-    let partitions = vec![ListOffsetsPartition {
-        partition_index: 0,
-        timestamp,
-        max_num_offsets,
-        ..ListOffsetsPartition::default()
-    }];
-    let topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
-    let request = ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() };
-    let frame = Call::new(ApiKey::ListOffsets, 0).frame(|writer, version| request.encode(writer, version));
-    let outcome = world.ask(conn, frame);
-    let body = body_of(&outcome, ApiKey::ListOffsets, 0);
-    let response = ListOffsetsResponse::decode(&mut Reader::new(body), 0).unwrap();
+    let mut request = requests::list_offsets("t", 0, timestamp);
+    request.topics[0].partitions[0].max_num_offsets = max_num_offsets;
+    let response = world.call(conn, 0, &request);
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
     response.topics[0].partitions[0].old_style_offsets.clone()
 }
@@ -341,12 +322,7 @@ fn list_offsets_0_lists_where_segments_begin() {
 }
 
 fn fetch_offset(world: &mut World, conn: ConnId, version: i16, partition: i32) -> (i64, i16) {
-    let topics = vec![OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![partition] }];
-    let request = OffsetFetchRequest { group_id: "g".into(), topics: Some(topics), ..OffsetFetchRequest::default() };
-    let frame = Call::new(ApiKey::OffsetFetch, version).frame(|writer, version| request.encode(writer, version));
-    let outcome = world.ask(conn, frame);
-    let body = body_of(&outcome, ApiKey::OffsetFetch, version);
-    let response = OffsetFetchResponse::decode(&mut Reader::new(body), version).unwrap();
+    let response = world.call(conn, version, &requests::offset_fetch("g", "t", partition));
     let part = &response.topics[0].partitions[0];
     (part.committed_offset, part.error_code)
 }
@@ -358,18 +334,7 @@ fn offsets_of_zookeepers_time_are_stored_like_any_others() {
         world.topic("__consumer_offsets", 3, &[("cleanup.policy", "compact")]);
         let conn = world.connect(0);
         for (version, offset) in [(0, 41), (1, 42)] {
-            let partitions = vec![OffsetCommitRequestPartition {
-                committed_offset: offset,
-                ..OffsetCommitRequestPartition::default()
-            }];
-            let topics =
-                vec![OffsetCommitRequestTopic { name: "t".into(), partitions, ..OffsetCommitRequestTopic::default() }];
-            let request = OffsetCommitRequest { group_id: "g".into(), topics, ..OffsetCommitRequest::default() };
-            let frame =
-                Call::new(ApiKey::OffsetCommit, version).frame(|writer, version| request.encode(writer, version));
-            let outcome = world.ask(conn, frame);
-            let body = body_of(&outcome, ApiKey::OffsetCommit, version);
-            let response = OffsetCommitResponse::decode(&mut Reader::new(body), version).unwrap();
+            let response = world.call(conn, version, &requests::offset_commit("g", "t", 0, offset));
             assert_eq!(response.topics[0].partitions[0].error_code, 0, "version {version}");
             for version in 0..8 {
                 assert_eq!(fetch_offset(&mut world, conn, version, 0), (offset, 0), "version {version}");

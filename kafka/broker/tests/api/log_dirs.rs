@@ -3,17 +3,17 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
+use crate::calls::Calls;
 use broker::log_dirs::LogDir;
-use broker::testing::{Call, World, body_of, produce, records};
+use broker::testing::{World, produce, records};
 use broker::{BrokerSettings, ConnId};
+use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 use protocol::messages::alter_replica_log_dirs::{
-    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
-use protocol::messages::describe_log_dirs::{DescribableLogDirTopic, DescribeLogDirsRequest, DescribeLogDirsResponse};
-use protocol::messages::describe_producers::{DescribeProducersRequest, DescribeProducersResponse, TopicRequest};
-use protocol::messages::keys::ApiKey;
-use protocol::{ErrorCode, Reader};
+use protocol::messages::describe_log_dirs::{DescribableLogDirTopic, DescribeLogDirsRequest};
+use protocol::messages::describe_producers::{DescribeProducersRequest, TopicRequest};
 
 const OK: i16 = 0;
 
@@ -40,10 +40,7 @@ fn describe(world: &mut World, conn: ConnId, version: i16, topics: Option<&[(&st
     let topics: Option<Vec<(&'static str, &[i32])>> =
         topics.map(|topics| topics.iter().map(|(name, at)| (&*name.to_string().leak(), *at)).collect());
     let request = DescribeLogDirsRequest { topics: topics.map(|topics| topics.iter().map(topic).collect()) };
-    let key = ApiKey::DescribeLogDirs;
-    let outcome = world.ask(conn, Call::new(key, version).frame(|writer, version| request.encode(writer, version)));
-    let body = body_of(&outcome, key, version).to_vec();
-    let response = DescribeLogDirsResponse::decode(&mut Reader::new(&body), version).unwrap();
+    let response = world.call(conn, version, &request);
     let results = response.results.iter().map(|result| {
         if version >= 4 && result.error_code == OK {
             assert_eq!(result.usable_bytes * 2, result.total_bytes);
@@ -67,10 +64,7 @@ fn alter(world: &mut World, conn: ConnId, moves: &[(&'static str, &'static str, 
     let request = AlterReplicaLogDirsRequest { dirs: dirs.collect() };
     let mut last = None;
     for version in 1..=2 {
-        let key = ApiKey::AlterReplicaLogDirs;
-        let outcome = world.ask(conn, Call::new(key, version).frame(|writer, version| request.encode(writer, version)));
-        let body = body_of(&outcome, key, version).to_vec();
-        let response = AlterReplicaLogDirsResponse::decode(&mut Reader::new(&body), version).unwrap();
+        let response = world.call(conn, version, &request);
         let results = response.results.iter().flat_map(|topic| {
             topic.partitions.iter().map(|p| (topic.topic_name.to_string(), p.partition_index, p.error_code))
         });
@@ -214,10 +208,7 @@ fn a_cordoned_directory_takes_no_replicas() {
     let conn = world.connect(0);
     let refused = ErrorCode::InvalidReplicaAssignment.code();
     assert_eq!(alter(&mut world, conn, &[("/d1", "a", &[0])]), [("a".to_owned(), 0, refused)]);
-    let request = DescribeLogDirsRequest { topics: None };
-    let outcome = world.ask(conn, Call::new(ApiKey::DescribeLogDirs, 5).frame(|w, version| request.encode(w, version)));
-    let body = body_of(&outcome, ApiKey::DescribeLogDirs, 5).to_vec();
-    let response = DescribeLogDirsResponse::decode(&mut Reader::new(&body), 5).unwrap();
+    let response = world.call(conn, 5, &DescribeLogDirsRequest { topics: None });
     assert_eq!(response.results.iter().map(|result| result.is_cordoned).collect::<Vec<_>>(), [false, true]);
 }
 
@@ -227,11 +218,7 @@ type Producers = (i16, Vec<(i64, i32, i32, i64)>);
 /// Error, and (id, epoch, last sequence, last timestamp) of each producer.
 fn producers(world: &mut World, conn: ConnId, topic: &'static str, indexes: &[i32]) -> Vec<Producers> {
     let topics = vec![TopicRequest { name: topic.into(), partition_indexes: indexes.to_vec() }];
-    let request = DescribeProducersRequest { topics };
-    let key = ApiKey::DescribeProducers;
-    let outcome = world.ask(conn, Call::new(key, 0).frame(|writer, version| request.encode(writer, version)));
-    let body = body_of(&outcome, key, 0).to_vec();
-    let response = DescribeProducersResponse::decode(&mut Reader::new(&body), 0).unwrap();
+    let response = world.call(conn, 0, &DescribeProducersRequest { topics });
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let one = partitions.map(|partition| {
         assert!(

@@ -2,6 +2,7 @@
 
 mod admin;
 mod api_versions;
+mod calls;
 mod configs;
 mod deletions;
 mod fetch;

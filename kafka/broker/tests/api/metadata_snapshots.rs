@@ -1,21 +1,18 @@
 //! The metadata log and its snapshots: a start takes up the newest one and replays what follows. If this breaks, a start reads
 //! the whole history of the cluster, or a crash between a snapshot and its log makes topics appear or vanish.
 
+use crate::calls::{Calls, encoded};
 use broker::ConnId;
 use broker::controller::limits::SNAPSHOT_EVERY_BYTES;
 use broker::settings::BrokerSettings;
-use broker::testing::{Call, World};
+use broker::testing::World;
 use protocol::batch::iter_batches;
-use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
-use protocol::messages::keys::ApiKey;
+use protocol::messages::create_topics::CreateTopicsRequest;
 
 const SHARDS: u16 = 2;
 
 fn started() -> (World, ConnId) {
-    let mut world = World::with(SHARDS, 3, BrokerSettings::default());
-    let now = world.now;
-    world.brokers.iter_mut().for_each(|broker| broker.start(now));
-    world.run();
+    let mut world = World::with(SHARDS, 3, BrokerSettings::default()).started();
     let conn = world.connect(0);
     (world, conn)
 }
@@ -26,14 +23,8 @@ fn make(world: &mut World, conn: ConnId, name: &str, partitions: i32) {
 }
 
 fn send_make(world: &mut World, conn: ConnId, name: &str, partitions: i32) {
-    let topic = CreatableTopic {
-        name: name.to_owned().into(),
-        num_partitions: partitions,
-        replication_factor: 1,
-        ..CreatableTopic::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 1000, ..CreateTopicsRequest::default() };
-    world.send(conn, Call::new(ApiKey::CreateTopics, 7).frame(|writer, version| request.encode(writer, version)));
+    let request = CreateTopicsRequest { timeout_ms: 1000, ..requests::create_topic(name, partitions, 1, &[]) };
+    world.send(conn, encoded(7, &request));
 }
 
 /// Removes the batches that the snapshot covers.

@@ -2,21 +2,16 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
+use crate::calls::Calls;
 use broker::ConnId;
-use broker::testing::{Call, World, ask_offsets, body_of, fetch, produce, records};
+use broker::testing::{World, ask_offsets, fetch, produce, records};
+use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 use protocol::compress::Codec;
-use protocol::messages::delete_records::{
-    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopic,
-};
-use protocol::messages::keys::ApiKey;
-use protocol::messages::list_offsets::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
-};
+use protocol::messages::list_offsets::ListOffsetsRequest;
 use protocol::messages::offset_for_leader_epoch::{
-    OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderPartition, OffsetForLeaderTopic,
+    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use protocol::{ErrorCode, Reader};
 
 const NOW_MS: i64 = 1_700_000_000_000;
 const OK: ErrorCode = ErrorCode::None;
@@ -107,14 +102,9 @@ fn offsets_tell_the_epoch_of_the_record() {
         world.new_epoch(id, 0, 4);
         produce(&mut world, conn, &[("t", 0, &records(NOW_MS + 100, &["c"]))]);
         let mut epoch_of = |timestamp, current_leader_epoch| {
-            let partition =
-                ListOffsetsPartition { partition_index: 0, current_leader_epoch, timestamp, ..Default::default() };
-            let topics = vec![ListOffsetsTopic { name: "t".into(), partitions: vec![partition] }];
-            let request = ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() };
-            let frame = Call::new(ApiKey::ListOffsets, 7).frame(|writer, version| request.encode(writer, version));
-            let outcome = world.ask(conn, frame);
-            let body = body_of(&outcome, ApiKey::ListOffsets, 7);
-            let response = ListOffsetsResponse::decode(&mut Reader::new(body), 7).unwrap();
+            let mut request = requests::list_offsets("t", 0, timestamp);
+            request.topics[0].partitions[0].current_leader_epoch = current_leader_epoch;
+            let response = world.call(conn, 7, &request);
             let part = &response.topics[0].partitions[0];
             (ErrorCode::try_from(part.error_code).unwrap(), part.offset, part.leader_epoch)
         };
@@ -135,11 +125,7 @@ fn epoch_end(world: &mut World, conn: ConnId, current_leader_epoch: i32, leader_
         let partition = OffsetForLeaderPartition { partition: 0, current_leader_epoch, leader_epoch };
         let topics = vec![OffsetForLeaderTopic { topic: "t".into(), partitions: vec![partition] }];
         let request = OffsetForLeaderEpochRequest { topics, ..OffsetForLeaderEpochRequest::default() };
-        let key = ApiKey::OffsetForLeaderEpoch;
-        let frame = Call::new(key, version).frame(|writer, version| request.encode(writer, version));
-        let outcome = world.ask(conn, frame);
-        let response = OffsetForLeaderEpochResponse::decode(&mut Reader::new(body_of(&outcome, key, version)), version);
-        let part = &response.unwrap().topics[0].partitions[0];
+        let part = &world.call(conn, version, &request).topics[0].partitions[0];
         let got = (ErrorCode::try_from(part.error_code).unwrap(), part.leader_epoch, part.end_offset);
         assert!(last.is_none_or(|last| last == got), "all versions agree");
         last = Some(got);
@@ -148,14 +134,8 @@ fn epoch_end(world: &mut World, conn: ConnId, current_leader_epoch: i32, leader_
 }
 
 fn delete(world: &mut World, conn: ConnId, topic: &str, partition_index: i32, offset: i64) -> (ErrorCode, i64) {
-    let partitions = vec![DeleteRecordsPartition { partition_index, offset }];
-    let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions }];
-    let request = DeleteRecordsRequest { topics, timeout_ms: 1000 };
     let version = (offset.unsigned_abs() % 3) as i16;
-    let frame = Call::new(ApiKey::DeleteRecords, version).frame(|writer, version| request.encode(writer, version));
-    let outcome = world.ask(conn, frame);
-    let body = body_of(&outcome, ApiKey::DeleteRecords, version);
-    let response = DeleteRecordsResponse::decode(&mut Reader::new(body), version).unwrap();
+    let response = world.call(conn, version, &requests::delete_records(topic, partition_index, offset));
     let part = &response.topics[0].partitions[0];
     (ErrorCode::try_from(part.error_code).unwrap(), part.low_watermark)
 }
@@ -203,13 +183,8 @@ fn a_debugging_replica_is_told_of_what_is_not_committed_yet() {
     let topic = world.brokers[0].image().topic("t").unwrap().id;
     world.append_own(topic, 0, builder.build());
     let ends = [-1, -2].map(|replica_id| {
-        let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
-        let topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
-        let request = ListOffsetsRequest { replica_id, topics, ..ListOffsetsRequest::default() };
-        let frame = protocol::client::InFlight { key: ApiKey::ListOffsets, version: 5, correlation_id: 0 };
-        let answer = world.ask(conn, frame.frame("t", |w| request.encode(w, 5)).unwrap().split_off(4));
-        let broker::testing::Outcome::Reply(answer) = answer else { panic!("{answer:?}") };
-        ListOffsetsResponse::decode(&mut Reader::new(&answer[4..]), 5).unwrap().topics[0].partitions[0].offset
+        let request = ListOffsetsRequest { replica_id, ..requests::list_offsets("t", 0, -1) };
+        world.call(conn, 5, &request).topics[0].partitions[0].offset
     });
     assert_eq!(ends, [6, 7]);
 }

@@ -1,12 +1,13 @@
 //! Producing: what is acknowledged, when, and with which error. If this breaks, clients lose records or retry for ever.
 
+use crate::calls::encoded;
 use broker::config::LegacyClients;
 use broker::io::ReplyPart;
 use broker::testing::{Call, Outcome, Produced, World, fetch, produce, produce_frame, produced, records};
 use broker::{BrokerSettings, Chunk, Effect, Input};
 use protocol::messages::keys::ApiKey;
-use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use protocol::{ErrorCode, Records, Uuid};
+use protocol::messages::produce::ProduceRequest;
+use protocol::{ErrorCode, Uuid};
 
 const NOW_MS: i64 = 1_700_000_000_000;
 
@@ -118,11 +119,8 @@ fn a_transactional_id_does_not_make_a_batch_transactional() {
     world.topic("t", 1, &[]);
     let conn = world.connect(0);
     let set = records(NOW_MS, &["a"]);
-    let partition_data = vec![PartitionProduceData { index: 0, records: Records::Bytes(&set), mirror_at: -1 }];
-    let topic = TopicProduceData { name: "t".into(), topic_id: Uuid::ZERO, partition_data };
-    let request =
-        ProduceRequest { transactional_id: Some("tx".into()), acks: -1, timeout_ms: 1000, topic_data: vec![topic] };
-    let frame = Call::new(ApiKey::Produce, 9).frame(|writer, version| request.encode(writer, version));
+    let request = ProduceRequest { transactional_id: Some("tx".into()), ..requests::produce("t", 0, &set) };
+    let frame = encoded(9, &request);
     assert_eq!(produced(&world.ask(conn, frame), 9)[0].code, ErrorCode::None);
     assert_eq!(fetch(&mut world, conn, &[("t", 0, 0)])[0].high_watermark, 1);
 }

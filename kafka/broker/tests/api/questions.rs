@@ -1,67 +1,50 @@
 //! What administrators' tools ask any broker, answered as by a Kafka without authorizer, users, quotas and transactions. If this
 //! breaks, such tools fail before they begin.
 
+use crate::calls::Calls;
 use broker::ConnId;
-use broker::testing::{Call, World, body_of};
+use broker::testing::World;
+use protocol::ErrorCode;
 use protocol::messages::alter_partition_reassignments::{
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition, ReassignableTopic,
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
-use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
-use protocol::messages::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
-use protocol::messages::describe_client_quotas::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
-use protocol::messages::describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse, PartitionData, TopicData};
-use protocol::messages::describe_transactions::{DescribeTransactionsRequest, DescribeTransactionsResponse};
-use protocol::messages::describe_user_scram_credentials::{
-    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, UserName,
-};
-use protocol::messages::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse, TopicPartitions};
-use protocol::messages::keys::{ApiKey, supported};
-use protocol::messages::list_partition_reassignments::{
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
-};
-use protocol::messages::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
-use protocol::{ErrorCode, Reader};
+use protocol::messages::describe_acls::DescribeAclsRequest;
+use protocol::messages::describe_client_quotas::DescribeClientQuotasRequest;
+use protocol::messages::describe_quorum::{DescribeQuorumRequest, PartitionData, TopicData};
+use protocol::messages::describe_transactions::DescribeTransactionsRequest;
+use protocol::messages::describe_user_scram_credentials::{DescribeUserScramCredentialsRequest, UserName};
+use protocol::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
+use protocol::messages::keys::supported;
+use protocol::messages::list_partition_reassignments::ListPartitionReassignmentsRequest;
+use protocol::messages::list_transactions::ListTransactionsRequest;
 
 /// A broker with its metadata, and a topic `t` of two partitions.
 fn world_with_topic() -> (World, ConnId) {
-    let mut world = World::new(2, 1);
-    let now = world.now;
-    world.brokers.iter_mut().for_each(|broker| broker.start(now));
-    world.run();
+    let mut world = World::new(2, 1).started();
     let conn = world.connect(0);
-    let topic = CreatableTopic { name: "t".into(), num_partitions: 2, replication_factor: 1, ..Default::default() };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 1_000, validate_only: false };
-    world.ask(conn, Call::new(ApiKey::CreateTopics, 5).frame(|w, v| request.encode(w, v)));
+    world.call(conn, 5, &requests::create_topic("t", 2, 1, &[]));
     (world, conn)
 }
 
 /// Asks in every version and hands each answer to `check`.
-macro_rules! each_version {
-    ($key:ident, $request:expr => $response:ident, $check:expr) => {{
-        let range = supported(ApiKey::$key).expect("it is Kafka's");
-        for version in range.min..=range.max {
-            let (mut world, conn) = world_with_topic();
-            let request = $request;
-            let outcome = world.ask(conn, Call::new(ApiKey::$key, version).frame(|w, v| request.encode(w, v)));
-            let body = body_of(&outcome, ApiKey::$key, version);
-            let response = $response::decode(&mut Reader::new(body), version).expect("the answer can be read");
-            $check(response, version);
-        }
-    }};
+fn each_version<Q: protocol::client::Api>(request: &Q, check: impl Fn(Q::Response<'static>, i16)) {
+    let range = supported(Q::KEY).expect("it is Kafka's");
+    for version in range.min..=range.max {
+        let (mut world, conn) = world_with_topic();
+        check(world.call(conn, version, request), version);
+    }
 }
 
 #[test]
 fn lists_are_empty() {
-    each_version!(ListPartitionReassignments, ListPartitionReassignmentsRequest::default() => ListPartitionReassignmentsResponse,
-    |response: ListPartitionReassignmentsResponse<'_>, _| {
+    each_version(&ListPartitionReassignmentsRequest::default(), |response, _| {
         assert_eq!((response.error_code, response.error_message, response.topics.len()), (0, None, 0));
     });
-    each_version!(DescribeClientQuotas, DescribeClientQuotasRequest::default() => DescribeClientQuotasResponse,
-    |response: DescribeClientQuotasResponse<'_>, _| {
+    each_version(&DescribeClientQuotasRequest::default(), |response, _| {
         assert_eq!((response.error_code, response.entries.map(|all| all.len())), (0, Some(0)));
     });
     let filter = ListTransactionsRequest { state_filters: vec!["Ongoing".into(), "Odd".into()], ..Default::default() };
-    each_version!(ListTransactions, filter.clone() => ListTransactionsResponse, |response: ListTransactionsResponse<'_>, _| {
+    each_version(&filter.clone(), |response, _| {
         let unknown: Vec<&str> = response.unknown_state_filters.iter().map(|state| &**state).collect();
         assert_eq!((response.error_code, response.transaction_states.len(), unknown), (0, 0, vec!["Odd"]));
     });
@@ -73,37 +56,43 @@ fn nobody_is_known() {
         let users = names.iter().map(|name| UserName { name: (*name).into() });
         DescribeUserScramCredentialsRequest { users: Some(users.collect()) }
     };
-    each_version!(DescribeUserScramCredentials, users(&["a", "b", "a"]) => DescribeUserScramCredentialsResponse,
-    |response: DescribeUserScramCredentialsResponse<'_>, _| {
+    each_version(&users(&["a", "b", "a"]), |response, _| {
         let results: Vec<_> = response.results.iter().map(|result| (&*result.user, result.error_code)).collect();
         let (twice, nobody) = (ErrorCode::DuplicateResource.code(), ErrorCode::ResourceNotFound.code());
         assert_eq!((response.error_code, results), (0, vec![("a", twice), ("b", nobody)]));
     });
     let request = DescribeTransactionsRequest { transactional_ids: vec!["x".into()] };
-    each_version!(DescribeTransactions, request.clone() => DescribeTransactionsResponse,
-    |response: DescribeTransactionsResponse<'_>, _| {
+    each_version(&request.clone(), |response, _| {
         let state = &response.transaction_states[0];
         let code = ErrorCode::NotCoordinator.code();
         assert_eq!((&*state.transactional_id, state.error_code), ("x", code));
     });
-    each_version!(DescribeAcls, DescribeAclsRequest { resource_type_filter: 1, pattern_type_filter: 3, operation: 1, permission_type: 1, ..Default::default() } => DescribeAclsResponse,
-    |response: DescribeAclsResponse<'_>, _| {
-        assert_eq!(response.error_code, ErrorCode::SecurityDisabled.code(), "MirrorMaker goes on without ACLs");
-    });
+    each_version(
+        &DescribeAclsRequest {
+            resource_type_filter: 1,
+            pattern_type_filter: 3,
+            operation: 1,
+            permission_type: 1,
+            ..Default::default()
+        },
+        |response, _| {
+            assert_eq!(response.error_code, ErrorCode::SecurityDisabled.code(), "MirrorMaker goes on without ACLs");
+        },
+    );
 }
 
 #[test]
 fn every_partition_has_its_leader() {
     let asked = TopicPartitions { topic: "t".into(), partitions: vec![1, 2] };
     let request = ElectLeadersRequest { topic_partitions: Some(vec![asked]), ..Default::default() };
-    each_version!(ElectLeaders, request.clone() => ElectLeadersResponse, |response: ElectLeadersResponse<'_>, _| {
+    each_version(&request.clone(), |response, _| {
         let results = &response.replica_election_results[0].partition_result;
         let codes: Vec<_> = results.iter().map(|result| (result.partition_id, result.error_code)).collect();
         let (fine, unknown) = (ErrorCode::ElectionNotNeeded.code(), ErrorCode::UnknownTopicOrPartition.code());
         assert_eq!((response.error_code, codes), (0, vec![(1, fine), (2, unknown)]));
     });
     let all = ElectLeadersRequest { topic_partitions: None, ..Default::default() };
-    each_version!(ElectLeaders, all.clone() => ElectLeadersResponse, |response: ElectLeadersResponse<'_>, _| {
+    each_version(&all.clone(), |response, _| {
         let results = response.replica_election_results;
         assert!(results.iter().all(|topic| topic.partition_result.is_empty()), "none needs an election");
     });
@@ -118,8 +107,7 @@ fn replicas_stay_where_they_are() {
     let partitions = vec![to(0, Some(&[1])), to(1, Some(&[9])), to(0, Some(&[])), to(0, None), to(7, Some(&[1]))];
     let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
     let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
-    each_version!(AlterPartitionReassignments, request.clone() => AlterPartitionReassignmentsResponse,
-    |response: AlterPartitionReassignmentsResponse<'_>, _| {
+    each_version(&request.clone(), |response, _| {
         let codes: Vec<_> = response.responses[0].partitions.iter().map(|result| result.error_code).collect();
         let invalid = ErrorCode::InvalidReplicaAssignment;
         let (idle, unknown) = (ErrorCode::NoReassignmentInProgress, ErrorCode::UnknownTopicOrPartition);
@@ -134,12 +122,12 @@ fn the_quorum_is_one_voter_that_has_caught_up() {
         partitions: vec![PartitionData { partition_index: 0 }],
     };
     let request = DescribeQuorumRequest { topics: vec![asked("t")] };
-    each_version!(DescribeQuorum, request.clone() => DescribeQuorumResponse, |response: DescribeQuorumResponse<'_>, _| {
+    each_version(&request.clone(), |response, _| {
         assert_eq!(response.error_code, ErrorCode::UnknownTopicOrPartition.code());
     });
 
     let request = DescribeQuorumRequest { topics: vec![asked("__cluster_metadata")] };
-    each_version!(DescribeQuorum, request.clone() => DescribeQuorumResponse, |response: DescribeQuorumResponse<'_>, version| {
+    each_version(&request.clone(), |response, version| {
         let quorum = &response.topics[0].partitions[0];
         let [voter] = &quorum.current_voters[..] else { panic!("{quorum:?}") };
         assert_eq!((response.error_code, quorum.error_code, quorum.leader_id, voter.replica_id), (0, 0, 1, 1));

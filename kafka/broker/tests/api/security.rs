@@ -2,6 +2,7 @@
 //! testing/clients/test_rights.py.
 #![expect(clippy::unwrap_used, reason = "a mistake of a test ends the test")]
 
+use crate::calls::encoded;
 use broker::access::Rights;
 use broker::controller::random::Random;
 use broker::settings::SecuritySettings;
@@ -10,7 +11,6 @@ use broker::{BrokerSettings, ConnId, Control};
 use protocol::client::{Answer, Api, InFlight};
 use protocol::messages::alter_client_quotas::{EntityData, EntryData, OpData};
 use protocol::messages::create_acls::AclCreation;
-use protocol::messages::create_topics::CreatableTopic;
 use protocol::messages::delete_acls::DeleteAclsFilter;
 use protocol::messages::keys::VERSIONS;
 use protocol::messages::*;
@@ -50,7 +50,7 @@ fn world(seed: u64) -> World {
 }
 
 fn frame<Q: Api>(request: &Q) -> Vec<u8> {
-    Call::new(Q::KEY, Q::VERSIONS.max).frame(|w, version| request.encode(w, version))
+    encoded(Q::VERSIONS.max, request)
 }
 
 fn ask<Q: Api>(world: &mut World, conn: ConnId, request: &Q) -> Answer<Q> {
@@ -74,9 +74,7 @@ fn session(world: &mut World, shard: usize, user: &str) -> ConnId {
 }
 
 fn create(world: &mut World, conn: ConnId, name: &str, num_partitions: i32) -> (i16, i32) {
-    let topics =
-        vec![CreatableTopic { name: name.into(), num_partitions, replication_factor: 1, ..Default::default() }];
-    let answer = ask(world, conn, &CreateTopicsRequest { topics, ..Default::default() });
+    let answer = ask(world, conn, &requests::create_topic(name, num_partitions, 1, &[]));
     (answer.read().topics[0].error_code, answer.read().throttle_time_ms)
 }
 

@@ -3,11 +3,12 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
+use crate::calls::encoded;
 use broker::config::broker::{Scope, find};
 use broker::config::resource::ResourceType;
 use broker::config::value::{Kind, Rule};
 use broker::config::{TopicSettings, Values, topic};
-use broker::testing::{Call, Outcome, World, fetch, produce, records};
+use broker::testing::{Outcome, World, fetch, produce, records};
 use broker::{BrokerSettings, ConnId, Control};
 use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
@@ -77,11 +78,8 @@ const EFFECTS: &[Effect] = &[
     ("transaction.state.log.segment.bytes", "2000000", |node| node.topic(TRANSACTIONS).segment_bytes == 2_000_000),
     ("transaction.state.log.min.isr", "1", |node| node.topic(TRANSACTIONS).min_insync_replicas == 1),
     ("offset.metadata.max.bytes", "3", |node| {
-        use offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-        let partitions =
-            vec![OffsetCommitRequestPartition { committed_metadata: Some("four".into()), ..Default::default() }];
-        let topics = vec![OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }];
-        let request = OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() };
+        let mut request = requests::offset_commit("g", "t", 0, 0);
+        request.topics[0].partitions[0].committed_metadata = Some("four".into());
         node.call(8, &request).read().topics[0].partitions[0].error_code == ErrorCode::OffsetMetadataTooLarge.code()
     }),
     ("group.members.bytes.max", "1048576", |node| {
@@ -95,7 +93,7 @@ const EFFECTS: &[Effect] = &[
         };
         // A shard's only member may exceed the limit, which leaves no room for the next.
         let first = node.log_in("secret");
-        node.world.send(first, frame(3, &request));
+        node.world.send(first, encoded(3, &request));
         node.world.run();
         node.join("a") == ErrorCode::GroupMaxSizeReached
     }),
@@ -278,38 +276,28 @@ impl Node {
 
     fn log_in(&mut self, password: &str) -> ConnId {
         let conn = self.world.connect(1);
-        self.world.ask(conn, frame(1, &SaslHandshakeRequest { mechanism: "PLAIN".into() }));
+        self.world.ask(conn, encoded(1, &SaslHandshakeRequest { mechanism: "PLAIN".into() }));
         let auth_bytes = format!("\0alice\0{password}").into_bytes().into();
-        self.world.send(conn, frame(1, &SaslAuthenticateRequest { auth_bytes }));
+        self.world.send(conn, encoded(1, &SaslAuthenticateRequest { auth_bytes }));
         self.world.run();
         conn
     }
 
     pub(crate) fn call<Q: Api>(&mut self, version: i16, request: &Q) -> Answer<Q> {
-        let Outcome::Reply(response) = self.world.ask(self.conn, frame(version, request)) else {
+        let Outcome::Reply(response) = self.world.ask(self.conn, encoded(version, request)) else {
             panic!("no response to {:?}", Q::KEY)
         };
         Answer::new(&InFlight { key: Q::KEY, version, correlation_id: 77 }, response).unwrap()
     }
 
     fn create(&mut self, name: &str, num_partitions: i32) {
-        let topic = create_topics::CreatableTopic {
-            name: name.into(),
-            num_partitions,
-            replication_factor: 1,
-            ..Default::default()
-        };
-        let response = self.call(5, &CreateTopicsRequest { topics: vec![topic], ..Default::default() });
+        let response = self.call(5, &requests::create_topic(name, num_partitions, 1, &[]));
         assert_eq!(response.read().topics[0].error_code, 0, "{name}");
     }
 
     /// Whether the change is accepted.
     fn set(&mut self, kind: ResourceType, name: &str, key: &str, value: &str) -> bool {
-        use incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-        let configs = vec![AlterableConfig { name: key.into(), config_operation: 0, value: Some(value.into()) }];
-        let resources = vec![AlterConfigsResource { resource_type: kind as i8, resource_name: name.into(), configs }];
-        self.call(1, &IncrementalAlterConfigsRequest { resources, validate_only: false }).read().responses[0].error_code
-            == 0
+        self.call(1, &requests::set_configs(kind as i8, name, &[(key, value)])).read().responses[0].error_code == 0
     }
 
     pub(crate) fn topic(&self, name: &str) -> TopicSettings {
@@ -365,8 +353,4 @@ impl Node {
     fn is_throttled(&self) -> bool {
         self.world.brokers.iter().any(|broker| broker.counters().throttled_ms > 0)
     }
-}
-
-fn frame<Q: Api>(version: i16, request: &Q) -> Vec<u8> {
-    Call::new(Q::KEY, version).frame(|writer, version| request.encode(writer, version))
 }

@@ -1,13 +1,9 @@
 //! The client that keeps to the protocol: it produces to a topic of its own, one record at a time, and reads them all again.
 
 use engine::io::sim::SimPeer;
-use protocol::Records;
 use protocol::batch::{BatchBuilder, Limits, iter_batches};
 use protocol::client::{Answer, Api, InFlight, Incoming};
-use protocol::messages::create_topics::CreatableTopic;
-use protocol::messages::fetch::{FetchPartition, FetchTopic};
-use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
-use protocol::messages::{CreateTopicsRequest, FetchRequest, ProduceRequest};
+use protocol::messages::FetchRequest;
 
 use super::host::Host;
 
@@ -32,13 +28,7 @@ impl Honest {
     /// Connects, and makes its topic.
     pub(super) fn arrive(host: &mut Host) -> Honest {
         let mut honest = Honest { peer: host.connect(), correlation: 0, acknowledged: 0 };
-        let topic = CreatableTopic {
-            name: TOPIC.into(),
-            num_partitions: 1,
-            replication_factor: 1,
-            ..CreatableTopic::default()
-        };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, validate_only: false };
+        let request = requests::create_topic(TOPIC, 1, 1, &[]);
         let answer = honest.ask(host, CREATE, &request);
         assert_eq!(answer.read().topics.iter().map(|topic| topic.error_code).collect::<Vec<_>>(), [0]);
         honest
@@ -54,9 +44,7 @@ impl Honest {
         let mut batch = BatchBuilder::new();
         batch.append(host.world.wall_ms(), None, Some(&self.acknowledged.to_be_bytes()), &[]);
         let records = batch.build();
-        let partition = PartitionProduceData { index: 0, records: Records::Bytes(&records), mirror_at: -1 };
-        let topic = TopicProduceData { name: TOPIC.into(), partition_data: vec![partition], ..Default::default() };
-        let request = ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data: vec![topic], ..Default::default() };
+        let request = requests::produce(TOPIC, 0, &records);
         let answer = self.ask(host, PRODUCE, &request);
         let part = &answer.read().responses[0].partition_responses[0];
         assert_eq!((part.error_code, part.base_offset), (0, self.acknowledged as i64));
@@ -79,17 +67,8 @@ impl Honest {
 
     /// Values of the records from an offset on.
     fn fetch(&mut self, host: &mut Host, offset: i64) -> Vec<Vec<u8>> {
-        let partition =
-            FetchPartition { fetch_offset: offset, partition_max_bytes: 1 << 20, ..FetchPartition::default() };
-        let topic = FetchTopic { topic: TOPIC.into(), partitions: vec![partition], ..FetchTopic::default() };
-        let request = FetchRequest {
-            min_bytes: 1,
-            max_bytes: 1 << 20,
-            max_wait_ms: 100,
-            session_epoch: -1,
-            topics: vec![topic],
-            ..FetchRequest::default()
-        };
+        let request =
+            FetchRequest { min_bytes: 1, max_bytes: 1 << 20, max_wait_ms: 100, ..requests::fetch(TOPIC, 0, offset) };
         let answer = self.ask(host, FETCH, &request);
         let response = answer.read();
         let part = &response.responses[0].partitions[0];

@@ -4,14 +4,9 @@
 use super::honest::Honest;
 use super::host::{Ending, Host};
 use crate::targets::resealed;
-use protocol::Records;
 use protocol::batch::{BatchBuilder, BatchView, HEADER_LEN};
 use protocol::compress::Codec;
-use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
-use protocol::messages::fetch::{FetchPartition, FetchTopic};
-use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
-use protocol::messages::{CreateTopicsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest};
+use protocol::messages::FetchRequest;
 
 const TOPIC: &str = "copy";
 const BATCHES_MAX: usize = 8;
@@ -23,16 +18,7 @@ const MAX_TIMESTAMP: i64 = -3;
 pub fn appends(mut data: &[u8]) {
     let host = &mut Host::boot();
     let client = &mut Honest::arrive(host);
-    let configs = [("mirror.source", "other"), ("retention.ms", "-1")]
-        .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
-    let topic = CreatableTopic {
-        name: TOPIC.into(),
-        num_partitions: 1,
-        replication_factor: 1,
-        configs: configs.into(),
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, validate_only: false };
+    let request = requests::create_topic(TOPIC, 1, 1, &[("mirror.source", "other"), ("retention.ms", "-1")]);
     assert_eq!(client.ask(host, 5, &request).read().topics[0].error_code, 0);
 
     // One sound batch shows that the topic accepts mirrored appends.
@@ -87,29 +73,18 @@ fn batch(builder: BatchBuilder, offset: i64) -> Vec<u8> {
 }
 
 fn append(client: &mut Honest, host: &mut Host, mirror_at: i64, records: &[u8]) -> bool {
-    let partition = PartitionProduceData { index: 0, records: Records::Bytes(records), mirror_at };
-    let topic = TopicProduceData { name: TOPIC.into(), partition_data: vec![partition], ..Default::default() };
-    let request = ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data: vec![topic], ..Default::default() };
+    let mut request = requests::produce(TOPIC, 0, records);
+    request.topic_data[0].partition_data[0].mirror_at = mirror_at;
     client.ask(host, 9, &request).read().responses[0].partition_responses[0].error_code == 0
 }
 
 fn list_offset(client: &mut Honest, host: &mut Host, timestamp: i64) -> i64 {
-    let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];
-    let topics = vec![ListOffsetsTopic { name: TOPIC.into(), partitions }];
-    let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+    let request = requests::list_offsets(TOPIC, 0, timestamp);
     client.ask(host, 7, &request).read().topics[0].partitions[0].offset
 }
 
 fn fetch(client: &mut Honest, host: &mut Host, fetch_offset: i64, isolation_level: i8) -> Vec<u8> {
-    let partitions = vec![FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() }];
-    let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
-    let request = FetchRequest {
-        isolation_level,
-        min_bytes: 1,
-        max_wait_ms: 100,
-        session_epoch: -1,
-        topics,
-        ..Default::default()
-    };
+    let request =
+        FetchRequest { isolation_level, min_bytes: 1, max_wait_ms: 100, ..requests::fetch(TOPIC, 0, fetch_offset) };
     client.ask(host, 11, &request).read().responses[0].partitions[0].records.bytes().unwrap_or_default().to_vec()
 }

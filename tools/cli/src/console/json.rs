@@ -10,6 +10,8 @@ use super::decoded::not_utf_8;
 use super::internal::base64;
 use super::typing::{Line, Parsed};
 use crate::failure::Failure;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+use base64::{Engine, alphabet};
 use client::record::Consumed;
 use client::record::Typed;
 use protocol::batch::BatchView;
@@ -154,23 +156,8 @@ fn take(object: &Map<String, Value>, name: &str) -> Result<Option<Cow<'static, [
 
 /// Standard base64, with or without padding.
 fn from_base64(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: u8| match byte {
-        b'A'..=b'Z' => Some(byte - b'A'),
-        b'a'..=b'z' => Some(byte - b'a' + 26),
-        b'0'..=b'9' => Some(byte - b'0' + 52),
-        b'+' => Some(62),
-        b'/' => Some(63),
-        _ => None,
-    };
-    let digits: Vec<u8> = text.trim_end_matches('=').bytes().map(digit).collect::<Option<_>>()?;
-    let mut bytes = Vec::new();
-    for chunk in digits.chunks(4) {
-        let word = chunk.iter().fold(0_u32, |word, &digit| word << 6 | u32::from(digit)) << (6 * (4 - chunk.len()));
-        let all = word.to_be_bytes();
-        // Four digits are three bytes, three are two, two are one; one alone is none.
-        bytes.extend_from_slice(all.get(1..chunk.len()).filter(|_| chunk.len() > 1)?);
-    }
-    Some(bytes)
+    let lenient = GeneralPurpose::new(&alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
+    lenient.decode(text.trim_end_matches('=')).ok()
 }
 
 /// The records of a batch, as `ringlog consume` prints them in JSON.

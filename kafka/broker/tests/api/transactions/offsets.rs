@@ -1,7 +1,7 @@
 //! Offsets that are committed in transactions.
 
 use super::rig::{ID, OVERDUE_MS, Producer, Rig, Told, each_rig, each_rig_with, end_request, told};
-use broker::testing::Call;
+use crate::calls::encoded;
 use protocol::ErrorCode;
 use protocol::messages::*;
 
@@ -25,21 +25,14 @@ impl Rig {
     }
 
     fn commit(&mut self, committed_offset: i64) {
-        let partitions = vec![offset_commit::OffsetCommitRequestPartition { committed_offset, ..Default::default() }];
-        let topics =
-            vec![offset_commit::OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }];
         assert_eq!(
-            self.ask(8, &OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() }).topics[0]
-                .partitions[0]
-                .error_code,
+            self.ask(8, &requests::offset_commit("g", "t", 0, committed_offset)).topics[0].partitions[0].error_code,
             0
         );
     }
 
     fn offset(&mut self, require_stable: bool) -> Told<i64> {
-        let topics = Some(vec![offset_fetch::OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0] }]);
-        let answer =
-            self.ask(7, &OffsetFetchRequest { group_id: "g".into(), topics, require_stable, ..Default::default() });
+        let answer = self.ask(7, &OffsetFetchRequest { require_stable, ..requests::offset_fetch("g", "t", 0) });
         let part = &answer.topics[0].partitions[0];
         told(part.error_code).map(|()| part.committed_offset)
     }
@@ -171,10 +164,7 @@ fn an_offset_that_waits_for_its_coordinator_goes_with_its_topic() {
         let other = rig.world.connect(0);
         rig.world.flushes = false;
         let delete = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 1_000, ..Default::default() };
-        rig.world.send(
-            other,
-            Call::new(protocol::ApiKey::DeleteTopics, 5).frame(|writer, version| delete.encode(writer, version)),
-        );
+        rig.world.send(other, encoded(5, &delete));
         rig.send(5, &stage_request(producer, 7));
         rig.flush();
         rig.world.flushes = true;

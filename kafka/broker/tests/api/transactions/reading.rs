@@ -50,11 +50,8 @@ fn offsets_are_listed_up_to_the_last_stable_one() {
         let producer = rig.init();
         rig.write(12, producer, 0, 0, "open").unwrap();
         let mut listed = |isolation_level, timestamp| {
-            let partitions = vec![list_offsets::ListOffsetsPartition { timestamp, ..Default::default() }];
-            let topics = vec![list_offsets::ListOffsetsTopic { name: "t".into(), partitions }];
-            rig.ask(7, &ListOffsetsRequest { replica_id: -1, isolation_level, topics, ..Default::default() }).topics[0]
-                .partitions[0]
-                .offset
+            let request = ListOffsetsRequest { isolation_level, ..requests::list_offsets("t", 0, timestamp) };
+            rig.ask(7, &request).topics[0].partitions[0].offset
         };
         assert_eq!(
             [-1, 5, -3].map(|timestamp| [0, 1].map(|level| listed(level, timestamp))),
@@ -81,9 +78,7 @@ fn a_transaction_whose_beginning_was_deleted_can_end() {
     each_rig(|rig| {
         let producer = rig.init();
         (0..3).for_each(|sequence| _ = rig.write(12, producer, 0, sequence, "a").unwrap());
-        let partitions = vec![delete_records::DeleteRecordsPartition { partition_index: 0, offset: 2 }];
-        let topics = vec![delete_records::DeleteRecordsTopic { name: "t".into(), partitions }];
-        rig.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 1_000 });
+        rig.ask(2, &requests::delete_records("t", 0, 2));
         for _ in 0..2 {
             assert_eq!(rig.read(0, 2, true), Read { values: vec![], last_stable_offset: 2, aborted: Some(vec![]) });
             rig.restart();

@@ -1,13 +1,14 @@
 //! A started broker with the topic `t` of two partitions, and a transactional producer's requests.
 
+use crate::calls::{Calls, encoded};
 use broker::ConnId;
 use broker::config::Values;
 use broker::settings::BrokerSettings;
-use broker::testing::{Call, Memory, World, body_of};
+use broker::testing::{Memory, World};
+use protocol::ErrorCode;
 use protocol::batch::{BatchBuilder, Limits, Marker, iter_batches};
 use protocol::client::Api;
 use protocol::messages::*;
-use protocol::{ErrorCode, Reader, Records};
 use std::collections::BTreeSet;
 
 pub(crate) const ID: &str = "id";
@@ -38,10 +39,7 @@ pub(crate) fn each_rig_with(statics: &[(&str, &str)], test: impl Fn(&mut Rig)) {
     let mut settings = BrokerSettings::new(1, BrokerSettings::default().listeners, statics);
     settings.producer_epoch_max = Rig::EPOCH_MAX;
     for (shards, seed) in [(1, 1), (3, 2), (3, 3), (3, 4)] {
-        let mut world = World::with(shards, seed, settings.clone());
-        let now = world.now;
-        world.brokers.iter_mut().for_each(|broker| broker.start(now));
-        world.run();
+        let mut world = World::with(shards, seed, settings.clone()).started();
         let rig = &mut Rig { conn: world.connect(0), world };
         rig.create("t");
         (0..2).for_each(|key_type| {
@@ -70,32 +68,21 @@ impl Rig {
     pub(crate) const EPOCH_MAX: i16 = 20;
 
     pub(crate) fn send<Q: Api>(&mut self, version: i16, request: &Q) -> u64 {
-        self.world.send(self.conn, Call::new(Q::KEY, version).frame(|writer, version| request.encode(writer, version)))
+        self.world.send(self.conn, encoded(version, request))
     }
 
     /// `None` while the request waits.
     pub(crate) fn answer<Q: Api>(&mut self, version: i16, seq: u64) -> Option<Q::Response<'static>> {
         self.world.run();
-        let body = body_of(self.world.outcome(self.conn, seq)?, Q::KEY, version).to_vec().leak();
-        Some(Q::decode_response(&mut Reader::new(body), version).unwrap())
+        self.world.response::<Q>(self.conn, version, seq)
     }
 
     pub(crate) fn ask<Q: Api>(&mut self, version: i16, request: &Q) -> Q::Response<'static> {
-        let seq = self.send(version, request);
-        self.answer::<Q>(version, seq).unwrap()
+        self.world.call(self.conn, version, request)
     }
 
     pub(crate) fn create(&mut self, name: &str) {
-        let topic = create_topics::CreatableTopic {
-            name: name.into(),
-            num_partitions: 2,
-            replication_factor: 1,
-            ..Default::default()
-        };
-        assert_eq!(
-            self.ask(7, &CreateTopicsRequest { topics: vec![topic], ..Default::default() }).topics[0].error_code,
-            0
-        );
+        assert_eq!(self.ask(7, &requests::create_topic(name, 2, 1, &[])).topics[0].error_code, 0);
     }
 
     /// Loses the power, and starts with another number of shards.
@@ -143,13 +130,8 @@ impl Rig {
     }
 
     pub(crate) fn send_batch(&mut self, version: i16, id: Option<&str>, index: i32, batch: &[u8]) -> u64 {
-        let partition_data =
-            vec![produce::PartitionProduceData { index, records: Records::Bytes(batch), mirror_at: -1 }];
-        let topic_data = vec![produce::TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
-        self.send(
-            version,
-            &ProduceRequest { transactional_id: id.map(Into::into), acks: -1, timeout_ms: 30_000, topic_data },
-        )
+        let request = ProduceRequest { transactional_id: id.map(Into::into), ..requests::produce("t", index, batch) };
+        self.send(version, &request)
     }
 
     /// The offset; `None` while the request waits.
@@ -246,10 +228,7 @@ pub(crate) fn end_request((producer_id, producer_epoch): Producer, committed: bo
 }
 
 pub(crate) fn fetch_request(partition: i32, fetch_offset: i64, read_committed: bool) -> FetchRequest<'static> {
-    let partitions =
-        vec![fetch::FetchPartition { partition, fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() }];
-    let topics = vec![fetch::FetchTopic { topic: "t".into(), partitions, ..Default::default() }];
-    FetchRequest { isolation_level: read_committed.into(), topics, ..Default::default() }
+    FetchRequest { isolation_level: read_committed.into(), ..requests::fetch("t", partition, fetch_offset) }
 }
 
 pub(crate) fn batch((id, epoch): Producer, sequence: i32, value: &str) -> Vec<u8> {

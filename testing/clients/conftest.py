@@ -210,3 +210,12 @@ def commit_offsets(consumer, offsets):
             if error.args[0].code() not in loading or time.monotonic() > end:
                 raise
             time.sleep(0.3)
+
+
+def committed_offset(address, group, topic):
+    """The group's offset in partition 0."""
+    from confluent_kafka import Consumer, TopicPartition
+    consumer = Consumer({"bootstrap.servers": address, "group.id": group})
+    offset = consumer.committed([TopicPartition(topic, 0)], timeout=60)[0].offset
+    consumer.close()
+    return offset

@@ -74,12 +74,9 @@ class Site(KafkaNode):
 
 def kill_at(text, words):
     """Kills a command once it has said `text`."""
-    running = Running(command(*words))
-    try:
+    with Running(command(*words)) as running:
         wait_for(lambda: any(text in line for line in running.lines) or running.process.poll() is not None, seconds=240, every=0.005)
         assert any(text in line for line in running.lines), running.errors
-    finally:
-        running.stop()
 
 
 def status(node):

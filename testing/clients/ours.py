@@ -32,7 +32,7 @@ def ours(*args, stdin=b"", timeout=60, code=0):
     return Ran(done.returncode, done.stdout, err)
 
 
-class Running:
+class Running(servers.Stoppable):
     """A command that runs until it is told to stop; what it prints is read as it comes."""
 
     def __init__(self, line):

@@ -2,6 +2,7 @@
 import atexit
 import base64
 import collections
+import contextlib
 import hashlib
 import itertools
 import os
@@ -72,7 +73,14 @@ def write_properties(path, properties):
     path.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
 
 
-class Ringlog:
+class Stoppable(contextlib.AbstractContextManager):
+    """Calls `stop` at the end of a `with` block."""
+
+    def __exit__(self, *_):
+        self.stop()
+
+
+class Ringlog(Stoppable):
     """One ringlog process on a free port with its own data folder. Over QUIC, a gateway has the TCP port of the same number."""
 
     name = "ringlog"
@@ -173,7 +181,7 @@ class Ringlog:
                 self.config.unlink()
 
 
-class Kafka:
+class Kafka(Stoppable):
     """Kafka 4.3.1 in KRaft combined mode on loopback."""
 
     name = "kafka"

@@ -137,11 +137,8 @@ def test_an_address_that_the_cluster_names_and_nobody_can_reach(tmp_path):
     port, dead = servers.free_port(), servers.free_port()
     file = tmp_path / "server.properties"
     file.write_text(f"listeners=PLAINTEXT://127.0.0.1:{port}\nadvertised.listeners=PLAINTEXT://127.0.0.1:{dead}\nlog.dirs={tmp_path / 'data'}\n")
-    server = Running([BINARY, "start", file, *servers.HTTP_OVERRIDES])
-    try:
+    with Running([BINARY, "start", file, *servers.HTTP_OVERRIDES]) as server:
         server.await_ready()
         run("topics", "create", "a", "-b", f"127.0.0.1:{port}")
         err = run("offsets", "a", "-b", f"127.0.0.1:{port}", code=3)[1]
         assert f"127.0.0.1:{dead}: connection refused" in err and "advertised.listeners" in err, err
-    finally:
-        server.stop()

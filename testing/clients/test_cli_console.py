@@ -119,8 +119,7 @@ def test_what_is_not_written_is_said(broker, topic_name):
 
 @pytest.mark.ours
 def test_a_broker_that_restarts_loses_and_doubles_nothing(topic_name):
-    broker = servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"])
-    try:
+    with servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"]) as broker:
         make_topic(broker, topic_name, 1)
         producer = subprocess.Popen(command("kafka-console-producer", "--bootstrap-server", broker.address, "--topic", topic_name,
                                             "--timeout", 20), stdin=subprocess.PIPE, stderr=subprocess.PIPE)
@@ -147,8 +146,6 @@ def test_a_broker_that_restarts_loses_and_doubles_nothing(topic_name):
         finally:
             producer.kill()
             consumer.stop()
-    finally:
-        broker.stop()
 
 
 def test_many_lines_arrive_once_and_in_order(broker, topic_name):
@@ -386,16 +383,13 @@ def test_two_of_ours_and_one_of_javas_share_a_topic(broker, topic_name, mix):
 def test_topics_by_pattern_also_those_that_come_later(broker, topic_name):
     make_topic(broker, f"{topic_name}-a", 1)
     produce(broker, f"{topic_name}-a", b"a\n")
-    consumer = Running(command("kafka-console-consumer", "--bootstrap-server", broker.address, "--include", f"{topic_name}-.*", "--group",
-                               topic_name, "--from-beginning", "--command-property", "metadata.max.age.ms=300"))
-    try:
+    with Running(command("kafka-console-consumer", "--bootstrap-server", broker.address, "--include", f"{topic_name}-.*", "--group",
+                         topic_name, "--from-beginning", "--command-property", "metadata.max.age.ms=300")) as consumer:
         wait_for(lambda: consumer.lines == ["a"])
         make_topic(broker, f"{topic_name}-b", 1)
         produce(broker, f"{topic_name}-b", b"b\n")
         wait_for(lambda: consumer.lines == ["a", "b"])
         assert consumer.interrupt() == 0
-    finally:
-        consumer.stop()
 
 
 def test_a_terminal_that_takes_no_output_does_not_cost_the_membership(broker, topic_name):

@@ -105,13 +105,10 @@ def test_describe(host, target, topics):
 def test_topics_that_just_fill_a_table(host, tmp_path):
     """Twelve fill a table of Java's, and two of these share a place in it."""
     from conftest import make_topic
-    server = servers.Ringlog()
-    try:
+    with servers.Ringlog() as server:
         for name in ("ba", "cr", *(f"a{n}" for n in range(10))):
             make_topic(server, name, 1)
         both(host, server, "kafka-topics", "--describe")
-    finally:
-        server.stop()
 
 
 def test_describe_by_id(host, target, topics):

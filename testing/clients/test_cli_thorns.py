@@ -22,13 +22,10 @@ def bash(script, broker, *args):
 
 def consume_until(notice, *words, condition=lambda: True):
     """Runs a consumer until it has printed `notice`, and `condition` holds."""
-    consumer = Running(command(*words))
-    try:
+    with Running(command(*words)) as consumer:
         consumer.await_error(notice)
         wait_for(condition)
         consumer.interrupt()
-    finally:
-        consumer.stop()
 
 
 def test_a_mistyped_topic(broker, topic_name):
@@ -167,15 +164,12 @@ def test_a_consumer_that_is_told_twice_leaves_its_group(broker, topic_name):
     """`timeout` sends its signal to the process and to its group."""
     make_topic(broker, topic_name, 1)
     for _ in range(5):
-        consumer = Running(command("consume", topic_name, "--group", topic_name, "-b", broker.address))
-        try:
+        with Running(command("consume", topic_name, "--group", topic_name, "-b", broker.address)) as consumer:
             wait_for(lambda: (group := described(broker, topic_name)) and group["members"])
             consumer.process.send_signal(signal.SIGTERM)
             consumer.process.send_signal(signal.SIGTERM)
             consumer.process.wait(timeout=60)
             assert not described(broker, topic_name)["members"]
-        finally:
-            consumer.stop()
 
 
 def test_a_field_of_an_event_is_its_key(broker, topic_name):

@@ -197,10 +197,7 @@ def test_a_consumer_of_a_group_waits_for_offsets_in_a_transaction(lax, name):
     producer = begin(lax, name, name, [])
     producer.send_offsets_to_transaction([TopicPartition(name, 0, 2)], member.consumer_group_metadata(), 30)
     member.close()
-    consumer = Running(command("consume", name, "-g", name, "--committed", "--exit", "-b", lax.address))
-    try:
+    with Running(command("consume", name, "-g", name, "--committed", "--exit", "-b", lax.address)) as consumer:
         wait_for(lambda: (group := described(lax, name)) and group["state"] == "Stable")
         producer.commit_transaction(30)
         assert (consumer.wait(), consumer.lines) == (0, ["c"])
-    finally:
-        consumer.stop()

@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+import conftest
 import needs
 import servers
 from adapters import kafka_python_consumer
@@ -30,12 +31,7 @@ def cleaner(request):
 
 
 def make_topic(broker, name, **configs):
-    from kafka.admin import KafkaAdminClient, NewTopic
-    admin = KafkaAdminClient(bootstrap_servers=broker.address)
-    try:
-        admin.create_topics([NewTopic(name, 1, 1, topic_configs={**CONFIGS, **configs})])
-    finally:
-        admin.close()
+    conftest.make_topic(broker, name, 1, {**CONFIGS, **configs})
 
 
 def producer(broker, **options):
@@ -262,9 +258,8 @@ def test_committed_offsets_survive_their_compaction(cleaner, topic_name):
     from kafka import TopicPartition
     from kafka.structs import OffsetAndMetadata
     cleaner.stop()
-    server = servers.Ringlog([*OFTEN, "--override", "log.roll.ms=300", "--override",
-                              "log.cleaner.min.cleanable.ratio=0.01", "--override", "offsets.topic.num.partitions=1"])
-    try:
+    with servers.Ringlog([*OFTEN, "--override", "log.roll.ms=300", "--override",
+                          "log.cleaner.min.cleanable.ratio=0.01", "--override", "offsets.topic.num.partitions=1"]) as server:
         make_topic(server, topic_name)
         write(server, topic_name, rounds=1, keys=500)
         place = TopicPartition(topic_name, 0)
@@ -290,8 +285,6 @@ def test_committed_offsets_survive_their_compaction(cleaner, topic_name):
             consumer = kafka_python_consumer(bootstrap_servers=server.address, group_id=group, enable_auto_commit=False)
             assert consumer.committed(place) == expected, group
             consumer.close()
-    finally:
-        server.stop()
 
 
 @pytest.mark.ours

@@ -271,8 +271,7 @@ def test_batches_are_rebuilt_as_the_topic_says(broker, topic):
 
 @pytest.mark.ours
 def test_what_is_acknowledged_outlives_a_kill():
-    broker = servers.Ringlog()
-    try:
+    with servers.Ringlog() as broker:
         from conftest import make_topic
         make_topic(broker, "t", 2)
         for number in range(20):
@@ -286,16 +285,13 @@ def test_what_is_acknowledged_outlives_a_kill():
             assert overrides(broker, "t") == {"retention.ms": str(number), "segment.ms": str(number + 1)}
             assert value(broker, GROUP, "g", "consumer.session.timeout.ms") == (str(45000 + number), 8)
             assert value(broker, BROKER, "1", "log.roll.ms") == (str(number + 1), 3)
-    finally:
-        broker.stop()
 
 
 @pytest.mark.ours
 def test_connections_and_log_levels_follow_at_once():
     import contextlib
     import socket
-    broker = servers.Ringlog(transport="tcp")
-    try:
+    with servers.Ringlog(transport="tcp") as broker:
         def is_refused(sock):
             try:
                 raw.send(sock, 18, 0, b"")
@@ -329,8 +325,6 @@ def test_connections_and_log_levels_follow_at_once():
             opened(3)
             return broker.log_path.read_bytes()[size:]
         eventually(logged, b"")
-    finally:
-        broker.stop()
 
 
 @pytest.fixture

@@ -298,8 +298,7 @@ def test_offsets_of_topics_that_are_read_cannot_be_deleted(brisk, shared_topic):
 @pytest.mark.usefixtures("needs_java")
 def test_a_killed_broker_keeps_the_group(topic_name):
     # No session ends while the members reconnect.
-    broker = brisk_ringlog({"group.consumer.session.timeout.ms": "60000"})
-    try:
+    with brisk_ringlog({"group.consumer.session.timeout.ms": "60000"}) as broker:
         make_topic(broker, topic_name, 4)
         fill(broker, topic_name)
         group = f"k-{topic_name}"
@@ -318,16 +317,13 @@ def test_a_killed_broker_keeps_the_group(topic_name):
         assert sorted(re.findall(r"rdkafka.*?/", described(broker, group, "--members"))) == ids
         assert group_type(broker, group) == "CONSUMER"
         [m.leave() for m in members]
-    finally:
-        broker.stop()
 
 
 @pytest.mark.ours
 @pytest.mark.usefixtures("needs_java")
 def test_kafkas_dump_log_reads_the_records(topic_name):
     """Every kind of record of such a group, as Kafka's own decoder understands it."""
-    broker = brisk_ringlog()
-    try:
+    with brisk_ringlog() as broker:
         make_topic(broker, topic_name, 4)
         member = Member(broker.address, [f"^{topic_name}.*"], f"dl-{topic_name}", group_instance_id="i0")
         until(lambda: member.owned == partitions(topic_name), what="the member owning all partitions")
@@ -339,5 +335,3 @@ def test_kafkas_dump_log_reads_the_records(topic_name):
         assert '"instanceId":"i0"' in out and f"^{topic_name}.*" in out, out
         assert re.search(r'"partitions":\[0,1,2,3\],"assignmentEpochs":\[\d', out), out
         member.running = False
-    finally:
-        broker.stop()

@@ -59,19 +59,13 @@ SETTINGS = {
 
 
 def of_kafka(classes):
-    server = servers.Kafka([f"{key}={value}" for key, value in SETTINGS.items()])
-    try:
+    with servers.Kafka([f"{key}={value}" for key, value in SETTINGS.items()]) as server:
         return transcript(server, classes)
-    finally:
-        server.stop()
 
 
 def of_ours(classes):
-    server = servers.Ringlog(settings=SETTINGS)
-    try:
+    with servers.Ringlog(settings=SETTINGS) as server:
         return transcript(server, classes)
-    finally:
-        server.stop()
 
 
 def essence(outcome):

@@ -69,13 +69,10 @@ SMALL = ["share.coordinator.state.topic.num.partitions=1", "offsets.topic.num.pa
 @pytest.fixture(scope="module")
 def kafka():
     """The folder of a Kafka that has stopped."""
-    server = servers.Kafka(SMALL)
-    try:
+    with servers.Kafka(SMALL) as server:
         in_every_internal_topic(server)
         server.terminate()
         yield server.folder / "data"
-    finally:
-        server.stop()
 
 
 @pytest.mark.parametrize("options", [[], ["--deep-iteration"], ["--print-data-log", "--skip-record-metadata"], ["--max-bytes", "300"]])
@@ -111,8 +108,7 @@ def test_records_of_internal_topics(kafka, decoder, topic, kinds):
 
 @pytest.mark.usefixtures("needs_java")
 def test_groups_of_ours(tmp_path, topic_name):
-    broker = servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"], data=tmp_path / "data")
-    try:
+    with servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"], data=tmp_path / "data") as broker:
         make_topic(broker, topic_name, 2)
         ours("produce", topic_name, "-b", broker.address, stdin=b"a\nb\nc\n")
         groups_of_both_protocols(broker.address, topic_name)
@@ -122,8 +118,6 @@ def test_groups_of_ours(tmp_path, topic_name):
         for kind in ["1", "2", "3", "5", "6", "7", "8", "16"]:
             assert f'{{"type":"{kind}",' in said, kind
         assert '"subscription":{"topics":[' in said and "<DELETE>" in said
-    finally:
-        broker.stop()
 
 
 def test_numbers_and_classes_of_others(tmp_path):

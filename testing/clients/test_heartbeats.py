@@ -58,9 +58,6 @@ def test_heartbeats_of_librdkafka_are_not_held(holding, protocol):
 
 
 def test_heartbeats_of_kafkajs_are_not_held(holding):
-    member = Running([*needs.node(), servers.HERE / "kafkajs_client.js", "group", holding.address, "t", "g", "600"])
-    try:
+    with Running([*needs.node(), servers.HERE / "kafkajs_client.js", "group", holding.address, "t", "g", "600"]) as member:
         wait_for(lambda: heartbeats(holding, "classic", "count") >= MANY, every=0.3)
         assert member.interrupt() == 0, member.errors
-    finally:
-        member.stop()

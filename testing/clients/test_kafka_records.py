@@ -13,7 +13,7 @@ import raw
 import servers
 import transactors
 from adapters import kafka_python_consumer
-from conftest import make_topic
+from conftest import committed_offset, make_topic
 from servers import java
 
 pytestmark = pytest.mark.ours
@@ -110,14 +110,6 @@ def by_java(address, topic, isolation):
     out, _ = java("console-consumer", "--bootstrap-server", address, "--topic", topic, "--partition", "0", "--offset", "earliest",
                   "--isolation-level", isolation, "--max-messages", len(by_librdkafka(address, topic, isolation)))
     return [line.encode() for line in out.splitlines()]
-
-
-def committed_offset(address):
-    from confluent_kafka import Consumer, TopicPartition
-    consumer = Consumer({"bootstrap.servers": address, "group.id": GROUP})
-    answer = consumer.committed([TopicPartition(LEDGER, 0)], timeout=60)[0].offset
-    consumer.close()
-    return answer
 
 
 def old_messages(magic):
@@ -242,7 +234,7 @@ def test_only_what_was_committed_counts():
                     assert found == [*everything, b"abandoned", b"today"], reader
                 for topic, values in old.items() if reader != by_java else []:
                     assert reader(broker.address, topic, "read_committed") == values, (reader, topic)
-            assert committed_offset(broker.address) == 5
+            assert committed_offset(broker.address, GROUP, LEDGER) == 5
 
         check(by_librdkafka, by_kafka_python, by_java)
         broker.kill()
@@ -300,12 +292,9 @@ def test_what_kafka_had_decided_counts_though_its_marker_is_missing(tmp_path):
         (folder / "partition.metadata").write_text(f"version: 0\ntopic_id: {ids[topic]}\n")
         (folder / f"{0:020}.log").write_bytes(log)
     (data / "meta.properties").write_text("version=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\nnode.id=1\n")
-    broker = servers.Ringlog(data=data)
-    try:
+    with servers.Ringlog(data=data) as broker:
         for _ in range(2):
             assert transactors.read(broker.address, "t", partitions=1) == {0: ["decided", "plain"]}
             assert by_librdkafka(broker.address, "t", "read_uncommitted") == [b"decided", b"undecided", b"plain"]
             broker.kill()
             broker.start()
-    finally:
-        broker.stop()

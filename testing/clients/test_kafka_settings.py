@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 import servers
-from conftest import commit_offsets, make_topic
+from conftest import commit_offsets, committed_offset, make_topic
 from servers import java
 
 pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.migration]
@@ -19,8 +19,7 @@ GROUP = "billing"
 @pytest.fixture(scope="module")
 def kafka():
     """A Kafka that has been used for a while, stopped; with what its tools said of it before."""
-    kafka = servers.Kafka(["offsets.topic.num.partitions=3"])
-    try:
+    with servers.Kafka(["offsets.topic.num.partitions=3"]) as kafka:
         use(kafka)
         # Killed between the deletion and the new name of the folder, Kafka leaves this behind.
         deleted = kafka.folder / "deleted"
@@ -36,8 +35,6 @@ def kafka():
             shutil.rmtree(data / f"never-written-{partition}")
         kafka.older = older(data, kafka.folder)
         yield kafka
-    finally:
-        kafka.stop()
 
 
 def older(data, beside):
@@ -104,18 +101,9 @@ def settings(address, entity):
     return said
 
 
-def committed(address):
-    from confluent_kafka import Consumer, TopicPartition
-    consumer = Consumer({"bootstrap.servers": address, "group.id": GROUP})
-    [answer] = consumer.committed([TopicPartition("orders", 0)], timeout=30)
-    consumer.close()
-    return answer.offset
-
-
 def test_settings_topics_and_offsets_are_those_of_kafka(kafka):
     data = kafka.folder / "data"
-    ringlog = servers.Ringlog(data=data)
-    try:
+    with servers.Ringlog(data=data) as ringlog:
         for entity, before in kafka.said.items():
             assert settings(ringlog.address, entity) == before, entity
         assert kafka.said["topics"]["state"] == {"cleanup.policy": "compact", "segment.bytes": "2097152"}
@@ -126,7 +114,7 @@ def test_settings_topics_and_offsets_are_those_of_kafka(kafka):
         topics = admin(ringlog.address).list_topics(timeout=60).topics
         assert {name: len(topic.partitions) for name, topic in topics.items()} == {
             "orders": 3, "state": 2, "plain": 1, "never-written": 2, "__consumer_offsets": 3}
-        assert committed(ringlog.address) == 3
+        assert committed_offset(ringlog.address, GROUP, "orders") == 3
 
         said = ringlog.log_path.read_text()
         strays = [folder.name for folder in data.iterdir() if folder.name.endswith("-stray")]
@@ -147,24 +135,19 @@ def test_settings_topics_and_offsets_are_those_of_kafka(kafka):
         with pytest.raises(AssertionError, match="cleanup.policy must have compact"):
             java("configs", "--bootstrap-server", ringlog.address, "--alter", "--entity-type", "topics", "--entity-name",
                  "__consumer_offsets", "--add-config", "cleanup.policy=delete,retention.ms=1000")
-    finally:
-        ringlog.stop()
 
 
 def test_an_older_kafkas_folders_are_taken_over_whole(kafka):
     log_dirs = ",".join(map(str, kafka.older))
-    ringlog = servers.Ringlog(data=kafka.older[0], settings={"log.dirs": log_dirs})
-    try:
+    with servers.Ringlog(data=kafka.older[0], settings={"log.dirs": log_dirs}) as ringlog:
         topics = admin(ringlog.address).list_topics(timeout=60).topics
         assert {name: len(topic.partitions) for name, topic in topics.items()} == {
             "orders": 3, "state": 2, "plain": 1, "__consumer_offsets": 3}
         said = settings(ringlog.address, "topics")
         assert said["state"] == {"retention.bytes": "-1", "retention.ms": "-1"}, "nothing of it expires"
         assert said["__consumer_offsets"]["cleanup.policy"] == "compact"
-        assert committed(ringlog.address) == 3
+        assert committed_offset(ringlog.address, GROUP, "orders") == 3
         out, _ = java("get-offsets", "--bootstrap-server", ringlog.address, "--topic", "state")
         assert sum(int(line.rsplit(":", 1)[1]) for line in out.split()) == 20
         [warning] = [line for line in ringlog.log_path.read_text().splitlines() if "WARN" in line and "taken over" in line]
         assert "3 topics, 6 partitions" in warning and "cleanup.policy=compact before any retention" in warning
-    finally:
-        ringlog.stop()

@@ -13,6 +13,7 @@ import tiers
 from adapters import ALL, STAMP, Record
 from conftest import make_topic
 from legacy_clients import CODECS, JAVA, Java, KafkaPython, consume, produce, value
+from raw import Reader, string
 
 BY_NAME = {a.name: a for a in ALL}
 PYTHON = ["0.8.2", "0.9", "0.10.0", "0.10.1", "0.11"]
@@ -128,14 +129,11 @@ def test_only_who_asks_blindly_meets_the_old_versions(broker, advertising, topic
 
 
 def test_off_is_as_kafka_refuses(topic_name):
-    server = servers.Ringlog(["--override", "legacy.clients=off"])
-    try:
+    with servers.Ringlog(["--override", "legacy.clients=off"]) as server:
         make_topic(server, topic_name, 1)
         assert fetch_0(server.address, topic_name) == b""
         assert listed(server.address)[0] == (0, 13), "librdkafka wants it listed all the same"
         BY_NAME["kafka-python"].produce(server.address, topic_name, [Record(b"k", b"v")], "none")
-    finally:
-        server.stop()
 
 
 def message(value, codec=0):
@@ -158,8 +156,7 @@ def peak_bytes(server):
 
 
 def test_bad_sets_and_bombs(topic_name):
-    server = servers.Ringlog()
-    try:
+    with servers.Ringlog() as server:
         make_topic(server, topic_name, 1)
         good = message(b"value")
         assert produce_2(server.address, topic_name, good) == 0
@@ -176,34 +173,10 @@ def test_bad_sets_and_bombs(topic_name):
         assert produce_2(server.address, topic_name, wrap(good * 3)) == 0, "and the broker goes on"
         grown = peak_bytes(server) - before
         assert grown < 192 << 20, f"{grown >> 20} MiB more for bombs that expand to 260"
-    finally:
-        server.stop()
 
 
-def string(text):
-    return struct.pack(">h", len(text)) + text.encode()
-
-
-class Answer:
+class Answer(Reader):
     """Reads an answer of a classic version from front to back."""
-
-    def __init__(self, data):
-        self.data, self.at = data, 0
-
-    def number(self, form):
-        value, = struct.unpack_from(">" + form, self.data, self.at)
-        self.at += struct.calcsize(">" + form)
-        return value
-
-    def string(self):
-        length = self.number("h")
-        if length < 0:
-            return None
-        self.at += length
-        return self.data[self.at - length:self.at].decode()
-
-    def items(self, item):
-        return [item() for _ in range(self.number("i"))]
 
     def done(self, value):
         assert self.at == len(self.data), f"{len(self.data) - self.at} bytes behind {value}"
@@ -217,18 +190,18 @@ def test_administration_of_that_time(broker, topic_name):
         topic += string("retention.ms") + string("3600000")
         body = struct.pack(">i", 1) + topic + struct.pack(">i", 10_000) + (b"\0" if version else b"")
         answer = Answer(ask(broker.address, 19, version, body))
-        item = lambda: (answer.string(), answer.number("h")) + ((answer.string(),) if version else ())
-        return answer.done(answer.items(item))
+        item = lambda: (answer.string(), answer.take("h")) + ((answer.string(),) if version else ())
+        return answer.done(answer.array(item))
 
     assert create(0, topic_name) == [(topic_name, 0)]
     assert create(1, topic_name + "-1") == [(topic_name + "-1", 0, None)]
     assert create(0, topic_name) == [(topic_name, 36)], "it is there"
 
     answer = Answer(ask(broker.address, 32, 0, struct.pack(">ib", 1, 2) + string(topic_name) + struct.pack(">i", -1)))
-    answer.number("i")
-    entry = lambda: (answer.string(), (answer.string(), *[answer.number("b") for _ in "123"]))
-    head = lambda: (answer.number("h"), answer.string(), answer.number("b"), answer.string(), dict(answer.items(entry)))
-    (code, _, _, name, configs), = answer.done(answer.items(head))
+    answer.take("i")
+    entry = lambda: (answer.string(), (answer.string(), *[answer.take("b") for _ in "123"]))
+    head = lambda: (answer.take("h"), answer.string(), answer.take("b"), answer.string(), dict(answer.array(entry)))
+    (code, _, _, name, configs), = answer.done(answer.array(head))
     assert (code, name) == (0, topic_name)
     assert configs["retention.ms"] == ("3600000", 0, 0, 0), "value, read only, default, secret"
     assert configs["segment.bytes"][2] == 1, "a default"
@@ -236,11 +209,11 @@ def test_administration_of_that_time(broker, topic_name):
     for version, epoch in [(0, ()), (1, (0,))]:
         body = struct.pack(">i", 1) + string(topic_name) + struct.pack(">iii", 1, 0, 0)
         answer = Answer(ask(broker.address, 23, version, body))
-        part = lambda: (answer.number("h"), answer.number("i"), *[answer.number("i") for _ in epoch], answer.number("q"))
-        assert answer.done(answer.items(lambda: (answer.string(), answer.items(part)))) == [(topic_name, [(0, 0, *epoch, 0)])]
+        part = lambda: (answer.take("h"), answer.take("i"), *[answer.take("i") for _ in epoch], answer.take("q"))
+        assert answer.done(answer.array(lambda: (answer.string(), answer.array(part)))) == [(topic_name, [(0, 0, *epoch, 0)])]
 
     answer = Answer(ask(broker.address, 20, 0, struct.pack(">i", 1) + string(topic_name) + struct.pack(">i", 10_000)))
-    assert answer.done(answer.items(lambda: (answer.string(), answer.number("h")))) == [(topic_name, 0)]
+    assert answer.done(answer.array(lambda: (answer.string(), answer.take("h")))) == [(topic_name, 0)]
 
 
 def test_list_offsets_0(broker, topic_name):
@@ -250,5 +223,5 @@ def test_list_offsets_0(broker, topic_name):
     for timestamp, most, expected in [(-1, 1, [3]), (-1, 10, [3, 0]), (-2, 10, [0]), (STAMP - 1, 10, [])]:
         body = struct.pack(">ii", -1, 1) + string(topic_name) + struct.pack(">iiqi", 1, 0, timestamp, most)
         answer = Answer(ask(broker.address, 2, 0, body))
-        part = lambda: (answer.number("i"), answer.number("h"), answer.items(lambda: answer.number("q")))
-        assert answer.done(answer.items(lambda: (answer.string(), answer.items(part)))) == [(topic_name, [(0, 0, expected)])]
+        part = lambda: (answer.take("i"), answer.take("h"), answer.array(lambda: answer.take("q")))
+        assert answer.done(answer.array(lambda: (answer.string(), answer.array(part)))) == [(topic_name, [(0, 0, expected)])]

@@ -31,15 +31,12 @@ def test_kafkas_tools_read_it(before, tmp_path):
             # Debian 12's Python has no filters.
             packed.extraction_filter = getattr(tarfile, "data_filter", None)
             packed.extractall(tmp_path)
-    broker = servers.Ringlog(data=tmp_path / "data")
-    try:
+    with servers.Ringlog(data=tmp_path / "data") as broker:
         at = ["-b", broker.address]
         ours("topics", "create", "kept", "-p", "2", "-c", "retention.ms=1234567", *at)
         ours("topics", "create", "dropped", *at)
         ours("topics", "delete", "dropped", *at)
         topics = servers.java("topics", "--bootstrap-server", broker.address, "--list")[0].split()
-    finally:
-        broker.stop()
     folder = tmp_path / "data" / "__cluster_metadata-0"
     segments, snapshot = sorted(folder.glob("*.log")), max(folder.glob("*.checkpoint"))
     records, epochs = dumped([*segments, snapshot])
@@ -68,13 +65,10 @@ def kafkas_file(tmp_path, *dirs):
 
 def serve(dirs, topic, records):
     """Starts Ringlog, and writes the last of the records, behind all others."""
-    broker = servers.Ringlog(data=dirs[0], settings={"log.dirs": ",".join(map(str, dirs)), "num.partitions": 4})
-    try:
+    with servers.Ringlog(data=dirs[0], settings={"log.dirs": ",".join(map(str, dirs)), "num.partitions": 4}) as broker:
         for partition in range(4):
             ours("produce", topic, "-p", partition, "-b", broker.address, stdin=records[-1].encode())
         assert sorted(ours("consume", topic, "-e", "-b", broker.address).out.decode().split()) == sorted(4 * records)
-    finally:
-        broker.stop()
 
 
 @pytest.mark.full

@@ -384,10 +384,7 @@ def test_isr_changes_are_counted_and_a_node_that_catches_up_is_not_in_sync(tmp_p
 def test_a_node_that_waits_for_its_cluster_lives_and_is_not_ready(tmp_path):
     port, nodes = servers.free_port(), [Node(tmp_path, number) for number in (1, 2, 3)]
     Cluster(nodes, {"metrics.listener": f"127.0.0.1:{port}"})
-    waiting = Running(command(nodes[0].file))
-    try:
+    with Running(command(nodes[0].file)) as waiting:
         servers.wait_for_port(port, waiting.process)
         assert [http(f"http://127.0.0.1:{port}/{it}")[:2] for it in ("livez", "readyz", "burrow/admin/ready")] == [(200, "starting\n"), (503, "starting\n"), (503, "STARTING")]
         assert series(http(f"http://127.0.0.1:{port}/metrics").text, "ringlog_serving") == [0]
-    finally:
-        waiting.stop()

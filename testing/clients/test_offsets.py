@@ -6,7 +6,7 @@ import pytest
 
 import servers
 from adapters import ALL, STAMP, Record
-from conftest import make_topic
+from conftest import committed_offset, make_topic
 from test_groups import Member, until
 
 BY_NAME = {a.name: a for a in ALL}
@@ -69,14 +69,6 @@ def test_resets_by_kafkas_tool(broker, groups, topic, tmp_path):
     assert re.search("Deletion of requested consumer groups.*was successful", out), out
 
 
-def committed(address, group, topic):
-    from confluent_kafka import Consumer, TopicPartition
-    consumer = Consumer({"bootstrap.servers": address, "group.id": group})
-    offset = consumer.committed([TopicPartition(topic, 0)], timeout=60)[0].offset
-    consumer.close()
-    return offset
-
-
 @pytest.mark.full
 def test_offsets_end_a_minute_after_their_group(request, topic_name):
     """offsets.retention.minutes, end to end at its smallest: a group without members loses its offsets and goes; one that is in use
@@ -101,11 +93,11 @@ def test_offsets_end_a_minute_after_their_group(request, topic_name):
         def has_expired():
             live.poll(1)
             simple.commit(offsets=[TopicPartition(topic_name, 0, 8)], asynchronous=False)
-            return committed(broker.address, "left", topic_name) == -1001
+            return committed_offset(broker.address, "left", topic_name) == -1001
         until(has_expired, 180, "an offset expiring")
         assert time.monotonic() - begin >= 59
-        assert committed(broker.address, "kept", topic_name) == 8, "the last commit counts"
-        assert committed(broker.address, "live", topic_name) == 5, "a group in use keeps its own"
+        assert committed_offset(broker.address, "kept", topic_name) == 8, "the last commit counts"
+        assert committed_offset(broker.address, "live", topic_name) == 5, "a group in use keeps its own"
         live.close()
         from kafka.admin import KafkaAdminClient
         admin = KafkaAdminClient(bootstrap_servers=broker.address)

@@ -93,12 +93,9 @@ def test_its_data_folder_goes_to_kafka(tmp_path):
     config = tmp_path / "server.properties"
     servers.write_properties(config, servers.kafka_properties(port, servers.free_port(), tmp_path / "data"))
     ours("hand-back", config)
-    kafka = servers.Kafka.on(config, port)
-    try:
+    with servers.Kafka.on(config, port) as kafka:
         for topic in ["orders", "lazy"]:
             count = len(expected[f"records of {topic}"])
             out, _ = servers.java("console-consumer", "--bootstrap-server", kafka.address, "--topic", topic, "--from-beginning",
                                   "--max-messages", count, "--timeout-ms", 80000)
             assert len(out.splitlines()) == count, topic
-    finally:
-        kafka.stop()

@@ -225,8 +225,7 @@ def test_a_controller_does_nothing_for_a_user_without_rights_and_forgets_its_fir
         "listener.name.c.plain.sasl.jaas.config": f'{module} username="node" password="node" user_node="node" user_bob="bob";',
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"})
     ours("kafka-storage", "format", "-c", file, "-t", "Ringlog_client_suite_A", "--add-scram", "SCRAM-SHA-256=[name=first,password=p]")
-    controller = Running(command(file, *servers.HTTP_OVERRIDES))
-    try:
+    with Running(command(file, *servers.HTTP_OVERRIDES)) as controller:
         wait_for(lambda: not (tmp_path / "data" / ".ringlog" / "first-users").exists())
         wait_for(lambda: any("ready" in it for it in controller.lines + controller.errors))
         of_nodes = [it for it in ask(port, "bob", "API_VERSIONS", 0, {})["apiKeys"] if it["apiKey"] in {1, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 80, 81, 82}]
@@ -239,8 +238,6 @@ def test_a_controller_does_nothing_for_a_user_without_rights_and_forgets_its_fir
                "operation": CLUSTER_ACTION, "permissionType": 3}
         assert codes(ask(port, "node", "CREATE_ACLS", 3, {"creations": [acl]})) == [0]
         wait_for(lambda: codes(ask(port, "bob", "INCREMENTAL_ALTER_CONFIGS", 1, level)) == [0])
-    finally:
-        controller.stop()
 
 
 def test_the_tools_print_what_kafkas_print(both):

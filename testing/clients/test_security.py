@@ -414,21 +414,17 @@ def test_a_renewed_certificate_counts_over_quic_too(tmp_path):
         return hashlib.sha256(ssl.PEM_cert_to_DER_cert(re.search("-+BEGIN CERT.*", issue(tmp_path, "broker", "/CN=broker").read_text(), re.DOTALL)[0])).hexdigest()
 
     port, old = servers.free_port(), fingerprint()
-    node = Running(command("--transport", "quic", "--listen", f"127.0.0.1:{port}", "--data-dir", tmp_path / "data", *servers.HTTP_OVERRIDES,
-                           "--override", f"ssl.keystore.location={tmp_path / 'broker.pem'}", "--override", "ssl.cipher.suites=TLS_AES_256_GCM_SHA384"))
-    try:
+    with Running(command("--transport", "quic", "--listen", f"127.0.0.1:{port}", "--data-dir", tmp_path / "data", *servers.HTTP_OVERRIDES,
+                         "--override", f"ssl.keystore.location={tmp_path / 'broker.pem'}", "--override", "ssl.cipher.suites=TLS_AES_256_GCM_SHA384")) as node:
         wait_for(lambda: any(it.startswith("ready") for it in node.lines))
         ours("topics", "list", "-b", f"quic://127.0.0.1:{port}#sha256:{old}")
         new = fingerprint()
         wait_for(lambda: any("has new certificates" in it for it in node.errors))
         ours("topics", "list", "-b", f"quic://127.0.0.1:{port}#sha256:{new}")
-    finally:
-        node.stop()
 
 
 def test_the_first_request_after_a_start_meets_the_rules():
-    broker = servers.Ringlog(settings={"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true"}, transport="tcp")
-    try:
+    with servers.Ringlog(settings={"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true"}, transport="tcp") as broker:
         ours("topics", "create", "t", "-b", broker.address)
         ours("acls", "allow", "bob", "read", "--topic", "t", "-b", broker.address)
         broker.kill()
@@ -438,8 +434,6 @@ def test_the_first_request_after_a_start_meets_the_rules():
             answer = raw.response(early)
         answer.array(lambda: (answer.take("i"), answer.string(), answer.take("i"), answer.string()))
         assert [answer.take(it) for it in "iih"][1:] == [1, 29]
-    finally:
-        broker.stop()
 
 
 def test_a_start_warns_of_settings_that_do_not_do_what_they_seem_to(tmp_path):

@@ -89,8 +89,7 @@ def test_broker_api_versions(broker):
 def test_dump_log_reads_our_segments(topic_name):
     """Sealed segments while we run; the last one after a clean shutdown."""
     from conftest import make_topic
-    broker = servers.Ringlog()
-    try:
+    with servers.Ringlog() as broker:
         make_topic(broker, topic_name, 1, {"segment.bytes": "1048576"})
         BY_NAME["kafka-python"].produce(broker.address, topic_name, [Record(b"k", bytes(100_000), [], STAMP + i, 0) for i in range(40)], "none")
         folder = broker.folder / f"{topic_name}-0"
@@ -99,8 +98,6 @@ def test_dump_log_reads_our_segments(topic_name):
         assert dumped(segments[:-1])[0] < 40
         assert broker.terminate() == 0
         assert dumped(sorted(folder.glob("*.log"))) == (40, 40)
-    finally:
-        broker.stop()
 
 
 def dumped(segments):

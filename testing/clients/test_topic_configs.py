@@ -10,6 +10,7 @@ import pytest
 import raw
 import servers
 from adapters import STAMP
+from ours import wait_for
 from raw import DELETE, SET, TOPIC
 from servers import java
 
@@ -109,14 +110,6 @@ def bases(own, topic):
     return [base for base, _ in segments(own, topic)]
 
 
-def eventually(look, seconds=60):
-    end = time.monotonic() + seconds
-    while not (got := look()) and time.monotonic() < end:
-        time.sleep(0.05)
-    assert got
-    return got
-
-
 def batches(own, *topics):
     """What Kafka's dump-log says of each batch: topic, size and codec."""
     files = [file for topic in topics for file in sorted(folder(own, topic).glob("*.log"))]
@@ -133,7 +126,7 @@ def batches(own, *topics):
 
 def test_the_table_is_whole_and_each_test_is_there(own, topic_name):
     made(own, topic_name)
-    eventually(lambda: raw.describe(own.address, [(TOPIC, topic_name, None)])[0][4])
+    wait_for(lambda: raw.describe(own.address, [(TOPIC, topic_name, None)])[0][4])
     described = raw.describe(own.address, [(TOPIC, topic_name, None)])[0][4]
     assert set(described) == set(TABLE) and len(TABLE) == 33
     for key, (file, name) in TABLE.items():
@@ -166,7 +159,7 @@ def test_preallocate_reserves_a_segment_and_gives_the_rest_back(own, topic_name)
     with Writer(own, topic) as writer:
         for _ in range(5):
             writer.send(bytes(900_000))
-    (first, closed), (_, active) = eventually(lambda: (found := segments(own, topic)) and found[0][1] < 4 << 20 and found)
+    (first, closed), (_, active) = wait_for(lambda: (found := segments(own, topic)) and found[0][1] < 4 << 20 and found)
     assert first == 0 and 3_600_000 < closed < 3_700_000 and active == 4 << 20
     assert len(batches(own, topic)) == 6, "Kafka's dump-log reads up to the space behind"
 
@@ -202,8 +195,8 @@ def test_files_of_deleted_segments_stay_for_the_delay(own, topic_name):
         steps = [("retention.bytes", SET, "300000")]
         assert raw.incremental(own.address, [(TOPIC, topic, steps)])[0][2] == 0
     first = "00000000000000000000.log"
-    eventually(lambda: not [file for file in folder(own, quick).iterdir() if file.name.startswith(first)])
-    eventually(lambda: not (folder(own, slow) / first).exists())
+    wait_for(lambda: not [file for file in folder(own, quick).iterdir() if file.name.startswith(first)])
+    wait_for(lambda: not (folder(own, slow) / first).exists())
     assert [file for file in folder(own, slow).iterdir() if file.name.startswith(first)], "it waits under another name"
 
 
@@ -268,7 +261,7 @@ def test_tiered_storage_is_refused_with_the_reason(own, topic_name):
     made(own, topic_name)
     disabled = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage."
     steps = [("remote.storage.enable", SET, "true")]
-    eventually(lambda: raw.incremental(own.address, [(TOPIC, topic_name, steps)])[0][2:] == (40, disabled))
+    wait_for(lambda: raw.incremental(own.address, [(TOPIC, topic_name, steps)])[0][2:] == (40, disabled))
     # What says how it would be is taken, and counts once it can be had.
     for key, value in (("local.retention.ms", "100"), ("local.retention.bytes", "100"), ("remote.log.copy.disable", "false"),
                        ("remote.log.delete.on.disable", "true")):
@@ -282,7 +275,7 @@ def test_replication_has_nothing_to_throttle_and_nobody_to_elect(own, topic_name
                  leader_replication_throttled_replicas="*", follower_replication_throttled_replicas="0:1")
     with Writer(own, topic) as writer:
         assert writer.send(b"x") == 0, "a topic of one replica needs no more than that"
-    described = eventually(lambda: raw.describe(own.address, [(TOPIC, topic, None)])[0][4])
+    described = wait_for(lambda: raw.describe(own.address, [(TOPIC, topic, None)])[0][4])
     for key, value in (("min.insync.replicas", "2"), ("unclean.leader.election.enable", "true"),
                        ("leader.replication.throttled.replicas", "*"), ("follower.replication.throttled.replicas", "0:1")):
         assert (described[key]["value"], described[key]["source"]) == (value, 1)

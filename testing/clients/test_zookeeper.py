@@ -4,7 +4,6 @@ import json
 import queue
 import socket
 import subprocess
-import time
 
 import pytest
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions
@@ -15,17 +14,9 @@ import needs
 import servers
 from clusters import LONG_TIMEOUTS, Cluster, Node
 from conftest import make_topic
+from ours import wait_for
 
 pytestmark = pytest.mark.ours
-
-
-def until(look):
-    """What `look` returns, once that is something: the listener learns of a change a moment after the client that made it."""
-    end = time.monotonic() + 90
-    while not (seen := look()):
-        assert time.monotonic() < end, "it did not happen"
-        time.sleep(0.02)
-    return seen
 
 
 def word(port, letters):
@@ -77,7 +68,7 @@ def admin(node):
 
 
 def read(zk, path):
-    until(lambda: zk.exists(path))
+    wait_for(lambda: zk.exists(path))
     return json.loads(zk.get(path)[0])
 
 
@@ -133,7 +124,7 @@ def test_writes_are_refused_in_words(node, zk):
         with pytest.raises(NoAuthError):
             write()
     assert zk.exists("/controller") and not zk.exists("/mine")
-    until(lambda: 'may not delete "/controller": zookeeper.listener is read-only' in node.log_path.read_text())
+    wait_for(lambda: 'may not delete "/controller": zookeeper.listener is read-only' in node.log_path.read_text())
 
 
 def test_four_letter_words(node, zk):
@@ -155,11 +146,11 @@ def test_zkcli_under_a_chroot_keeps_its_watch_over_a_restart(tmp_path):
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=out, stderr=out, text=True) as cli:
             try:
                 print("ls -w /brokers/topics", file=cli.stdin, flush=True)
-                until(lambda: "[before]" in said.read_text())
+                wait_for(lambda: "[before]" in said.read_text())
                 server.kill()
                 server.start()
                 make_topic(server, "after", 1)
-                until(lambda: "type:NodeChildrenChanged path:/brokers/topics" in said.read_text())
+                wait_for(lambda: "type:NodeChildrenChanged path:/brokers/topics" in said.read_text())
             finally:
                 cli.kill()
 
@@ -172,22 +163,22 @@ def test_a_cluster_shows_that_its_controller_has_died(tmp_path):
         cluster.start().create("copied", 1)
         for member in cluster.nodes:
             member.votes()
-        first = until(lambda: [node_id for node_id, port in ports.items() if "Mode: leader" in word(port, "srvr")])[0]
+        first = wait_for(lambda: [node_id for node_id, port in ports.items() if "Mode: leader" in word(port, "srvr")])[0]
         others = sorted(set(ports) - {first})
         with connected(f"127.0.0.1:{ports[others[0]]}") as zk:
-            until(lambda: zk.get_children("/brokers/ids") == ["1", "2", "3"])
+            wait_for(lambda: zk.get_children("/brokers/ids") == ["1", "2", "3"])
             shown, epoch = read(zk, f"/brokers/ids/{first}"), read(zk, "/controller_epoch")
             assert (shown["port"], shown["rack"]) == (cluster[first].port, f"rack{first}")
             cluster[first].kill()
-            until(lambda: zk.get_children("/brokers/ids") == list(map(str, others)))
-            until(lambda: sorted(read(zk, "/brokers/topics/copied/partitions/0/state")["isr"]) == others)
+            wait_for(lambda: zk.get_children("/brokers/ids") == list(map(str, others)))
+            wait_for(lambda: sorted(read(zk, "/brokers/topics/copied/partitions/0/state")["isr"]) == others)
 
             def controller():
                 """The znode is absent during an election."""
                 with contextlib.suppress(NoNodeError):
                     return read(zk, "/controller")["brokerid"]
 
-            assert until(controller) in others and read(zk, "/controller_epoch") > epoch
+            assert wait_for(controller) in others and read(zk, "/controller_epoch") > epoch
 
 
 def test_a_wrong_address_ends_the_start_before_a_folder_is_made(node, tmp_path):

@@ -48,8 +48,8 @@ pub struct Found {
     promised: Vec<Promised>,
     /// Folders that do not say whose logs they hold, and whether they cannot be read.
     nameless: BTreeMap<PathBuf, bool>,
-    /// For the shard count that [`scan`] was given.
-    shard_map: Arc<ShardMap>,
+    /// For the shard count that [`scan`] was given. Without one, partitions are placed by their hash, as core endpoints require.
+    shard_map: Option<Arc<ShardMap>>,
     /// Topics that this broker has never served, for the controller.
     pub topics: Vec<FoundTopic>,
     /// What Kafka's metadata say of them.
@@ -65,7 +65,7 @@ impl Found {
             moves: Vec::new(),
             promised: not_found(&dirs),
             nameless: BTreeMap::new(),
-            shard_map: Arc::default(),
+            shard_map: None,
             topics: Vec::new(),
             kafka,
         };
@@ -91,12 +91,12 @@ impl Found {
     /// What each shard opens. The number of shards may change at any start: nothing on disk names one.
     pub fn shares(&self, shards: usize) -> Vec<Found> {
         let none = Found { logs: Vec::new(), promised: Vec::new(), ..self.clone() };
-        let mut shares = vec![none; shards];
+        let (mut shares, map) = (vec![none; shards], self.shard_map.clone().unwrap_or_default());
         for log in &self.logs {
-            shares[owner(&self.shard_map, log.uid, log.partition, shards)].logs.push(log.clone());
+            shares[owner(&map, log.uid, log.partition, shards)].logs.push(log.clone());
         }
         for lost in &self.promised {
-            shares[owner(&self.shard_map, Some(lost.uid), lost.partition, shards)].promised.push(lost.clone());
+            shares[owner(&map, Some(lost.uid), lost.partition, shards)].promised.push(lost.clone());
         }
         shares
     }
@@ -127,8 +127,8 @@ fn not_found(dirs: &[log::DataDir]) -> Vec<Promised> {
 pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverError> {
     let data_dirs = &settings.data_dirs[..];
     let data = &data_dirs[0];
-    let accepts_peers = settings.broker.accepts_peers();
-    make_home(io, data, &data.join(if accepts_peers { ".ringlog" } else { released::HOME })).await?;
+    let stays_private = settings.broker.cluster.is_none() && !share::is_shared(io, data).await?;
+    make_home(io, data, &data.join(if stays_private { released::HOME } else { ".ringlog" })).await?;
     let mut dirs = Vec::new();
     for path in data_dirs {
         let mut dir = log::scan_data_dir(io, path).await?;
@@ -137,9 +137,9 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
     }
     log::settle_moves(io, &mut dirs).await?;
 
-    let found = if share::is_private(io, data).await? || !accepts_peers {
+    let found = if share::is_private(io, data).await? {
         let (found, ours) = scan_private(io, settings, dirs).await?;
-        if !accepts_peers {
+        if stays_private {
             return Ok(found);
         }
 
@@ -155,6 +155,9 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
         Found::of(dirs, Kafka::default())
     };
     share::finish(io, data).await?;
+    if !settings.broker.core_ports.is_empty() {
+        return Ok(found);
+    }
 
     let logs = found.logs.iter().filter_map(|log| Some((log.uid?, log.partition)));
     let mut on_disk = Vec::from_iter(logs.chain(found.promised.iter().map(|lost| (lost.uid, lost.partition))));
@@ -163,7 +166,7 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
         on_disk.extend(marked.map_err(|error| RecoverError::Home { path: path.clone(), error })?);
     }
     let on_disk = on_disk.into_iter().map(|(uid, index)| broker::PartitionKey { topic: Uuid(uid), index });
-    let shard_map = Arc::new(owners::choose(io, settings, on_disk).await?);
+    let shard_map = Some(Arc::new(owners::choose(io, settings, on_disk).await?));
     Ok(Found { shard_map, ..found })
 }
 
@@ -306,8 +309,8 @@ pub async fn open(
     store.miss(found.promised, found.nameless);
     let shards = u16::try_from(settings.shards).unwrap_or(u16::MAX);
     let mut broker = Broker::new(store, me, shards, settings.broker.clone());
-    if settings.broker.accepts_peers() {
-        broker.adopt_shard_map(Arc::clone(&found.shard_map));
+    if let Some(map) = &found.shard_map {
+        broker.adopt_shard_map(Arc::clone(map));
     }
 
     // Nothing can be served without the metadata; without one partition, all others can.
@@ -318,9 +321,8 @@ pub async fn open(
             Err(error) => adopt_unreadable(&mut broker, &log, &error),
         }
     }
-    if settings.broker.accepts_peers() {
-        let is_own =
-            |uid, partition| owner(&found.shard_map, Some(uid), partition, settings.shards) == usize::from(me.0);
+    if let Some(map) = &found.shard_map {
+        let is_own = |uid, partition| owner(map, Some(uid), partition, settings.shards) == usize::from(me.0);
         let lost = broker.store_mut().logs.lost_segments(is_own).await;
         for (topic, index) in lost.map_err(|error| RecoverError::Home { path: settings.data_dirs[0].clone(), error })? {
             broker.note_truncated(broker::PartitionKey { topic: Uuid(topic), index });
@@ -376,13 +378,12 @@ fn adopt(
     let snapshot = recovered.snapshot.take();
     let dir = recovered.name.data_dir().to_owned();
     let (missing_start, was_truncated) = (recovered.missing_start(), recovered.was_truncated());
-    let can_refetch = broker.image().settings().accepts_peers();
     let store = broker.store_mut();
     store.count(&dir);
     // The metadata image gives it its settings before anything is appended, but perhaps after the first look at retention;
     // and a log that no image names stays as it is.
     let log = store::broker_id(store.logs.adopt(recovered, log::LogConfig::unknown()));
-    if can_refetch && missing_start.is_some() {
+    if missing_start.is_some() {
         store.logs.set_missing_start(store::engine_id(log), missing_start);
     }
     if let Some((_, _, to)) = moves.iter().find(|(uid, partition, _)| (*uid, *partition) == (topic_id, index)) {

@@ -173,16 +173,14 @@ impl BrokerSettings {
         self.cluster.as_ref().unwrap_or_else(|| &DEFAULTS)
     }
 
-    /// Whether another node can join or replicate from this one while it runs. The metadata says whether one
-    /// [has](crate::metadata::MetadataImage::has_peers).
-    #[inline]
-    pub fn accepts_peers(&self) -> bool {
+    /// Whether replicas can fetch from this node. The metadata need not name them: they may be in another region.
+    pub fn has_inter_broker_listener(&self) -> bool {
         self.cluster.is_some()
     }
 
     /// Whether the directory at this place in `log_dirs` is for partitions. One for the metadata log alone is shown to no client or controller.
     pub fn is_for_partitions(&self, at: usize) -> bool {
-        self.cluster.as_ref().is_none_or(|cluster| !cluster.is_metadata_apart || at != cluster.metadata_directory)
+        !self.cluster().is_metadata_apart || at != self.cluster().metadata_directory
     }
 
     /// Whether the static `cordoned.log.dirs` names the log directory at `path`. A dynamic value in the metadata overrides it.

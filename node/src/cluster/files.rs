@@ -2,7 +2,7 @@
 
 use super::quorum_log::{Membership, QuorumLog, is_out_of_space};
 use super::{Inbox, checkpoints};
-use crate::metadata_log::{FOLDER, MetadataLog};
+use crate::metadata_log::{FOLDER, MetadataLog, share};
 use crate::recover::RecoverError;
 use crate::store::EngineStore;
 use broker::cluster::{ClusterInput, FoundMetadata, incarnation_id};
@@ -52,8 +52,8 @@ impl ClusterFiles {
     pub async fn open(io: &Io, me: ShardId, data: &Path, broker: &mut Broker<EngineStore>) -> Result<(), RecoverError> {
         let private = data.join(PRIVATE);
         let (mut log, mut metadata) = (None, FoundMetadata::default());
-        if let (ShardId(0), Some(cluster)) = (me, broker.image().settings().cluster.clone()) {
-            let opened = QuorumLog::start(io, data, &cluster)
+        if me == ShardId(0) && !share::is_private(io, data).await? {
+            let opened = QuorumLog::start(io, data, broker.image().settings().cluster())
                 .await
                 .map_err(|error| RecoverError::Home { path: data.join(FOLDER), error })?;
             if let Some((end, kraft_version)) = opened.0.loss() {

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::{fmt, io};
 
-/// The address of a controller in this process that has no listener. No real host has this empty name.
+/// The address of this node's own controller. No real host has this empty name.
 pub(crate) const IN_PROCESS: Address = Address { host: String::new(), port: u16::MAX };
 /// The operator hears of an address that has failed for so many milliseconds: longer than a restart takes.
 const WARN_MS: u64 = 3_000;

@@ -81,6 +81,18 @@ impl Member {
         Ok(())
     }
 
+    /// A session tells a controller when to choose another broker, so the only node needs none once it is registered and unfenced.
+    pub(crate) fn needs_session(&self, image: &MetadataImage) -> bool {
+        let id = image.settings().node_id;
+        let is_registered = image.broker(id).is_some_and(|own| own.incarnation_id == self.incarnation);
+        image.has_peers() || !is_registered || !image.is_active(id) || self.leaving.is_some()
+    }
+
+    /// No heartbeats are sent for now, so the controller's silence means nothing.
+    pub(crate) fn suspend_session(&mut self) {
+        self.heard_ms = None;
+    }
+
     /// Whether a registration or a heartbeat is due; it counts as sent then. Heartbeats do not wait for each other's answers.
     pub(crate) fn is_due(&mut self, image: &MetadataImage, cluster: &ClusterSettings, timer: &mut Timer) -> bool {
         let is_waiting =
@@ -313,9 +325,9 @@ fn always_compares_logs(image: &MetadataImage, voters: &VoterSet) -> bool {
 /// Whether this broker's registration, by which the controller places replicas, lags behind its `cordoned.log.dirs`.
 pub(crate) fn has_unregistered_cordons(image: &MetadataImage) -> bool {
     let settings = image.settings();
-    let (Some(cluster), Some(own)) = (&settings.cluster, image.broker(settings.node_id)) else { return false };
+    let Some(own) = image.broker(settings.node_id).filter(|_| image.has_peers()) else { return false };
     let registered = own.cordoned_log_dirs.as_deref().unwrap_or_default();
-    let mut dirs = directories(settings, cluster).filter(|(_, id)| own.log_dirs.contains(id));
+    let mut dirs = directories(settings, settings.cluster()).filter(|(_, id)| own.log_dirs.contains(id));
     image.supports_cordons()
         && dirs.any(|(dir, id)| cordon::is_cordoned(image.layers(), &dir.path) != registered.contains(&id))
 }

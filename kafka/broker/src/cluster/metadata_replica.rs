@@ -66,7 +66,7 @@ impl MetadataReplica {
         let mut recovery = Recovery::new(found.state, checked, found.log_start)?.lost_until(lost_end);
         recovery.replay(&found.log)?;
         let mut config = config(settings, cluster)?;
-        if !settings.accepts_peers() {
+        if !cluster.has_quorum_address() {
             make_only_voter(&mut config, settings, recovery.voters())?;
         }
         let quorum = Quorum::new(now.into(), config, recovery)?;
@@ -98,7 +98,7 @@ impl MetadataReplica {
     /// The active controller, if one is known.
     pub(crate) fn controller(&self) -> Option<(i32, Address)> {
         let id = self.quorum.leader().leader_id?;
-        if !self.image().settings().accepts_peers() {
+        if id == self.image().settings().node_id {
             return Some((id, IN_PROCESS));
         }
         Some((id, self.configured_address(id).or(self.quorum.leader_address())?.clone()))
@@ -111,7 +111,7 @@ impl MetadataReplica {
     }
 
     fn configured_address(&self, id: i32) -> Option<&Address> {
-        self.image().settings().cluster.as_ref()?.voters.get(&id)
+        self.image().settings().cluster().voters.get(&id)
     }
 
     /// The quorum's next effect, with what it says of records applied already.
@@ -247,7 +247,7 @@ fn config(settings: &BrokerSettings, cluster: &ClusterSettings) -> Result<raft::
     })
 }
 
-/// Configures the quorum of a node without a controller listener. `logged` are the voters in a log that Kafka began.
+/// Configures the quorum of a node without a controller listener. `logged` are the voters in its log, if any.
 fn make_only_voter(
     config: &mut raft::Config,
     settings: &BrokerSettings,

@@ -55,11 +55,6 @@ pub(crate) struct Review {
 }
 
 impl Review {
-    /// Skips the review that is due.
-    pub(crate) fn postpone(&mut self, timer: &mut Timer) {
-        self.due_ms = timer.after(REVIEW_MS);
-    }
-
     pub(crate) fn is_due(&mut self, partitions: &mut Partitions<impl Store>, timer: &mut Timer) -> bool {
         if std::mem::take(&mut partitions.wants_review) && self.proposing == 0 {
             self.due_ms = 0;

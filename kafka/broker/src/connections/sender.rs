@@ -65,7 +65,7 @@ impl Sender {
             // At a replica that has fallen behind it would wait for records that the leader has.
             Sender::Consumer { .. } if !state.isr.contains(&me) => Ok(Fetcher::OfLeader),
             Sender::Consumer { ref rack } => {
-                let selects = image.settings().cluster.as_ref().is_some_and(|cluster| cluster.selects_by_rack);
+                let selects = image.settings().cluster().selects_by_rack;
                 let is_nearer = |id: &i32| selects && image.rack(me) != Some(rack) && image.rack(*id) == Some(rack);
                 Ok(Fetcher::OfAnyReplica { nearest: state.isr.iter().copied().find(is_nearer) })
             }

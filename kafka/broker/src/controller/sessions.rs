@@ -39,7 +39,7 @@ impl Sessions {
     /// Those of a new controller. The broker beside its `predecessor` has been silent for an election already.
     pub fn new(image: &MetadataImage, predecessor: Option<i32>, now_ms: u64) -> Self {
         let mut sessions = Sessions { by_broker: BTreeMap::new(), checked_ms: now_ms, grace_ms: 0 };
-        let timeouts = image.settings().cluster.as_ref().map(|cluster| cluster.quorum_timeouts).unwrap_or_default();
+        let timeouts = image.settings().cluster().quorum_timeouts;
         for id in image.brokers().into_iter().filter(|id| image.is_alive(*id)) {
             let session = sessions.touch(image, id, None, now_ms);
             session.heard_ms = None;
@@ -61,10 +61,9 @@ impl Sessions {
     /// A broker was heard from.
     pub fn touch(&mut self, image: &MetadataImage, broker: i32, conn: Option<ConnId>, now_ms: u64) -> &mut Session {
         let (session, is_ours) = (self.by_broker.entry(broker).or_default(), image.is_ringlog(broker));
-        if let Some(cluster) = &image.settings().cluster {
-            session.expires_ms =
-                now_ms + if is_ours { cluster.session_timeout_ms } else { cluster.kafka_session_timeout_ms };
-        }
+        let cluster = image.settings().cluster();
+        session.expires_ms =
+            now_ms + if is_ours { cluster.session_timeout_ms } else { cluster.kafka_session_timeout_ms };
         (session.conn, session.heard_ms) = (conn.filter(|_| is_ours), Some(now_ms));
         session.has_exited = false;
         session

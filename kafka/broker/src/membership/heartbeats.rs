@@ -6,6 +6,7 @@ use crate::cluster::NO_CONTROLLER;
 use crate::cluster::health::NodeHealth;
 use crate::cluster::links::Lane;
 use crate::cluster::member::check_levels;
+use crate::controller::Controller;
 use crate::io::Timer;
 use crate::limits::{CONTROLLER_WAIT_MS, PROPOSAL_RETRY_MS};
 use crate::metadata::MetadataImage;
@@ -22,6 +23,7 @@ impl Membership {
     pub(crate) fn drive(
         &mut self,
         cx: &mut Context<'_>,
+        controller: Option<&Controller>,
         health: &NodeHealth,
         cluster: &ClusterSettings,
         timer: &mut Timer,
@@ -34,6 +36,10 @@ impl Membership {
             }
             return;
         }
+
+        // The only node's controller registers the broker in its first batch.
+        let needs_session =
+            controller.map_or_else(|| self.replica.image().has_peers(), |it| member.needs_session(it.newest()));
         let controller = self.replica.controller().map(|(_, at)| at);
         let has_caught_up = self.replica.quorum.has_caught_up();
         if has_caught_up {
@@ -73,7 +79,9 @@ impl Membership {
         }
         let Some(to) = &self.controller else { return };
         let (image, deadline_ms) = (self.replica.image(), timer.now_ms + CONTROLLER_WAIT_MS);
-        if member.epoch.is_some() && member.is_due(image, cluster, timer) {
+        if !needs_session {
+            member.suspend_session();
+        } else if member.epoch.is_some() && member.is_due(image, cluster, timer) {
             cx.links.call(
                 to,
                 Lane::Heartbeats,
@@ -110,7 +118,7 @@ impl Membership {
         }
         let is_current = self.replica.quorum.has_caught_up() && committed.metadata_version() > 0;
         // A single node can do without the features that it inherited from Kafka.
-        if is_current && cx.settings.accepts_peers() {
+        if is_current && committed.has_peers() {
             check_levels(committed)?;
         }
         self.member.follow(committed)?;
@@ -131,9 +139,7 @@ impl Membership {
                  See \"Enable log comparison\" in the manual's migration page"
             );
         }
-        if cx.settings.accepts_peers() {
-            tell_members(cx.image, &image);
-        }
+        tell_members(cx.image, &image);
         Ok(Some(image))
     }
 }
@@ -170,7 +176,7 @@ fn lacks_log_comparison(image: &MetadataImage) -> bool {
 
 /// Logs which nodes have come and gone.
 fn tell_members(old: &MetadataImage, new: &MetadataImage) {
-    for id in new.brokers().into_iter().filter(|id| new.is_alive(*id) != old.is_alive(*id)) {
+    for id in new.brokers().into_iter().filter(|id| new.is_alive(*id) != old.is_alive(*id) && new.has_peers()) {
         tracing::info!("broker {id} {}", if new.is_alive(id) { "is unfenced" } else { "is fenced" });
     }
     let before = old.quorum().voters();

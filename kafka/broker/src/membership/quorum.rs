@@ -123,14 +123,24 @@ impl Membership {
         Some(ClusterEffect::StoreSnapshot(id, bytes))
     }
 
-    /// Stages the controller's periodic work: fencing, elections by log comparison and preferred leader elections.
+    /// Stages the controller's periodic work: fencing, elections by log comparison and preferred leader elections. Returns whether
+    /// it was due.
     pub(crate) fn review_brokers(
         &mut self,
         now: Now,
         controller: &mut Controller,
         cluster: &ClusterSettings,
         timer: &mut Timer,
-    ) {
+    ) -> bool {
+        // With no session to watch, the rest can wait until the shard wakes anyway.
+        let has_sessions = self.member.needs_session(controller.newest());
+        let timer = if has_sessions { timer } else { &mut Timer::new(now) };
+        if !timer.is_due(controller.sessions.deadline_ms()) {
+            return false;
+        } else if !has_sessions {
+            controller.sessions = Sessions::new(controller.newest(), None, now.mono_ms);
+        }
+
         let mut plan = controller.plan();
         controller.sessions.allow_for_overload(self.replica.quorum.slack_ms(), timer.now_ms);
         let expired = controller.sessions.expire_together(plan.image(), timer.now_ms);
@@ -152,6 +162,7 @@ impl Membership {
             let _ = self.replica.quorum.upgrade_kraft_version(now.into());
         }
         controller.stage(plan);
+        true
     }
 
     /// Passes on to the controller that the log is committed up to `offset`.
@@ -236,7 +247,7 @@ impl Membership {
         if predecessor.is_none() && leader != cx.settings.node_id {
             // A start may have this from its files, and has not heard from that node then.
             tracing::info!("this node follows node {leader}, which was elected controller in epoch {epoch}");
-        } else if predecessor != leader_id && cx.settings.accepts_peers() {
+        } else if predecessor != leader_id && cluster.has_quorum_address() {
             tracing::info!("node {leader} is the active controller, in epoch {epoch}");
         }
         if leader != cx.settings.node_id {

@@ -47,7 +47,7 @@ impl<S: Store> Partitions<S> {
     /// Appends one record set of a Produce request. The result is reported once, now or later.
     #[inline(always)]
     pub(crate) fn produce(&mut self, now: Now, ticket: PartTicket, key: PartitionKey, mut ask: ProduceAsk<S::Chunk>) {
-        if (self.settings.accepts_peers() || ask.enlisting.is_some())
+        if (self.has_peers || ask.enlisting.is_some())
             && let Some(batch) = sequenced(&ask.records)
             && let Some(partition) = self.by_key.get_mut(&key)
         {
@@ -190,7 +190,7 @@ impl<S: Store> Partitions<S> {
                     self.tell_produced(ticket, Err(failure));
                     return Outcome::Settled;
                 }
-                if (self.settings.accepts_peers() || taken.is_transactional)
+                if (self.has_peers || taken.is_transactional)
                     && taken.sequenced.is_some_and(|batch| partition.producers.doubts(&batch))
                 {
                     let message =

@@ -220,7 +220,7 @@ impl<S: Store> Partitions<S> {
     fn note_outcome(&mut self, key: PartitionKey, outcome: Result<(), Setback>) {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
         let (name, Some(follower)) = (partition.name.clone(), partition.copy_mut()) else { return };
-        let longest_ms = self.settings.cluster.as_ref().map_or(0, |cluster| cluster.replica_fetch_backoff_ms);
+        let longest_ms = self.settings.cluster().replica_fetch_backoff_ms;
         match outcome {
             Ok(()) => (follower.pause_ms, follower.has_warned) = (0, false),
             Err(Setback::Outdated) => self.worsen(key, Health::Outdated),

@@ -31,7 +31,7 @@ impl<S: Store> Partitions<S> {
         partition.high_watermark = upto;
         partition.producers.transactions.settle(upto);
         partition.follow_start(&mut self.store);
-        if self.settings.accepts_peers() {
+        if self.has_peers {
             self.store.retain_from(partition.log, upto);
         }
         for waiter in super::append::take_ready(&mut partition.pending, upto, &mut self.acknowledged) {

@@ -99,6 +99,17 @@ impl<S: Store> Partitions<S> {
         self.adopted.values().filter_map(|adopted| adopted.producers.iter().map(|(id, _)| id).max()).max()
     }
 
+    /// From now on, logs keep what followers need, and damaged ones are repaired.
+    pub(crate) fn note_peers(&mut self) {
+        if std::mem::replace(&mut self.has_peers, true) {
+            return;
+        }
+        for key in Vec::from_iter(self.by_key.keys().copied()) {
+            self.store.retain_from(self.by_key[&key].log, self.by_key[&key].high_watermark);
+            self.note_damage(key);
+        }
+    }
+
     /// Opens a partition: with the log that recovery found, or with a new one as `spec` says.
     pub(crate) fn open(
         &mut self,
@@ -122,43 +133,48 @@ impl<S: Store> Partitions<S> {
         partition.producers = adopted.producers;
         partition.snapshots.kept = adopted.snapshot;
         partition.is_offline = adopted.is_offline;
-        if self.settings.accepts_peers() {
-            partition.salvage_epoch = self.checkpointed.take_salvage_epoch(key);
-            partition.is_partial_copy = self.checkpointed.take_partial_copy(key);
-            let (checkpointed, was_suspect) = self.checkpointed.take(key);
-            let checkpointed = if marks::planted!("follower: take its whole log for committed at a start") {
-                i64::MAX
-            } else {
-                checkpointed
-            };
-            partition.high_watermark = checkpointed.min(partition.offsets.durable).max(partition.offsets.start);
+
+        partition.salvage_epoch = self.checkpointed.take_salvage_epoch(key);
+        partition.is_partial_copy = self.checkpointed.take_partial_copy(key);
+        let (checkpointed, was_suspect) = self.checkpointed.take(key);
+        let checkpointed = if marks::planted!("follower: take its whole log for committed at a start") {
+            i64::MAX
+        } else {
+            checkpointed
+        };
+        partition.high_watermark = checkpointed.min(partition.offsets.durable).max(partition.offsets.start);
+        if self.has_peers {
             self.store.retain_from(log, partition.high_watermark);
-            partition.role = Role::Follower(Follower::default());
-            // A clean shutdown says nothing about an unflushed log: a crash may have come before it.
-            let is_flushed = spec.settings.durability == Durability::Fsync;
-            if was_suspect || !is_flushed || checkpointed > partition.offsets.end {
-                partition.condition = Condition::Suspect;
-            }
-            if marks::planted!("follower: overlook missing oldest segments") {
-                self.store.set_missing_start(log, None);
-            }
-            partition.missing_start = self.store.missing_start(log);
-            if let Some(missing) = partition.missing_start {
-                marks::reached!("follower: a log lacked its oldest segments");
-                tracing::warn!(
-                    "{}-{}: the segment files with offsets {missing} to {} are missing. They are replicated again if another \
-                     broker has them",
-                    partition.name,
-                    key.index,
-                    partition.offsets.start - 1
-                );
-            }
-            if adopted.is_offline {
-                partition.health = Health::OutOfService;
-            } else if self.store.is_fenced(log) {
-                partition.health = Health::Fenced;
-            }
         }
+        partition.role = Role::Follower(Follower::default());
+        // A clean shutdown says nothing about an unflushed log: a crash may have come before it.
+        let is_flushed = spec.settings.durability == Durability::Fsync;
+        if was_suspect || !is_flushed || checkpointed > partition.offsets.end {
+            partition.condition = Condition::Suspect;
+        }
+
+        if self.store.missing_start(log).is_some()
+            && (!self.has_peers || marks::planted!("follower: overlook missing oldest segments"))
+        {
+            self.store.set_missing_start(log, None);
+        }
+        partition.missing_start = self.store.missing_start(log);
+        if let Some(missing) = partition.missing_start {
+            marks::reached!("follower: a log lacked its oldest segments");
+            tracing::warn!(
+                "{}-{}: the segment files with offsets {missing} to {} are missing. They are replicated again if another \
+                 broker has them",
+                partition.name,
+                key.index,
+                partition.offsets.start - 1
+            );
+        }
+        if adopted.is_offline {
+            partition.health = Health::OutOfService;
+        } else if self.store.is_fenced(log) {
+            partition.health = Health::Fenced;
+        }
+
         partition.producers.transactions.settle(partition.high_watermark);
         partition.producers.transactions.trim(partition.intended_start(), self.store.first_dirty(log));
         self.by_log.insert(log, key);

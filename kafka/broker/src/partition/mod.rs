@@ -70,7 +70,7 @@ use smallvec::SmallVec;
 use state::Parked;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use table::{PartitionTable, Subscriber};
+use table::PartitionTable;
 
 /// Kafka's topic id and partition of `__cluster_metadata`. No image lists it.
 pub const METADATA_LOG: PartitionKey =
@@ -138,6 +138,8 @@ pub(crate) struct Partitions<S: Store> {
     unsent: BTreeSet<PartitionKey>,
     /// Partitions whose followers here have flushed or truncated since this was last taken.
     pub(crate) progressed: BTreeSet<PartitionKey>,
+    /// The metadata has named another node during this run, which could lead, follow or repair these partitions.
+    pub(crate) has_peers: bool,
     /// An ISR or a replica has to be looked at.
     pub(crate) wants_review: bool,
     /// A salvage epoch has changed or a log was replaced, which is stored with the high watermarks.
@@ -172,14 +174,10 @@ pub(crate) struct Partitions<S: Store> {
 impl<S: Store> Partitions<S> {
     /// No partitions over `store`.
     pub(crate) fn new(store: S, settings: Arc<BrokerSettings>) -> Self {
-        let subscribers: &[_] = match settings.cluster {
-            Some(_) => &[Subscriber::Review, Subscriber::Fetchers, Subscriber::Checkpoint],
-            None => &[],
-        };
         Partitions {
             store,
             settings,
-            by_key: PartitionTable::new(subscribers),
+            by_key: PartitionTable::new(),
             by_log: BTreeMap::new(),
             adopted: BTreeMap::new(),
             parked: BTreeSet::new(),
@@ -198,6 +196,7 @@ impl<S: Store> Partitions<S> {
             checkpoint: HighWatermarks::default(),
             unsent: BTreeSet::new(),
             progressed: BTreeSet::new(),
+            has_peers: false,
             wants_review: false,
             wants_checkpoint: false,
             replaced: BTreeSet::new(),
@@ -326,7 +325,7 @@ impl<S: Store> Partitions<S> {
 
     /// What is said of a partition that is not open here.
     fn absent(&self) -> ErrorCode {
-        if self.settings.accepts_peers() { ErrorCode::NotLeaderOrFollower } else { ErrorCode::UnknownTopicOrPartition }
+        if self.has_peers { ErrorCode::NotLeaderOrFollower } else { ErrorCode::UnknownTopicOrPartition }
     }
 
     fn tell(&mut self, ticket: PartTicket, tell: Tell<S::Chunk>) {

@@ -119,14 +119,16 @@ impl<S: Store> Partitions<S> {
         if failed {
             self.note_damage(key);
         }
-        if self.settings.accepts_peers() && self.by_key.get(&key).is_none_or(|it| check_fetcher(it, ask).is_err()) {
-            // The log may have been cut while it was read.
-            return self.tell(ticket, Tell::Fetched(Fetched::failed(ErrorCode::NotLeaderOrFollower)));
-        }
+
+        // The log may have been truncated or deleted while it was read.
+        let Some(partition) = self.by_key.get(&key).filter(|it| check_fetcher(it, ask).is_ok()) else {
+            let code = if self.has(&key) { ErrorCode::NotLeaderOrFollower } else { self.absent() };
+            return self.tell(ticket, Tell::Fetched(Fetched::failed(code)));
+        };
         match result {
             // What was aborted below the start is forgotten.
-            Ok(_) if ask.read_committed && self.by_key.get(&key).is_none_or(|it| ask.offset < it.offsets.start) => {
-                fetched = Fetched::failed(if self.has(&key) { ErrorCode::OffsetOutOfRange } else { self.absent() });
+            Ok(_) if ask.read_committed && ask.offset < partition.offsets.start => {
+                fetched = Fetched::failed(ErrorCode::OffsetOutOfRange);
             }
             Ok(pieces) => {
                 fetched.pieces = pieces;
@@ -134,16 +136,10 @@ impl<S: Store> Partitions<S> {
                 if matches!(ask.fetcher, Fetcher::Replica(fetch) if fetch.is_throttled) {
                     self.leader_throttle.charge(fetched.size_bytes(), self.now_ms);
                 }
-                if let Some(partition) = self.by_key.get(&key) {
-                    tell_aborted(partition, ask, &mut fetched);
-                }
-            }
-            // Its topic was deleted meanwhile; to be told of an offset, a consumer would look for another one.
-            Err(ReadFault::Gone) if !self.by_key.contains_key(&key) => {
-                fetched = Fetched::failed(self.absent());
+                tell_aborted(partition, ask, &mut fetched);
             }
             // Clients retry this error, whereas CORRUPT_MESSAGE reaches the application.
-            Err(_) if failed && self.by_key.get(&key).is_some_and(Partition::is_repairing) => {
+            Err(_) if failed && partition.is_repairing() => {
                 fetched = Fetched::failed(ErrorCode::KafkaStorageError);
             }
             Err(fault) => fetched = Fetched::failed(fault_code(&fault)),

@@ -52,7 +52,7 @@ impl<S: Store> Partitions<S> {
 
     /// Schedules a repair, if storage knows of anything to repair.
     pub(super) fn note_damage(&mut self, key: PartitionKey) {
-        let Some(partition) = self.by_key.get_mut(&key).filter(|_| self.settings.accepts_peers()) else { return };
+        let Some(partition) = self.by_key.get_mut(&key).filter(|_| self.has_peers) else { return };
         if partition.repair.is_none() && partition.health <= Health::Fenced && self.store.needs_repair(partition.log) {
             (partition.repair, self.wants_review) = (Some(Box::new(Repair::new())), true);
             self.repairing.insert(key);

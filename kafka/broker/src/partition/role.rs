@@ -142,9 +142,7 @@ impl<S: Store> Partitions<S> {
 
     /// A replica is at best in this state from now on.
     pub(super) fn worsen(&mut self, key: PartitionKey, health: Health) {
-        if let Some(partition) =
-            self.by_key.get_mut(&key).filter(|it| it.health < health && self.settings.accepts_peers())
-        {
+        if let Some(partition) = self.by_key.get_mut(&key).filter(|it| it.health < health) {
             (partition.health, self.wants_review) = (health, true);
             self.progressed.insert(key);
         }

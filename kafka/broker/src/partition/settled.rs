@@ -94,6 +94,7 @@ impl<S: Store> Partitions<S> {
         let place = self.store.place(partition.log);
         let directory = place.dir.and_then(|dir| cluster.directory_ids.get(usize::from(dir.0)));
         let is_directory_known = image.metadata_version() < DIRECTORIES_SINCE
+            || cluster.directory_ids.is_empty()
             || directory == Some(&directory_of(state, self.settings.node_id));
 
         // Storage does not report the end of a move, or of the verification that a reassignment waits for.

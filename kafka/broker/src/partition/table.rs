@@ -40,15 +40,13 @@ pub(super) struct PartitionTable<C> {
     /// The keys of `entries`, for iteration in a deterministic order.
     keys: BTreeSet<PartitionKey>,
     changes: Changes,
-    /// Subscribers that are notified when a partition is opened or closed.
-    standing: &'static [Subscriber],
     visits: Cell<u64>,
 }
 
 impl<C> PartitionTable<C> {
-    pub(super) fn new(standing: &'static [Subscriber]) -> Self {
+    pub(super) fn new() -> Self {
         let (entries, keys, changes, visits) = Default::default();
-        PartitionTable { entries, keys, changes, standing, visits }
+        PartitionTable { entries, keys, changes, visits }
     }
 
     pub(super) fn contains_key(&self, key: &PartitionKey) -> bool {
@@ -89,10 +87,10 @@ impl<C> PartitionTable<C> {
         Some(entry.partition)
     }
 
-    /// Notifies the standing subscribers of a partition, which need not be open.
+    /// Notifies the subscribers that track every partition. It need not be open.
     pub(super) fn announce(&mut self, key: PartitionKey) {
-        for subscriber in self.standing {
-            self.changes[*subscriber as usize].insert(key);
+        for subscriber in [Subscriber::Review, Subscriber::Fetchers, Subscriber::Checkpoint] {
+            self.changes[subscriber as usize].insert(key);
         }
     }
 

@@ -77,9 +77,7 @@ impl<C> ControllerHost<C> {
         }
         self.refusals_told.push(rejection.code);
         let advice = match rejection.code {
-            ErrorCode::InvalidReplicationFactor if !image.settings().accepts_peers() => {
-                " Set default.replication.factor=1"
-            }
+            ErrorCode::InvalidReplicationFactor if !image.has_peers() => " Set default.replication.factor=1",
             ErrorCode::InvalidReplicationFactor if topic == OFFSETS_TOPIC => {
                 " Start more brokers, or lower offsets.topic.replication.factor"
             }

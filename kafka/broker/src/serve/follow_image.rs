@@ -26,6 +26,11 @@ impl<S: Store> Broker<S> {
     pub fn apply_image(&mut self, image: Arc<MetadataImage>) {
         let changes = diff_of_shard(&self.image, &image, self.me, self.shards);
         let old = std::mem::replace(&mut self.image, image);
+        let is_replicated =
+            |it: &PartitionChange| it.topic.partition(it.partition).is_some_and(|it| it.replicas.len() > 1);
+        if self.image.has_peers() || self.image.round().is_some() || changes.iter().any(is_replicated) {
+            self.partitions.note_peers();
+        }
         self.coordinators_follow_image(&old);
         self.sessions_follow_image(&old);
         self.settle_strays();
@@ -54,9 +59,7 @@ impl<S: Store> Broker<S> {
                 (true, true) => self.configure_partition(key, &topic),
                 (false, _) => self.remove_partition(key),
             }
-            if self.settings.accepts_peers() {
-                self.cluster.fetchers.reassign(key);
-            }
+            self.cluster.fetchers.reassign(key);
             if topic.internal && led != self.partitions.leads(&key) {
                 self.coordinate(&topic.name, key);
             }

@@ -24,7 +24,7 @@ impl<S: Store> Broker<S> {
     /// A partition was opened.
     pub(super) fn suspect_transactions(&mut self, key: PartitionKey) {
         // The coordinators of a mirrored topic are in another cluster.
-        if !self.settings.accepts_peers()
+        if !self.partitions.has_peers
             && self.image.topic_by_id(key.topic).is_none_or(|topic| !topic.settings.is_mirrored)
         {
             self.suspects.0.extend(self.partitions.open_transactions(&key).map(|(id, open)| (key, id, open)));
@@ -44,7 +44,7 @@ impl<S: Store> Broker<S> {
     }
 
     pub(super) fn suspects_told(&mut self, mut suspects: Suspects, answers: &[TxnAnswer]) {
-        if answers.contains(&Err(ErrorCode::CoordinatorNotAvailable)) {
+        if self.partitions.has_peers || answers.contains(&Err(ErrorCode::CoordinatorNotAvailable)) {
             return;
         }
         suspects.retain(|(key, producer_id, open)| self.partitions.open_transaction(key, *producer_id) == Some(*open));

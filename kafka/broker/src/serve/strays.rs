@@ -20,7 +20,7 @@ impl<S: Store> Broker<S> {
                 self.image.was_deleted(id) && !marks::planted!("broker: leave the logs of deleted topics");
             let namesake = self.image.topic(&name).filter(|topic| topic.partition(index).is_some());
             // A single node takes over the topics that another broker has left.
-            if !was_deleted && namesake.is_none() && !self.settings.accepts_peers() {
+            if !was_deleted && namesake.is_none() && !self.image.has_peers() {
                 continue;
             }
 

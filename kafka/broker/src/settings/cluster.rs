@@ -92,6 +92,11 @@ pub struct ClusterSettings {
 }
 
 impl ClusterSettings {
+    /// Whether the node has a controller listener, or the address of one. Otherwise it can only be its own quorum.
+    pub fn has_quorum_address(&self) -> bool {
+        self.controller.is_some() || !self.voters.is_empty() || !self.bootstrap_servers.is_empty()
+    }
+
     /// After so many milliseconds without a request or response, a peer that was merely down would have been fenced.
     pub(crate) fn unheard_ms(&self) -> u64 {
         self.session_timeout_ms + self.replica_fetch_wait_max_ms + 1_500

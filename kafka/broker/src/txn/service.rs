@@ -150,6 +150,7 @@ impl Coordinator for Transactions {
         let coordinator = &mut self.coordinator;
         coordinator.partition_count = Coordinated::Transactions.partition_count(new);
         coordinator.settings.level = new.features().get(features::TRANSACTION_VERSION).copied().unwrap_or(0);
+        coordinator.settings.may_be_deposed = new.has_peers();
         coordinator.take_read_only(new.region_role().is_read_only());
     }
 

@@ -32,7 +32,7 @@ impl TxnSettings {
             abort_interval_ms: settings.transaction_abort_timed_out_transaction_cleanup_interval_ms.max(1),
             expiration_interval_ms: settings.transaction_remove_expired_transaction_cleanup_interval_ms.max(1),
             epoch_max: settings.producer_epoch_max,
-            may_be_deposed: settings.accepts_peers(),
+            may_be_deposed: false,
             level: 0,
             is_read_only: false,
         }

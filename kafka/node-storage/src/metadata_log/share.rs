@@ -31,7 +31,12 @@ const RETIRED: &str = ".ringlog/before-sharing";
 
 /// Whether the log directory `data` has a private log, in any release's format.
 pub async fn is_private(io: &Io, data: &Path) -> Result<bool, MetadataLogError> {
-    Ok(exists(io, &data.join(released::HOME)).await? && !exists(io, &data.join(MEMBER)).await?)
+    Ok(exists(io, &data.join(released::HOME)).await? && !is_shared(io, data).await?)
+}
+
+/// Whether it has a log that other nodes may have fetched.
+pub async fn is_shared(io: &Io, data: &Path) -> Result<bool, MetadataLogError> {
+    exists(io, &data.join(MEMBER)).await
 }
 
 /// Does the first two steps.

@@ -24,7 +24,7 @@ impl Inspected {
     /// Fails if the log is damaged and this node cannot fetch it again.
     pub fn check_startable(&self, cluster: &ClusterSettings) -> io::Result<()> {
         match (&self.damage, self.obstacle()) {
-            (Some(damage), Some(obstacle)) if cluster.controller.is_some() => {
+            (Some(damage), Some(obstacle)) if cluster.controller.is_some() || !cluster.has_quorum_address() => {
                 Err(io::Error::other(format!("{damage}, and {obstacle}")))
             }
             (None, _) if self.is_half_recovered() => {

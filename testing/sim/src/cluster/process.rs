@@ -245,7 +245,7 @@ impl Process {
             Phase::Serving => {}
             Phase::Ended => return,
         }
-        if (self.settings.broker.accepts_peers() || self.phase == Phase::Serving) && self.failure.is_none() {
+        if (self.settings.broker.cluster.is_some() || self.phase == Phase::Serving) && self.failure.is_none() {
             self.failure = self.members[0].shard.as_ref().and_then(Shard::failure).map(str::to_owned);
         }
         if self.failure.is_some() || self.members.iter().all(|member| member.has_ended) {

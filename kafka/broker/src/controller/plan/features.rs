@@ -37,7 +37,7 @@ impl Plan {
     pub(crate) fn bootstrap(&mut self) {
         if self.image.metadata_version() == 0 {
             // Eligible leader replicas would pin `min.insync.replicas`, and are of no use to a single node.
-            let elr = i16::from(self.image.settings().accepts_peers());
+            let elr = i16::from(self.image.settings().has_inter_broker_listener());
             let others = [(ELR_VERSION, elr)].into_iter().chain(record::GROUP_TYPE_FEATURES);
             for (name, default) in record::FEATURES.into_iter().chain(others) {
                 let highest = if name == ELR_VERSION { elr } else { features::highest(name) };

@@ -119,17 +119,18 @@ impl Plan {
     /// Whether all brokers may have these values, as far as regions go.
     pub(super) fn check_region(&self, values: &Values) -> Result<(), Rejection> {
         let value = |key| values.get(key).map(String::as_str);
-        let why = if RegionRole::of(value(ROLE)) != RegionRole::First && !self.image.settings().accepts_peers() {
-            "A standalone broker cannot be a region; restart it with --controller or --join".to_owned()
-        } else if value(ROLE).is_some() && value(PEER).and_then(region::parse_peers).is_none() {
-            format!("{ROLE} needs {PEER} beside it, a list of HOST:PORT")
-        } else if value(PEER_ID).is_some() && value(PEER_ID) == self.image.cluster_id() {
-            "A region cannot follow itself, or another cluster with its id".to_owned()
-        } else if value(GENERATION) != self.image.region_value(GENERATION) {
-            format!("{GENERATION} is the controller's to change")
-        } else {
-            return Ok(());
-        };
+        let why =
+            if RegionRole::of(value(ROLE)) != RegionRole::First && !self.image.settings().has_inter_broker_listener() {
+                "A standalone broker cannot be a region; restart it with --controller or --join".to_owned()
+            } else if value(ROLE).is_some() && value(PEER).and_then(region::parse_peers).is_none() {
+                format!("{ROLE} needs {PEER} beside it, a list of HOST:PORT")
+            } else if value(PEER_ID).is_some() && value(PEER_ID) == self.image.cluster_id() {
+                "A region cannot follow itself, or another cluster with its id".to_owned()
+            } else if value(GENERATION) != self.image.region_value(GENERATION) {
+                format!("{GENERATION} is the controller's to change")
+            } else {
+                return Ok(());
+            };
         Err(Rejection::new(ErrorCode::InvalidConfig, why))
     }
 }

@@ -19,11 +19,9 @@ impl Plan {
         let before = self.image.clone();
         let (settings, me) = (before.settings(), before.settings().node_id);
         let partitions = || before.topics().flat_map(|topic| &topic.partitions);
+        let can_replicate = settings.has_inter_broker_listener();
         let is_registered = before.broker(me).is_some_and(|own| own.incarnation_id == incarnation_id);
-        if is_registered
-            || before.has_peers()
-            || (settings.accepts_peers() && partitions().any(|it| it.replicas != [me]))
-        {
+        if is_registered || before.has_peers() || (can_replicate && partitions().any(|it| it.replicas != [me])) {
             return;
         }
 
@@ -33,7 +31,7 @@ impl Plan {
         self.add_first_users();
 
         // A follower region may have fetched records that a crash has lost, and finds that out by the new leader epoch.
-        for own in partitions().filter(|it| it.leader != me || it.replicas != [me] || settings.accepts_peers()) {
+        for own in partitions().filter(|it| it.leader != me || it.replicas != [me] || can_replicate) {
             let change = PartitionChangeRecord {
                 topic_id: own.topic_id,
                 partition_id: own.partition_id,

@@ -26,19 +26,28 @@ pub fn directory_of(partition: &PartitionImage, broker: i32) -> Uuid {
 
 impl MetadataImage {
     /// Whether the node has no controller listener and no configured quorum.
-    #[deprecated(note = "use `has_peers`, or `BrokerSettings::accepts_peers`")]
+    #[deprecated(note = "use `has_peers`")]
     pub fn is_alone(&self) -> bool {
-        !self.settings.accepts_peers()
+        self.settings.cluster.is_none()
     }
 
     /// Whether any other node votes, is registered or is in a linked region, so that it might take over from this one.
     pub fn has_peers(&self) -> bool {
-        let Some(cluster) = &self.settings.cluster else { return false };
         let me = self.settings.node_id;
-        let mut registered = self.members.brokers.keys().chain(self.members.controllers.keys());
-        !cluster.is_broker
-            || self.quorum.electorate() != [me]
-            || registered.any(|id| *id != me)
+        self.settings
+            .cluster
+            .as_ref()
+            .is_some_and(|cluster| !cluster.is_broker || self.quorum.electorate() != [me] || self.names_peer_of(me))
+    }
+
+    /// Whether no other node has a part in the cluster, has a replica, or is known to follow it from another region.
+    pub fn is_cluster_of(&self, node_id: i32) -> bool {
+        let mut partitions = self.topics().flat_map(|topic| &topic.partitions);
+        !self.names_peer_of(node_id) && self.round().is_none() && partitions.all(|it| it.replicas == [node_id])
+    }
+
+    fn names_peer_of(&self, node_id: i32) -> bool {
+        self.members.brokers.keys().chain(self.members.controllers.keys()).any(|id| *id != node_id)
             || self.region_value(region::PEER).is_some()
             || self.generation() > 0
             || self.quorum.voters().len() > 1
@@ -125,17 +134,19 @@ impl MetadataImage {
         })
     }
 
-    /// Whether the metadata can record cordoned log directories.
+    /// Whether the controller can learn of cordoned log directories.
     pub(crate) fn supports_cordons(&self) -> bool {
-        !self.settings.accepts_peers() || self.metadata_version() >= features::CORDONS_SINCE
+        !self.has_peers() || self.metadata_version() >= features::CORDONS_SINCE
     }
 
     /// Whether all log directories of a broker are cordoned.
     pub(crate) fn is_fully_cordoned(&self, id: i32) -> bool {
-        // A broker without heartbeats does not register its directories.
-        if !self.settings.accepts_peers() {
+        // The only broker need not have registered its directories.
+        if !self.has_peers() {
             let dirs = &self.settings.log_dirs;
-            return !dirs.is_empty() && dirs.iter().all(|dir| cordon::is_cordoned(self.layers(), &dir.path));
+            let is_closed =
+                |at| !self.settings.is_for_partitions(at) || cordon::is_cordoned(self.layers(), &dirs[at].path);
+            return !dirs.is_empty() && (0..dirs.len()).all(is_closed);
         }
         self.broker(id).is_some_and(|broker| {
             let cordoned = broker.cordoned_log_dirs.as_deref().unwrap_or_default();

@@ -128,7 +128,7 @@ fn alter_loggers(settings: &BrokerSettings, loggers: &Loggers, resource: &Asked<
 
 fn alter(plan: &mut Plan, resource: &Asked<'_>, mode: Mode) -> Result<(), Rejection> {
     let how = how(resource, mode)?;
-    let target = target(plan.image().settings(), resource)?;
+    let target = target(plan, resource)?;
     plan.alter_configs(&target, &how)
 }
 
@@ -163,11 +163,12 @@ fn how(resource: &Asked<'_>, mode: Mode) -> Result<How, Rejection> {
     })
 }
 
-fn target(settings: &BrokerSettings, resource: &Asked<'_>) -> Result<Target, Rejection> {
+fn target(plan: &Plan, resource: &Asked<'_>) -> Result<Target, Rejection> {
+    let settings = plan.image().settings();
     match ResourceType::of(resource.kind) {
         Some(ResourceType::Topic) => Ok(Target::Topic(resource.name.to_owned())),
         Some(ResourceType::Broker) if resource.name.is_empty() => Ok(Target::AllBrokers),
-        Some(ResourceType::Broker) if settings.accepts_peers() => {
+        Some(ResourceType::Broker) if plan.image().has_peers() => {
             let wrong = |_| invalid(format!("Node id must be an integer, but it is: {}", resource.name));
             resource.name.parse().map(Target::Broker).map_err(wrong)
         }

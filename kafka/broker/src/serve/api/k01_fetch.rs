@@ -98,12 +98,13 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let by_id = request.header.version >= IDS_SINCE;
     let sender = Sender::of(&body, request.header.version);
     let is_replica = sender.is_node();
-    let planned =
-        if is_replica && (!broker.settings.accepts_peers() || broker.access(request).as_node().cluster().is_err()) {
-            Ok((SessionUse::None, wants(&body, by_id)))
-        } else {
-            plan(broker, &request.client, &body, request.header.version)
-        };
+    let planned = if is_replica
+        && (!broker.settings.has_inter_broker_listener() || broker.access(request).as_node().cluster().is_err())
+    {
+        Ok((SessionUse::None, wants(&body, by_id)))
+    } else {
+        plan(broker, &request.client, &body, request.header.version)
+    };
     let (session, places) = match planned {
         Ok(planned) => planned,
         Err(code) => {
@@ -240,7 +241,8 @@ fn wants(body: &FetchRequest<'_>, by_id: bool) -> Vec<(Place, Want)> {
 fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut FetchWait) -> Parts<S::Chunk> {
     let access = broker.access_of(client, ApiKey::Fetch);
     let access = if wait.is_replica { access.as_node() } else { access };
-    let is_refused = wait.is_replica && (!broker.settings.accepts_peers() || access.quietly().cluster().is_err());
+    let is_refused =
+        wait.is_replica && (!broker.settings.has_inter_broker_listener() || access.quietly().cluster().is_err());
     let mut parts = Parts::new();
     let mut last: Option<&TopicRef> = None;
     let mut topic = Err(ErrorCode::UnknownTopicOrPartition);

@@ -49,7 +49,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         let is_node = body.replica_id >= 0 && access.as_node().quietly().cluster().is_ok();
         let topic = if is_node { access.as_node() } else { access }.topic(&asked.name);
         for partition in &asked.partitions {
-            let checked = if (body.replica_id >= 0 && !broker.settings.accepts_peers())
+            let checked = if (body.replica_id >= 0 && !broker.settings.has_inter_broker_listener())
                 || matches!(topic, Err(ErrorCode::TopicAuthorizationFailed))
             {
                 Err(ErrorCode::TopicAuthorizationFailed)

@@ -135,7 +135,7 @@ fn response<S: Store>(
         }
     };
     let features = features::SUPPORTED.map(feature);
-    let has_quic = broker.settings.cluster.as_ref().is_some_and(|cluster| cluster.has_quic_links);
+    let has_quic = broker.settings.cluster().has_quic_links;
     let quic = has_quic.then_some(Feature { name: features::RINGLOG_QUIC, min: 0, max: 1, finalized: 0 });
     let own =
         Some(feature(features::RINGLOG_VERSIONS)).filter(|it| it.finalized > 0 || broker.image.is_upgrade_pending());

@@ -1,5 +1,5 @@
-//! The link from a broker to its own controller, where that has no listener. It carries the same requests as a connection, between
-//! shards instead of sockets.
+//! The link from a node to its own controller. It carries the same requests as a connection, between shards instead of sockets, so
+//! it needs no listener, credentials or reachable address.
 
 use crate::client::{Identity, door};
 use crate::controller::CONTROLLER;

@@ -80,9 +80,8 @@ impl<S: Store> Broker<S> {
 
     /// The process stops.
     pub(in crate::serve) fn store_for_next_start(&mut self) {
-        if self.settings.accepts_peers() {
-            self.store_high_watermarks();
-        } else if let Some(membership) = &self.cluster.membership {
+        self.store_high_watermarks();
+        if let Some(membership) = self.cluster.membership.as_ref().filter(|it| !it.is_leaving()) {
             self.effects.extend(membership.last_snapshot().map(Effect::Cluster));
         }
     }
@@ -107,10 +106,8 @@ impl<S: Store> Broker<S> {
         let Some(membership) = &mut self.cluster.membership else { return };
         self.effects.extend(membership.drive_quorum(self.now, cluster).map(Effect::Cluster));
         if let Some(controller) = self.controller_host.controller()
-            && self.settings.accepts_peers()
-            && timer.is_due(controller.sessions.deadline_ms())
+            && membership.review_brokers(self.now, controller, cluster, timer)
         {
-            membership.review_brokers(self.now, controller, cluster, timer);
             self.drive_controller();
         }
         self.drain_quorum();
@@ -146,11 +143,8 @@ impl<S: Store> Broker<S> {
             Err(reason) => self.give_up(reason),
         }
 
-        // Heartbeats only tell a controller when to choose another broker.
-        let Some(membership) = self.cluster.membership.as_mut().filter(|_| self.settings.accepts_peers()) else {
-            return;
-        };
-        membership.drive(context!(self), &health, cluster, timer);
+        let Some(membership) = &mut self.cluster.membership else { return };
+        membership.drive(context!(self), self.controller_host.controller.as_ref(), &health, cluster, timer);
         if membership.is_leaving() {
             self.drain_quorum();
         }

@@ -149,11 +149,11 @@ impl<S: Store> Broker<S> {
 
     /// Whether connections may be closed for a stop: see [`ClusterInput::Leave`].
     pub fn may_stop(&self) -> bool {
-        !self.settings.accepts_peers() || self.cluster.has_left
+        !self.settings.cluster().has_quorum_address() || self.cluster.has_left
     }
 
     pub(super) fn cluster_input(&mut self, input: ClusterInput<S::Chunk>) {
-        let (now, cluster) = (self.now, &mut self.cluster);
+        let (now, may_stop, cluster) = (self.now, self.may_stop(), &mut self.cluster);
         cluster.wake_ms = 0;
         match (input, &mut cluster.membership) {
             (ClusterInput::Frame(link, frame), _) => cluster.links.handle_frame(link, &frame, now.mono_ms),
@@ -165,6 +165,7 @@ impl<S: Store> Broker<S> {
                 self.cluster.review.high_watermarks_stored(context!(self), &mut self.partitions, bytes.as_deref())
             }
             (ClusterInput::DiskFailed(reason), _) => self.metadata_log_failed(reason),
+            (ClusterInput::Leave, _) if may_stop => {}
             (input, Some(membership)) => membership.handle_input(now, input),
             (_, None) => {}
         }
@@ -183,18 +184,18 @@ impl<S: Store> Broker<S> {
         self.drive_quorum(cluster, &mut timer);
         self.drive_membership(cluster, &mut timer);
         self.drive_forwards(&mut timer);
+        self.drive_replication(cluster, &mut timer);
         self.send_local_requests();
-        if settings.accepts_peers() {
-            self.drive_replication(cluster, &mut timer);
-        } else {
-            self.review_full_disks(&mut timer);
-        }
         self.drain_partitions();
         let Cluster { links, membership, wake_ms, .. } = &mut self.cluster;
         links.expire(&mut timer);
         self.effects.extend(links.effects.drain(..).map(Effect::Cluster));
         let quorum_ms = membership.as_ref().and_then(|it| it.quorum().deadline_ms()).unwrap_or(u64::MAX);
-        *wake_ms = if links.ended.is_empty() { timer.wake_ms.min(quorum_ms).min(*wake_ms) } else { 0 };
+        *wake_ms = if links.ended.is_empty() && links.local_requests.is_empty() {
+            timer.wake_ms.min(quorum_ms).min(*wake_ms)
+        } else {
+            0
+        };
     }
 
     fn drive_replication(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {

@@ -36,16 +36,6 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// The only review that a node without followers needs: partitions may have been created in a full directory, or moved out of it.
-    pub(super) fn review_full_disks(&mut self, timer: &mut Timer) {
-        if !self.image.health().has(DirHealth::Full) {
-            self.partitions.wants_review = false;
-        } else if self.cluster.review.is_due(&mut self.partitions, timer) {
-            self.cluster.review.postpone(timer);
-            self.partitions.follow_health(&self.image);
-        }
-    }
-
     pub(in crate::serve) fn store_high_watermarks(&mut self) {
         self.effects.extend(self.cluster.review.checkpoint(&mut self.partitions).map(Effect::Cluster));
     }

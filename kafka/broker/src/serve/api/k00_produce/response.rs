@@ -106,7 +106,7 @@ fn respond_in_full<S: Store>(broker: &mut Broker<S>, request: &PendingProduce) {
         partition_responses: topic.partitions.clone().map(partition).collect(),
     });
     let mut response = ProduceResponse { responses: topics.collect(), ..ProduceResponse::default() };
-    if version >= HINTS_SINCE && broker.settings.accepts_peers() {
+    if version >= HINTS_SINCE {
         name_leaders(broker, origin.conn, &mut response);
     }
 

@@ -3,7 +3,7 @@
 
 use crate::args::StartArgs;
 use crate::budget::{CleanerShare, ConnectionBudget, ShardBudget};
-use crate::cluster::join;
+use crate::cluster::{join, standalone};
 use crate::config::{Config, ConfigError, Environment, notice};
 use crate::data_dir::{self, NOT_BY_FIRST};
 use crate::driver::{self, Choice, OpenError};
@@ -103,7 +103,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
 
 /// As [`start`], with more transports beside the built-in ones. If one has a dialer, it carries the links.
 pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), StartError> {
-    let mut config = crate::ensemble::configure(args)?;
+    let mut config = standalone::open(crate::ensemble::configure(args)?, args);
     notice::tell(&config.notices);
     let renewal = Renewal::start(&config.security, &config.statics).map_err(system("start a thread"))?;
     let observed = crate::metrics::start(&config, renewal.clone()).map_err(system("start a thread"))?;
@@ -142,6 +142,11 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let early = if config.data_dirs.iter().any(|dir| dir.exists()) { None } else { Some(bind()?) };
     let places = Places::open(&config.data_dirs)?;
     let dirs = places.usable();
+    if config.is_controller_optional && !standalone::is_optional(&config.data_dirs) {
+        return Err(
+            ShardsError::Cluster("a node has joined the previous process meanwhile; start again".to_owned()).into()
+        );
+    }
     let mut adoptions = Adoptions(dirs.iter().filter_map(|dir| dir.adoption()).collect());
     // Recovery shares a private log, and marks the log directory when that cannot fail any more.
     let is_shared = past != join::Past::Alone && !dirs[0].path.join(metadata_log::share::STAGING).exists();
@@ -152,8 +157,14 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     }
     let (sockets, zookeeper) = early.map_or_else(bind, Ok)?;
     let controller = config.cluster.as_ref().and_then(|cluster| cluster.controller.as_ref()).map(|own| own.bind);
-    let controller_socket =
-        controller.map(|address| endpoints::ControllerSockets::bind(address, &config)).transpose()?;
+    let controller_socket = match controller.map(|address| endpoints::ControllerSockets::bind(address, &config)) {
+        Some(Err(error)) if config.is_controller_optional => {
+            tracing::warn!("the controller listener stays closed, so no other node can join: {error}");
+            None
+        }
+        bound => bound.transpose()?,
+    };
+    let controller = controller.filter(|_| controller_socket.is_some());
     let paths: Vec<PathBuf> = dirs.iter().map(|dir| dir.path.clone()).collect();
     let choice = driver::choose(args.io, &paths, shards)?;
     if (config.is_set_up || config.cluster.is_some()) && past == join::Past::Alone && dirs.iter().all(|dir| dir.is_new)
@@ -241,6 +252,9 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     print(&report.text());
     match shards.serve() {
         Ok(contents) => {
+            if config.cluster.is_some() && !config.is_controller_optional {
+                standalone::unmark(&paths[0]);
+            }
             if let Some((probes, stages)) = shards.observed.take() {
                 observed.attach_with(&config, &settings, probes, shards.supplements.clone(), stages);
             }

@@ -1,5 +1,6 @@
 """A single node grows into a cluster with its records, offsets and transactional ids, as docs/growing.md describes."""
 import contextlib
+import socket
 import tarfile
 
 import pytest
@@ -13,6 +14,7 @@ pytestmark = pytest.mark.ours
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 MAP = "--override=listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:"
 INTERNAL = ["__consumer_offsets", "__transaction_state"]
+ANY_DISK = {"balancer.disk.low.percent": 100, "balancer.disk.high.percent": 100}
 SETTINGS = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3, **servers.HTTP_PORTS}
 
 
@@ -155,28 +157,79 @@ def test_a_first_node_needs_no_format_and_restarts_within_its_session(tmp_path):
         assert "belongs to cluster" in ours(*single.arguments(), *single.options, "--join", first.controller, code=1).err
 
 
-def test_kafkas_quickstart_opens_no_controller_port(tmp_path):
+def quickstart(node):
+    return ours("kafka-storage", "format", "--standalone", "-t", CLUSTER_ID, "-c", node.file)
+
+
+def restart(node, *arguments):
+    node.kill()
+    node.line = lambda: command(*arguments, *(f"--override={key}={value}" for key, value in servers.HTTP_PORTS.items()), "--shards", 2)
+    node.start().ready()
+
+
+def test_the_quickstarts_controller_listener_is_optional_until_a_node_joins(tmp_path):
     node = Node(tmp_path, 1)
-    with Cluster([node], quorum="bootstrap.servers"):
-        ours("kafka-storage", "format", "--standalone", "-t", CLUSTER_ID, "-c", node.file)
-        node.start().ready()
-        assert not servers.is_open(node.controller_port)
+    elsewhere = f"127.0.0.1:{servers.free_port()}"
+    with Cluster([node], {"min.insync.replicas": 1, **ANY_DISK}, "bootstrap.servers") as cluster:
+        quickstart(node)
+        restart(node, node.file, f"--override=advertised.listeners=CONTROLLER://{elsewhere}")
+        assert servers.is_open(node.controller_port)
+        cluster.create("t", 1, 1)
+
+        sasl = ["sasl.enabled.mechanisms=SCRAM-SHA-256", f"listeners=SASL_PLAINTEXT://{node.address},CONTROLLER://127.0.0.1:{node.controller_port}"]
+        for settings, why in [
+            (sasl, "restricts its clients"),
+            ([f"authorizer.class.name={AUTHORIZER}"], "restricts its clients"),
+            (["max.connections.per.ip=0", "max.connections.per.ip.overrides=127.0.0.1:9"], "restricts its clients"),
+            ([f"listeners=PLAINTEXT://{node.address},CONTROLLER://:{node.controller_port}"], "no client listener serves"),
+            ([f"advertised.listeners=PLAINTEXT://{elsewhere}"], "no address of this machine"),
+        ]:
+            restart(node, node.file, *(f"--override={it}" for it in settings))
+            assert why in node.said()
+            wait_for(lambda: not servers.is_open(node.controller_port))
+
+        without_file = ["--data-dir", node.data, "--listen", node.address]
+        for arguments in ([node.file, "--listen", node.address], without_file):
+            restart(node, *arguments)
+            assert cluster.write("t", [b"closed"]) == [] and not servers.is_open(node.controller_port)
+        node.stop()
+        assert b"Nothing has to be formatted" in quickstart(node).out
+
+        restart(node, node.file)
+        cluster.add(Node(tmp_path, 2, "broker")).start().ready()
+        ours("topics", "set-replication-factor", "t", 2, "-b", node.address)
+        assert cluster.read("t") == {0: [b"closed"] * 2}
+        node.kill()
+        assert "node of a cluster" in ours(*without_file, code=None).err
+
+
+def test_the_quickstart_does_without_a_controller_port_that_is_in_use(tmp_path):
+    node = Node(tmp_path, 1)
+    with Cluster([node], quorum="bootstrap.servers") as cluster:
+        quickstart(node)
+        with socket.create_server(("127.0.0.1", node.controller_port)):
+            node.start().ready()
+            assert "stays closed" in node.said()
+            cluster.create("t", 1, 1)
+
+        # The log directory remembers --join, even where the listener would not open by itself.
+        restart(node, node.file, "--join")
+        restart(node, node.file, f"--override=authorizer.class.name={AUTHORIZER}")
+        assert servers.is_open(node.controller_port)
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("is_founder", [True, False])
-def test_kafkas_steps(tmp_path, is_founder):
+@pytest.mark.parametrize("is_formatted", [True, False])
+def test_kafkas_steps(tmp_path, is_formatted):
     first = Node(tmp_path, 1)
     with Cluster([first], quorum="bootstrap.servers") as cluster:
-        if is_founder:
-            ours("format", "--standalone", first.file)
-        else:
-            ours("kafka-storage", "format", "--standalone", "-t", CLUSTER_ID, "-c", first.file)
+        if is_formatted:
+            quickstart(first)
         first.start().ready()
-        assert servers.is_open(first.controller_port) == is_founder
+        assert servers.is_open(first.controller_port) == is_formatted
         cluster.create("t", 1, 1)
         assert cluster.write("t", [b"kept"]) == []
-        if not is_founder:
+        if not is_formatted:
             first.stop()
             first.line = lambda: command("--join", first.file)
             first.start().ready()

@@ -9,6 +9,7 @@ pub mod files;
 pub mod format;
 pub mod join;
 pub(crate) mod owners;
+pub(crate) mod standalone;
 
 pub use crate::transports::refusals;
 

@@ -5,6 +5,8 @@
 //! | Unused | Yes | Yes | No |
 //! | Has a private metadata log | Yes, and the log is shared | No, with a warning | No |
 //! | Has a shared one | Yes | Yes | Yes, and the file must name the quorum |
+//!
+//! A log directory with an [optional](crate::cluster::standalone) controller listener counts as private here.
 
 use super::listeners::{self, Listener};
 use super::{ConfigError, Gathered, Notice, Place, folders, node_id};
@@ -154,7 +156,7 @@ fn words<'a>(from: &'a Gathered, key: &str) -> Vec<&'a str> {
 }
 
 /// The key by which there are nodes besides this one.
-fn key_with_others(from: &Gathered) -> Option<&'static str> {
+pub(super) fn key_with_others(from: &Gathered) -> Option<&'static str> {
     let key = [VOTERS, BOOTSTRAP].into_iter().find(|key| from.is_set(key))?;
     let is_elsewhere =
         |at: &Address| listeners::of_controller(from).ok().flatten().is_some_and(|own| !is_own(at, &own));
@@ -170,11 +172,14 @@ fn key_with_others(from: &Gathered) -> Option<&'static str> {
 }
 
 fn is_own(at: &Address, own: &Listener) -> bool {
+    own.advertised == Some((at.host.clone(), at.port)) || own.bind.port() == 0 || is_bound_to(own, at)
+}
+
+/// Whether connections to `at` reach the listener without address translation.
+pub(crate) fn is_bound_to(own: &Listener, at: &Address) -> bool {
     // Only an address of this machine can be bound.
     let is_here = |ip| ip == own.bind.ip() || (own.bind.ip().is_unspecified() && UdpSocket::bind((ip, 0)).is_ok());
-    own.advertised == Some((at.host.clone(), at.port))
-        || own.bind.port() == 0
-        || (own.bind.port() == at.port && listen::addresses_of(&at.host).unwrap_or_default().into_iter().any(is_here))
+    own.bind.port() == at.port && listen::addresses_of(&at.host).unwrap_or_default().into_iter().any(is_here)
 }
 
 fn settings(from: &Gathered, past: Past) -> Result<ClusterSettings, ConfigError> {

@@ -122,6 +122,9 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
                 let identity =
                     Identity { cluster_id: id.clone(), node_id: config.node_id.unwrap_or(identity::NODE_ID_DEFAULT) };
                 made.and_then(|()| identity::complete(dir, &identity).map_err(failed))?;
+                if args.founding.standalone && *dir == config.data_dirs[0] {
+                    crate::cluster::standalone::mark(&config).map_err(|error| failed(format!("{shown}: {error}")))?;
+                }
                 writeln!(io.out, "{shown} belongs to cluster {id}.")?;
             }
         }

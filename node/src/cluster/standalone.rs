@@ -1,0 +1,105 @@
+//! The controller listener of a node that `kafka-storage format --standalone` has formatted.
+//!
+//! In Kafka, other nodes can join such a node. But the same command precedes most single-node setups, whose sample files have a
+//! plaintext controller listener, and release 19c43844 never opened it. So the listener is *optional*: each start opens it only if that
+//! gives no one more access and changes nothing for clients. It becomes required with the first peer, or with `--join`.
+
+use super::join::{self, Past};
+use crate::args::StartArgs;
+use crate::config::cluster::{is_bound_to, reachable};
+use crate::config::{Config, listeners::Listener};
+use crate::identity;
+use crate::metadata_log::share::STAGING;
+use raft::Address;
+use security::Protocol;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// An empty file in the first log directory.
+const MARKER: &str = ".ringlog/standalone";
+const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
+
+/// Makes the listener of a newly formatted node optional, if `config` describes a dynamic quorum.
+pub(crate) fn mark(config: &Config) -> io::Result<()> {
+    if !is_set(config, BOOTSTRAP) || is_set(config, "controller.quorum.voters") {
+        return Ok(());
+    }
+    let path = config.data_dirs[0].join(MARKER);
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    identity::replace(&path, &[])
+}
+
+/// Makes it required from the next start on.
+pub(crate) fn unmark(dir: &Path) {
+    // If the marker stays, the metadata still shows any peer.
+    let _ = fs::remove_file(dir.join(MARKER));
+}
+
+/// Whether the log directories are marked, and no other node depends on the listener.
+pub(crate) fn is_optional(dirs: &[PathBuf]) -> bool {
+    let Some(home) = dirs.iter().find(|dir| dir.join(MARKER).exists()) else { return false };
+    match Past::of(dirs) {
+        Past::Unused | Past::Alone => true,
+        Past::Joined if home.join(STAGING).exists() => true,
+        Past::Joined => crate::stopped::metadata_of_member(home)
+            .zip(join::stored(dirs).ok().flatten())
+            .is_some_and(|(image, own)| image.is_cluster_of(own.node_id)),
+        Past::Member | Past::Newer => false,
+    }
+}
+
+/// The configuration with an optional listener open, or else `closed`.
+pub(crate) fn open(closed: Config, args: &StartArgs) -> Config {
+    if !closed.is_controller_optional {
+        return closed;
+    }
+    with_listener(&closed, args).unwrap_or_else(|why| {
+        tracing::info!(
+            "the controller listener stays closed, so no other node can join: {why}. To open it, start with --join; see docs/growing.md"
+        );
+        closed
+    })
+}
+
+fn with_listener(closed: &Config, args: &StartArgs) -> Result<Config, String> {
+    if args.listen.is_some() || !is_set(closed, BOOTSTRAP) {
+        return Err("this start's settings do not include it".to_owned());
+    }
+    let is_restricted = is_set(closed, "authorizer.class.name")
+        || closed.security.listeners.values().any(|it| it.protocol != Protocol::Plaintext)
+        || closed
+            .connections_per_ip_max
+            .iter()
+            .chain(closed.connections_per_ip_overrides.values())
+            .any(|max| *max == 0);
+    if is_restricted {
+        return Err(
+            "this node restricts its clients, and that listener gives full access unless it is secured too".to_owned()
+        );
+    }
+
+    let open = Config::load(&StartArgs { is_member: true, ..args.clone() }).map_err(|error| error.to_string())?;
+    let own = open.cluster.as_ref().and_then(|it| it.controller.as_ref()).ok_or("this node is no controller")?.bind;
+    let is_as_exposed = |it: &Listener| it.bind.ip() == own.ip() || it.bind.ip().is_unspecified();
+    if !own.ip().is_loopback() && !closed.listeners.iter().any(is_as_exposed) {
+        return Err(format!("{own} can be reached from networks that no client listener serves"));
+    }
+    if open.data_dirs != closed.data_dirs {
+        return Err("the metadata log would move to metadata.log.dir".to_owned());
+    }
+
+    // A cluster's node advertises fixed addresses, and its console connects to them.
+    for listener in &closed.listeners {
+        let (host, port) = reachable(listener);
+        let is_fixed =
+            !listener.bind.ip().is_unspecified() || listener.advertised.as_ref().is_some_and(|at| at.0 == host);
+        if !is_fixed || !is_bound_to(listener, &Address { host, port }) {
+            return Err(format!("advertised.listeners gives {} no address of this machine", listener.name));
+        }
+    }
+    Ok(Config { is_controller_optional: true, ..open })
+}
+
+fn is_set(config: &Config, key: &str) -> bool {
+    config.statics.get(key).is_some_and(|value| !value.trim().is_empty())
+}

@@ -315,6 +315,7 @@ pub async fn open(
 
     // Nothing can be served without the metadata; without one partition, all others can.
     ClusterFiles::open(io, me, &settings.data_dirs[0], &mut broker).await?;
+    broker.store().cluster.iter().for_each(|files| files.schedule_scrub(&settings.log_limits));
     for (log, recovered) in open_logs(io, found.logs).await {
         match recovered {
             Ok(recovered) => adopt(&mut broker, log.topic, recovered, &found.moves),

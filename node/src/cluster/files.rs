@@ -1,14 +1,15 @@
 //! What a shard stores beside its partitions, in the first data folder; `kafka/broker/METADATA.md` lists the files.
 
-use super::quorum_log::{Membership, QuorumLog, is_out_of_space};
+use super::quorum_log::{Membership, QuorumLog, is_out_of_space, scrub};
 use super::{Inbox, checkpoints};
 use crate::metadata_log::{FOLDER, MetadataLog, share};
 use crate::recover::RecoverError;
 use crate::store::EngineStore;
 use broker::cluster::{ClusterInput, FoundMetadata, incarnation_id};
 use broker::{Broker, Input, ShardId};
-use engine::log;
+use engine::log::{self, LogLimits};
 use engine::shard::Io;
+use engine::time::Mono;
 use node_storage::checkpoints::PRIVATE;
 pub use node_storage::checkpoints::high_watermarks;
 use node_storage::member::{INCARNATIONS, note_incarnation};
@@ -18,6 +19,17 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+
+/// As for partitions, the first scrub begins at most so many milliseconds after the start.
+const SCRUB_FIRST_MS: u64 = 60_000;
+
+/// The next pass over the metadata log.
+#[derive(Clone, Copy)]
+struct Scrub {
+    due: Mono,
+    interval_ms: u64,
+    bytes_per_s: u64,
+}
 
 /// Work on the metadata log.
 pub enum Work {
@@ -35,6 +47,10 @@ pub struct ClusterFiles {
     work: RefCell<VecDeque<Work>>,
     /// A file of the log seems to be lost, which the next task looks into.
     is_suspect: Cell<bool>,
+    /// `None` while a pass runs, or if scrubbing is off.
+    scrub: Cell<Option<Scrub>>,
+    /// The files that the last pass suspects, for the next task.
+    seem_corrupt: Cell<Vec<String>>,
     /// The node serves clients. Until then a full disk fails the start instead of delaying it.
     pub(crate) is_serving: Rc<Cell<bool>>,
     is_log_busy: Cell<bool>,
@@ -77,6 +93,8 @@ impl ClusterFiles {
             log: Cell::new(log),
             work: RefCell::default(),
             is_suspect: Cell::default(),
+            scrub: Cell::default(),
+            seem_corrupt: Cell::default(),
             is_serving: Rc::default(),
             is_log_busy: Cell::default(),
             membership: Cell::default(),
@@ -94,15 +112,31 @@ impl ClusterFiles {
         self.resume(inbox);
     }
 
-    /// Looks for files of the metadata log that were deleted, unless the log is busy. No vote waits for the listing.
+    pub(crate) fn schedule_scrub(&self, limits: &LogLimits) {
+        let (interval_ms, bytes_per_s) = (limits.scrub_interval_ms, limits.scrub_bytes_per_s);
+        let due = self.io.now().plus_millis(interval_ms.min(SCRUB_FIRST_MS));
+        self.scrub.set((interval_ms > 0 && bytes_per_s > 0).then_some(Scrub { due, interval_ms, bytes_per_s }));
+    }
+
+    /// Looks for deleted files of the metadata log and, when due, for corrupt ones, unless the log is busy. No vote waits for that.
     pub(crate) async fn check_files(self: Rc<Self>, inbox: Inbox) {
         let Some(log) = self.log.take() else { return };
-        let expected = log.expected_files();
+        let (expected, dir) = (log.expected_files(), log.dir.clone());
         self.log.set(Some(log));
-        if !expected.lost(&self.io).await.is_empty() {
-            self.is_suspect.set(true);
-            self.resume(inbox);
+
+        let now = self.io.now();
+        if expected.lost(&self.io).await.is_empty() {
+            let Some(pass) = self.scrub.get().filter(|it| it.due <= now) else { return };
+            self.scrub.set(None);
+            let suspects = scrub(&self.io, &dir, pass.bytes_per_s).await;
+            self.scrub.set(Some(Scrub { due: now.plus_millis(pass.interval_ms), ..pass }));
+            if suspects.is_empty() {
+                return;
+            }
+            self.seem_corrupt.set(suspects);
         }
+        self.is_suspect.set(true);
+        self.resume(inbox);
     }
 
     fn resume(self: Rc<Self>, inbox: Inbox) {
@@ -118,6 +152,9 @@ impl ClusterFiles {
             let (next, tell) =
                 (|| self.work.borrow_mut().pop_front(), |input| inbox.borrow_mut().push_back(Input::Cluster(input)));
             loop {
+                for name in self.seem_corrupt.take() {
+                    log.confirm_corruption(name).await;
+                }
                 if self.is_suspect.take()
                     && let Err(error) = log.leave_lost_files().await
                 {

@@ -196,7 +196,7 @@ pub(crate) fn segments(dir: &Path, entries: &[DirEntry]) -> Vec<(i64, PathBuf)> 
 }
 
 /// `00000000000000000042.log`.
-fn segment_base(name: &str) -> Option<i64> {
+pub(crate) fn segment_base(name: &str) -> Option<i64> {
     name.strip_suffix(".log").filter(|digits| digits.len() == 20)?.parse().ok()
 }
 

@@ -50,7 +50,10 @@ impl QuorumLog {
     pub fn expected_files(&self) -> Expected {
         let segment =
             |it: &Segment| (metadata_log::segment_name(it.base), if it.is_lost { u64::MAX } else { it.size_bytes });
-        let snapshots = self.snapshots.iter().map(|id| (id.file_name(), 1));
+        let snapshots = self
+            .snapshots
+            .iter()
+            .map(|id| (id.file_name(), if self.corrupt_snapshots.contains(id) { u64::MAX } else { 1 }));
         let written = self.segments.last().filter(|it| it.size_bytes > 0).map(|it| metadata_log::segment_name(it.base));
         Expected { dir: self.dir.clone(), files: self.segments.iter().map(segment).chain(snapshots).collect(), written }
     }

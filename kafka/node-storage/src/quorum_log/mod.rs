@@ -4,7 +4,7 @@
 //! Segments are made and removed one by one, each durably, so a crash leaves no hole. `acknowledged` records how far the log was
 //! flushed, `inspect` checks the files against that, `refetch` replaces a damaged log, `merge` rebuilds it when all voters' are
 //! damaged, `lost_files` notices files that disappear at run time, and `reserve` keeps it writable on a full disk.
-//! `private` opens the log of a node without a controller listener.
+//! `scrub` finds corruption at run time, and `private` opens the log of a node without a controller listener.
 
 mod acknowledged;
 mod inspect;
@@ -13,12 +13,14 @@ mod merge;
 pub(crate) mod private;
 mod refetch;
 mod reserve;
+mod scrub;
 mod segment;
 
 pub use acknowledged::Membership;
 pub use inspect::Inspected;
 pub use merge::Merged;
 pub use reserve::is_out_of_space;
+pub use scrub::scrub;
 
 use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER};
 use acknowledged::{ACKNOWLEDGED, Acknowledged};
@@ -66,6 +68,8 @@ pub struct QuorumLog {
     /// Where the next batch begins.
     end: i64,
     snapshots: BTreeSet<SnapshotId>,
+    /// Those that the scrub has found corrupt, until they are written again.
+    corrupt_snapshots: BTreeSet<SnapshotId>,
     flushed: FileId,
     acknowledged: Acknowledged,
     /// `None` for a [private] log.
@@ -132,6 +136,7 @@ impl QuorumLog {
             } else {
                 Some(open(io, data.join(ACKNOWLEDGED), OpenMode::Write).await?)
             },
+            corrupt_snapshots: BTreeSet::new(),
             on_shortage: None,
             has_lost_files: false,
             wants_snapshot: false,
@@ -247,6 +252,7 @@ impl QuorumLog {
             log::replace(&self.io, &self.dir.join(name), bytes).await?;
         }
         self.snapshots.insert(name_of(id));
+        self.corrupt_snapshots.remove(&name_of(id));
         (self.rolls, self.has_lost_files) = (true, false);
 
         // After the snapshot of a clean stop, the quorum no longer asks for this.

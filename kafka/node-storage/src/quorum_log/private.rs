@@ -154,7 +154,7 @@ pub(crate) fn position_of(segment: &[u8], offset: i64) -> Option<usize> {
 }
 
 /// No checksum covers a batch's epoch, but only an election changes it.
-fn has_valid_epochs(segment: &[u8]) -> bool {
+pub(super) fn has_valid_epochs(segment: &[u8]) -> bool {
     let batches = || iter_batches(segment).map_while(Result::ok);
     batches().zip(batches().skip(1)).all(|(before, batch)| {
         batch.leader_epoch() == before.leader_epoch()

@@ -102,7 +102,7 @@ pub struct EngineStore {
     earlier: BTreeMap<([u8; 16], i32), Option<DirId>>,
     /// Folders that have a partition's name and do not say whose they are, and those among them that cannot be read.
     nameless: BTreeMap<PathBuf, bool>,
-    /// Ignored.
+    /// A log that bypasses the journal, and whose snapshots go to this writer. The node sets none.
     #[deprecated(note = "the metadata log is part of `cluster`")]
     #[allow(deprecated, reason = "a released field")]
     pub metadata: Option<(LogId, Rc<crate::metadata_log::snapshots::Writer>)>,
@@ -336,7 +336,9 @@ impl Store for EngineStore {
     }
 
     fn configure(&mut self, log: LogId, settings: &LogSettings) {
-        self.logs.set_config(engine_id(log), config(settings));
+        #[expect(deprecated, reason = "a released field")]
+        let may_journal = self.metadata.as_ref().is_none_or(|(metadata, _)| *metadata != log);
+        self.logs.set_config(engine_id(log), LogConfig { may_journal, ..config(settings) });
     }
 
     fn delete(&mut self, log: LogId) {
@@ -545,7 +547,11 @@ impl Store for EngineStore {
     }
 
     fn put_snapshot(&mut self, log: LogId, upto: i64, state: Vec<u8>) {
-        self.logs.put_snapshot(engine_id(log), upto, state);
+        #[expect(deprecated, reason = "a released field")]
+        match &self.metadata {
+            Some((metadata, writer)) if *metadata == log => writer.put(upto, state),
+            _ => self.logs.put_snapshot(engine_id(log), upto, state),
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 """Rebalancing, decommissioning, maintenance and replication factor changes, under acks=all load from librdkafka."""
 import collections
 import json
+import shutil
 
 import pytest
 import raw
@@ -234,3 +235,21 @@ def test_the_balancer_fills_a_new_broker_and_replaces_a_dead_one(tmp_path):
             wait_for(lambda: loads(cluster, "t")[0] == {1: 4, 3: 4, 4: 4})
             assert report(cluster, "cluster moves --wait")["job"] is None
             load.goes_on()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_wiped", [False, True])
+def test_a_recommissioned_controller_votes_again(tmp_path, is_wiped):
+    with Cluster([Node(tmp_path, id) for id in (1, 2, 3)], ONE_RACK, "bootstrap.servers") as cluster:
+        cluster[1].format("--standalone")
+        for node in cluster.start().nodes:
+            node.votes()
+        run(cluster, "cluster decommission 3")
+        if is_wiped:
+            cluster[3].stop()
+            shutil.rmtree(cluster[3].data)
+            cluster[3].start().ready()
+        wait_for(lambda: seats(cluster)[3] == "observer")
+
+        run(cluster, "cluster recommission 3")
+        wait_for(lambda: seats(cluster)[3] == "voter")

@@ -126,10 +126,15 @@ impl Membership {
             return Ok(None);
         }
         let image = Arc::new(committed.under(controller, health.clone()));
+        let is_decommissioned = |image: &MetadataImage| image.decommissioned_brokers().contains(&cx.settings.node_id);
+        let may_vote = cluster.auto_join && !is_decommissioned(&image);
+        if may_vote && is_decommissioned(cx.image) {
+            self.replica.quorum.rejoin(cx.now.into());
+        }
         if is_first && cluster.is_broker {
             warn_of_min_isr(&image);
             // Only now is it sure that no other process has this id, whose place among the voters this one would take.
-            if cluster.auto_join {
+            if may_vote {
                 self.replica.quorum.join(cx.now.into());
             }
         }

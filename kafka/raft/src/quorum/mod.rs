@@ -75,6 +75,8 @@ pub struct Quorum {
     search_count: usize,
     /// Until this replica has seen itself among committed voters: one that an operator removed stays out.
     wants_to_join: bool,
+    /// Voter sets that were superseded by this offset do not count for that.
+    readmitted_at: i64,
     shutdown: Shutdown,
 }
 
@@ -106,6 +108,7 @@ impl Quorum {
         let mut clock = Clock::new(now, config.seed);
         let mut quorum = Quorum {
             role: Role::Unattached { deadline_ms: clock.after_random(config.timeouts.election_ms) },
+            readmitted_at: -1,
             wants_to_join: config.auto_join && !config.endpoints.is_empty(),
             config,
             clock,
@@ -196,6 +199,12 @@ impl Quorum {
     /// Does from now on what [`Config::auto_join`] does from the start.
     pub fn join(&mut self, now: Now) {
         self.event(now, |quorum| quorum.wants_to_join = !quorum.config.endpoints.is_empty());
+    }
+
+    /// As [`Quorum::join`], even if this replica has been removed from the voters.
+    pub fn rejoin(&mut self, now: Now) {
+        self.readmitted_at = self.high_watermark;
+        self.join(now);
     }
 
     /// When to call [`handle_timeout`](Self::handle_timeout), in monotonic milliseconds; always after the last event.

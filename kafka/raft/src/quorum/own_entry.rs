@@ -29,7 +29,9 @@ impl Quorum {
     /// A replica that has been a committed voter does not add itself again (KAFKA-19850).
     pub(super) fn note_having_joined(&mut self) {
         if self.wants_to_join {
-            let mut committed = self.log.memberships_until(self.high_watermark).iter().flat_map(|then| &then.voters);
+            let superseded = self.log.memberships_until(self.readmitted_at).len().saturating_sub(1);
+            let mut committed =
+                self.log.memberships_until(self.high_watermark).iter().skip(superseded).flat_map(|then| &then.voters);
             self.wants_to_join = !committed.any(|voters| voters.contains(self.config.local));
         }
     }

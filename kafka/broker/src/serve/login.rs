@@ -21,6 +21,7 @@ use protocol::messages::{
 use protocol::{ApiKey, EncodeError, ErrorCode, Writer};
 use security::listener::Certificates;
 use security::printable;
+use security::sasl::Mechanism;
 use security::sasl::server::{Exchange, Proven, Refusal, Step};
 use std::sync::Arc;
 
@@ -267,12 +268,11 @@ impl<S: Store> Broker<S> {
         let mut delay_ms = self.settings.security.refusal_delay_ms;
         match step {
             Step::Unready => {
-                return self.turn_away(
-                    origin.conn,
-                    0,
-                    "the OAUTHBEARER provider's JWKS has not been loaded yet".to_owned(),
-                    None,
-                );
+                let why = match offer.mechanism() {
+                    Mechanism::Bearer => "the OAUTHBEARER provider's JWKS has not been loaded yet",
+                    _ => "its credential was loaded or replaced during authentication, so it has to try again",
+                };
+                return self.turn_away(origin.conn, 0, why.to_owned(), None);
             }
             Step::Challenge(message, exchange) => {
                 (login.stage, response.auth_bytes) = (Stage::Messages { exchange, are_bare }, message.into())

@@ -2,7 +2,7 @@
 
 use super::jaas::{self, Options};
 use super::jwt::{Invalid, Validator};
-use super::scram::{self, Credential, First, Hash};
+use super::scram::{self, Challenge, Credential, First, Hash};
 use super::{Mechanism, SPOKEN};
 use crate::settings::{Keys, SettingError};
 use crate::{Secret, is_same, printable};
@@ -178,6 +178,10 @@ impl Exchange {
                 let (credential, proven) = users.find(&first.user, *hash, first.is_token);
                 match (credential.verify(*hash, first, challenge, message), proven) {
                     (Some(signature), Some(proven)) => Step::Proven(signature.into_bytes(), proven),
+                    // The credential was loaded or replaced after the challenge, so even the right password fails.
+                    (None, Some(_)) if Challenge::parse(challenge).is_some_and(|it| it.salt != credential.salt) => {
+                        Step::Unready
+                    }
                     (None, Some(_)) => wrong_guess(None, format!("the password of {name} is wrong"), name),
                     (_, None) => wrong_guess(None, format!("{name} has no credential of this mechanism"), name),
                 }
@@ -243,5 +247,38 @@ fn bearer(message: &str, validator: &Validator, now_ms: i64) -> Step {
                 Refusal { told: Some(status.to_owned()), why: format!("its token is refused: {why}"), guessed: None };
             Step::Challenge(status.into(), Exchange(Stage::Failed(refusal)))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::scram::Salted;
+    use super::*;
+
+    impl Users for Salted {
+        fn find(&mut self, name: &str, _: Hash, _: bool) -> (Credential, Option<Proven>) {
+            (self.credential(), Some(Proven { name: name.to_owned(), expires_ms: None, by_token: false }))
+        }
+
+        fn nonce(&mut self) -> String {
+            "nonce".to_owned()
+        }
+    }
+
+    #[test]
+    fn a_credential_that_changes_during_an_exchange_is_no_wrong_password() {
+        let salted = |password: &str, salt: &str| Salted::new(Hash::Sha256, password.as_bytes(), salt.into(), 4096);
+        let (offer, first) = (Offer { check: Check::Scram(Hash::Sha256), reauth_ms: None }, First::new("node", false));
+        let (hello, mut known) = (first.header.clone() + &first.bare, salted("right", "a"));
+        let Step::Challenge(challenge, exchange) = Exchange::default().step(&offer, hello.as_bytes(), 0, &mut known)
+        else {
+            panic!("no challenge")
+        };
+        let (proof, _) = known.prove(&first, &Challenge::parse(str::from_utf8(&challenge).unwrap()).unwrap());
+
+        let finish = |mut stored: Salted| exchange.clone().step(&offer, proof.as_bytes(), 0, &mut stored);
+        assert!(matches!(finish(known), Step::Proven(..)));
+        assert!(matches!(finish(salted("right", "b")), Step::Unready));
+        assert!(matches!(finish(salted("other", "a")), Step::Refused(_)));
     }
 }

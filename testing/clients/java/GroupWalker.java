@@ -55,8 +55,8 @@ public class GroupWalker extends Walker {
             .addSink("out", "plain-counted", new IntegerSerializer(), new LongSerializer(),
                 (topic, key, value, partitions) -> Optional.of(Set.of(key)), "count");
         var streams = new KafkaStreams(topology, new StreamsConfig(Map.of("bootstrap.servers", brokers, "application.id", "streams",
-            "group.protocol", "streams", "processing.guarantee", "exactly_once_v2", "replication.factor", 3, "commit.interval.ms", 1000,
-            "state.dir", stateDirectory)));
+            "group.protocol", "streams", "processing.guarantee", "exactly_once_v2", "replication.factor", 3, "commit.interval.ms", 2000,
+            "transaction.timeout.ms", 60_000, "state.dir", stateDirectory)));
         streams.setUncaughtExceptionHandler(error -> {
             noticed.add(("streams: " + error + ", " + error.getCause()).replace('\n', ' '));
             return StreamThreadExceptionResponse.SHUTDOWN_CLIENT;
@@ -68,6 +68,9 @@ public class GroupWalker extends Walker {
         brokers = args[0];
         topics.add("plain-counted");
         otherPlaces = PARTITIONS;
+        // Three Kafka brokers and seven clients share the machine.
+        pauseMs = 250;
+        timeoutS = 300;
 
         thread("share", GroupWalker::share);
         try (var streams = streams(args[1])) {

@@ -22,6 +22,7 @@ public class Walker {
     static final Map<String, Long> next = new ConcurrentHashMap<>();
     static volatile boolean writes = true, reads = true;
     static String brokers;
+    static long pauseMs = 20, timeoutS = 90;
     static final List<String> topics = new ArrayList<>(List.of("plain", "ledger"));
     /** Entries of {@code next} that other readers add. */
     static int otherPlaces = 0;
@@ -39,7 +40,7 @@ public class Walker {
     static void produce() throws Exception {
         long[] last = new long[PARTITIONS];
         try (var producer = new KafkaProducer<>(Map.of("bootstrap.servers", brokers), new StringSerializer(), new LongSerializer())) {
-            for (; writes; sent.incrementAndGet(), Thread.sleep(20)) {
+            for (; writes; sent.incrementAndGet(), Thread.sleep(pauseMs)) {
                 for (int partition = 0; partition < PARTITIONS; partition++) {
                     producer.send(new ProducerRecord<>("plain", partition, null, sent.get()), (told, error) -> {
                         if (error != null) { noticed.add("producer: " + error); return; }
@@ -58,7 +59,7 @@ public class Walker {
         Map<String, Object> config = Map.of("bootstrap.servers", brokers, "transactional.id", "walker");
         try (var producer = new KafkaProducer<>(config, new StringSerializer(), new LongSerializer())) {
             producer.initTransactions();
-            for (int n = 0; writes; n++, Thread.sleep(200)) {
+            for (int n = 0; writes; n++, Thread.sleep(10 * pauseMs)) {
                 boolean aborts = n % 3 == 2;
                 producer.beginTransaction();
                 for (int partition = 0; partition < PARTITIONS; partition++) {
@@ -92,7 +93,7 @@ public class Walker {
     }
 
     static void awaitRead(long plain, long ledger) throws InterruptedException {
-        for (long end = System.nanoTime() + 90_000_000_000L; noticed.isEmpty(); Thread.sleep(50)) {
+        for (long end = System.nanoTime() + timeoutS * 1_000_000_000L; noticed.isEmpty(); Thread.sleep(50)) {
             long there = next.entrySet().stream().filter(it -> it.getValue() >= (it.getKey().contains("plain") ? plain : ledger)).count();
             if (there == 2 * topics.size() * PARTITIONS + otherPlaces) return;
             if (System.nanoTime() > end) noticed.add("they stand at " + next + ", not " + plain + " and " + ledger);

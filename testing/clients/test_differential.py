@@ -20,16 +20,14 @@ DELIBERATE = [
     (r"config of the broker ((admin|metrics)\.listener|burrow\..*)", "settings of ours"),
     (r"versions of (GET_TELEMETRY_SUBSCRIPTIONS|PUSH_TELEMETRY)", "a subscription exists, and Kafka has no receiver without a plugin"),
     (r"config of (topic|the broker) durability", "ours: the flush interval of SETTINGS weakens it"),
-    (r"config of the broker (log\.remote\.copy\.lag|sasl\.oauthbearer\.allow\.unverified)\..*", "settings of Kafka 4.4"),
-    (r"versions of (API_VERSIONS|TXN_OFFSET_COMMIT|DELETE_GROUPS)", "versions of Kafka 4.4"),
+    (r"config of the broker (log\.remote\.copy\.lag|sasl\.oauthbearer\.allow\.unverified|errors\.deadletterqueue)\..*", "settings of Kafka 4.4"),
+    (r"versions of (API_VERSIONS|TXN_OFFSET_COMMIT|DELETE_GROUPS|STREAMS_GROUP_.*)", "versions of Kafka 4.4"),
     (r"config of the broker log\.dir", "where the data is; Kafka shows a default that does not count"),
     (r"config of topic (flush\.ms|retention\.ms|segment\.jitter\.ms|segment\.ms)|value of (retention|flush)\.ms of TOPIC 't''*",
      "set for the broker in another unit or under another name: that is told, while Kafka shows the value and calls it a default"),
     (r"alter configs broker, SASL", "nobody here acts on it, and somebody would count on that"),
     (r"unregister the broker itself", "Kafka takes a running broker out of the metadata, and no partition has a leader until it is started again"),
-    (r"describe features", "only what is served: no share or streams groups, eligible leader replicas"),
-    (r"describe a (share|streams) group of nobody \[nobody\]|versions of .*SHARE_.*|versions of STREAMS_GROUP_.*",
-     "share and streams groups are not served"),
+    (r"describe features", "the ranges of Kafka 4.4, and a single node has no eligible leader replicas"),
 ]
 
 

@@ -109,6 +109,15 @@ def test_every_command_works_under_load(tmp_path):
             load.goes_on()
 
 
+def test_a_topic_that_the_user_cannot_describe_is_not_taken_for_safe(tmp_path):
+    acls = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true"}
+    with Cluster([Node(tmp_path, 1), Node(tmp_path, 2, "broker")], {**SETTINGS, **acls}) as cluster:
+        cluster.start().create("secret", 1, -1, replica_assignment=[[2]])
+        run(cluster, "cluster safe-to-stop 2 --ignore-unreplicated --wait 60")
+        ours("kafka-acls", "--bootstrap-server", cluster[1].address, "--add", "--allow-principal", "User:other", "--topic", "secret")
+        wait_for(lambda: "topic secret cannot be checked" in str(report(cluster, "cluster safe-to-stop 2", None)["reasons"]))
+
+
 @pytest.mark.full
 def test_three_nodes_grow_to_five_and_shrink_back_while_controllers_and_commands_are_killed(tmp_path):
     def interrupt(text):

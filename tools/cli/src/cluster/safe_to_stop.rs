@@ -58,15 +58,17 @@ impl SafeToStopArgs {
         let (start, progress) = (Instant::now(), Progress::begin(signs(io), "checking the cluster"));
         loop {
             let is_last = start.elapsed() >= Duration::from_secs(self.wait);
-            match health::describe(&mut client) {
+            let described =
+                health::describe(&mut client).and_then(|it| Ok((it.hidden_risks(&mut client, self.node)?, it)));
+            match described {
                 Err(error) if !is_last && is_transient(&error) => {}
                 Err(error) => return Err(error.into()),
-                Ok(picture) => {
+                Ok((mut risks, picture)) => {
                     // Only the controller knows all nodes.
                     if picture.quorum.is_some() {
                         require_node(&picture, self.node)?;
                     }
-                    let mut risks = picture.risks_of_stopping(self.node);
+                    risks.extend(picture.risks_of_stopping(self.node));
                     risks.retain(|risk| !(self.ignore_unreplicated && matches!(risk, Risk::Unreplicated { .. })));
                     match risks.first() {
                         Some(risk) if !is_last => progress.say(format!("waiting: {risk}")),

@@ -1,8 +1,11 @@
 //! What would break if a node stopped, or left the quorum, now.
 
 use super::{Node, Picture};
+use crate::admin::log_dirs;
 use crate::text::joined;
+use crate::{Client, Error, Topics};
 use protocol::sickness::Sickness;
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// A reason not to stop a node.
@@ -14,6 +17,7 @@ pub enum Risk {
     MinIsr { partition: String, left: Vec<i32>, needed: usize },
     Unreplicated { partition: String },
     Repair { node: i32 },
+    Hidden { topic: String },
 }
 
 impl Picture {
@@ -30,7 +34,9 @@ impl Picture {
         // The metadata keeps a broker in the ISR for a moment after it has died.
         let serves =
             |other: &i32| *other != id && self.nodes.get(other).is_some_and(|it| it.silence.is_none() && !it.is_fenced);
-        for topic in &self.topics {
+        // The many partitions of internal topics come last, so that a shortened list shows the user's.
+        let (internal, own): (Vec<_>, Vec<_>) = self.topics.iter().partition(|it| it.topic.name.starts_with("__"));
+        for topic in own.into_iter().chain(internal) {
             let min_isr = topic.min_isr();
             for row in topic.topic.partitions.iter().filter(|row| row.replicas.contains(&id)) {
                 let factor = topic.replica_count(row).max(1);
@@ -51,6 +57,23 @@ impl Picture {
             damaged.map(|(node, _)| *node).filter(|it| *it != id && shares(*it)).map(|node| Risk::Repair { node }),
         );
         risks
+    }
+
+    /// The topics on a running broker that this user may not describe. Metadata omits them, so they would pass unchecked.
+    pub fn hidden_risks(&self, client: &mut Client, id: i32) -> Result<Vec<Risk>, Error> {
+        if !self.nodes.get(&id).is_some_and(|node| node.is_broker && node.silence.is_none() && !node.is_fenced) {
+            return Ok(Vec::new());
+        }
+        let replicas = log_dirs::read(client, &[id], &[])?.into_iter().flat_map(|dir| dir.replicas);
+        let mut topics = BTreeSet::from_iter(replicas.map(|replica| replica.topic));
+        for described in &self.topics {
+            topics.remove(&described.topic.name);
+        }
+
+        // One that is being created or deleted is not denied.
+        let named = client.metadata(Topics::Named(&Vec::from_iter(topics.iter().map(String::as_str))))?;
+        topics.retain(|name| named.topic(name).is_none() && !named.is_missing(name));
+        Ok(topics.into_iter().map(|topic| Risk::Hidden { topic }).collect())
     }
 
     /// Why the quorum would not work if these nodes were no longer voters.
@@ -96,6 +119,9 @@ impl fmt::Display for Risk {
                 write!(f, "{partition} would have the ISR [{}], and min.insync.replicas is {needed}", joined(left, ","))
             }
             Risk::Unreplicated { partition } => write!(f, "{partition} has replication factor 1, and would go offline"),
+            Risk::Hidden { topic } => {
+                write!(f, "topic {topic} cannot be checked: this user lacks the Describe ACL on it")
+            }
             Risk::Repair { node } => {
                 write!(f, "node {node} has a damaged replica, and may need this node's copy to repair it")
             }

@@ -92,6 +92,7 @@ def test_every_command_works_under_load(tmp_path):
 
             assert len(report(cluster, "cluster maintenance on 2")["leaderships"]) == 1
             wait_for(lambda: 2 not in loads(cluster, "t")[1])
+            wait_for(lambda: b"node 2 is in maintenance" in run(cluster, "cluster status", None).out)
             assert "maintenance" in report(cluster, "cluster rebalance", 1)["reason"]
             run(cluster, "cluster maintenance off 2")
             wait_for(lambda: loads(cluster, "t")[1][2] == 1)

@@ -11,8 +11,9 @@ pub use balancer::{Move, Obstacle, Plan, State};
 pub use preview::preview;
 pub use progress::{Reassignment, reassignments};
 
+use crate::admin::configs::resource::{Kind, Resource};
 use crate::{Client, Error};
-use balancer::job::{DECOMMISSIONED, JOB, LAST_JOB, MAINTENANCE};
+use balancer::job::{DECOMMISSIONED, JOB, LAST_JOB, MAINTENANCE, parse_ids};
 use protocol::ErrorCode;
 use protocol::messages::describe_configs::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
@@ -48,6 +49,15 @@ pub fn status(client: &mut Client) -> Result<Status, Error> {
     }
     Error::check(result.error_code, result.error_message.as_deref(), what)?;
     Status::decode(result.configs.iter().map(|entry| &*entry.name)).ok_or_else(unsupported)
+}
+
+/// The nodes in maintenance and the decommissioned ones, as a broker knows them. Unlike [`status`], it needs no controller, and finds
+/// none if the broker does not tell.
+pub fn withdrawn_nodes(client: &mut Client, broker: i32) -> (Vec<i32>, Vec<i32>) {
+    let (defaults, timeout) = (Resource::new(Kind::Brokers, String::new()), client.settings().connect_timeout);
+    let ids =
+        |key| defaults.value_on(client, broker, key, timeout).and_then(|list| parse_ids(&list)).unwrap_or_default();
+    [MAINTENANCE, DECOMMISSIONED].map(ids).into()
 }
 
 /// Hands a job to the controller, which refuses it while another runs. Submitting the running task again changes its options.

@@ -3,6 +3,7 @@
 mod one_cluster;
 
 use super::{grouped, joined};
+use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
@@ -11,7 +12,7 @@ use crate::table::Table;
 use crate::watch::WatchArgs;
 use clap::Args;
 use client::admin::health::{Finding, Picture, Seat};
-use client::admin::{health, json};
+use client::admin::{balancing, health, json};
 
 /// Partitions that are listed without `--all`.
 const SHOWN_MAX: usize = 20;
@@ -48,6 +49,7 @@ pub fn run(args: &StatusArgs, io: &mut Io<'_>) -> Outcome {
             Output::Json => print_json(io, &json::health(&picture)),
             Output::Table => {
                 print_nodes(&picture, io)?;
+                print_operations(&mut client, &picture, io)?;
                 print_partitions(&picture, &findings, if args.all { usize::MAX } else { SHOWN_MAX }, io)
             }
         }
@@ -79,6 +81,21 @@ fn print_nodes(picture: &Picture, io: &mut Io<'_>) -> Outcome {
     table.print(io.out)?;
     writeln!(io.out)?;
     Ok(picture.problems().iter().try_for_each(|problem| writeln!(io.out, "{problem}"))?)
+}
+
+/// What explains a node without leaderships or replicas. None of it makes the cluster unhealthy.
+fn print_operations(client: &mut Client, picture: &Picture, io: &mut Io<'_>) -> Outcome {
+    let mut serving = picture.nodes.iter().filter(|(_, it)| it.is_broker && picture.ailment(it).is_none());
+    let Some((&broker, _)) = serving.next() else { return Ok(()) };
+
+    let (maintenance, decommissioned) = balancing::withdrawn_nodes(client, broker);
+    for id in maintenance {
+        writeln!(io.out, "node {id} is in maintenance until `ringlog cluster maintenance off {id}`")?;
+    }
+    for id in decommissioned.iter().filter(|id| picture.nodes.contains_key(id)) {
+        writeln!(io.out, "node {id} is decommissioned")?;
+    }
+    Ok(())
 }
 
 fn print_partitions(picture: &Picture, findings: &[Finding<'_>], shown: usize, io: &mut Io<'_>) -> Outcome {

@@ -86,6 +86,7 @@ def test_every_command_works_under_load(tmp_path):
                 ("cluster safe-to-stop 9", 5, "no node 9"),
                 ("cluster maintenance on 9", 5, "no broker 9"),
                 ("cluster rebalance --cancel", 5, "not running"),
+                ("configs set broker 1 balancer.enable=true", 1, "whole cluster"),
                 ("cluster rebalance --throttle 0", 2, "positive"),
             ]:
                 assert reason in run(cluster, text, code).err

@@ -145,6 +145,10 @@ impl Plan {
             Target::Broker(_) if STATE_KEYS.iter().any(|key| changed.contains_key(*key)) => Err(invalid_request(
                 format!("{} have no effect on one broker; set them for all.", STATE_KEYS.join(", ")),
             )),
+            // It would steer the whole cluster, but only while that node is the active controller.
+            Target::Broker(_) if changed.keys().any(|key| key.starts_with("balancer.")) => {
+                Err(invalid_request("balancer.* applies to the whole cluster; set it for the default broker."))
+            }
             Target::Broker(_) => of_brokers(Whose::One),
             Target::AllBrokers => {
                 of_brokers(Whose::All)?;

@@ -12,6 +12,7 @@ const TIMES_MS: Units =
 const SIZES: Units = &[
     ("B", 1),
     ("kB", 1_000),
+    ("KB", 1_000),
     ("MB", 1_000_000),
     ("GB", 1_000_000_000),
     ("TB", 1_000_000_000_000),
@@ -66,6 +67,7 @@ mod tests {
             ("retention.ms", "soon", "soon"),
             ("segment.bytes", "512 MiB", "536870912"),
             ("retention.bytes", "1GB", "1000000000"),
+            ("retention.bytes", "20KB", "20000"),
             ("retention.bytes", "7d", "7d"),
             ("cleanup.policy", "1h", "1h"),
             ("retention.bytes", "99999999999TB", "99999999999TB"),

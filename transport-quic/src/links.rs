@@ -326,7 +326,7 @@ impl QuicLinks {
             (Word::AskAt(_) | Word::Asked(_), _) => return,
             (Word::Serves, Some(error)) if error.kind() == io::ErrorKind::Other => copy(error),
             (Word::Serves, _) => {
-                io::Error::other("it answers over TCP, but not over QUIC; let UDP pass to the same port")
+                io::Error::other("it responds over TCP, but not over QUIC; let UDP pass to the same port")
             }
             (Word::Unreachable(_), Some(error)) if error.kind() != io::ErrorKind::TimedOut => copy(error),
             (Word::Unreachable(error), _) => copy(error),

@@ -42,7 +42,7 @@ impl QuicTransport {
     fn end_one(&mut self, slot: usize, who: Stalled, bytes: usize) {
         let now = self.instant();
         let Some(connection) = self.connections[slot].as_mut() else { return };
-        let why = |taken| format!("memory is short, and the peer {taken} {bytes} answer bytes for {STALLED_MS} ms");
+        let why = |taken| format!("memory is short, and the peer {taken} {bytes} response bytes for {STALLED_MS} ms");
         match who {
             Stalled::Connection => {
                 let reason = CloseReason::Requested(why("acknowledged none of"));

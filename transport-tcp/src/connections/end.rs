@@ -66,7 +66,7 @@ impl TcpTransport {
             let why = if self.conn(slot).is_flushed() {
                 format!("memory is short, and a frame that holds {bytes} bytes does not come on")
             } else {
-                format!("memory is short, and the peer took none of {bytes} answer bytes for {STALLED_MS} ms")
+                format!("memory is short, and the peer took none of {bytes} response bytes for {STALLED_MS} ms")
             };
             self.end(slot, CloseReason::Requested(why));
         }

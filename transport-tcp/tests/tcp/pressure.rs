@@ -97,7 +97,7 @@ fn a_budget_spent_on_peers_that_take_nothing_is_taken_back() {
     }
     assert_eq!(world.frames.len(), 4);
     let ended = ended(&world);
-    assert!(ended.len() == 1 && ended[0].contains("none of 8004 answer bytes"), "one is enough: {ended:?}");
+    assert!(ended.len() == 1 && ended[0].contains("none of 8004 response bytes"), "one is enough: {ended:?}");
 }
 
 #[test]

@@ -349,7 +349,7 @@ impl Region {
             self.events.push_back(RegionEvent::PeerHeard(None));
             self.events.push_back(RegionEvent::LeadersChanged);
             let (Address { host, port }, id) = (at, other.cluster_id);
-            cx.note_trouble(Some(format!("the cluster {id} answers at {host}:{port}, which is not the other region")));
+            cx.note_trouble(Some(format!("{host}:{port} belongs to cluster {id}, which is not the other region")));
         }
         let fault = cx.links.fault(at).map(|fault| format!("{at} cannot be reached: {fault}"));
         let pause_ms = if fault.is_some() { LOOK_REFUSED_MS } else { LOOK_AGAIN_MS };

@@ -126,7 +126,10 @@ impl MaintenanceArgs {
             }
 
             if self.mode == Mode::Off && !pending.is_empty() {
-                patiently(client, |client| election::preferred(client, &pending))?;
+                patiently(client, |client| election::preferred(client, &pending)).map_err(|error| {
+                    Failure::from(error)
+                        .hint("maintenance is off; the leaderships return with the next preferred leader election")
+                })?;
             }
             progress.say(if cluster.brokers.iter().all(|broker| broker.id != node) {
                 format!("waiting for broker {node} to start")

@@ -138,7 +138,7 @@ impl Lane<'_> {
             let place = (fetched.topic, fetched.partition);
             let Some(&Position { end, start, leader: (leader, epoch) }) = self.positions.get(&place) else { continue };
             let records = match fetched.error {
-                Some(error) => Err(format!("the source answers: {error}")),
+                Some(error) => Err(format!("the source responded with an error: {error}")),
                 None => batches::whole(fetched.records, end),
             };
             let records = records.and_then(|batches| {

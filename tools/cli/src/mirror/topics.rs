@@ -118,7 +118,7 @@ impl Look {
             source.topic(&it.topic.name).is_none()
                 && it.value(SOURCE).is_some_and(|mark| mark.split('/').next() == Some(&sides.source_id))
         };
-        let gone = "the source has deleted it, or does not show it to this login. Delete the copy, or keep it with `cutover --force --topics NAME`";
+        let gone = "the source has deleted it, or this user may not describe it. Delete the copy, or keep it with `cutover --force --topics NAME`";
         unseen.extend(copies.values().filter(is_orphan).map(|it| (it.topic.name.clone(), gone.to_owned())));
         let pair = |source: Described| Pair {
             copy: copies.remove(&source.topic.name),

@@ -3,7 +3,7 @@
 usage: .cache/venv/bin/python bench/clients/rebalance.py [--megabytes N] [--seconds N] [--rate N] [--throttle RATE]
 
 librdkafka writes 1 kB records with acks=all at a fixed rate, to the partitions that move. Latency counts from when a record was due, and
-includes leader changes. The baseline is the time before and after the rebalance together. All five brokers run throughout, and share this
+includes leader changes. The baseline is the lower p99 of before and after the rebalance. All five brokers run throughout, and share this
 machine's CPUs and the disk of $TMPDIR. It uses a release build (or $RINGLOG_BIN), and exits 1 if a record fails or the p99 more than doubles.
 """
 import argparse
@@ -82,7 +82,7 @@ def measure(cluster: Cluster, args: argparse.Namespace) -> Writer:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--megabytes", type=int, default=1200, help="size of the topic; the disk needs five times as much")
+    parser.add_argument("--megabytes", type=int, default=800, help="size of the topic; the disk needs five times as much")
     parser.add_argument("--seconds", type=int, default=20, help="length of each half of the baseline")
     parser.add_argument("--rate", type=int, default=500, help="records per second")
     parser.add_argument("--throttle", help="instead of the default")
@@ -95,7 +95,7 @@ def main() -> int:
     print(f"{'phase':<8}{'records':>9}{'p50 ms':>9}{'p99 ms':>9}{'max ms':>9}")
     for phase in ("before", "during", "after"):
         print(f"{phase:<8}{len(phases[phase]):>9}" + "".join(f"{percentile(phases[phase], share):>9.1f}" for share in (0.5, 0.99, 1)))
-    ratio = percentile(phases["during"], 0.99) / percentile(phases["before"] + phases["after"], 0.99)
+    ratio = percentile(phases["during"], 0.99) / min(percentile(phases[phase], 0.99) for phase in ("before", "after"))
     print(f"p99 ratio {ratio:.2f} (limit {RATIO_MAX}); {writer.failed} records failed")
     return int(ratio > RATIO_MAX or writer.failed > 0)
 

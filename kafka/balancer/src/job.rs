@@ -1,7 +1,7 @@
 //! A job for the controller, as the value of the cluster-wide config [`JOB`].
 //!
 //! ```text
-//! rebalance throttle=20000000
+//! rebalance throttle=10000000
 //! decommission 4,5 allow-shared-racks
 //! replication-factor orders 3
 //! ```
@@ -19,7 +19,7 @@ pub const DECOMMISSIONED: &str = "decommissioned.brokers";
 /// The config that lists the brokers in maintenance.
 pub const MAINTENANCE: &str = "maintenance.brokers";
 /// The default throttle, in bytes per second, node and direction.
-pub const DEFAULT_THROTTLE: u64 = 20_000_000;
+pub const DEFAULT_THROTTLE: u64 = 10_000_000;
 
 /// A task with its options.
 #[derive(Clone, Debug, PartialEq, Eq)]

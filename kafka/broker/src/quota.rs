@@ -121,7 +121,7 @@ impl Meters {
             // A fetch that the leader held back is looked at again only when it has waited.
             (Kind::ReplicationOut, ..) => 1_000,
             // A follower paces itself, and a burst would delay the acknowledgements on its disk.
-            (Kind::ReplicationIn, ..) => 250,
+            (Kind::ReplicationIn, ..) => 100,
             (Kind::Mutation, _, (count, ms)) => count.saturating_mul(ms),
             (_, (count, ms), _) => (count - 1).max(1).saturating_mul(ms),
         };

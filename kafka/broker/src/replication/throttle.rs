@@ -65,8 +65,8 @@ mod tests {
         assert_eq!(throttle.fetch_bytes(1000), i32::MAX);
 
         throttle.configure(&MetadataImage::default().with(&[record], 1).unwrap(), Kind::ReplicationIn, 1000);
-        throttle.charge(250_000, 1000);
-        assert_eq!([1000, 1090, 9000].map(|now_ms| throttle.fetch_bytes(now_ms)), [10_000, 100_000, 250_000]);
+        throttle.charge(100_000, 1000);
+        assert_eq!([1000, 1040, 9000].map(|now_ms| throttle.fetch_bytes(now_ms)), [10_000, 50_000, 100_000]);
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub struct JobArgs {
     /// Print the plan; change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Bytes per second that each node may send, and fetch, for new replicas, as in 50MB; or `none` [default: 20MB, or that of the running job].
+    /// Bytes per second that each node may send, and fetch, for new replicas, as in 50MB; or `none` [default: 10MB, or that of the running job].
     #[arg(long, value_name = "RATE", value_parser = throttle)]
     throttle: Option<Throttle>,
     /// Return once the controller has the job; `ringlog cluster moves` shows its progress.

@@ -21,7 +21,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     string(LAST_JOB, None, Any, Cluster).used("Ours: the last such job that ended. Set by the controller."),
     int("balancer.max.moves.per.broker", Some("4"), Range(1, 100), Cluster)
         .used("Ours: how many replicas a job copies to one broker at a time."),
-    long("balancer.throttled.rate", Some("20000000"), Min(1), Cluster)
+    long("balancer.throttled.rate", Some("10000000"), Min(1), Cluster)
         .used("Ours: bytes per second that each node may send, and fetch, for the moves that balancer.enable starts."),
     list(DECOMMISSIONED, None, Any, Cluster)
         .used("Ours: nodes that get no replicas and no vote, until `ringlog cluster recommission`."),

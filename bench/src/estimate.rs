@@ -1,5 +1,7 @@
 //! What several runs say together: the median, and how far it can be trusted (bootstrap).
 
+use rigs::random::Random;
+
 /// How many resamples a bootstrap draws.
 const RESAMPLES: usize = 5_000;
 
@@ -24,12 +26,13 @@ impl Estimate {
         if values.is_empty() {
             return None;
         }
-        let mut random = SplitMix(0x5eed);
+        // A fixed seed, so that the same results give the same interval.
+        let mut random = Random::new(0x5eed);
         let mut drawn = vec![0.0; values.len()];
         let mut medians: Vec<f64> = (0..RESAMPLES)
             .map(|_| {
                 for slot in &mut drawn {
-                    *slot = values[random.below(values.len())];
+                    *slot = values[random.bits() as usize % values.len()];
                 }
                 median(&mut drawn)
             })
@@ -45,23 +48,6 @@ fn median(values: &mut [f64]) -> f64 {
     values.sort_by(f64::total_cmp);
     let middle = values.len() / 2;
     if values.len().is_multiple_of(2) { f64::midpoint(values[middle - 1], values[middle]) } else { values[middle] }
-}
-
-/// Steele, Lea, Flood: a small generator, so that the same results give the same interval.
-struct SplitMix(u64);
-
-impl SplitMix {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        (self.next() % bound as u64) as usize
-    }
 }
 
 #[cfg(test)]
@@ -89,11 +75,12 @@ mod tests {
     #[test]
     fn the_interval_covers_the_truth_about_as_often_as_it_says() {
         // 200 samples of 15 values around 10; the true median lies in the interval in 95 of 100, give or take what 15 allow.
-        let mut random = SplitMix(1);
+        let mut random = Random::new(1);
         let covered = (0..200)
             .filter(|_| {
-                let values: Vec<f64> =
-                    (0..15).map(|_| 9.0 + (0..4).map(|_| random.below(1_000) as f64 / 2_000.0).sum::<f64>()).collect();
+                let values: Vec<f64> = (0..15)
+                    .map(|_| 9.0 + (0..4).map(|_| (random.bits() % 1_000) as f64 / 2_000.0).sum::<f64>())
+                    .collect();
                 Estimate::of(&values).is_some_and(|e| e.low <= 10.0 && 10.0 <= e.high)
             })
             .count();

@@ -4,11 +4,10 @@
 use crate::frames::frame;
 use crate::load::cpu_time;
 use crate::stats::Latency;
+use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 use protocol::client::{Answer, Api, InFlight, Incoming};
-use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProduceRequest};
-use protocol::{ErrorCode, Records};
 use serde_json::{Value, json};
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
@@ -113,14 +112,8 @@ impl Producer<'_> {
             }
             (index, builder.build())
         });
-        let parts = batches.iter().map(|(index, it)| PartitionProduceData {
-            index: *index,
-            records: Records::Bytes(it),
-            mirror_at: -1,
-        });
-        let topic = TopicProduceData { name: self.topic.into(), partition_data: parts.collect(), ..Default::default() };
-        let transactional_id = Some(id.as_str().into());
-        let produce = ProduceRequest { transactional_id, acks: -1, timeout_ms: 30_000, topic_data: vec![topic] };
+        let entries = batches.iter().map(|(index, batch)| (self.topic, *index, batch.as_slice()));
+        let produce = ProduceRequest { transactional_id: Some(id.as_str().into()), ..requests::produce_many(entries) };
         self.call(12, &produce, |answer| {
             let mut codes = answer.responses.iter().flat_map(|it| &it.partition_responses).map(|it| it.error_code);
             (codes.find(|code| *code != 0).unwrap_or(0), ())

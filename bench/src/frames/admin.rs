@@ -2,21 +2,16 @@
 
 use super::{AnswerError, frame, i16_at};
 use protocol::messages::api_versions::ApiVersionsRequest;
-use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use protocol::messages::delete_topics::DeleteTopicsRequest;
-use protocol::messages::incremental_alter_configs::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
-use protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
+use protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use protocol::{EncodeError, Reader};
 
 const CREATE_VERSION: i16 = 4;
 pub(crate) const METADATA_VERSION: i16 = 8;
 const DELETE_VERSION: i16 = 3;
 const ALTER_VERSION: i16 = 0;
-/// Number of the resource type and of the operation.
+/// The resource type.
 const TOPIC: i8 = 2;
-const SET: i8 = 0;
 
 /// A CreateTopics request for one topic.
 pub fn create_topic(
@@ -25,21 +20,8 @@ pub fn create_topic(
     replication_factor: i16,
     configs: &[(String, String)],
 ) -> Result<Vec<u8>, EncodeError> {
-    let request = CreateTopicsRequest {
-        topics: vec![CreatableTopic {
-            name: topic.into(),
-            num_partitions: partitions,
-            replication_factor,
-            configs: configs
-                .iter()
-                .map(|(k, v)| CreatableTopicConfig { name: k.into(), value: Some(v.into()) })
-                .collect(),
-            ..Default::default()
-        }],
-        timeout_ms: 60_000,
-        validate_only: false,
-    };
-    frame(CREATE_VERSION, &request)
+    let configs: Vec<_> = configs.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+    frame(CREATE_VERSION, &requests::create_topic(topic, partitions, replication_factor, &configs))
 }
 
 /// The error code of a CreateTopics answer (without its length prefix) with one topic.
@@ -58,10 +40,7 @@ pub(crate) fn delete_topics(topics: &[String]) -> Result<Vec<u8>, EncodeError> {
 
 /// An IncrementalAlterConfigs request that sets one key of a topic.
 pub fn set_topic_config(topic: &str, key: &str, value: &str) -> Result<Vec<u8>, EncodeError> {
-    let config = AlterableConfig { name: key.into(), config_operation: SET, value: Some(value.into()) };
-    let resource = AlterConfigsResource { resource_type: TOPIC, resource_name: topic.into(), configs: vec![config] };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    frame(ALTER_VERSION, &request)
+    frame(ALTER_VERSION, &requests::set_configs(TOPIC, topic, &[(key, value)]))
 }
 
 /// The error code for the first resource, rule or quota in an answer (without its length prefix) to a change of them.
@@ -75,11 +54,7 @@ pub fn altered(answer: &[u8]) -> Result<(), AnswerError> {
 
 /// A Metadata request for one topic that must exist.
 pub fn metadata(topic: &str) -> Result<Vec<u8>, EncodeError> {
-    let request = MetadataRequest {
-        topics: Some(vec![MetadataRequestTopic { name: Some(topic.into()), ..Default::default() }]),
-        allow_auto_topic_creation: false,
-        ..Default::default()
-    };
+    let request = MetadataRequest { allow_auto_topic_creation: false, ..requests::metadata(topic) };
     frame(METADATA_VERSION, &request)
 }
 

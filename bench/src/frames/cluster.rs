@@ -5,8 +5,8 @@ use super::produce::PRODUCE_VERSION;
 use super::{AnswerError, frame};
 use protocol::messages::elect_leaders::ElectLeadersRequest;
 use protocol::messages::metadata::MetadataResponse;
-use protocol::messages::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData};
-use protocol::{EncodeError, Reader, Records};
+use protocol::messages::produce::{ProduceRequest, ProduceResponse};
+use protocol::{EncodeError, Reader};
 
 /// A partition that has a leader.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,14 +47,8 @@ pub fn elect_preferred() -> Result<Vec<u8>, EncodeError> {
 
 /// A Produce request, acks=all, with the same records for each of `partitions`, which are in order.
 pub fn produce_to_each(partitions: &[&Led], records: &[u8]) -> Result<Vec<u8>, EncodeError> {
-    let data =
-        |led: &&Led| PartitionProduceData { index: led.partition, records: Records::Bytes(records), mirror_at: -1 };
-    let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| TopicProduceData {
-        name: of_topic[0].topic.as_str().into(),
-        partition_data: of_topic.iter().map(data).collect(),
-        ..Default::default()
-    });
-    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 20_000, topic_data: topics.collect() };
+    let entries = partitions.iter().map(|led| (led.topic.as_str(), led.partition, records));
+    let request = ProduceRequest { timeout_ms: 20_000, ..requests::produce_many(entries) };
     frame(PRODUCE_VERSION, &request)
 }
 

@@ -2,7 +2,7 @@
 
 use super::{AnswerError, frame, i16_at, i32_at, i64_at};
 use protocol::EncodeError;
-use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use protocol::messages::fetch::FetchRequest;
 
 pub(crate) const FETCH_VERSION: i16 = 11;
 
@@ -17,27 +17,8 @@ impl FetchTemplate {
     /// A sessionless Fetch of one partition.
     pub fn new(topic: &str, partition: i32, max_bytes: i32, max_wait_ms: i32) -> Result<FetchTemplate, EncodeError> {
         let with = |offset: i64| {
-            let request = FetchRequest {
-                replica_id: -1,
-                max_wait_ms,
-                min_bytes: 1,
-                max_bytes,
-                session_epoch: -1,
-                topics: vec![FetchTopic {
-                    topic: topic.into(),
-                    partitions: vec![FetchPartition {
-                        partition,
-                        fetch_offset: offset,
-                        current_leader_epoch: -1,
-                        log_start_offset: -1,
-                        partition_max_bytes: max_bytes,
-                        ..Default::default()
-                    }],
-                    ..Default::default()
-                }],
-                ..Default::default()
-            };
-            frame(FETCH_VERSION, &request)
+            let request = requests::fetch_many([(topic, partition, offset)], max_bytes);
+            frame(FETCH_VERSION, &FetchRequest { max_wait_ms, min_bytes: 1, max_bytes, ..request })
         };
         // The field is found by encoding two offsets that differ in their first byte.
         let (bytes, other) = (with(0)?, with(0x7f << 56)?);

@@ -5,7 +5,6 @@ use super::{AnswerError, frame, i16_at, i32_at};
 use protocol::EncodeError;
 use protocol::messages::api_versions::ApiVersionsRequest;
 use protocol::messages::find_coordinator::FindCoordinatorRequest;
-use protocol::messages::offset_commit::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 
 /// The last version without flexible encoding.
 pub(super) const COMMIT_VERSION: i16 = 7;
@@ -17,22 +16,7 @@ const INTRODUCTION_VERSION: i16 = 3;
 /// An OffsetCommit request for one partition, from a consumer that chose its partitions itself: such a group has no
 /// members, so that what is measured is the commit and no rebalance.
 pub fn commit(group: &str, topic: &str, partition: i32, offset: i64) -> Result<Vec<u8>, EncodeError> {
-    let partition = OffsetCommitRequestPartition {
-        partition_index: partition,
-        committed_offset: offset,
-        committed_metadata: Some("".into()),
-        ..Default::default()
-    };
-    let request = OffsetCommitRequest {
-        group_id: group.into(),
-        topics: vec![OffsetCommitRequestTopic {
-            name: topic.into(),
-            partitions: vec![partition],
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
-    frame(COMMIT_VERSION, &request)
+    frame(COMMIT_VERSION, &requests::offset_commit(group, topic, partition, offset))
 }
 
 /// The error of an OffsetCommit answer (without its length prefix) for one partition.
@@ -70,6 +54,7 @@ mod tests {
     use super::*;
     use protocol::Reader;
     use protocol::messages::find_coordinator::FindCoordinatorResponse;
+    use protocol::messages::offset_commit::OffsetCommitRequest;
     use protocol::messages::offset_commit::{
         OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
     };

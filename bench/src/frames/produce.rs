@@ -1,9 +1,9 @@
 //! Produce: batches, the request around them, and its answer.
 
 use super::{AnswerError, frame, i16_at, i64_at};
+use protocol::EncodeError;
 use protocol::batch::BatchBuilder;
-use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use protocol::{EncodeError, Records};
+use protocol::messages::produce::ProduceRequest;
 
 pub(super) const PRODUCE_VERSION: i16 = 7;
 
@@ -28,21 +28,7 @@ pub fn batch(batch_bytes: usize, record_bytes: usize, timestamp_ms: i64) -> (Vec
 
 /// A Produce request with one batch for one partition.
 pub fn produce(topic: &str, partition: i32, acks: i16, records: &[u8]) -> Result<Vec<u8>, EncodeError> {
-    let request = ProduceRequest {
-        transactional_id: None,
-        acks,
-        timeout_ms: 30_000,
-        topic_data: vec![TopicProduceData {
-            name: topic.into(),
-            partition_data: vec![PartitionProduceData {
-                index: partition,
-                records: Records::Bytes(records),
-                mirror_at: -1,
-            }],
-            ..Default::default()
-        }],
-    };
-    frame(PRODUCE_VERSION, &request)
+    frame(PRODUCE_VERSION, &ProduceRequest { acks, ..requests::produce(topic, partition, records) })
 }
 
 /// The same request without its records, which lie at its end: they are the same for every partition.

@@ -9,7 +9,7 @@ use crate::load::ask_on;
 use crate::peers::regions::Regions;
 use protocol::Reader;
 use protocol::batch::iter_batches;
-use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use protocol::messages::fetch::{FetchRequest, FetchResponse};
 use std::net::{Shutdown, TcpStream};
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -218,14 +218,8 @@ fn produce(
 
 /// Reads until the connection ends, or a batch is corrupt or out of order.
 fn consume(mut socket: TcpStream, topic: &str, partitions: Range<usize>, state: &Mutex<State>) -> Result<(), Failure> {
-    let from_start =
-        |index| FetchPartition { partition: index as i32, partition_max_bytes: 4 << 20, ..Default::default() };
-    let topic = FetchTopic {
-        topic: topic.into(),
-        partitions: partitions.clone().map(from_start).collect(),
-        ..Default::default()
-    };
-    let mut request = FetchRequest { max_wait_ms: 500, min_bytes: 1, topics: vec![topic], ..Default::default() };
+    let from_start = partitions.clone().map(|index| (topic, index as i32, 0));
+    let mut request = FetchRequest { max_wait_ms: 500, min_bytes: 1, ..requests::fetch_many(from_start, 4 << 20) };
     loop {
         let response = ask_on(&mut socket, &frames::frame(frames::FETCH_VERSION, &request)?)?;
         let (now, mut pause) = (Instant::now(), FETCH_PAUSE * partitions.len() as u32);

@@ -105,6 +105,8 @@ fn served() -> Vec<Served> {
         ConsumerGroupHeartbeat => consumer_group_heartbeat::ConsumerGroupHeartbeatRequest,
         ConsumerGroupDescribe => consumer_group_describe::ConsumerGroupDescribeRequest,
         ListConfigResources => list_config_resources::ListConfigResourcesRequest,
+        StreamsGroupHeartbeat => streams_group_heartbeat_v1::StreamsGroupHeartbeatRequest,
+        StreamsGroupDescribe => streams_group_describe_v1::StreamsGroupDescribeRequest,
     }
 }
 

@@ -159,11 +159,16 @@ impl StreamsGroup {
         let Some(member) = self.members.get_mut(id) else { unreachable!("the member was admitted") };
         member.charge_to(&turn.fx.memory);
 
+        let has_epoch = request.body.member_epoch == member.current.epoch;
+        if tasks_changed {
+            member.epoch_confirms_tasks = !has_epoch;
+        }
+
         // Kafka sends an assignment once. After a lost response the client reports its tasks again, and here it then gets a repeat.
         let assigned = &member.current.assigned;
-        let lacks_tasks = tasks_changed
-            || request.body.member_epoch == JOINS
-            || request.owned.as_ref().is_some_and(|owned| owned != assigned);
+        let may_be_lost =
+            !(has_epoch && member.epoch_confirms_tasks) && request.owned.as_ref().is_some_and(|it| it != assigned);
+        let lacks_tasks = tasks_changed || request.body.member_epoch == JOINS || may_be_lost;
         let lacks_directory = std::mem::take(&mut member.has_foreign_endpoints)
             || request.body.endpoint_information_epoch != self.endpoints.epoch;
 

@@ -22,6 +22,8 @@ pub(crate) struct StreamsMember {
     pub(crate) end_offsets: TaskOffsets,
     /// Its endpoint epoch may come from a previous coordinator, and equal ours by chance.
     pub(super) has_foreign_endpoints: bool,
+    /// Its assigned tasks last changed together with its epoch, so a heartbeat with that epoch proves that it received them.
+    pub(super) epoch_confirms_tasks: bool,
     pub(super) charge: Charge,
 }
 

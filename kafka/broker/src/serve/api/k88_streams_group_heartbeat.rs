@@ -5,7 +5,7 @@
 //! `group.coordinator.rebalance.protocols` disables the protocol.
 //!
 //! KIPs: 1071, 1263 (assignment interval), 1331 (version 1). Deviations: the size of a topology is bounded (`group::limits`); the
-//! assignment is repeated to a member that reports other tasks; the members of one endpoint share an entry.
+//! assignment is repeated to a member that may have missed it; the members of one endpoint share an entry.
 
 use super::k03_metadata::may_create;
 use crate::access::Access;
@@ -24,6 +24,9 @@ use protocol::messages::streams_group_heartbeat_v1::{
     Endpoint, EndpointToPartitions, Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskIds,
     TopicPartition,
 };
+
+/// Older clients report no task offsets. They get no interval for them, as from Kafka 4.3.
+const TASK_OFFSETS_SINCE: i16 = 1;
 
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(StreamsGroupHeartbeatRequest::decode)?;
@@ -74,7 +77,7 @@ pub(crate) fn answer<S: Store>(
     reply: &Result<StreamsReply, Refused>,
 ) {
     let response = match reply {
-        Ok(reply) => encode(reply),
+        Ok(reply) => encode(reply, header.version),
         Err(refused) => StreamsGroupHeartbeatResponse {
             error_code: refused.error.code(),
             error_message: refused.message.as_deref().map(Into::into),
@@ -84,7 +87,7 @@ pub(crate) fn answer<S: Store>(
     broker.respond(origin, header, |writer, version| response.encode(writer, version));
 }
 
-fn encode(reply: &StreamsReply) -> StreamsGroupHeartbeatResponse<'_> {
+fn encode(reply: &StreamsReply, version: i16) -> StreamsGroupHeartbeatResponse<'_> {
     let statuses =
         reply.statuses.iter().map(|it| Status { status_code: it.code as i8, status_detail: (&it.detail).into() });
     let mut response = StreamsGroupHeartbeatResponse {
@@ -98,6 +101,8 @@ fn encode(reply: &StreamsReply) -> StreamsGroupHeartbeatResponse<'_> {
 
     if let Some(config) = reply.config {
         response.heartbeat_interval_ms = config.heartbeat_interval_ms.try_into().unwrap_or(i32::MAX);
+    }
+    if let Some(config) = reply.config.filter(|_| version >= TASK_OFFSETS_SINCE) {
         response.task_offset_interval_ms = config.task_offset_interval_ms.try_into().unwrap_or(i32::MAX);
         response.acceptable_recovery_lag = config.acceptable_recovery_lag.try_into().unwrap_or(i64::MAX);
     }

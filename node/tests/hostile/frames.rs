@@ -107,6 +107,8 @@ fn served() -> Vec<Served> {
         ListConfigResources => list_config_resources::ListConfigResourcesRequest,
         StreamsGroupHeartbeat => streams_group_heartbeat_v1::StreamsGroupHeartbeatRequest,
         StreamsGroupDescribe => streams_group_describe_v1::StreamsGroupDescribeRequest,
+        StreamsGroupTopologyDescriptionUpdate =>
+            streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest,
     }
 }
 

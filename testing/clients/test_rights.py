@@ -80,6 +80,8 @@ def requests(user):
         ("DELETE_SHARE_GROUP_OFFSETS", 0, {**group, "topics": [{"topicName": user}]}),
         ("FIND_COORDINATOR", 6, {"keyType": 2, "coordinatorKeys": ["malformed"]}),
         *((api, 0, {**group, "topics": [{"partitions": [{"partition": 0}]}]}) for api in SHARE_STATE),
+        ("STREAMS_GROUP_HEARTBEAT", 0, {**group, "memberId": "m", "memberEpoch": 5}),
+        ("STREAMS_GROUP_DESCRIBE", 0, {"groupIds": [user]}),
         ("OFFSET_DELETE", 0, {**group, "topics": topics("partitions", [zero])}),
         ("DELETE_GROUPS", 2, {"groupsNames": [f"{user}-none"]}),
         ("CREATE_TOPICS", 7, {"topics": [{"name": it, "numPartitions": 1, "replicationFactor": 1} for it in names], "validateOnly": True}),

@@ -1,6 +1,5 @@
 package ringlog.kafkatests;
 
-import java.lang.reflect.Method;
 import java.util.Map;
 import java.util.regex.Pattern;
 import org.apache.kafka.common.message.ApiVersionsResponseData;
@@ -10,25 +9,12 @@ import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ConditionEvaluationResult;
 import org.junit.jupiter.api.extension.ExecutionCondition;
 import org.junit.jupiter.api.extension.ExtensionContext;
-import org.junit.jupiter.api.extension.InvocationInterceptor;
-import org.junit.jupiter.api.extension.ReflectiveInvocationContext;
 
 /** A JUnit extension for tests that need not start: quarantined by Kafka, or unable to run against Ringlog. */
-public final class Preconditions implements ExecutionCondition, BeforeEachCallback, InvocationInterceptor {
-    /** Some of these classes start a Streams application in {@code @BeforeAll}, which never returns without the API. */
-    private static final Pattern STREAMS_GROUP_TOOL = Pattern.compile("^\\w+StreamsGroup(Offset)?Test");
-
+public final class Preconditions implements ExecutionCondition, BeforeEachCallback {
     /** Matched against {@code Class#method display-name}. Without the API these tests wait minutes for a timeout. */
     private static final Map<ApiKeys, Pattern> TESTS_BY_API = Map.of(
-        ApiKeys.SHARE_GROUP_HEARTBEAT, Pattern.compile("^Share(?!.*WhenConfigsDisabled)"),
-        ApiKeys.STREAMS_GROUP_HEARTBEAT, Pattern.compile(String.join("|",
-            "^StreamsGroup(?!.*(NotEnabled|WhenDisabled|InvalidAPIVersion))",
-            "^GroupCoordinatorIntegrationTest#.*StreamsGroup",
-            STREAMS_GROUP_TOOL.pattern(),
-            "^RebalanceProtocolMigration",
-            "(?i:groupProtocol=streams)",
-            "STREAMS protocol",
-            "(useNewProtocol|streams(Rebalance)?ProtocolEnabled)=true")));
+        ApiKeys.SHARE_GROUP_HEARTBEAT, Pattern.compile("^Share(?!.*WhenConfigsDisabled)"));
 
     /** Sends CreateTopics, then waits for the topic to be absent. Over a socket the outcome would be random. */
     private static final String RACES_WITH_CREATE_TOPICS = "ProducerFailureHandlingTest#testCannotSendToInternalTopic ";
@@ -62,23 +48,6 @@ public final class Preconditions implements ExecutionCondition, BeforeEachCallba
                 throw new UnsupportedOperationException("the broker does not advertise " + entry.getKey().name);
             }
         }
-    }
-
-    @Override
-    public void interceptBeforeAllMethod(Invocation<Void> invocation, ReflectiveInvocationContext<Method> method,
-        ExtensionContext context) throws Throwable {
-        if (STREAMS_GROUP_TOOL.matcher(context.getRequiredTestClass().getSimpleName()).find()
-            && isMissing(ApiKeys.STREAMS_GROUP_HEARTBEAT)) {
-            invocation.skip();
-        } else {
-            invocation.proceed();
-        }
-    }
-
-    @Override
-    public void interceptAfterAllMethod(Invocation<Void> invocation, ReflectiveInvocationContext<Method> method,
-        ExtensionContext context) throws Throwable {
-        interceptBeforeAllMethod(invocation, method, context);
     }
 
     private static boolean isMissing(ApiKeys api) throws Exception {

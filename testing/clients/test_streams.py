@@ -21,11 +21,12 @@ WORDS = [f"word{n}" for n in range(40)]
 class Application:
     """One instance of the application with a folder for its state."""
 
-    def __init__(self, classes, folder, broker, name, into, out_of, *guarantee):
+    def __init__(self, classes, folder, broker, name, into, out_of, *guarantee, release="4.3.1"):
         folder.mkdir(exist_ok=True)
         self.path = folder / f"log-{len(list(folder.iterdir()))}"
         self.log = open(self.path, "wb")
-        command = servers.java_command("WordCount", broker.address, name, folder / "state", into, out_of, *guarantee, classes=[classes, *JARS])
+        command = servers.java_command("WordCount", broker.address, name, folder / "state", into, out_of, *guarantee, classes=[classes, *JARS],
+                                       release=release)
         self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log)
 
     def said(self):
@@ -47,8 +48,8 @@ class Application:
 
 
 @contextlib.contextmanager
-def running(*args):
-    application = Application(*args)
+def running(*args, **options):
+    application = Application(*args, **options)
     try:
         yield application
     finally:

@@ -17,6 +17,8 @@ GROUP = "counter"
 SETTINGS = {"group.streams.min.session.timeout.ms": 15_000, "group.streams.session.timeout.ms": 15_000,
             "group.streams.min.heartbeat.interval.ms": 500, "group.streams.heartbeat.interval.ms": 500,
             "group.streams.num.standby.replicas": 1, "offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
+#: For tests in which no member may time out, however slowly a JVM starts.
+ENDLESS_SESSIONS = {"group.streams.session.timeout.ms": 900_000, "group.streams.max.session.timeout.ms": 900_000}
 TIMEOUT_S = 300
 
 
@@ -30,9 +32,10 @@ class WordCount(contextlib.ExitStack):
         self.classes = servers.compiled(folder, "WordCount", jars=test_streams.JARS)
         self.words = self.enter_context(contextlib.closing(test_streams.Told(self.brokers, "lines", "counts")))
 
-    def start(self, name):
+    def start(self, name, *settings, release="4.3.1"):
         options = ["exactly_once_v2", "group.protocol=streams", f"replication.factor={self.factor}", "transaction.timeout.ms=30000"]
-        return self.enter_context(test_streams.running(self.classes, self.folder / name, self.brokers, GROUP, "lines", "counts", *options))
+        arguments = [self.classes, self.folder / name, self.brokers, GROUP, "lines", "counts", *options, *settings]
+        return self.enter_context(test_streams.running(*arguments, release=release))
 
     def counts(self):
         self.words.write(50)
@@ -80,10 +83,23 @@ def test_instances_and_brokers_are_killed(tmp_path):
             application.counts()
 
 
+def test_a_static_member_restarts_without_a_rebalance(tmp_path):
+    with Region(tmp_path, "only", 1, **{**SETTINGS, **ENDLESS_SESSIONS}) as cluster:
+        create_topics(cluster.start(), 1)
+        with WordCount(cluster, tmp_path, 1) as application:
+            epochs = []
+            for _ in range(2):
+                instance = application.start("first", "group.instance.id=one", release="4.4.0")
+                application.counts()
+                epochs += re.findall(r"Stable +(\d+) ", application.tool("--describe", "--state", "--verbose", "--group", GROUP))
+                instance.end()
+            assert epochs == [epochs[0]] * 2
+
+
 @pytest.mark.with_kafka
 def test_kafka_and_ringlog_load_each_others_group(tmp_path):
     ringlog, kafka = Node(tmp_path, 2, "broker"), KafkaNode(tmp_path, 3, "broker")
-    settings = {**SETTINGS, "min.insync.replicas": 1, "broker.session.timeout.ms": 20_000, "group.streams.session.timeout.ms": 60_000,
+    settings = {**SETTINGS, "min.insync.replicas": 1, "broker.session.timeout.ms": 20_000, **ENDLESS_SESSIONS,
                 "transaction.state.log.replication.factor": 2, "transaction.state.log.min.isr": 1}
     with Cluster([Node(tmp_path, 1), ringlog, kafka], settings) as cluster:
         create_topics(cluster.start(), 2)

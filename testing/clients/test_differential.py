@@ -21,6 +21,8 @@ DELIBERATE = [
     (r"versions of (GET_TELEMETRY_SUBSCRIPTIONS|PUSH_TELEMETRY)", "a subscription exists, and Kafka has no receiver without a plugin"),
     (r"config of (topic|the broker) durability", "ours: the flush interval of SETTINGS weakens it"),
     (r"config of the broker (log\.remote\.copy\.lag|sasl\.oauthbearer\.allow\.unverified|errors\.deadletterqueue)\..*", "settings of Kafka 4.4"),
+    (r"config of (the broker group\.|an unknown group )streams\..*(recovery\.lag|assignor|warmup|rack\.aware|task\.offset|topology).*",
+     "settings of Kafka 4.4"),
     (r"versions of (API_VERSIONS|TXN_OFFSET_COMMIT|DELETE_GROUPS|STREAMS_GROUP_.*)", "versions of Kafka 4.4"),
     (r"config of the broker log\.dir", "where the data is; Kafka shows a default that does not count"),
     (r"config of topic (flush\.ms|retention\.ms|segment\.jitter\.ms|segment\.ms)|value of (retention|flush)\.ms of TOPIC 't''*",

@@ -6,6 +6,9 @@ pub(crate) const MEMBER_ID_CHARS_MAX: usize = 36;
 /// Offsets by which the end of a record batch may exceed `share.partition.max.record.locks`. Kafka has no such limit.
 pub(super) const OVERSHOOT_MAX: i64 = 20_000;
 
+/// Partitions in one request. Each takes 6 bytes on the wire, and hundreds until the response is encoded.
+pub(crate) const REQUEST_PARTITIONS_MAX: usize = 100_000;
+
 /// Acknowledged ranges in one request. A range can be one byte on the wire, and is 24 in memory.
 pub(super) const ACK_RANGES_MAX: usize = 1 << 18;
 

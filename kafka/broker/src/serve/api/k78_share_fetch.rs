@@ -21,7 +21,7 @@
 //! partition's error ends the wait only the first time. A consumer beyond its quota gets its records and then waits.
 //! A `min_bytes` of 0 counts as 1.
 
-use super::share_request::{LeaderHints, authorize, submit};
+use super::share_request::{LeaderHints, authorize, check_partition_count, submit};
 use crate::request::{Disconnect, Header, Request};
 use crate::share::message::{Failure, PartitionResult, RequestBody, ShareResponse};
 use crate::share::{AckParser, Budget};
@@ -93,6 +93,7 @@ pub(crate) fn respond<S: Store>(
 }
 
 fn parse(body: &ShareFetchRequest<'_>, allowed_bytes: usize) -> Result<RequestBody, Failure> {
+    check_partition_count(body.topics.iter().map(|topic| topic.partitions.len()).sum())?;
     if body.is_renew_ack && [body.max_bytes, body.min_bytes, body.max_records, body.max_wait_ms] != [0; 4] {
         let message = "With IsRenewAck, MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0.";
         return Err(Failure::new(ErrorCode::InvalidRequest, message));

@@ -14,7 +14,7 @@
 //!
 //! Deviation: for a share partition that is not loaded, Kafka returns UNKNOWN_TOPIC_OR_PARTITION.
 
-use super::share_request::{LeaderHints, authorize, submit};
+use super::share_request::{LeaderHints, authorize, check_partition_count, submit};
 use crate::request::{Disconnect, Header, Request};
 use crate::share::AckParser;
 use crate::share::message::{Failure, RequestBody, ShareResponse};
@@ -26,8 +26,9 @@ use protocol::messages::share_acknowledge::{
 
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ShareAcknowledgeRequest::decode)?;
-    match authorize(broker, request, body.group_id.as_deref(), body.member_id.as_deref()) {
-        Ok(session) => submit(broker, request, session, parse(&body)),
+    let session = authorize(broker, request, body.group_id.as_deref(), body.member_id.as_deref());
+    match session.and_then(|session| Ok((session, parse(&body)?))) {
+        Ok((session, body)) => submit(broker, request, session, body),
         Err(failure) => respond(broker, request.origin, &request.header, Err(failure)),
     }
     Ok(())
@@ -70,7 +71,9 @@ pub(crate) fn respond<S: Store>(
     broker.respond(origin, header, |writer, version| response.encode(writer, version));
 }
 
-fn parse(body: &ShareAcknowledgeRequest<'_>) -> RequestBody {
+fn parse(body: &ShareAcknowledgeRequest<'_>) -> Result<RequestBody, Failure> {
+    check_partition_count(body.topics.iter().map(|topic| topic.partitions.len()).sum())?;
+
     let (mut parser, mut partitions) = (AckParser::new(body.is_renew_ack), Vec::new());
     for topic in &body.topics {
         partitions.extend(topic.partitions.iter().map(|partition| {
@@ -79,5 +82,5 @@ fn parse(body: &ShareAcknowledgeRequest<'_>) -> RequestBody {
             (PartitionKey { topic: topic.topic_id, index: partition.partition_index }, acks)
         }));
     }
-    RequestBody { epoch: body.share_session_epoch, partitions, forgotten: Vec::new(), budget: None, wait_ms: 0 }
+    Ok(RequestBody { epoch: body.share_session_epoch, partitions, forgotten: Vec::new(), budget: None, wait_ms: 0 })
 }

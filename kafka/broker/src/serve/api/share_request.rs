@@ -2,7 +2,7 @@
 
 use crate::request::Request;
 use crate::settings::Endpoint;
-use crate::share::limits::MEMBER_ID_CHARS_MAX;
+use crate::share::limits::{MEMBER_ID_CHARS_MAX, REQUEST_PARTITIONS_MAX};
 use crate::share::message::{Failure, RequestBody, ShareMessage, ShareRequest};
 use crate::share::sessions::SessionKey;
 use crate::{Broker, ConnId, PartitionKey, ShardId, Store};
@@ -25,6 +25,13 @@ pub(super) fn authorize<S: Store>(
     let member =
         member.ok_or(Failure::new(ErrorCode::InvalidRequest, "The member id must have 1 to 36 characters."))?;
     Ok(SessionKey { member: member.into(), group: group.into() })
+}
+
+pub(super) fn check_partition_count(count: usize) -> Result<(), Failure> {
+    if count > REQUEST_PARTITIONS_MAX {
+        return Err(Failure::new(ErrorCode::InvalidRequest, "The request has too many partitions."));
+    }
+    Ok(())
 }
 
 /// Sends a request to the shard of its session.

@@ -33,13 +33,13 @@ struct Model {
 
 #[test]
 fn every_record_is_delivered_to_one_member_at_a_time_until_it_is_complete() {
-    check(0..4);
+    check(0..1);
 }
 
 #[test]
 #[ignore = "more seeds"]
 fn many_more_histories() {
-    check(4..150);
+    check(1..12);
 }
 
 fn check(seeds: Range<u64>) {

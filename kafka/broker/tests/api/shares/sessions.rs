@@ -69,12 +69,13 @@ fn the_session_limit_holds_for_all_shards_together() {
 
 #[test]
 fn malformed_requests_leave_no_session() {
-    let invalid: [fn(&mut Fetch); 5] = [
+    let invalid: [fn(&mut Fetch); 6] = [
         |it| it.group_id = None,
         |it| it.member_id = Some("".into()),
         |it| it.member_id = Some("x".repeat(37).into()),
         |it| it.is_renew_ack = true,
         |it| it.share_acquire_mode = 2,
+        |it| it.topics[0].partitions.resize(100_001, FetchPartition::default()),
     ];
     each_queue(|q| {
         let [a] = q.members();

@@ -7,7 +7,7 @@ import raw
 import servers
 from clusters import Cluster, Node
 from ours import ours, wait_for
-from watched import address_in, create, http, produce, series
+from watched import Watched, create, produce, series
 
 pytestmark = pytest.mark.ours
 
@@ -39,15 +39,13 @@ def workers(address, folder):
 def test_records_are_accepted_retried_or_dead_lettered(tmp_path, settings):
     values = ["RELEASE", "REJECT", *["ACCEPT"] * 98]
     with contextlib.ExitStack() as stack:
-        broker = servers.Ringlog([word for key, value in (SETTINGS | settings).items() for word in ("--override", f"{key}={value}")])
-        stack.callback(broker.stop)
+        broker = stack.enter_context(Watched(SETTINGS | settings, port=servers.free_port(Watched.shards)))
         create(broker.address, ["jobs"], 4)
         produce(broker.address, "jobs", [{"value": value, "partition": partition} for partition in range(4) for value in values])
         events = stack.enter_context(workers(broker.address, tmp_path))
 
         def metric(name, **labels):
-            url = address_in(broker.log_path.read_text(), "metrics")
-            return series(http(f"{url}/metrics?families=ringlog").text, f"ringlog_share_{name}", **labels)
+            return series(broker.scrape("ringlog"), f"ringlog_share_{name}", **labels)
 
         wait_for(lambda: events() and metric("dead_letters_total") == [8] and metric("acknowledged_records_total", type="accept") == [392])
         expected = [(partition, offset, count) for partition in range(4) for offset in range(100) for count in range(1, 2 if offset else 6)]

@@ -16,6 +16,7 @@ pub(crate) struct LeaderView {
     pub(crate) start: i64,
     pub(crate) high_watermark: i64,
     last_stable_offset: i64,
+    pub(crate) log_end: i64,
 }
 
 impl LeaderView {
@@ -51,6 +52,7 @@ impl<S: Store> Partitions<S> {
             start: if partition.awaits_start() { partition.intended_start() } else { partition.offsets.start },
             high_watermark: partition.high_watermark,
             last_stable_offset: partition.last_stable_offset(),
+            log_end: partition.offsets.end,
         })
     }
 

@@ -1,5 +1,8 @@
 //! The bounds of the data path that no setting controls.
 
+/// What the key of a coordinator's record can hold.
+pub(crate) const GROUP_ID_BYTES_MAX: usize = i16::MAX as usize;
+
 /// The length of a UUID with hyphens, as in Kafka.
 pub(crate) const MEMBER_ID_CHARS_MAX: usize = 36;
 

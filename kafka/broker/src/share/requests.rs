@@ -142,6 +142,11 @@ impl<C: Chunk> Requests<C> {
         // There is no stop if the session has ended meanwhile, which has released these records.
         let Some(stop) = pending.stops.iter().position(|stop| stop.shard == from) else { return };
 
+        if !visit.added.is_empty()
+            && let Some(session) = self.sessions.0.get_mut(&visit.session)
+        {
+            visit.added.drain(..).for_each(|key| _ = session.added.remove(&key));
+        }
         for (key, result) in visit.results.drain(..) {
             match result {
                 Ok(delivery) => {
@@ -345,7 +350,7 @@ impl<C: Chunk> Pending<C> {
                 Ok(owner) => {
                     let visit = self.visit_to(owner, (cx.me, id), budget);
                     visit.partitions.push(key);
-                    visit.added.extend(reported.is_none().then_some(key));
+                    visit.added.extend(session.added.get(&key).copied());
                     if reported != Some(ErrorCode::None) {
                         self.result(key);
                     }

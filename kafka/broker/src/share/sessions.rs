@@ -6,7 +6,7 @@ use crate::metadata::MetadataImage;
 use crate::quota::SessionSlot;
 use crate::{Origin, PartitionKey, ShardId};
 use protocol::ErrorCode;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(super) const INITIAL_EPOCH: i32 = 0;
@@ -34,6 +34,8 @@ pub(super) struct Session {
     pub(super) config: ShareConfig,
     /// With the error code that the client last got for each; `None` before its first fetch.
     pub(super) partitions: BTreeMap<PartitionKey, Option<ErrorCode>>,
+    /// Those whose shards no fetch has visited since they were added.
+    pub(super) added: BTreeSet<PartitionKey>,
     /// The number of fetches, by which partitions take turns at being first.
     pub(super) turn: usize,
     /// Its latest fetch.
@@ -61,8 +63,15 @@ impl Sessions {
 
         session.next_epoch = body.epoch.checked_add(1).unwrap_or(1);
         if body.budget.is_some() {
-            body.partitions.iter().for_each(|(key, _)| _ = session.partitions.entry(*key).or_default());
-            body.forgotten.iter().for_each(|key| _ = session.partitions.remove(key));
+            for (key, _) in &body.partitions {
+                if session.partitions.entry(*key).or_default().is_none() {
+                    session.added.insert(*key);
+                }
+            }
+            for key in &body.forgotten {
+                session.partitions.remove(key);
+                session.added.remove(key);
+            }
         }
         Ok(session)
     }
@@ -98,6 +107,7 @@ impl Sessions {
             next_epoch: INITIAL_EPOCH,
             config: ShareConfig::of(image, &request.session.group),
             partitions: BTreeMap::new(),
+            added: BTreeSet::new(),
             turn: 0,
             fetch,
             _slot: slot,

@@ -172,12 +172,6 @@ impl Plan {
             if kind == ResourceType::Topic && value.is_some_and(|value| topic::needs_tiered_storage(key, value)) {
                 self.warn(format!("topic {name}: {key} has no effect, since tiered storage is not supported"));
             }
-            if kind == ResourceType::Group && value.is_some() && key.starts_with("share.") {
-                self.warn(format!(
-                    "group {}: {key} has no effect, since share groups are not supported",
-                    security::printable(name)
-                ));
-            }
             self.push(record::config(kind, name, key, value));
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::request::Request;
 use crate::settings::Endpoint;
-use crate::share::limits::{MEMBER_ID_CHARS_MAX, REQUEST_PARTITIONS_MAX};
+use crate::share::limits::{GROUP_ID_BYTES_MAX, MEMBER_ID_CHARS_MAX, REQUEST_PARTITIONS_MAX};
 use crate::share::message::{Failure, RequestBody, ShareMessage, ShareRequest};
 use crate::share::sessions::SessionKey;
 use crate::{Broker, ConnId, PartitionKey, ShardId, Store};
@@ -18,7 +18,8 @@ pub(super) fn authorize<S: Store>(
     if broker.image.share_version() == 0 {
         return Err(ErrorCode::UnsupportedVersion.into());
     }
-    let group = group.ok_or(Failure::new(ErrorCode::InvalidRequest, "The group id is null."))?;
+    let group = group.filter(|id| (1..=GROUP_ID_BYTES_MAX).contains(&id.len()));
+    let group = group.ok_or(Failure::new(ErrorCode::InvalidRequest, "The group id must have 1 to 32767 bytes."))?;
     broker.access(request).group(group)?;
 
     let member = member.filter(|id| (1..=MEMBER_ID_CHARS_MAX).contains(&id.chars().count()));

@@ -74,13 +74,13 @@ impl<C: Chunk> Leader<C> {
         self.timers.first().map(|(ms, _)| *ms)
     }
 
-    pub(crate) fn handle_acquire<S: Store<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, mut visit: Box<Visit<C>>) {
+    pub(crate) fn handle_acquire<S: Store<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, visit: Box<Visit<C>>) {
         // Leaders are not told when offsets are reset or a group is deleted. Both need an empty group, so a new session follows.
-        for partition in std::mem::take(&mut visit.added) {
+        for &partition in &visit.added {
             if let Some(partition) =
                 self.table.get_mut(&ShareKey { partition, group: Arc::clone(&visit.session.group) })
             {
-                partition.unload_if_unused();
+                partition.request_reload();
             }
         }
         self.visit(cx, visit, 0, None);

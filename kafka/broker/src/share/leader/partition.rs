@@ -27,6 +27,7 @@ pub(super) struct SharePartition {
     /// The epochs in which the state was loaded.
     leader_epoch: i32,
     state_epoch: i32,
+    wants_reload: bool,
 
     /// The acknowledgements in the write that is in flight, if one is.
     writing: Option<Vec<PartTicket>>,
@@ -73,6 +74,7 @@ impl SharePartition {
             phase: Phase::Unloaded,
             leader_epoch: -1,
             state_epoch: -1,
+            wants_reload: false,
             writing: None,
             unwritten: Vec::new(),
             is_reading: false,
@@ -101,10 +103,10 @@ impl SharePartition {
         index == 0 && std::mem::take(&mut self.is_first_woken)
     }
 
-    pub(super) fn unload_if_unused(&mut self) {
-        if self.is_unused() && self.window().is_some_and(|window| window.has_stored_start) {
-            self.phase = Phase::Unloaded;
-        }
+    /// Has the state read again as soon as that loses no lock or change.
+    pub(super) fn request_reload(&mut self) {
+        self.wants_reload = self.window().is_some_and(|window| window.has_stored_start);
+        self.unload_if_requested();
     }
 
     pub(super) fn acquire<S: Store>(
@@ -117,7 +119,7 @@ impl SharePartition {
         let (log, now_ms) = (self.refresh(cx)?, cx.now.mono_ms);
         self.used_ms = now_ms;
         if self.can_load() {
-            (self.phase, self.leader_epoch) = (Phase::Loading, log.epoch);
+            (self.phase, self.leader_epoch, self.wants_reload) = (Phase::Loading, log.epoch, false);
             self.submit(cx, Operation::Read { leader_epoch: log.epoch });
         }
         let window = match &mut self.phase {
@@ -209,7 +211,17 @@ impl SharePartition {
         match (result, cx.partitions.leader_view(self.key.partition)) {
             (_, Err(_)) => self.phase = Phase::Unloaded,
             (Err(code), _) => self.load_failed(cx.now.mono_ms, code),
-            (Ok(stored), Ok(_)) if stored.start_offset >= 0 => {
+            (Ok(stored), Ok(log)) if stored.start_offset >= 0 => {
+                let end =
+                    stored.batches.last().map_or(stored.start_offset, |batch| batch.last_offset.saturating_add(1));
+                if end > log.log_end {
+                    tracing::warn!(
+                        "share partition {} has state up to offset {end}, but its log ends at {}. New records in between may be skipped; \
+                         reset the group's offsets to deliver them",
+                        self.key,
+                        log.log_end
+                    );
+                }
                 (self.phase, self.state_epoch) =
                     (Phase::Active(Window::load(&stored, &self.config)), stored.state_epoch);
             }
@@ -261,6 +273,7 @@ impl SharePartition {
             );
             self.is_dead_lettering = true;
         }
+        self.unload_if_requested();
 
         if let Some(&(shard, request)) = self.queue.front().filter(|_| !self.is_first_woken) {
             self.is_first_woken = log.ok().is_none_or(|log| self.has_news(&log, now_ms));
@@ -271,7 +284,10 @@ impl SharePartition {
             }
         }
 
-        if (matches!(self.phase, Phase::Unloaded) || self.used_ms + IDLE_MS <= now_ms) && self.is_unused() {
+        if (matches!(self.phase, Phase::Unloaded) || self.used_ms + IDLE_MS <= now_ms)
+            && self.queue.is_empty()
+            && self.is_at_rest()
+        {
             return None;
         }
         let backoff = Some(self.backoff_until_ms).filter(|ms| *ms > now_ms);
@@ -282,8 +298,14 @@ impl SharePartition {
         if let Phase::Active(window) = &self.phase { Some(window) } else { None }
     }
 
-    /// Whether dropping it would lose nothing.
-    fn is_unused(&self) -> bool {
+    fn unload_if_requested(&mut self) {
+        if self.wants_reload && self.is_at_rest() {
+            self.phase = Phase::Unloaded;
+        }
+    }
+
+    /// Whether unloading it would lose nothing.
+    fn is_at_rest(&self) -> bool {
         let is_stored = match &self.phase {
             Phase::Unloaded | Phase::Failed(_) => true,
             Phase::Loading | Phase::Resetting(_) => false,
@@ -291,7 +313,7 @@ impl SharePartition {
                 !window.has_stored_start || (!window.is_dirty() && window.next_deadline().is_none())
             }
         };
-        is_stored && self.queue.is_empty() && self.writing.is_none() && !self.is_reading && !self.is_dead_lettering
+        is_stored && self.writing.is_none() && !self.is_reading && !self.is_dead_lettering
     }
 
     /// A read must not overtake the last write.

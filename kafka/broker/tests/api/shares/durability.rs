@@ -132,3 +132,23 @@ fn the_start_offset_of_an_empty_partition_is_stored_with_its_first_record() {
         assert_eq!(q.fetch(b, 1), [(0, 0, 1)]);
     });
 }
+
+#[test]
+fn an_offset_reset_reaches_a_partition_that_the_first_fetch_has_no_room_for() {
+    each_queue(|q| {
+        let [a, b, c] = &mut q.members();
+        q.produce(1, &[1]);
+        q.fetch(a, 1);
+        q.send_acks(a, 1, &[(0, 0, &[ACCEPT])]);
+        q.close(a);
+        q.reset(0);
+
+        q.produce(0, &[1, 1]);
+        q.fetch_with(b, |it| {
+            it.max_records = 1;
+            it.topics[0].partitions.truncate(1);
+        });
+        assert_eq!(q.fetch(c, 1), [(1, 1, 1)]);
+        assert_eq!(acquired(&q.fetch_with(c, |_| {}), 1), [(0, 0, 1)]);
+    });
+}

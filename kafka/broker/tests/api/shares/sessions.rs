@@ -69,8 +69,9 @@ fn the_session_limit_holds_for_all_shards_together() {
 
 #[test]
 fn malformed_requests_leave_no_session() {
-    let invalid: [fn(&mut Fetch); 6] = [
+    let invalid: [fn(&mut Fetch); 7] = [
         |it| it.group_id = None,
+        |it| it.group_id = Some("g".repeat(1 << 15).into()),
         |it| it.member_id = Some("".into()),
         |it| it.member_id = Some("x".repeat(37).into()),
         |it| it.is_renew_ack = true,

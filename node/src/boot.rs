@@ -103,11 +103,18 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
 
 /// As [`start`], with more transports beside the built-in ones. If one has a dialer, it carries the links.
 pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), StartError> {
-    let mut config = standalone::open(crate::ensemble::configure(args)?, args);
+    let mut config = crate::ensemble::configure(args)?;
+    let is_controller_optional = config.cluster.is_none() && standalone::is_marked(&config.data_dirs);
+    if is_controller_optional {
+        config = standalone::open(config, args);
+    }
     notice::tell(&config.notices);
     let renewal = Renewal::start(&config.security, &config.statics).map_err(system("start a thread"))?;
     let observed = crate::metrics::start(&config, renewal.clone()).map_err(system("start a thread"))?;
-    let past = if join::is_first_node(&config, args) {
+    let past = if is_controller_optional && join::Past::of(&config.data_dirs) != join::Past::Joined {
+        // Its file names only its own port, and the node does without that if another has it.
+        join::Past::Alone
+    } else if join::is_first_node(&config, args) {
         join::check_no_quorum(&config).map_err(|why| ShardsError::Cluster(format!("nothing was changed; {why}")))?;
         join::Past::Alone
     } else {
@@ -142,10 +149,10 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let early = if config.data_dirs.iter().any(|dir| dir.exists()) { None } else { Some(bind()?) };
     let places = Places::open(&config.data_dirs)?;
     let dirs = places.usable();
-    if config.is_controller_optional && !standalone::is_optional(&config.data_dirs) {
-        return Err(
-            ShardsError::Cluster("a node has joined the previous process meanwhile; start again".to_owned()).into()
-        );
+    if is_controller_optional && standalone::is_optional(&config.data_dirs) != Some(true) {
+        let why = "the metadata log is unreadable, or a node has just joined. Check it with `ringlog verify`, and start again: with \
+                   --join if the cluster has other nodes";
+        return Err(ShardsError::Cluster(format!("{}: {why}", dirs[0].path.display())).into());
     }
     let mut adoptions = Adoptions(dirs.iter().filter_map(|dir| dir.adoption()).collect());
     // Recovery shares a private log, and marks the log directory when that cannot fail any more.
@@ -158,7 +165,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let (sockets, zookeeper) = early.map_or_else(bind, Ok)?;
     let controller = config.cluster.as_ref().and_then(|cluster| cluster.controller.as_ref()).map(|own| own.bind);
     let controller_socket = match controller.map(|address| endpoints::ControllerSockets::bind(address, &config)) {
-        Some(Err(error)) if config.is_controller_optional => {
+        Some(Err(error)) if is_controller_optional => {
             tracing::warn!("the controller listener stays closed, so no other node can join: {error}");
             None
         }
@@ -252,7 +259,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     print(&report.text());
     match shards.serve() {
         Ok(contents) => {
-            if config.cluster.is_some() && !config.is_controller_optional {
+            if config.cluster.is_some() && !is_controller_optional {
                 standalone::unmark(&paths[0]);
             }
             if let Some((probes, stages)) = shards.observed.take() {

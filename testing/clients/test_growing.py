@@ -195,6 +195,12 @@ def test_the_quickstarts_controller_listener_is_optional_until_a_node_joins(tmp_
         node.stop()
         assert b"Nothing has to be formatted" in quickstart(node).out
 
+        # A log that cannot be read is no evidence of a peer.
+        log = node.data / "__cluster_metadata-0"
+        log.rename(tmp_path / "away")
+        assert "unreadable" in ours(node.file, code=1).err
+        (tmp_path / "away").rename(log)
+
         restart(node, node.file)
         cluster.add(Node(tmp_path, 2, "broker")).start().ready()
         ours("topics", "set-replication-factor", "t", 2, "-b", node.address)

@@ -29,16 +29,14 @@ pub(crate) fn is_first_node(config: &Config, args: &StartArgs) -> bool {
         && config.statics.get("controller.quorum.bootstrap.servers") == args.controller.as_ref();
     match Past::of(&config.data_dirs) {
         Past::Alone => true,
-        Past::Unused => knows_only_itself || config.is_controller_optional,
+        Past::Unused => knows_only_itself,
         Past::Member | Past::Joined | Past::Newer => false,
     }
 }
 
 /// A first node becomes the only voter. Beside a running quorum it would be a second leader, perhaps under the same cluster id.
 pub(crate) fn check_no_quorum(config: &Config) -> Result<(), String> {
-    // An optional listener's file names only its own port, and the node does without it if another has it.
-    let cluster = config.cluster.as_ref().filter(|_| !config.is_controller_optional);
-    match cluster.and_then(|cluster| ask_controllers(cluster, &config.security.to_controllers)) {
+    match config.cluster.as_ref().and_then(|cluster| ask_controllers(cluster, &config.security.to_controllers)) {
         None => Ok(()),
         Some((id, _)) => Err(format!(
             "a configured controller already runs, in cluster {id}. To join it, use an empty log directory. If it is a new node that \

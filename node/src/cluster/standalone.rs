@@ -35,24 +35,25 @@ pub(crate) fn unmark(dir: &Path) {
     let _ = fs::remove_file(dir.join(MARKER));
 }
 
-/// Whether the log directories are marked, and no other node depends on the listener.
-pub(crate) fn is_optional(dirs: &[PathBuf]) -> bool {
-    let Some(home) = dirs.iter().find(|dir| dir.join(MARKER).exists()) else { return false };
+pub(crate) fn is_marked(dirs: &[PathBuf]) -> bool {
+    dirs.iter().any(|dir| dir.join(MARKER).exists())
+}
+
+/// Whether the log directories are marked, and no other node depends on the listener; `None` if the metadata is unreadable.
+pub(crate) fn is_optional(dirs: &[PathBuf]) -> Option<bool> {
+    let Some(home) = dirs.iter().find(|dir| dir.join(MARKER).exists()) else { return Some(false) };
     match Past::of(dirs) {
-        Past::Unused | Past::Alone => true,
-        Past::Joined if home.join(STAGING).exists() => true,
+        Past::Unused | Past::Alone => Some(true),
+        Past::Joined if home.join(STAGING).exists() => Some(true),
         Past::Joined => crate::stopped::metadata_of_member(home)
             .zip(join::stored(dirs).ok().flatten())
-            .is_some_and(|(image, own)| image.is_cluster_of(own.node_id)),
-        Past::Member | Past::Newer => false,
+            .map(|(image, own)| image.is_cluster_of(own.node_id)),
+        Past::Member | Past::Newer => Some(false),
     }
 }
 
 /// The configuration with an optional listener open, or else `closed`.
 pub(crate) fn open(closed: Config, args: &StartArgs) -> Config {
-    if !closed.is_controller_optional {
-        return closed;
-    }
     with_listener(&closed, args).unwrap_or_else(|why| {
         tracing::info!(
             "the controller listener stays closed, so no other node can join: {why}. To open it, start with --join; see docs/growing.md"
@@ -79,7 +80,14 @@ fn with_listener(closed: &Config, args: &StartArgs) -> Result<Config, String> {
     }
 
     let open = Config::load(&StartArgs { is_member: true, ..args.clone() }).map_err(|error| error.to_string())?;
-    let own = open.cluster.as_ref().and_then(|it| it.controller.as_ref()).ok_or("this node is no controller")?.bind;
+    let cluster = open.cluster.as_ref().ok_or("the settings name no quorum")?;
+    let controller = cluster.controller.as_ref().ok_or("this node is no controller")?;
+    let own = controller.bind;
+    let is_own = |at: &Address| *at == controller.advertised || is_bound_to(own, at);
+    if !cluster.voters.values().chain(&cluster.bootstrap_servers).all(is_own) {
+        return Err("the settings name other controllers".to_owned());
+    }
+
     let is_as_exposed = |it: &Listener| it.bind.ip() == own.ip() || it.bind.ip().is_unspecified();
     if !own.ip().is_loopback() && !closed.listeners.iter().any(is_as_exposed) {
         return Err(format!("{own} can be reached from networks that no client listener serves"));
@@ -93,11 +101,11 @@ fn with_listener(closed: &Config, args: &StartArgs) -> Result<Config, String> {
         let (host, port) = reachable(listener);
         let is_fixed =
             !listener.bind.ip().is_unspecified() || listener.advertised.as_ref().is_some_and(|at| at.0 == host);
-        if !is_fixed || !is_bound_to(listener, &Address { host, port }) {
+        if !is_fixed || !is_bound_to(listener.bind, &Address { host, port }) {
             return Err(format!("advertised.listeners gives {} no address of this machine", listener.name));
         }
     }
-    Ok(Config { is_controller_optional: true, ..open })
+    Ok(open)
 }
 
 fn is_set(config: &Config, key: &str) -> bool {

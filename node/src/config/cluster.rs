@@ -19,7 +19,7 @@ use protocol::btree::CollectBTree;
 use raft::Address;
 use security::Protocol;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 
 const VOTERS: &str = "controller.quorum.voters";
@@ -172,14 +172,14 @@ pub(super) fn key_with_others(from: &Gathered) -> Option<&'static str> {
 }
 
 fn is_own(at: &Address, own: &Listener) -> bool {
-    own.advertised == Some((at.host.clone(), at.port)) || own.bind.port() == 0 || is_bound_to(own, at)
+    own.advertised == Some((at.host.clone(), at.port)) || own.bind.port() == 0 || is_bound_to(own.bind, at)
 }
 
-/// Whether connections to `at` reach the listener without address translation.
-pub(crate) fn is_bound_to(own: &Listener, at: &Address) -> bool {
+/// Whether connections to `at` reach a listener on `bind` without address translation.
+pub(crate) fn is_bound_to(bind: SocketAddr, at: &Address) -> bool {
     // Only an address of this machine can be bound.
-    let is_here = |ip| ip == own.bind.ip() || (own.bind.ip().is_unspecified() && UdpSocket::bind((ip, 0)).is_ok());
-    own.bind.port() == at.port && listen::addresses_of(&at.host).unwrap_or_default().into_iter().any(is_here)
+    let is_here = |ip| ip == bind.ip() || (bind.ip().is_unspecified() && UdpSocket::bind((ip, 0)).is_ok());
+    bind.port() == at.port && listen::addresses_of(&at.host).unwrap_or_default().into_iter().any(is_here)
 }
 
 fn settings(from: &Gathered, past: Past) -> Result<ClusterSettings, ConfigError> {

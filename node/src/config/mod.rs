@@ -164,8 +164,6 @@ pub struct Transports {
 pub struct Config {
     /// `None`: the node is alone.
     pub cluster: Option<ClusterSettings>,
-    /// The node was formatted with `--standalone`, and may run without its controller listener because it has no peers.
-    pub is_controller_optional: bool,
     /// Where to listen for clients; at least one, unless the node is only a controller.
     pub listeners: Vec<Listener>,
     /// Over what.
@@ -291,8 +289,10 @@ impl Config {
         cluster::add_flags(&mut from, args, &data_dirs)?;
         let wants_peers = args.is_member || args.join.is_some() || args.controller.is_some();
         zookeeper::add_membership(&mut from, &data_dirs, &mut notices)?;
-        let is_controller_optional =
-            !wants_peers && standalone::is_optional(&data_dirs) && cluster::key_with_others(&from).is_none();
+        // An unreadable log must not open the listener. Boot reads it again, with the directories locked.
+        let is_controller_optional = !wants_peers
+            && standalone::is_optional(&data_dirs) != Some(false)
+            && cluster::key_with_others(&from).is_none();
         let past = match cluster::past(&from, &data_dirs) {
             _ if is_controller_optional => Past::Alone,
             Past::Unused if wants_peers || bitnami::founds_cluster(&from, &data_dirs) => Past::Member,
@@ -329,7 +329,6 @@ impl Config {
             tls,
             data_dirs,
             cluster,
-            is_controller_optional,
             is_set_up,
             is_in_kafkas_place: environment.is_a_brokers(),
             cluster_id,

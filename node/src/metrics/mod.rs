@@ -68,7 +68,8 @@ pub struct Started {
 
 /// Listens at once, so that probes are answered while logs are recovered. A port that cannot be had is no reason not to start.
 pub fn start(config: &Config, renewal: Option<Arc<Renewal>>) -> io::Result<Started> {
-    let is_standalone = config.cluster.is_none() || config.is_controller_optional;
+    let is_standalone =
+        config.cluster.is_none() || crate::cluster::standalone::is_optional(&config.data_dirs) == Some(true);
     let access_token =
         config.statics.get(crate::config::console::TOKEN).map(|it| it.trim()).filter(|it| !it.is_empty());
     let observed = Arc::new(Observed {

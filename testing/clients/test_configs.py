@@ -348,8 +348,6 @@ def test_a_dynamic_setting_without_effect_is_logged(standalone):
     standalone.says("topic t: remote.log.copy.disable has no effect")
     assert re.findall(r"topic t: (\S+) has no effect", standalone.said()) == ["local.retention.ms", "remote.log.copy.disable"]
 
-    ours("configs", "set", "group", "g", "share.record.lock.duration.ms=20000", "-b", standalone.address)
-    standalone.says("group g: share.record.lock.duration.ms has no effect")
 
     ours("configs", "set", "broker", "default", "listener.name.absent.max.connections=5", "-b", standalone.address)
     standalone.says("dynamic settings without effect: listener.name.absent.max.connections, log.roll.ms, num.io.threads\n")

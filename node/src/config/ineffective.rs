@@ -284,7 +284,7 @@ impl Node<'_> {
                 Some("the classic protocol cannot be disabled".to_owned())
             }
             "group.coordinator.rebalance.protocols" if lists("share") => {
-                Some("share groups are not supported".to_owned())
+                Some("share.version enables share groups, not this list".to_owned())
             }
             "replica.selector.class" if value != RACK_AWARE => {
                 Some("no class is loaded; replicas are selected as by RackAwareReplicaSelector".to_owned())

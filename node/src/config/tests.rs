@@ -480,7 +480,7 @@ fn a_setting_in_a_form_without_effect_is_reported() {
         ("log.flush.interval.ms=-1", Some("the default applies")),
         ("sasl.server.max.receive.size=-1", Some("the default applies")),
         ("group.coordinator.rebalance.protocols=consumer", Some("cannot be disabled")),
-        ("group.coordinator.rebalance.protocols=classic,share", Some("not supported")),
+        ("group.coordinator.rebalance.protocols=classic,share", Some("share.version")),
         ("log.dirs=/a,/b\ncordoned.log.dirs=/a,/c", Some("/c is not in log.dirs")),
         ("log.dirs=/a,/b\ncordoned.log.dirs=/b/", None),
         ("log.retention.ms=-2", None),

@@ -7,14 +7,13 @@ use super::Api;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
 use protocol::messages::keys::supported;
-use protocol::types::Str;
-use protocol::{DecodeError, EncodeError, ErrorCode, Reader, Writer};
+use protocol::{DecodeError, EncodeError, Reader, Writer};
 
 /// An answer, ready to be written in the request's version.
 pub(crate) type RefusalAnswer = Box<dyn FnOnce(&mut Writer, i16) -> Result<(), EncodeError>>;
 
 /// Decodes a request, so that one which is no such request is found out, and makes the answer that says why it is refused.
-type Refuse = fn(&mut Reader<'_>, i16, &Why) -> Result<RefusalAnswer, DecodeError>;
+type Refuse = fn(&mut Reader<'_>, i16) -> Result<RefusalAnswer, DecodeError>;
 
 /// How a key is refused.
 pub(crate) struct Refused {
@@ -26,39 +25,13 @@ pub(super) fn unserved<S: Store>(refuse: Refuse) -> Api<S> {
     Api::Refused(Refused { refuse })
 }
 
-/// What a refusal says.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Why {
-    /// The code.
-    pub(super) code: ErrorCode,
-    /// What is missing and what to do, for answers that have room for it.
-    message: String,
-}
-
-impl Why {
-    fn of(api: &str) -> Why {
-        Why { code: ErrorCode::UnsupportedVersion, message: format!("this broker does not have {api}") }
-    }
-
-    /// The message as a field of an answer.
-    pub(super) fn text(&self) -> Option<Str<'static>> {
-        Some(Str::Owned(self.message.clone()))
-    }
-}
-
-/// A refusal that is one code for the whole request; with `text` where there is room for one.
+/// A refusal that is one code for the whole request.
 macro_rules! whole {
     ($request:ident => $response:ident) => {
-        |r, version, why| {
+        |r, version| {
             $request::decode(r, version)?;
-            let answer = $response { error_code: why.code.code(), ..Default::default() };
-            Ok(Box::new(move |w, version| answer.encode(w, version)))
-        }
-    };
-    ($request:ident => $response:ident, text) => {
-        |r, version, why| {
-            $request::decode(r, version)?;
-            let answer = $response { error_code: why.code.code(), error_message: why.text(), ..Default::default() };
+            let error_code = protocol::ErrorCode::UnsupportedVersion.code();
+            let answer = $response { error_code, ..Default::default() };
             Ok(Box::new(move |w, version| answer.encode(w, version)))
         }
     };
@@ -77,8 +50,7 @@ impl Refused {
         if !supported(key).is_some_and(|range| range.contains(version)) {
             return Err(Disconnect::Version { key, version });
         }
-        let why = Why::of(key.name());
-        let answer = request.body(|reader, version| (self.refuse)(reader, version, &why))?;
+        let answer = request.body(self.refuse)?;
         tracing::debug!(api = key.name(), version, peer = %request.client.peer, "not served; refused");
         broker.respond(request.origin, &request.header, answer);
         Ok(())
@@ -105,9 +77,8 @@ mod tests {
             for version in known.min..=known.max {
                 // A count of nothing is 0 in the classic encoding and 1 in the compact one, so that a row of one of them
                 // is a request of any kind.
-                let why = Why::of(name);
-                let zeros = (refused.refuse)(&mut Reader::new(&[0; 256]), version, &why);
-                let answer = zeros.or_else(|_| (refused.refuse)(&mut Reader::new(&[1; 256]), version, &why));
+                let zeros = (refused.refuse)(&mut Reader::new(&[0; 256]), version);
+                let answer = zeros.or_else(|_| (refused.refuse)(&mut Reader::new(&[1; 256]), version));
                 let answer = answer.unwrap_or_else(|e| panic!("{name} v{version}: {e}"));
                 let mut w = Writer::new();
                 answer(&mut w, version).unwrap_or_else(|e| panic!("{name} v{version}: {e}"));

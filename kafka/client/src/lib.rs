@@ -3,7 +3,7 @@
 //! - [`Settings`] holds addresses, timeouts, TLS and SASL, and reads Kafka's client properties.
 //! - [`Client`] keeps the connections and sends any request of `protocol`, in the newest version that both sides support.
 //! - [`admin`] has the typed admin calls, and [`lag`] evaluates consumer lag.
-//! - [`producer`] and [`consumer`] write and read records.
+//! - [`producer`] and [`consumer`] write and read records, and [`share`] reads them as a queue.
 //!
 //! A request fails with an [`Error`], which a caller can match on. An operation that a user started fails with a
 //! [`Failure`](failure::Failure): a category, a message and hints.
@@ -48,6 +48,7 @@ pub mod quic;
 pub mod record;
 mod retry;
 mod settings;
+pub mod share;
 pub mod suggest;
 pub mod text;
 pub mod time;

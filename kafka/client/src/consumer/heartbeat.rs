@@ -190,7 +190,7 @@ impl Protocol for Modern {
 }
 
 /// An id that no other member has. It does not begin like an option, for those who paste it into a shell.
-fn random_id() -> String {
+pub(crate) fn random_id() -> String {
     loop {
         let word = || RandomState::new().hash_one(std::process::id()).to_be_bytes();
         let (high, low) = (word(), word());

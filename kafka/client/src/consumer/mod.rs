@@ -14,6 +14,7 @@ mod stalls;
 
 pub use self::assign::Assignor;
 pub use self::decode::{each_in_batch, each_record};
+pub(crate) use self::heartbeat::random_id;
 pub use self::member::GroupSettings;
 
 use self::assign::Place;

@@ -18,9 +18,13 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Kafka-compatible tools",
         &[
             "kafka-topics",
+            "kafka-groups",
             "kafka-consumer-groups",
+            "kafka-share-groups",
+            "kafka-streams-groups",
             "kafka-console-producer",
             "kafka-console-consumer",
+            "kafka-console-share-consumer",
             "kafka-configs",
             "kafka-acls",
             "kafka-get-offsets",

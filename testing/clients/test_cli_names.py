@@ -154,13 +154,13 @@ def test_dump_log_finds_the_first_bad_batch(dumped_segment, tmp_path):
 def test_every_other_tool_has_a_sentence(bin_folder):
     """Every name that Kafka 4.3.1 has in its `bin` is known."""
     elsewhere = """connect-distributed connect-mirror-maker connect-plugin-path connect-standalone
-        kafka-client-metrics kafka-console-share-consumer kafka-delegation-tokens kafka-groups kafka-jmx kafka-metadata-shell
-        kafka-replica-verification kafka-run-class kafka-share-consumer-perf-test kafka-share-groups
-        kafka-streams-application-reset kafka-streams-groups kafka-verifiable-consumer kafka-verifiable-producer
+        kafka-client-metrics kafka-delegation-tokens kafka-jmx kafka-metadata-shell
+        kafka-replica-verification kafka-run-class kafka-share-consumer-perf-test
+        kafka-streams-application-reset kafka-verifiable-consumer kafka-verifiable-producer
         kafka-verifiable-share-consumer trogdor""".split()
     for name in elsewhere:
         said = ours(name, "--list", code=2).err
         assert re.fullmatch(rf"error: {name} (is not part of Ringlog; Kafka's own works with it|needs .*, which Ringlog does not have yet).*\n", said), said
         assert (bin_folder / f"{name}.sh").is_file()
-    assert ours("kafka-share-groups.sh", "--help").out.decode().startswith("kafka-share-groups needs ")
-    assert run(bin_folder / "kafka-share-groups.sh", "--list", code=2).stderr == ours("kafka-share-groups", "--list", code=2).err
+    assert ours("kafka-jmx.sh", "--help").out.decode().startswith("kafka-jmx needs ")
+    assert run(bin_folder / "kafka-jmx.sh", "--list", code=2).stderr == ours("kafka-jmx", "--list", code=2).err

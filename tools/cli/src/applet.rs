@@ -30,6 +30,18 @@ pub enum Applet {
     /// Print the records of topics.
     #[command(name = "kafka-console-consumer", arg_required_else_help = true)]
     ConsoleConsumer(console::kafka_consumer::ConsumerArgs),
+    /// List, describe and delete share groups, and reset offsets.
+    #[command(name = "kafka-share-groups", arg_required_else_help = true)]
+    ShareGroups(groups::kafka::share::ShareGroupsArgs),
+    /// List, describe and delete streams groups, and reset offsets.
+    #[command(name = "kafka-streams-groups", arg_required_else_help = true)]
+    StreamsGroups(groups::kafka::streams::StreamsGroupsArgs),
+    /// List groups of all types.
+    #[command(name = "kafka-groups", arg_required_else_help = true)]
+    AllGroups(groups::kafka::all::AllGroupsArgs),
+    /// Print and acknowledge records as a member of a share group.
+    #[command(name = "kafka-console-share-consumer", arg_required_else_help = true)]
+    ConsoleShareConsumer(console::kafka_share_consumer::ShareConsumerArgs),
     /// Describe and alter configs, quotas and SCRAM credentials, as Kafka's tool does.
     #[command(name = "kafka-configs", arg_required_else_help = true)]
     Configs(configs::kafka::ConfigsArgs),
@@ -91,6 +103,10 @@ impl Applet {
             Applet::ConsumerGroups(args) => groups::kafka::run(&args, io),
             Applet::ConsoleProducer(args) => console::kafka_producer::run(&args, io),
             Applet::ConsoleConsumer(args) => console::kafka_consumer::run(&args, io),
+            Applet::ShareGroups(args) => groups::kafka::share::run(&args, io),
+            Applet::StreamsGroups(args) => groups::kafka::streams::run(&args, io),
+            Applet::AllGroups(args) => groups::kafka::all::run(&args, io),
+            Applet::ConsoleShareConsumer(args) => console::kafka_share_consumer::run(&args, io),
             Applet::Configs(args) => configs::kafka::run(&args, io),
             Applet::Acls(args) => acls::kafka::run(&args, io),
             Applet::GetOffsets(args) => offsets::kafka::run(&args, io),

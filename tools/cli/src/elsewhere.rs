@@ -26,20 +26,16 @@ const TOOLS: &[(&str, Theirs)] = &[
     ("connect-plugin-path", Works("needs no broker")),
     ("connect-standalone", Works("runs Kafka Connect")),
     ("kafka-client-metrics", Works("`ringlog configs set client-metrics NAME …` does the same")),
-    ("kafka-console-share-consumer", Needs("share groups")),
     ("kafka-delegation-tokens", Works("makes, renews and ends delegation tokens")),
-    ("kafka-groups", Works("`ringlog groups list` does the same")),
     ("kafka-jmx", Needs("a JVM with JMX")),
     ("kafka-metadata-shell", Works("reads the snapshots in __cluster_metadata-0 of a stopped broker")),
     ("kafka-replica-verification", Works("compares replicas")),
     ("kafka-run-class", Works("runs any class of Kafka's; for EndToEndLatency there is `ringlog kafka-e2e-latency`")),
-    ("kafka-share-consumer-perf-test", Needs("share groups")),
-    ("kafka-share-groups", Needs("share groups")),
+    ("kafka-share-consumer-perf-test", Works("measures a share consumer's throughput")),
     ("kafka-streams-application-reset", Works("resets an application of Kafka Streams")),
-    ("kafka-streams-groups", Needs("groups of the streams protocol")),
     ("kafka-verifiable-consumer", Works("is for tests")),
     ("kafka-verifiable-producer", Works("is for tests")),
-    ("kafka-verifiable-share-consumer", Needs("share groups")),
+    ("kafka-verifiable-share-consumer", Works("is for tests")),
     ("trogdor", Works("is for tests of Kafka itself")),
 ];
 
@@ -81,10 +77,7 @@ mod tests {
 
     #[test]
     fn one_sentence_each() {
-        assert_eq!(
-            sentence("kafka-share-groups", TOOLS[5].1),
-            "kafka-share-groups needs share groups, which Ringlog does not have yet"
-        );
+        assert_eq!(sentence("kafka-jmx", Needs("JMX")), "kafka-jmx needs JMX, which Ringlog does not have yet");
         assert!(answer(&["ringlog".into(), "topics".into()]).is_none());
         assert!(answer(&["kafka-topics".into(), "--list".into()]).is_none());
     }

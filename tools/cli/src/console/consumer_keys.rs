@@ -28,6 +28,19 @@ pub(super) const KNOWN: &[&str] = &[
     "session.timeout.ms",
 ];
 
+/// The group, which may be named in three places that must agree.
+pub(super) fn group_id(option: Option<String>, keys: &Keys, file: Option<String>) -> Result<Option<String>, Failure> {
+    let named = [option, keys.text("group.id").map(str::to_owned), file];
+    let mut named: Vec<String> = named.into_iter().flatten().collect();
+    named.dedup();
+    if named.len() > 1 {
+        let text =
+            format!("--group, --command-property and --command-config name different groups: {}", named.join(", "));
+        return Err(Failure::usage(text));
+    }
+    Ok(named.pop())
+}
+
 /// `auto.offset.reset`.
 pub(super) fn reset(keys: &Keys) -> Result<Option<Reset>, Failure> {
     match keys.text("auto.offset.reset") {

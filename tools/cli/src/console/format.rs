@@ -127,10 +127,21 @@ impl Formatter {
         out: &mut dyn Write,
         log: &mut dyn Write,
     ) -> Result<(), WriteError> {
+        self.write_delivery(record, None, out, log)
+    }
+
+    /// The same with the delivery count that a share consumer knows.
+    pub(crate) fn write_delivery(
+        &mut self,
+        record: &Consumed<'_>,
+        delivery_count: Option<i16>,
+        out: &mut dyn Write,
+        log: &mut dyn Write,
+    ) -> Result<(), WriteError> {
         match self.kind {
             Kind::Default | Kind::Logging => {
                 self.line.clear();
-                self.columns.put(record, &mut self.line)?;
+                self.columns.put(record, delivery_count, &mut self.line)?;
                 out.write_all(&self.line)?;
             }
             Kind::NoOp => {}
@@ -189,7 +200,7 @@ impl Columns {
     }
 
     /// Appends the columns with separators between them, and the end of the line.
-    fn put(&self, record: &Consumed<'_>, line: &mut Vec<u8>) -> Result<(), WriteError> {
+    fn put(&self, record: &Consumed<'_>, delivery_count: Option<i16>, line: &mut Vec<u8>) -> Result<(), WriteError> {
         if self.timestamp && record.timestamp_ms >= 0 {
             self.say(line, format_args!("{}:{}", record.timestamp_type(), record.timestamp_ms))?;
         } else if self.timestamp {
@@ -201,10 +212,12 @@ impl Columns {
         if self.offset {
             self.say(line, format_args!("Offset:{}", record.offset))?;
         }
-        // Kafka's console consumer prints these two of records that it made itself, which have neither.
-        if self.delivery {
-            self.say(line, format_args!("Delivery:NOT_PRESENT"))?;
+        match delivery_count {
+            _ if !self.delivery => {}
+            Some(count) => self.say(line, format_args!("Delivery:{count}"))?,
+            None => self.say(line, format_args!("Delivery:NOT_PRESENT"))?,
         }
+        // Kafka's console consumers drop the leader epoch before they format a record.
         if self.epoch {
             self.say(line, format_args!("Epoch:NOT_PRESENT"))?;
         }

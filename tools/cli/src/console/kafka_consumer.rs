@@ -6,8 +6,9 @@
 
 use super::consumer_keys as keys;
 use super::format::{Formatter, WriteError};
+use super::formatter_args::FormatterArgs;
 use super::interrupt::Interrupt;
-use super::keys::{Keys, from_file_and_options};
+use super::keys::Keys;
 use crate::client::{At, Client};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -57,31 +58,14 @@ pub struct ConsumerArgs {
     /// Skip records that cannot be printed.
     #[arg(long)]
     skip_message_on_error: bool,
-    /// How records are printed: DefaultMessageFormatter, LoggingMessageFormatter, NoOpMessageFormatter,
-    /// OffsetsMessageFormatter, GroupMetadataMessageFormatter.
-    #[arg(long, value_name = "CLASS")]
-    formatter: Option<String>,
-    /// print.key=true, print.timestamp=true, key.separator=…, null.literal=… and so on; may be repeated.
-    #[arg(long, value_name = "KEY=VALUE", allow_hyphen_values = true)]
-    formatter_property: Vec<String>,
-    /// A file of such properties.
-    #[arg(long, value_name = "FILE")]
-    formatter_config: Option<PathBuf>,
-    /// Key deserializer: StringDeserializer, LongDeserializer, UUIDDeserializer and so on.
-    #[arg(long, value_name = "CLASS")]
-    key_deserializer: Option<String>,
-    /// Value deserializer.
-    #[arg(long, value_name = "CLASS")]
-    value_deserializer: Option<String>,
+    #[command(flatten)]
+    format: FormatterArgs,
     /// A setting of the consumer; may be repeated.
     #[arg(long, value_name = "KEY=VALUE", allow_hyphen_values = true)]
     command_property: Vec<String>,
     /// Print `shutdown_complete` at the end.
     #[arg(long)]
     enable_systest_events: bool,
-    /// Deprecated alias of --formatter-property.
-    #[arg(long, value_name = "KEY=VALUE", hide = true, allow_hyphen_values = true)]
-    property: Vec<String>,
     /// Deprecated alias of --command-property.
     #[arg(long, value_name = "KEY=VALUE", hide = true, allow_hyphen_values = true)]
     consumer_property: Vec<String>,
@@ -110,7 +94,7 @@ pub fn run(args: &ConsumerArgs, io: &mut Io<'_>) -> Outcome {
         "console-consumer".clone_into(&mut settings.client_id);
     }
     let plan = args.plan(&keys, file_group)?;
-    let formatter = args.formatter()?;
+    let formatter = args.format.formatter()?;
     let client = Client::connect(settings)?;
     let mut printer =
         Printer { formatter, io, skips: args.skip_message_on_error, count: 0, is_closed: false, counter: None };
@@ -127,7 +111,7 @@ pub fn run(args: &ConsumerArgs, io: &mut Io<'_>) -> Outcome {
 impl ConsumerArgs {
     fn check(&self, io: &mut Io<'_>) -> Outcome {
         let old = [
-            (!self.property.is_empty(), "--property", "--formatter-property"),
+            (!self.format.property.is_empty(), "--property", "--formatter-property"),
             (!self.consumer_property.is_empty(), "--consumer-property", "--command-property"),
             (self.consumer_config.is_some(), "--consumer.config", "--command-config"),
         ];
@@ -174,22 +158,14 @@ impl ConsumerArgs {
         })
     }
 
-    /// The group, which may be named in three places that must agree.
     fn group_id(&self, keys: &Keys, file: Option<String>) -> Result<Option<String>, Failure> {
-        let named = [self.group.clone(), keys.text("group.id").map(str::to_owned), file];
-        let mut named: Vec<String> = named.into_iter().flatten().collect();
-        named.dedup();
-        if named.len() > 1 {
-            let text =
-                format!("--group, --command-property and --command-config name different groups: {}", named.join(", "));
-            return Err(Failure::usage(text));
-        }
-        if !named.is_empty() && self.partition.is_some() {
+        let group = keys::group_id(self.group.clone(), keys, file)?;
+        if group.is_some() && self.partition.is_some() {
             return Err(Failure::usage(
                 "--group and --partition are mutually exclusive: a group assigns partitions itself",
             ));
         }
-        Ok(named.pop())
+        Ok(group)
     }
 
     fn source(&self) -> Result<Source, Failure> {
@@ -223,15 +199,6 @@ impl ConsumerArgs {
             None if self.from_beginning => Ok(Reset::Earliest),
             None => Ok(Reset::Latest),
         }
-    }
-
-    fn formatter(&self) -> Result<Formatter, Failure> {
-        let classes = [("key.deserializer", &self.key_deserializer), ("value.deserializer", &self.value_deserializer)];
-        let classes: Vec<String> =
-            classes.iter().filter_map(|(key, class)| class.as_ref().map(|class| format!("{key}={class}"))).collect();
-        let options: [&[String]; 3] = [&classes, &self.property, &self.formatter_property];
-        let properties = from_file_and_options(self.formatter_config.as_deref(), &options)?;
-        Formatter::new(self.formatter.as_deref(), &properties).map_err(|error| Failure::usage(error.to_string()))
     }
 }
 

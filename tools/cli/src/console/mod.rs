@@ -1,16 +1,18 @@
 //! Producing and consuming from a terminal: `ringlog produce`, `ringlog consume`, `kafka-console-producer`,
-//! `kafka-console-consumer`, and the performance tools in [`perf`].
+//! `kafka-console-consumer`, `kafka-console-share-consumer`, and the performance tools in [`perf`].
 
 mod consumer_keys;
 mod csv;
 mod decoded;
 mod deserialize;
 mod format;
+mod formatter_args;
 mod internal;
 pub(crate) mod interrupt;
 mod json;
 pub mod kafka_consumer;
 pub mod kafka_producer;
+pub mod kafka_share_consumer;
 mod keys;
 mod lines;
 mod numbers;

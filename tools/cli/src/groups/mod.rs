@@ -1,4 +1,4 @@
-//! `ringlog groups`, and in [`kafka`] `kafka-consumer-groups`. The operations are in [`client::admin::groups`].
+//! `ringlog groups`, and in [`kafka`] Kafka's group tools. The operations are in [`client::admin::groups`].
 
 pub mod kafka;
 mod own;

@@ -9,9 +9,9 @@ use crate::progress::counted;
 use crate::table::Table;
 use crate::watch::WatchArgs;
 use clap::{Args, Subcommand};
-use client::admin::groups::read::{self, Group, Member};
+use client::admin::groups::read::{Group, Kind, Member};
 use client::admin::groups::reset::{self, Preview, Scenario};
-use client::admin::groups::{change, explain, lag, plan};
+use client::admin::groups::{any, change, explain, lag, plan, share};
 use client::admin::json;
 use serde_json::json;
 
@@ -120,7 +120,7 @@ pub fn run(args: &GroupsArgs, io: &mut Io<'_>) -> Outcome {
             let preview = reset::preview(client, group, topic, &Scenario::parse(to)?)?;
             preview.notices.iter().for_each(|notice| io.notice(notice));
             if *execute {
-                change::commit(client, group, &preview.offsets)?;
+                any::set_offsets(client, preview.kind, group, &preview.offsets)?;
             } else {
                 io.notice("nothing was changed; --execute applies the reset");
             }
@@ -137,7 +137,7 @@ pub fn run(args: &GroupsArgs, io: &mut Io<'_>) -> Outcome {
 }
 
 fn list(client: &mut Client, output: Output, io: &mut Io<'_>) -> Outcome {
-    let mut groups = read::list(client, &[], &[])?;
+    let mut groups = any::list(client)?;
     groups.sort_by(|a, b| a.id.cmp(&b.id));
     if output == Output::Json {
         return print_json(io, &json::groups(&groups));
@@ -150,7 +150,7 @@ fn list(client: &mut Client, output: Output, io: &mut Io<'_>) -> Outcome {
 fn describe(client: &mut Client, names: &[String], output: Output, io: &mut Io<'_>) -> Outcome {
     let mut documents = Vec::new();
     for name in names {
-        let group = read::describe(client, name).map_err(|error| explain(client, name, error))?;
+        let group = any::describe(client, name).map_err(|error| explain(client, name, error))?;
         let rows = lag::of_group(client, &group)?;
         if output == Output::Json {
             documents.push(json::group(&group, &rows));
@@ -165,7 +165,11 @@ fn describe(client: &mut Client, names: &[String], output: Output, io: &mut Io<'
 }
 
 fn print_group(group: &Group, rows: &[lag::Row], io: &mut Io<'_>) -> Outcome {
-    let assignor = if group.assignor.is_empty() { "no assignor" } else { &group.assignor };
+    let assignor = match group.assignor.as_str() {
+        "" if group.kind == Kind::Streams => "server-side assignor",
+        "" => "no assignor",
+        name => name,
+    };
     let (members, at) = (counted(group.members.len() as u64, "member"), &group.coordinator);
     writeln!(
         io.out,
@@ -182,8 +186,12 @@ fn print_group(group: &Group, rows: &[lag::Row], io: &mut Io<'_>) -> Outcome {
         rows.iter().for_each(|row| table.row(cells(group, row)));
         table.print(io.out)?;
     }
-    for member in group.members.iter().filter(|member| member.assigned.is_empty()) {
-        writeln!(io.out, "{} ({}, {}) has no partitions", member.id, member.client, member.host)?;
+    for Member { id, client, host, assigned, .. } in &group.members {
+        if assigned.is_empty() {
+            writeln!(io.out, "{id} ({client}, {host}) has no partitions")?;
+        } else if group.kind == Kind::Share {
+            writeln!(io.out, "{id} ({client}, {host}) reads {}", super::print::assignment(assigned))?;
+        }
     }
     Ok(writeln!(io.out)?)
 }
@@ -230,6 +238,10 @@ fn delete(client: &mut Client, names: &[String], io: &mut Io<'_>) -> Outcome {
 }
 
 fn delete_offsets(client: &mut Client, group: &str, topics: &[String], io: &mut Io<'_>) -> Outcome {
+    // If the group cannot be described, OffsetDelete reports the reason.
+    if matches!(any::kind(client, group), Ok(Kind::Share)) {
+        return delete_share_offsets(client, group, topics, io);
+    }
     let places = reset::existing(client, &plan::parse_topics(topics)?)?;
     let outcome = change::delete_offsets(client, group, &places).map_err(|error| explain(client, group, error))?;
     let mut failure = None;
@@ -240,4 +252,18 @@ fn delete_offsets(client: &mut Client, group: &str, topics: &[String], io: &mut 
         }
     }
     failure.map_or(Ok(()), Err)
+}
+
+fn delete_share_offsets(client: &mut Client, group: &str, topics: &[String], io: &mut Io<'_>) -> Outcome {
+    if let Some(topic) = topics.iter().find(|topic| topic.contains(':')) {
+        return Err(Failure::usage(format!("--topic {topic}: a share group deletes offsets of whole topics only")));
+    }
+    let mut failures = Vec::new();
+    for (topic, result) in share::delete_offsets(client, group, topics)? {
+        match result {
+            Ok(()) => writeln!(io.out, "forgot {topic}")?,
+            Err(error) => failures.push(error.into()),
+        }
+    }
+    crate::failure::all(failures)
 }

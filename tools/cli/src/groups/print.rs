@@ -36,6 +36,24 @@ pub(crate) fn message(code: ErrorCode, message: Option<&str>) -> String {
     })
 }
 
+/// The exception for `error`.
+pub(crate) fn exception_of(error: &Error) -> String {
+    error.code().map_or_else(|| error.to_string(), |code| exception(code, Some(&message_of(error))))
+}
+
+/// The message of the exception for `error`.
+pub(crate) fn message_of(error: &Error) -> String {
+    match error {
+        Error::Refused { code, message, .. } => self::message(*code, message.as_deref()),
+        error => error.to_string(),
+    }
+}
+
+/// A cell that may have no value.
+pub(crate) fn or_missing(value: Option<impl ToString>) -> String {
+    value.map_or(MISSING.to_owned(), |value| value.to_string())
+}
+
 /// `--list`.
 pub(crate) fn list(groups: &[Listed], with_type: bool, with_state: bool, out: &mut dyn Write) -> io::Result<()> {
     if !with_type && !with_state {
@@ -160,7 +178,7 @@ pub(crate) fn members(group: &Group, verbose: bool, io: &mut Io<'_>) -> io::Resu
 }
 
 /// `topic:0,1;other:2`.
-fn assignment(places: &[Place]) -> String {
+pub(crate) fn assignment(places: &[Place]) -> String {
     if places.is_empty() {
         return MISSING.to_owned();
     }
@@ -209,10 +227,7 @@ pub(crate) fn deleted(deleted: &[String], failed: &[(String, Error)], out: &mut 
     }
     writeln!(out, "\nError: Deletion of some consumer groups failed:")?;
     for (group, error) in failed {
-        let words = match error {
-            Error::Refused { code, message, .. } => exception(*code, message.as_deref()),
-            error => error.to_string(),
-        };
+        let words = exception_of(error);
         writeln!(out, "* Group '{group}' could not be deleted due to: {words}")?;
     }
     if deleted.is_empty() {
@@ -280,19 +295,22 @@ pub(crate) fn reset(groups: &[(String, Vec<(Place, i64)>)], out: &mut dyn Write)
         let longest = groups.iter().map(|(group, _)| group.encode_utf16().count()).max().unwrap_or(0);
         let columns =
             [("GROUP", Some(longest.max(15))), ("TOPIC", Some(15)), ("PARTITION", Some(10)), ("NEW-OFFSET", None)];
-        let row = |group: &String, ((topic, partition), offset): &(Place, i64)| {
-            vec![group.clone(), topic.clone(), partition.to_string(), offset.to_string()]
-        };
-        let rows: Vec<_> =
-            groups.iter().flat_map(|(group, offsets)| offsets.iter().map(move |offset| row(group, offset))).collect();
-        for line in table::lines(&columns, &[true, true, false, false], &rows) {
+        for line in table::lines(&columns, &[true, true, false, false], &reset_rows(groups)) {
             write!(out, "\n{line}")?;
         }
     }
     writeln!(out)
 }
 
-/// The same as lines that `--from-file` reads.
+pub(crate) fn reset_rows(groups: &[(String, Vec<(Place, i64)>)]) -> Vec<Vec<String>> {
+    let row = |group: &String, ((topic, partition), offset): &(Place, i64)| {
+        vec![group.clone(), topic.clone(), partition.to_string(), offset.to_string()]
+    };
+
+    groups.iter().flat_map(|(group, offsets)| offsets.iter().map(move |offset| row(group, offset))).collect()
+}
+
+/// A reset as lines that `--from-file` reads.
 pub(crate) fn export(groups: &[(String, Vec<(Place, i64)>)], is_single: bool, out: &mut dyn Write) -> io::Result<()> {
     for (group, offsets) in groups {
         for ((topic, partition), offset) in offsets {

@@ -1,6 +1,6 @@
 //! `ringlog groups --status`: prints the verdict over groups.
 
-use crate::client::{Client, Error};
+use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::{self, Failure, Outcome};
 use crate::io::Io;
@@ -9,11 +9,11 @@ use crate::progress::counted;
 use crate::table::Table;
 use crate::watch::WatchArgs;
 use clap::Args;
-use client::admin::groups::read::{self, Group};
+use client::admin::groups::any;
+use client::admin::groups::read::{self, Group, Kind};
 use client::lag::rules::{Status, Tolerance};
 use client::lag::verdict::{self, Span};
 use client::lag::{Commit, GroupVerdict, Partition, judge_group};
-use protocol::ErrorCode;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -68,6 +68,8 @@ fn seconds(text: &str) -> Result<f64, String> {
 /// So many intervals after its first commit a group is judged.
 const FIRST_INTERVALS: i64 = 6;
 
+const SHARE_GROUPS: &str = "`ringlog groups describe` shows a share group's lag; the console and metrics evaluate it";
+
 /// A group with its verdict.
 struct Judged {
     group: Group,
@@ -94,7 +96,9 @@ pub(super) fn run(args: &StatusArgs, cluster: &ClusterArgs, io: &mut Io<'_>) -> 
 
 fn look(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<'_>) -> Outcome {
     let is_all = args.group.is_empty() || args.group.iter().any(|group| group == "all");
-    let mut known: Vec<String> = read::list(client, &[], &[])?.into_iter().map(|group| group.id).collect();
+    let (shared, committing): (Vec<_>, Vec<_>) =
+        any::list(client)?.into_iter().partition(|group| group.consumes_as() == Some(Kind::Share));
+    let mut known: Vec<String> = committing.into_iter().map(|group| group.id).collect();
     known.sort();
     let names = if is_all { known.clone() } else { args.group.clone() };
     let (mut judged, mut failed) = (Vec::new(), Vec::new());
@@ -109,7 +113,9 @@ fn look(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<
         }
     }
     *worst = judged.iter().map(|one| one.verdict.status).max().unwrap_or(Status::Ok);
-    if judged.is_empty() && failed.is_empty() {
+    if is_all && !shared.is_empty() {
+        io.notice(format!("skipped {}: {SHARE_GROUPS}", counted(shared.len() as u64, "share group")));
+    } else if judged.is_empty() && failed.is_empty() {
         io.notice("the cluster has no groups");
     }
     match args.output {
@@ -131,10 +137,11 @@ fn look(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<
 }
 
 fn judge_one(args: &StatusArgs, client: &mut Client, name: &str) -> Result<Judged, Failure> {
-    let group = match read::describe(client, name) {
-        Err(error @ Error::Refused { code: ErrorCode::GroupIdNotFound, .. }) => return Err(error.into()),
-        group => group?,
-    };
+    let group = any::describe(client, name)?;
+    if group.kind == Kind::Share {
+        let message = format!("`{name}` is a share group, which has no commit history to evaluate");
+        return Err(Failure::failed(message).hint(SHARE_GROUPS));
+    }
     let span = Span {
         slots: usize::from(args.window),
         interval: Duration::from_secs_f64(args.interval),

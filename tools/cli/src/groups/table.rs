@@ -1,6 +1,8 @@
 //! Columns as Kafka's `printf` lays them out: each as wide as its widest cell, at least as wide as the format says, one
 //! space between.
 
+use std::io::{self, Write};
+
 /// One column: its title, and the width below which it is not made; none for a last column without padding.
 pub(crate) type Column = (&'static str, Option<usize>);
 
@@ -18,6 +20,44 @@ pub(crate) fn lines(columns: &[Column], grows: &[bool], rows: &[Vec<String>]) ->
     std::iter::once(&title).chain(rows).map(|row: &Vec<String>| line(row, &widths)).collect()
 }
 
+/// How a column is padded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Width {
+    /// A longer cell shifts the rest of its line.
+    Fixed(usize),
+    /// The column grows to its longest cell.
+    AtLeast(usize),
+    Unpadded,
+    Hidden,
+}
+
+impl Width {
+    pub(crate) fn shown_if(self, is_shown: bool) -> Width {
+        if is_shown { self } else { Width::Hidden }
+    }
+}
+
+/// Prints titles and rows. A row has cells for hidden columns too.
+pub(crate) fn print(
+    columns: &[(&'static str, Width)],
+    mut rows: Vec<Vec<String>>,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    for row in &mut rows {
+        assert_eq!(row.len(), columns.len());
+        let mut columns = columns.iter();
+        row.retain(|_| columns.next().is_some_and(|(_, width)| *width != Width::Hidden));
+    }
+    let shown = columns.iter().filter_map(|&(title, width)| match width {
+        Width::Fixed(width) => Some(((title, Some(width)), false)),
+        Width::AtLeast(width) => Some(((title, Some(width)), true)),
+        Width::Unpadded => Some(((title, None), false)),
+        Width::Hidden => None,
+    });
+    let (columns, grows): (Vec<Column>, Vec<bool>) = shown.unzip();
+    lines(&columns, &grows, &rows).iter().try_for_each(|line| writeln!(out, "{line}"))
+}
+
 fn line(cells: &[String], widths: &[Option<usize>]) -> String {
     let padded = cells.iter().zip(widths).map(|(cell, width)| match width {
         Some(width) => format!("{cell}{}", " ".repeat(width.saturating_sub(length(cell)))),
@@ -27,7 +67,7 @@ fn line(cells: &[String], widths: &[Option<usize>]) -> String {
 }
 
 /// What Java calls the length of a string.
-fn length(text: &str) -> usize {
+pub(crate) fn length(text: &str) -> usize {
     text.encode_utf16().count()
 }
 

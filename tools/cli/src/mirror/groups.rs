@@ -1,9 +1,10 @@
-//! Committed offsets. Since records keep their offsets, these need no translation.
+//! Committed offsets, and share groups' start offsets. Since records keep their offsets, these need no translation.
 
 use super::{Place, Sides};
 use crate::client::Error;
 use client::admin::groups::change::commit_with_metadata;
-use client::admin::groups::read::{self, Committed};
+use client::admin::groups::read::{self, Committed, Kind};
+use client::admin::groups::{any, share};
 use protocol::ErrorCode;
 use protocol::messages::DescribeAclsRequest;
 use std::collections::BTreeMap;
@@ -40,7 +41,7 @@ pub(super) fn doubt(sides: &mut Sides) -> Option<&'static str> {
 /// Commits at the target what groups have at the source, up to the `ends` of the copies. Without `writes` it only looks.
 pub(super) fn copy(sides: &mut Sides, ends: &BTreeMap<Place, i64>, writes: bool) -> Result<Copied, Error> {
     let mut copied = Copied::default();
-    for group in read::list(&mut sides.source, &[], &[])? {
+    for group in any::list(&mut sides.source)? {
         if let Err(error) = copy_one(sides, &group, ends, writes, &mut copied) {
             copied.failed.push(error);
         }
@@ -55,8 +56,8 @@ fn copy_one(
     writes: bool,
     copied: &mut Copied,
 ) -> Result<(), Error> {
-    let id = &group.id;
-    let mut wanted = read::committed(&mut sides.source, id)?;
+    let (id, kind) = (&group.id, group.consumes_as().unwrap_or(Kind::Classic));
+    let mut wanted = any::offsets(&mut sides.source, kind, id)?;
     wanted.retain(|place, _| ends.contains_key(place));
     if wanted.is_empty() {
         return Ok(());
@@ -70,10 +71,11 @@ fn copy_one(
     if !writes {
         return Ok(());
     }
-    let here = read::committed(&mut sides.target, id)?;
+    let here = any::offsets(&mut sides.target, kind, id)?;
     // The source's leader epochs mean nothing here and are left out, so an offset that has one is a consumer's own.
+    // A share group's offset does not show who set it, and is never moved back.
     let is_ahead = |place: &Place, it: &Committed| {
-        here.get(place).is_some_and(|own| own.offset > it.offset && own.leader_epoch.is_some())
+        here.get(place).is_some_and(|own| own.offset > it.offset && (own.leader_epoch.is_some() || kind == Kind::Share))
     };
     let is_kept = wanted.iter().any(|(place, it)| is_ahead(place, it));
     let rows = wanted
@@ -89,8 +91,14 @@ fn copy_one(
     };
     let rows: Vec<_> = rows.filter(is_new).collect();
     if let Some(((topic, index), ..)) = rows.first() {
-        commit_with_metadata(&mut sides.target, id, rows.iter().copied()).map_err(|error| match error.code() {
-            Some(ErrorCode::UnknownMemberId) => {
+        let written = if kind == Kind::Share {
+            let offsets = Vec::from_iter(rows.iter().map(|&(place, offset, _)| (place.clone(), offset)));
+            share::alter_offsets(&mut sides.target, id, &offsets)
+        } else {
+            commit_with_metadata(&mut sides.target, id, rows.iter().copied())
+        };
+        written.map_err(|error| match error.code() {
+            Some(ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup) => {
                 let message = format!("it has members at the target, so its offset for {topic}-{index} cannot be copied; stop them for a moment");
                 Error::Refused { what: format!("group `{id}`"), code: ErrorCode::NonEmptyGroup, message: Some(message) }
             }

@@ -1,8 +1,8 @@
 //! What a group has read and what it has still to read, partition by partition.
 
 use super::plan::Place;
-use super::read::{self, Committed, Group, Member};
-use super::reset;
+use super::read::{self, Committed, Group, Kind, Member};
+use super::{reset, share};
 use crate::{At, Client, Error, Isolation};
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,25 +15,48 @@ pub struct Row {
     pub place: Option<Place>,
     pub committed: Option<Committed>,
     pub end: Option<i64>,
-    /// Its index in the group's members.
+    /// Its index in the group's members. None in a share group, whose partitions have no single owner.
     pub member: Option<usize>,
+    /// A share group's lag, which excludes records that were acknowledged out of order.
+    share_lag: Option<i64>,
 }
 
 impl Row {
     /// Records that are left to read.
     pub fn lag(&self) -> Option<i64> {
-        Some(self.end? - self.committed.as_ref()?.offset)
+        self.share_lag.or_else(|| Some(self.end? - self.committed.as_ref()?.offset))
     }
 }
 
 /// The rows in the order of Kafka's tool: members with the most partitions first, then what nobody has.
 pub fn of_group(client: &mut Client, group: &Group) -> Result<Vec<Row>, Error> {
+    if group.kind == Kind::Share {
+        return of_share_group(client, &group.id);
+    }
     let committed = read::committed(client, &group.id)?;
     let places: BTreeSet<Place> =
         committed.keys().cloned().chain(group.members.iter().flat_map(|member| member.assigned.clone())).collect_set();
     let places: Vec<Place> = places.into_iter().collect();
     let ends = ends(client, &places)?;
     Ok(rows(&group.members, &committed, &ends))
+}
+
+/// A partition whose state is unavailable has neither offsets nor lag.
+fn of_share_group(client: &mut Client, id: &str) -> Result<Vec<Row>, Error> {
+    let offsets = share::offsets(client, id)?;
+    let ends = ends(client, &Vec::from_iter(offsets.keys().cloned()))?;
+    let rows = offsets.into_iter().map(|(place, start)| {
+        let end = ends.get(&place).copied().filter(|_| start.is_ok());
+        let start = start.ok().flatten();
+        Row {
+            place: Some(place),
+            committed: start.map(Into::into),
+            end,
+            member: None,
+            share_lag: start.and_then(|it| it.lag),
+        }
+    });
+    Ok(rows.collect())
 }
 
 /// Ends of logs. Partitions that are gone, or that nobody leads, have none.
@@ -51,6 +74,7 @@ fn rows(members: &[Member], committed: &BTreeMap<Place, Committed>, ends: &BTree
         committed: committed.get(place).cloned(),
         end: ends.get(place).copied(),
         member,
+        share_lag: None,
     };
     let mut busy: Vec<usize> = (0..members.len()).filter(|&at| !members[at].assigned.is_empty()).collect();
     busy.sort_by_key(|&at| std::cmp::Reverse(members[at].assigned.len()));

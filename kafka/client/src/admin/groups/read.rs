@@ -11,13 +11,17 @@ use protocol::messages::{
 use protocol::{ApiKey, ErrorCode, Reader};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The two protocols by which members of a group agree.
+/// The type of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// The members' clients agree among themselves.
     Classic,
     /// The broker says who gets what (KIP-848).
     Consumer,
+    /// Members share partitions, and acknowledge each record (KIP-932).
+    Share,
+    /// The broker assigns the tasks of a Kafka Streams application (KIP-1071).
+    Streams,
 }
 
 /// A line of the list.
@@ -28,6 +32,21 @@ pub struct Listed {
     /// `Classic`, `Consumer`, `Share`, `Streams`; `Unknown` from brokers that do not say.
     pub kind: String,
     pub state: String,
+    /// The protocol type, such as `consumer` or `connect`; empty for a group that only commits offsets.
+    pub protocol: String,
+}
+
+impl Listed {
+    /// Its type; none if it does not consume topics.
+    pub fn consumes_as(&self) -> Option<Kind> {
+        match (self.kind.as_str(), self.protocol.as_str()) {
+            ("Classic" | "Unknown", "" | "consumer") => Some(Kind::Classic),
+            ("Consumer", _) => Some(Kind::Consumer),
+            ("Share", _) => Some(Kind::Share),
+            ("Streams", _) => Some(Kind::Streams),
+            _ => None,
+        }
+    }
 }
 
 /// A group and its members.
@@ -40,9 +59,16 @@ pub struct Group {
     pub state: String,
     /// The strategy that assigns partitions; empty while there is none.
     pub assignor: String,
-    /// The epochs of group and assignment, of the consumer protocol only.
+    /// The epochs of group and assignment; none for a classic group.
     pub epochs: Option<(i32, i32)>,
     pub members: Vec<Member>,
+}
+
+impl Group {
+    /// Whether it has members, which prevents an offset reset.
+    pub fn is_active(&self) -> bool {
+        !matches!(self.state.as_str(), "Empty" | "Dead")
+    }
 }
 
 /// One member of a group.
@@ -72,6 +98,13 @@ pub struct Committed {
 
 /// The consumer groups of all brokers, in the order in which they answer, narrowed to `states` and `types` where they are not empty.
 pub fn list(client: &mut Client, states: &[String], types: &[String]) -> Result<Vec<Listed>, Error> {
+    let mut groups = list_all(client, states, types)?;
+    groups.retain(|group| matches!(group.consumes_as(), Some(Kind::Classic | Kind::Consumer)));
+    Ok(groups)
+}
+
+/// The same for groups of every type and protocol.
+pub fn list_all(client: &mut Client, states: &[String], types: &[String]) -> Result<Vec<Listed>, Error> {
     // From the beginning, because the groups of a broker that fails go to those that have answered already.
     client.retrying(|client| list_once(client, states, types))
 }
@@ -84,15 +117,12 @@ fn list_once(client: &mut Client, states: &[String], types: &[String]) -> Result
         let request = ListGroupsRequest { states_filter: text(states), types_filter: text(types) };
         let answer = client.broker(broker.id, &request)?;
         Error::check(answer.read().error_code, None, || format!("groups of broker {}", broker.id))?;
-        for group in answer.read().groups {
-            // A group of another protocol is no consumer group; one without any has commits only.
-            let is_consumers = matches!(group.protocol_type.as_ref(), "" | "consumer");
-            let kind = if group.group_type.is_empty() { "Unknown".to_owned() } else { title(&group.group_type) };
-            if is_consumers && matches!(kind.as_str(), "Classic" | "Consumer" | "Unknown") {
-                let state = group.group_state.to_string();
-                groups.push(Listed { id: group.group_id.to_string(), kind, state });
-            }
-        }
+        groups.extend(answer.read().groups.iter().map(|group| Listed {
+            id: group.group_id.to_string(),
+            kind: if group.group_type.is_empty() { "Unknown".to_owned() } else { title(&group.group_type) },
+            state: group.group_state.to_string(),
+            protocol: group.protocol_type.to_string(),
+        }));
     }
     // A group whose coordinator moves meanwhile is named by both brokers.
     let mut seen = BTreeSet::new();
@@ -105,7 +135,7 @@ fn title(text: &str) -> String {
     chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect())
 }
 
-/// A group with its members.
+/// A consumer group with its members.
 ///
 /// # Errors
 /// `GROUP_ID_NOT_FOUND` for one that does not exist.

@@ -1,12 +1,12 @@
 //! Where a group shall go on: each scenario of a reset, worked out against what the logs hold.
 
 use super::plan::{self, Place};
-use super::read;
+use super::read::{Committed, Kind};
+use super::{any, if_found};
 use crate::failure::Failure;
 use crate::text::counted;
 use crate::time::{self, TimeError, now_ms};
 use crate::{At, Client, Cluster, Error, Isolation, Topics};
-use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,7 +97,9 @@ impl Scenario {
 /// An offset reset that has not been committed.
 #[derive(Clone, Debug)]
 pub struct Preview {
-    /// The new offsets, as [`commit`](super::change::commit) takes them.
+    /// The group's type.
+    pub kind: Kind,
+    /// The new offsets, as [`any::set_offsets`] takes them.
     pub offsets: Vec<(Place, i64)>,
     /// The offsets that are committed now.
     pub before: BTreeMap<Place, i64>,
@@ -107,31 +109,25 @@ pub struct Preview {
 
 /// Computes a reset of `topics` (`name` or `name:0,1`), or of all committed partitions if there are none. Fails for an active group.
 pub fn preview(client: &mut Client, group: &str, topics: &[String], scenario: &Scenario) -> Result<Preview, Failure> {
-    if let Some(active) = active_group(client, group)? {
+    // A reset creates a missing group.
+    let described = if_found(any::describe(client, group))?;
+    let kind = described.as_ref().map_or(Kind::Classic, |it| it.kind);
+    if let Some(active) = described.filter(|it| it.is_active()) {
         let members = counted(active.members.len() as u64, "member");
         let text = format!("group `{group}` is {} and has {members}", active.state);
         return Err(Failure::failed(text).hint("stop its consumers first: active members would ignore the reset"));
     }
 
     let topics = plan::parse_topics(topics)?;
-    let before = read::committed(client, group)?.into_iter().map(|(place, it)| (place, it.offset)).collect_map();
+    let before = any::offsets(client, kind, group)?.into_iter().map(|(place, it)| (place, it.offset)).collect_map();
     let places = if topics.is_empty() { before.keys().cloned().collect() } else { existing(client, &topics)? };
     if places.is_empty() {
         let text = format!("group `{group}` has no committed offsets");
         return Err(Failure::not_found(text).hint("name topics with --topic"));
     }
 
-    let prepared = prepare(client, group, &places, scenario)?;
-    Ok(Preview { offsets: prepared.offsets.into_iter().collect(), before, notices: prepared.moved })
-}
-
-/// The group, if it has members. A missing group is inactive: a reset creates it.
-pub fn active_group(client: &mut Client, id: &str) -> Result<Option<read::Group>, Error> {
-    match read::describe(client, id) {
-        Ok(group) => Ok(Some(group).filter(|group| !matches!(group.state.as_str(), "Empty" | "Dead"))),
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(None),
-        Err(error) => Err(error),
-    }
+    let prepared = prepare(client, kind, group, &places, scenario)?;
+    Ok(Preview { kind, offsets: prepared.offsets.into_iter().collect(), before, notices: prepared.moved })
 }
 
 /// The partitions of `wanted`, all of a topic's where none is named.
@@ -167,6 +163,7 @@ fn check(cluster: &Cluster, places: &[Place]) -> Result<(), ResetError> {
 /// Works a scenario out for a group's partitions.
 pub fn prepare(
     client: &mut Client,
+    kind: Kind,
     group: &str,
     places: &[Place],
     scenario: &Scenario,
@@ -184,8 +181,8 @@ pub fn prepare(
             check(&cluster_of(client, &asked_of)?, &asked_of)?;
             within_log(client, asked.clone())
         }
-        Scenario::ShiftBy(by) => shifted(client, group, places, *by),
-        Scenario::Current => current(client, group, places),
+        Scenario::ShiftBy(by) => shifted(&any::offsets(client, kind, group)?, client, places, *by),
+        Scenario::Current => current(&any::offsets(client, kind, group)?, client, places),
     }
 }
 
@@ -238,8 +235,12 @@ fn within_log(client: &mut Client, asked: BTreeMap<Place, i64>) -> Result<Prepar
     Ok(prepared)
 }
 
-fn shifted(client: &mut Client, group: &str, places: &[Place], by: i64) -> Result<Prepared, ResetError> {
-    let committed = read::committed(client, group)?;
+fn shifted(
+    committed: &BTreeMap<Place, Committed>,
+    client: &mut Client,
+    places: &[Place],
+    by: i64,
+) -> Result<Prepared, ResetError> {
     let mut asked = BTreeMap::new();
     for place in places {
         let nothing = || ResetError::NothingToShift { topic: place.0.clone(), partition: place.1 };
@@ -249,8 +250,11 @@ fn shifted(client: &mut Client, group: &str, places: &[Place], by: i64) -> Resul
     within_log(client, asked)
 }
 
-fn current(client: &mut Client, group: &str, places: &[Place]) -> Result<Prepared, ResetError> {
-    let committed = read::committed(client, group)?;
+fn current(
+    committed: &BTreeMap<Place, Committed>,
+    client: &mut Client,
+    places: &[Place],
+) -> Result<Prepared, ResetError> {
     let without: Vec<Place> = places.iter().filter(|place| !committed.contains_key(*place)).cloned().collect();
     let mut offsets = points(client, &without, At::Latest)?;
     for place in places {

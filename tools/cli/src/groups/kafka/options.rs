@@ -1,51 +1,40 @@
-//! The options of `kafka-consumer-groups`, and which of them go together.
+//! The options that Kafka's group tools have in common, and which of them go together.
 
-use crate::client::{Client, Error};
 use crate::failure::{Failure, Outcome};
-use crate::io::Io;
 use crate::options::KafkaArgs;
 use clap::Args;
-use client::admin::groups::read;
 use client::admin::groups::reset::Scenario;
 use client::time;
 use std::path::PathBuf;
 
-/// The options of `kafka-consumer-groups`.
+pub(super) const ACTIONS: &str = "Actions (exactly one)";
+
+/// The options of the tools for consumer, share and streams groups.
 #[derive(Clone, Debug, Default, Args)]
-#[command(after_help = crate::exit::EXIT_CODES)]
-pub struct GroupsArgs {
+pub(super) struct CommonArgs {
     #[command(flatten)]
     pub(super) cluster: KafkaArgs,
-    /// Print the names of all consumer groups.
-    #[arg(long, help_heading = "Actions (exactly one)")]
+    /// Print the names of all groups of this type.
+    #[arg(long, help_heading = ACTIONS)]
     pub(super) list: bool,
     /// Print offsets and lag, members or state of groups.
-    #[arg(long, help_heading = "Actions (exactly one)")]
+    #[arg(long, help_heading = ACTIONS)]
     pub(super) describe: bool,
     /// Delete groups that have no members.
-    #[arg(long, help_heading = "Actions (exactly one)")]
+    #[arg(long, help_heading = ACTIONS)]
     pub(super) delete: bool,
     /// Reset the offsets of an inactive group.
-    #[arg(long, help_heading = "Actions (exactly one)")]
+    #[arg(long, help_heading = ACTIONS)]
     pub(super) reset_offsets: bool,
-    /// Delete a group's committed offsets for topics.
-    #[arg(long, help_heading = "Actions (exactly one)")]
+    /// Delete a group's offsets for topics.
+    #[arg(long, help_heading = ACTIONS)]
     pub(super) delete_offsets: bool,
-    /// Validate a subscription's regular expression.
-    #[arg(long, value_name = "REGEX", help_heading = "Actions (exactly one)", allow_hyphen_values = true)]
-    pub(super) validate_regex: Option<String>,
     /// A group; may be repeated.
     #[arg(long, value_name = "GROUP", allow_hyphen_values = true)]
     pub(super) group: Vec<String>,
-    /// All consumer groups.
+    /// All groups of this type.
     #[arg(long)]
     pub(super) all_groups: bool,
-    /// A topic, or some of its partitions as topic:0,1,2; may be repeated.
-    #[arg(long, value_name = "TOPIC", allow_hyphen_values = true)]
-    pub(super) topic: Vec<String>,
-    /// With --reset-offsets: every topic that the group has committed.
-    #[arg(long)]
-    pub(super) all_topics: bool,
     /// With --describe: the members and how many partitions they have.
     #[arg(long)]
     pub(super) members: bool,
@@ -55,9 +44,6 @@ pub struct GroupsArgs {
     /// With --describe: the group's state; with --list: the states, or only groups in one of these.
     #[arg(long, value_name = "STATE,…", num_args = 0..=1, default_missing_value = "")]
     pub(super) state: Option<String>,
-    /// With --list: the types, or only groups of these.
-    #[arg(long = "type", value_name = "TYPE,…", num_args = 0..=1, default_missing_value = "")]
-    pub(super) kind: Option<String>,
     /// With --describe: more columns.
     #[arg(long)]
     pub(super) verbose: bool,
@@ -70,11 +56,6 @@ pub struct GroupsArgs {
     /// Apply the offset reset.
     #[arg(long)]
     pub(super) execute: bool,
-    /// Print the reset's offsets as lines that --from-file reads.
-    #[arg(long)]
-    pub(super) export: bool,
-    #[command(flatten)]
-    pub(super) scenario: ScenarioArgs,
 }
 
 /// Where a reset goes.
@@ -117,110 +98,73 @@ pub(super) enum Action {
     ValidateRegex,
 }
 
-/// The states that `--list --state` takes, as Kafka lists them.
-pub(super) const STATES: [&str; 7] =
-    ["Empty", "Assigning", "Stable", "Reconciling", "CompletingRebalance", "Dead", "PreparingRebalance"];
-/// The types that `--list --type` takes.
-pub(super) const TYPES: [&str; 2] = ["Consumer", "Classic"];
+/// Whether an option was given, its name, and the actions that take it.
+pub(super) type Rule = (bool, &'static str, &'static [Action]);
 
-impl GroupsArgs {
-    pub(super) fn action(&self) -> Result<Action, Failure> {
-        let given = [
+/// A usage error unless `holds`.
+pub(super) fn require(holds: bool, message: &str) -> Outcome {
+    if holds { Ok(()) } else { Err(Failure::usage(message)) }
+}
+
+impl CommonArgs {
+    /// The requested action, if the options go with it. A tool adds its own `actions` and `rules`.
+    pub(super) fn action(&self, actions: &[(bool, Action)], rules: &[Rule]) -> Result<Action, Failure> {
+        let common = [
             (self.list, Action::List),
             (self.describe, Action::Describe),
             (self.delete, Action::Delete),
             (self.reset_offsets, Action::ResetOffsets),
             (self.delete_offsets, Action::DeleteOffsets),
-            (self.validate_regex.is_some(), Action::ValidateRegex),
         ];
-        let mut given = given.into_iter().filter(|(is_given, _)| *is_given).map(|(_, action)| action);
-        match (given.next(), given.next()) {
-            (Some(action), None) => Ok(action),
-            _ => Err(Failure::usage(
-                "exactly one of --list, --describe, --delete, --reset-offsets, --delete-offsets and --validate-regex is needed",
-            )),
-        }
+        let actions = [&common, actions].concat();
+        let [&(_, action)] = Vec::from_iter(actions.iter().filter(|(is_given, _)| *is_given))[..] else {
+            let mut names = Vec::from_iter(actions.iter().map(|(_, action)| option_of(*action)));
+            let last = names.pop().unwrap_or_default();
+            return Err(Failure::usage(format!("exactly one of {} and {last} is needed", names.join(", "))));
+        };
+        self.check(action, rules).map(|()| action)
     }
 
-    /// Options that the action needs or cannot have.
-    pub(super) fn check(&self, action: Action, io: &mut Io<'_>) -> Outcome {
+    fn check(&self, action: Action, rules: &[Rule]) -> Outcome {
         use Action::{Delete, DeleteOffsets, Describe, List, ResetOffsets};
-        let is_list_or_describe = [List, Describe];
-        let rules: [(bool, &str, &[Action]); 13] = [
+        let common: [Rule; 8] = [
             (!self.group.is_empty(), "--group", &[Describe, Delete, ResetOffsets, DeleteOffsets]),
             (self.all_groups, "--all-groups", &[Describe, Delete, ResetOffsets]),
-            (!self.topic.is_empty(), "--topic", &[ResetOffsets, DeleteOffsets]),
-            (self.all_topics, "--all-topics", &[ResetOffsets]),
             (self.members, "--members", &[Describe]),
             (self.offsets, "--offsets", &[Describe]),
             (self.verbose, "--verbose", &[Describe]),
-            (self.state.is_some(), "--state", &is_list_or_describe),
-            (self.kind.is_some(), "--type", &[List]),
+            (self.state.is_some(), "--state", &[List, Describe]),
             (self.dry_run, "--dry-run", &[ResetOffsets]),
             (self.execute, "--execute", &[ResetOffsets]),
-            (self.export, "--export", &[ResetOffsets]),
-            (self.scenario.given() > 0, "an offset reset option", &[ResetOffsets]),
         ];
-        if let Some((_, option, with)) = rules.iter().find(|(given, _, with)| *given && !with.contains(&action)) {
+        if let Some((_, option, with)) =
+            common.iter().chain(rules).find(|(given, _, with)| *given && !with.contains(&action))
+        {
             let with: Vec<_> = with.iter().map(|action| option_of(*action)).collect();
             return Err(Failure::usage(format!("{option} is only valid with {}", with.join(", "))));
         }
-        self.check_together(action)?;
-        if action == ResetOffsets && !self.dry_run && !self.execute {
-            io.notice(
-                "nothing is changed without --execute; from Kafka 5.0 on one of --dry-run and --execute is required",
-            );
-        }
-        Ok(())
-    }
 
-    pub(super) fn check_together(&self, action: Action) -> Outcome {
-        let wants_groups = matches!(action, Action::Describe | Action::Delete | Action::ResetOffsets);
-        if wants_groups && self.group.is_empty() != self.all_groups {
+        if matches!(action, Describe | Delete | ResetOffsets) && self.group.is_empty() != self.all_groups {
             return Err(Failure::usage(format!("{} needs --group or --all-groups, not both", option_of(action))));
         }
-        if action == Action::DeleteOffsets && (self.group.len() != 1 || self.topic.is_empty()) {
-            return Err(Failure::usage("--delete-offsets needs one --group and --topic"));
+        if action == Describe {
+            let views = [self.members, self.offsets, self.state.is_some()].iter().filter(|is| **is).count();
+            require(views <= 1, "--describe takes one of --members, --offsets and --state")?;
+            require(self.state.as_ref().is_none_or(String::is_empty), "--describe takes --state without a value")?;
         }
-        let views = [self.members, self.offsets, self.state.is_some()].iter().filter(|is| **is).count();
-        if action == Action::Describe && views > 1 {
-            return Err(Failure::usage("--describe takes one of --members, --offsets and --state"));
-        }
-        if action == Action::Describe && self.state.as_ref().is_some_and(|state| !state.is_empty()) {
-            return Err(Failure::usage("--describe takes --state without a value"));
-        }
-        if action == Action::ResetOffsets {
-            self.check_reset()?;
-        }
-        Ok(())
-    }
-
-    pub(super) fn check_reset(&self) -> Outcome {
-        if self.dry_run && self.execute {
-            return Err(Failure::usage("--dry-run and --execute are mutually exclusive"));
-        }
-        if self.scenario.given() != 1 {
-            return Err(Failure::usage(
-                "--reset-offsets needs one of --to-earliest, --to-latest, --to-current, --to-offset, --to-datetime, \
-                 --by-duration, --shift-by and --from-file",
-            ));
-        }
-        if self.scenario.from_file.is_none() && self.topic.is_empty() && !self.all_topics {
-            return Err(Failure::usage("--reset-offsets needs --topic or --all-topics"));
-        }
-        Ok(())
-    }
-
-    /// The groups that the command is about, in the order in which Kafka's tool takes them.
-    pub(super) fn groups(&self, client: &mut Client) -> Result<Vec<String>, Error> {
-        if !self.all_groups {
-            return Ok(self.group.clone());
-        }
-        Ok(read::list(client, &[], &[])?.into_iter().map(|group| group.id).collect())
+        require(!(self.dry_run && self.execute), "--dry-run and --execute are mutually exclusive")
     }
 }
 
 impl ScenarioArgs {
+    pub(super) fn check(&self) -> Outcome {
+        require(
+            self.given() == 1,
+            "--reset-offsets needs one of --to-earliest, --to-latest, --to-current, --to-offset, --to-datetime, \
+             --by-duration, --shift-by and --from-file",
+        )
+    }
+
     pub(super) fn given(&self) -> usize {
         let given = [
             self.to_offset.is_some(),

@@ -1,4 +1,4 @@
-// Consumer groups: how they keep up, and setting where one goes on.
+// Consumer, share and streams groups: lag, members and offset resets.
 import { get, poll, post } from "./api.js";
 import { chart } from "./chart.js";
 import { ask, badge, duration, field, fill, form, h, moment, number, refresh, select } from "./parts.js";
@@ -10,6 +10,7 @@ export function groups(/** @type {AbortSignal} */ signal) {
   const list = searchable("groups", text, (rows) => table("Groups", rows, [
     linked("Group", "group", (it) => it.group),
     status("Status", (it) => it.verdict?.status),
+    textual("Type", (it) => it.type),
     textual("State", (it) => it.state),
     numeric("Members", (it) => it.verdict?.members),
     numeric("Lag", (it) => it.verdict?.lag),
@@ -39,17 +40,22 @@ export function group(signal, parameters) {
     const offered = new Set([...topic.options].map((option) => option.value));
     topic.append(...[...new Set(it.offsets.map((row) => row.topic))].filter((own) => !offered.has(own)).map((value) => h("option", { value }, value)));
     const owners = new Map(it.members.map((member) => [member.member, `${member.instance ?? member.client} at ${member.host.replace(/^\//, "")}`]));
+    // A share group's partition has any number of readers, and no owner.
+    const isShare = it.type === "Share";
+    const assigned = isShare ? it.members.map((member) => new Set(member.assigned.map(place))) : [];
     refresh(region,
       h("p", {}, it.verdict && [badge(it.verdict.status), ` ${it.verdict.reason}. `], `${it.state}; ${it.type.toLowerCase()} protocol; coordinator ${it.coordinator}.`),
       chart("Lag in records", it.lags, number), h("h2", {}, "Offsets"), table("Offsets", it.offsets, [
         linked("Topic", "topic", (row) => row.topic),
         numeric("Partition", (row) => row.partition, String),
-        numeric("Committed", (row) => row.offset),
+        numeric(isShare ? "Start offset" : "Committed", (row) => row.offset),
         numeric("End", (row) => row.end),
         numeric("Lag", (row) => row.lag),
         status("Status", (row) => judged.get(place(row))?.status),
         textual("Why", (row) => judged.get(place(row))?.reason),
-        { title: "Owner", key: (row) => row.member, cell: (row) => h("span", { title: row.member }, owners.get(row.member ?? "") ?? "–") },
+        isShare
+          ? numeric("Members", (row) => assigned.filter((own) => own.has(place(row))).length)
+          : { title: "Owner", key: (row) => row.member, cell: (row) => h("span", { title: row.member }, owners.get(row.member ?? "") ?? "–") },
       ]), h("h2", {}, "Members"), table("Members", it.members, [
         textual("Client", (row) => row.client),
         textual("Host", (row) => row.host),

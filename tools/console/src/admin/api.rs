@@ -70,7 +70,7 @@ fn dispatch(console: &Console, person: &Person, route: &str, request: &Request) 
         "users" => access::list_users(person),
         "groups" => {
             let client = &mut person.connect()?;
-            let mut groups = groups::read::list(client, &[], &[])?;
+            let mut groups = groups::any::list(client)?;
             groups.sort_by(|a, b| a.id.cmp(&b.id));
 
             let (mut listed, topics, view) = (json::groups(&groups), visible_topics(client)?, watch.view());
@@ -82,7 +82,7 @@ fn dispatch(console: &Console, person: &Person, route: &str, request: &Request) 
         }
         "group" => {
             let client = &mut person.connect()?;
-            let group = groups::read::describe(client, &name).map_err(|error| groups::explain(client, &name, error))?;
+            let group = groups::any::describe(client, &name).map_err(|error| groups::explain(client, &name, error))?;
             let mut group = json::group(&group, &groups::lag::of_group(client, &group)?);
 
             let (topics, view) = (visible_topics(client)?, watch.view());
@@ -131,7 +131,7 @@ fn verdict(group: &Group, topics: &BTreeSet<String>, with_rows: bool) -> Value {
 fn consumers(console: &Console, person: &Person, topic: &str) -> Result<Value, Failure> {
     let client = &mut person.connect()?;
     client.metadata(Topics::Named(&[topic]))?.require(topic)?;
-    let visible = groups::read::list(client, &[], &[])?.into_iter().map(|it| it.id).collect_set();
+    let visible = groups::any::list(client)?.into_iter().map(|it| it.id).collect_set();
     let view = console.watches[0].view();
     let view = view.ok_or_else(|| Failure::new(Exit::Unreachable, "Consumer lag has not been evaluated yet."))?;
 

@@ -69,7 +69,9 @@ pub(super) fn apply(person: &Person, route: &str, request: &Request) -> Result<V
         "reset" => {
             let offsets = parse_offsets(text("offsets"))
                 .ok_or_else(|| Failure::usage("expected lines of topic, partition and offset"))?;
-            groups::change::commit(&mut person.connect()?, name, &offsets)?;
+            let client = &mut person.connect()?;
+            let kind = groups::any::kind(client, name)?;
+            groups::any::set_offsets(client, kind, name, &offsets)?;
             Ok(json!({}))
         }
         "configure" => {

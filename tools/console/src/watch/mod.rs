@@ -3,6 +3,7 @@
 
 mod ends;
 mod round;
+mod shares;
 mod webhook;
 
 use crate::{Node, Settings, lock};

@@ -1,31 +1,36 @@
 //! One look at a cluster: metadata, new commits, the ends of logs, members; then the verdicts, by the rules of `ringlog groups status`.
 
 use super::ends::Ends;
+use super::shares::{self, Samples};
 use super::{Group, Judging, Row, View};
 use crate::now_ms;
 use client::admin::groups::read::assigned;
+use client::admin::groups::{share, streams};
 use client::failure::Failure;
 use client::lag::history::{Commits, Entry};
 use client::lag::rules::{Status, Tolerance, judge};
 use client::lag::{Commit, Partition, Window};
 use client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation, Settings, Topics};
-use protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, ListGroupsRequest};
+use protocol::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, ListGroupsRequest, ShareGroupDescribeRequest,
+    StreamsGroupDescribeRequest,
+};
 use protocol::{ErrorCode, Uuid};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// Burrow looks at the ends of logs so often, and remembers as many looks as commits.
-const BURROWS_INTERVAL_MS: i64 = 10_000;
+pub(super) const BURROWS_INTERVAL_MS: i64 = 10_000;
 /// A first commit is not judged for so many milliseconds: by Burrow's rules every consumer would begin as STALL.
 const FIRST_MS: i64 = 6 * BURROWS_INTERVAL_MS;
 /// A broker that does not answer holds up a round for so long.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Groups that are described in one request.
-const GROUPS_AT_ONCE: usize = 200;
+pub(super) const GROUPS_AT_ONCE: usize = 200;
 
-type Place = (Arc<str>, i32);
+pub(super) type Place = (Arc<str>, i32);
 /// By topic: its id, and start and ends of each partition.
 type Logs = BTreeMap<String, (Uuid, Vec<(i64, Ends)>)>;
 
@@ -38,6 +43,7 @@ pub(super) struct Watcher {
     /// When the ends of logs were last read.
     looked_ms: Option<i64>,
     windows: BTreeMap<String, BTreeMap<Place, Arc<Window>>>,
+    shares: HashMap<String, Samples>,
     logs: Logs,
 }
 
@@ -56,8 +62,8 @@ impl Members {
 
 impl Watcher {
     pub(super) fn new(judging: Judging) -> Watcher {
-        let (commits, windows, logs) = Default::default();
-        Watcher { judging, client: None, commits, looked_ms: None, windows, logs }
+        let (commits, windows, shares, logs) = Default::default();
+        Watcher { judging, client: None, commits, looked_ms: None, windows, shares, logs }
     }
 
     pub(super) fn forget(&mut self, all: Vec<(String, Option<String>)>) {
@@ -79,7 +85,8 @@ impl Watcher {
         self.read_commits(&mut client, &cluster)?;
         self.read_offsets(&mut client, &cluster)?;
         self.give_lags(&mut client, &cluster);
-        let members = members(&mut client, &cluster)?;
+        let (members, share_groups) = members(&mut client, &cluster)?;
+        shares::sample(&mut self.shares, &mut client, &share_groups, self.judging.intervals);
         self.client = Some(client);
         Ok(self.view(cluster, members))
     }
@@ -215,20 +222,23 @@ impl Watcher {
         let lately_ms = now_ms - BURROWS_INTERVAL_MS * (judging.intervals as i64 - 1);
         self.windows.retain(|_, windows| !windows.is_empty());
         let mut groups = BTreeMap::new();
-        for (name, windows) in &self.windows {
+        let sampled = self.shares.iter().map(|(name, it)| (name, &it.windows)).filter(|(_, it)| !it.is_empty());
+        for (name, windows) in self.windows.iter().chain(sampled) {
+            let share = self.shares.get(name);
             let own = members.remove(name).unwrap_or_default();
             let row = |(place, window): (&Place, &Arc<Window>)| {
                 let ends = ends_of(&self.logs, place)?;
                 let (end, last) = (ends.now()?, *window.commits().last()?);
-                let lag_of = |offset: i64| (end - offset).max(0).unsigned_abs();
-                let (lag, broker_offsets) = (lag_of(last.offset), ends.at(lately_ms).into_iter().collect());
+                let reported = share.and_then(|it| it.lags.get(place).copied());
+                let lag = reported.unwrap_or((end - last.offset).max(0).unsigned_abs());
+                let broker_offsets = ends.at(lately_ms).into_iter().collect();
                 let verdict = judge(
                     &Partition { window: Window::clone(window), broker_offsets, current_lag: lag },
                     now_ms,
                     tolerance,
                 );
                 let lag_ms = ends.arrival_ms(last.offset).map_or(0, |ms| (now_ms - ms).max(0));
-                let (topic, owner) = (Arc::clone(&place.0), own.owners.get(place).cloned());
+                let (topic, owner) = (Arc::clone(&place.0), own.owners.get(place).filter(|_| share.is_none()).cloned());
                 Some(Row { topic, partition: place.1, window: Arc::clone(window), lag, lag_ms, verdict, owner })
             };
             let rows = Vec::from_iter(windows.iter().filter_map(row));
@@ -252,8 +262,9 @@ fn ends_of<'a>(logs: &'a Logs, (topic, partition): &Place) -> Option<&'a Ends> {
     Some(&logs.get(&**topic)?.1.get(usize::try_from(*partition).ok()?)?.1)
 }
 
-/// Of all groups of consumers that have any.
-fn members(client: &mut Client, cluster: &Cluster) -> Result<BTreeMap<String, Members>, Error> {
+/// The members of all groups that have any, and all share groups.
+fn members(client: &mut Client, cluster: &Cluster) -> Result<(BTreeMap<String, Members>, Vec<shares::Listed>), Error> {
+    let mut share_groups = Vec::new();
     let mut all: BTreeMap<String, Members> = BTreeMap::new();
     let mut add = |group: &str, host: &str, client_id: &str, places: Vec<(String, i32)>| {
         let (members, owner) =
@@ -268,8 +279,17 @@ fn members(client: &mut Client, cluster: &Cluster) -> Result<BTreeMap<String, Me
     };
     for broker in cluster.brokers.iter().map(|it| it.id) {
         let listed = client.broker(broker, &ListGroupsRequest::default())?;
-        let alive =
-            listed.read().groups.into_iter().filter(|it| it.protocol_type == "consumer" && it.group_state != "Empty");
+        let listed = listed.read().groups;
+        let of_type = |name: &'static str| listed.iter().filter(move |it| it.group_type.eq_ignore_ascii_case(name));
+        let active =
+            |name| Vec::from_iter(of_type(name).filter(|it| it.group_state != "Empty").map(|it| it.group_id.clone()));
+        share_groups.extend(of_type("share").map(|it| shares::Listed {
+            id: it.group_id.to_string(),
+            coordinator: broker,
+            has_members: it.group_state != "Empty",
+        }));
+
+        let alive = listed.iter().filter(|it| it.protocol_type == "consumer" && it.group_state != "Empty");
         let (new, classic): (Vec<_>, Vec<_>) = alive.partition(|it| it.group_type.eq_ignore_ascii_case("consumer"));
         for part in classic.chunks(GROUPS_AT_ONCE) {
             let request = DescribeGroupsRequest {
@@ -296,6 +316,22 @@ fn members(client: &mut Client, cluster: &Cluster) -> Result<BTreeMap<String, Me
                 }
             }
         }
+        for part in active("share").chunks(GROUPS_AT_ONCE) {
+            let request = ShareGroupDescribeRequest { group_ids: part.to_vec(), ..Default::default() };
+            for group in client.broker(broker, &request)?.read().groups {
+                share::members(&group)
+                    .into_iter()
+                    .for_each(|it| add(&group.group_id, &it.host, &it.client, it.assigned));
+            }
+        }
+        for part in active("streams").chunks(GROUPS_AT_ONCE) {
+            let request = StreamsGroupDescribeRequest { group_ids: part.to_vec(), ..Default::default() };
+            for group in client.broker(broker, &request)?.read().groups {
+                streams::members(&group)
+                    .into_iter()
+                    .for_each(|it| add(&group.group_id, &it.host, &it.client, it.assigned));
+            }
+        }
     }
-    Ok(all)
+    Ok((all, share_groups))
 }

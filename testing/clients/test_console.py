@@ -15,6 +15,7 @@ import servers
 import tiers
 from clusters import LONG_TIMEOUTS, Cluster, Node
 from confluent_kafka import Consumer, Producer
+from group_members import SETTINGS, fill, share_group, share_member, streams_member, take
 from ours import ours, wait_for
 from playwright.sync_api import expect, sync_playwright
 from secured import issue, jaas
@@ -515,3 +516,25 @@ def test_a_cluster_shows_its_disks_and_reassignments_and_is_not_green_without_a_
         nodes[2].kill()
         expect(console.says("no contact with an active controller").column("Topics", 2)).to_have_text([re.compile("unknown|under-replicated"), "under-replicated"])
         expect(console.screenshot("cluster-no-quorum").open("").says("Clients are affected").main.locator(".counts b").first).to_have_text("?")
+
+
+@pytest.mark.full
+def test_share_and_streams_groups(console):
+    with Watched(SETTINGS) as broker:
+        fill(broker, "jobs", 9)
+        share_group(broker, "workers", "jobs")
+        take(broker, "workers", "jobs", 4)
+        with streams_member(broker, "app", "jobs"):
+            console.open("groups", broker)
+            expect(console.column("Groups", 3)).to_have_text(["Streams", "Share"])
+            expect(console.column("Groups", 6)).to_have_text(["7", "5"])
+            console.screenshot("group-types").open("group?name=app").says("streams protocol").says("app-words-repartition: 0")
+
+        with share_member(broker, "workers", "jobs"):
+            console.open("group?name=workers", token=True).says("Start offset")
+            expect(console.column("Offsets", 8)).to_have_text(["1"])
+            expect(console.column("Offsets", 5)).to_have_text(["0"])
+            console.screenshot("share-group")
+        console.press("Preview the reset").press("Set these offsets").says("The offsets are set")
+        assert take(broker, "workers", "jobs", 1).out == b"0\n"
+        console.page.goto("about:blank")

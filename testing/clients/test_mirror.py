@@ -8,8 +8,10 @@ import transactors
 from clusters import QUIET, Cluster, Node
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from conftest import commit_offsets, wait_until_served
+from group_members import SETTINGS, fill, share_group, streams_member, take
 from migrations import WithZooKeeper
-from ours import Running, command, ours, wait_for
+from ours import Running, command, described, ours, wait_for
+from watched import Watched
 
 pytestmark = [pytest.mark.ours, pytest.mark.migration]
 
@@ -209,3 +211,21 @@ def test_nothing_is_left_behind_in_silence():
         if mirror:
             mirror.stop()
         source.stop(), target.stop()
+
+
+@pytest.mark.full
+def test_share_and_streams_groups_resume_on_the_target():
+    with Watched(SETTINGS) as source, Watched(SETTINGS) as target:
+        fill(source, "jobs", 9)
+        share_group(source, "workers", "jobs")
+        ours("groups", "reset", "workers", "--to", 4, "--execute", "-b", source.address)
+        sides = ["--from", source.address, "-b", target.address]
+        with streams_member(source, "app", "jobs"):
+            mirror = Running(command("mirror", "start", *sides))
+        try:
+            wait_for(lambda: lag(*sides) == 0)
+            ours("mirror", "cutover", *sides)
+        finally:
+            mirror.stop()
+        assert take(target, "workers", "jobs", 1).out == b"4\n"
+        assert described(target, "app")["offsets"][0]["offset"] == 2

@@ -3,7 +3,8 @@
 //! The generator: [`frames`] encodes requests once, [`load`] drives connections from one thread, [`stats`] counts; [`append`]
 //! drives our engine without a broker, [`streams`] our QUIC transport,
 //! [`compaction`] watches a log get small, [`members`] are groups that join, leave and
-//! live, [`transactors`] commit transactions, [`wan`] copies over a long line, [`secured`] measures TLS, rules and quotas.
+//! live, [`transactors`] commit transactions, [`wan`] copies over a long line, [`secured`] measures TLS, rules and quotas,
+//! [`queues`] compares work queues.
 //! The comparison: [`scenario`] has workloads and their [`goal`]s as data, [`peers`]
 //! starts and measures processes, [`measure`] carries a scenario out, [`compare`] decides what runs when ([`drivers`], [`builds`]: between our own), [`results`] keeps
 //! it, [`estimate`] says how far it can be trusted, [`report`] tells it. [`machine`] and [`disk`] know the host.
@@ -19,6 +20,7 @@ pub mod load;
 pub mod append;
 pub mod compaction;
 pub mod members;
+pub mod queues;
 pub mod secured;
 pub mod streams;
 pub mod timing;

@@ -70,7 +70,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("requests", &["protocol"]),
     ("rigs", &["protocol", "requests"]),
-    ("bench", &["protocol", "security", "gateway", "engine", "requests", "rigs", "transport", "transport-quic"]),
+    (
+        "bench",
+        &["protocol", "security", "client", "gateway", "engine", "requests", "rigs", "transport", "transport-quic"],
+    ),
     ("loom-tests", &["engine"]),
     (
         "fuzz",

@@ -9,6 +9,7 @@ mod drivers;
 mod groups;
 mod host;
 mod preflight;
+mod queues;
 mod security;
 mod timing;
 mod transactions;
@@ -55,6 +56,8 @@ enum Cmd {
     Builds(builds::Builds),
     /// Compare QUIC and TLS on an emulated WAN link: replication, MirrorMaker 2, Java clients, CPU. Needs root.
     Wan(wan::Wan),
+    /// Compare share groups with Kafka's, RabbitMQ's quorum queues and Redis Streams.
+    Queues(queues::Queues),
     /// What TLS, access rules and quotas cost, beside Kafka.
     Security(security::Security),
     /// Check the limits on startup, shutdown, and latency beside stuck disks and hostile clients.
@@ -85,6 +88,7 @@ impl Cli {
             Cmd::Compare(args) => args.run(),
             Cmd::Drivers(args) => args.run(),
             Cmd::Builds(args) => args.run(),
+            Cmd::Queues(args) => args.run(),
             Cmd::Security(args) => args.run().map_err(|error| error.to_string()),
             Cmd::Wan(args) => args.run().map_err(|error| error.to_string()),
             Cmd::Timing(args) => args.run(),

@@ -8,6 +8,8 @@ pub mod group;
 pub mod kafka;
 pub mod nats;
 pub mod process;
+pub(crate) mod rabbitmq;
+pub(crate) mod redis;
 pub mod regions;
 pub mod ringlog;
 pub mod tls;

@@ -140,8 +140,7 @@ impl Broker {
     /// Starts a broker with a folder of its own and waits until it listens.
     pub fn start(setup: &Setup<'_>) -> Result<Broker, BrokerError> {
         let folder = fresh_folder(setup.parent)?;
-        let port = free_port().map_err(|e| BrokerError::file(Path::new("a free port on 127.0.0.1"), e))?;
-        let address = SocketAddr::from(([127, 0, 0, 1], port));
+        let address = free_address()?;
         let program = match setup.contender.peer {
             Peer::Kafka => kafka::command(setup, folder.path(), address)?,
             Peer::Nats => nats::command(setup, folder.path(), address)?,
@@ -335,6 +334,11 @@ fn spawn(words: &[String], log: &Path, what: &str) -> Result<Child, BrokerError>
         .stderr(errors)
         .spawn()
         .map_err(|error| BrokerError::Start { what: what.into(), error })
+}
+
+pub(super) fn free_address() -> Result<SocketAddr, BrokerError> {
+    let port = free_port().map_err(|e| BrokerError::file(Path::new("a free port on 127.0.0.1"), e))?;
+    Ok(SocketAddr::from(([127, 0, 0, 1], port)))
 }
 
 /// A port that was free a moment ago.

@@ -7,6 +7,7 @@
 pub mod comparison;
 mod labels;
 mod plots;
+pub mod queues;
 pub mod security;
 pub mod wan;
 
@@ -35,7 +36,7 @@ pub fn publish(page: &Path, new: Vec<Value>) -> Result<(), String> {
         // One comparison can feed several pages. The other benchmarks have one section each, so this is the wrong page.
         let Some(section) = section_on(&text, &record) else {
             match field(&record, "section") {
-                own @ (security::SECTION | wan::SECTION) => {
+                own @ (queues::SECTION | security::SECTION | wan::SECTION) => {
                     return Err(failed(page, format!("it has no line {:?}", marker(own).trim_end())));
                 }
                 _ => comparison::check_page(&text).map_err(|why| failed(page, why))?,
@@ -93,6 +94,7 @@ fn render(text: &str, records: &[Value]) -> Result<String, String> {
         let Some(first) = own.first() else { continue };
         let tables = match section {
             security::SECTION => security::table(first),
+            queues::SECTION => queues::table(&own),
             wan::SECTION => wan::tables(&own),
             _ => comparison::table(&own)?,
         };

@@ -1,0 +1,68 @@
+//! The command that compares work queues.
+
+use super::host::Host;
+use super::preflight;
+use bench::machine;
+use bench::peers::process::sweep;
+use bench::queues::{Plan, System};
+use bench::report::manual::{self, queues};
+use bench::scenario::Timing;
+use clap::{Args, value_parser};
+use std::path::PathBuf;
+
+#[derive(Args)]
+pub(crate) struct Queues {
+    /// The systems to measure.
+    #[arg(long, value_delimiter = ',', default_value = "ringlog,kafka,rabbitmq,redis")]
+    systems: Vec<System>,
+    /// Messages per publish, delivery and acknowledgement; one run for each.
+    #[arg(long, value_delimiter = ',', default_value = "1,100", value_parser = value_parser!(u16).range(1..=200))]
+    batch: Vec<u16>,
+    /// Measured seconds per run.
+    #[arg(long, default_value_t = 10, value_parser = value_parser!(u32).range(1..))]
+    seconds: u32,
+    /// The longest JVM warm-up before the first run, in seconds. Later runs reuse the JVM, and get a third of it.
+    #[arg(long, default_value_t = 135)]
+    warm_up: u32,
+    /// A page that gets the table between its markers.
+    #[arg(long)]
+    docs: Option<PathBuf>,
+    #[command(flatten)]
+    host: Host,
+}
+
+impl Queues {
+    pub(crate) fn run(self) -> Result<(), String> {
+        let context = self.host.context(Timing::FULL);
+        preflight::check_host(&context)?;
+        self.systems.iter().try_for_each(|system| system.check_installed(&context))?;
+
+        let facts = machine::facts(&context.tools.ringlog);
+        sweep(&context.dir);
+        machine::raise_file_limit();
+        machine::pin(context.load_cpu).map_err(|error| format!("--load-cpu: {error}"))?;
+
+        let plans = Vec::from_iter(self.batch.iter().enumerate().map(|(index, &batch)| Plan {
+            batch,
+            seconds: self.seconds,
+            warm_up_s_max: if index == 0 { self.warm_up } else { self.warm_up / 3 },
+        }));
+        let (mut records, mut failures) = (Vec::new(), Vec::new());
+        for &system in &self.systems {
+            eprintln!("measuring {}", system.label());
+            match system.measure(&context, &plans) {
+                Ok(runs) => {
+                    let new = plans.iter().zip(&runs).map(|(plan, run)| queues::record(&facts, system, plan, run));
+                    records.extend(new.inspect(|record| eprintln!("{record}")));
+                }
+                Err(failure) => failures.push(format!("{system:?}: {failure}")),
+            }
+        }
+
+        print!("{}", queues::table(&Vec::from_iter(&records)));
+        if let Some(page) = &self.docs {
+            manual::publish(page, records)?;
+        }
+        if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
+    }
+}

@@ -18,11 +18,14 @@ pub(crate) struct Queues {
     /// Messages per publish, delivery and acknowledgement; one run for each.
     #[arg(long, value_delimiter = ',', default_value = "1,100", value_parser = value_parser!(u16).range(1..=200))]
     batch: Vec<u16>,
+    /// Partitions on Ringlog and Kafka; one run for each.
+    #[arg(long, value_delimiter = ',', default_value = "1,16", value_parser = value_parser!(i32).range(1..=16))]
+    partitions: Vec<i32>,
     /// Measured seconds per run.
-    #[arg(long, default_value_t = 10, value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 8, value_parser = value_parser!(u32).range(1..))]
     seconds: u32,
-    /// The longest JVM warm-up before the first run, in seconds. Later runs reuse the JVM, and get a third of it.
-    #[arg(long, default_value_t = 135)]
+    /// The longest JVM warm-up before the first run, in seconds. Later runs reuse the JVM, and get a sixth of it.
+    #[arg(long, default_value_t = 108)]
     warm_up: u32,
     /// A page that gets the table between its markers.
     #[arg(long)]
@@ -42,14 +45,10 @@ impl Queues {
         machine::raise_file_limit();
         machine::pin(context.load_cpu).map_err(|error| format!("--load-cpu: {error}"))?;
 
-        let plans = Vec::from_iter(self.batch.iter().enumerate().map(|(index, &batch)| Plan {
-            batch,
-            seconds: self.seconds,
-            warm_up_s_max: if index == 0 { self.warm_up } else { self.warm_up / 3 },
-        }));
         let (mut records, mut failures) = (Vec::new(), Vec::new());
         for &system in &self.systems {
             eprintln!("measuring {}", system.label());
+            let plans = self.plans(system);
             match system.measure(&context, &plans) {
                 Ok(runs) => {
                     let new = plans.iter().zip(&runs).map(|(plan, run)| queues::record(&facts, system, plan, run));
@@ -64,5 +63,15 @@ impl Queues {
             manual::publish(page, records)?;
         }
         if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
+    }
+
+    fn plans(&self, system: System) -> Vec<Plan> {
+        let partitions = if system.has_partitions() { &self.partitions[..] } else { &[1] };
+        let runs = self.batch.iter().flat_map(|&batch| partitions.iter().map(move |&count| (batch, count)));
+        let plans = runs.enumerate().map(|(index, (batch, partitions))| {
+            let warm_up_s_max = if index == 0 { self.warm_up } else { self.warm_up / 6 };
+            Plan { batch, partitions, warm_up_s_max, seconds: self.seconds }
+        });
+        plans.collect()
     }
 }

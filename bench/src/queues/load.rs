@@ -21,6 +21,8 @@ const WARM_UP_S: u32 = 3;
 pub struct Plan {
     /// Messages per publish, per delivery and per acknowledgement.
     pub batch: u16,
+    /// Of a share group's topic. With one, all workers contend for it; with 16, each has its own.
+    pub partitions: i32,
     /// The limit on the warm-up, which only a JVM can reach.
     pub warm_up_s_max: u32,
     /// How long to measure.
@@ -84,7 +86,7 @@ pub(super) fn run(queue: &dyn Queue, broker: &Broker, plan: &Plan) -> Result<Fig
     let samples = std::thread::scope(|scope| {
         for index in 0..WORKERS {
             scope.spawn(move || load.record(load.work(index)));
-            scope.spawn(move || load.record(load.publish()));
+            scope.spawn(move || load.record(load.publish(index)));
         }
         let samples = load.conduct();
         load.enter(Phase::Stopped);
@@ -92,7 +94,7 @@ pub(super) fn run(queue: &dyn Queue, broker: &Broker, plan: &Plan) -> Result<Fig
     })?;
 
     let verified = load.checked()?.ledger.published();
-    wait_until("the broker still reports unacknowledged messages", || queue.is_drained(verified))?;
+    wait_until("the broker still reports unacknowledged messages", || queue.is_drained())?;
 
     let (first, last) = (&samples[0], &samples[samples.len() - 1]);
     let per_s = |of: fn(&Sample) -> f64| (of(last) - of(first)) / (last.at - first.at).as_secs_f64();
@@ -139,8 +141,8 @@ impl Load<'_> {
         Ok(Sample { at: Instant::now(), delivered, broker_cpu_s: self.broker.cpu_s(), compiler_cpu_s, load_cpu_s })
     }
 
-    fn publish(&self) -> Result<(), Failure> {
-        let mut publisher = self.queue.publisher()?;
+    fn publish(&self, index: usize) -> Result<(), Failure> {
+        let mut publisher = self.queue.publisher(index)?;
         let mut messages = Vec::from_iter((0..self.plan.batch).map(|_| incompressible()));
         let backlog_max = BACKLOG_BATCHES * u64::from(self.plan.batch);
         let must_wait = |it: &mut State| {

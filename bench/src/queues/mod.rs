@@ -50,13 +50,13 @@ type Message = [u8; MESSAGE_BYTES];
 
 /// An empty queue on a running broker.
 trait Queue: Sync {
-    fn publisher(&self) -> Result<Box<dyn Publisher>, Failure>;
+    fn publisher(&self, index: usize) -> Result<Box<dyn Publisher>, Failure>;
 
     /// A worker that holds at most `batch` unacknowledged messages.
     fn worker(&self, index: usize, batch: u16) -> Result<Box<dyn Worker>, Failure>;
 
-    /// Whether the broker reports all `published` messages as acknowledged. The workers are closed by then.
-    fn is_drained(&self, published: u64) -> Result<bool, Failure>;
+    /// Whether the broker reports all messages as acknowledged. The workers are closed by then.
+    fn is_drained(&self) -> Result<bool, Failure>;
 }
 
 trait Publisher {
@@ -87,6 +87,11 @@ impl System {
         }
     }
 
+    /// Whether its queue can have several partitions.
+    pub fn has_partitions(self) -> bool {
+        matches!(self, System::Ringlog | System::Kafka)
+    }
+
     /// Says what to install if the system is missing.
     pub fn check_installed(self, context: &Context) -> Result<(), String> {
         let (is_installed, remedy) = match self {
@@ -110,13 +115,15 @@ impl System {
             }
             System::Redis => (peers::redis::start(&context.dir, context.broker_cpu)?, None),
         };
-        let run = |(index, plan)| load::run(&*self.create(&broker, format!("jobs-{index}"))?, &broker, plan);
+        let run = |(index, plan)| load::run(&*self.create(&broker, format!("jobs-{index}"), plan)?, &broker, plan);
         plans.iter().enumerate().map(run).collect()
     }
 
-    fn create(self, broker: &Broker, name: String) -> Result<Box<dyn Queue>, Failure> {
+    fn create(self, broker: &Broker, name: String, plan: &Plan) -> Result<Box<dyn Queue>, Failure> {
         Ok(match self {
-            System::Ringlog | System::Kafka => Box::new(share::ShareGroup::create(broker.address, name)?),
+            System::Ringlog | System::Kafka => {
+                Box::new(share::ShareGroup::create(broker.address, name, plan.partitions)?)
+            }
             System::Rabbitmq => Box::new(rabbitmq::QuorumQueue::create(broker.address, name)?),
             System::Redis => Box::new(redis::Stream::create(broker.address, name)?),
         })

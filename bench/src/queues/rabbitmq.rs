@@ -45,7 +45,7 @@ impl QuorumQueue {
 }
 
 impl Queue for QuorumQueue {
-    fn publisher(&self) -> Result<Box<dyn Publisher>, Failure> {
+    fn publisher(&self, _: usize) -> Result<Box<dyn Publisher>, Failure> {
         let mut channel = Channel::open(self.address)?;
         channel.call(amqp::CONFIRM_SELECT, &[NO_FLAGS])?;
         Ok(Box::new(Producer { channel, queue: self.name.clone(), published: 0 }))
@@ -60,7 +60,7 @@ impl Queue for QuorumQueue {
     }
 
     /// AMQP does not confirm acknowledgements, but a closed channel's unacknowledged messages become ready again.
-    fn is_drained(&self, _: u64) -> Result<bool, Failure> {
+    fn is_drained(&self) -> Result<bool, Failure> {
         self.declare()
     }
 }

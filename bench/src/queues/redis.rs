@@ -36,7 +36,7 @@ impl Stream {
 }
 
 impl Queue for Stream {
-    fn publisher(&self) -> Result<Box<dyn Publisher>, Failure> {
+    fn publisher(&self, _: usize) -> Result<Box<dyn Publisher>, Failure> {
         Ok(Box::new(Producer { connection: Connection::open(self.address)?, key: self.key.clone() }))
     }
 
@@ -50,7 +50,7 @@ impl Queue for Stream {
         Ok(Box::new(Consumer { connection, key, read, unacknowledged: Vec::new() }))
     }
 
-    fn is_drained(&self, _: u64) -> Result<bool, Failure> {
+    fn is_drained(&self) -> Result<bool, Failure> {
         let summary = Connection::open(self.address)?.call(&[b"XPENDING", self.key.as_bytes(), GROUP])?;
         Ok(summary.first().is_some_and(|pending| pending == b"0"))
     }

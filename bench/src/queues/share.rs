@@ -1,14 +1,14 @@
-//! A topic of one partition with a share group, on Ringlog or Kafka.
+//! A topic with a share group, on Ringlog or Kafka.
 
 use super::load::wait_until;
 use super::{Message, POLL_TIMEOUT, Publisher, Queue, TIMEOUT, Worker, sequence_of};
 use crate::measure::Context;
 use crate::peers::{Broker, BrokerError, Contender, Setup};
 use crate::transactors::Failure;
-use client::admin::groups::share;
+use client::admin::groups::{lag, share};
 use client::admin::topics::change::{self, NewTopic};
 use client::share::{Acknowledge, AcquireMode, ShareConsumer, ShareSettings};
-use client::{Address, Client, ProduceTo, Produced, Settings, Topics, produce_request};
+use client::{Address, Client, ProduceTo, Produced, Settings, produce_request};
 use protocol::batch::BatchBuilder;
 use std::net::SocketAddr;
 
@@ -18,7 +18,7 @@ const PROPERTIES: [(&str, &str); 9] = [
     // Twice the default, so that the window of in-flight records does not hold back 16 workers with 100 each.
     ("group.share.partition.max.record.locks", "4000"),
     // The other systems also free what is consumed.
-    ("log.retention.bytes", "536870912"),
+    ("log.retention.bytes", "67108864"),
     ("log.segment.bytes", "268435456"),
     ("log.retention.check.interval.ms", "1000"),
     ("log.segment.delete.delay.ms", "1000"),
@@ -43,11 +43,13 @@ pub(super) struct ShareGroup {
     address: SocketAddr,
     /// Of both the topic and the group.
     name: String,
+    partitions: i32,
 }
 
 struct Producer {
     client: Client,
     topic: String,
+    partition: i32,
 }
 
 struct Member {
@@ -57,14 +59,21 @@ struct Member {
 }
 
 impl ShareGroup {
-    pub(super) fn create(address: SocketAddr, name: String) -> Result<ShareGroup, Failure> {
-        let group = ShareGroup { address, name };
+    pub(super) fn create(address: SocketAddr, name: String, partitions: i32) -> Result<ShareGroup, Failure> {
+        let group = ShareGroup { address, name, partitions };
         let (client, name) = (&mut group.connect()?, &group.name);
-        change::create(client, &NewTopic { name: name.clone(), partitions: Some(1), ..Default::default() }, false)?;
-        wait_until("the topic has no leader", || Ok(client.metadata(Topics::Named(&[name]))?.leader(name, 0).is_ok()))?;
+        change::create(
+            client,
+            &NewTopic { name: name.clone(), partitions: Some(partitions), ..Default::default() },
+            false,
+        )?;
+
+        // Kafka names a leader before that has created the log. ListOffsets retries until then.
+        let places = Vec::from_iter((0..partitions).map(|index| (name.clone(), index)));
+        wait_until("a partition is offline", || Ok(lag::ends(client, &places)?.len() == places.len()))?;
 
         // Otherwise the group would start wherever the log ends at its first fetch.
-        share::alter_offsets(client, name, &[((name.clone(), 0), 0)])?;
+        share::alter_offsets(client, name, &Vec::from_iter(places.into_iter().map(|place| (place, 0))))?;
         Ok(group)
     }
 
@@ -80,8 +89,12 @@ impl ShareGroup {
 }
 
 impl Queue for ShareGroup {
-    fn publisher(&self) -> Result<Box<dyn Publisher>, Failure> {
-        Ok(Box::new(Producer { client: self.connect()?, topic: self.name.clone() }))
+    fn publisher(&self, index: usize) -> Result<Box<dyn Publisher>, Failure> {
+        Ok(Box::new(Producer {
+            client: self.connect()?,
+            topic: self.name.clone(),
+            partition: index as i32 % self.partitions,
+        }))
     }
 
     fn worker(&self, _: usize, batch: u16) -> Result<Box<dyn Worker>, Failure> {
@@ -102,10 +115,10 @@ impl Queue for ShareGroup {
         Ok(Box::new(member))
     }
 
-    fn is_drained(&self, published: u64) -> Result<bool, Failure> {
-        let (_, start) =
-            share::offsets(&mut self.connect()?, &self.name)?.pop_first().ok_or("the group has no partition")?;
-        Ok(start?.is_some_and(|start| start.lag == Some(0) || u64::try_from(start.offset) == Ok(published)))
+    fn is_drained(&self) -> Result<bool, Failure> {
+        let offsets = share::offsets(&mut self.connect()?, &self.name)?;
+        Ok(offsets.into_values().flatten().flatten().filter(|start| start.lag == Some(0)).count()
+            == self.partitions as usize)
     }
 }
 
@@ -116,7 +129,8 @@ impl Publisher for Producer {
             builder.append(now_ms, None, Some(message), &[]);
         }
         let batch = builder.build();
-        let request = produce_request(-1, TIMEOUT, &[ProduceTo { topic: &self.topic, partition: 0, batch: &batch }]);
+        let request =
+            produce_request(-1, TIMEOUT, &[ProduceTo { topic: &self.topic, partition: self.partition, batch: &batch }]);
 
         let response = self.client.any_within(&request, TIMEOUT)?;
         Produced::all(&response.read()).pop().ok_or("the Produce response is empty")?.result?;

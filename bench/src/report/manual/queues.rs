@@ -16,9 +16,9 @@ pub fn record(facts: &Value, system: System, plan: &Plan, figures: &Figures) -> 
         (figures.load_busy > 0.9).then_some("the load generator limited the throughput"),
     ];
     json!({
-        "section": SECTION, "name": format!("{system:?}-{}", plan.batch).to_lowercase(),
+        "section": SECTION, "name": format!("{system:?}-b{}-p{}", plan.batch, plan.partitions).to_lowercase(),
         "setup": format!("{}; {} s per run", setup(facts), plan.seconds), "notes": Vec::from_iter(notes.into_iter().flatten()),
-        "system": system.label(), "batch": plan.batch, "verified": figures.verified, "per_s": figures.per_s,
+        "system": system.label(), "batch": plan.batch, "partitions": plan.partitions, "verified": figures.verified, "per_s": figures.per_s,
         "per_cpu_s": [figures.per_cpu_s, samples().reduce(f64::min), samples().reduce(f64::max)],
         "broker_busy": figures.broker_busy, "load_busy": figures.load_busy, "compiler_busy": figures.compiler_busy,
     })
@@ -27,16 +27,17 @@ pub fn record(facts: &Value, system: System, plan: &Plan, figures: &Figures) -> 
 /// One row for each record, by batch size.
 pub fn table(records: &[&Value]) -> String {
     let mut records = records.to_vec();
-    records.sort_by_key(|record| record["batch"].as_u64());
+    records.sort_by_key(|record| (record["batch"].as_u64(), record["partitions"].as_u64()));
 
-    let mut out = "| Batch | System | Messages per CPU-second [worst, best second] | Ringlog's ratio | Messages/s | Broker CPU, % |\n".to_owned();
-    out += "|--:|---|--:|--:|--:|--:|\n";
+    let mut out = "| Batch | Partitions | System | Messages per CPU-second [worst, best second] | Ringlog's ratio | Messages/s | Broker CPU, % |\n".to_owned();
+    out += "|--:|--:|---|--:|--:|--:|--:|\n";
     for record in &records {
-        let ours = records.iter().find(|it| it["name"] == format!("ringlog-{}", record["batch"]) && *it != record);
+        let (batch, partitions) = (&record["batch"], &record["partitions"]);
+        let ours = records.iter().find(|it| it["name"] == format!("ringlog-b{batch}-p{partitions}") && *it != record);
         let ratio = ours.and_then(|ours| Some(ours["per_cpu_s"][0].as_f64()? / record["per_cpu_s"][0].as_f64()?));
         let percent = record["broker_busy"].as_f64().map(|busy| (100.0 * busy).round());
         let cells = [&record["per_cpu_s"], &json!(ratio), &record["per_s"], &json!(percent)].map(estimate);
-        out += &format!("| {} | {} | {} |\n", record["batch"], field(record, "system"), cells.join(" | "));
+        out += &format!("| {batch} | {partitions} | {} | {} |\n", field(record, "system"), cells.join(" | "));
     }
     out
 }

@@ -58,9 +58,20 @@ impl ShareGroup {
         }
     }
 
-    pub(super) fn assign(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn try_assign(&mut self, turn: &mut Turn<'_>) {
+        let interval_ms = turn.fx.group_number(turn.group, "share.assignment.interval.ms");
+        if !turn.is_assignment_due(self.assigned_wall_ms, interval_ms) {
+            return;
+        }
+
         let before = Vec::from_iter(self.members.values().map(|member| &member.target));
         let targets = assignor::assign(&self.assignable(&turn.fx.image), &before);
+
+        // An assignment that changes nothing would make the partitions that are being initialized wait another interval.
+        if interval_ms > 0 && self.change.is_some() && targets.iter().eq(before) {
+            return;
+        }
+
         for ((id, member), target) in self.members.iter_mut().zip(targets) {
             if member.target != target {
                 turn.records.push(records::target(turn.group, id, &target));

@@ -130,13 +130,8 @@ impl ModernGroup for ShareGroup {
     }
 
     fn assign_if_due(&mut self, turn: &mut Turn<'_>) {
-        if self.epoch > self.assignment_epoch
-            && turn.is_assignment_due(
-                self.assigned_wall_ms,
-                turn.fx.group_number(turn.group, "share.assignment.interval.ms"),
-            )
-        {
-            self.assign(turn);
+        if self.epoch > self.assignment_epoch {
+            self.try_assign(turn);
         }
     }
 

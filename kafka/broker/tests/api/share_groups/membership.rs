@@ -68,6 +68,22 @@ fn an_initialization_completes_after_a_crash_at_any_step() {
 }
 
 #[test]
+fn a_slow_initialization_costs_no_second_assignment_interval() {
+    each_rig(&[("group.share.assignment.interval.ms", "1000")], |rig| {
+        rig.world.flushes = false;
+        for member in ["a", "b"] {
+            rig.send(1, &heartbeat_request(member, 0));
+        }
+        rig.world.run();
+        rig.world.advance(1_000);
+
+        rig.world.flushes = true;
+        settle(rig);
+        assert_eq!(heartbeat(rig, "a", 2), Ok((3, vec![0])));
+    });
+}
+
+#[test]
 fn a_recreated_topic_starts_without_state() {
     each_group(&[], |rig| {
         let (epoch, _) = heartbeat(rig, "a", 0).unwrap();

@@ -6,8 +6,8 @@ pub(super) const ENTRIES_BYTES_MAX: usize = 128 << 20;
 /// What a share partition is charged besides its group id.
 pub(super) const ENTRY_BYTES: usize = 256;
 
-/// State batches of one share partition. A leader has at most 10,000 records in flight.
-pub(super) const BATCHES_MAX: usize = 30_000;
+/// State batches of one share partition. A leader has at most 10,000 record locks, and 20,000 more offsets to end a record batch.
+pub(super) const BATCHES_MAX: usize = 32_000;
 
 /// A record batch is closed at this size.
 pub(super) const APPEND_BYTES: usize = 256 << 10;

@@ -184,12 +184,17 @@ impl StateLog {
         check_epoch(change.leader_epoch, entry.state.leader_epoch, ErrorCode::FencedLeaderEpoch)?;
         check_epoch(change.state_epoch, entry.state.state_epoch, ErrorCode::FencedStateEpoch)?;
 
-        // Each new batch can split an old one in two.
-        let batches_max = entry.state.batches.len() + 2 * change.batches.len();
-        if batches_max > BATCHES_MAX || !change.batches.iter().all(StateBatch::is_valid) {
+        if change.batches.len() > BATCHES_MAX || !change.batches.iter().all(StateBatch::is_valid) {
             return Err(ErrorCode::InvalidRequest);
         }
+
+        // Each new batch can split an old one in two. Only a write that may exceed the limit pays for a copy.
+        let backup = (entry.state.batches.len() + 2 * change.batches.len() > BATCHES_MAX).then(|| entry.state.clone());
         entry.state.apply(change);
+        if let Some(backup) = backup.filter(|_| entry.state.batches.len() > BATCHES_MAX) {
+            entry.state = backup;
+            return Err(ErrorCode::InvalidRequest);
+        }
 
         // Replaying a late write as an update would move the start offset back in Kafka.
         let is_late = change.start_offset != -1 && change.start_offset < entry.state.start_offset;

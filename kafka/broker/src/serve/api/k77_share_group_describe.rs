@@ -3,7 +3,7 @@
 //! Behaviour: each group's epochs, members and assignments. An unknown group, or one of another type, is GROUP_ID_NOT_FOUND. A group
 //! that is assigned a topic which the client may not describe is TOPIC_AUTHORIZATION_FAILED.
 //!
-//! KIPs: 932. Deviations: members are sorted by id.
+//! KIPs: 932. Deviations: members are sorted by id; a group that is named twice is described once.
 
 use crate::access::Access;
 use crate::group::ask::{GroupAnswer, GroupQuestion};
@@ -20,6 +20,7 @@ use protocol::messages::share_group_describe::{
     Assignment, DescribedGroup, Member, ShareGroupDescribeRequest, ShareGroupDescribeResponse, TopicPartitions,
 };
 use security::acl::Resource;
+use std::collections::HashSet;
 
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ShareGroupDescribeRequest::decode)?;
@@ -32,7 +33,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         return Ok(());
     }
 
-    let queries = Vec::from_iter(body.group_ids.iter().map(|group| {
+    // Otherwise a few bytes of request could repeat a large group any number of times.
+    let mut seen = HashSet::new();
+    let queries = Vec::from_iter(body.group_ids.iter().filter(|group| seen.insert(*group)).map(|group| {
         let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
         (broker.ask_about_group(group), GroupQuestion::DescribeShare { group: (&**group).into(), operations })
     }));

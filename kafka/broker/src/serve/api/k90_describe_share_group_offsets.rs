@@ -11,6 +11,7 @@
 //!
 //! KIPs: 932, 1226 (lag, version 1). Deviations: an unavailable share coordinator is an error of the partition, where Kafka reports
 //! start offset -1. An unavailable leader gives lag -1, where Kafka reports an error.
+//! A group that is named twice is described once. Naming more than 100,000 partitions is INVALID_REQUEST.
 
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::group::ask::{GroupAnswer, GroupQuestion, OffsetsTopic};
@@ -30,10 +31,12 @@ use protocol::messages::describe_share_group_offsets::{
 };
 use protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ListOffsetsResponse};
 use protocol::{ErrorCode, Uuid};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 const LAG_SINCE: i16 = 1;
+/// Each takes 4 bytes in the request, and hundreds until the response is encoded.
+const PARTITIONS_MAX: usize = 100_000;
 /// How long another broker has to report its high watermarks.
 const ENDS_MS: u64 = 5_000;
 
@@ -55,16 +58,30 @@ pub(crate) struct Description {
 pub(crate) struct EndsCall(u64);
 
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+    let mut groups = request.body(DescribeShareGroupOffsetsRequest::decode)?.groups;
+    let mut seen = HashSet::new();
+    groups.retain(|it| seen.insert(it.group_id.to_string()));
+
+    let named: usize = groups.iter().flat_map(|it| it.topics.iter().flatten()).map(|it| it.partitions.len()).sum();
+    if named > PARTITIONS_MAX {
+        let message = format!("the request names {named} partitions; at most {PARTITIONS_MAX} are allowed");
+        let refused = groups.into_iter().map(|it| Group {
+            group_id: it.group_id,
+            error_code: ErrorCode::InvalidRequest.code(),
+            error_message: Some(message.as_str().into()),
+            topics: Vec::new(),
+        });
+        let response = DescribeShareGroupOffsetsResponse { groups: refused.collect(), ..Default::default() };
+        broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
+        return Ok(());
+    }
+
     let topic =
         |it: RequestTopic<'_>| OffsetsTopic { name: (&*it.topic_name).into(), id: [0; 16], partitions: it.partitions };
-    let queries =
-        Vec::from_iter(request.body(DescribeShareGroupOffsetsRequest::decode)?.groups.into_iter().map(|it| {
-            let topics = it.topics.map(|topics| topics.into_iter().map(topic).collect());
-            (
-                broker.ask_about_group(&it.group_id),
-                GroupQuestion::SharePartitions { group: (&*it.group_id).into(), topics },
-            )
-        }));
+    let queries = Vec::from_iter(groups.into_iter().map(|it| {
+        let topics = it.topics.map(|topics| topics.into_iter().map(topic).collect());
+        (broker.ask_about_group(&it.group_id), GroupQuestion::SharePartitions { group: (&*it.group_id).into(), topics })
+    }));
     broker.gather_groups(request, queries);
     Ok(())
 }

@@ -36,6 +36,23 @@ fn lag_excludes_completed_records_until_a_reset() {
 }
 
 #[test]
+fn describe_requests_cannot_amplify_without_bound() {
+    each_group(&[], |rig| {
+        use describe_share_group_offsets::*;
+        let request = ShareGroupDescribeRequest { group_ids: vec![GROUP.into(); 2], ..Default::default() };
+        assert_eq!(rig.ask(1, &request).groups.len(), 1);
+
+        for (count, expected) in [(1, Ok(())), (100_001, Err(ErrorCode::InvalidRequest))] {
+            let topic = DescribeShareGroupOffsetsRequestTopic { topic_name: "t".into(), partitions: vec![0; count] };
+            let group = |topics| DescribeShareGroupOffsetsRequestGroup { group_id: GROUP.into(), topics };
+            let request = DescribeShareGroupOffsetsRequest { groups: vec![group(Some(vec![topic])), group(None)] };
+            let groups = rig.ask(1, &request).groups;
+            assert_eq!((groups.len(), told(groups[0].error_code)), (1, expected));
+        }
+    });
+}
+
+#[test]
 fn only_an_empty_group_is_changed() {
     each_group(&[], |rig| {
         heartbeat(rig, "a", 0).unwrap();

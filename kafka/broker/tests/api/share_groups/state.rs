@@ -38,8 +38,17 @@ fn old_epochs_and_malformed_batches_are_refused() {
         for (first, last) in [(-1, 0), (3, 2), (0, i64::MAX)] {
             assert_eq!(write(rig, (2, 5), 1, &[(first, last, 2, 1)]), Err(ErrorCode::InvalidRequest));
         }
-        assert_eq!(write(rig, (2, 5), 1, &vec![(1, 1, 2, 1); 15_001]), Err(ErrorCode::InvalidRequest));
         assert_eq!(read(rig, 5), Ok((0, vec![])));
+    });
+}
+
+#[test]
+fn a_leaders_largest_window_fits_but_the_state_is_bounded() {
+    each_group(&[], |rig| {
+        let batches = Vec::from_iter((0..32_001_i64).map(|at| (at, at, (at % 2 * 2) as i8, 1_i16)));
+        assert_eq!(write(rig, EPOCHS, 0, &batches[..30_000]), Ok(()));
+        assert_eq!(write(rig, EPOCHS, 0, &batches[30_000..]), Err(ErrorCode::InvalidRequest));
+        assert_eq!(read(rig, 0).unwrap().1.len(), 30_000);
     });
 }
 

@@ -16,6 +16,8 @@ const REPLAY_LIMITS: Limits = Limits { decompressed_bytes_max: 64 << 20 };
 struct Entry {
     state: ShareState,
     snapshot_epoch: i32,
+    /// The start offset of its last initialization; -1 if that was before the load.
+    initial_offset: i64,
     /// Since the last snapshot; `None` if the log may lack one of its records.
     updates: Option<u32>,
     /// The sequence number of its last record.
@@ -108,7 +110,10 @@ impl StateLog {
 
             match records::decode(key, record.value).map_err(|error| error.to_string())? {
                 Some((key, Record::Snapshot { snapshot_epoch, state })) => {
-                    self.insert(key, Entry { state, snapshot_epoch, updates: Some(0), sequence: 0 });
+                    self.insert(
+                        key,
+                        Entry { state, snapshot_epoch, initial_offset: -1, updates: Some(0), sequence: 0 },
+                    );
                 }
                 // If its snapshot was pruned, a newer one follows.
                 Some((key, Record::Update { change, .. })) => {
@@ -152,16 +157,18 @@ impl StateLog {
         let state = ShareState { state_epoch, start_offset, delivery_complete_count, ..ShareState::NONE };
 
         let Some(entry) = self.entries.get_mut(key) else {
-            let mut entry = Entry { state, snapshot_epoch: -1, updates: None, sequence: 0 };
+            let mut entry =
+                Entry { state, snapshot_epoch: -1, initial_offset: start_offset, updates: None, sequence: 0 };
             self.buffer.push_snapshot(key, &mut entry, wall_ms);
             self.insert(key.clone(), entry);
             return Ok(());
         };
         check_epoch(state_epoch, entry.state.state_epoch, ErrorCode::FencedStateEpoch)?;
 
-        // Unlike in Kafka, a late duplicate of the first initialization keeps what was acknowledged meanwhile. One with an offset
+        // Unlike in Kafka, a late duplicate of an initialization keeps what was acknowledged meanwhile. One with another offset
         // must take effect, because Kafka 4.3 resets offsets without raising the epoch.
-        if start_offset != -1 || state_epoch != entry.state.state_epoch {
+        if (start_offset != -1 && start_offset != entry.initial_offset) || state_epoch != entry.state.state_epoch {
+            entry.initial_offset = start_offset;
             let state_epoch = state_epoch.max(entry.state.state_epoch);
             entry.state = ShareState { state_epoch, leader_epoch: entry.state.leader_epoch, ..state };
         }

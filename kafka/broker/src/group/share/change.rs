@@ -41,6 +41,14 @@ struct Change {
 }
 
 impl Change {
+    /// For a subscription a topic fails as a whole, so that the retry does not take its other partitions for added ones.
+    fn has_initialized(&self, key: &PartitionKey) -> bool {
+        match self.cause {
+            Cause::Subscription => self.topic_error(key.topic).is_none(),
+            _ => !self.errors.contains_key(key),
+        }
+    }
+
     /// The error of any of the topic's partitions.
     fn topic_error(&self, topic: Uuid) -> Option<ErrorCode> {
         let (key, error) = self.errors.range(PartitionKey { topic, index: 0 }..).next()?;
@@ -72,7 +80,8 @@ impl Coordinator {
             return;
         }
 
-        let starts = Vec::from_iter(state.uninitialized(&self.fx.image).into_iter().map(|key| (key, -1)));
+        let starts =
+            Vec::from_iter(state.uninitialized(&self.fx.image).into_iter().map(|key| (key, state.first_offset(key))));
         if starts.is_empty() {
             state.initialize_ms = None;
         } else {
@@ -183,6 +192,15 @@ impl Coordinator {
 }
 
 impl ShareGroup {
+    /// A partition that is added to a topic in use starts at 0. With `share.auto.offset.reset` (-1), the records before its first fetch
+    /// could be lost (KAFKA-20742).
+    fn first_offset(&self, key: PartitionKey) -> i64 {
+        let is_added = |topic: &StateTopic| {
+            !topic.initialized.is_empty() || topic.initializing.last().is_some_and(|last| *last < key.index)
+        };
+        if self.topics.get(&key.topic).is_some_and(is_added) { 0 } else { -1 }
+    }
+
     /// `starts` are existing partitions with their start offsets.
     pub(super) fn plan_initialization(&mut self, turn: &Turn<'_>, starts: Vec<(PartitionKey, i64)>) -> Operations {
         let plan = |(key, start_offset): (PartitionKey, i64)| {
@@ -210,7 +228,7 @@ impl ShareGroup {
         for (key, operation) in &change.operations {
             match (operation, self.topics.get_mut(&key.topic)) {
                 (Operation::Delete, _) if change.topic_error(key.topic).is_none() => _ = self.topics.remove(&key.topic),
-                (Operation::Initialize { .. }, Some(topic)) if !change.errors.contains_key(key) => {
+                (Operation::Initialize { .. }, Some(topic)) if change.has_initialized(key) => {
                     topic.initializing.remove(&key.index);
                     topic.initialized.insert(key.index);
                 }

@@ -62,7 +62,7 @@ fn an_initialization_completes_after_a_crash_at_any_step() {
             let (epoch, partitions) = heartbeat(rig, "a", 0).unwrap();
             assert_eq!(partitions, [0], "only initialized partitions are assigned");
             assert_eq!(heartbeat(rig, "a", epoch).unwrap().1, [0, 1]);
-            assert_eq!(offsets(rig), [(0, 0), (-1, -1)]);
+            assert_eq!(offsets(rig), [(0, 0); 2]);
         });
     }
 }
@@ -80,6 +80,22 @@ fn a_slow_initialization_costs_no_second_assignment_interval() {
         rig.world.flushes = true;
         settle(rig);
         assert_eq!(heartbeat(rig, "a", 2), Ok((3, vec![0])));
+    });
+}
+
+/// KAFKA-20742.
+#[test]
+fn an_added_partition_starts_at_zero_unlike_a_resumed_initialization() {
+    each_rig(&[], |rig| {
+        heartbeat(rig, "a", 0).unwrap();
+        rig.restart();
+        heartbeat(rig, "a", 0).unwrap();
+        settle(rig);
+
+        let topics = vec![create_partitions::CreatePartitionsTopic { name: "t".into(), count: 3, assignments: None }];
+        rig.ask(3, &CreatePartitionsRequest { topics, timeout_ms: 1_000, validate_only: false });
+        heartbeat(rig, "a", 0).unwrap();
+        assert_eq!(offsets(rig), [(-1, -1), (-1, -1), (0, 0)]);
     });
 }
 

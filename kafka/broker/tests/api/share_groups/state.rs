@@ -58,8 +58,10 @@ fn late_duplicates_revive_no_records() {
         use initialize_share_group_state::*;
         write(rig, EPOCHS, 7, &[(9, 9, 2, 2)]).unwrap();
         write(rig, EPOCHS, 3, &[(9, 9, 0, 1)]).unwrap();
-        for (state_epoch, expected) in [(2, Ok(())), (1, Err(ErrorCode::FencedStateEpoch))] {
-            let partitions = vec![PartitionData { partition: 0, state_epoch, start_offset: -1 }];
+        for (state_epoch, start_offset, expected) in
+            [(2, -1, Ok(())), (2, 0, Ok(())), (1, -1, Err(ErrorCode::FencedStateEpoch))]
+        {
+            let partitions = vec![PartitionData { partition: 0, state_epoch, start_offset }];
             let topics = vec![InitializeStateData { topic_id: topic_id(rig, "t"), partitions }];
             let response = rig.ask(0, &InitializeShareGroupStateRequest { group_id: GROUP.into(), topics });
             assert_eq!(told(response.results[0].partitions[0].error_code), expected);

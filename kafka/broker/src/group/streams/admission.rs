@@ -97,9 +97,10 @@ impl StreamsGroup {
     /// The group's topology after this heartbeat.
     fn check_topology(&self, fx: &Effects, request: &StreamsHeartbeat<'_>) -> Result<Arc<Topology>, Refused> {
         match (&self.topology, &request.topology) {
-            (Some(known), Some(sent)) if sent.epoch >= known.epoch && sent != known => {
-                Err(invalid("Topology updates are not supported yet."))
-            }
+            (Some(known), Some(sent)) if sent.epoch >= known.epoch && sent != known => Err(invalid(
+                "Topology updates are not supported yet. Use a new application.id, or stop the application and delete its \
+                 group, which also deletes its committed offsets.",
+            )),
             (Some(known), _) => Ok(known.clone()),
             (None, Some(sent)) => {
                 let bytes = HEADER_LEN + records::topology(&request.group, sent).size_bytes_max();

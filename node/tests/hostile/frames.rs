@@ -6,7 +6,7 @@
 use crate::common::memory::MOVES_MAX_KIB;
 use crate::common::{Broker, DRIVERS, folder, ringlog};
 use crate::sample::{Rng, Sample};
-use protocol::messages::{api_versions, *};
+use protocol::messages::*;
 use protocol::{ApiKey, DecodeError, Reader, RequestHeader, Str, Writer};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};

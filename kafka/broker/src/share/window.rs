@@ -111,6 +111,7 @@ impl Window {
     }
 
     /// Nothing from here on was delivered.
+    #[expect(clippy::misnamed_getters, reason = "the last run is the undelivered rest of the log")]
     pub(super) fn end(&self) -> i64 {
         self.runs[self.runs.len() - 1].offsets.start
     }

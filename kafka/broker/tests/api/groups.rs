@@ -43,6 +43,7 @@ fn join_request(group: &str, member: &str) -> JoinGroupRequest<'static> {
 }
 
 /// Becomes the only member of a group; its member id, in generation 1.
+#[expect(clippy::unwrap_used, reason = "a test helper")]
 fn enter(world: &mut World, conn: ConnId, group: &str, version: i16) -> String {
     let mut member = String::new();
     if version >= 4 {

@@ -27,6 +27,7 @@ fn world_with_topic() -> (World, ConnId) {
 }
 
 /// Asks in every version and hands each answer to `check`.
+#[expect(clippy::expect_used, reason = "a test helper")]
 fn each_version<Q: protocol::client::Api>(request: &Q, check: impl Fn(Q::Response<'static>, i16)) {
     let range = supported(Q::KEY).expect("it is Kafka's");
     for version in range.min..=range.max {

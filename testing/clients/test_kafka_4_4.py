@@ -30,6 +30,18 @@ def test_acls_match_subnets_after_an_upgrade(tmp_path):
         assert ours("kafka-topics", *at, "--list", "--exclude-internal").out.split() == [b"near"]
 
 
+def test_a_standalone_node_upgrades_to_a_release():
+    with servers.Ringlog() as node:
+        at = ("--bootstrap-server", node.address)
+        ours("kafka-topics", *at, "--create", "--topic", "t", "--config", "max.decompressed.message.bytes=1000")
+        ours("kafka-features", *at, "upgrade", "--release-version", "4.4")
+
+        node.kill()
+        node.start()
+        assert b"FinalizedVersionLevel: 4.4-IV2" in ours("kafka-features", *at, "describe").out
+        assert ours("kafka-get-offsets", *at, "--topic", "t").out == b"t:0:0\n"
+
+
 @pytest.mark.full
 def test_features_and_controller_removal(tmp_path):
     for words in (["version-mapping", "--release-version", "4.4"], ["feature-dependencies", "--feature", "share.version=2"]):

@@ -73,13 +73,6 @@ impl Plan {
             return Ok(());
         }
 
-        // A standalone node has no voters to record, and gets this level when it starts to accept peers. A refusal would fail
-        // every `upgrade --release-version`.
-        if (name, level, direction) == (KRAFT_VERSION, 1, Direction::Upgrade) && !self.image.settings().accepts_peers()
-        {
-            return Ok(());
-        }
-
         let refuse = |message: String| Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message));
         if let Err(reason) = self.check_support(name, level).and_then(|()| self.check_move(name, level, direction)) {
             return refuse(format!("Invalid update version {level} for feature {name}. {reason}"));

@@ -1,4 +1,4 @@
-//! Names of settings that Kafka 4.3.1 knows, for "did you mean": the broker decides what is valid.
+//! Names of settings that Kafka 4.4.0 knows, for "did you mean": the broker decides what is valid.
 
 /// Settings of topics.
 pub const TOPIC: &[&str] = &[
@@ -9,6 +9,7 @@ pub const TOPIC: &[&str] = &[
     "compression.zstd.level",
     "delete.retention.ms",
     "durability",
+    "errors.deadletterqueue.group.enable",
     "file.delete.delay.ms",
     "flush.messages",
     "flush.ms",
@@ -18,6 +19,7 @@ pub const TOPIC: &[&str] = &[
     "local.retention.bytes",
     "local.retention.ms",
     "max.compaction.lag.ms",
+    "max.decompressed.message.bytes",
     "max.message.bytes",
     "message.timestamp.after.max.ms",
     "message.timestamp.before.max.ms",
@@ -27,6 +29,8 @@ pub const TOPIC: &[&str] = &[
     "min.insync.replicas",
     "mirror.source",
     "preallocate",
+    "remote.copy.lag.bytes",
+    "remote.copy.lag.ms",
     "remote.log.copy.disable",
     "remote.log.delete.on.disable",
     "remote.storage.enable",

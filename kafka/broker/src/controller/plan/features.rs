@@ -73,6 +73,13 @@ impl Plan {
             return Ok(());
         }
 
+        // Without a controller listener there is no voter address to record, and the level rises once there is. A refusal would
+        // fail every `upgrade --release-version`.
+        let is_standalone = self.image.settings().cluster().controller.is_none();
+        if is_standalone && (name, level, direction) == (KRAFT_VERSION, 1, Direction::Upgrade) {
+            return Ok(());
+        }
+
         let refuse = |message: String| Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message));
         if let Err(reason) = self.check_support(name, level).and_then(|()| self.check_move(name, level, direction)) {
             return refuse(format!("Invalid update version {level} for feature {name}. {reason}"));

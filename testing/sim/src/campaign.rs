@@ -116,7 +116,7 @@ pub fn caught_nodes(plan: &Plan) -> Result<Done, Found> {
     guarded(|| run(plan))
 }
 
-fn guarded(run: impl FnOnce() -> Result<Done, Found>) -> Result<Done, Found> {
+pub(crate) fn guarded(run: impl FnOnce() -> Result<Done, Found>) -> Result<Done, Found> {
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default();

@@ -23,7 +23,6 @@ pub mod quic;
 pub mod reach;
 mod regions;
 mod run;
-#[cfg(test)]
 mod scenarios;
 mod scene;
 mod story;

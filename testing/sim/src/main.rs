@@ -272,6 +272,9 @@ fn examine(name: &str, options: &Options) -> bool {
         return false;
     }
     quiet();
+    if options.trace {
+        print_events();
+    }
     let bugs: Vec<&'static str> = PLANTED.iter().copied().filter(|bug| bug.contains(name)).collect();
     if bugs.is_empty() {
         eprintln!("no planted bug has {name:?} in its name");

@@ -1,8 +1,11 @@
 //! The simulator's own examination: bugs of one line that sit in the code behind `--cfg planted`, and whether runs notice.
 //!
-//! Without it a campaign that finds nothing says nothing. Each bug gets seeds until one of them finds it.
+//! Without it a campaign that finds nothing says nothing. Each bug gets its script, if it has one, and then seeds until one of them finds it.
 
-use crate::campaign::{Found, Level, caught, caught_nodes};
+use crate::campaign::{Done, Found, Level, caught, caught_nodes, guarded};
+use crate::checks::Checked;
+use crate::logs::{crashes_around_compaction, scripts};
+use crate::scenarios::{groups, restore, transactions};
 use crate::{Feature, Links, Plan};
 use std::time::{Duration, Instant};
 
@@ -250,16 +253,37 @@ const SETTINGS: &[(&str, &[Feature])] = {
     ]
 };
 
-/// Bugs that hunts have missed, see `TALLY.md`. A hunt that is bounded by runs must catch all others.
-pub const KNOWN_MISSES: &[&str] = &[
-    "engine: write the journal over what is needed",
-    "engine: forget what made the journal void",
-    "engine: put the journal over what was compacted",
-    "broker: take a partition for given up before its owner says so",
-    "broker: forget who waits with a heartbeat",
-    "leader: propose a follower by what its earlier log had",
-    "partition: keep a transaction ended whose marker was cut",
+type Script = fn() -> Checked;
+
+/// Scripted runs, and the bugs that need their schedules.
+const SCRIPTS: &[(Script, &[&str])] = &[
+    (scripts::power_cut_after_the_journal_wraps, &["engine: write the journal over what is needed"]),
+    (scripts::power_cut_after_truncating_journaled_batches, &["engine: forget what made the journal void"]),
+    (scripts::kill_when_a_snapshot_is_ahead_of_its_log, &["engine: keep a snapshot above the end"]),
+    (
+        scripts::power_cuts_in_recycled_files,
+        &["engine: believe a gap in any segment", "engine: put gaps into a recycled file"],
+    ),
+    (
+        crashes_around_compaction,
+        &[
+            "engine: remove what compaction read before its swap is durable",
+            "engine: put the journal over what was compacted",
+        ],
+    ),
+    (groups::revocation_waits_for_the_owner, &["broker: take a partition for given up before its owner says so"]),
+    (groups::held_heartbeat_returns_the_new_assignment, &["broker: forget who waits with a heartbeat"]),
+    (restore::deleted_key_stays_deleted, &["follower: go on from a log of any age"]),
+    (transactions::marker_overtakes_a_verification, &["partition: believe a coordinator after a marker"]),
+    (transactions::deposed_coordinator_fences_no_producer, &["coordinator: refuse from memory"]),
+    (
+        transactions::truncated_marker_reopens_its_transaction,
+        &["partition: keep a transaction ended whose marker was cut"],
+    ),
 ];
+
+/// Bugs that hunts have missed, see `TALLY.md`. A hunt that is bounded by runs must catch all others.
+pub const KNOWN_MISSES: &[&str] = &["leader: propose a follower by what its earlier log had"];
 
 /// So many seeds of a hunt are short and targeted, before any runs as it is drawn.
 const TARGETED_SEEDS: u64 = 30;
@@ -294,43 +318,57 @@ fn hunt(bug: &'static str, patience: Duration, runs_max: u64) -> Verdict {
     let began = Instant::now();
     let mut verdict = Verdict { bug, found: None, runs: 0, simulated: Duration::ZERO, real: Duration::ZERO };
     let only = SETTINGS.iter().find(|(name, _)| *name == bug).map(|(_, only)| *only);
-    marks::plant(Some(bug));
-    for seed in 1.. {
-        // What only a broker can do wrong, logs by themselves do not show.
-        let levels = match bug.split(':').next() {
-            Some("engine") => &[Level::Logs, Level::Cluster][..],
-            Some("broker") if only.is_some_and(|only| only.contains(&Feature::Groups)) => {
-                &[Level::Nodes, Level::Cluster]
-            }
-            Some("broker") => &[Level::Cluster],
-            Some("region") => &[Level::Regions],
-            _ => &[Level::Nodes],
-        };
-        for &level in levels {
-            verdict.runs += 1;
-            let run =
-                || hunt_plan(level, seed, only).map_or_else(|| caught(level, seed, None), |plan| caught_nodes(&plan));
-            match run() {
-                Ok(done) => verdict.simulated += done.time,
-                Err(Found { at, text, .. }) => {
-                    verdict.simulated += at;
-                    // A seed that also fails without the bug says nothing about it.
-                    marks::plant(None);
-                    match run() {
-                        Ok(_) => verdict.found = Some(format!("{level:?} {text}")),
-                        Err(found) => eprintln!("without {bug:?}: {level:?} {found}"),
-                    }
-                    marks::plant(Some(bug));
-                }
-            }
-            if verdict.found.is_some() || verdict.runs >= runs_max || began.elapsed() > patience {
-                marks::plant(None);
-                verdict.real = began.elapsed();
-                return verdict;
+    // What only a broker can do wrong, logs by themselves do not show.
+    let levels = match bug.split(':').next() {
+        Some("engine") => &[Level::Logs, Level::Cluster][..],
+        Some("broker") if only.is_some_and(|only| only.contains(&Feature::Groups)) => &[Level::Nodes, Level::Cluster],
+        Some("broker") => &[Level::Cluster],
+        Some("region") => &[Level::Regions],
+        _ => &[Level::Nodes],
+    };
+    let scripts = SCRIPTS.iter().filter(|(_, bugs)| bugs.contains(&bug)).map(|(script, _)| Attempt::Script(*script));
+    let seeds = (1..).flat_map(|seed| levels.iter().map(move |level| Attempt::Seed(*level, seed)));
+
+    for attempt in scripts.chain(seeds) {
+        marks::plant(Some(bug));
+        let outcome = attempt.run(only);
+        marks::plant(None);
+
+        verdict.runs += 1;
+        verdict.simulated += outcome.as_ref().map_or_else(|found| found.at, |done| done.time);
+        if let Err(found) = outcome {
+            // A run that also fails without the bug says nothing about it.
+            match attempt.run(only) {
+                Ok(_) => verdict.found = Some(found.text),
+                Err(found) => eprintln!("without {bug:?}: {found}"),
             }
         }
+        if verdict.found.is_some() || verdict.runs >= runs_max || began.elapsed() > patience {
+            break;
+        }
     }
-    verdict
+    Verdict { real: began.elapsed(), ..verdict }
+}
+
+#[derive(Clone, Copy)]
+enum Attempt {
+    Script(Script),
+    Seed(Level, u64),
+}
+
+impl Attempt {
+    fn run(self, only: Option<&[Feature]>) -> Result<Done, Found> {
+        match self {
+            Attempt::Script(script) => guarded(|| {
+                let found =
+                    |error| Found { kind: "Script".to_owned(), at: Duration::ZERO, text: format!("Script: {error}") };
+                script().map(|()| Done::default()).map_err(found)
+            }),
+            Attempt::Seed(level, seed) => hunt_plan(level, seed, only)
+                .map_or_else(|| caught(level, seed, None), |plan| caught_nodes(&plan))
+                .map_err(|found| Found { text: format!("{level:?} {found}"), ..found }),
+        }
+    }
 }
 
 fn hunt_plan(level: Level, seed: u64, only: Option<&[Feature]>) -> Option<Plan> {
@@ -358,6 +396,13 @@ mod tests {
         let listed: BTreeSet<String> = PLANTED.iter().map(|name| (*name).to_owned()).collect();
         assert_eq!(crate::reach::literals("planted!(\""), listed);
         assert!(SETTINGS.iter().all(|(bug, _)| listed.contains(*bug)));
-        assert!(KNOWN_MISSES.iter().all(|bug| listed.contains(*bug)));
+        assert!(SCRIPTS.iter().flat_map(|(_, bugs)| *bugs).chain(KNOWN_MISSES).all(|bug| listed.contains(*bug)));
+    }
+
+    #[test]
+    fn the_scripts_pass_without_their_bugs() {
+        for (script, bugs) in SCRIPTS {
+            script().unwrap_or_else(|error| panic!("the script for {bugs:?}: {error}"));
+        }
     }
 }

@@ -7,6 +7,7 @@ use super::limits::TURNS_MAX;
 use super::run::{Finding, Summary};
 use super::shard::{Found, Shard};
 use super::violation::Violation;
+use crate::checks::Checked;
 use broker::partition::lifecycle::recover_producers;
 use broker::partition::producers::Producers;
 use broker::partition::snapshot;
@@ -37,6 +38,14 @@ pub fn run_adopted(seed: u64) -> Result<Summary, Box<Finding>> {
     }
     let time = Duration::from_nanos(run.world.now().0);
     Ok(Summary { time, trace: run.world.trace(), ..run.summary })
+}
+
+/// Crashes during and just after compactions of segments whose batches are still in the journal.
+pub(crate) fn crashes_around_compaction() -> Checked {
+    let mut run = Run { targets_compaction: true, ..Run::new(1) };
+    run.config.compact_policy = true;
+    (run.limits.journal_bytes, run.limits.journal_flushes_min) = (1 << 20, 1);
+    Ok((0..100).try_for_each(|life| run.live(life))?)
 }
 
 /// The log as Kafka wrote it, and what of it counts.
@@ -148,6 +157,8 @@ struct Run {
     committed: BTreeMap<i64, Record>,
     /// What the log's owner knows of them.
     producers: Producers,
+    /// Crashes follow the start of a compaction, and some keys are unique, so that old segments keep records.
+    targets_compaction: bool,
     summary: Summary,
 }
 
@@ -181,6 +192,7 @@ impl Run {
             config,
             committed: kafka.committed,
             producers: Producers::default(),
+            targets_compaction: false,
             summary: Summary::default(),
         }
     }
@@ -207,6 +219,7 @@ impl Run {
             .map_err(|error| Violation::OutOfService { log: NAME.to_owned(), reason: error.to_string() })?;
         let id = shard.set().adopt(log, self.config.clone());
         self.check(&mut shard, id)?;
+        let mut has_compacted = false;
         for _ in 0..10 + self.rng.below(40) {
             self.append(&mut shard, id, life as i32 + 4)?;
             if self.rng.below(30) == 0 {
@@ -215,12 +228,24 @@ impl Run {
             }
             for _ in 0..self.rng.below(60) {
                 turn(&mut shard, &mut self.producers.transactions, false)?;
+                let is_compacting = self.targets_compaction && self.is_compacting();
+                has_compacted |= is_compacting;
+                // Just after the swap, no index protects the new segment from a replay of the journal.
+                if has_compacted && self.rng.below(if is_compacting { 60 } else { 2 }) == 0 {
+                    drop(shard);
+                    self.crash();
+                    return Ok(());
+                }
             }
         }
         self.check(&mut shard, id)?;
         drop(shard);
         self.crash();
         Ok(())
+    }
+
+    fn is_compacting(&self) -> bool {
+        self.world.fs_list().iter().any(|(path, _)| path.extension().is_some_and(|it| it == "cleaned" || it == "swap"))
     }
 
     fn crash(&mut self) {
@@ -232,7 +257,8 @@ impl Run {
     fn append(&mut self, shard: &mut Shard, id: LogId, leader_epoch: i32) -> Result<(), Violation> {
         self.summary.ops += 1;
         let base_offset = shard.set().offsets(id).end;
-        let key = format!("key-{}", self.rng.below(9)).into_bytes();
+        let is_unique = self.targets_compaction && base_offset % 16 == 0;
+        let key = format!("key-{}", if is_unique { base_offset as u64 } else { self.rng.below(9) }).into_bytes();
         let record = (key, format!("{base_offset} of ours").repeat(5).into_bytes());
         let (mut builder, max_timestamp) = (BatchBuilder::new(), 1000 + base_offset);
         builder.append(max_timestamp, Some(&record.0), Some(&record.1), &[]);

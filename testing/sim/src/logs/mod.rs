@@ -26,7 +26,9 @@ mod shortages;
 mod step;
 mod violation;
 
+pub(crate) use adopted::crashes_around_compaction;
 pub use adopted::run_adopted;
 pub use limits::STEPS_DEFAULT;
+pub(crate) use run::scripts;
 pub use run::{Finding, Summary, run, run_drawn, run_following, run_moving, run_short};
 pub use violation::Violation;

@@ -2,6 +2,7 @@
 
 mod follower;
 mod moments;
+pub(crate) mod scripts;
 
 use super::batches::batch;
 use super::limits::{LOGS_MAX, READ_BYTES_MAX, RECOVERY_TURNS_MAX, TURNS_MAX};
@@ -10,7 +11,7 @@ use super::shard::{DATA, Found, Shard};
 use super::step::{Step, log_config, log_limits};
 use super::violation::Violation;
 use engine::io::sim::{Rng, SimWorld};
-use engine::log::{Append, AppendError, LogEvent, LogId, LogLimits, LogName, LogOffsets, Read, ReadError};
+use engine::log::{Append, AppendError, LogConfig, LogEvent, LogId, LogLimits, LogName, LogOffsets, Read, ReadError};
 use protocol::batch::patch;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -96,6 +97,9 @@ fn run_in(
 ) -> Result<Summary, Box<Finding>> {
     let found = |step, violation| Box::new(Finding { seed, step, violation });
     let mut run = Run::new(seed, folders, role).map_err(|violation| found(0, violation))?;
+    run.boot(Ended::Crashed).map_err(|violation| found(0, violation))?;
+    run.create_with(log_config);
+
     for step in 1..=steps {
         if role == Role::Follower {
             run.follow(tell).map_err(|violation| found(step, violation))?;
@@ -155,7 +159,7 @@ impl Run {
         }
         let (logs, ids) = (BTreeMap::new(), BTreeMap::new());
         let (shard, epoch, serial, summary) = (None, 0, 0, Summary::default());
-        let mut run = Run {
+        Ok(Run {
             world,
             rng,
             moves,
@@ -168,10 +172,7 @@ impl Run {
             epoch,
             serial,
             summary,
-        };
-        run.boot(Ended::Crashed)?;
-        run.create();
-        Ok(run)
+        })
     }
 
     fn step(&mut self, tell: &mut dyn FnMut(&str)) -> Result<(), Violation> {
@@ -179,7 +180,7 @@ impl Run {
         tell(&format!("{step:?} {}", self.logs.values().map(Model::to_string).collect::<Vec<_>>().join(" ")));
         self.summary.ops += 1;
         match step {
-            Step::Create => self.create(),
+            Step::Create => self.create_with(log_config),
             Step::Append { batches } => self.append(batches)?,
             Step::Read => self.read_somewhere()?,
             Step::FindTime => self.find_time()?,
@@ -290,11 +291,11 @@ impl Run {
         Some((name, id))
     }
 
-    fn create(&mut self) {
+    fn create_with(&mut self, config: impl FnOnce(&mut Rng) -> LogConfig) {
         let name = (0..LOGS_MAX).map(|at| format!("t-{at}")).find(|name| !self.logs.contains_key(name));
         let Some(name) = name else { return };
         self.serial += 1;
-        let config = log_config(&mut self.rng);
+        let config = config(&mut self.rng);
         let mut uid = *b"a topic's id \0\0\0";
         uid[8..].copy_from_slice(&self.serial.to_be_bytes());
         let partition = name[2..].parse().unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Jobs that change the set of nodes, which seeds do not draw.
 
-use super::repair::{create, play, produce, stop};
+use super::steps::{create, play, produce, stop};
 use crate::actor::PATIENCE_MS;
 use crate::checks::{Checked, ensure};
 use crate::clients::balancing::{JOB, check_done, insist};

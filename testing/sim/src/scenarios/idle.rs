@@ -1,7 +1,6 @@
 //! Partitions without traffic, which fetches and reviews skip, and the shards that own partitions. Seeds keep their few partitions busy.
 
-use super::repair::{create, play, produce, stop};
-use super::replica::{start, state, until_exactly};
+use super::steps::{create, play, produce, start, state, stop, until_exactly};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use crate::scene::Scene;

@@ -1,7 +1,16 @@
-//! Scripted runs for cases that seeds seldom draw.
+//! Scripted runs for cases that seeds seldom draw. Hunts for planted bugs use some of them; the others are only tests.
 
+#[cfg(test)]
 mod balancing;
+pub(crate) mod groups;
+#[cfg(test)]
 mod idle;
+#[cfg(test)]
 mod repair;
+#[cfg(test)]
 mod replica;
+pub(crate) mod restore;
+mod steps;
+pub(crate) mod transactions;
+#[cfg(test)]
 mod wan;

@@ -1,26 +1,16 @@
 //! Scripted repairs of a compacted partition whose replicas have compacted differently: node 1 leads and compacts, node 2 never
 //! compacts. Without these rules a deleted key would come back, or the only intact copy of a record would leave service.
 
+use super::steps::{create, play, produce, stop};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
-use crate::cluster::process::NEVER;
-use crate::faults::disasters::await_stop;
 use crate::faults::unlinking::{base_of, delete_active_segments, files_of};
-use crate::plan::{Links, Plan};
 use crate::scene::Scene;
 use engine::io::sim::SimWorld;
-use engine::log::LogLimits;
-use protocol::Records;
-use protocol::batch::{BatchBuilder, Limits, iter_batches};
-use protocol::messages::create_topics::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
+use protocol::batch::{Limits, iter_batches};
 use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
-use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::rc::Rc;
 
 /// The offsets below have a key each, and fill more than a segment. Offset 0 has the key that is deleted.
 const UNIQUE_END: i64 = 12;
@@ -70,23 +60,6 @@ fn a_replica_whose_active_segment_is_deleted_is_restored() {
     });
 }
 
-pub(super) fn play(script: impl AsyncFnOnce(Actor) -> Checked + 'static) {
-    play_with(|_| {}, script);
-}
-
-pub(super) fn play_with(change: fn(&mut LogLimits), script: impl AsyncFnOnce(Actor) -> Checked + 'static) {
-    let plan = Plan { features: BTreeSet::new(), nodes: 3, voters: 3, links: Links::Tcp, ..Plan::draw(1) };
-    let scene = Rc::new(Scene::new(&plan));
-    for node in scene.nodes.borrow_mut().iter_mut() {
-        let limits = &mut node.setup.log_limits;
-        (limits.segment_bytes_max, limits.scrub_interval_ms) = (8 << 10, 0);
-        limits.clean_backoff_ms = (node.id != 2).then_some(50);
-        change(limits);
-    }
-    Actor::spawn(&scene, "the test", async move |me| script(me).await);
-    crate::run::play(&scene, &mut |_| ()).unwrap();
-}
-
 async fn fill(me: &mut Actor, replicas: &[i32]) -> Checked {
     let configs = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01"), ("delete.retention.ms", "1")];
     create(me, replicas, &configs).await?;
@@ -95,45 +68,6 @@ async fn fill(me: &mut Actor, replicas: &[i32]) -> Checked {
         produce(me, offset, key as u8, (offset != TOMBSTONE).then_some(&[7; 900][..])).await?;
     }
     Ok(())
-}
-
-/// Creates `t0` with one partition and, unless `configs` has it, `min.insync.replicas=1`.
-pub(super) async fn create(me: &mut Actor, replicas: &[i32], configs: &[(&'static str, &'static str)]) -> Checked {
-    me.until(PATIENCE_MS, Scene::check_whole).await?;
-    let default = Some(("min.insync.replicas", "1")).filter(|(key, _)| configs.iter().all(|it| it.0 != *key));
-    let configs = configs.iter().copied().chain(default);
-    let topic = CreatableTopic {
-        name: "t0".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: replicas.to_vec() }],
-        configs: configs
-            .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) })
-            .collect(),
-    };
-    me.ask(1, 7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 2_000, validate_only: false }).await?;
-    me.until(PATIENCE_MS, Scene::check_whole).await
-}
-
-/// Writes one record to node 1, which must get `offset`.
-pub(super) async fn produce(me: &mut Actor, offset: i64, key: u8, value: Option<&[u8]>) -> Checked {
-    let mut builder = BatchBuilder::new();
-    builder.append(me.scene.world.wall_ms(), Some(&[key]), value, &[]);
-    let (batch, topic_id) = (builder.build(), me.scene.partitions()[0].topic);
-    let partition_data = vec![PartitionProduceData { index: 0, records: Records::Bytes(&batch), mirror_at: -1 }];
-    let topic_data = vec![TopicProduceData { name: "".into(), topic_id, partition_data }];
-    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 2_000, topic_data };
-    let response = me.ask(1, 13, &request).await?.ok_or("no response")?;
-    let base_offset = response.read::<ProduceRequest<'_>>("a test")?.responses[0].partition_responses[0].base_offset;
-    ensure!(base_offset == offset, "offset {offset} is not written");
-    me.sleep(50).await;
-    Ok(())
-}
-
-pub(super) async fn stop(me: &Actor, id: i32) -> Checked {
-    me.scene.node(id).down_until = NEVER;
-    me.scene.node(id).request_stop();
-    await_stop(me, id).await
 }
 
 /// Restarts node 2, with `damage` done to the segment that has the tombstone.

@@ -1,15 +1,12 @@
 //! Scripted faults that need exact timing or an operator's steps, which seeds seldom draw. Node 1 leads partition `t0-0`.
 
-use super::repair::{create, play, play_with, produce, stop};
+use super::steps::{crash, create, play, play_with, produce, replica, start, state, stop, until_exactly};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
-use crate::cluster::process::NEVER;
 use crate::faults::disasters::blackout;
 use crate::faults::sickness::{Sickness, switch, write_everywhere};
 use crate::faults::unlinking::files_of;
 use crate::scene::Scene;
-use broker::metadata::PartitionImage;
-use broker::partition::ReplicaState;
 use protocol::batch::BatchBuilder;
 use protocol::messages::ElectLeadersRequest;
 use protocol::messages::alter_partition_reassignments::{
@@ -288,33 +285,6 @@ async fn fill(me: &mut Actor, replicas: &[i32], configs: &[(&'static str, &'stat
         produce(me, offset, 0, Some(&[7; 900])).await?;
     }
     Ok(())
-}
-
-pub(super) fn start(me: &Actor, id: i32) {
-    me.scene.node(id).down_until = me.now();
-}
-
-fn crash(me: &Actor, id: i32) {
-    me.scene.node(id).down_until = NEVER;
-    me.scene.node(id).machine.crash();
-}
-
-/// Returns within a millisecond of the condition coming true.
-pub(super) async fn until_exactly(me: &Actor, holds: impl Fn(&Scene) -> bool) -> Checked {
-    let deadline = me.now().plus_millis(PATIENCE_MS);
-    while !holds(&me.scene) {
-        ensure!(me.now() < deadline, "stuck: {:?}", me.scene.image().topic("t0").map(|topic| &topic.partitions));
-        me.sleep(1).await;
-    }
-    Ok(())
-}
-
-fn replica(scene: &Scene, id: i32) -> Option<ReplicaState> {
-    scene.replica(id, scene.partitions()[0])
-}
-
-pub(super) fn state(scene: &Scene) -> PartitionImage {
-    scene.image().topic("t0").unwrap().partitions[0].clone()
 }
 
 fn has_file(scene: &Scene, id: i32, part: &str) -> bool {

@@ -1,0 +1,64 @@
+//! A follower's disk is restored from a copy that predates a tombstone, which the leader has compacted away since.
+
+use super::steps::{crash, create, produce, run, start, until_exactly};
+use crate::actor::{Actor, PATIENCE_MS};
+use crate::checks::{Checked, ensure};
+use crate::scene::Scene;
+use protocol::batch::iter_batches;
+use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+
+/// Node 2 never compacts, so its leader would keep every tombstone.
+const FOLLOWER: i32 = 3;
+
+pub(crate) fn deleted_key_stays_deleted() -> Checked {
+    run(&[], async |mut me| {
+        let configs =
+            [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01"), ("delete.retention.ms", "1")];
+        create(&mut me, &[1, FOLLOWER], &configs).await?;
+        produce(&mut me, 0, 0, Some(b"deleted")).await?;
+        fence(&me).await?;
+        let backup = me.scene.node(FOLLOWER).back_up();
+
+        // The leader keeps tombstones while a replica is out of sync.
+        rejoin(&me).await?;
+        produce(&mut me, 1, 0, None).await?;
+        let mut offset = 2;
+        while first_offset(&mut me, 1).await? <= 1 {
+            ensure!(offset < 500, "the leader still has the tombstone");
+            produce(&mut me, offset, 1, Some(&[7; 900])).await?;
+            offset += 1;
+        }
+
+        fence(&me).await?;
+        me.scene.node(FOLLOWER).restore(&backup);
+        rejoin(&me).await?;
+        ensure!(first_offset(&mut me, FOLLOWER).await? > 0, "the deleted key is back");
+        Ok(())
+    })
+}
+
+async fn fence(me: &Actor) -> Checked {
+    crash(me, FOLLOWER);
+    until_exactly(me, |scene| !scene.image().is_alive(FOLLOWER)).await
+}
+
+async fn rejoin(me: &Actor) -> Checked {
+    start(me, FOLLOWER);
+    me.until(PATIENCE_MS, Scene::check_whole).await
+}
+
+/// The offset of the first record that node `id` serves.
+async fn first_offset(me: &mut Actor, id: i32) -> Checked<i64> {
+    let mut fetch_offset = 0;
+    loop {
+        let partitions = vec![FetchPartition { fetch_offset, partition_max_bytes: 1, ..Default::default() }];
+        let topics = vec![FetchTopic { topic: "t0".into(), partitions, ..Default::default() }];
+        let answer = me.ask(id, 12, &FetchRequest { topics, ..Default::default() }).await?.ok_or("no response")?;
+        let records = &answer.read::<FetchRequest<'_>>(&me.name)?.responses[0].partitions[0].records;
+        let batch = iter_batches(records.bytes().unwrap_or_default()).next().ok_or("no records")??;
+        if batch.record_count() > 0 {
+            return Ok(batch.base_offset());
+        }
+        fetch_offset = batch.next_offset();
+    }
+}

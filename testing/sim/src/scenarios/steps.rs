@@ -1,0 +1,126 @@
+//! The cluster of three nodes that scenarios run on, and the steps that they share.
+
+use crate::actor::{Actor, PATIENCE_MS};
+use crate::checks::{Checked, ensure};
+use crate::cluster::process::NEVER;
+use crate::plan::{Feature, Links, Plan};
+use crate::scene::Scene;
+use broker::metadata::PartitionImage;
+use broker::partition::ReplicaState;
+use engine::log::LogLimits;
+use protocol::Records;
+use protocol::batch::BatchBuilder;
+use protocol::messages::create_topics::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+};
+use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use std::rc::Rc;
+
+#[cfg(test)]
+pub(super) fn play(script: impl AsyncFnOnce(Actor) -> Checked + 'static) {
+    play_with(|_| {}, script);
+}
+
+#[cfg(test)]
+pub(super) fn play_with(change: fn(&mut LogLimits), script: impl AsyncFnOnce(Actor) -> Checked + 'static) {
+    run_with(&[], change, script).unwrap();
+}
+
+/// `features` only select the nodes' settings: the script is the whole workload.
+pub(super) fn run(features: &[Feature], script: impl AsyncFnOnce(Actor) -> Checked + 'static) -> Checked {
+    run_with(features, |_| {}, script)
+}
+
+fn run_with(
+    features: &[Feature],
+    change: fn(&mut LogLimits),
+    script: impl AsyncFnOnce(Actor) -> Checked + 'static,
+) -> Checked {
+    let features = features.iter().copied().collect();
+    let scene = Rc::new(Scene::new(&Plan { features, nodes: 3, voters: 3, links: Links::Tcp, ..Plan::draw(1) }));
+    for node in scene.nodes.borrow_mut().iter_mut() {
+        let limits = &mut node.setup.log_limits;
+        (limits.segment_bytes_max, limits.scrub_interval_ms) = (8 << 10, 0);
+        limits.clean_backoff_ms = (node.id != 2).then_some(50);
+        change(limits);
+    }
+
+    Actor::spawn(&scene, "the test", async move |me| script(me).await);
+    crate::run::play(&scene, &mut |_| ())
+}
+
+/// Creates `t0` with one partition and, unless `configs` has it, `min.insync.replicas=1`.
+pub(super) async fn create(me: &mut Actor, replicas: &[i32], configs: &[(&'static str, &'static str)]) -> Checked {
+    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    let default = Some(("min.insync.replicas", "1")).filter(|(key, _)| configs.iter().all(|it| it.0 != *key));
+    let configs = configs.iter().copied().chain(default);
+    let topic = CreatableTopic {
+        name: "t0".into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: replicas.to_vec() }],
+        configs: configs
+            .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) })
+            .collect(),
+    };
+    me.ask(1, 7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 2_000, validate_only: false }).await?;
+    me.until(PATIENCE_MS, Scene::check_whole).await
+}
+
+/// Writes one record to node 1, which must get `offset`.
+pub(super) async fn produce(me: &mut Actor, offset: i64, key: u8, value: Option<&[u8]>) -> Checked {
+    let mut builder = BatchBuilder::new();
+    builder.append(me.scene.world.wall_ms(), Some(&[key]), value, &[]);
+    let (batch, topic_id) = (builder.build(), me.scene.partitions()[0].topic);
+    let partition_data = vec![PartitionProduceData { index: 0, records: Records::Bytes(&batch), mirror_at: -1 }];
+    let topic_data = vec![TopicProduceData { name: "".into(), topic_id, partition_data }];
+    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 2_000, topic_data };
+    let response = me.ask(1, 13, &request).await?.ok_or("no response")?;
+    let base_offset = response.read::<ProduceRequest<'_>>("a test")?.responses[0].partition_responses[0].base_offset;
+    ensure!(base_offset == offset, "offset {offset} is not written");
+    me.sleep(50).await;
+    Ok(())
+}
+
+#[cfg(test)]
+pub(super) async fn stop(me: &Actor, id: i32) -> Checked {
+    me.scene.node(id).down_until = NEVER;
+    me.scene.node(id).request_stop();
+    crate::faults::disasters::await_stop(me, id).await
+}
+
+pub(super) fn start(me: &Actor, id: i32) {
+    me.scene.node(id).down_until = me.now();
+}
+
+pub(super) fn crash(me: &Actor, id: i32) {
+    me.scene.node(id).down_until = NEVER;
+    me.scene.node(id).machine.crash();
+}
+
+/// Returns within a millisecond of the condition coming true.
+pub(super) async fn until_exactly(me: &Actor, holds: impl Fn(&Scene) -> bool) -> Checked {
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    while !holds(&me.scene) {
+        ensure!(me.now() < deadline, "stuck: {:?}", me.scene.image().topic("t0").map(|topic| &topic.partitions));
+        me.sleep(1).await;
+    }
+    Ok(())
+}
+
+pub(super) fn replica(scene: &Scene, id: i32) -> Option<ReplicaState> {
+    scene.replica(id, scene.partitions()[0])
+}
+
+#[expect(clippy::expect_used, reason = "scripts begin with `create`")]
+pub(super) fn state(scene: &Scene) -> PartitionImage {
+    scene.image().topic("t0").expect("t0 exists").partitions[0].clone()
+}
+
+/// Creates the coordinator's topic if necessary, and waits until it is loaded.
+pub(super) async fn await_coordinator(me: &mut Actor, key: &str, key_type: i8) -> Checked<i32> {
+    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    me.find_coordinator(key, key_type).await?;
+    me.sleep(1_000).await;
+    Ok(me.find_coordinator(key, key_type).await?.ok_or("no coordinator")?)
+}

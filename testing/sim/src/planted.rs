@@ -141,6 +141,9 @@ pub const PLANTED: &[&str] = &[
     "coordinator: let a staged offset win by its marker",
     "access: keep a rule that was withdrawn",
     "access: let a session last for ever",
+    "share: never redeliver a released record",
+    "share: acquire a locked record again",
+    "share: confirm an accept without storing it",
     "region: take records as a follower",
     "region: cut a tail without being told",
     "region: promote without asking",
@@ -250,6 +253,9 @@ const SETTINGS: &[(&str, &[Feature])] = {
         ("coordinator: let a staged offset win by its marker", &[Transactions]),
         ("access: keep a rule that was withdrawn", &[Rules]),
         ("access: let a session last for ever", &[Rules]),
+        ("share: never redeliver a released record", &[ShareGroups, Elections, PowerCut]),
+        ("share: acquire a locked record again", &[ShareGroups, Elections, PowerCut]),
+        ("share: confirm an accept without storing it", &[ShareGroups, Elections, PowerCut]),
     ]
 };
 

@@ -1,7 +1,7 @@
 //! What all actors of a run share: the nodes, the truth, and how far the story is.
 
 use crate::actor::Task;
-use crate::checks::{Checked, Group, Log, Truth, ensure, key_of};
+use crate::checks::{Checked, Group, Log, SharePartition, Truth, ensure, key_of};
 use crate::clients::ledger::{Attempt, LEDGER_TOPIC};
 use crate::cluster::process::Phase;
 use crate::net::gateways::Gateways;
@@ -88,6 +88,10 @@ impl Scene {
         RefMut::map(self.truth.borrow_mut(), |truth| {
             truth.groups.entry(name.to_owned()).or_insert_with(|| Group::new(name))
         })
+    }
+
+    pub(crate) fn share(&self, key: PartitionKey) -> RefMut<'_, SharePartition> {
+        RefMut::map(self.truth.borrow_mut(), |truth| truth.shares.entry(key).or_default())
     }
 
     /// Whether the node is the group's coordinator. As in Kafka, one that has not heard of its successor responds with what it has.

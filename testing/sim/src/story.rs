@@ -5,7 +5,7 @@
 
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure, key_of};
-use crate::clients::{self, admin, consumer, describe, ledger, log_dirs, transactor};
+use crate::clients::{self, admin, consumer, describe, ledger, log_dirs, share, transactor};
 use crate::cluster::process::NEVER;
 use crate::faults::{disasters, last_copy, metadata_loss, nemesis, sickness, single_node, slowness};
 use crate::node::{Backup, Node};
@@ -38,6 +38,9 @@ async fn run_workload(me: &mut Actor) -> Checked {
     let scene = Rc::clone(&me.scene);
     let plan = &scene.plan;
     admin::create_first_topics(me).await?;
+    if plan.has(Feature::ShareGroups) {
+        share::start(me).await?;
+    }
     clients::spawn(me);
     let overlap = me.pick(if plan.is_single() { &[1, 1, 2] } else { &[1, 2, 3] });
     (0..overlap).for_each(|n| Actor::spawn(&scene, &format!("nemesis {n}"), nemesis::strike));
@@ -111,7 +114,8 @@ fn total_lag(scene: &Scene) -> i64 {
         replicas.map(|replica| (committed - replica.offsets.end).max(0)).sum()
     };
     let consumed: i64 = scene.truth.borrow().groups.values().flat_map(|group| group.issued.values()).sum();
-    scene.partitions().into_iter().map(lag_of).sum::<i64>() - consumed
+    let completed: i64 = scene.truth.borrow().shares.values().map(|partition| partition.start).sum();
+    scene.partitions().into_iter().map(lag_of).sum::<i64>() - consumed - completed
 }
 
 /// Restarts those among the nodes that keep a replica out of service.
@@ -312,6 +316,7 @@ async fn finish(me: &mut Actor) -> Checked {
 
     consumer::audit(me).await?;
     me.scene.partitions().into_iter().try_for_each(|key| me.scene.log(key).check_compacted())?;
+    share::audit(&me.scene)?;
     if me.scene.plan.has(Feature::Transactions) {
         let offsets = transactor::offsets(me).await?;
         ledger::audit(me, &offsets).await?;

@@ -20,6 +20,10 @@ impl Keys {
         *newest = (offset, is_tombstone).max(*newest);
     }
 
+    pub(super) fn is_newest_value(&self, offset: i64) -> bool {
+        !self.removed.contains(&offset) && self.newest.values().any(|newest| *newest == (offset, false))
+    }
+
     /// `key` gives the key of the record at `offset`, if that is known.
     pub(super) fn lacks(&mut self, offset: i64, key: impl FnOnce() -> Option<u8>) {
         if self.removed.insert(offset) && self.drops_tombstones {

@@ -46,6 +46,8 @@ pub(crate) struct Log {
     flushed: i64,
     /// The node knew everything below to be flushed when it was damaged, and must not reuse those offsets.
     kept_below: i64,
+    /// The highest log start offset before any restart.
+    undone_start: i64,
     /// The log directory of the last accepted move, and how often the node had started then.
     pub(crate) moves_to: Option<(&'static str, u64)>,
 }
@@ -75,6 +77,7 @@ impl Log {
     pub(super) fn new(topic: &TopicImage, index: i32) -> Log {
         let setting = |key: &str| topic.overrides.get(key).map(String::as_str);
         let is_weak = setting("durability").is_some_and(|it| it != "fsync");
+        let is_pruned = &*topic.name == "__share_group_state";
         let mut keys = Keys::default();
         keys.drops_tombstones = setting("delete.retention.ms") != Some(FOREVER);
         Log {
@@ -82,7 +85,7 @@ impl Log {
             index,
             name: format!("{}-{index}", topic.name),
             compacts: setting("cleanup.policy") == Some("compact"),
-            deletable: if setting("retention.bytes").is_some() { i64::MAX } else { 0 },
+            deletable: if is_pruned || setting("retention.bytes").is_some() { i64::MAX } else { 0 },
             keys,
             is_weak,
             was_weak: is_weak,
@@ -234,6 +237,16 @@ impl Log {
         self.keys.lost().filter(|(key, _)| !self.is_damaged && !may_be_deleted(*key)).collect()
     }
 
+    /// Once all was read: whether `offset` has a record that no replica has ever deleted or compacted away.
+    pub(crate) fn has_always_had(&self, offset: i64) -> bool {
+        // A crash may have undone a deletion.
+        let start = if self.deletable == i64::MAX { self.start.max(self.undone_start) } else { self.deletable };
+        offset >= start
+            && self.stored.range(..=offset).next_back().is_some_and(|(_, stored)| offset < stored.end)
+            && !self.given_up.contains(&offset)
+            && (!self.compacts || self.keys.is_newest_value(offset))
+    }
+
     /// Once all was read: no replica has lacked the newest record of a key.
     pub(crate) fn check_compacted(&self) -> Checked {
         let lost = self.lost_keys().pop();
@@ -327,6 +340,7 @@ impl Log {
             (self.committed, self.flushed) = (end, self.flushed.min(end));
         }
         // As in Kafka, the log start offset is checkpointed asynchronously, so deleted records may come back.
+        self.undone_start = self.undone_start.max(self.start);
         self.start = if ended == Some(Ended::Cleanly) { self.start.min(end) } else { 0 };
         Ok(())
     }

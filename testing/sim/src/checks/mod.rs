@@ -5,6 +5,7 @@ mod compaction;
 mod group;
 mod log;
 mod record;
+mod share;
 mod truth;
 mod violation;
 
@@ -13,6 +14,7 @@ pub(crate) use group::Group;
 pub(crate) use log::Log;
 pub use record::BatchKey;
 pub(crate) use record::RecordId;
+pub(crate) use share::{DELIVERY_LIMIT, Exchange, LOCK_MS, SharePartition};
 pub(crate) use truth::{Truth, key_of};
 pub(crate) use violation::name_of;
 pub use violation::{Place, Violation};

@@ -1,7 +1,7 @@
 //! What must be true of a cluster. It learns from what clients are told and, to see a fault before a second one makes a loss of it,
 //! from the nodes' metadata and the offsets of their replicas.
 
-use super::{Catalog, Checked, Group, Log, ensure};
+use super::{Catalog, Checked, Group, Log, SharePartition, ensure};
 use crate::node::{Ended, Node};
 use crate::plan::Plan;
 use broker::PartitionKey;
@@ -24,8 +24,9 @@ pub(crate) struct Truth {
     controllers: BTreeMap<i32, i32>,
     logs: BTreeMap<PartitionKey, Log>,
     pub(crate) groups: BTreeMap<String, Group>,
+    pub(crate) shares: BTreeMap<PartitionKey, SharePartition>,
     pub(crate) catalog: Catalog,
-    /// Numbers the producers' sessions.
+    /// Numbers the sessions of producers and share consumers.
     pub(crate) session_count: u32,
     is_single: bool,
     /// Logs that the single node has not recovered since its process ended.

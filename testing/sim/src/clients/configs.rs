@@ -13,7 +13,7 @@ use protocol::messages::{
 pub(super) const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const CLIENT_METRICS: i8 = 16;
-const GROUP: i8 = 32;
+pub(super) const GROUP: i8 = 32;
 /// The type and name of other resources, and the source with which DescribeConfigs marks their own values.
 const OTHERS: [(i8, &str, i8); 4] =
     [(GROUP, "l0", 8), (CLIENT_METRICS, "subscription", 7), (BROKER, "", 3), (BROKER, "1", 2)];

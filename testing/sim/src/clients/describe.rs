@@ -195,8 +195,8 @@ async fn list_groups(me: &mut Actor, to: i32) -> Checked<bool> {
     }
 
     for group in &response.groups {
-        let is_valid =
-            GROUP_STATES.contains(&&*group.group_state) && ["classic", "consumer"].contains(&&*group.group_type);
+        let is_valid = GROUP_STATES.contains(&&*group.group_state)
+            && ["classic", "consumer", "share"].contains(&&*group.group_type);
         ensure!(is_valid, wrong(me, &answer, group));
     }
     for (name, offsets) in before.into_iter().filter(|(name, _)| me.scene.coordinates(to, name)) {

@@ -14,6 +14,7 @@ pub(crate) mod offsets;
 pub(crate) mod operator;
 pub(crate) mod producer;
 pub(crate) mod router;
+pub(crate) mod share;
 pub(crate) mod transactor;
 
 use crate::actor::Actor;

@@ -20,6 +20,8 @@ pub enum Feature {
     Groups,
     /// Groups whose members change between the protocols.
     Migration,
+    /// A share group.
+    ShareGroups,
     /// Protocol versions that Kafka 4.0 removed.
     OldClients,
     /// Topics whose batches the broker rebuilds.
@@ -149,7 +151,7 @@ pub enum Feature {
 }
 
 impl Feature {
-    /// The features of single-node seeds, apart from `transactions`, `rules` and `resharding`.
+    /// The features of single-node seeds, apart from `transactions`, `rules`, `resharding` and `share-groups`.
     pub const ALL: [Feature; 36] = [
         Feature::Plain,
         Feature::Idempotent,
@@ -207,6 +209,11 @@ fn has_own_draw(seed: u64, name: &str, percent: u64) -> bool {
     stream(seed, name).below(100) < percent
 }
 
+/// Lower seeds are recorded as regression tests, and keep their plans.
+fn has_share_groups(seed: u64) -> bool {
+    seed >= 4_000_000 && has_own_draw(seed, "share groups", 40)
+}
+
 pub(super) fn draw_for_one_node(seed: u64, rng: &mut Rng) -> BTreeSet<Feature> {
     use Feature::*;
     let percent = |feature: &Feature| match feature {
@@ -223,6 +230,7 @@ pub(super) fn draw_for_one_node(seed: u64, rng: &mut Rng) -> BTreeSet<Feature> {
     let own = Feature::ALL.into_iter().skip_while(|it| *it != Moves).chain([Transactions, Rules, Resharding]);
     let mut features = BTreeSet::from_iter(shared.filter(|it| rng.below(100) < percent(it)));
     features.extend(own.filter(|it| has_own_draw(seed, &it.to_string().replace('-', " "), percent(it))));
+    features.extend(has_share_groups(seed).then_some(ShareGroups));
 
     if !features.contains(&Plain) {
         features.insert(Idempotent);
@@ -237,6 +245,7 @@ pub(super) fn draw_for_several_nodes(seed: u64, rng: &mut Rng) -> BTreeSet<Featu
     use Feature::*;
     let is_drawn = |it: &Feature| match *it {
         Idempotent | Consumers | ClockJumps | ClockDrift => false,
+        ShareGroups => has_share_groups(seed),
         Rules => stream(seed, "rules").below(3) == 0,
         Groups | Migration => has_own_draw(seed, &format!("{it:?}"), 55),
         it if !(Tails..=Yesterday).contains(&it) => has_own_draw(seed, &format!("{it:?}"), 15),

@@ -1,6 +1,7 @@
 //! The settings that a seed gives each node. Limits are small, so that much happens with little data.
 
 use super::{Feature, Plan, pick, stream};
+use crate::checks::{DELIVERY_LIMIT, LOCK_MS};
 use crate::cluster::process::{PORT, Setup};
 use broker::BrokerSettings;
 use broker::config::Values;
@@ -58,6 +59,26 @@ impl Plan {
                 ("group.consumer.heartbeat.interval.ms", 1_000),
                 ("group.consumer.min.heartbeat.interval.ms", 100),
                 ("group.consumer.assignment.interval.ms", pick(rng, &[0, 1_000])),
+            ];
+            statics.extend(numbers.map(|(key, value)| (key.to_owned(), value.to_string())));
+        }
+        if self.has(Feature::ShareGroups) {
+            let rng = &mut self.rng("share settings");
+            let numbers = [
+                ("group.share.session.timeout.ms", crate::clients::member::SESSION_MS),
+                ("group.share.min.session.timeout.ms", 1_000),
+                ("group.share.heartbeat.interval.ms", 500),
+                ("group.share.min.heartbeat.interval.ms", 100),
+                ("group.share.assignment.interval.ms", pick(rng, &[0, 1_000])),
+                ("group.share.delivery.count.limit", DELIVERY_LIMIT as u64),
+                ("group.share.record.lock.duration.ms", LOCK_MS),
+                ("group.share.min.record.lock.duration.ms", 1_000),
+                ("group.share.partition.max.record.locks", pick(rng, &[100, 2_000])),
+                ("share.coordinator.snapshot.update.records.per.snapshot", pick(rng, &[0, 5, 500])),
+                ("share.coordinator.state.topic.prune.interval.ms", pick(rng, &[1_000, 300_000])),
+                ("share.coordinator.state.topic.num.partitions", pick(rng, &[1, 2])),
+                ("share.coordinator.state.topic.replication.factor", voters.len().min(3) as u64),
+                ("share.coordinator.state.topic.min.isr", voters.len().min(2) as u64),
             ];
             statics.extend(numbers.map(|(key, value)| (key.to_owned(), value.to_string())));
         }

@@ -25,6 +25,9 @@ pub(crate) const LONG_REQUEST_MS: u64 = 30_000;
 /// What has to come true without faults has so many milliseconds: longer than `replica.socket.timeout.ms`.
 pub(crate) const PATIENCE_MS: u64 = 45_000;
 
+/// Added to each pause of a client while the scene is quiet.
+const QUIET_MS: u64 = 1_000;
+
 /// Until when a script waits, and at which connection.
 type Wait = Rc<Cell<(Mono, Option<ConnId>)>>;
 
@@ -162,7 +165,7 @@ impl Actor {
     /// Sleeps for so many milliseconds on average.
     pub(crate) async fn sleep_about(&mut self, ms: u64) {
         let ms = 1 + self.rng.below(2 * ms);
-        self.sleep(ms).await;
+        self.sleep(if self.scene.is_quiet.get() { ms + QUIET_MS } else { ms }).await;
     }
 
     /// Waits until `check` passes, for at most so many milliseconds.

@@ -32,6 +32,8 @@ pub(crate) struct Scene {
     pub(crate) is_held: Cell<bool>,
     /// Those that are under way.
     pub(crate) deeds: Cell<u32>,
+    /// Clients slow down. Otherwise the logs would grow with each audit that reads them, and prolong the next one.
+    pub(crate) is_quiet: Cell<bool>,
     /// Clients finish what they have begun.
     pub(crate) is_ending: Cell<bool>,
     /// Since when all faults are over for good, so that every request must get a response.
@@ -65,6 +67,7 @@ impl Scene {
             running: RefCell::default(),
             is_held: Cell::default(),
             deeds: Cell::default(),
+            is_quiet: Cell::default(),
             is_ending: Cell::default(),
             calm_since: Cell::default(),
             stall: Cell::default(),

@@ -177,8 +177,7 @@ async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
     .await?;
     if loss == Feature::Rot {
         // It is found when it is read.
-        heal(me).await?;
-        consumer::audit(me).await?;
+        audit_quietly(me).await?;
     }
     scene.is_held.set(false);
     Ok(())
@@ -193,7 +192,12 @@ async fn strike_healthy_cluster(me: &mut Actor, fault: Feature, after_ms: u64) -
         && [Feature::Pause, Feature::SlowDisk, Feature::SlowFlushes]
             .iter()
             .any(|it| *it < fault && me.scene.plan.has(*it));
-    me.sleep(if is_stretched { 12_000 } else { 2_000 }).await;
+    if is_stretched {
+        me.scene.is_quiet.set(true);
+        me.sleep(10_000).await;
+        me.scene.is_quiet.set(false);
+    }
+    me.sleep(2_000).await;
     heal(me).await?;
 
     tracing::info!("{fault:?}");
@@ -226,11 +230,19 @@ async fn strike_healthy_cluster(me: &mut Actor, fault: Feature, after_ms: u64) -
         Ok(())
     })
     .await?;
-    heal(me).await?;
-    consumer::audit(me).await?;
+    audit_quietly(me).await?;
     heal(me).await?;
     me.scene.nodes.borrow_mut().iter_mut().for_each(|node| node.has_lost_data = false);
     me.scene.is_held.set(false);
+    Ok(())
+}
+
+/// The cluster recovers under the full workload, and is read under a light one.
+async fn audit_quietly(me: &mut Actor) -> Checked {
+    heal(me).await?;
+    me.scene.is_quiet.set(true);
+    consumer::audit(me).await?;
+    me.scene.is_quiet.set(false);
     Ok(())
 }
 

@@ -106,7 +106,6 @@ pub(crate) async fn read_after_restarts(mut me: Actor) -> Checked {
 
 /// Reads all that is committed from every replica.
 pub(crate) async fn audit(me: &mut Actor) -> Checked {
-    let fetcher = if me.scene.plan.is_single() { BULK } else { Fetcher { max_bytes: 32 << 10, ..BULK } };
     // A long run leaves more than one client reads in this time, so it counts from the last progress.
     let mut deadline = me.now().plus_millis(PATIENCE_MS);
     for key in me.scene.partitions() {
@@ -126,7 +125,7 @@ pub(crate) async fn audit(me: &mut Actor) -> Checked {
                 );
 
                 let mut position = [(key, offset)];
-                if fetcher.fetch(me, id, &mut position).await? && position[0].1 > offset {
+                if BULK.fetch(me, id, &mut position).await? && position[0].1 > offset {
                     (offset, deadline) = (position[0].1, me.now().plus_millis(PATIENCE_MS));
                 } else {
                     me.sleep(100).await;

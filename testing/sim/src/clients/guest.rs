@@ -18,6 +18,8 @@ use std::rc::Rc;
 const WHO: &str = "the guest";
 /// For which a change of the rules is looked for in the metadata, in milliseconds.
 const CHANGE_MS: u64 = 2_000;
+/// So many of the last deleted ACLs are tested by every request.
+const NEWEST_COUNT: usize = 8;
 
 /// The right to see a topic, after it was taken away. As in Kafka, a node that is behind may not have heard of that yet.
 #[derive(Clone)]
@@ -95,7 +97,11 @@ async fn visit(mut me: Actor, withdrawn: Rc<RefCell<Vec<Withdrawn>>>) -> Checked
                 let node = me.scene.node(to);
                 (node.starts, node.version())
             };
-            let all = withdrawn.borrow().clone();
+            // The newest and a sample of the others, so that requests do not grow with the run.
+            let mut all = withdrawn.borrow().clone();
+            while all.len() > 2 * NEWEST_COUNT {
+                all.remove(me.rng.below((all.len() - NEWEST_COUNT) as u64) as usize);
+            }
             let is_known =
                 |it: &&Withdrawn| it.by == to || node_version >= it.version || node_starts > it.starts[to as usize - 1];
             let closed = Vec::from_iter(all.iter().filter(is_known).map(|it| it.topic.clone()));

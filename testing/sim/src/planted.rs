@@ -380,9 +380,7 @@ impl Attempt {
 fn hunt_plan(level: Level, seed: u64, only: Option<&[Feature]>) -> Option<Plan> {
     let mut plan = level.plan(seed)?;
     // No bug is in a transport, and runs over QUIC take longer.
-    if level == Level::Nodes {
-        plan.links = Links::Tcp;
-    }
+    plan.links = Links::Tcp;
     if seed <= TARGETED_SEEDS || !seed.is_multiple_of(3) {
         plan.seconds = plan.seconds.min(30);
         if let Some(only) = only {

@@ -6,7 +6,7 @@ use crate::campaign::{Done, Found, Level, caught, caught_nodes, guarded};
 use crate::checks::Checked;
 use crate::logs::{crashes_around_compaction, scripts};
 use crate::scenarios::{groups, restore, transactions};
-use crate::{Feature, Links, Plan};
+use crate::{Feature, Links, Plan, regions};
 use std::time::{Duration, Instant};
 
 /// Every bug that is planted. A test holds the list against the sources.
@@ -286,6 +286,8 @@ const SCRIPTS: &[(Script, &[&str])] = &[
         transactions::truncated_marker_reopens_its_transaction,
         &["partition: keep a transaction ended whose marker was cut"],
     ),
+    (regions::scripts::input_lags_behind_its_output, &["region: keep output of revoked input"]),
+    (regions::scripts::compacted_state_overtakes_its_output, &["region: compact what the follower lacks"]),
 ];
 
 /// Bugs that hunts have missed, see `TALLY.md`. A hunt that is bounded by runs must catch all others.
@@ -404,6 +406,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "full tier: a dozen clusters"]
     fn the_scripts_pass_without_their_bugs() {
         for (script, bugs) in SCRIPTS {
             script().unwrap_or_else(|error| panic!("the script for {bugs:?}: {error}"));

@@ -5,6 +5,7 @@
 mod job;
 mod pipeline;
 mod refusal;
+pub(crate) mod scripts;
 
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
@@ -195,20 +196,13 @@ async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
 /// The line is cut, and the follower of `old` is promoted.
 async fn change_parts(me: &mut Actor, old: usize, shared: &Shared) -> Checked {
     let (scene, new) = (Rc::clone(&me.scene), 1 - old);
-    outlast(me, |scene| {
-        let shadow = image(scene, new).and_then(|image| image.topic(SHADOW_TRANSACTIONS).cloned());
-        ensure!(shadow.is_some_and(|it| it.overrides.contains_key("region.baselines")), "region {new} has no baseline");
-        Ok(())
-    })
-    .await?;
+    await_baseline(me, new).await?;
     me.sleep_about(2_000).await;
     // The link fails node by node, so that partitions end at different times.
     let side = me.pick(&[old, new]);
     for near in ids(&scene, side) {
         for far in ids(&scene, 1 - side) {
-            let [near, far] = [near, far].map(|id| scene.node(id).machine.clone());
-            near.link(&far, |link| link.is_cut = true);
-            far.link(&near, |link| link.is_cut = true);
+            scene.change_link([near, far], |link| link.is_cut = true);
         }
         me.sleep_about(1_000).await;
     }
@@ -271,6 +265,18 @@ async fn change_parts(me: &mut Actor, old: usize, shared: &Shared) -> Checked {
     shared.is_read_only[old].set(true);
     go_on(&scene, shared);
     Ok(())
+}
+
+async fn await_baseline(me: &mut Actor, side: usize) -> Checked {
+    outlast(me, |scene| {
+        let shadow = image(scene, side).and_then(|image| image.topic(SHADOW_TRANSACTIONS).cloned());
+        ensure!(
+            shadow.is_some_and(|it| it.overrides.contains_key("region.baselines")),
+            "region {side} has no baseline"
+        );
+        Ok(())
+    })
+    .await
 }
 
 /// Promotes the region through the faults, with or without `--force`, and checks its cut.
@@ -345,9 +351,7 @@ fn ids(scene: &Scene, side: usize) -> Vec<i32> {
 fn line(scene: &Scene, change: impl Fn(&mut engine::io::sim::SimLink)) {
     for (near, far) in ids(scene, 0).into_iter().flat_map(|near| ids(scene, 1).into_iter().map(move |far| (near, far)))
     {
-        let [near, far] = [near, far].map(|id| scene.node(id).machine.clone());
-        near.link(&far, &change);
-        far.link(&near, &change);
+        scene.change_link([near, far], &change);
     }
 }
 

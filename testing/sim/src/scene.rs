@@ -12,7 +12,7 @@ use broker::PartitionKey;
 use broker::metadata::Coordinated;
 use broker::metadata::MetadataImage;
 use broker::partition::ReplicaState;
-use engine::io::sim::SimWorld;
+use engine::io::sim::{SimLink, SimWorld};
 use engine::time::Mono;
 use std::cell::{Cell, RefCell, RefMut};
 use std::sync::Arc;
@@ -81,6 +81,13 @@ impl Scene {
 
     pub(crate) fn node(&self, id: i32) -> RefMut<'_, Node> {
         RefMut::map(self.nodes.borrow_mut(), |nodes| &mut nodes[id as usize - 1])
+    }
+
+    /// Changes both directions between two nodes.
+    pub(crate) fn change_link(&self, ids: [i32; 2], change: impl Fn(&mut SimLink)) {
+        let [one, other] = ids.map(|id| self.node(id).machine.clone());
+        one.link(&other, &change);
+        other.link(&one, &change);
     }
 
     pub(crate) fn log(&self, key: PartitionKey) -> RefMut<'_, Log> {

@@ -170,8 +170,6 @@ async fn stable_offset_and_end(me: &mut Actor, id: i32) -> Checked<(i64, i64)> {
 /// Changes both directions between node `id` and each other node.
 fn change_links(me: &Actor, id: i32, change: fn(&mut engine::io::sim::SimLink)) {
     for other in me.scene.ids().into_iter().filter(|other| *other != id) {
-        let [near, far] = [id, other].map(|id| me.scene.node(id).machine.clone());
-        near.link(&far, change);
-        far.link(&near, change);
+        me.scene.change_link([id, other], change);
     }
 }

@@ -24,6 +24,8 @@ const QUICK: &[&[&str]] = &[
     &["--nodes", "--garbled", "--seeds", "4", "--seconds", "8"],
     &["--nodes", "--regions", "--seeds", "2", "--seconds", "8"],
     &["--nodes", "--seed", "1", "--seconds", "8", "--only", "rules,kill,partitions"],
+    &["--seed", "1", "--seconds", "8", "--clients", "3", "--only", "share-groups,idempotent,power-cut,kill"],
+    &["--nodes", "--seconds", "8", "--links", "tcp", "--only", "share-groups,elections,power-cut,transactions"],
     &["--nodes", "--seed", "1", "--seconds", "3", "--links", "tcp", "--only", "corrupt-tails"],
     &["--nodes", "--seed", "1", "--seconds", "4", "--links", "tcp", "--only", "lost-segments"],
     &["--nodes", "--seed", "1", "--seconds", "2", "--links", "tcp", "--only", "bad-blocks"],
@@ -56,7 +58,7 @@ const REGRESSIONS: &[&[&str]] = &[
     &["--seed", "1", "--seeds", "1"],
     // A region creates its shadow topics again, and an old checkpoint still has their logs.
     &["--nodes", "--regions", "--seed", "123"],
-    // Groups and large batches through several disasters: minutes on the quick tier's debug build.
+    // Groups and large batches through several disasters.
     &["--nodes", "--seed", "2", "--seeds", "1", "--seconds", "8", "--twice"],
     // A leader becomes unreachable twice within a minute.
     &["--nodes", "--seed", "950008"],

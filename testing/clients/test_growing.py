@@ -188,6 +188,12 @@ def test_the_quickstarts_controller_listener_is_optional_until_a_node_joins(tmp_
             assert why in node.said()
             wait_for(lambda: not servers.is_open(node.controller_port))
 
+        restart(node, node.file)
+        ours("configs", "set", "broker", "default", "max.connections.per.ip.overrides=127.0.0.9:0", "-b", node.address)
+        restart(node, node.file)
+        wait_for(lambda: not servers.is_open(node.controller_port))
+        ours("configs", "set", "broker", "default", "max.connections.per.ip.overrides=127.0.0.9:5", "-b", node.address)
+
         without_file = ["--data-dir", node.data, "--listen", node.address]
         for arguments in ([node.file, "--listen", node.address], without_file):
             restart(node, *arguments)

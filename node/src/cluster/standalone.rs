@@ -10,6 +10,9 @@ use crate::config::cluster::{is_bound_to, reachable};
 use crate::config::{Config, listeners::Listener};
 use crate::identity;
 use crate::metadata_log::share::STAGING;
+use crate::stopped;
+use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
+use broker::config::resource::ResourceType;
 use raft::Address;
 use security::Protocol;
 use std::path::{Path, PathBuf};
@@ -45,7 +48,7 @@ pub(crate) fn is_optional(dirs: &[PathBuf]) -> Option<bool> {
     match Past::of(dirs) {
         Past::Unused | Past::Alone => Some(true),
         Past::Joined if home.join(STAGING).exists() => Some(true),
-        Past::Joined => crate::stopped::metadata_of_member(home)
+        Past::Joined => stopped::metadata_of_member(home)
             .zip(join::stored(dirs).ok().flatten())
             .map(|(image, own)| image.is_cluster_of(own.node_id)),
         Past::Member | Past::Newer => Some(false),
@@ -72,7 +75,8 @@ fn with_listener(closed: &Config, args: &StartArgs) -> Result<Config, String> {
             .connections_per_ip_max
             .iter()
             .chain(closed.connections_per_ip_overrides.values())
-            .any(|max| *max == 0);
+            .any(|max| *max == 0)
+        || blocks_addresses_dynamically(&closed.data_dirs);
     if is_restricted {
         return Err(
             "this node restricts its clients, and that listener gives full access unless it is secured too".to_owned()
@@ -106,6 +110,23 @@ fn with_listener(closed: &Config, args: &StartArgs) -> Result<Config, String> {
         }
     }
     Ok(open)
+}
+
+/// Whether a stored dynamic config gives some address a connection limit of 0.
+fn blocks_addresses_dynamically(dirs: &[PathBuf]) -> bool {
+    let read = if Past::of(dirs) == Past::Joined { stopped::metadata_of_member } else { stopped::metadata };
+    let (Some(image), Ok(Some(own))) = (dirs.iter().find_map(|dir| read(dir)), join::stored(dirs)) else {
+        return false;
+    };
+
+    ["", &own.node_id.to_string()].into_iter().filter_map(|name| image.configs(ResourceType::Broker, name)).any(
+        |values| {
+            let overrides =
+                values.get(PER_IP_OVERRIDES).and_then(|list| per_ip_overrides(list).ok()).unwrap_or_default();
+            values.get("max.connections.per.ip").is_some_and(|max| max.trim().parse() == Ok(0_usize))
+                || overrides.iter().any(|(_, max)| *max == 0)
+        },
+    )
 }
 
 fn is_set(config: &Config, key: &str) -> bool {

@@ -85,7 +85,7 @@ pub async fn finish(io: &Io, data: &Path) -> Result<(), MetadataLogError> {
         rename(io, &from, &data.join(RETIRED).join(from.file_name().unwrap_or_default())).await?;
     }
     rename(io, &data.join(STAGING), &data.join(FOLDER)).await?;
-    tracing::info!("other nodes can join this one through its controller listener from now on");
+    tracing::info!("converted the metadata log to the format that other nodes can replicate");
     Ok(())
 }
 

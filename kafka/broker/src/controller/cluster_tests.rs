@@ -255,9 +255,20 @@ fn a_recovery_does_not_await_the_empty_replacement_of_a_lost_directory() {
 }
 
 #[test]
+fn a_leader_is_not_sick_for_the_silence_of_a_follower_that_died() {
+    let mut cluster = Cluster::new();
+    for isr in [[1, 4], [2, 3], [2, 4]] {
+        cluster.sessions.note_unreachable(isr[0], &isr, 0);
+    }
+    assert_eq!(cluster.sessions.sick(), [1, 2]);
+    cluster.kill(&[4]);
+    assert_eq!(cluster.sessions.sick(), [2]);
+}
+
+#[test]
 fn a_failover_passes_over_an_unreachable_broker() {
     let mut cluster = Cluster::new();
-    cluster.sessions.note_unreachable(2, 0);
+    cluster.sessions.note_unreachable(2, &[1, 2, 3], 0);
     cluster.plan = cluster.plan.avoiding(&cluster.sessions);
     cluster.kill(&[1]);
     cluster.expect(3, &[2, 3], &[]);
@@ -305,7 +316,7 @@ fn sessions_last_longer_only_while_the_controller_is_overloaded() {
 fn sick_brokers_get_new_replicas_only_where_they_are_needed_and_never_lead() {
     let mut cluster = Cluster::new();
     cluster.sessions.touch(cluster.plan.image(), 1, None, 0).disks.is_unwritable = true;
-    cluster.sessions.note_unreachable(3, 0);
+    cluster.sessions.note_unreachable(3, &[1, 2, 3], 0);
     cluster.plan = cluster.plan.avoiding(&cluster.sessions);
     for factor in [2, 4] {
         let layout = Layout::Count { partitions: Some(8), replication_factor: Some(factor) };

@@ -22,6 +22,8 @@ pub struct Session {
     pub(crate) disks: DiskReport,
     /// Until when new partitions avoid it.
     unreachable_until_ms: u64,
+    /// The follower whose silence is the only evidence for that.
+    silent_follower: Option<i32>,
     /// Its port was found closed, and it has not been heard since.
     has_exited: bool,
 }
@@ -72,6 +74,11 @@ impl Sessions {
     /// A broker has shut down.
     pub fn end(&mut self, broker: i32) {
         self.by_broker.remove(&broker);
+
+        // Its silence was not its leader's fault after all.
+        for session in self.by_broker.values_mut().filter(|it| it.silent_follower == Some(broker)) {
+            (session.unreachable_until_ms, session.silent_follower) = (0, None);
+        }
     }
 
     /// A connection was closed, as those of a killed process are.
@@ -89,8 +96,11 @@ impl Sessions {
     }
 
     /// A leader has reported that none of its followers fetches.
-    pub(crate) fn note_unreachable(&mut self, broker: i32, now_ms: u64) {
+    pub(crate) fn note_unreachable(&mut self, broker: i32, isr: &[i32], now_ms: u64) {
         if let Some(session) = self.by_broker.get_mut(&broker) {
+            let only = isr.iter().copied().find(|id| *id != broker && isr.len() == 2);
+            let is_first = session.unreachable_until_ms <= now_ms;
+            session.silent_follower = only.filter(|_| is_first || session.silent_follower == only);
             session.unreachable_until_ms = now_ms + UNREACHABLE_MS;
         }
     }

@@ -23,9 +23,11 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     if body.directories.is_empty() && plan.check_broker_epoch(body.broker_id, body.broker_epoch).is_ok() {
         for report in request.body(|reader, _| report::decode(reader))? {
             // A follower outside the ISR has other reasons not to fetch, so that says too little about the whole broker.
-            let has_followers = || plan.partition(report.key.topic, report.key.index).is_ok_and(|it| it.isr.len() > 1);
-            if report.kind == report::Kind::HandOver && has_followers() {
-                planning.controller.sessions.note_unreachable(body.broker_id, planning.now.mono_ms);
+            if report.kind == report::Kind::HandOver
+                && let Ok(partition) = plan.partition(report.key.topic, report.key.index)
+                && partition.isr.len() > 1
+            {
+                planning.controller.sessions.note_unreachable(body.broker_id, &partition.isr, planning.now.mono_ms);
             }
             plan.take_report(&mut planning.controller.logs, body.broker_id, report, planning.now.mono_ms);
         }

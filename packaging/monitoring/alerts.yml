@@ -199,3 +199,9 @@ groups:
         annotations:
           summary: "The region of {{ $labels.instance }} is still {{ $labels.role }}."
           action: "Finish the switchover or failback; see `ringlog region status`."
+      - alert: RinglogDeadLettersDropped
+        expr: increase(ringlog_share_dropped_dead_letters_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} archived a share group's records without writing their dead letters."
+          action: "The node's log has the cause. Check the group's errors.deadletterqueue.topic.name and that topic's configs."

@@ -67,7 +67,7 @@ pub(super) struct Window {
     /// The start offset of the last write; -1 if the coordinator may not have it.
     written_start: i64,
     /// Nothing is delivered before a start offset is durable, or the next leader would apply `latest` again and skip those records.
-    pub(super) has_stored_start: bool,
+    has_stored_start: bool,
 }
 
 impl Window {

@@ -105,7 +105,7 @@ impl SharePartition {
 
     /// Has the state read again as soon as that loses no lock or change.
     pub(super) fn request_reload(&mut self) {
-        self.wants_reload = self.window().is_some_and(|window| window.has_stored_start);
+        self.wants_reload = self.window().is_some();
         self.unload_if_requested();
     }
 
@@ -259,12 +259,7 @@ impl SharePartition {
     /// Does what has become possible. Returns when to call it again, or `None` if the share partition can be dropped.
     pub(super) fn settle<S: Store>(&mut self, cx: &mut Context<'_, S>) -> Option<u64> {
         let (log, now_ms) = (self.refresh(cx), cx.now.mono_ms);
-        if log.is_ok_and(|log| log.high_watermark == 0) && self.window().is_some_and(|it| !it.has_stored_start) {
-            // As in Kafka, an empty partition has no start offset. It is stored with the first record.
-            cx.partitions.watch_for_sharing(self.key.partition);
-        } else {
-            self.write(cx);
-        }
+        self.write(cx);
         if let Some(window) = self.window().filter(|it| !self.is_dead_lettering && it.dead_letters().next().is_some()) {
             cx.dead_letters.submit(
                 self.key.clone(),
@@ -309,9 +304,7 @@ impl SharePartition {
         let is_stored = match &self.phase {
             Phase::Unloaded | Phase::Failed(_) => true,
             Phase::Loading | Phase::Resetting(_) => false,
-            Phase::Active(window) => {
-                !window.has_stored_start || (!window.is_dirty() && window.next_deadline().is_none())
-            }
+            Phase::Active(window) => !window.is_dirty() && window.next_deadline().is_none(),
         };
         is_stored && self.writing.is_none() && !self.is_reading && !self.is_dead_lettering
     }

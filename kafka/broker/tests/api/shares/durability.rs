@@ -121,13 +121,13 @@ fn deleting_the_topic_ends_a_waiting_fetch_and_frees_its_state() {
 }
 
 #[test]
-fn the_start_offset_of_an_empty_partition_is_stored_with_its_first_record() {
+fn the_start_offset_of_an_empty_partition_survives_a_restart() {
     each_queue(|q| {
         let [a] = &mut q.members();
         q.reset(-1);
-        assert_eq!((q.fetch(a, 1), q.stored(0).0), (vec![], -1));
-        q.produce(0, &[1]);
+        assert_eq!((q.fetch(a, 1), q.stored(0).0), (vec![], 0));
         q.rig.restart();
+        q.produce(0, &[1]);
         let [b] = &mut q.members();
         assert_eq!(q.fetch(b, 1), [(0, 0, 1)]);
     });

@@ -191,6 +191,10 @@ impl StateLog {
         check_epoch(change.leader_epoch, entry.state.leader_epoch, ErrorCode::FencedLeaderEpoch)?;
         check_epoch(change.state_epoch, entry.state.state_epoch, ErrorCode::FencedStateEpoch)?;
 
+        // A leader reads before it writes, so this one has the state of a deleted group, whose epochs a new one of that name repeats.
+        if entry.state.leader_epoch == -1 && change.leader_epoch >= 0 {
+            return Err(ErrorCode::FencedStateEpoch);
+        }
         if change.batches.len() > BATCHES_MAX || !change.batches.iter().all(StateBatch::is_valid) {
             return Err(ErrorCode::InvalidRequest);
         }

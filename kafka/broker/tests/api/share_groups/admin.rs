@@ -22,6 +22,7 @@ fn delete_offsets(rig: &mut Rig) -> Told {
 #[test]
 fn lag_excludes_completed_records_until_a_reset() {
     each_group(&[], |rig| {
+        read(rig, 0).unwrap();
         let (conn, batch) = (rig.world.connect(0), records(rig.world.now.wall_ms, &["v"; 10]));
         produce(&mut rig.world, conn, &[("t", 0, &batch)]);
         write(rig, (2, 0), 3, &[(5, 5, 2, 1)]).unwrap();

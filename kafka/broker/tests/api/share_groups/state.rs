@@ -9,15 +9,16 @@ const EPOCHS: (i32, i32) = (2, 0);
 #[test]
 fn snapshots_and_updates_survive_pruning_and_restarts() {
     each_group(&[("share.coordinator.snapshot.update.records.per.snapshot", "2")], |rig| {
+        read(rig, 0).unwrap();
         for (start, batch) in [(-1, (0, 9, 0, 1)), (2, (4, 5, 2, 1)), (-1, (6, 6, 2, 1)), (3, (9, 9, 0, 2))] {
             write(rig, EPOCHS, start, &[batch]).unwrap();
         }
-        assert_eq!(state_records(rig), "SUUSU");
+        assert_eq!(state_records(rig), "SSUUSU");
 
         rig.restart();
         rig.world.flushes = false;
         rig.world.advance(PRUNE_MS);
-        assert_eq!(state_records(rig), "SUUSUS", "nothing is pruned before the new snapshot is durable");
+        assert_eq!(state_records(rig), "SSUUSUS", "nothing is pruned before the new snapshot is durable");
         rig.flush();
         rig.world.advance(PRUNE_MS);
         assert_eq!(state_records(rig), "S", "an idle log is not rewritten");
@@ -45,6 +46,7 @@ fn old_epochs_and_malformed_batches_are_refused() {
 #[test]
 fn a_leaders_largest_window_fits_but_the_state_is_bounded() {
     each_group(&[], |rig| {
+        read(rig, 0).unwrap();
         let batches = Vec::from_iter((0..32_001_i64).map(|at| (at, at, (at % 2 * 2) as i8, 1_i16)));
         assert_eq!(write(rig, EPOCHS, 0, &batches[..30_000]), Ok(()));
         assert_eq!(write(rig, EPOCHS, 0, &batches[30_000..]), Err(ErrorCode::InvalidRequest));
@@ -56,6 +58,7 @@ fn a_leaders_largest_window_fits_but_the_state_is_bounded() {
 fn late_duplicates_revive_no_records() {
     each_group(&[], |rig| {
         use initialize_share_group_state::*;
+        read(rig, 0).unwrap();
         write(rig, EPOCHS, 7, &[(9, 9, 2, 2)]).unwrap();
         write(rig, EPOCHS, 3, &[(9, 9, 0, 1)]).unwrap();
         for (state_epoch, start_offset, expected) in
@@ -73,6 +76,7 @@ fn late_duplicates_revive_no_records() {
 #[test]
 fn a_write_waits_for_its_commit_until_the_timeout() {
     each_group(&[("share.coordinator.write.timeout.ms", "100")], |rig| {
+        read(rig, 0).unwrap();
         rig.world.flushes = false;
         let seq = send_write(rig, EPOCHS, 1, &[]);
         assert_eq!(written(rig, seq), None);
@@ -84,6 +88,7 @@ fn a_write_waits_for_its_commit_until_the_timeout() {
 #[test]
 fn a_failed_append_is_followed_by_a_snapshot() {
     each_group(&[], |rig| {
+        read(rig, 0).unwrap();
         rig.world.flushes = false;
         let seq = send_write(rig, EPOCHS, 1, &[]);
         rig.world.run();
@@ -93,7 +98,7 @@ fn a_failed_append_is_followed_by_a_snapshot() {
 
         rig.world.flushes = true;
         write(rig, EPOCHS, -1, &[(5, 5, 2, 1)]).unwrap();
-        assert_eq!(state_records(rig), "SS");
+        assert_eq!(state_records(rig), "SSS");
     });
 }
 

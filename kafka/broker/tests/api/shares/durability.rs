@@ -152,3 +152,15 @@ fn an_offset_reset_reaches_a_partition_that_the_first_fetch_has_no_room_for() {
         assert_eq!(acquired(&q.fetch_with(c, |_| {}), 1), [(0, 0, 1)]);
     });
 }
+
+#[test]
+fn a_recreated_group_does_not_inherit_the_loaded_state() {
+    each_queue(|q| {
+        let [a] = &mut q.members();
+        q.produce(0, &[4]);
+        q.fetch(a, 4);
+        q.recreate();
+        assert_eq!(q.ack(a, &[(0, 3, &[ACCEPT])]), Err(ErrorCode::NotLeaderOrFollower));
+        assert_eq!(q.fetch(a, 4), [(0, 3, 1)]);
+    });
+}

@@ -71,6 +71,15 @@ impl Queue<'_> {
         response.results[0].partitions.iter().for_each(|it| told(it.error_code).unwrap());
     }
 
+    /// Deletes the first partition's state and initializes it in the same epoch, as a new group of the same name does.
+    pub(super) fn recreate(&mut self) {
+        use delete_share_group_state::{DeleteStateData, PartitionData};
+        let topics = vec![DeleteStateData { topic_id: self.topic, partitions: vec![PartitionData { partition: 0 }] }];
+        self.rig.ask(0, &DeleteShareGroupStateRequest { group_id: "g".into(), topics });
+        self.state_epoch -= 1;
+        self.reset(0);
+    }
+
     /// The start offset and the delivery complete count that the share coordinator has.
     pub(super) fn stored(&mut self, partition: i32) -> (i64, i32) {
         use read_share_group_state_summary::{PartitionData, ReadStateSummaryData};

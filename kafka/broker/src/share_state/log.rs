@@ -22,6 +22,8 @@ struct Entry {
     updates: Option<u32>,
     /// The sequence number of its last record.
     sequence: u64,
+    /// This coordinator has created it, and no leader has read it since.
+    is_unread: bool,
 }
 
 /// Records on their way to the log. They are numbered from 1 since the load.
@@ -112,7 +114,14 @@ impl StateLog {
                 Some((key, Record::Snapshot { snapshot_epoch, state })) => {
                     self.insert(
                         key,
-                        Entry { state, snapshot_epoch, initial_offset: -1, updates: Some(0), sequence: 0 },
+                        Entry {
+                            state,
+                            snapshot_epoch,
+                            initial_offset: -1,
+                            updates: Some(0),
+                            sequence: 0,
+                            is_unread: false,
+                        },
                     );
                 }
                 // If its snapshot was pruned, a newer one follows.
@@ -157,8 +166,14 @@ impl StateLog {
         let state = ShareState { state_epoch, start_offset, delivery_complete_count, ..ShareState::NONE };
 
         let Some(entry) = self.entries.get_mut(key) else {
-            let mut entry =
-                Entry { state, snapshot_epoch: -1, initial_offset: start_offset, updates: None, sequence: 0 };
+            let mut entry = Entry {
+                state,
+                snapshot_epoch: -1,
+                initial_offset: start_offset,
+                updates: None,
+                sequence: 0,
+                is_unread: true,
+            };
             self.buffer.push_snapshot(key, &mut entry, wall_ms);
             self.insert(key.clone(), entry);
             return Ok(());
@@ -181,6 +196,7 @@ impl StateLog {
         let entry = self.entries.get_mut(key).ok_or(ErrorCode::InvalidRequest)?;
         check_epoch(leader_epoch, entry.state.leader_epoch, ErrorCode::FencedLeaderEpoch)?;
 
+        entry.is_unread = false;
         entry.state.leader_epoch = entry.state.leader_epoch.max(leader_epoch);
         self.buffer.push_snapshot(key, entry, wall_ms);
         Ok(entry.state.clone())
@@ -192,7 +208,7 @@ impl StateLog {
         check_epoch(change.state_epoch, entry.state.state_epoch, ErrorCode::FencedStateEpoch)?;
 
         // A leader reads before it writes, so this one has the state of a deleted group, whose epochs a new one of that name repeats.
-        if entry.state.leader_epoch == -1 && change.leader_epoch >= 0 {
+        if entry.is_unread {
             return Err(ErrorCode::FencedStateEpoch);
         }
         if change.batches.len() > BATCHES_MAX || !change.batches.iter().all(StateBatch::is_valid) {

@@ -90,7 +90,7 @@ mod tests {
     /// The log has offsets 0 to 3 and 10 to 13. The handler rejects offset 2, and accepts the rest.
     fn check(truncated_bytes: usize, acquired: &[(i64, i64)], expect: &[(i64, i64, i8)]) {
         let mut builder = BatchBuilder::new();
-        (0..4).for_each(|_| _ = builder.append(0, None, Some(b"value"), &[]));
+        (0..4).for_each(|_| builder.append(0, None, Some(b"value"), &[]));
         let batch = builder.build();
         let log = [&batch[..], &10_i64.to_be_bytes(), &batch[8..batch.len() - truncated_bytes]].concat();
         let range = |&(first_offset, last_offset)| AcquiredRecords { first_offset, last_offset, delivery_count: 1 };

@@ -15,7 +15,8 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Required prefix of dead-letter topic names; empty allows any name."),
     int("group.share.assignment.interval.ms", Some("1000"), Min(0), Cluster)
         .used("Minimum time between assignments of a share group."),
-    list("group.share.assignors", Some("simple"), AnyOf(ASSIGNORS), Fixed).used("Assignors that share groups may use."),
+    list("group.share.assignors", Some("simple"), AnyOf(ASSIGNORS), Fixed)
+        .unused("`simple` is the only assignor", "Assignors that share groups may use."),
     int("group.share.delivery.count.limit", Some("5"), Range(2, 10), Fixed)
         .used("Maximum delivery attempts for a record."),
     int("group.share.heartbeat.interval.ms", Some("5000"), Min(1), Fixed)

@@ -14,7 +14,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("group.streams.assignment.interval.ms", Some("1000"), Min(0), Cluster)
         .used("Minimum time between assignments of a streams group."),
     list("group.streams.assignors", Some("sticky"), AnyOf(ASSIGNORS), Fixed)
-        .used("Task assignors that streams groups may use."),
+        .unused("`sticky` is the only assignor", "Task assignors that streams groups may use."),
     int("group.streams.heartbeat.interval.ms", Some("5000"), Min(1), Fixed)
         .used("Heartbeat interval of streams group members."),
     int("group.streams.initial.rebalance.delay.ms", Some("3000"), Min(0), Fixed)

@@ -57,12 +57,12 @@ fn messages() -> Vec<Message> {
     all
 }
 
-/// The first byte says which message, the second which of its versions, the others are the message.
+/// The first byte and the top bit of the second say which message, the rest of the second which version. The others are the message.
 pub fn message(data: &[u8]) {
     let &[which, version, ref bytes @ ..] = data else { return };
-    let message = &MESSAGES[usize::from(which) % MESSAGES.len()];
+    let message = &MESSAGES[usize::from(u16::from_le_bytes([which, version >> 7])) % MESSAGES.len()];
     let versions = message.versions;
-    let version = versions.min + i16::from(version) % (versions.max - versions.min + 1);
+    let version = versions.min + i16::from(version & 0x7f) % (versions.max - versions.min + 1);
     let Some(taken) = (message.decode)(bytes, version) else { return };
     meter::unmeasured(|| {
         let what = || format!("{} v{version}", message.name);
@@ -79,7 +79,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for (which, message) in MESSAGES.iter().enumerate() {
         for version in message.versions.iter() {
-            let place = [which as u8, (version - message.versions.min) as u8];
+            let place = [which as u8, ((which >> 8) << 7) as u8 | (version - message.versions.min) as u8];
             seeds.extend((0..2).map(|seed| [&place[..], &(message.sample)(seed, version)].concat()));
         }
     }
@@ -89,25 +89,29 @@ pub fn seeds() -> Vec<Vec<u8>> {
 /// Bytes that the decoder of the message with this name took.
 #[must_use]
 pub fn decoded(name: &str, version: i16, bytes: &[u8]) -> Option<usize> {
-    let message = MESSAGES.iter().find(|message| message.name == name)?;
+    let message = find(name, version).or_else(|| MESSAGES.iter().find(|message| message.name == name))?;
     (message.decode)(bytes, version)
 }
 
 /// Bytes of a random value of `version` of the message with this name.
 #[must_use]
 pub fn sample(name: &str, version: i16, seed: u64) -> Option<Vec<u8>> {
-    let message = MESSAGES.iter().find(|message| message.name == name)?;
-    message.versions.contains(version).then(|| (message.sample)(seed, version))
+    find(name, version).map(|message| (message.sample)(seed, version))
+}
+
+/// A released type and its successor share their name.
+fn find(name: &str, version: i16) -> Option<&'static Message> {
+    MESSAGES.iter().find(|message| message.name == name && message.versions.contains(version))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A byte chooses among them.
+    /// Nine bits choose among them.
     #[test]
     fn all_messages_can_be_chosen() {
-        assert!(MESSAGES.len() <= 256);
-        assert!(MESSAGES.iter().all(|message| message.versions.max - message.versions.min < 256));
+        assert!(MESSAGES.len() <= 512);
+        assert!(MESSAGES.iter().all(|message| message.versions.max - message.versions.min < 128));
     }
 }

@@ -97,12 +97,13 @@ fn a_stop_on_a_stuck_disk_can_be_cut_short() {
         let mut broker = disk.start(driver);
         let mut client = two_topics(&broker);
         let stuck = disk.faults.inject(OpKind::Sync, "data/*", Fault::Stuck);
-        for kind in [OpKind::Create, OpKind::Open, OpKind::Allocate] {
-            disk.faults.inject(kind, "data/*", Fault::Stuck);
-        }
         let mut producer = broker.client();
         let send = std::thread::spawn(move || producer.produce_or_closed("hurt", 0, &["stuck"]));
         disk.await_strike(stuck);
+        // Any earlier, and the write could get stuck before it reaches its flush.
+        for kind in [OpKind::Create, OpKind::Open, OpKind::Allocate] {
+            disk.faults.inject(kind, "data/*", Fault::Stuck);
+        }
         answers_without_disk(&mut client, driver);
         let begin = Instant::now();
         broker.signal("TERM");

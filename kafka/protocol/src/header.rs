@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn keys_nobody_knows() {
-        for got in [-1, 4, 7, 93, 500] {
+        for got in [-1, 4, 7, 95, 500] {
             let bytes = [got; 8].map(i16::to_be_bytes).concat();
             assert_eq!(RequestHeader::decode(&mut Reader::new(&bytes)), Err(DecodeError::ApiKey { got }));
         }

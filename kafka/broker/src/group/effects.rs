@@ -147,6 +147,8 @@ pub(crate) struct Effects {
     pub(crate) ids: MemberIds,
     /// What members of all groups cost.
     pub(crate) memory: MemberMemory,
+    /// What share groups cost without their members.
+    pub(crate) share_memory: MemberMemory,
     /// Topics, and configurations of groups.
     pub(crate) image: Arc<MetadataImage>,
     /// Grows whenever topics change.
@@ -163,6 +165,7 @@ impl Effects {
     pub(crate) fn new(settings: GroupSettings, seed: u128) -> Self {
         Self {
             memory: MemberMemory::new(settings.member_bytes_max),
+            share_memory: MemberMemory::new(settings.member_bytes_max / super::limits::SHARE_MEMORY_DIVISOR),
             settings,
             now: Now::default(),
             timers: Timers::default(),

@@ -41,6 +41,15 @@ pub(crate) const SUBSCRIPTION_BYTES_MAX: usize = 256 << 10;
 /// Characters of a share group member's id, as in Kafka.
 pub(crate) const SHARE_MEMBER_ID_CHARS_MAX: usize = 36;
 
+/// Share groups, without their members, may take `group.members.bytes.max` divided by this, on top of it.
+pub(crate) const SHARE_MEMORY_DIVISOR: usize = 4;
+
+/// Estimated bytes in memory of a topic with state in a share group, with the longest name.
+pub(crate) const SHARE_TOPIC_BYTES: usize = 1 << 10;
+
+/// Estimated bytes in memory of each of its partitions.
+pub(crate) const SHARE_PARTITION_BYTES: usize = 16;
+
 /// Milliseconds between a failed initialization of share state and the next attempt.
 pub(crate) const SHARE_INITIALIZE_BACKOFF_MS: u64 = 5_000;
 

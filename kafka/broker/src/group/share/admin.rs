@@ -1,6 +1,7 @@
 //! Describing a share group, and altering or deleting its offsets or the group itself.
 
 use super::change::Cause;
+use super::memory::check_room;
 use super::state::{Assignment, MemberMetadata, ShareGroup, StateTopic};
 use crate::group::ask::OffsetsTopic;
 use crate::group::coordinator::Coordinator;
@@ -72,10 +73,11 @@ impl Coordinator {
         topics: Vec<TopicResult>,
     ) {
         self.fx.now = now;
-        match self.find_idle_share_group(id) {
+        let has_room = |state| check_room(&self.fx, id, state, starts.iter().map(|(key, _)| *key));
+        match self.find_idle_share_group(id).and_then(has_room) {
             Err(refused) => self.fx.reply(to, Reply::ShareOffsets(Err(refused))),
-            Ok(_) if starts.is_empty() => self.fx.reply(to, Reply::ShareOffsets(Ok(topics))),
-            Ok(_) => self.begin_change(id, Cause::Offsets(to, topics), |state, turn| {
+            Ok(()) if starts.is_empty() => self.fx.reply(to, Reply::ShareOffsets(Ok(topics))),
+            Ok(()) => self.begin_change(id, Cause::Offsets(to, topics), |state, turn| {
                 // The new state epoch fences leaders that have cached the old state.
                 state.bump_epoch(turn);
                 state.plan_initialization(turn, starts)

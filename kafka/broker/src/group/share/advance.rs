@@ -86,8 +86,7 @@ impl ShareGroup {
 
     /// Subscribed partitions without state.
     pub(super) fn uninitialized(&self, image: &MetadataImage) -> Vec<PartitionKey> {
-        let topics = self.subscribed().into_iter().filter_map(|name| image.topic(name));
-        let keys = topics.flat_map(|it| (0..partition_count(it)).map(|index| PartitionKey { topic: it.id, index }));
+        let keys = partitions_of(image, self.subscribed().into_iter());
         keys.filter(|key| self.topics.get(&key.topic).is_none_or(|it| !it.initialized.contains(&key.index))).collect()
     }
 
@@ -115,4 +114,13 @@ impl ShareGroup {
             assigned.copied().collect_set() != *topic.partitions
         })
     }
+}
+
+/// The partitions of those topics that exist.
+pub(super) fn partitions_of<'a>(
+    image: &MetadataImage,
+    topics: impl Iterator<Item = &'a Arc<str>>,
+) -> impl Iterator<Item = PartitionKey> {
+    let topics = topics.filter_map(|name| image.topic(name));
+    topics.flat_map(|it| (0..partition_count(it)).map(|index| PartitionKey { topic: it.id, index }))
 }

@@ -7,6 +7,7 @@
 //! different changes cannot overtake each other.
 
 use super::admin::TopicResult;
+use super::memory::check_room;
 use super::records;
 use super::state::{ShareGroup, StateTopic};
 use crate::group::coordinator::Coordinator;
@@ -84,6 +85,15 @@ impl Coordinator {
             Vec::from_iter(state.uninitialized(&self.fx.image).into_iter().map(|key| (key, state.first_offset(key))));
         if starts.is_empty() {
             state.initialize_ms = None;
+        } else if check_room(&self.fx, id, Some(state), starts.iter().map(|(key, _)| *key)).is_err() {
+            // The topics have grown since the members subscribed to them.
+            state.initialize_ms = Some(self.fx.now.mono_ms + SHARE_INITIALIZE_BACKOFF_MS);
+            if self.fx.share_memory.is_to_warn(self.fx.now.mono_ms) {
+                tracing::warn!(
+                    group = %id, partitions = starts.len(),
+                    "share partitions stay unassigned for lack of memory; delete unused share groups, or raise group.members.bytes.max"
+                );
+            }
         } else {
             self.begin_change(id, Cause::Subscription, |state, turn| state.plan_initialization(turn, starts));
         }
@@ -247,6 +257,7 @@ impl Group {
         let count = state.topics.len();
         state.topics.retain(|id, topic| *topic.name != *name || fx.image.topic_by_id(*id).is_some());
         if state.topics.len() < count {
+            state.recharge(fx, &self.id);
             let records = vec![records::state_topics(&self.id, state)];
             self.store(fx, records, None);
         }

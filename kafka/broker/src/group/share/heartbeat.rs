@@ -1,5 +1,7 @@
 //! ShareGroupHeartbeat: a member joins, changes its subscription, stays alive or leaves.
 
+use super::advance::partitions_of;
+use super::memory::check_room;
 use super::records;
 use super::state::{MemberMetadata, ShareGroup, TYPE, restart_session};
 use crate::Now;
@@ -122,6 +124,9 @@ impl Coordinator {
         let metadata = request.metadata(member.map_or(&MemberMetadata::default(), |member| &member.metadata));
         if *epoch != LEAVES {
             self.fx.check_memory(group, metadata.bytes(), member.map(|member| &member.charge))?;
+            if member.is_none_or(|member| member.metadata.topics != metadata.topics) {
+                check_room(&self.fx, group, state, partitions_of(&self.fx.image, metadata.topics.iter()))?;
+            }
         }
         Ok(metadata)
     }
@@ -148,6 +153,9 @@ impl Coordinator {
         let mut turn = Turn::new(&mut self.fx, id);
         let held = step(state, &mut turn);
         let records = turn.records;
+        if !records.is_empty() {
+            state.recharge(&self.fx, id);
+        }
         group.store(&mut self.fx, records, held);
         self.groups.insert(id.clone(), group);
     }

@@ -9,6 +9,7 @@ mod advance;
 pub(crate) mod assignor;
 pub(super) mod change;
 pub(crate) mod heartbeat;
+mod memory;
 pub(super) mod records;
 mod replay;
 pub(crate) mod state;

@@ -79,6 +79,8 @@ pub(crate) struct ShareGroup {
     /// No initialization is attempted before this, in monotonic milliseconds; `None` if none is needed.
     pub(super) initialize_ms: Option<u64>,
     pub(super) journal: Journal,
+    /// For its id and `topics`.
+    pub(super) charge: Charge,
 }
 
 impl ShareGroup {
@@ -154,6 +156,7 @@ impl ModernGroup for ShareGroup {
 
     fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId) {
         self.assignment_epoch = self.assignment_epoch.min(self.epoch);
+        self.recharge(fx, group);
         self.members.keys().for_each(|id| restart_session(fx, group, id));
     }
 

@@ -146,7 +146,7 @@ fn check_reset(key: &GroupKey, value: &str) -> Result<(), InvalidValue> {
 
 const RESET: &str = "share.auto.offset.reset";
 
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
 fn check_dead_letter_topic(key: &GroupKey, value: &str) -> Result<(), InvalidValue> {
     if key.name != DEAD_LETTER_TOPIC || !value.trim().starts_with("__") {

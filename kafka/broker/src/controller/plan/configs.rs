@@ -155,7 +155,14 @@ impl Plan {
                 self.check_balancer_state(&changed)?;
                 self.check_region(values)
             }
-            Target::Group(_) => group::validate(self.image.layers(), values).map_err(Rejection::from),
+            Target::Group(_) => {
+                group::validate(self.image.layers(), values)?;
+                // Kafka accepts a name that no topic can have, and then drops the group's dead letters.
+                let name = changed.get(group::DEAD_LETTER_TOPIC).map(|it| it.trim()).filter(|it| !it.is_empty());
+                name.map_or(Ok(()), names::validate).map_err(|error| {
+                    Rejection::new(ErrorCode::InvalidConfig, format!("{}: {error}", group::DEAD_LETTER_TOPIC))
+                })
+            }
             Target::ClientMetrics(_) => client_metrics::validate(values).map_err(|fault| match fault {
                 Fault::Config(refusal) => refusal.into(),
                 Fault::Request(refusal) => of_request(refusal),

@@ -1,10 +1,11 @@
 //! The records of a dead-letter topic, in Kafka's format: six headers, and optionally the original key and value.
 
 use super::Letter;
+use super::target::Target;
 use crate::share::window::Cause;
 use crate::share_state::ShareKey;
 use protocol::batch::layout::HEADER_LEN;
-use protocol::batch::{BatchBuilder, Header, Limits, Record, iter_batches};
+use protocol::batch::{BatchBuilder, BatchView, Header, Limits, Record, iter_batches};
 
 /// A batch with several records is at most this large.
 pub(super) const BYTES_MAX: usize = 1 << 20;
@@ -12,51 +13,86 @@ pub(super) const BYTES_MAX: usize = 1 << 20;
 /// An upper bound for a record's lengths, deltas and attributes.
 const RECORD_OVERHEAD_BYTES: usize = 48;
 
-/// A batch for a non-empty prefix of `letters`, and the length of that prefix. Keys and values are copied from `pieces`, which were
-/// read at the first letter's offset. A record that is gone, unreadable or too large for the topic gets only the headers.
+/// The dead letters for a prefix of a job's offsets.
+pub(super) struct Built {
+    /// Empty if none of those offsets has a record.
+    pub(super) batch: BatchBuilder,
+    /// The length of the prefix; at least 1.
+    pub(super) covered: usize,
+}
+
+/// `pieces` were read at the first letter's offset. An offset with a transaction marker, or whose record was compacted away, gets no
+/// dead letter. A record that is unreadable or too large for the topic gets only the headers.
 pub(super) fn build(
     source: &ShareKey,
     topic: &str,
     letters: &[Letter],
     pieces: &[&[u8]],
-    bytes_max: usize,
+    target: &Target,
     wall_ms: i64,
-) -> (Vec<u8>, usize) {
-    let mut writer =
-        Writer { source, topic, builder: BatchBuilder::new(), bytes: HEADER_LEN, bytes_max, wall_ms, rest: letters };
+) -> Built {
+    let (builder, bytes) = (BatchBuilder::new(), HEADER_LEN);
+    let mut writer = Writer { source, topic, target, builder, bytes, wall_ms, rest: letters, is_full: false };
     for batch in pieces.iter().flat_map(|piece| iter_batches(piece).map_while(Result::ok)) {
-        if writer.rest.first().is_some_and(|letter| letter.offset < batch.next_offset())
-            && !batch.is_control()
-            && let Ok(records) = batch.records(&Limits::default())
-        {
-            records.iter().map_while(Result::ok).for_each(|record| writer.append_through(record.offset, Some(&record)));
-        }
-        writer.append_through(batch.last_offset(), None);
+        writer.append_batch(&batch);
     }
-    if writer.builder.record_count() == 0 {
+    // The log cannot be read.
+    if writer.rest.len() == letters.len() {
         writer.append_through(i64::MAX, None);
     }
-
-    let count = writer.builder.record_count() as usize;
-    (writer.builder.build(), count)
+    Built { covered: letters.len() - writer.rest.len(), batch: writer.builder }
 }
 
 struct Writer<'a> {
     source: &'a ShareKey,
     topic: &'a str,
+    target: &'a Target,
     builder: BatchBuilder,
     bytes: usize,
-    bytes_max: usize,
     wall_ms: i64,
-    /// Empty once the batch is full.
+    /// The letters that are neither appended nor skipped.
     rest: &'a [Letter],
+    is_full: bool,
 }
 
 impl Writer<'_> {
-    /// Appends the letters up to and including `offset`, which is that of `record`.
-    fn append_through(&mut self, offset: i64, record: Option<&Record<'_>>) {
-        while let Some((letter, rest)) = self.rest.split_first().filter(|(letter, _)| letter.offset <= offset) {
-            self.rest = if self.append(letter, record.filter(|_| letter.offset == offset)) { rest } else { &[] };
+    fn append_batch(&mut self, batch: &BatchView<'_>) {
+        self.skip_below(if batch.is_control() { batch.next_offset() } else { batch.base_offset() });
+        if self.is_full || self.rest.first().is_none_or(|letter| letter.offset >= batch.next_offset()) {
+            return;
+        }
+
+        // The header of a batch without gaps tells which offsets have a record.
+        let has_gaps = i64::from(batch.record_count()) < batch.next_offset() - batch.base_offset();
+        if (has_gaps || self.target.copies_records)
+            && let Ok(records) = batch.records(&Limits::default())
+        {
+            for record in records.iter() {
+                let Ok(record) = record else { return self.append_through(batch.last_offset(), None) };
+                self.skip_below(record.offset);
+                self.append_through(record.offset, Some(&record).filter(|_| self.target.copies_records));
+            }
+            self.skip_below(batch.next_offset());
+        } else {
+            self.append_through(batch.last_offset(), None);
+        }
+    }
+
+    fn skip_below(&mut self, offset: i64) {
+        if !self.is_full {
+            self.rest = &self.rest[self.rest.partition_point(|letter| letter.offset < offset)..];
+        }
+    }
+
+    /// Appends the letters up to and including `offset`.
+    fn append_through(&mut self, offset: i64, original: Option<&Record<'_>>) {
+        while let Some((letter, rest)) = self.rest.split_first().filter(|(it, _)| !self.is_full && it.offset <= offset)
+        {
+            if self.append(letter, original) {
+                self.rest = rest;
+            } else {
+                self.is_full = true;
+            }
         }
     }
 
@@ -79,9 +115,9 @@ impl Writer<'_> {
 
         let bare = RECORD_OVERHEAD_BYTES + headers.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
         let size = |record: &Record<'_>| bare + record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
-        let original = original.filter(|record| HEADER_LEN + size(record) <= self.bytes_max);
+        let original = original.filter(|record| HEADER_LEN + size(record) <= self.target.batch_bytes_max);
         self.bytes += original.map_or(bare, size);
-        if self.builder.record_count() > 0 && self.bytes > self.bytes_max.min(BYTES_MAX) {
+        if self.builder.record_count() > 0 && self.bytes > self.target.batch_bytes_max.min(BYTES_MAX) {
             return false;
         }
 

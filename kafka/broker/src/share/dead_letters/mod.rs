@@ -1,4 +1,4 @@
-//! Dead-letter topics (KIP-1191): a record for each offset that a group has rejected, or failed to process within its delivery limit.
+//! Dead-letter topics (KIP-1191): a dead letter for each record that a group has rejected, or failed to process within its delivery limit.
 //!
 //! The share partition stores such an offset as archiving first, so a new leader writes it again: at least once. As in Kafka, an
 //! offset is archived without its record if the topic is misconfigured or stays unavailable.
@@ -65,6 +65,8 @@ struct Job {
     key: ShareKey,
     /// Ascending, and not empty.
     letters: Vec<Letter>,
+    /// How many of them have a record in the batch that is being written.
+    record_count: u64,
     failures: u32,
     /// Counted from the first attempt.
     deadline_ms: Option<u64>,
@@ -73,7 +75,7 @@ struct Job {
 impl DeadLetters {
     pub(super) fn submit(&mut self, key: ShareKey, letters: Vec<Letter>, now_ms: u64) {
         assert!(!letters.is_empty(), "{key} has no dead letters");
-        self.schedule(Job { key, letters, failures: 0, deadline_ms: None }, now_ms);
+        self.schedule(Job { key, letters, record_count: 0, failures: 0, deadline_ms: None }, now_ms);
     }
 
     pub(super) fn next_deadline(&self) -> Option<u64> {
@@ -97,6 +99,8 @@ impl DeadLetters {
         match fetched.code {
             // The next leader writes them.
             ErrorCode::NotLeaderOrFollower => self.outputs.push_back(Output::Done(job.key, Vec::new())),
+            // The first offset was deleted. The share partition submits those again that are still in the log.
+            ErrorCode::OffsetOutOfRange => self.outputs.push_back(Output::Done(job.key, job.letters[..1].to_vec())),
             // There was no memory for the read.
             ErrorCode::None if fetched.pieces.is_empty() && job.failures < 5 => {
                 self.retry(now, job, "the records cannot be read")
@@ -108,7 +112,7 @@ impl DeadLetters {
     pub(crate) fn handle_written(&mut self, now: Now, ticket: u64, result: Result<(), ErrorCode>) {
         let Some((job, target)) = self.running.remove(&ticket) else { return };
         let Err(code) = result else {
-            self.written += job.letters.len() as u64;
+            self.written += job.record_count;
             return self.outputs.push_back(Output::Done(job.key, job.letters));
         };
 
@@ -124,12 +128,12 @@ impl DeadLetters {
     fn start(&mut self, now: Now, image: &MetadataImage, ticket: u64, mut job: Job) {
         job.deadline_ms.get_or_insert(now.mono_ms + DEAD_LETTER_TIMEOUT_MS);
         match Target::of(image, &job.key) {
-            Ok(target) if target.copies_records => {
+            // Even without a copy, only the log tells which offsets have a record.
+            Ok(target) => {
                 let ask = FetchAsk::of_leader(job.letters[0].offset, batch::BYTES_MAX, false);
                 self.outputs.push_back(Output::Read { ticket, source: job.key.partition, ask });
                 self.running.insert(ticket, (job, target));
             }
-            Ok(target) => self.write(now, image, ticket, job, target, &[]),
             Err(Unusable::Missing(name)) => {
                 self.retry(now, job, &format!("topic {name} cannot be created"));
                 self.outputs.push_back(Output::Create(name));
@@ -140,10 +144,16 @@ impl DeadLetters {
 
     fn write(&mut self, now: Now, image: &MetadataImage, ticket: u64, mut job: Job, target: Target, pieces: &[&[u8]]) {
         let source = image.topic_name(job.key.partition.topic);
-        let (batch, count) = batch::build(&job.key, &source, &job.letters, pieces, target.batch_bytes_max, now.wall_ms);
+        let built = batch::build(&job.key, &source, &job.letters, pieces, &target, now.wall_ms);
 
         // The share partition submits the rest again.
-        job.letters.truncate(count);
+        job.letters.truncate(built.covered);
+        job.record_count = built.batch.record_count() as u64;
+        if job.record_count == 0 {
+            return self.outputs.push_back(Output::Done(job.key, job.letters));
+        }
+
+        let batch = built.batch.build();
         self.outputs.push_back(Output::Write { ticket, target: target.key, leader: target.leader, batch });
         self.running.insert(ticket, (job, target));
     }

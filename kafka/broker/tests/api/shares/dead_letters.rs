@@ -4,7 +4,7 @@ use super::queue::*;
 use broker::config::resource::ResourceType;
 use broker::metadata::record;
 use broker::testing::Memory;
-use protocol::batch::{Limits, iter_batches};
+use protocol::batch::{BatchBuilder, Limits, iter_batches};
 
 const ENABLE: &str = "errors.deadletterqueue.group.enable";
 const NAME: &str = "errors.deadletterqueue.topic.name";
@@ -84,5 +84,52 @@ fn nothing_is_written_to_a_topic_that_has_not_opted_in() {
             q.ack(a, &[(offset, offset, &[REJECT])]).unwrap();
         }
         assert_eq!((q.stored(0), q.count(|it| it.dropped_dead_letters)), ((4, 0), 4));
+    });
+}
+
+#[test]
+fn only_records_get_a_dead_letter() {
+    for (copies, value) in [("false", ""), ("true", "|v")] {
+        each_queue(|q| {
+            let [a] = &mut q.members();
+            q.rig.world.topic("dlq.g", 1, &[(ENABLE, "true")]);
+            enable(q);
+            q.set("errors.deadletterqueue.copy.record.enable", copies);
+
+            // Offset 0 is deleted, 1 is compacted away, 2 has a record and 3 a marker. The batch from 4 to 7 lacks 4 and 6.
+            q.produce(0, &[1, 1]);
+            let producer = q.rig.init();
+            q.rig.transact(producer, "v", true);
+            let mut sparse = BatchBuilder::new();
+            sparse.append_at(1, q.rig.world.now.wall_ms, None, Some(b"v"), &[]);
+            sparse.append_at(3, q.rig.world.now.wall_ms, None, Some(b"v"), &[]);
+            q.rig.world.append_own(q.topic, 0, sparse.build());
+            assert_eq!(q.fetch(a, 10), [(0, 7, 1)]);
+            q.rig.ask(2, &requests::delete_records("t", 0, 1));
+            let (store, log) = q.rig.log(0);
+            store.lose_below(log, 2);
+
+            q.ack(a, &[(3, 3, &[REJECT])]).unwrap();
+            q.ack(a, &[(0, 2, &[REJECT]), (4, 6, &[REJECT]), (7, 7, &[ACCEPT])]).unwrap();
+            assert_eq!(letters(q), [2, 5].map(|offset| format!("t|0|{offset}|g|1|Offset rejected by client.{value}")));
+            assert_eq!((q.stored(0), q.count(|it| it.dead_letters)), ((8, 0), 2));
+        });
+    }
+}
+
+#[test]
+fn a_name_that_no_dead_letter_topic_can_have_is_refused() {
+    each_queue(|q| {
+        let mut set = |name| {
+            let request = requests::set_configs(ResourceType::Group as i8, "g", &[(NAME, name)]);
+            told(q.rig.ask(1, &request).responses[0].error_code)
+        };
+        let long = "d".repeat(250);
+        for name in ["__consumer_offsets", "dlq.a b", "dlq/a", "..", &long] {
+            assert_eq!(set(name), Err(ErrorCode::InvalidConfig), "{name}");
+        }
+        for name in ["dlq.missing", "other", ""] {
+            assert_eq!(set(name), Ok(()), "{name}");
+        }
     });
 }

@@ -56,6 +56,15 @@ impl<S: Store> Partitions<S> {
         })
     }
 
+    /// The first offset that a leader after `epoch` has written, or else the log end offset.
+    pub(crate) fn first_offset_after_epoch(&self, key: PartitionKey, epoch: i32) -> Option<i64> {
+        let partition = self.by_key.get(&key)?;
+        let end_of = |epoch| self.store.end_of_epoch(partition.log, epoch).map(|(_, end)| end);
+        // A log of converted messages has no epochs at all.
+        let unknown = || if end_of(i32::MAX).is_some() { partition.offsets.start } else { partition.offsets.end };
+        Some(end_of(epoch).unwrap_or_else(unknown))
+    }
+
     /// Restores the batches that clients cannot read, and gives the aborted transactions their exact ranges.
     pub(crate) fn prepare_for_sharing(&mut self, key: PartitionKey, ask: &FetchAsk, fetched: &mut Fetched<S::Chunk>) {
         let mut records = [std::mem::take(&mut fetched.pieces)];

@@ -142,6 +142,11 @@ impl Window {
         })
     }
 
+    /// Whether the start offset from `share.auto.offset.reset` has yet to be stored.
+    pub(super) fn is_new(&self) -> bool {
+        !self.has_stored_start
+    }
+
     /// Whether there is a change that no write has yet.
     pub(super) fn is_dirty(&self) -> bool {
         self.written_start < self.start() || self.runs.iter().any(|run| run.durability == Durability::Dirty)
@@ -161,9 +166,14 @@ impl Window {
         self.isolate(offsets.clone()).iter_mut().for_each(|run| run.cohort = offsets.clone());
     }
 
-    /// Archives what is available of offsets that have no record to deliver: deleted, compacted or aborted.
+    /// Archives what is available of offsets that have no record to deliver: compacted or aborted.
     pub(super) fn skip(&mut self, offsets: Range<i64>) {
         self.archive(offsets, Run::is_available);
+    }
+
+    /// Archives the offsets below the log start offset, apart from those that are locked.
+    pub(super) fn skip_deleted(&mut self, log_start: i64) {
+        self.archive(self.start()..log_start, |run| run.lock.is_none() && !run.state.is_complete());
     }
 
     /// The dead-letter topic has these records, or never will.
@@ -262,11 +272,18 @@ impl Window {
 
     /// The write has failed: its acknowledgements are undone. It may have been applied all the same, so the next one has everything.
     pub(super) fn roll_back(&mut self) {
-        self.written_start = -1;
         for run in &mut self.runs {
             if let (Durability::Writing, Some(lock)) = (run.durability, &mut run.lock) {
                 (run.state, lock.is_acknowledged) = (State::Available, false);
             }
+        }
+        self.mark_unstored();
+    }
+
+    /// The next write has the whole window.
+    pub(super) fn mark_unstored(&mut self) {
+        self.written_start = -1;
+        for run in &mut self.runs {
             run.durability = if run.to_stored().is_some() { Durability::Dirty } else { Durability::Stored };
         }
     }

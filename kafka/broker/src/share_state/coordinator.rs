@@ -4,7 +4,7 @@
 use super::limits::ENTRIES_BYTES_MAX;
 use super::log::StateLog;
 use super::persister::Job;
-use super::{Operation, StateResult};
+use super::{Operation, StateResult, has_exact_epochs};
 use crate::coordinator::{Append, Coordinator};
 use crate::io::{Now, ReadFault, Timer};
 use crate::metadata::region::RegionRole;
@@ -77,6 +77,7 @@ pub(crate) struct ShareCoordinator {
     image: Arc<MetadataImage>,
     /// This region is handing over to another.
     is_yielding: bool,
+    has_exact_epochs: bool,
     partitions: BTreeMap<i32, Partition>,
     /// Partitions that may have output.
     dirty: BTreeSet<i32>,
@@ -101,6 +102,7 @@ impl ShareCoordinator {
             updates_per_snapshot: setting("share.coordinator.snapshot.update.records.per.snapshot"),
             image,
             is_yielding: false,
+            has_exact_epochs: false,
             partitions: BTreeMap::new(),
             dirty: BTreeSet::new(),
             appends: FxHashMap::default(),
@@ -117,7 +119,7 @@ impl ShareCoordinator {
             (checked, _) => return self.completed.push((job, Err(checked.err().unwrap_or(ErrorCode::NotCoordinator)))),
         };
 
-        let result = partition.log.execute(&job.key, &job.operation, now.wall_ms);
+        let result = partition.log.execute(&job.key, &job.operation, self.has_exact_epochs, now.wall_ms);
         let sequence = partition.log.sequence();
         if sequence == partition.settled {
             return self.completed.push((job, result));
@@ -200,6 +202,7 @@ impl Coordinator for ShareCoordinator {
     fn follow_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>) {
         self.image = Arc::clone(new);
         self.is_yielding = new.region_role() == RegionRole::Yielding;
+        self.has_exact_epochs = has_exact_epochs(new);
         if new.has_same_topic_ids(old) {
             return;
         }

@@ -6,9 +6,12 @@
 use super::limits::{APPEND_BYTES, BATCHES_MAX, ENTRY_BYTES, PRUNE_BYTES};
 use super::records::{self, Record};
 use super::{Operation, ShareKey, ShareState, StateBatch, StateResult};
-use protocol::batch::{BatchBuilder, BatchView, Limits};
+use protocol::batch::{BatchBuilder, BatchView, Header, Limits};
 use protocol::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, VecDeque};
+
+/// The leader epoch of a state that no leader has read since its initialization.
+const UNREAD: i32 = -1;
 
 const REPLAY_LIMITS: Limits = Limits { decompressed_bytes_max: 64 << 20 };
 
@@ -22,8 +25,14 @@ struct Entry {
     updates: Option<u32>,
     /// The sequence number of its last record.
     sequence: u64,
-    /// This coordinator has created it, and no leader has read it since.
-    is_unread: bool,
+    /// Whether its leader epoch is [exact](super::has_exact_epochs).
+    is_exact: bool,
+}
+
+impl Entry {
+    fn header(&self) -> Option<Header<'static>> {
+        self.is_exact.then_some(records::EXACT)
+    }
 }
 
 /// Records on their way to the log. They are numbered from 1 since the load.
@@ -37,10 +46,10 @@ struct Buffer {
 }
 
 impl Buffer {
-    fn push(&mut self, key: &ShareKey, record: &Record<&ShareState>, wall_ms: i64) -> u64 {
+    fn push(&mut self, key: &ShareKey, record: &Record<&ShareState>, header: Option<Header<'_>>, wall_ms: i64) -> u64 {
         let open = self.batches.pop_back_if(|(batch, _)| batch.plain_size_bytes() < APPEND_BYTES);
         let mut batch = open.map_or_else(BatchBuilder::new, |(batch, _)| batch);
-        self.bytes += records::append(&mut batch, key, record, wall_ms);
+        self.bytes += records::append(&mut batch, key, record, header, wall_ms);
         self.sequence += 1;
         self.batches.push_back((batch, self.sequence));
         self.sequence
@@ -50,7 +59,7 @@ impl Buffer {
         entry.snapshot_epoch = entry.snapshot_epoch.wrapping_add(1);
         entry.updates = Some(0);
         let record = Record::Snapshot { snapshot_epoch: entry.snapshot_epoch, state: &entry.state };
-        entry.sequence = self.push(key, &record, wall_ms);
+        entry.sequence = self.push(key, &record, entry.header(), wall_ms);
     }
 }
 
@@ -110,24 +119,19 @@ impl StateLog {
             let key = record.key.unwrap_or_default();
             self.buffer.bytes += key.len() + record.value.map_or(0, <[u8]>::len);
 
+            let is_exact = record.headers().any(|header| header.key == records::EXACT.key);
             match records::decode(key, record.value).map_err(|error| error.to_string())? {
                 Some((key, Record::Snapshot { snapshot_epoch, state })) => {
                     self.insert(
                         key,
-                        Entry {
-                            state,
-                            snapshot_epoch,
-                            initial_offset: -1,
-                            updates: Some(0),
-                            sequence: 0,
-                            is_unread: false,
-                        },
+                        Entry { state, snapshot_epoch, initial_offset: -1, updates: Some(0), sequence: 0, is_exact },
                     );
                 }
                 // If its snapshot was pruned, a newer one follows.
                 Some((key, Record::Update { change, .. })) => {
                     if let Some(entry) = self.entries.get_mut(&key) {
                         entry.state.apply(&change);
+                        entry.is_exact = is_exact;
                         entry.updates = entry.updates.map(|count| count.saturating_add(1));
                     }
                 }
@@ -138,16 +142,22 @@ impl StateLog {
         Ok(())
     }
 
-    /// The result is valid once all records so far are committed.
-    pub(super) fn execute(&mut self, key: &ShareKey, operation: &Operation, wall_ms: i64) -> StateResult {
+    /// The result is valid once all records so far are committed. `is_exact` is [`super::has_exact_epochs`].
+    pub(super) fn execute(
+        &mut self,
+        key: &ShareKey,
+        operation: &Operation,
+        is_exact: bool,
+        wall_ms: i64,
+    ) -> StateResult {
         match *operation {
             Operation::Initialize { state_epoch, start_offset } => {
                 self.initialize(key, state_epoch, start_offset, wall_ms)?
             }
-            Operation::Read { leader_epoch } => return self.read(key, leader_epoch, wall_ms),
-            Operation::Write(ref change) => self.write(key, change, wall_ms)?,
+            Operation::Read { leader_epoch } => return self.read(key, leader_epoch, is_exact, wall_ms),
+            Operation::Write(ref change) => self.write(key, change, is_exact, wall_ms)?,
             Operation::Delete => self.delete(key, wall_ms),
-            Operation::Summarize => return Ok(self.summarize(key, wall_ms)),
+            Operation::Summarize => return Ok(self.summarize(key, is_exact, wall_ms)),
         }
         Ok(ShareState::NONE)
     }
@@ -163,7 +173,8 @@ impl StateLog {
             return Err(ErrorCode::InvalidRequest);
         }
         let delivery_complete_count = if start_offset == -1 { -1 } else { 0 };
-        let state = ShareState { state_epoch, start_offset, delivery_complete_count, ..ShareState::NONE };
+        let state =
+            ShareState { state_epoch, leader_epoch: UNREAD, start_offset, delivery_complete_count, ..ShareState::NONE };
 
         let Some(entry) = self.entries.get_mut(key) else {
             let mut entry = Entry {
@@ -172,7 +183,7 @@ impl StateLog {
                 initial_offset: start_offset,
                 updates: None,
                 sequence: 0,
-                is_unread: true,
+                is_exact: false,
             };
             self.buffer.push_snapshot(key, &mut entry, wall_ms);
             self.insert(key.clone(), entry);
@@ -185,30 +196,32 @@ impl StateLog {
         if (start_offset != -1 && start_offset != entry.initial_offset) || state_epoch != entry.state.state_epoch {
             entry.initial_offset = start_offset;
             let state_epoch = state_epoch.max(entry.state.state_epoch);
-            entry.state = ShareState { state_epoch, leader_epoch: entry.state.leader_epoch, ..state };
+            entry.state = ShareState { state_epoch, ..state };
         }
         self.buffer.push_snapshot(key, entry, wall_ms);
         Ok(())
     }
 
     /// Writes even if the leader epoch is unchanged: the commit proves that this coordinator has not been replaced.
-    fn read(&mut self, key: &ShareKey, leader_epoch: i32, wall_ms: i64) -> StateResult {
+    fn read(&mut self, key: &ShareKey, leader_epoch: i32, is_exact: bool, wall_ms: i64) -> StateResult {
         let entry = self.entries.get_mut(key).ok_or(ErrorCode::InvalidRequest)?;
         check_epoch(leader_epoch, entry.state.leader_epoch, ErrorCode::FencedLeaderEpoch)?;
 
-        entry.is_unread = false;
-        entry.state.leader_epoch = entry.state.leader_epoch.max(leader_epoch);
+        if leader_epoch >= 0 {
+            (entry.state.leader_epoch, entry.is_exact) = (leader_epoch, is_exact);
+        }
         self.buffer.push_snapshot(key, entry, wall_ms);
         Ok(entry.state.clone())
     }
 
-    fn write(&mut self, key: &ShareKey, change: &ShareState, wall_ms: i64) -> Result<(), ErrorCode> {
+    fn write(&mut self, key: &ShareKey, change: &ShareState, is_exact: bool, wall_ms: i64) -> Result<(), ErrorCode> {
         let entry = self.entries.get_mut(key).ok_or(ErrorCode::InvalidRequest)?;
         check_epoch(change.leader_epoch, entry.state.leader_epoch, ErrorCode::FencedLeaderEpoch)?;
         check_epoch(change.state_epoch, entry.state.state_epoch, ErrorCode::FencedStateEpoch)?;
 
-        // A leader reads before it writes, so this one has the state of a deleted group, whose epochs a new one of that name repeats.
-        if entry.is_unread {
+        // A leader reads before it writes, so this one has an earlier state. The epochs need not show that: a new group repeats those of
+        // a deleted group of the same name.
+        if entry.state.leader_epoch == UNREAD {
             return Err(ErrorCode::FencedStateEpoch);
         }
         if change.batches.len() > BATCHES_MAX || !change.batches.iter().all(StateBatch::is_valid) {
@@ -223,13 +236,15 @@ impl StateLog {
             return Err(ErrorCode::InvalidRequest);
         }
 
+        entry.is_exact = is_exact && change.leader_epoch >= 0;
+
         // Replaying a late write as an update would move the start offset back in Kafka.
         let is_late = change.start_offset != -1 && change.start_offset < entry.state.start_offset;
         match &mut entry.updates {
             Some(updates) if *updates < self.updates_per_snapshot && !is_late => {
                 *updates += 1;
                 let record = Record::Update { snapshot_epoch: entry.snapshot_epoch, change };
-                entry.sequence = self.buffer.push(key, &record, wall_ms);
+                entry.sequence = self.buffer.push(key, &record, entry.header(), wall_ms);
             }
             _ => self.buffer.push_snapshot(key, entry, wall_ms),
         }
@@ -239,15 +254,18 @@ impl StateLog {
     /// Writes a tombstone for an unknown key too, because an earlier one may have failed.
     fn delete(&mut self, key: &ShareKey, wall_ms: i64) {
         self.remove(key);
-        self.buffer.push(key, &Record::Tombstone, wall_ms);
+        self.buffer.push(key, &Record::Tombstone, None, wall_ms);
     }
 
-    fn summarize(&mut self, key: &ShareKey, wall_ms: i64) -> ShareState {
+    fn summarize(&mut self, key: &ShareKey, is_exact: bool, wall_ms: i64) -> ShareState {
         let Some(entry) = self.entries.get_mut(key) else { return ShareState::NONE };
         if entry.updates.is_none() {
             self.buffer.push_snapshot(key, entry, wall_ms);
         }
-        ShareState { batches: Vec::new(), ..entry.state }
+
+        // Where epochs are exact, leaders compare this one with their logs.
+        let leader_epoch = if is_exact && !entry.is_exact { -1 } else { entry.state.leader_epoch };
+        ShareState { leader_epoch, batches: Vec::new(), ..entry.state }
     }
 
     pub(super) fn delete_topics(&mut self, is_deleted: &dyn Fn(Uuid) -> bool, wall_ms: i64) {

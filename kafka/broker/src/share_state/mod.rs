@@ -16,5 +16,5 @@ pub(crate) mod persister;
 mod records;
 pub(crate) mod wire;
 
-pub(crate) use operation::{Operation, ShareKey, ShareState, StateBatch, StateResult};
+pub(crate) use operation::{Operation, ShareKey, ShareState, StateBatch, StateResult, has_exact_epochs};
 pub(crate) use persister::{Caller, Persister};

@@ -1,6 +1,7 @@
 //! What can be done to the durable state of a share partition, and the result. The same types serve every route to the coordinator.
 
 use crate::io::PartitionKey;
+use crate::metadata::MetadataImage;
 use protocol::{ApiKey, ErrorCode};
 use std::fmt;
 use std::sync::Arc;
@@ -63,6 +64,8 @@ pub(super) use convert_batches;
 pub(crate) struct ShareState {
     /// Raised by the group coordinator with each initialization, which fences what leaders have cached.
     pub(crate) state_epoch: i32,
+    /// -1 in a state: no leader has read it since its initialization. A summary also has -1 in place of an
+    /// [inexact](has_exact_epochs) epoch.
     pub(crate) leader_epoch: i32,
     /// -1 in a state: `share.auto.offset.reset` has yet to be applied. -1 in a change: unchanged.
     pub(crate) start_offset: i64,
@@ -81,6 +84,31 @@ impl ShareState {
         delivery_complete_count: -1,
         batches: Vec::new(),
     };
+
+    /// What a leader stores when a group starts in a partition that never had a record: offset 0, without a count.
+    pub(crate) const STARTED_EMPTY: ShareState = ShareState {
+        start_offset: 0,
+        batches: Vec::new(),
+        state_epoch: 0,
+        leader_epoch: 0,
+        delivery_complete_count: -1,
+    };
+
+    pub(crate) fn has_started_empty(&self) -> bool {
+        (self.start_offset, self.delivery_complete_count) == (0, -1)
+    }
+
+    /// The first offset after all that the state covers.
+    pub(crate) fn end_offset(&self) -> i64 {
+        self.batches.last().map_or(self.start_offset, |batch| batch.last_offset.saturating_add(1))
+    }
+}
+
+/// Whether the leader epochs that are stored now are exact: no record that a state covers has a later epoch than the state.
+///
+/// Kafka's leaders and coordinators keep old epochs, and a follower region's records have the epochs of the other region.
+pub(crate) fn has_exact_epochs(image: &MetadataImage) -> bool {
+    !image.region_role().is_read_only() && image.brokers().into_iter().all(|id| image.is_ringlog(id))
 }
 
 /// One partition of a request with key 83 to 87. Each is idempotent, so it can be retried.
@@ -91,7 +119,7 @@ pub(crate) enum Operation {
         state_epoch: i32,
         start_offset: i64,
     },
-    /// Returns the state, and fences older leaders.
+    /// Returns the state, and fences older leaders. With epoch -1 it changes nothing.
     Read {
         leader_epoch: i32,
     },

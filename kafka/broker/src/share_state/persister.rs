@@ -88,8 +88,8 @@ impl Persister {
     /// Queues an operation, which gets exactly one result. `Ok` means committed. After COORDINATOR_NOT_AVAILABLE the outcome is unknown.
     pub(crate) fn submit(&mut self, now: Now, caller: Caller, key: ShareKey, operation: Operation) {
         // Monitoring must leave room for acknowledgements.
-        let (open_max, retry_ms) =
-            if operation == Operation::Summarize { (JOBS_MAX / 2, SUMMARY_RETRY_MS) } else { (JOBS_MAX, RETRY_MS) };
+        let is_monitoring = operation == Operation::Summarize && caller != Caller::Partition;
+        let (open_max, retry_ms) = if is_monitoring { (JOBS_MAX / 2, SUMMARY_RETRY_MS) } else { (JOBS_MAX, RETRY_MS) };
         if self.open >= open_max {
             return self.results.push_back((caller, key, Err(ErrorCode::CoordinatorNotAvailable)));
         }

@@ -4,17 +4,21 @@
 //! key    type i16 │ group │ topic id │ partition
 //! value  version i16 │ type 0: a snapshot, or a tombstone │ type 1: an update to the last snapshot
 //! ```
+//!
+//! A record whose leader epoch is [exact](super::has_exact_epochs) has the header `exact`. Kafka ignores headers, and writes none.
 
 use super::operation::convert_batches;
 use super::{ShareKey, ShareState, StateBatch};
 use crate::io::PartitionKey;
-use protocol::batch::BatchBuilder;
+use protocol::batch::{BatchBuilder, Header};
 use protocol::messages::share_state_records::{
     self as schema, ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue,
 };
 use protocol::{DecodeError, Reader, Writer};
 
 const VERSION: i16 = 0;
+
+pub(super) const EXACT: Header<'static> = Header { key: b"exact", value: None };
 
 /// `S` is a [`ShareState`] or a reference to one.
 #[derive(Debug)]
@@ -32,7 +36,13 @@ pub(super) enum Record<S> {
 }
 
 /// Adds a record to `batch`, and returns its size. The group id must fit a classic string.
-pub(super) fn append(batch: &mut BatchBuilder, key: &ShareKey, record: &Record<&ShareState>, wall_ms: i64) -> usize {
+pub(super) fn append(
+    batch: &mut BatchBuilder,
+    key: &ShareKey,
+    record: &Record<&ShareState>,
+    header: Option<Header<'_>>,
+    wall_ms: i64,
+) -> usize {
     let mut writer = Writer::from_vec(Vec::with_capacity(256));
     let is_update = matches!(record, Record::Update { .. });
     let kind = if is_update { ShareUpdateKey::RECORD_TYPE } else { ShareSnapshotKey::RECORD_TYPE };
@@ -70,7 +80,7 @@ pub(super) fn append(batch: &mut BatchBuilder, key: &ShareKey, record: &Record<&
     assert!(key_result.and(value_result).is_ok(), "the group id was checked on arrival");
 
     let (key, value) = writer.as_bytes().split_at(key_bytes);
-    batch.append(wall_ms, Some(key), Some(value).filter(|_| !matches!(record, Record::Tombstone)), &[]);
+    batch.append(wall_ms, Some(key), Some(value).filter(|_| !matches!(record, Record::Tombstone)), header.as_slice());
     writer.len()
 }
 

@@ -5,7 +5,7 @@ use crate::config::resource::ResourceType;
 use crate::metadata::features::{self, DIRECTORIES_SINCE, ELR_SINCE, ELR_VERSION};
 use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY};
 use crate::metadata::quorum::QuorumState;
-use crate::metadata::{INTERNAL_TOPICS, MetadataImage, record};
+use crate::metadata::{INTERNAL_TOPICS, MetadataImage, SHARE_STATE_TOPIC, record};
 use protocol::Uuid;
 use protocol::messages::metadata_records::{BrokerEndpoint, BrokerFeature};
 use protocol::messages::{PartitionChangeRecord, RegisterBrokerRecord};
@@ -31,7 +31,9 @@ impl Plan {
         self.add_first_users();
 
         // A follower region may have fetched records that a crash has lost, and finds that out by the new leader epoch.
-        for own in partitions().filter(|it| it.leader != me || it.replicas != [me] || can_replicate) {
+        // So does a share group that has acknowledged them.
+        let needs_epoch = can_replicate || before.topic(SHARE_STATE_TOPIC).is_some();
+        for own in partitions().filter(|it| it.leader != me || it.replicas != [me] || needs_epoch) {
             let change = PartitionChangeRecord {
                 topic_id: own.topic_id,
                 partition_id: own.partition_id,

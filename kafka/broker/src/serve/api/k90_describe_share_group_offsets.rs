@@ -2,11 +2,11 @@
 //!
 //! Behaviour: the start offset and lag of the requested partitions, or of all that the group has initialized. Both are -1 for a
 //! partition that is unknown or has not been consumed. The lag is the high watermark, less the start offset and the records after it
-//! that are acknowledged or archived.
+//! that are acknowledged or archived. It is at most the size of the log, since the start offset follows deleted records only at a fetch.
 //!
 //! ```text
 //! group coordinators: partitions ─┬─► share coordinators: summaries ─┬─► response
-//!                                 └─► leaders: high watermarks ──────┘
+//!                                 └─► leaders: both ends of the logs ┘
 //! ```
 //!
 //! KIPs: 932, 1226 (lag, version 1). Deviations: an unavailable share coordinator is an error of the partition, where Kafka reports
@@ -17,7 +17,7 @@ use crate::cluster::links::{Call, Lane, Outcome};
 use crate::group::ask::{GroupAnswer, GroupQuestion, OffsetsTopic};
 use crate::io::Origin;
 use crate::partition::ask::{Ask, ListAsk, Listed, PartTicket};
-use crate::partition::lookup::LATEST;
+use crate::partition::lookup::{EARLIEST, LATEST};
 use crate::region::sample::{list_ends, listed_offsets};
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::gather::MostlyOne;
@@ -37,25 +37,28 @@ use std::sync::Arc;
 const LAG_SINCE: i16 = 1;
 /// Each takes 4 bytes in the request, and hundreds until the response is encoded.
 const PARTITIONS_MAX: usize = 100_000;
-/// How long another broker has to report its high watermarks.
+/// How long another broker has to report its offsets.
 const ENDS_MS: u64 = 5_000;
 
-/// A request that waits for summaries and high watermarks.
+/// A request that waits for summaries and log offsets.
 #[derive(Debug)]
 pub(crate) struct Description {
     origin: Origin,
     header: Header,
     /// The response without offsets, and the summaries so far.
     groups: Vec<(Group<'static>, BTreeMap<PartitionKey, StateResult>)>,
-    /// The partitions that this broker leads, by the slot of their ticket.
-    local: Vec<PartitionKey>,
-    ends: BTreeMap<PartitionKey, i64>,
+    /// The lookups in partitions that this broker leads, by the slot of their ticket.
+    local: Vec<Lookup>,
+    offsets: BTreeMap<Lookup, i64>,
     open: usize,
 }
 
-/// A ListOffsets request for the description with this id.
+/// A partition, and [`EARLIEST`] or [`LATEST`].
+type Lookup = (PartitionKey, i64);
+
+/// A ListOffsets request for the description with this id, and its timestamp.
 #[derive(Debug)]
-pub(crate) struct EndsCall(u64);
+pub(crate) struct EndsCall(u64, i64);
 
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let mut groups = request.body(DescribeShareGroupOffsetsRequest::decode)?.groups;
@@ -108,22 +111,27 @@ pub(crate) fn read_offsets<S: Store>(broker: &mut Broker<S>, gather: &GroupGathe
             broker.image.topic_by_id(key.topic).and_then(|it| it.partition(key.index)).map_or(-1, |it| it.leader);
         by_leader.entry(leader).or_default().push((key, -1));
     }
-    let local = Vec::from_iter(by_leader.remove(&broker.settings.node_id).into_iter().flatten().map(|(key, _)| key));
+    let local = by_leader.remove(&broker.settings.node_id).unwrap_or_default();
+    let local = Vec::from_iter(local.into_iter().flat_map(|(key, _)| [(key, EARLIEST), (key, LATEST)]));
     for (leader, partitions) in by_leader {
         let Some(to) = broker.image.broker_address(leader) else { continue };
-        let call = Call::of(list_ends(&partitions, &|id| broker.image.topic_name(id)));
-        broker.cluster.links.call(&to, Lane::ShareLag, call, EndsCall(id).into(), broker.now.mono_ms + ENDS_MS);
+        for timestamp in [EARLIEST, LATEST] {
+            let mut request = list_ends(&partitions, &|id| broker.image.topic_name(id));
+            request.topics.iter_mut().flat_map(|it| &mut it.partitions).for_each(|it| it.timestamp = timestamp);
+            let (call, purpose) = (Call::of(request), EndsCall(id, timestamp).into());
+            broker.cluster.links.call(&to, Lane::ShareLag, call, purpose, broker.now.mono_ms + ENDS_MS);
+            open += 1;
+        }
         broker.cluster.wake_ms = 0;
-        open += 1;
     }
-    let lookups = MostlyOne::from_iter((0..).zip(&local).map(|(slot, key)| {
-        let latest = ListAsk { timestamp: LATEST, current_epoch: -1, replica_id: -1, read_committed: false };
-        (broker.image.owner(key.topic, key.index, broker.shards), slot, *key, Ask::ListOffset(latest))
+    let lookups = MostlyOne::from_iter((0..).zip(&local).map(|(slot, &(key, timestamp))| {
+        let ask = ListAsk { timestamp, current_epoch: -1, replica_id: -1, read_committed: false };
+        (broker.image.owner(key.topic, key.index, broker.shards), slot, key, Ask::ListOffset(ask))
     }));
 
     // This function counts as a part too, so that a request without partitions completes.
     let (origin, header, open) = (gather.origin, gather.header.clone(), open + local.len() + 1);
-    broker.share_descriptions.insert(id, Description { origin, header, groups, local, ends: BTreeMap::new(), open });
+    broker.share_descriptions.insert(id, Description { origin, header, groups, local, offsets: BTreeMap::new(), open });
     broker.ask_owners(id, lookups);
     resolve(broker, id, |_| {});
 }
@@ -156,7 +164,7 @@ fn outline<S: Store>(
         let topic_id = topic.map_or(Uuid::ZERO, |topic| topic.id);
         let existing = partitions.iter().filter(|index| topic.is_ok_and(|topic| topic.partition(**index).is_some()));
         keys.extend(existing.map(|&index| PartitionKey { topic: topic_id, index }));
-        let partitions = partitions.into_iter().map(|index| encode(index, &summary, None)).collect();
+        let partitions = partitions.into_iter().map(|index| encode(index, &summary, [None; 2])).collect();
         group.topics.push(Topic { topic_name: name.to_string().into(), topic_id, partitions });
     }
     (group, keys)
@@ -173,13 +181,17 @@ pub(crate) fn summary_read<S: Store>(
 }
 
 pub(crate) fn local_end_read<S: Store>(broker: &mut Broker<S>, ticket: PartTicket, end: Result<Listed, ErrorCode>) {
-    resolve(broker, ticket.gather, |it| it.ends.extend(end.map(|end| (it.local[ticket.slot as usize], end.offset))));
+    resolve(broker, ticket.gather, |it| it.offsets.extend(end.map(|end| (it.local[ticket.slot as usize], end.offset))));
 }
 
-pub(crate) fn remote_ends_read<S: Store>(broker: &mut Broker<S>, EndsCall(id): EndsCall, outcome: &Outcome<S::Chunk>) {
+pub(crate) fn remote_ends_read<S: Store>(
+    broker: &mut Broker<S>,
+    EndsCall(id, timestamp): EndsCall,
+    outcome: &Outcome<S::Chunk>,
+) {
     let response = outcome.read(ListOffsetsResponse::decode).unwrap_or_default();
     let ends = listed_offsets(&response, &|name| broker.image.topic(name).map(|topic| topic.id));
-    resolve(broker, id, |it| it.ends.extend(ends));
+    resolve(broker, id, |it| it.offsets.extend(ends.into_iter().map(|(key, offset)| ((key, timestamp), offset))));
 }
 
 /// Stores one part, and responds after the last.
@@ -194,14 +206,15 @@ fn resolve<S: Store>(broker: &mut Broker<S>, id: u64, store: impl FnOnce(&mut De
     }
 }
 
-fn respond<S: Store>(broker: &mut Broker<S>, Description { origin, header, groups, ends, .. }: Description) {
+fn respond<S: Store>(broker: &mut Broker<S>, Description { origin, header, groups, offsets, .. }: Description) {
     let mut response = DescribeShareGroupOffsetsResponse::default();
     for (mut group, summaries) in groups {
         for topic in &mut group.topics {
             for partition in &mut topic.partitions {
                 let key = PartitionKey { topic: topic.topic_id, index: partition.partition_index };
                 if let Some(summary) = summaries.get(&key) {
-                    *partition = encode(key.index, summary, ends.get(&key).copied());
+                    *partition =
+                        encode(key.index, summary, [EARLIEST, LATEST].map(|at| offsets.get(&(key, at)).copied()));
                 }
             }
         }
@@ -210,15 +223,21 @@ fn respond<S: Store>(broker: &mut Broker<S>, Description { origin, header, group
     broker.respond(origin, &header, |writer, version| response.encode(writer, version));
 }
 
-fn encode(partition_index: i32, summary: &StateResult, end: Option<i64>) -> Partition<'static> {
+fn encode(partition_index: i32, summary: &StateResult, [log_start, end]: [Option<i64>; 2]) -> Partition<'static> {
     let unknown = Partition { partition_index, start_offset: -1, ..Partition::default() };
     match *summary {
-        Ok(ShareState { start_offset, leader_epoch, delivery_complete_count: complete, .. }) => {
+        // As in Kafka, a fetch from a partition that never had a record gives the group no start offset.
+        Ok(ref state) if state.has_started_empty() && end == Some(0) => unknown,
+        Ok(ref state @ ShareState { start_offset, leader_epoch, delivery_complete_count, .. }) => {
+            let complete = if state.has_started_empty() { 0 } else { delivery_complete_count };
             // The high watermark may have been read before the summary.
-            let lag = |end: i64| end.saturating_sub(start_offset).saturating_sub(complete.into()).max(0);
+            let lag = |end: i64| {
+                let incomplete = end.saturating_sub(start_offset).saturating_sub(complete.into());
+                incomplete.min(end - log_start.unwrap_or(0)).max(0)
+            };
             Partition {
                 start_offset,
-                leader_epoch,
+                leader_epoch: leader_epoch.max(0),
                 lag: end.filter(|_| start_offset >= 0 && complete >= 0).map_or(-1, lag),
                 ..unknown
             }

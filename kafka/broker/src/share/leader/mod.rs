@@ -1,6 +1,7 @@
 //! The share partitions of the topic partitions that a shard leads: the table, its timers, and the fetches that wait in it.
 //! The life of a single one is in `partition`.
 
+mod load;
 mod partition;
 
 use super::Acknowledgements;

@@ -1,6 +1,7 @@
 //! One share partition on its leader: loading it, reading its log, writing its state, and waking its fetches.
 
 use super::Context;
+use super::load::{Load, Log, Step};
 use crate::Store;
 use crate::metadata::MetadataImage;
 use crate::partition::ask::{FetchAsk, Fetched, ListAsk, Listed, PartTicket};
@@ -12,7 +13,7 @@ use crate::share::limits::{BACKOFF_MS, DEAD_LETTER_RECORDS_MAX, IDLE_MS, READ_BY
 use crate::share::message::{Failure, Outbox, RequestId, ShareMessage};
 use crate::share::window::Window;
 use crate::share::{Acknowledgements, Budget};
-use crate::share_state::{Caller, Operation, ShareKey, ShareState, StateResult};
+use crate::share_state::{Caller, Operation, ShareKey, ShareState, StateResult, has_exact_epochs};
 use protocol::ErrorCode;
 use protocol::batch::BatchView;
 use std::collections::VecDeque;
@@ -52,7 +53,7 @@ pub(super) struct SharePartition {
 #[derive(Debug)]
 enum Phase {
     Unloaded,
-    Loading,
+    Loading(Load),
     /// Looking up the start offset, with the high watermark from before.
     Resetting(i64),
     Active(Window),
@@ -119,8 +120,9 @@ impl SharePartition {
         let (log, now_ms) = (self.refresh(cx)?, cx.now.mono_ms);
         self.used_ms = now_ms;
         if self.can_load() {
-            (self.phase, self.leader_epoch, self.wants_reload) = (Phase::Loading, log.epoch, false);
-            self.submit(cx, Operation::Read { leader_epoch: log.epoch });
+            let (load, operation) = Load::begin(log.epoch, has_exact_epochs(cx.image));
+            (self.phase, self.leader_epoch, self.wants_reload) = (Phase::Loading(load), log.epoch, false);
+            self.submit(cx, operation);
         }
         let window = match &mut self.phase {
             Phase::Failed(failure) => return Err(*failure),
@@ -207,26 +209,32 @@ impl SharePartition {
             return None;
         }
 
-        assert!(matches!(self.phase, Phase::Loading), "{} has no operation in flight", self.key);
-        match (result, cx.partitions.leader_view(self.key.partition)) {
-            (_, Err(_)) => self.phase = Phase::Unloaded,
-            (Err(code), _) => self.load_failed(cx.now.mono_ms, code),
-            (Ok(stored), Ok(log)) if stored.start_offset >= 0 => {
-                let end =
-                    stored.batches.last().map_or(stored.start_offset, |batch| batch.last_offset.saturating_add(1));
-                if end > log.log_end {
-                    tracing::warn!(
-                        "share partition {} has state up to offset {end}, but its log ends at {}. New records in between may be skipped; \
-                         reset the group's offsets to deliver them",
-                        self.key,
-                        log.log_end
-                    );
-                }
-                (self.phase, self.state_epoch) =
-                    (Phase::Active(Window::load(&stored, &self.config)), stored.state_epoch);
+        let Phase::Loading(load) = std::mem::replace(&mut self.phase, Phase::Unloaded) else {
+            unreachable!("{} has no operation in flight", self.key)
+        };
+        let view = cx.partitions.leader_view(self.key.partition).ok()?;
+        let log = Log {
+            leader_epoch: self.leader_epoch,
+            end: (!cx.image.region_role().is_read_only()).then_some(view.log_end.max(view.start)),
+            first_offset_after_epoch: &|epoch| cx.partitions.first_offset_after_epoch(self.key.partition, epoch),
+        };
+
+        match result.map_or_else(Step::Failed, |result| load.advance(&self.key, result, &log)) {
+            Step::Next(load, operation) => {
+                self.phase = Phase::Loading(load);
+                self.submit(cx, operation);
             }
-            (Ok(stored), Ok(log)) => {
-                (self.phase, self.state_epoch) = (Phase::Resetting(log.high_watermark), stored.state_epoch);
+            Step::Failed(code) => self.load_failed(cx.now.mono_ms, code),
+            Step::Rewound(state) => {
+                let mut window = Window::load(&state, &self.config);
+                window.mark_unstored();
+                (self.phase, self.state_epoch) = (Phase::Active(window), state.state_epoch);
+            }
+            Step::Loaded(state) if state.start_offset >= 0 => {
+                (self.phase, self.state_epoch) = (Phase::Active(Window::load(&state, &self.config)), state.state_epoch);
+            }
+            Step::Loaded(state) => {
+                (self.phase, self.state_epoch) = (Phase::Resetting(view.high_watermark), state.state_epoch);
                 let timestamp = reset_timestamp(cx.image, &self.key.group, cx.now.wall_ms);
                 return Some(ListAsk {
                     timestamp,
@@ -303,7 +311,7 @@ impl SharePartition {
     fn is_at_rest(&self) -> bool {
         let is_stored = match &self.phase {
             Phase::Unloaded | Phase::Failed(_) => true,
-            Phase::Loading | Phase::Resetting(_) => false,
+            Phase::Loading(_) | Phase::Resetting(_) => false,
             Phase::Active(window) => !window.is_dirty() && window.next_deadline().is_none(),
         };
         is_stored && self.writing.is_none() && !self.is_reading && !self.is_dead_lettering
@@ -331,7 +339,7 @@ impl SharePartition {
             (Phase::Active(window), Ok(log)) if matches!(log.epoch.wrapping_sub(self.leader_epoch), 0 | 1) => {
                 self.leader_epoch = log.epoch;
                 cx.counters.lock_timeouts += window.expire(&self.config, cx.now.mono_ms);
-                window.skip(window.start()..log.start);
+                window.skip_deleted(log.start);
             }
             (Phase::Active(_), _) => self.unload(cx.outbox, log.err().unwrap_or(ErrorCode::NotLeaderOrFollower).into()),
             (Phase::Failed(_), _) if self.backoff_until_ms <= cx.now.mono_ms => self.phase = Phase::Unloaded,
@@ -350,8 +358,11 @@ impl SharePartition {
         if !window.is_dirty() {
             respond(cx.outbox, std::mem::take(&mut self.unwritten), Ok(()));
         } else if self.backoff_until_ms <= cx.now.mono_ms || !self.unwritten.is_empty() {
-            let change =
-                ShareState { state_epoch: self.state_epoch, leader_epoch: self.leader_epoch, ..window.begin_write() };
+            let mut change = window.begin_write();
+            if window.is_new() && cx.partitions.leader_view(self.key.partition).is_ok_and(|log| log.log_end == 0) {
+                change = ShareState::STARTED_EMPTY;
+            }
+            (change.state_epoch, change.leader_epoch) = (self.state_epoch, self.leader_epoch);
             self.writing = Some(std::mem::take(&mut self.unwritten));
             self.submit(cx, Operation::Write(change));
             cx.counters.state_writes += 1;

@@ -98,3 +98,88 @@ fn a_reset_fails_once_its_retries_are_exhausted() {
         assert_eq!(altered(rig, seq), Some(Err(ErrorCode::CoordinatorNotAvailable)));
     });
 }
+
+#[test]
+fn lag_excludes_deleted_records_without_a_fetch() {
+    each_group(&[], |rig| {
+        let (conn, batch) = (rig.world.connect(0), records(rig.world.now.wall_ms, &["v"; 10]));
+        produce(&mut rig.world, conn, &[("t", 0, &batch)]);
+        rig.ask(2, &requests::delete_records("t", 0, 7));
+        assert_eq!(offsets(rig), [(0, 3)]);
+    });
+}
+
+/// Kafka's `testDescribeShareGroupOffsetsForEmptySharePartition`.
+#[test]
+fn a_fetch_from_an_empty_partition_shows_no_start_offset_until_its_first_record() {
+    each_rig(&[], |rig| {
+        heartbeat(rig, "a", 0).unwrap();
+        settle(rig);
+        let topic = share_fetch::FetchTopic { topic_id: topic_id(rig, "t"), partitions: vec![Default::default()] };
+        let request = ShareFetchRequest {
+            group_id: Some(GROUP.into()),
+            member_id: Some("a".into()),
+            max_bytes: 1 << 20,
+            max_records: 1,
+            topics: vec![topic],
+            ..Default::default()
+        };
+        rig.ask(2, &request);
+        assert_eq!(offsets(rig), [(-1, -1); 2]);
+
+        rig.restart();
+        let (conn, batch) = (rig.world.connect(0), records(rig.world.now.wall_ms, &["v"; 10]));
+        produce(&mut rig.world, conn, &[("t", 0, &batch)]);
+        assert_eq!(offsets(rig), [(0, 10), (-1, -1)]);
+    });
+}
+
+#[test]
+fn a_recreated_group_refuses_the_old_leaders_write_after_a_failover() {
+    each_group(&[], |rig| {
+        read(rig, 0).unwrap();
+        delete_group(rig).unwrap();
+        alter(rig, 0, 0).unwrap();
+        rig.world.advance(PRUNE_MS);
+        rig.restart();
+
+        read(rig, -1).unwrap();
+        assert_eq!(write(rig, (2, 0), 4, &[]), Err(ErrorCode::FencedStateEpoch));
+        assert_eq!(read(rig, 0), Ok((0, vec![])));
+        write(rig, (2, 0), 4, &[]).unwrap();
+    });
+}
+
+#[test]
+fn empty_groups_have_a_memory_limit() {
+    let limits = [("group.members.bytes.max", "1048576"), ("offsets.topic.num.partitions", "1")];
+    each_group(&limits, |rig| {
+        let id = |number: usize| format!("{number:04000}");
+        let create = |rig: &mut Rig, number| {
+            told(
+                rig.ask(0, &AlterShareGroupOffsetsRequest { group_id: id(number).into(), ..alter_request(0, 0) })
+                    .error_code,
+            )
+        };
+        let count = (0..100).find(|number| create(rig, *number).is_err()).unwrap();
+
+        // With more shards after a restart, the groups exceed their shard's budget.
+        for _ in 0..2 {
+            let join = ShareGroupHeartbeatRequest { group_id: id(count).into(), ..heartbeat_request("a", 0) };
+            assert_eq!(
+                [create(rig, count), told(rig.ask(1, &join).error_code)],
+                [Err(ErrorCode::GroupMaxSizeReached); 2]
+            );
+            assert_eq!(create(rig, 0), Ok(()), "an existing group is served");
+            assert_eq!(rig.ask(5, &ListGroupsRequest::default()).groups.len(), count + 1);
+            let shards = rig.world.brokers.len();
+            rig.restart();
+            while rig.world.brokers.len() < shards {
+                rig.restart();
+            }
+        }
+
+        rig.ask(2, &DeleteGroupsRequest { groups_names: (0..count).map(|number| id(number).into()).collect() });
+        assert_eq!(create(rig, count), Ok(()));
+    });
+}

@@ -6,6 +6,7 @@
 mod dead_letters;
 mod delivery;
 mod durability;
+mod lost_records;
 mod model;
 mod queue;
 mod sessions;

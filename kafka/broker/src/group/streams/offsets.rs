@@ -1,9 +1,8 @@
 //! Which members of a streams group may commit and fetch offsets.
 
-use super::member::Current;
 use super::state::StreamsGroup;
-use super::tasks::Task;
-use crate::group::commit::CommitRequest;
+use super::tasks::{Role, Task};
+use crate::group::commit::{CommitRequest, CommitTopic};
 use crate::group::ids::MemberId;
 use crate::group::modern::{OffsetRules, check_commit_epoch};
 use crate::metadata::MetadataImage;
@@ -12,7 +11,16 @@ use protocol::ErrorCode;
 impl OffsetRules for StreamsGroup {
     fn check_commit(&self, request: &CommitRequest, _: &MetadataImage) -> Result<(), ErrorCode> {
         let current = &self.members.get(&request.member).ok_or(ErrorCode::UnknownMemberId)?.current;
-        check_commit_epoch(request, current.epoch, |topic, partition| self.active_since(current, topic, partition))
+        let active_since = |topic: &str, partition| current.active_since.get(&self.task_of(topic, partition)?).copied();
+        check_commit_epoch(request, current.epoch, active_since)?;
+
+        // Kafka accepts any partition from the current epoch. But a task is released as soon as a report lacks it, and the client may
+        // send that report just before it starts the task. Its commits would then race with those of the new owner.
+        let has_moved = |topic: &CommitTopic| {
+            let mut tasks = topic.partitions.iter().filter_map(|it| self.task_of(&topic.name, it.index));
+            tasks.any(|task| self.other_holders(&task, &request.member).any(|(_, role)| *role == Role::Active))
+        };
+        if request.topics.iter().any(has_moved) { Err(ErrorCode::StaleMemberEpoch) } else { Ok(()) }
     }
 
     fn check_reader(&self, member: &MemberId, epoch: i32) -> Result<(), ErrorCode> {
@@ -22,10 +30,10 @@ impl OffsetRules for StreamsGroup {
 }
 
 impl StreamsGroup {
-    /// The epoch since which a member has the active task that consumes a partition. Kafka Streams has one reader per topic.
-    fn active_since(&self, current: &Current, topic: &str, partition: i32) -> Option<i32> {
+    /// The task that consumes a partition. Kafka Streams has one reader per topic.
+    fn task_of(&self, topic: &str, partition: i32) -> Option<Task> {
         let topology = self.topology.as_ref()?;
         let reader = &topology.subtopologies[*topology.readers.get(topic)?.last()?];
-        current.active_since.get(&Task { subtopology: reader.id.clone(), partition }).copied()
+        Some(Task { subtopology: reader.id.clone(), partition })
     }
 }

@@ -37,6 +37,23 @@ fn an_old_epoch_commits_only_tasks_that_were_held_since() {
 }
 
 #[test]
+fn a_task_that_starts_after_its_release_cannot_commit() {
+    let mut scene = Scene::for_streams(2);
+    let [mut a, mut b] = ["a", "b"].map(Thread::new);
+    a.beat(&mut scene);
+    b.beat(&mut scene);
+
+    // `a` is granted both tasks, but still reports its previous, empty assignment.
+    let epoch = scene.streams(Thread { owned: Tasks::new(), ..a }.request()).unwrap().epoch;
+    b.beat(&mut scene);
+    assert_eq!((b.epoch, b.partitions(Role::Active)), (epoch, vec![1]));
+
+    assert_eq!(commit(&mut scene, "a", epoch, 1), ErrorCode::StaleMemberEpoch);
+    assert_eq!(commit(&mut scene, "a", epoch, 0), ErrorCode::None);
+    assert_eq!(commit(&mut scene, "b", epoch, 1), ErrorCode::None);
+}
+
+#[test]
 fn a_response_waits_for_its_records() {
     let mut scene = Scene::for_streams(1);
     scene.disk(Disk::Stalled);

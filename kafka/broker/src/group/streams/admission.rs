@@ -1,7 +1,7 @@
 //! Validates a heartbeat against its group. Nothing changes here, so a refused heartbeat leaves no trace.
 
 use super::layout::Layout;
-use super::member::StreamsMember;
+use super::member::{StreamsMember, TaskOffsets};
 use super::request::{StreamsHeartbeat, check_limit, invalid};
 use super::state::{AssignmentConfig, StreamsGroup, group_bytes};
 use super::tasks::{Task, Tasks};
@@ -60,8 +60,14 @@ impl StreamsGroup {
                 .collect::<Vec<_>>()
                 .join(","),
         };
-        let member = request.applied_to(before.unwrap_or(&StreamsMember::default()));
-        fx.check_memory(group, member.bytes(), before.map(|it| &it.charge))?;
+        let mut member = request.applied_to(before.unwrap_or(&StreamsMember::default()));
+        let charge = before.map(|it| &it.charge);
+
+        // Task offsets are only hints for the assignor, whereas a refusal ends the stream thread.
+        if !fx.memory.has_room_for(member.bytes(&request.member), charge) {
+            (member.offsets, member.end_offsets) = (TaskOffsets::default(), TaskOffsets::default());
+        }
+        fx.check_memory(group, member.bytes(&request.member), charge)?;
         fx.check_memory(group, group_bytes(&topology, Some(&layout), &config), Some(&self.charge))?;
 
         Ok(Admitted { replaces, member, topology, layout, config })

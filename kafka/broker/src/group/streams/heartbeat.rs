@@ -97,7 +97,8 @@ impl Coordinator {
             state.shutdown_requester.get_or_insert_with(|| request.member.clone());
         }
 
-        let mut turn = Turn { fx: &mut self.fx, group: id, records };
+        // The members' timers share the group's own copy of its id.
+        let mut turn = Turn { fx: &mut self.fx, group: &group.id, records };
         let (reply, creatable) = match admitted {
             Some(admitted) => state.heartbeat(&mut turn, request, admitted, may_create),
             None => (state.leave(&mut turn, &request.member, epoch), Vec::new()),
@@ -157,7 +158,7 @@ impl StreamsGroup {
         let directory = self.directory(&turn.fx.image);
 
         let Some(member) = self.members.get_mut(id) else { unreachable!("the member was admitted") };
-        member.charge_to(&turn.fx.memory);
+        member.charge_to(id, &turn.fx.memory);
 
         let has_epoch = request.body.member_epoch == member.current.epoch;
         if tasks_changed {

@@ -1,12 +1,15 @@
 //! One member of a streams group, which is one stream thread of an application instance.
 
 use super::tasks::{Role, Task, Tasks};
-use crate::group::ids::InstanceId;
+use crate::group::ids::{InstanceId, MemberId};
 use crate::group::limits::STREAMS_TASK_BYTES;
 use crate::group::memory::{Charge, MemberMemory};
 use crate::group::modern::Progress;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Each heartbeat allocates its member id anew. The member table, the index of holders and the timers may each keep another copy.
+const MEMBER_ID_COPIES: usize = 4;
 
 /// Changelog offsets, summed per task.
 pub(crate) type TaskOffsets = Arc<[(Task, i64)]>;
@@ -64,7 +67,7 @@ pub(crate) struct Current {
 
 impl StreamsMember {
     /// Estimated bytes in memory. Its target and assigned tasks are charged to the group, which knows their sum in advance.
-    pub(super) fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self, id: &MemberId) -> usize {
         let Metadata { instance, rack, client_id, process, endpoint, tags, .. } = &*self.metadata;
         let texts = [
             instance.as_ref().map(InstanceId::as_str),
@@ -77,10 +80,11 @@ impl StreamsMember {
         texts.into_iter().flatten().map(str::len).sum::<usize>()
             + tags.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
             + entries * STREAMS_TASK_BYTES
+            + id.as_str().len() * MEMBER_ID_COPIES
     }
 
-    pub(super) fn charge_to(&mut self, memory: &MemberMemory) {
-        self.charge = memory.charge(self.bytes());
+    pub(super) fn charge_to(&mut self, id: &MemberId, memory: &MemberMemory) {
+        self.charge = memory.charge(self.bytes(id));
     }
 }
 

@@ -189,7 +189,7 @@ impl ModernGroup for StreamsGroup {
     }
 
     fn charge_all_to(&mut self, memory: &MemberMemory) {
-        self.members.values_mut().for_each(|member| member.charge_to(memory));
+        self.members.iter_mut().for_each(|(id, member)| member.charge_to(id, memory));
         self.recharge(memory);
     }
 

@@ -174,3 +174,24 @@ fn tasks_count_against_the_memory_of_members() {
     scene.streams(Thread::new("a").at_epoch(-1)).unwrap();
     scene.streams(Request { group_id: "i".into(), ..join(0, topology("t")) }).unwrap();
 }
+
+#[test]
+fn long_member_ids_count_against_the_memory_of_members() {
+    let mut scene = Scene::with(|settings| settings.member_bytes_max = 1 << 20);
+    let admitted = (0..100).filter(|n| scene.streams(Thread::new(&format!("{n:x<30000}")).request()).is_ok()).count();
+    assert!((1..(1 << 20) / 30_000).contains(&admitted), "{admitted}");
+}
+
+#[test]
+fn task_offsets_that_do_not_fit_are_dropped_and_the_member_stays() {
+    let mut scene = Scene::with(|settings| settings.member_bytes_max = 1 << 20);
+    let mut a = Thread::new("a");
+    a.beat(&mut scene);
+
+    for (reported, kept) in [(100, 100), (10_000, 0), (100, 100)] {
+        let offset = |partition| wire::TaskOffset { subtopology_id: "0".into(), partition, offset: 7 };
+        scene.streams(Request { task_offsets: Some((0..reported).map(offset).collect()), ..a.request() }).unwrap();
+        assert_eq!(scene.streams_group().members[0].1.offsets.len(), kept);
+    }
+    assert!(scene.coordinator.fx.memory.used() <= 1 << 20);
+}

@@ -1,5 +1,6 @@
 //! The three steps behind a heartbeat: the group epoch, the target assignment, and the member's way to its target.
 
+use super::reconcile::Promotion;
 use super::state::StreamsGroup;
 use super::status::{Status, StatusCode};
 use super::sticky::{self, Candidate};
@@ -78,7 +79,13 @@ impl StreamsGroup {
     }
 
     /// Moves a member towards its target as far as possible. Returns whether its assigned tasks changed.
-    pub(super) fn reconcile(&mut self, turn: &mut Turn<'_>, id: &MemberId, owned: Option<&Tasks>) -> bool {
+    pub(super) fn reconcile(
+        &mut self,
+        turn: &mut Turn<'_>,
+        id: &MemberId,
+        owned: Option<&Tasks>,
+        promotion: Promotion,
+    ) -> bool {
         let member = &self.members[id];
         // A task is active once in the group, and a process can lock its state directory only once.
         let is_free = |task: &Task, wanted| {
@@ -87,7 +94,9 @@ impl StreamsGroup {
                     || self.members[holder].metadata.process == member.metadata.process
             })
         };
-        let Some(next) = reconcile::next(&member.current, self.assignment_epoch, &member.target, owned, is_free) else {
+        let Some(next) =
+            reconcile::next(&member.current, self.assignment_epoch, &member.target, owned, promotion, is_free)
+        else {
             return false;
         };
 

@@ -4,6 +4,7 @@ use super::admission::Admitted;
 use super::creation::Creation;
 use super::endpoints::Directory;
 use super::membership::restart_session;
+use super::reconcile::Promotion;
 use super::records;
 use super::request::StreamsHeartbeat;
 use super::state::{GroupMetadata, NO_TOPOLOGY, StreamsGroup};
@@ -150,7 +151,7 @@ impl StreamsGroup {
             self.recharge(&turn.fx.memory);
         }
         let delayed = self.update_targets(turn);
-        let tasks_changed = self.reconcile(turn, id, request.owned.as_ref());
+        let tasks_changed = self.reconcile(turn, id, request.owned.as_ref(), Promotion::of(request.sender.version));
         restart_session(turn.fx, turn.group, id);
 
         let (obstacle, creatable) = self.review_topics(turn, may_create).unzip();

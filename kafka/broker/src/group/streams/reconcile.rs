@@ -1,11 +1,27 @@
 //! A member's next step towards its target, as a pure function: it revokes first, and then gets what others have released.
 //!
 //! As in Kafka 4.4, a task that only changes its role stays with the member throughout, so the client keeps its state stores open.
+//! The exception is in [`Promotion`].
 
 use super::member::Current;
 use super::tasks::{Role, Task, Tasks};
 use crate::group::modern::Progress;
 use protocol::btree::CollectBTree;
+
+/// How a member's standby task becomes active. Each client gets the behavior of the Kafka release that it belongs to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Promotion {
+    /// Kafka 4.3: the member revokes the standby, and gets the active task with the heartbeat after the one that reports that.
+    AfterRevocation,
+    /// Kafka 4.4: the standby keeps replicating until its promotion is granted.
+    InPlace,
+}
+
+impl Promotion {
+    pub(super) fn of(heartbeat_version: i16) -> Self {
+        if heartbeat_version == 0 { Promotion::AfterRevocation } else { Promotion::InPlace }
+    }
+}
 
 /// The member's next assignment, or `None` if it stays. `owned` is what the member reports, if anything. `is_free` says whether the
 /// other members leave room for a task in a role.
@@ -14,6 +30,7 @@ pub(super) fn next(
     target_epoch: i32,
     target: &Tasks,
     owned: Option<&Tasks>,
+    promotion: Promotion,
     is_free: impl Fn(&Task, Role) -> bool,
 ) -> Option<Current> {
     let revocation_epoch = match current.progress {
@@ -26,8 +43,10 @@ pub(super) fn next(
 
     let mut next = Current { epoch: revocation_epoch, progress: Progress::Unrevoked, ..Current::default() };
     for (task, &role) in &current.assigned {
-        // A standby keeps replicating until its promotion is granted.
-        let kept = target.get(task).map(|&wanted| if wanted == Role::Active { role } else { wanted });
+        let kept = match target.get(task).copied() {
+            Some(Role::Active) if role != Role::Active => (promotion == Promotion::InPlace).then_some(role),
+            wanted => wanted,
+        };
         next.assigned.extend(kept.map(|kept| (task.clone(), kept)));
         if kept.is_none_or(|kept| role == Role::Active && kept != role) {
             next.revoking.insert(task.clone(), role);
@@ -37,7 +56,9 @@ pub(super) fn next(
     if !is_revoking(&next, owned) {
         next = Current { epoch: target_epoch, assigned: next.assigned, ..Current::default() };
         for (task, &role) in target {
-            if next.assigned.get(task) == Some(&role) || is_free(task, role) {
+            let must_wait =
+                promotion == Promotion::AfterRevocation && current.revoking.get(task) == Some(&Role::Standby);
+            if next.assigned.get(task) == Some(&role) || (!must_wait && is_free(task, role)) {
                 next.assigned.insert(task.clone(), role);
             } else {
                 next.progress = Progress::Unreleased;

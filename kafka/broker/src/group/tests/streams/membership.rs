@@ -40,6 +40,19 @@ fn a_task_changes_its_role_in_place() {
 }
 
 #[test]
+fn a_version_0_client_revokes_a_standby_before_its_promotion() {
+    let mut scene = Scene::for_streams(2);
+    scene.set_streams("num.standby.replicas", "1");
+    let [mut a, b] = scene.converge([Thread { is_legacy: true, ..Thread::new("a") }, Thread::new("b")]);
+    scene.streams(b.at_epoch(-1)).unwrap();
+
+    for active in [vec![0], vec![0], vec![0, 1]] {
+        a.beat(&mut scene);
+        assert_eq!((a.partitions(Role::Active), a.partitions(Role::Standby)), (active, vec![]));
+    }
+}
+
+#[test]
 fn a_lost_assignment_is_repeated_and_other_epochs_are_fenced() {
     let mut scene = Scene::for_streams(2);
     let [mut a, b] = scene.converge(["a", "b"].map(Thread::new));

@@ -59,6 +59,8 @@ struct Thread {
     has_reported: bool,
     instance: Option<&'static str>,
     port: Option<u16>,
+    /// It sends version 0, as Kafka Streams 4.3 does.
+    is_legacy: bool,
 }
 
 impl Thread {
@@ -99,9 +101,13 @@ impl Thread {
         self.owned = reply.tasks.as_ref().unwrap_or(&self.owned).clone();
     }
 
+    fn send(&self, scene: &mut Scene) -> Result<StreamsReply, ErrorCode> {
+        scene.streams_at(i16::from(!self.is_legacy), self.request())
+    }
+
     #[track_caller]
     fn beat(&mut self, scene: &mut Scene) -> StreamsReply {
-        let reply = scene.streams(self.request()).unwrap();
+        let reply = self.send(scene).unwrap();
         self.apply(&reply);
         reply
     }
@@ -137,7 +143,15 @@ impl Scene {
     }
 
     fn send_streams(&mut self, request: Request) -> Result<(RequestTicket, Vec<CreatableTopic<'static>>), Refused> {
-        let sender = Sender { version: 1, client_id: "client".into(), client_host: "/127.0.0.1".into() };
+        self.send_streams_at(1, request)
+    }
+
+    fn send_streams_at(
+        &mut self,
+        version: i16,
+        request: Request,
+    ) -> Result<(RequestTicket, Vec<CreatableTopic<'static>>), Refused> {
+        let sender = Sender { version, client_id: "client".into(), client_host: "/127.0.0.1".into() };
         let ticket = self.ticket();
         let topics =
             self.coordinator.streams_heartbeat(self.now, ticket, &StreamsHeartbeat::parse(sender, request)?, &|_| true);
@@ -151,7 +165,13 @@ impl Scene {
     }
 
     fn streams(&mut self, request: Request) -> Result<StreamsReply, ErrorCode> {
-        self.send_streams(request).and_then(|(ticket, _)| self.streams_reply(ticket)).map_err(|refused| refused.error)
+        self.streams_at(1, request)
+    }
+
+    fn streams_at(&mut self, version: i16, request: Request) -> Result<StreamsReply, ErrorCode> {
+        self.send_streams_at(version, request)
+            .and_then(|(ticket, _)| self.streams_reply(ticket))
+            .map_err(|refused| refused.error)
     }
 
     fn streams_group(&self) -> DescribedStreamsGroup {

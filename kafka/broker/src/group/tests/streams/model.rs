@@ -5,9 +5,11 @@ use super::*;
 use crate::group::tests::model::Dice;
 
 fn beat(scene: &mut Scene, thread: &mut Thread) {
-    match scene.streams(thread.request()) {
+    match thread.send(scene) {
         Ok(reply) => thread.apply(&reply),
-        Err(ErrorCode::FencedMemberEpoch) => *thread = Thread::new(&thread.id),
+        Err(ErrorCode::FencedMemberEpoch) => {
+            *thread = Thread { is_legacy: thread.is_legacy, ..Thread::new(&thread.id) }
+        }
         Err(ErrorCode::CoordinatorNotAvailable) => thread.has_reported = false,
         Err(error) => panic!("{error:?} for {thread:?}"),
     }
@@ -19,7 +21,9 @@ fn run(seed: u64) {
     for step in 0..150 {
         let at = dice.below(threads.len() as u64) as usize;
         match dice.below(100) {
-            0..8 if threads.len() < 6 => threads.push(Thread::new(&format!("{}-{step}", dice.below(3)))),
+            0..8 if threads.len() < 6 => {
+                threads.push(Thread { is_legacy: step % 2 == 0, ..Thread::new(&format!("{}-{step}", dice.below(3))) });
+            }
             8..13 if threads.len() > 1 => _ = scene.streams(threads.remove(at).at_epoch(-1)),
             13..16 => scene.set_streams("num.standby.replicas", &dice.below(3).to_string()),
             16..19 => scene.disk(Disk::Failing(ErrorCode::NotEnoughReplicas)),
@@ -27,7 +31,7 @@ fn run(seed: u64) {
             30..33 => scene.compact_log(),
             33..37 => scene.restart(),
             37..45 => {
-                _ = scene.streams(threads[at].request());
+                _ = threads[at].send(&mut scene);
                 threads[at].has_reported = false;
             }
             _ => beat(&mut scene, &mut threads[at]),

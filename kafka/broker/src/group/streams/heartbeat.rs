@@ -4,6 +4,7 @@ use super::admission::Admitted;
 use super::creation::Creation;
 use super::endpoints::Directory;
 use super::membership::restart_session;
+use super::reconcile::Promotion;
 use super::records;
 use super::request::StreamsHeartbeat;
 use super::state::{GroupMetadata, NO_TOPOLOGY, StreamsGroup};
@@ -97,7 +98,8 @@ impl Coordinator {
             state.shutdown_requester.get_or_insert_with(|| request.member.clone());
         }
 
-        let mut turn = Turn { fx: &mut self.fx, group: id, records };
+        // The members' timers share the group's own copy of its id.
+        let mut turn = Turn { fx: &mut self.fx, group: &group.id, records };
         let (reply, creatable) = match admitted {
             Some(admitted) => state.heartbeat(&mut turn, request, admitted, may_create),
             None => (state.leave(&mut turn, &request.member, epoch), Vec::new()),
@@ -149,7 +151,7 @@ impl StreamsGroup {
             self.recharge(&turn.fx.memory);
         }
         let delayed = self.update_targets(turn);
-        let tasks_changed = self.reconcile(turn, id, request.owned.as_ref());
+        let tasks_changed = self.reconcile(turn, id, request.owned.as_ref(), Promotion::of(request.sender.version));
         restart_session(turn.fx, turn.group, id);
 
         let (obstacle, creatable) = self.review_topics(turn, may_create).unzip();
@@ -157,7 +159,7 @@ impl StreamsGroup {
         let directory = self.directory(&turn.fx.image);
 
         let Some(member) = self.members.get_mut(id) else { unreachable!("the member was admitted") };
-        member.charge_to(&turn.fx.memory);
+        member.charge_to(id, &turn.fx.memory);
 
         let has_epoch = request.body.member_epoch == member.current.epoch;
         if tasks_changed {

@@ -139,12 +139,12 @@ fn folders_and_names(rig: &mut Rig) {
     assert_eq!(rig.read(file, 0, 100), b"folder/c");
     rig.ok(Op::Close { file });
     let small = |max| Op::ReadSmall { path: folder.join("a"), max, bytes: Vec::new() };
-    assert_eq!(rig.err(small(7)), libc_errno("EFBIG"));
+    assert_eq!(rig.err(small(7)), libc::EFBIG);
     let (_, op) = rig.ok(small(8));
     assert!(matches!(&op, Op::ReadSmall { bytes, .. } if bytes == b"folder/c"), "{op:?}");
     // What is there already is not replaced where a new name is asked for.
     let (a, b, new) = (folder.join("a"), folder.join("b"), folder.join("new"));
-    assert_eq!(rig.err(Op::RenameNew { from: b.clone(), to: a }), libc_errno("EEXIST"));
+    assert_eq!(rig.err(Op::RenameNew { from: b.clone(), to: a }), libc::EEXIST);
     rig.ok(Op::RenameNew { from: b.clone(), to: new.clone() });
     rig.ok(Op::RenameNew { from: new, to: b });
     // A whole folder moves with what is in it, as when a topic is deleted.
@@ -153,7 +153,7 @@ fn folders_and_names(rig: &mut Rig) {
     for name in ["a", "b"] {
         rig.ok(Op::Unlink { path: to.join(name) });
     }
-    assert_eq!(rig.err(Op::RemoveDir { path: to.clone() }), libc_errno("ENOTEMPTY"));
+    assert_eq!(rig.err(Op::RemoveDir { path: to.clone() }), libc::ENOTEMPTY);
     rig.ok(Op::RemoveDir { path: to.join("sub") });
     rig.ok(Op::RemoveDir { path: to });
 }
@@ -171,18 +171,18 @@ fn errors_are_the_kernels(rig: &mut Rig) {
         Op::MakeDir { path: path.join("deeper") },
     ] {
         let name = format!("{op:?}");
-        assert_eq!(rig.err(op), libc_errno("ENOENT"), "{name}");
+        assert_eq!(rig.err(op), libc::ENOENT, "{name}");
     }
     let path = rig.path("");
-    assert_eq!(rig.err(Op::Open { path, mode: OpenMode::Write, len: 0 }), libc_errno("EISDIR"));
+    assert_eq!(rig.err(Op::Open { path, mode: OpenMode::Write, len: 0 }), libc::EISDIR);
 }
 
 fn a_new_file_must_be_new(rig: &mut Rig) {
     let (file, _) = rig.open("new", OpenMode::CreateDirect);
     rig.ok(Op::Close { file });
     let path = rig.path("new");
-    assert_eq!(rig.err(Op::Open { path: path.clone(), mode: OpenMode::CreateDirect, len: 0 }), libc_errno("EEXIST"));
-    assert_eq!(rig.err(Op::MakeDir { path }), libc_errno("EEXIST"));
+    assert_eq!(rig.err(Op::Open { path: path.clone(), mode: OpenMode::CreateDirect, len: 0 }), libc::EEXIST);
+    assert_eq!(rig.err(Op::MakeDir { path }), libc::EEXIST);
 }
 
 fn an_unlinked_file_is_read_while_open(rig: &mut Rig) {
@@ -194,16 +194,4 @@ fn an_unlinked_file_is_read_while_open(rig: &mut Rig) {
     rig.ok(Op::SyncDir { path });
     assert_eq!(rig.read(file, 0, 100), b"still here");
     rig.ok(Op::Close { file });
-}
-
-/// Linux's numbers, which are those of every driver.
-fn libc_errno(name: &str) -> i32 {
-    match name {
-        "ENOENT" => 2,
-        "EEXIST" => 17,
-        "EISDIR" => 21,
-        "EFBIG" => 27,
-        "ENOTEMPTY" => 39,
-        other => panic!("{other} is not in the table"),
-    }
 }

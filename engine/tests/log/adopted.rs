@@ -2,8 +2,8 @@
 //! transaction is there any more and the owner has forgotten it. Without it the last committed value of a key could go, or a reader
 //! pass over records that count.
 
-use crate::compaction::{append_key, boot, often, read_all, world};
-use crate::rig::{Rig, UID};
+use crate::compaction::{append_key, boot, often, read_all};
+use crate::rig::{Rig, UID, world, write_topic_id};
 use engine::io::sim::SimWorld;
 use engine::log::{LogId, LogLimits, ReadError};
 use records::batch::{AbortedTransaction, BatchBuilder, ControlRecord, iter_batches};
@@ -22,8 +22,7 @@ fn marker(offset: i64, producer: i64, marker: ControlRecord) -> Vec<u8> {
 
 /// Key `k` has a committed value at 0 and an aborted one at 2.
 fn kafka_folder(world: &SimWorld) {
-    let text = format!("version: 0\ntopic_id: {}\n", engine::log::base64_url(&UID));
-    world.write_file("/data/t-0/partition.metadata", text.as_bytes()).unwrap();
+    write_topic_id(world, UID);
     let first =
         [in_transaction(0, 7, "committed"), marker(1, 7, ControlRecord::Commit), in_transaction(2, 8, "aborted")];
     world.write_file("/data/t-0/00000000000000000000.log", &first.concat()).unwrap();
@@ -53,8 +52,7 @@ fn markers(rig: &mut Rig, id: LogId, upto: i64) -> Vec<i64> {
 fn markers_go_when_nothing_is_left_of_their_transactions() {
     let world = world(3);
     kafka_folder(&world);
-    let mut rig = boot(&world, often());
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(&world, often()).with_log("t-0");
     let churn = |rig: &mut Rig| {
         (0..20).for_each(|n| _ = append_key(rig, id, &format!("x{n}"), Some(&[b'v'; 400])));
         rig.pass(20);
@@ -87,8 +85,8 @@ fn a_snapshot_from_before_the_log_was_read_whole_is_not_believed() {
     let world = world(4);
     kafka_folder(&world);
     let after_a_snapshot = |is_checked: bool| {
-        let mut rig = boot(&world, LogLimits { clean_backoff_ms: None, checkpoint_ms: 1, ..often() });
-        let id = rig.logs["t-0"];
+        let (mut rig, id) =
+            boot(&world, LogLimits { clean_backoff_ms: None, checkpoint_ms: 1, ..often() }).with_log("t-0");
         append_key(&mut rig, id, "x", Some(b"v"));
         rig.set().put_snapshot(id, 6, b"state".to_vec());
         rig.pass(100);
@@ -110,8 +108,8 @@ fn kafkas_word_of_what_is_clean_does_not_rise_with_the_log() {
     kafka_folder(&world);
     world.write_file("/data/cleaner-offset-checkpoint", b"0\n1\nt 0 1000\n").unwrap();
     let first_dirty = [0, 1].map(|_| {
-        let mut rig = boot(&world, LogLimits { clean_backoff_ms: None, checkpoint_ms: 1, ..often() });
-        let id = rig.logs["t-0"];
+        let (mut rig, id) =
+            boot(&world, LogLimits { clean_backoff_ms: None, checkpoint_ms: 1, ..often() }).with_log("t-0");
         append_key(&mut rig, id, "x", Some(b"v"));
         rig.pass(100);
         let first_dirty = rig.set().first_dirty(id);

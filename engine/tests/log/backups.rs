@@ -17,8 +17,7 @@ fn retention_leaves_a_linked_or_open_segment_intact() {
         let id = rig.create("t-0", config);
         let fill_segments = |rig: &mut Rig, count| {
             for _ in 0..count {
-                rig.append(id, 1, 60_000).unwrap();
-                rig.until_durable(id);
+                rig.write(id, 1, 60_000);
             }
         };
 

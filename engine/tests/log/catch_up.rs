@@ -1,24 +1,20 @@
 //! Consumers that lag behind memory: they get everything, and producers do not wait for them.
 
-use crate::rig::{Rig, limits, small};
-use engine::io::sim::SimWorld;
+use crate::rig::{Rig, limits, small, world};
 use engine::log::{LogConfig, LogLimits, Read};
 use std::cell::Cell;
-use std::path::Path;
 use std::rc::Rc;
 
 /// Ten consumers that lag read from disk no faster than a few reads at a time, so that a producer's write never waits for
 /// more than these.
 #[test]
 fn reads_of_lagging_consumers_take_turns() {
-    let world = SimWorld::new(1);
-    world.write_file("/data/.keep", b"").unwrap();
+    let world = world(1);
     let little = LogLimits { tail_cache_bytes: 16 << 10, scrub_interval_ms: 0, ..limits() };
-    let mut rig = Rig::boot(Box::new(world.restart()), Path::new("/data"), &small(), little);
+    let mut rig = Rig::simulated(&world, &small(), little);
     let id = rig.create("t-0", LogConfig { segment_bytes: 1 << 20, ..small() });
     for _ in 0..200 {
-        rig.append(id, 1, 2000).unwrap();
-        rig.until_durable(id);
+        rig.write(id, 1, 2000);
     }
     rig.fetch(id, 0, 1000).unwrap();
     world.faults(|faults| faults.disk_latency_ns = 1_000_000..1_000_001);

@@ -1,14 +1,13 @@
 //! Compaction against a map of what was appended: the newest record of each key stays, where it was; nothing else comes
 //! back, whatever crashes when. Without it a key's last value could be lost, or a deleted one return.
 
-use crate::rig::{Rig, limits, small};
+use crate::rig::{Rig, limits, small, world};
 use engine::io::sim::{Rng, SimWorld};
-use engine::log::{Append, CompactionPace, LogConfig, LogId, LogLimits, Read, ReadError};
+use engine::log::{CompactionPace, LogConfig, LogId, LogLimits, ReadError};
 use engine::mem::Slice;
 use records::batch::{BatchBuilder, BatchView, Limits, iter_batches};
 use records::compress::Codec;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 const RETENTION_MS: i64 = 3;
 
@@ -103,17 +102,8 @@ impl Model {
             records.push((key, value, wall));
         }
         let bytes = builder.build();
-        let (view, _) = BatchView::parse(&bytes).unwrap();
         let last = base + count as i64 - 1;
-        let append = Append {
-            bytes: &bytes,
-            base_offset: base,
-            last_offset: last,
-            leader_epoch: 7,
-            max_timestamp: view.max_timestamp(),
-            offset_of_max_timestamp: last,
-        };
-        if rig.set().append(id, append).is_ok() {
+        if rig.append_batch(id, &bytes, 7).is_ok() {
             self.records.extend(records.into_iter().enumerate().map(|(n, record)| (base + n as i64, record)));
             self.producers.insert(producer, last);
             self.batches.insert(base, last);
@@ -128,9 +118,7 @@ impl Model {
     pub(crate) fn check(&mut self, rig: &mut Rig, id: LogId, label: &str) {
         let offsets = rig.set().offsets(id);
         assert!(offsets.end >= self.durable, "{label}: durable {}, {offsets:?} {:?}", self.durable, rig.reports);
-        let wall_before = rig.io.wall().0;
         let seen = read_all(rig, id);
-        let _ = wall_before;
         let wall = rig.io.wall().0;
         self.records.retain(|offset, _| *offset < offsets.end);
         self.batches.retain(|base, _| *base < offsets.end);
@@ -212,14 +200,13 @@ fn work(rig: &mut Rig, id: LogId, model: &mut Model, rng: &mut Rng, turns: u64, 
 }
 
 fn run(seed: u64, turns: u64, kill: bool, limits: &LogLimits) -> Model {
-    let world = SimWorld::new(seed);
-    world.write_file("/data/.keep", b"").unwrap();
+    let world = world(seed);
     let mut rng = Rng::new(seed ^ turns << 20);
     let keys = [3, 20, 200][rng.below(3) as usize];
     let mut model = Model::default();
     for round in 0..3 {
         let label = format!("seed {seed}, {turns} turns, round {round}");
-        let mut rig = Rig::boot(Box::new(world.restart()), Path::new("/data"), &config(), limits.clone());
+        let mut rig = boot(&world, limits.clone());
         rig.last_batches = model.last_batches();
         let id = match rig.logs.get("t-0") {
             Some(&id) => {
@@ -242,7 +229,7 @@ fn run(seed: u64, turns: u64, kill: bool, limits: &LogLimits) -> Model {
             world.crash();
         }
     }
-    let mut rig = Rig::boot(Box::new(world.restart()), Path::new("/data"), &config(), limits.clone());
+    let mut rig = boot(&world, limits.clone());
     if let Some(&id) = rig.logs.get("t-0") {
         let end = rig.set().offsets(id).end;
         model.producers.retain(|_, last| *last < end);
@@ -286,20 +273,19 @@ pub(crate) fn settled(rig: &mut Rig, id: LogId, model: &mut Model, batches: u64,
 }
 
 pub(crate) fn boot(world: &SimWorld, limits: LogLimits) -> Rig {
-    Rig::boot(Box::new(world.restart()), Path::new("/data"), &config(), limits)
+    Rig::simulated(world, &config(), limits)
 }
 
-pub(crate) fn world(seed: u64) -> SimWorld {
-    let world = SimWorld::new(seed);
-    world.write_file("/data/.keep", b"").unwrap();
-    world
+fn new_log(seed: u64, config: LogConfig) -> (SimWorld, Rig, LogId) {
+    let world = world(seed);
+    let mut rig = boot(&world, often());
+    let id = rig.create("t-0", config);
+    (world, rig, id)
 }
 
 #[test]
 fn below_the_active_segment_each_key_is_there_once_and_segments_are_few() {
-    let world = world(1);
-    let mut rig = boot(&world, often());
-    let id = rig.create("t-0", config());
+    let (world, mut rig, id) = new_log(1, config());
     let mut model = Model::default();
     settled(&mut rig, id, &mut model, 600, 20);
     model.check(&mut rig, id, "settled");
@@ -315,14 +301,7 @@ fn below_the_active_segment_each_key_is_there_once_and_segments_are_few() {
     }
     // From every offset a read finds the first record at or past it.
     for from in (0..rig.set().offsets(id).end).step_by(13) {
-        let slices = match rig.set().read(id, from, 4 << 10, i64::MAX, true) {
-            Read::Bytes(slices) => slices,
-            Read::Disk(plan) => {
-                let task = rig.set().read_disk(plan);
-                rig.run(task).unwrap()
-            }
-            other => panic!("{from}: {other:?}"),
-        };
+        let slices = rig.fetch(id, from, 4 << 10).unwrap();
         let mut part = Seen::default();
         assert!(part.take(&slices).unwrap() > from, "a read from {from} goes on");
         let first = part.records.keys().find(|offset| **offset >= from);
@@ -340,18 +319,15 @@ fn below_the_active_segment_each_key_is_there_once_and_segments_are_few() {
         assert!(view.record_count() > 0 && view.max_timestamp() >= time - 25);
     }
     rig.shutdown();
-    let mut rig = boot(&world, LogLimits { clean_backoff_ms: None, ..often() });
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(&world, LogLimits { clean_backoff_ms: None, ..often() }).with_log("t-0");
     model.check(&mut rig, id, "after a stop");
     assert!(rig.reports.is_empty(), "{:?}", rig.reports);
 }
 
 #[test]
 fn a_policy_that_changes_takes_effect_and_a_switched_off_cleaner_cleans_nothing() {
-    let world = world(2);
-    let mut rig = boot(&world, often());
     let plain = LogConfig { compact_policy: false, ..config() };
-    let id = rig.create("t-0", plain);
+    let (_world, mut rig, id) = new_log(2, plain);
     let mut model = Model::default();
     settled(&mut rig, id, &mut model, 300, 5);
     model.check(&mut rig, id, "not compacted");
@@ -364,9 +340,7 @@ fn a_policy_that_changes_takes_effect_and_a_switched_off_cleaner_cleans_nothing(
 
 #[test]
 fn a_tombstone_stays_for_its_retention_after_the_pass_that_met_it() {
-    let world = world(4);
-    let mut rig = boot(&world, often());
-    let id = rig.create("t-0", LogConfig { delete_retention_ms: 2_000, ..config() });
+    let (_world, mut rig, id) = new_log(4, LogConfig { delete_retention_ms: 2_000, ..config() });
     let append = |rig: &mut Rig, key: &str, value: Option<&[u8]>| {
         let base = append_key(rig, id, key, value);
         rig.until_durable(id);
@@ -391,10 +365,8 @@ fn a_tombstone_stays_for_its_retention_after_the_pass_that_met_it() {
 
 #[test]
 fn a_log_that_is_compacted_and_deleted_is_both() {
-    let world = world(5);
-    let mut rig = boot(&world, often());
     let both = LogConfig { delete_policy: true, retention_bytes: 20 << 10, ..config() };
-    let id = rig.create("t-0", both);
+    let (_world, mut rig, id) = new_log(5, both);
     let mut model = Model::default();
     // Few keys at first: they are compacted, and what is left of them goes with its segment once there is too much.
     settled(&mut rig, id, &mut model, 100, 3);
@@ -408,10 +380,8 @@ fn a_log_that_is_compacted_and_deleted_is_both() {
 
 #[test]
 fn what_is_younger_than_the_lag_stays() {
-    let world = world(3);
-    let mut rig = boot(&world, often());
     let lag = LogConfig { min_compaction_lag_ms: 3_000, ..config() };
-    let id = rig.create("t-0", lag);
+    let (_world, mut rig, id) = new_log(3, lag);
     let mut model = Model::default();
     settled(&mut rig, id, &mut model, 300, 5);
     model.check(&mut rig, id, "young");
@@ -470,8 +440,7 @@ fn a_truncation_and_a_deletion_end_a_pass() {
         rig.until_durable(id);
         assert!(rig.set().offsets(id).end > base);
         world.crash();
-        let mut rig = boot(&world, often());
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = boot(&world, often()).with_log("t-0");
         let seen = read_all(&mut rig, id);
         assert!(seen.records.contains_key(&base), "what was appended behind the cut is there; {:?}", rig.reports);
         rig.set().delete(id);
@@ -484,29 +453,24 @@ pub(crate) fn append_key(rig: &mut Rig, id: LogId, key: &str, value: Option<&[u8
     let (base, wall) = (rig.set().offsets(id).end, rig.io.wall().0);
     let mut builder = BatchBuilder::new().position(base, 7);
     builder.append(wall, Some(key.as_bytes()), value, &[]);
-    let append = Append {
-        bytes: &builder.build(),
-        base_offset: base,
-        last_offset: base,
-        leader_epoch: 7,
-        max_timestamp: wall,
-        offset_of_max_timestamp: base,
-    };
-    rig.set().append(id, append).unwrap();
+    rig.append_batch(id, &builder.build(), 7).unwrap();
     base
+}
+
+/// Writes one key `count` times, and leaves time for a pass.
+fn overwrite(rig: &mut Rig, id: LogId, count: usize) {
+    for _ in 0..count {
+        append_key(rig, id, "key", Some(&[0; 300]));
+        rig.until_durable(id);
+    }
+    rig.pass(300);
 }
 
 #[test]
 fn a_replicated_log_keeps_the_batch_that_an_epoch_began_with_and_what_is_not_committed() {
-    let world = world(6);
-    let mut rig = boot(&world, often());
-    let id = rig.create("t-0", LogConfig { delete_policy: true, retention_bytes: 1, ..config() });
+    let (_world, mut rig, id) = new_log(6, LogConfig { delete_policy: true, retention_bytes: 1, ..config() });
     rig.set().retain_from(id, 0);
-    for _ in 0..100 {
-        append_key(&mut rig, id, "key", Some(&[0; 300]));
-        rig.until_durable(id);
-    }
-    rig.pass(300);
+    overwrite(&mut rig, id, 100);
     let seen = read_all(&mut rig, id);
     assert_eq!((seen.batches[0].0, seen.records.contains_key(&0)), (0, false));
     rig.set().retain_from(id, 100);
@@ -516,34 +480,22 @@ fn a_replicated_log_keeps_the_batch_that_an_epoch_began_with_and_what_is_not_com
 
 #[test]
 fn tombstones_stay_beyond_their_retention_while_a_replica_is_away() {
-    let world = world(7);
-    let mut rig = boot(&world, often());
-    let id = rig.create("t-0", LogConfig { delete_retention_ms: 1, ..config() });
+    let (_world, mut rig, id) = new_log(7, LogConfig { delete_retention_ms: 1, ..config() });
     let tombstone = append_key(&mut rig, id, "deleted", None);
     for is_away in [true, true, false] {
         rig.set().keep_tombstones(id, is_away);
-        for _ in 0..60 {
-            append_key(&mut rig, id, "key", Some(&[0; 300]));
-            rig.until_durable(id);
-        }
-        rig.pass(300);
+        overwrite(&mut rig, id, 60);
         assert_eq!(read_all(&mut rig, id).records.contains_key(&tombstone), is_away);
     }
 }
 
 #[test]
 fn a_tombstone_stays_until_the_other_replicas_have_compacted_past_it() {
-    let world = world(7);
-    let mut rig = boot(&world, often());
-    let id = rig.create("t-0", LogConfig { delete_retention_ms: 1, ..config() });
+    let (_world, mut rig, id) = new_log(7, LogConfig { delete_retention_ms: 1, ..config() });
     let tombstone = append_key(&mut rig, id, "deleted", None);
     for peers_first_dirty in [tombstone, tombstone, tombstone + 1] {
         rig.set().set_peers_first_dirty(id, peers_first_dirty);
-        for _ in 0..60 {
-            append_key(&mut rig, id, "key", Some(&[0; 300]));
-            rig.until_durable(id);
-        }
-        rig.pass(300);
+        overwrite(&mut rig, id, 60);
         assert_eq!(read_all(&mut rig, id).records.contains_key(&tombstone), peers_first_dirty == tombstone);
     }
 }

@@ -2,8 +2,8 @@
 //! log is opened again and must hold a prefix of what was appended that covers everything durable, with nothing that was
 //! taken back. Then it goes on and fails again, because recovery's own leftovers are where phantoms come from.
 
-use crate::rig::{Rig, limits, small, verify};
-use engine::io::sim::{Rng, SimWorld};
+use crate::rig::{Rig, limits, small, verify, world};
+use engine::io::sim::Rng;
 use engine::log::{LogConfig, LogEvent, LogId, LogLimits, ReadError};
 use std::path::Path;
 
@@ -138,14 +138,13 @@ pub(crate) fn act(rig: &mut Rig, id: LogId, model: &mut Model, rng: &mut Rng) {
 }
 
 fn run(seed: u64, turns: u64, kill: bool) {
-    let world = SimWorld::new(seed);
-    world.write_file("/data/.keep", b"").unwrap();
+    let world = world(seed);
     let mut rng = Rng::new(seed ^ turns << 20);
     let config = config(&mut rng);
     let mut model = Model::default();
     for round in 0..4 {
         let label = format!("seed {seed}, {turns} turns, round {round}");
-        let mut rig = Rig::boot(Box::new(world.restart()), Path::new("/data"), &config, hot());
+        let mut rig = Rig::simulated(&world, &config, hot());
         let id = match rig.logs.get("t-0") {
             Some(&id) => {
                 model.check(&mut rig, id, &label);
@@ -197,12 +196,11 @@ fn a_kill_at_any_moment_likewise() {
 #[test]
 fn a_crash_while_recovering_is_one_crash_more() {
     for seed in 0..20 {
-        let world = SimWorld::new(seed);
-        world.write_file("/data/.keep", b"").unwrap();
+        let world = world(seed);
         let mut rng = Rng::new(seed);
         let config = config(&mut rng);
         let mut model = Model::default();
-        let mut rig = Rig::boot(Box::new(world.restart()), Path::new("/data"), &config, hot());
+        let mut rig = Rig::simulated(&world, &config, hot());
         let id = rig.create("t-0", config.clone());
         work(&mut rig, id, &mut model, &mut rng, 150);
         world.crash();
@@ -221,8 +219,7 @@ fn a_crash_while_recovering_is_one_crash_more() {
             world.crash();
             io.abandon_tasks();
         }
-        let mut rig = Rig::boot(Box::new(world.restart()), Path::new("/data"), &config, hot());
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = Rig::simulated(&world, &config, hot()).with_log("t-0");
         model.check(&mut rig, id, &format!("seed {seed}"));
     }
 }
@@ -231,9 +228,8 @@ fn a_crash_while_recovering_is_one_crash_more() {
 #[test]
 fn a_power_cut_after_a_kill_takes_no_segment_back() {
     for seed in 0..80 {
-        let world = SimWorld::new(seed);
-        world.write_file("/data/.keep", b"").unwrap();
-        let boot = || Rig::boot(Box::new(world.restart()), Path::new("/data"), &small(), limits());
+        let world = world(seed);
+        let boot = || Rig::simulated(&world, &small(), limits());
         let mut rig = boot();
         let id = rig.create("t-0", small());
         rig.append(id, 1, 100).unwrap();
@@ -242,8 +238,7 @@ fn a_power_cut_after_a_kill_takes_no_segment_back() {
         drop(rig);
         let mut rig = boot();
         let Some(&id) = rig.logs.get("t-0") else { continue };
-        rig.append(id, 1, 100).unwrap();
-        rig.until_durable(id);
+        rig.write(id, 1, 100);
         let acknowledged = rig.read_all(id);
         world.crash();
         drop(rig);

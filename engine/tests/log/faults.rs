@@ -1,24 +1,17 @@
 //! Ops that fail. A failed write or flush must never be followed by a success that hides it, and a full disk must cost
 //! nothing that was acknowledged, touch no other log, and pass.
 
-use crate::rig::{Rig, limits, small};
+use crate::rig::{Rig, limits, small, world};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
 use engine::log::{AppendError, Durability, LogConfig, LogEvent, LogId, LogLimits, Shortage};
-use std::path::Path;
 
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
 
-fn world(seed: u64) -> SimWorld {
-    let world = SimWorld::new(seed);
-    world.write_file("/data/.keep", b"").unwrap();
-    world
-}
-
 /// Without the scrub, which would take faults that are meant for others.
 fn boot(world: &SimWorld) -> Rig {
     let limits = LogLimits { scrub_interval_ms: 0, ..limits() };
-    Rig::boot(Box::new(world.restart()), Path::new("/data"), &small(), limits)
+    Rig::simulated(world, &small(), limits)
 }
 
 /// Appends and turns until the log refuses or `appends` are in.
@@ -49,8 +42,7 @@ fn the_nth_op_fails_and_nothing_durable_is_lost() {
             }
             // What has not struck by now shall not strike the other log.
             world.faults(|faults| *faults = SimFaults::default());
-            rig.append(good, 1, 100).unwrap();
-            rig.until_durable(good);
+            rig.write(good, 1, 100);
             world.crash();
             drop(rig);
             let mut rig = boot(&world);
@@ -58,8 +50,7 @@ fn the_nth_op_fails_and_nothing_durable_is_lost() {
             assert!(after >= promised, "{kind:?} {nth}: durable {promised}, recovered {after} {:?}", rig.reports);
             if let Some(&id) = rig.logs.get("bad-0") {
                 rig.check_whole(id);
-                rig.append(id, 1, 100).unwrap();
-                rig.until_durable(id);
+                rig.write(id, 1, 100);
             }
         }
     }
@@ -70,7 +61,7 @@ fn after_a_failed_flush_reads_stop_at_what_is_durable() {
     for (synced_writes, kind) in [(false, OpKind::SyncData), (true, OpKind::WriteV)] {
         let world = world(1);
         let limits = LogLimits { synced_writes, scrub_interval_ms: 0, ..limits() };
-        let mut rig = Rig::boot(Box::new(world.restart()), Path::new("/data"), &small(), limits);
+        let mut rig = Rig::simulated(&world, &small(), limits);
         let id = rig.create("t-0", small());
         fill(&mut rig, id, 20);
         rig.until_durable(id);
@@ -91,8 +82,7 @@ fn a_full_disk_passes_without_a_restart() {
         let world = world(seed);
         let mut rig = boot(&world);
         let (a, b) = (rig.create("a-0", small()), rig.create("b-0", small()));
-        rig.append(b, 1, 100).unwrap();
-        rig.until_durable(b);
+        rig.write(b, 1, 100);
         world.faults(|faults| faults.capacity = (300 << 10) + seed * 4096);
         let refused = fill(&mut rig, a, 2000);
         assert_eq!(refused, Some(AppendError::Short(Shortage::Room)));
@@ -102,8 +92,7 @@ fn a_full_disk_passes_without_a_restart() {
         assert!(rig.events.contains(&LogEvent::Rejected { id: a, from: offsets.end, shortage: Shortage::Room }));
         rig.check_whole(a);
         // Space that another log has already is still its own.
-        rig.append(b, 1, 100).unwrap();
-        rig.until_durable(b);
+        rig.write(b, 1, 100);
         rig.pass(3000);
         assert_eq!(rig.append(a, 1, 100), Err(AppendError::Short(Shortage::Room)), "still full");
         world.faults(|faults| faults.capacity = 64 << 20);
@@ -114,8 +103,7 @@ fn a_full_disk_passes_without_a_restart() {
         let end = rig.set().offsets(a).end;
         world.crash();
         drop(rig);
-        let mut rig = boot(&world);
-        let a = rig.logs["a-0"];
+        let (mut rig, a) = boot(&world).with_log("a-0");
         assert_eq!(rig.set().offsets(a).end, end, "seed {seed}: {:?}", rig.reports);
         rig.check_whole(a);
     }
@@ -160,7 +148,7 @@ fn a_log_can_be_emptied_on_a_disk_that_others_have_filled() {
 fn one_retention_check_frees_an_expired_active_segment() {
     let world = world(1);
     let limits = LogLimits { scrub_interval_ms: 0, retention_check_ms: 10_000, ..limits() };
-    let mut rig = Rig::boot(Box::new(world.restart()), Path::new("/data"), &small(), limits);
+    let mut rig = Rig::simulated(&world, &small(), limits);
     let id = rig.create("t-0", LogConfig { retention_ms: 1000, ..small() });
     rig.append_at(id, 1, 2000, 5).unwrap();
     rig.until_durable(id);
@@ -194,13 +182,12 @@ fn memory_is_bounded_while_the_disk_is_slow() {
     let world = world(4);
     world.faults(|faults| faults.disk_latency_ns = 50_000_000..60_000_000);
     let little = LogLimits { unwritten_bytes_max: 256 << 10, tail_cache_bytes: 64 << 10, ..limits() };
-    let mut rig = Rig::boot(Box::new(world.restart()), Path::new("/data"), &small(), little);
+    let mut rig = Rig::simulated(&world, &small(), little);
     let id = rig.create("t-0", small());
     let refused = (0..1000).find_map(|_| rig.append(id, 1, 2000).err());
     assert_eq!(refused, Some(AppendError::Busy));
     assert!(rig.set().held_bytes() < 600 << 10, "{} bytes held", rig.set().held_bytes());
     rig.until_durable(id);
-    rig.append(id, 1, 100).unwrap();
-    rig.until_durable(id);
+    rig.write(id, 1, 100);
     rig.check_whole(id);
 }

@@ -1,11 +1,10 @@
 //! What a follower does to a log: batches at their leader's offsets and epochs, cuts among gaps, and a new beginning. Without it a
 //! start could cut acknowledged batches behind a gap, give one another offset, or bring back what was cut.
 
-use crate::rig::{Rig, UID, limits, on_every_driver, small};
+use crate::rig::{Rig, UID, limits, on_every_driver, small, world, write_topic_id};
 use engine::io::sim::{OpKind, SimWorld};
 use engine::log::{AppendError, LogConfig, LogEvent, LogId, LogLimits, ReadError, VerbatimError};
 use records::batch::{BatchBuilder, BatchView, iter_batches};
-use std::path::Path;
 
 /// Offset and leader epoch of a batch of one record.
 type Place = (i64, i32);
@@ -49,15 +48,14 @@ fn held(rig: &mut Rig, id: LogId) -> Vec<Place> {
 
 fn boot(world: &SimWorld) -> (Rig, LogId) {
     let limits = LogLimits { clean_backoff_ms: Some(5), scrub_interval_ms: 0, ..limits() };
-    let mut rig = Rig::boot(Box::new(world.restart()), Path::new("/data"), &small(), limits);
+    let mut rig = Rig::simulated(world, &small(), limits);
     let id = rig.logs.get("t-0").copied().unwrap_or_else(|| rig.create("t-0", small()));
     (rig, id)
 }
 
 /// A log of these batches that a checkpoint vouches for.
 fn log_of(seed: u64, places: &[Place]) -> (SimWorld, Rig, LogId) {
-    let world = SimWorld::new(seed);
-    world.write_file("/data/.keep", b"").unwrap();
+    let world = world(seed);
     let (mut rig, id) = boot(&world);
     follow(&mut rig, id, places);
     rig.pass(100);
@@ -123,8 +121,7 @@ fn batches_keep_their_offsets_and_epochs_on_every_driver() {
         let id = rig.create("t-0", small());
         follow(&mut rig, id, &PLACES);
         rig.shutdown();
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = Rig::boot(driver(), data, &small(), limits()).with_log("t-0");
         assert_eq!(held(&mut rig, id), PLACES);
         assert_eq!(rig.set().epochs(id).unwrap().entries(), [(1, 0), (3, 20), (5, 300), (6, 1 << 62)]);
         rig.shutdown();
@@ -295,8 +292,7 @@ fn a_cut_into_what_was_compacted_bears_a_crash_at_every_step() {
 /// Two segments of one batch each, at 0 and at 50.
 fn kafkas_log(seed: u64) -> (SimWorld, Rig, LogId) {
     let world = SimWorld::new(seed);
-    let text = format!("version: 0\ntopic_id: {}\n", engine::log::base64_url(&UID));
-    world.write_file("/data/t-0/partition.metadata", text.as_bytes()).unwrap();
+    write_topic_id(&world, UID);
     for base in [0, 50] {
         world.write_file(format!("/data/t-0/{base:020}.log"), &batch((base, 1), 200)).unwrap();
     }

@@ -2,27 +2,16 @@
 //! wrong place by a crash at any moment, in the journal's life or in that of its logs.
 
 use crate::crash::{Model, act, config, hot};
-use crate::rig::{Rig, limits, on_every_driver, small};
+use crate::rig::{DATA, Rig, limits, on_every_driver, small, world};
 use engine::io::sim::{Chance, OpKind, Rng, SimWorld};
 use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits};
 use std::path::Path;
 
-const DATA: &str = "/data";
 const LOGS: usize = 3;
 
 /// A journal from the second small flush on, so small that it goes round all the time.
 fn journaling(limits: LogLimits) -> LogLimits {
     LogLimits { journal_flushes_min: 2, journal_bytes: 128 << 10, ..limits }
-}
-
-fn world(seed: u64) -> SimWorld {
-    let world = SimWorld::new(seed);
-    world.write_file("/data/.keep", b"").unwrap();
-    world
-}
-
-fn boot(world: &SimWorld, config: &LogConfig, limits: LogLimits) -> Rig {
-    Rig::boot(Box::new(world.restart()), Path::new(DATA), config, limits)
 }
 
 fn has_journal(world: &SimWorld) -> bool {
@@ -42,8 +31,7 @@ fn logs(rig: &mut Rig, config: &LogConfig) -> Vec<LogId> {
 fn warm_up(rig: &mut Rig, ids: &[LogId]) {
     for _ in 0..40 {
         for &id in ids {
-            rig.append(id, 1, 300).unwrap();
-            rig.until_durable(id);
+            rig.write(id, 1, 300);
         }
     }
 }
@@ -54,7 +42,7 @@ fn small_batches_of_many_logs_share_a_write() {
     let config = LogConfig { preallocate: true, ..small() };
     let quiet =
         LogLimits { journal_bytes: 4 << 20, checkpoint_ms: 60_000, scrub_interval_ms: 0, idle_ms: 60_000, ..limits() };
-    let mut rig = boot(&world, &config, LogLimits { journal_flushes_min: 2, ..quiet });
+    let mut rig = Rig::simulated(&world, &config, LogLimits { journal_flushes_min: 2, ..quiet });
     let ids = logs(&mut rig, &config);
     warm_up(&mut rig, &ids);
     assert!(has_journal(&world));
@@ -67,7 +55,7 @@ fn small_batches_of_many_logs_share_a_write() {
     }
     assert_eq!(world.completions() - before, 1, "one write for {LOGS} logs, and no flush");
     world.crash();
-    let mut rig = boot(&world, &config, limits());
+    let mut rig = Rig::simulated(&world, &config, limits());
     for (n, id) in logs(&mut rig, &config).into_iter().enumerate() {
         assert_eq!(rig.set().offsets(id).end, 41, "log {n}");
         rig.check_whole(id);
@@ -79,7 +67,7 @@ fn small_batches_of_many_logs_share_a_write() {
 fn what_the_journal_holds_is_read_from_memory_and_filled_when_the_log_falls_idle() {
     let world = world(2);
     let config = small();
-    let mut rig = boot(&world, &config, journaling(limits()));
+    let mut rig = Rig::simulated(&world, &config, journaling(limits()));
     let ids = logs(&mut rig, &config);
     warm_up(&mut rig, &ids);
     ids.iter().for_each(|&id| rig.check_whole(id));
@@ -92,7 +80,7 @@ fn what_the_journal_holds_is_read_from_memory_and_filled_when_the_log_falls_idle
 fn a_log_that_is_made_again_gets_nothing_of_the_earlier_one() {
     for seed in 1..=8 {
         let (world, config) = (world(seed), LogConfig { preallocate: true, ..small() });
-        let mut rig = boot(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
+        let mut rig = Rig::simulated(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
         let ids = logs(&mut rig, &config);
         warm_up(&mut rig, &ids);
         rig.set().delete(ids[0]);
@@ -101,8 +89,7 @@ fn a_log_that_is_made_again_gets_nothing_of_the_earlier_one() {
         rig.until("it takes a batch", |rig| rig.append(id, 7, 20_000).is_ok());
         rig.until_durable(id);
         world.crash();
-        let mut rig = boot(&world, &config, limits());
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = Rig::simulated(&world, &config, limits()).with_log("t-0");
         assert_eq!((rig.set().offsets(id).end, rig.set().is_fenced(id)), (7, false), "seed {seed}");
         rig.check_whole(id);
     }
@@ -111,7 +98,7 @@ fn a_log_that_is_made_again_gets_nothing_of_the_earlier_one() {
 #[test]
 fn a_log_that_gives_up_fsync_is_cut_while_the_journal_has_its_records() {
     let (world, config) = (world(1), LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() });
-    let mut rig = boot(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
+    let mut rig = Rig::simulated(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
     let ids = logs(&mut rig, &config);
     (0..3).for_each(|_| warm_up(&mut rig, &ids));
     rig.set().set_config(ids[0], LogConfig { durability: Durability::None, ..config });
@@ -124,7 +111,7 @@ fn a_log_that_gives_up_fsync_is_cut_while_the_journal_has_its_records() {
 /// second start must find all records.
 fn check_spoilt_start<Mend: FnOnce(&SimWorld)>(seed: u64, spoil: impl FnOnce(&SimWorld) -> Mend) {
     let (world, config) = (world(seed), LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() });
-    let mut rig = boot(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
+    let mut rig = Rig::simulated(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
     let ids = logs(&mut rig, &config);
     (0..3).for_each(|_| warm_up(&mut rig, &ids));
     world.crash();
@@ -134,7 +121,7 @@ fn check_spoilt_start<Mend: FnOnce(&SimWorld)>(seed: u64, spoil: impl FnOnce(&Si
     world.kill();
     world.faults(|faults| faults.end_all());
     mend(&world);
-    let mut rig = boot(&world, &config, limits());
+    let mut rig = Rig::simulated(&world, &config, limits());
     for id in logs(&mut rig, &config) {
         assert_eq!(rig.set().offsets(id).end, 120, "seed {seed}");
     }
@@ -168,7 +155,7 @@ fn so_does_one_that_finds_a_folder_without_its_name() {
 fn a_log_is_cut_after_its_journal_has_failed() {
     let (world, config) = (world(1), LogConfig { preallocate: true, ..small() });
     let quiet = LogLimits { checkpoint_ms: 60_000, scrub_interval_ms: 0, idle_ms: 60_000, ..limits() };
-    let mut rig = boot(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(quiet) });
+    let mut rig = Rig::simulated(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(quiet) });
     let ids = logs(&mut rig, &config);
     warm_up(&mut rig, &ids);
     assert!(has_journal(&world));
@@ -179,7 +166,7 @@ fn a_log_is_cut_after_its_journal_has_failed() {
     rig.set().truncate_suffix(ids[1], 30);
     rig.until_event("the cut", |event| matches!(event, LogEvent::Truncated { end: 30, .. }));
     world.crash();
-    let mut rig = boot(&world, &config, limits());
+    let mut rig = Rig::simulated(&world, &config, limits());
     let ends: Vec<i64> = logs(&mut rig, &config).into_iter().map(|id| rig.set().offsets(id).end).collect();
     assert_eq!(ends, [41, 30, 40]);
 }
@@ -187,14 +174,13 @@ fn a_log_is_cut_after_its_journal_has_failed() {
 #[test]
 fn a_log_whose_deletion_a_clean_stop_cuts_short_is_found_whole() {
     let (world, config) = (world(1), LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() });
-    let mut rig = boot(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
+    let mut rig = Rig::simulated(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
     let ids = logs(&mut rig, &config);
     (0..3).for_each(|_| warm_up(&mut rig, &ids));
     world.faults(|faults| faults.fail_nth(OpKind::List, 1, libc::EMFILE));
     rig.set().delete(ids[0]);
     rig.shutdown();
-    let mut rig = boot(&world, &config, limits());
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = Rig::simulated(&world, &config, limits()).with_log("t-0");
     assert_eq!((rig.set().offsets(id).end, rig.set().is_fenced(id)), (120, false));
 }
 
@@ -225,7 +211,7 @@ fn run(seed: u64, turns: u64, kill: bool) -> bool {
     let mut used = false;
     for round in 0..4 {
         let label = format!("seed {seed}, {turns} turns, round {round}");
-        let mut rig = boot(&world, &config, journaling(hot()));
+        let mut rig = Rig::simulated(&world, &config, journaling(hot()));
         for (n, model) in models.iter_mut().enumerate() {
             match rig.logs.get(&format!("t-{n}")) {
                 Some(&id) => model.check(&mut rig, id, &format!("{label}, log {n}")),

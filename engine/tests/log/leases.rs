@@ -22,8 +22,7 @@ fn on_a_log(test: impl Fn(&mut Rig, LogId)) {
         rig.check_whole(id);
         let end = rig.set().offsets(id).end;
         rig.shutdown();
-        let mut rig = Rig::boot(driver(), data, &roomy(), limits());
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = Rig::boot(driver(), data, &roomy(), limits()).with_log("t-0");
         assert_eq!(rig.set().offsets(id).end, end);
         rig.check_whole(id);
     });
@@ -137,8 +136,7 @@ fn a_segment_that_rolls_under_a_lease_takes_a_copy() {
 #[test]
 fn a_truncated_log_forgets_what_it_lent() {
     on_a_log(|rig, id| {
-        rig.append(id, 1, 5000).unwrap();
-        rig.until_durable(id);
+        rig.write(id, 1, 5000);
         let room = lease(rig, id).unwrap();
         rig.set().truncate_suffix(id, 1);
         rig.until("truncated", |rig| {

@@ -1,15 +1,21 @@
 //! A log's ordinary life over every driver: what fails here would lose or invent records without any crash.
 
-use crate::rig::{Rig, UID, batch, limits, on_every_driver, small, verify};
-use engine::io::sim::SimWorld;
-use engine::log::{Durability, LogConfig, LogEvent, LogLimits, Read};
-use std::path::Path;
+use crate::rig::{Rig, UID, limits, on_every_driver, small, stored_batch, verify, world, write_topic_id};
+use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, Read};
+
+/// Runs a test on an empty log over every driver. The third argument boots again on the same directory.
+fn on_a_new_log(test: impl Fn(Rig, LogId, &dyn Fn() -> Rig)) {
+    on_every_driver(|driver, data| {
+        let boot = || Rig::boot(driver(), data, &small(), limits());
+        let mut rig = boot();
+        let id = rig.create("t-0", small());
+        test(rig, id, &boot);
+    });
+}
 
 #[test]
 fn append_read_reopen() {
-    on_every_driver(|driver, data| {
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.create("t-0", small());
+    on_a_new_log(|mut rig, id, reboot| {
         for n in 0..200 {
             rig.append(id, 1 + n % 5, 70 + (n as usize * 997) % 9000).unwrap();
             if n % 7 == 0 {
@@ -22,15 +28,12 @@ fn append_read_reopen() {
         assert!(segments > 5, "{segments} segments");
         rig.shutdown();
 
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
+        let mut rig = reboot();
         assert!(rig.reports.is_empty(), "{:?}", rig.reports);
         let id = rig.logs["t-0"];
         assert_eq!((rig.set().offsets(id).end, rig.set().segments(id).len()), (end, segments));
         rig.check_whole(id);
-        for _ in 0..50 {
-            rig.append(id, 2, 3000).unwrap();
-        }
-        rig.until_durable(id);
+        rig.write_many(id, 50, 2, 3000);
         rig.check_whole(id);
         rig.shutdown();
     });
@@ -57,9 +60,7 @@ fn a_killed_process_loses_nothing_that_was_durable() {
 
 #[test]
 fn reads_honour_their_limits() {
-    on_every_driver(|driver, data| {
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.create("t-0", small());
+    on_a_new_log(|mut rig, id, _| {
         (0..20).for_each(|_| _ = rig.append(id, 3, 1000).unwrap());
         let mut bases = |from, max, upto, one| match rig.set().read(id, from, max, upto, one) {
             Read::Bytes(slices) => verify(&slices).into_iter().map(|(base, _)| base).collect(),
@@ -112,8 +113,7 @@ fn old_data_is_read_from_disk() {
         }
         // An idle log holds no chunk at all, and goes on where it was.
         rig.until("the idle log to release its tail", |rig| rig.set().held_bytes() == 0);
-        rig.append(id, 1, 700).unwrap();
-        rig.until_durable(id);
+        rig.write(id, 1, 700);
         rig.check_whole(id);
     });
 }
@@ -146,9 +146,7 @@ fn a_timestamp_finds_its_batch() {
 
 #[test]
 fn a_suffix_is_removed_and_written_anew() {
-    on_every_driver(|driver, data| {
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.create("t-0", small());
+    on_a_new_log(|mut rig, id, reboot| {
         for to in [250, 101, 37, 0] {
             while rig.set().offsets(id).end < 300 {
                 rig.append(id, 3, 2500).unwrap();
@@ -160,11 +158,9 @@ fn a_suffix_is_removed_and_written_anew() {
             rig.events.clear();
             rig.check_whole(id);
         }
-        (0..30).for_each(|_| _ = rig.append(id, 3, 2500).unwrap());
-        rig.until_durable(id);
+        rig.write_many(id, 30, 3, 2500);
         drop(rig);
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = reboot().with_log("t-0");
         assert_eq!(rig.set().offsets(id).end, 90, "{:?}", rig.reports);
         rig.check_whole(id);
     });
@@ -172,11 +168,8 @@ fn a_suffix_is_removed_and_written_anew() {
 
 #[test]
 fn delete_records_moves_the_start_and_frees_whole_segments() {
-    on_every_driver(|driver, data| {
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.create("t-0", small());
-        (0..200).for_each(|_| _ = rig.append(id, 1, 2000).unwrap());
-        rig.until_durable(id);
+    on_a_new_log(|mut rig, id, reboot| {
+        rig.write_many(id, 200, 1, 2000);
         let before = rig.set().segments(id).len();
         rig.until("seals", |rig| {
             rig.events.iter().filter(|e| matches!(e, LogEvent::Sealed { .. })).count() == before - 1
@@ -188,8 +181,7 @@ fn delete_records_moves_the_start_and_frees_whole_segments() {
         rig.check_whole(id);
         rig.pass_and_finish(300);
         drop(rig);
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = reboot().with_log("t-0");
         assert_eq!(rig.set().offsets(id).start, 150, "the start survives");
         rig.check_whole(id);
     });
@@ -197,11 +189,8 @@ fn delete_records_moves_the_start_and_frees_whole_segments() {
 
 #[test]
 fn delete_records_frees_segments_that_were_not_sealed_yet() {
-    on_every_driver(|driver, data| {
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.create("t-0", small());
-        (0..20).for_each(|_| _ = rig.append(id, 1, 2000).unwrap());
-        rig.until_durable(id);
+    on_a_new_log(|mut rig, id, _| {
+        rig.write_many(id, 20, 1, 2000);
 
         // This batch rolls the segment, and no turn passes before the start moves.
         rig.append(id, 1, 40_000).unwrap();
@@ -252,8 +241,7 @@ fn a_log_whose_records_are_all_old_keeps_its_end() {
         rig.until_durable(id);
         assert_eq!(rig.read_all(id), [(50, 50)]);
         rig.shutdown();
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = Rig::boot(driver(), data, &small(), limits()).with_log("t-0");
         assert_eq!((rig.set().offsets(id).start, rig.set().offsets(id).end), (50, 51));
     });
 }
@@ -267,22 +255,18 @@ fn a_deleted_log_goes_and_its_name_is_free_at_once() {
         rig.turn();
         rig.set().delete(old);
         let new = rig.create("t-0", small());
-        rig.append(new, 1, 5000).unwrap();
-        rig.until_durable(new);
+        rig.write(new, 1, 5000);
         rig.until_event("removal", |event| *event == LogEvent::Deleted { id: old });
         rig.check_whole(new);
         rig.shutdown();
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = Rig::boot(driver(), data, &small(), limits()).with_log("t-0");
         assert_eq!((rig.set().offsets(id).end, rig.logs.len()), (1, 1));
     });
 }
 
 #[test]
 fn snapshots_come_back_with_what_follows_them() {
-    on_every_driver(|driver, data| {
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.create("t-0", small());
+    on_a_new_log(|mut rig, id, reboot| {
         for n in 0..60 {
             rig.append(id, 1, 4000).unwrap();
             if n % 20 == 10 {
@@ -294,12 +278,12 @@ fn snapshots_come_back_with_what_follows_them() {
         }
         rig.until_durable(id);
         drop(rig);
-        let rig = Rig::boot(driver(), data, &small(), limits());
+        let rig = reboot();
         let (snapshot, behind) = &rig.recovered["t-0"];
         assert_eq!(snapshot.as_ref().unwrap(), &(51, b"state at 51".to_vec()));
         assert_eq!(*behind, (51..60).collect::<Vec<i64>>());
         rig.shutdown();
-        let rig = Rig::boot(driver(), data, &small(), limits());
+        let rig = reboot();
         assert_eq!(rig.recovered["t-0"].1, (51..60).collect::<Vec<i64>>(), "after a clean start too");
     });
 }
@@ -307,9 +291,7 @@ fn snapshots_come_back_with_what_follows_them() {
 /// State at an offset that retention has passed says nothing of what came after it.
 #[test]
 fn a_snapshot_that_the_log_has_left_behind_is_not_handed_back() {
-    on_every_driver(|driver, data| {
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.create("t-0", small());
+    on_a_new_log(|mut rig, id, reboot| {
         for n in 0..60 {
             rig.append(id, 1, 4000).unwrap();
             if n == 10 {
@@ -322,30 +304,26 @@ fn a_snapshot_that_the_log_has_left_behind_is_not_handed_back() {
         rig.set().advance_start(id, 50);
         rig.pass_and_finish(200);
         drop(rig);
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
+        let mut rig = reboot();
         let (snapshot, behind) = &rig.recovered["t-0"];
         assert!(snapshot.is_none() && behind[0] > 11 && behind[0] <= 50, "{snapshot:?} {behind:?}");
         let id = rig.logs["t-0"];
         rig.set().put_snapshot(id, 60, b"state at 60".to_vec());
         rig.pass_and_finish(20);
         rig.shutdown();
-        let rig = Rig::boot(driver(), data, &small(), limits());
+        let rig = reboot();
         assert_eq!(rig.recovered["t-0"], (Some((60, b"state at 60".to_vec())), Vec::new()));
     });
 }
 
 #[test]
 fn epochs_are_known_and_survive() {
-    on_every_driver(|driver, data| {
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.create("t-0", small());
-        (0..60).for_each(|_| _ = rig.append(id, 1, 4000).unwrap());
-        rig.until_durable(id);
+    on_a_new_log(|mut rig, id, reboot| {
+        rig.write_many(id, 60, 1, 4000);
         assert_eq!(rig.set().end_offset_for_epoch(id, 9), Some((7, 60)));
         assert_eq!(rig.set().end_offset_for_epoch(id, 6), None);
         rig.shutdown();
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = reboot().with_log("t-0");
         assert_eq!(rig.set().epochs(id).unwrap().entries(), [(7, 0)]);
     });
 }
@@ -358,8 +336,7 @@ fn weaker_durability_is_said_after_the_write() {
             let mut rig = Rig::boot(driver(), data, &config, limits());
             let folder = format!("{}-0", if durability == Durability::None { "none" } else { "interval" });
             let id = rig.create(&folder, config.clone());
-            (0..100).for_each(|_| _ = rig.append(id, 1, 4000).unwrap());
-            rig.until_durable(id);
+            rig.write_many(id, 100, 1, 4000);
             rig.check_whole(id);
             rig.shutdown();
             let mut rig = Rig::boot(driver(), data, &config, limits());
@@ -373,17 +350,14 @@ fn weaker_durability_is_said_after_the_write() {
 
 #[test]
 fn a_batch_larger_than_a_segment_and_a_chunk() {
-    on_every_driver(|driver, data| {
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.create("t-0", small());
+    on_a_new_log(|mut rig, id, reboot| {
         for bytes in [100, 6 << 20, 100, 300 << 10, 100] {
             rig.append(id, 1, bytes).unwrap();
         }
         rig.until_durable(id);
         rig.check_whole(id);
         drop(rig);
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = reboot().with_log("t-0");
         assert_eq!(rig.read_all(id).len(), 5);
     });
 }
@@ -393,19 +367,11 @@ fn files_are_what_kafka_reads() {
     on_every_driver(|driver, data| {
         let mut rig = Rig::boot(driver(), data, &small(), limits());
         let id = rig.create("t-0", small());
-        (0..3).for_each(|_| _ = rig.append(id, 2, 1000).unwrap());
-        rig.until_durable(id);
+        rig.write_many(id, 3, 2, 1000);
         rig.shutdown();
         let read = |name: &str| std::fs::read(data.join("t-0").join(name));
         if let Ok(bytes) = read("00000000000000000000.log") {
-            let expected: Vec<u8> = [0, 2, 4]
-                .into_iter()
-                .flat_map(|base| {
-                    let mut bytes = batch(base, 2, 1000, 1000);
-                    records::batch::patch(&mut bytes, base, 7);
-                    bytes
-                })
-                .collect();
+            let expected = [0, 2, 4].map(|base| stored_batch(base, 2, 1000, 1000)).concat();
             assert_eq!(bytes, expected, "batches back to back, nothing behind them");
             let metadata = String::from_utf8(read("partition.metadata").unwrap()).unwrap();
             assert_eq!(metadata, format!("version: 0\ntopic_id: {}\n", engine::log::base64_url(&UID)));
@@ -415,13 +381,11 @@ fn files_are_what_kafka_reads() {
 
 #[test]
 fn a_segment_that_somebody_put_back_is_not_replaced() {
-    let world = SimWorld::new(3);
-    world.write_file("/data/.keep", b"").unwrap();
-    let mut rig = Rig::boot(Box::new(world.restart()), Path::new("/data"), &small(), limits());
+    let world = world(3);
+    let mut rig = Rig::simulated(&world, &small(), limits());
     let id = rig.create("t-0", small());
     let (segment, yesterday) = (format!("/data/t-0/{:020}.log", 0), b"records of yesterday");
-    let text = format!("version: 0\ntopic_id: {}\n", engine::log::base64_url(&UID));
-    world.write_file("/data/t-0/partition.metadata", text.as_bytes()).unwrap();
+    write_topic_id(&world, UID);
     world.write_file(&segment, yesterday).unwrap();
     rig.append(id, 1, 100).unwrap();
     rig.until_event("fence", |event| matches!(event, LogEvent::Fenced { .. }));

@@ -1,7 +1,7 @@
 //! A new log whose name is still that of a deleted topic's folder, which another shard takes away.
 
-use crate::compaction::{boot, world};
-use crate::rig::{limits, small};
+use crate::compaction::boot;
+use crate::rig::{limits, small, world, write_topic_id};
 use engine::io::Op;
 use std::time::Duration;
 
@@ -10,8 +10,7 @@ fn the_old_folder_may_leave_at_any_moment() {
     for step in 0..300 {
         let world = world(step);
         let mut rig = boot(&world, limits());
-        let text = format!("version: 0\ntopic_id: {}\n", engine::log::base64_url(&[7; 16]));
-        world.write_file("/data/t-0/partition.metadata", text.as_bytes()).unwrap();
+        write_topic_id(&world, [7; 16]);
         world.write_file("/data/t-0/00000000000000000000.log", b"old").unwrap();
         let io = rig.io.clone();
         rig.io.spawn(async move {
@@ -19,8 +18,7 @@ fn the_old_folder_may_leave_at_any_moment() {
             io.call(Op::Rename { from: "/data/t-0".into(), to: "/data/gone".into() }).await.result.unwrap();
         });
         let id = rig.create("t-0", small());
-        rig.append(id, 1, 100).unwrap();
-        rig.until_durable(id);
+        rig.write(id, 1, 100);
         assert!(!rig.set().is_fenced(id), "step {step}: {:?}", rig.events);
         assert_eq!(rig.read_all(id), [(0, 0)]);
         assert_eq!(world.read_file("/data/gone/00000000000000000000.log").unwrap(), b"old");

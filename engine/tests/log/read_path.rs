@@ -17,8 +17,7 @@ fn cold(world: &SimWorld, batches: usize, per_segment: usize) -> (Rig, LogId, Rc
     let limits = LogLimits { tail_cache_bytes: 8 << 20, idle_ms: 200, journal_bytes: 0, ..quiet() };
     let (mut rig, _) = boot(world, &config, limits.clone());
     let id = rig.create("t-0", config.clone());
-    (0..batches).for_each(|_| _ = rig.append(id, 1, BATCH).unwrap());
-    rig.until_durable(id);
+    rig.write_many(id, batches, 1, BATCH);
     rig.shutdown();
     let (rig, recording) = boot(world, &config, limits);
     let id = rig.logs["t-0"];
@@ -148,8 +147,7 @@ fn the_read_cache_takes_its_memory_from_the_tails() {
     let (mut rig, _) = boot(&SimWorld::new(1), &config, limits);
     let id = rig.create("t-0", config);
     for _ in 0..70 {
-        rig.append(id, 1, 1_000_000).unwrap();
-        rig.until_durable(id);
+        rig.write(id, 1, 1_000_000);
     }
     assert!(rig.set().held_bytes() > 40 << 20);
 

@@ -1,13 +1,10 @@
 //! Repair by range: a damaged log gets its lost batches from a replica, takes only the right ones, and survives a crash at any step.
 
-use crate::rig::{Rig, batch, limits, small};
+use crate::rig::{Rig, batch, limits, small, stored_batch, world};
 use engine::io::sim::SimWorld;
-use engine::log::{
-    Append, KnownTransactions, LogConfig, LogEvent, LogId, LogLimits, RepairError, RepairEvent, RepairPolicy,
-};
+use engine::log::{KnownTransactions, LogConfig, LogEvent, LogId, LogLimits, RepairError, RepairEvent, RepairPolicy};
 use records::batch::{BatchBuilder, Marker, iter_batches};
 use std::ops::Range;
-use std::path::Path;
 
 /// Batches of one record and 1,000 bytes, in segments at 0, 65, 130 and 195.
 const END: i64 = 230;
@@ -18,29 +15,36 @@ fn segment(base: i64) -> String {
 
 fn boot(world: &SimWorld, config: &LogConfig) -> Rig {
     let limits = LogLimits { scrub_interval_ms: 0, clean_backoff_ms: None, ..limits() };
-    Rig::boot(Box::new(world.restart()), Path::new("/data"), config, limits)
+    Rig::simulated(world, config, limits)
 }
 
 fn written(config: &LogConfig) -> (SimWorld, Rig, LogId) {
-    let world = SimWorld::new(5);
-    world.write_file("/data/.keep", b"").unwrap();
+    let world = world(5);
     let mut rig = boot(&world, config);
     let id = rig.create("t-0", config.clone());
-    (0..END).for_each(|_| _ = rig.append(id, 1, 1000).unwrap());
-    rig.until_durable(id);
+    rig.write_many(id, END as usize, 1, 1000);
     rig.set().put_snapshot(id, 195, b"state".to_vec());
     rig.pass(300);
     (world, rig, id)
 }
 
+/// [`written`], after a power cut.
+fn crashed() -> SimWorld {
+    let (world, rig, _) = written(&small());
+    drop(rig);
+    world.crash();
+    world
+}
+
+/// [`written`], after a clean shutdown.
+fn stopped() -> SimWorld {
+    let (world, rig, _) = written(&small());
+    rig.shutdown();
+    world
+}
+
 fn stored(offsets: impl Iterator<Item = i64>, timestamp: i64) -> Vec<u8> {
-    let patched = |offset: i64| {
-        let mut bytes = batch(offset, 1, 1000, timestamp);
-        bytes[..8].copy_from_slice(&offset.to_be_bytes());
-        bytes[12..16].copy_from_slice(&7_i32.to_be_bytes());
-        bytes
-    };
-    offsets.flat_map(patched).collect()
+    offsets.flat_map(|offset| stored_batch(offset, 1, 1000, timestamp)).collect()
 }
 
 fn healthy(from: i64) -> Vec<u8> {
@@ -117,12 +121,9 @@ fn only_the_lost_batches_are_fetched_and_appends_continue() {
 
 #[test]
 fn a_log_without_a_source_serves_what_follows_its_holes() {
-    let (world, rig, _) = written(&small());
-    drop(rig);
-    world.crash();
+    let world = crashed();
     zero(&world, 195, 5_000..6_100);
-    let mut rig = boot(&world, &small());
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(&world, &small()).with_log("t-0");
     assert!(rig.fetch(id, 202, 1).is_err());
 
     assert_eq!(pass(&mut rig, id, RepairPolicy::Identical, |_| Vec::new()), Err(RepairError::NoCopy(200)));
@@ -133,14 +134,12 @@ fn a_log_without_a_source_serves_what_follows_its_holes() {
 
 #[test]
 fn a_lost_segment_is_verified_by_a_next_one_that_is_damaged_too() {
-    let (world, rig, _) = written(&small());
-    rig.shutdown();
+    let world = stopped();
     for lost in [segment(65), segment(130).replace(".log", ".ridx")] {
         world.remove_file(lost).unwrap();
     }
     zero(&world, 130, 0..100);
-    let mut rig = boot(&world, &small());
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(&world, &small()).with_log("t-0");
 
     for _ in 0..2 {
         _ = pass(&mut rig, id, RepairPolicy::Identical, |from| stored(from..130, 1000));
@@ -151,14 +150,12 @@ fn a_lost_segment_is_verified_by_a_next_one_that_is_damaged_too() {
 
 #[test]
 fn a_salvaged_log_remembers_that_an_epoch_may_begin_in_its_hole() {
-    let (world, rig, _) = written(&small());
-    rig.shutdown();
+    let world = stopped();
     // Epoch 6 ends at offset 30, and the first two batches of epoch 7 are lost.
     (0..30).for_each(|offset| world.flip_bit(segment(0), offset * 1000 + 15, 0).unwrap());
     zero(&world, 0, 30_000..32_000);
     world.remove_file(segment(0).replace(".log", ".ridx")).unwrap();
-    let mut rig = boot(&world, &small());
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(&world, &small()).with_log("t-0");
 
     assert!(pass(&mut rig, id, RepairPolicy::Identical, |_| Vec::new()).is_err());
     assert_eq!(rig.set().unreadable_offsets(id), Some(2));
@@ -173,11 +170,9 @@ fn a_salvaged_log_remembers_that_an_epoch_may_begin_in_its_hole() {
 
 #[test]
 fn a_salvage_gives_up_only_what_no_replica_has() {
-    let (world, rig, _) = written(&small());
-    rig.shutdown();
+    let world = stopped();
     world.remove_file(segment(65)).unwrap();
-    let mut rig = boot(&world, &small());
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(&world, &small()).with_log("t-0");
 
     let is_intact = |offset: &i64| !(65..76).contains(offset) && *offset != 100;
     rig.set().salvage(id, Default::default());
@@ -192,31 +187,23 @@ fn a_salvage_gives_up_only_what_no_replica_has() {
 
 #[test]
 fn the_end_of_a_log_that_was_idle_between_a_crash_and_a_clean_stop_is_repaired() {
-    let (world, rig, _) = written(&small());
-    drop(rig);
-    world.crash();
+    let world = crashed();
     boot(&world, &small()).shutdown();
     zero(&world, 195, 33_000..35_000);
 
-    let mut rig = boot(&world, &small());
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(&world, &small()).with_log("t-0");
     heal(&mut rig, id);
 }
 
 #[test]
 fn a_damaged_log_learns_the_epochs_after_its_holes() {
     let (world, mut rig, id) = written(&small());
-    let (base_offset, last_offset, offset_of_max_timestamp) = (END, END, END);
-    let bytes = &batch(END, 1, 1000, 1000);
-    let append =
-        Append { bytes, base_offset, last_offset, leader_epoch: 8, max_timestamp: 1000, offset_of_max_timestamp };
-    rig.set().append(id, append).unwrap();
+    rig.append_batch(id, &batch(END, 1, 1000, 1000), 8).unwrap();
     rig.pass(300);
     drop(rig);
     world.crash();
     zero(&world, 195, 5_000..6_100);
-    let mut rig = boot(&world, &small());
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(&world, &small()).with_log("t-0");
 
     assert!(pass(&mut rig, id, RepairPolicy::Identical, |_| Vec::new()).is_err());
     assert_eq!(rig.set().end_offset_for_epoch(id, 8), Some((8, END + 1)));
@@ -247,8 +234,7 @@ fn a_lost_active_segment_is_restored_from_its_descriptor() {
         [trickle, |rig, id| (0..40).for_each(|_| _ = rig.append(id, 1, 1000).unwrap())];
     for (replace, load) in REPLACEMENTS.into_iter().flat_map(|replace| loads.map(|load| (replace, load))) {
         let (world, mut rig, id) = written(&small());
-        rig.append(id, 1, 1000).unwrap();
-        rig.until_durable(id);
+        rig.write(id, 1, 1000);
         replace(&world);
         load(&mut rig, id);
         rig.pass(300);
@@ -265,8 +251,7 @@ fn a_lost_active_segment_is_restored_from_its_descriptor() {
 #[test]
 fn a_shutdown_restores_a_lost_active_segment() {
     let (world, mut rig, id) = written(&small());
-    rig.append(id, 1, 1000).unwrap();
-    rig.until_durable(id);
+    rig.write(id, 1, 1000);
     world.remove_file(segment(195)).unwrap();
     rig.shutdown();
     assert_eq!(world.read_file(segment(195)).unwrap(), stored(195..=END, 1000));
@@ -293,8 +278,7 @@ fn a_replica_writes_on_without_its_file_and_a_restart_knows_of_the_damage() {
 fn a_truncated_active_segment_is_rolled_and_repaired() {
     let (world, mut rig, id) = written(&small());
     rig.tolerates_damage = true;
-    rig.append(id, 1, 1000).unwrap();
-    rig.until_durable(id);
+    rig.write(id, 1, 1000);
     // This is what a truncation looks like once the file has grown again.
     zero(&world, 195, 0..32_768);
     trickle(&mut rig, id);
@@ -314,8 +298,7 @@ fn a_restart_knows_of_a_truncated_segment_that_has_grown_again() {
             id = rig.logs["t-0"];
         }
         rig.tolerates_damage = true;
-        rig.append(id, 1, 1000).unwrap();
-        rig.until_durable(id);
+        rig.write(id, 1, 1000);
         zero(&world, 195, 0..32_768);
         trickle(&mut rig, id);
 
@@ -326,8 +309,7 @@ fn a_restart_knows_of_a_truncated_segment_that_has_grown_again() {
         drop(rig);
         world.crash();
 
-        let mut rig = boot(&world, &small());
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = boot(&world, &small()).with_log("t-0");
         assert!(rig.set().needs_repair(id), "{has_older_index}");
         pass(&mut rig, id, RepairPolicy::Identical, healthy).unwrap();
         assert_eq!(rig.read_all(id).len() as i64, end);
@@ -389,34 +371,28 @@ fn another_compaction_is_taken_only_on_request() {
     drop(rig);
     world.crash();
 
-    let mut rig = boot(&world, &config);
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(&world, &config).with_log("t-0");
     assert!(!rig.set().is_fenced(id));
     assert_eq!(rig.read_all(id)[59..63], [(59, 59), (61, 61), (64, 64), (65, 65)]);
 }
 
 #[test]
 fn a_second_restart_does_not_hide_a_corrupt_leader_epoch() {
-    let (world, rig, _) = written(&small());
-    drop(rig);
-    world.crash();
+    let world = crashed();
     world.flip_bit(segment(195), 34_015, 4).unwrap();
     boot(&world, &small()).pass(100);
     world.crash();
 
-    let mut rig = boot(&world, &small());
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(&world, &small()).with_log("t-0");
     assert!(rig.set().is_fenced(id));
     heal(&mut rig, id);
 }
 
 #[test]
 fn missing_oldest_segments_are_restored() {
-    let (world, rig, _) = written(&small());
-    rig.shutdown();
+    let world = stopped();
     [0, 65].into_iter().for_each(|base| world.remove_file(segment(base)).unwrap());
-    let mut rig = boot(&world, &small());
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(&world, &small()).with_log("t-0");
     rig.set().set_missing_start(id, Some(0));
 
     pass(&mut rig, id, RepairPolicy::Identical, healthy).unwrap();
@@ -435,12 +411,9 @@ fn a_power_cut_at_any_step_leaves_a_log_that_can_be_repaired() {
     ];
     for fault in faults {
         for turns in (0..).step_by(2) {
-            let (world, rig, _) = written(&small());
-            drop(rig);
-            world.crash();
+            let world = crashed();
             fault(&world);
-            let mut rig = boot(&world, &small());
-            let id = rig.logs["t-0"];
+            let (mut rig, id) = boot(&world, &small()).with_log("t-0");
             _ = rig.fetch(id, 65, 1);
             assert!(rig.set().needs_repair(id));
 
@@ -469,15 +442,7 @@ fn a_salvage_restores_the_commit_of_a_producer_that_its_owner_has_forgotten() {
     let mut offset = 0;
     for bytes in [data.build(), commit.to_batch(7, 0, 1000)] {
         offset = rig.set().offsets(id).end;
-        let append = Append {
-            bytes: &bytes,
-            base_offset: offset,
-            last_offset: offset,
-            leader_epoch: 7,
-            max_timestamp: 1000,
-            offset_of_max_timestamp: offset,
-        };
-        rig.set().append(id, append).unwrap();
+        rig.append_batch(id, &bytes, 7).unwrap();
         (0..70).for_each(|_| _ = rig.append(id, 1, 1000).unwrap());
     }
     rig.until_durable(id);
@@ -486,8 +451,7 @@ fn a_salvage_restores_the_commit_of_a_producer_that_its_owner_has_forgotten() {
     world.flip_bit(segment(base), (offset - base) as u64 * 1000 + 70, 0).unwrap();
     world.remove_file(segment(base).replace(".log", ".ridx")).unwrap();
 
-    let mut rig = boot(&world, &small());
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(&world, &small()).with_log("t-0");
     rig.set().salvage(id, KnownTransactions { upto: offset + 70, ..Default::default() });
     serve(&mut rig, id, 100_000, |_| Vec::new()).unwrap().unwrap();
     let fetched = rig.fetch(id, offset, 1).unwrap();

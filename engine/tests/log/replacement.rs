@@ -1,10 +1,10 @@
 //! What compaction puts in the place of segments, met by a start: half done, finished, with leftovers of an earlier pass, without its
 //! index, behind an older checkpoint. Without it a start could undo a replacement whose originals are gone, or serve half of one.
 
-use crate::compaction::{Model, append_key, boot, config, often, read_all, settled, world};
-use crate::rig::Rig;
+use crate::compaction::{Model, append_key, boot, config, often, read_all, settled};
+use crate::rig::{Rig, UID, world, write_topic_id};
 use engine::io::sim::SimWorld;
-use engine::log::{Append, LogConfig, LogId, LogLimits};
+use engine::log::{LogConfig, LogId, LogLimits};
 use records::batch::{BatchBuilder, iter_batches};
 use std::path::Path;
 
@@ -15,8 +15,7 @@ fn kafka_folder(world: &SimWorld) -> Vec<Vec<u8>> {
         builder.append(1000 + offset, Some(b"k"), Some(&[offset as u8; 50]), &[]);
         builder.build()
     };
-    let text = format!("version: 0\ntopic_id: {}\n", engine::log::base64_url(&crate::rig::UID));
-    world.write_file("/data/t-0/partition.metadata", text.as_bytes()).unwrap();
+    write_topic_id(world, UID);
     for base in [0, 2, 4, 6] {
         world.write_file(segment(base, ""), &[batch(base), batch(base + 1)].concat()).unwrap();
     }
@@ -31,22 +30,11 @@ fn append_one(rig: &mut Rig, id: LogId) -> Result<(), engine::log::AppendError> 
     let base_offset = rig.set().offsets(id).end;
     let mut builder = BatchBuilder::new().position(base_offset, 7);
     builder.append(1000, Some(b"new"), Some(b"value"), &[]);
-    let bytes = builder.build();
-    let (last_offset, offset_of_max_timestamp) = (base_offset, base_offset);
-    let batch = Append {
-        bytes: &bytes,
-        base_offset,
-        last_offset,
-        leader_epoch: 7,
-        max_timestamp: 1000,
-        offset_of_max_timestamp,
-    };
-    rig.set().append(id, batch).map(drop)
+    rig.append_batch(id, &builder.build(), 7).map(drop)
 }
 
 fn offsets_after(world: &SimWorld) -> (Vec<i64>, Vec<String>, bool) {
-    let mut rig = boot(world, LogLimits { clean_backoff_ms: None, ..often() });
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(world, LogLimits { clean_backoff_ms: None, ..often() }).with_log("t-0");
     let is_read_only = append_one(&mut rig, id).is_err();
     let seen = read_all(&mut rig, id).records.into_keys().filter(|offset| *offset < 8).collect();
     (seen, rig.reports.clone(), is_read_only)
@@ -108,17 +96,7 @@ fn append_pair(rig: &mut Rig, id: LogId, leader_epoch: i32) -> i64 {
     let mut builder = BatchBuilder::new().position(base, leader_epoch);
     builder.append(wall, Some(format!("own {base}").as_bytes()), Some(b"small"), &[]);
     builder.append(wall, Some(b"shared"), Some(&[base as u8; 2_500]), &[]);
-    let bytes = builder.build();
-    let (last_offset, max_timestamp) = (base + 1, wall);
-    let append = Append {
-        bytes: &bytes,
-        base_offset: base,
-        last_offset,
-        leader_epoch,
-        max_timestamp,
-        offset_of_max_timestamp: last_offset,
-    };
-    rig.set().append(id, append).unwrap();
+    rig.append_batch(id, &builder.build(), leader_epoch).unwrap();
     rig.until_durable(id);
     base
 }
@@ -172,8 +150,7 @@ fn what_an_earlier_pass_left_behind_does_not_undo_a_later_one() {
             rig.turn();
         }
         world.crash();
-        let mut rig = boot(&world, LogLimits { clean_backoff_ms: None, ..often() });
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = boot(&world, LogLimits { clean_backoff_ms: None, ..often() }).with_log("t-0");
         model.check(&mut rig, id, &format!("after {turns}"));
     }
 }
@@ -199,8 +176,7 @@ fn a_checkpoint_that_is_older_than_a_pass_finds_no_fault_with_what_that_left() {
             rig.turn();
         }
         world.crash();
-        let mut rig = boot(&world, LogLimits { clean_backoff_ms: None, ..often() });
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = boot(&world, LogLimits { clean_backoff_ms: None, ..often() }).with_log("t-0");
         let read_only = rig.reports.iter().any(|report| report.contains("ReadOnly"));
         assert!(!read_only, "after {turns} turns: {:?}", rig.reports);
         finished += usize::from(rig.reports.iter().any(|report| report.contains("is finished")));

@@ -13,13 +13,15 @@ use engine::log::{
 use engine::mem::Slice;
 use engine::shard::Io;
 use records::batch::layout::{ATTRIBUTES, HEADER_LEN};
-use records::batch::{AbortedTransaction, Attributes, BatchHeader, iter_batches};
+use records::batch::{AbortedTransaction, Attributes, BatchHeader, BatchView, iter_batches};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+/// The log directory in a simulated world.
+pub(crate) const DATA: &str = "/data";
 pub(crate) const UID: [u8; 16] = *b"topic-id-16bytes";
 
 /// Turns before a wait is given up: far more than anything here needs.
@@ -66,7 +68,25 @@ pub(crate) fn limits() -> LogLimits {
     }
 }
 
+/// A simulated disk with an empty log directory.
+pub(crate) fn world(seed: u64) -> SimWorld {
+    let world = SimWorld::new(seed);
+    world.write_file("/data/.keep", b"").unwrap();
+    world
+}
+
+/// Writes the `partition.metadata` of `t-0`, as Kafka does.
+pub(crate) fn write_topic_id(world: &SimWorld, uid: [u8; 16]) {
+    let text = format!("version: 0\ntopic_id: {}\n", engine::log::base64_url(&uid));
+    world.write_file("/data/t-0/partition.metadata", text.as_bytes()).unwrap();
+}
+
 impl Rig {
+    /// Boots a new process in a simulated world.
+    pub(crate) fn simulated(world: &SimWorld, config: &LogConfig, limits: LogLimits) -> Rig {
+        Rig::boot(Box::new(world.restart()), Path::new(DATA), config, limits)
+    }
+
     /// Boots on `data` as the node does: scan, recover, adopt.
     pub(crate) fn boot(driver: Box<dyn Driver>, data: &Path, config: &LogConfig, limits: LogLimits) -> Rig {
         Rig::try_boot(driver, data, config, limits).unwrap_or_else(|error| panic!("{error}"))
@@ -119,6 +139,12 @@ impl Rig {
         self.recovered.insert(folder.clone(), (log.snapshot.take(), behind));
         let id = self.set().adopt(log, config.clone());
         self.logs.insert(folder, id);
+    }
+
+    /// The rig together with the id of a log that it recovered.
+    pub(crate) fn with_log(self, folder: &str) -> (Rig, LogId) {
+        let id = self.logs[folder];
+        (self, id)
     }
 
     pub(crate) fn set(&mut self) -> &mut LogSet {
@@ -212,16 +238,33 @@ impl Rig {
         timestamp: i64,
     ) -> Result<AppendInfo, AppendError> {
         let base = self.set().offsets(id).end;
-        let batch = batch(base, records, bytes, timestamp);
-        let append = Append {
-            bytes: &batch,
-            base_offset: base,
-            last_offset: base + i64::from(records) - 1,
-            leader_epoch: 7,
-            max_timestamp: timestamp,
-            offset_of_max_timestamp: base + i64::from(records) - 1,
-        };
+        self.append_batch(id, &batch(base, records, bytes, timestamp), 7)
+    }
+
+    /// Appends `bytes` at the log's end, with the record count and the timestamp that its header claims.
+    pub(crate) fn append_batch(
+        &mut self,
+        id: LogId,
+        bytes: &[u8],
+        leader_epoch: i32,
+    ) -> Result<AppendInfo, AppendError> {
+        let (view, _) = BatchView::parse(bytes).unwrap();
+        let base_offset = self.set().offsets(id).end;
+        let last_offset = base_offset + (view.last_offset() - view.base_offset());
+        let (max_timestamp, offset_of_max_timestamp) = (view.max_timestamp(), last_offset);
+        let append = Append { bytes, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp };
         self.set().append(id, append)
+    }
+
+    /// Appends one batch and waits until it is durable.
+    pub(crate) fn write(&mut self, id: LogId, records: i32, bytes: usize) {
+        self.write_many(id, 1, records, bytes);
+    }
+
+    /// Appends `batches` batches within one turn and waits until they are durable.
+    pub(crate) fn write_many(&mut self, id: LogId, batches: usize, records: i32, bytes: usize) {
+        (0..batches).for_each(|_| _ = self.append(id, records, bytes).unwrap());
+        self.until_durable(id);
     }
 
     /// Runs a task to its end, turning the whole loop.
@@ -340,6 +383,13 @@ pub(crate) fn batch(base: i64, records: i32, bytes: usize, timestamp: i64) -> Ve
     batch
 }
 
+/// [`batch`] as a log stores it: at its offset, in epoch 7.
+pub(crate) fn stored_batch(base: i64, records: i32, bytes: usize, timestamp: i64) -> Vec<u8> {
+    let mut batch = batch(base, records, bytes, timestamp);
+    records::batch::patch(&mut batch, base, 7);
+    batch
+}
+
 fn content(base: i64, at: usize) -> u8 {
     ((base as usize).wrapping_mul(31).wrapping_add(at.wrapping_mul(7)) >> 2) as u8 | 1
 }
@@ -366,8 +416,7 @@ pub(crate) fn verify(slices: &[Slice]) -> Vec<(i64, i64)> {
 
 /// Runs a test over every driver, each with an empty data folder.
 pub(crate) fn on_every_driver(test: impl Fn(&dyn Fn() -> Box<dyn Driver>, &Path)) {
-    let world = SimWorld::new(1);
-    world.write_file("/data/.keep", b"").unwrap();
+    let world = world(1);
     test(&|| Box::new(world.restart()), Path::new("/data"));
 
     let folder = tempfile::tempdir().unwrap();

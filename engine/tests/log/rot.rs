@@ -1,27 +1,23 @@
 //! Bits that flip and files that are not ours. Rot below what was durable is reported with its place and never served,
 //! never cut; what Kafka left in a folder is tolerated.
 
-use crate::rig::{Rig, UID, batch, limits, small, verify};
+use crate::rig::{DATA, Rig, UID, limits, small, stored_batch, verify, world, write_topic_id};
 use engine::io::sim::SimWorld;
 use engine::log::{AppendError, LogConfig, ReadError};
 use std::path::Path;
 
-const DATA: &str = "/data";
-
 fn boot(world: &SimWorld) -> Rig {
-    let mut rig = Rig::boot(Box::new(world.restart()), Path::new(DATA), &small(), limits());
+    let mut rig = Rig::simulated(world, &small(), limits());
     rig.tolerates_damage = true;
     rig
 }
 
 /// A world with a log of 100 batches of 1,000 bytes, whose recovery point is known, stopped without a shutdown or with one.
 fn written(clean: bool) -> SimWorld {
-    let world = SimWorld::new(5);
-    world.write_file("/data/.keep", b"").unwrap();
+    let world = world(5);
     let mut rig = boot(&world);
     let id = rig.create("t-0", small());
-    (0..100).for_each(|_| _ = rig.append(id, 1, 1000).unwrap());
-    rig.until_durable(id);
+    rig.write_many(id, 100, 1, 1000);
     rig.pass(100);
     if clean {
         rig.shutdown();
@@ -33,8 +29,7 @@ fn written(clean: bool) -> SimWorld {
 
 /// The log says which batch is bad, serves the others, and takes no appends.
 fn check_rot(world: &SimWorld, bad: i64) {
-    let mut rig = boot(world);
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(world).with_log("t-0");
     assert_eq!(rig.set().offsets(id).end, 100, "{:?}", rig.reports);
     for at in (0..100).filter(|&at| at != bad) {
         let slices = rig.fetch(id, at, 500).unwrap();
@@ -75,8 +70,7 @@ fn no_bit_of_a_header_is_served_wrong() {
         let mut bad = sound.clone();
         bad[30_000 + bit / 8] ^= 1 << (bit % 8);
         world.write_file("/data/t-0/00000000000000000000.log", &bad).unwrap();
-        let mut rig = boot(&world);
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = boot(&world).with_log("t-0");
         for at in 28..40 {
             match rig.fetch(id, at, 500) {
                 Ok(slices) => assert!(at != 30 && verify(&slices) == [(at, at)], "bit {bit}: {at}"),
@@ -93,19 +87,11 @@ fn no_bit_of_a_header_is_served_wrong() {
 /// A log of ten batches that Kafka wrote and ten of ours behind them in the same segment, stopped without a shutdown.
 fn adopted() -> SimWorld {
     let world = SimWorld::new(7);
-    let mut first = Vec::new();
-    for base in 0..10 {
-        let mut bytes = batch(base, 1, 1000, 1000);
-        records::batch::patch(&mut bytes, base, 7);
-        first.extend(bytes);
-    }
+    let first: Vec<u8> = (0..10).flat_map(|base| stored_batch(base, 1, 1000, 1000)).collect();
     world.write_file("/data/t-0/00000000000000000000.log", &first).unwrap();
-    let text = format!("version: 0\ntopic_id: {}\n", engine::log::base64_url(&UID));
-    world.write_file("/data/t-0/partition.metadata", text.as_bytes()).unwrap();
-    let mut rig = boot(&world);
-    let id = rig.logs["t-0"];
-    (0..10).for_each(|_| _ = rig.append(id, 1, 1000).unwrap());
-    rig.until_durable(id);
+    write_topic_id(&world, UID);
+    let (mut rig, id) = boot(&world).with_log("t-0");
+    rig.write_many(id, 10, 1, 1000);
     rig.pass(100);
     world.crash();
     world
@@ -129,8 +115,7 @@ fn no_bit_of_a_header_below_the_recovery_point_takes_what_is_behind_it() {
                 let mut bytes = sound.clone();
                 bytes[header + bit / 8] ^= 1 << (bit % 8);
                 world.write_file(path, &bytes).unwrap();
-                let mut rig = boot(&world);
-                let id = rig.logs["t-0"];
+                let (mut rig, id) = boot(&world).with_log("t-0");
                 let label = format!("{path}: batch {bad}, byte {}, bit {}: {:?}", bit / 8, bit % 8, rig.reports);
                 let len = 1000 * count as usize;
                 let is_kept = world.read_file(path).unwrap().get(..len) == bytes.get(..len);
@@ -173,8 +158,7 @@ fn a_flipped_last_batch_is_found_at_a_clean_start() {
 #[test]
 fn offsets_do_not_begin_again_when_a_checkpoint_rots() {
     let world = written(false);
-    let mut rig = boot(&world);
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(&world).with_log("t-0");
     let config = LogConfig { retention_ms: 0, ..small() };
     rig.set().set_config(id, config);
     rig.pass(500);
@@ -184,8 +168,7 @@ fn offsets_do_not_begin_again_when_a_checkpoint_rots() {
     let len = world.read_file("/data/.ringlog/floor-0.rckp").unwrap().len() as u64;
     for at in [0, 5, 20, 40, 80, 90, 120, len / 2 + 16, len - 1] {
         world.flip_bit("/data/.ringlog/floor-0.rckp", at, 2).unwrap();
-        let mut rig = boot(&world);
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = boot(&world).with_log("t-0");
         assert_eq!(rig.set().offsets(id).end, 100, "byte {at}");
         rig.shutdown();
     }
@@ -219,8 +202,7 @@ fn whose_log_it_is_is_known_twice() {
         let sound = world.read_file(&path).unwrap();
         for bit in 0..sound.len() * 8 {
             world.flip_bit(&path, bit as u64 / 8, bit as u8 % 8).unwrap();
-            let mut rig = boot(&world);
-            let id = rig.logs["t-0"];
+            let (mut rig, id) = boot(&world).with_log("t-0");
             assert_eq!(rig.uids["t-0"], UID, "{name} bit {bit}");
             assert_eq!(rig.set().offsets(id).end, 100);
             let [report] = &rig.reports[..] else { panic!("{name} bit {bit}: {:?}", rig.reports) };
@@ -247,8 +229,7 @@ fn what_older_versions_left_is_sealed_at_the_next_start() {
 fn a_bad_header_below_the_recovery_point_keeps_the_end() {
     let world = written(false);
     world.flip_bit("/data/t-0/00000000000000000065.log", 10_016, 7).unwrap();
-    let mut rig = boot(&world);
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(&world).with_log("t-0");
     assert_eq!(rig.set().offsets(id).end, 100, "{:?}", rig.reports);
     assert!(matches!(rig.fetch(id, 75, 500), Err(ReadError::Corrupt { .. })));
     assert_eq!(verify(&rig.fetch(id, 74, 500).unwrap()), [(74, 74)]);
@@ -260,8 +241,7 @@ fn a_lost_or_rotten_index_is_rebuilt() {
     for clean in [false, true] {
         let world = written(clean);
         world.flip_bit("/data/t-0/00000000000000000000.ridx", 40, 1).unwrap();
-        let mut rig = boot(&world);
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = boot(&world).with_log("t-0");
         rig.check_whole(id);
         assert!(rig.append(id, 1, 100).is_ok());
     }
@@ -282,14 +262,8 @@ fn an_index_without_its_segment_is_removed() {
 #[test]
 fn a_folder_that_kafka_wrote_opens_and_serves() {
     let world = SimWorld::new(6);
-    let mut first = Vec::new();
-    for base in 0..10 {
-        let mut bytes = batch(base, 1, 900, 50);
-        records::batch::patch(&mut bytes, base, 7);
-        first.extend(bytes);
-    }
-    let mut second = batch(20, 1, 900, 60);
-    records::batch::patch(&mut second, 20, 7);
+    let first: Vec<u8> = (0..10).flat_map(|base| stored_batch(base, 1, 900, 50)).collect();
+    let second = stored_batch(20, 1, 900, 60);
     world.write_file("/data/k-0/00000000000000000000.log", &first).unwrap();
     world.write_file("/data/k-0/00000000000000000020.log", &second).unwrap();
     for name in [
@@ -316,8 +290,7 @@ fn a_folder_that_kafka_wrote_opens_and_serves() {
     let seen = rig.read_all(id);
     assert_eq!((seen.first(), seen.last()), (Some(&(4, 4)), Some(&(20, 20))));
     assert_eq!(rig.set().epochs(id).unwrap().entries(), [(7, 4)]);
-    rig.append(id, 1, 900).unwrap();
-    rig.until_durable(id);
+    rig.write(id, 1, 900);
     assert_eq!(rig.read_all(id).last(), Some(&(21, 21)));
     assert!(world.read_file("/data/k-0/00000000000000000000.index").is_ok(), "Kafka's files stay");
     assert!(world.read_file("/data/.kafka_cleanshutdown").is_err(), "Kafka has to verify its indexes if it comes back");
@@ -328,21 +301,14 @@ fn what_kafka_closed_cleanly_is_never_cut() {
     let path = "/data/t-0/00000000000000000000.log";
     for (bit, is_closed) in [(8 * 500, true), (8 * 500, false), (8 * 4, true), (8 * 10 + 1, true), (8 * 11, true)] {
         let world = SimWorld::new(8);
-        let mut bytes = Vec::new();
-        for base in 0..10 {
-            let mut batch = batch(base, 1, 1000, 1000);
-            records::batch::patch(&mut batch, base, 7);
-            bytes.extend(batch);
-        }
+        let mut bytes: Vec<u8> = (0..10).flat_map(|base| stored_batch(base, 1, 1000, 1000)).collect();
         bytes[5_000 + bit / 8] ^= 1 << (bit % 8);
         world.write_file(path, &bytes).unwrap();
-        let text = format!("version: 0\ntopic_id: {}\n", engine::log::base64_url(&UID));
-        world.write_file("/data/t-0/partition.metadata", text.as_bytes()).unwrap();
+        write_topic_id(&world, UID);
         if is_closed {
             world.write_file("/data/.kafka_cleanshutdown", b"{}").unwrap();
         }
-        let mut rig = boot(&world);
-        let id = rig.logs["t-0"];
+        let (mut rig, id) = boot(&world).with_log("t-0");
         let is_kept = world.read_file(path).unwrap() == bytes;
         assert_eq!(is_kept, is_closed, "bit {bit}: {:?}", rig.reports);
         if is_closed {
@@ -373,15 +339,13 @@ fn an_old_message_that_cannot_be_converted_is_named() {
 /// The end of a log that another broker began is where we reserve space, too.
 #[test]
 fn a_bit_behind_the_end_changes_nothing() {
-    let mut kept = batch(0, 1, 900, 50);
-    records::batch::patch(&mut kept, 0, 7);
+    let kept = stored_batch(0, 1, 900, 50);
     for bit in 0..70 * 8 {
         let world = SimWorld::new(9);
         let mut file = [&kept[..], &[0; 5000]].concat();
         file[kept.len() + bit / 8] ^= 1 << (bit % 8);
         world.write_file("/data/k-0/00000000000000000000.log", &file).unwrap();
-        let mut rig = boot(&world);
-        let id = rig.logs["k-0"];
+        let (mut rig, id) = boot(&world).with_log("k-0");
         assert!(rig.reports.iter().all(|report| report.starts_with("Cut byte 900, offset 1: ")), "{:?}", rig.reports);
         assert_eq!(rig.read_all(id), [(0, 0)], "bit {bit}");
         rig.append(id, 1, 500).unwrap();

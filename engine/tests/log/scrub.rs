@@ -2,24 +2,20 @@
 //! on. What is merely busy (appended, rolled, recycled, cut, removed meanwhile) is never called bad; every test of this
 //! folder checks that, because the rig scrubs without pause.
 
-use crate::rig::{Rig, limits, small, verify};
+use crate::rig::{Rig, limits, small, verify, world};
 use engine::io::sim::SimWorld;
 use engine::log::{LogEvent, LogId, LogLimits, ReadError};
-use std::path::Path;
 
-const DATA: &str = "/data";
 const SEALED: &str = "/data/t-0/00000000000000000000.log";
 const ACTIVE: &str = "/data/t-0/00000000000000000065.log";
 
 /// A log of 100 batches of 1,000 bytes with a snapshot, whose memory was given back.
 fn written(limits: LogLimits) -> (SimWorld, Rig, LogId) {
-    let world = SimWorld::new(11);
-    world.write_file("/data/.keep", b"").unwrap();
-    let mut rig = Rig::boot(Box::new(world.restart()), Path::new(DATA), &small(), limits);
+    let world = world(11);
+    let mut rig = Rig::simulated(&world, &small(), limits);
     rig.tolerates_damage = true;
     let id = rig.create("t-0", small());
-    (0..100).for_each(|_| _ = rig.append(id, 1, 1000).unwrap());
-    rig.until_durable(id);
+    rig.write_many(id, 100, 1, 1000);
     rig.set().put_snapshot(id, 50, b"state".to_vec());
     rig.pass(200);
     (world, rig, id)
@@ -61,8 +57,7 @@ fn a_flipped_bit_is_found_reported_once_and_refused_for_good() {
             other => panic!("{other:?}"),
         }
         assert_eq!(verify(&rig.fetch(id, offset - 1, 500).unwrap()), [(offset - 1, offset - 1)]);
-        rig.append(id, 1, 1000).unwrap();
-        rig.until_durable(id);
+        rig.write(id, 1, 1000);
     }
 }
 

@@ -1,10 +1,8 @@
 //! What single settings of a topic do to the files of its log: what fails here is taken from an operator and not acted on.
 
-use crate::rig::{Rig, limits, on_every_driver, small};
+use crate::rig::{Rig, limits, on_every_driver, small, world};
 use engine::io::Op;
-use engine::io::sim::SimWorld;
 use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, Shortage};
-use std::path::Path;
 
 /// Bytes of each segment's file, oldest first.
 fn file_lengths(rig: &mut Rig, folder: &str) -> Vec<u64> {
@@ -51,8 +49,7 @@ fn a_segment_is_rolled_when_an_index_of_kafkas_would_be_full() {
         assert_eq!(batches(&mut rig, none), [1; 27], "one batch is always taken");
         rig.shutdown();
 
-        let mut rig = Rig::boot(driver(), data, &config, limits());
-        let rising = rig.logs["rising-0"];
+        let (mut rig, rising) = Rig::boot(driver(), data, &config, limits()).with_log("rising-0");
         (0..10).for_each(|n| _ = rig.append_at(rising, 1, 1000, 2000 + n).unwrap());
         assert_eq!(batches(&mut rig, rising), [10, 10, 10, 7], "a restart knows how full they are");
         rig.set().set_config(rising, LogConfig { segment_index_bytes: 60, ..config.clone() });
@@ -71,8 +68,7 @@ fn preallocate_gives_a_segment_its_space_with_its_first_batch_and_takes_the_rest
             let mut rig = Rig::boot(driver(), data, &small(), limits());
             let config = LogConfig { segment_bytes: 256 << 10, preallocate: true, durability, ..small() };
             let id = rig.create(folder, config.clone());
-            rig.append(id, 1, 1000).unwrap();
-            rig.until_durable(id);
+            rig.write(id, 1, 1000);
             assert_eq!(file_lengths(&mut rig, folder), [256 << 10]);
             (0..270).for_each(|_| _ = rig.append(id, 1, 1000).unwrap());
             rig.until_event("the first segment to be closed", |event| matches!(event, LogEvent::Sealed { .. }));
@@ -94,17 +90,14 @@ fn preallocate_gives_a_segment_its_space_with_its_first_batch_and_takes_the_rest
 
 #[test]
 fn preallocate_on_a_disk_without_the_room_refuses_once_and_goes_on_with_less() {
-    let world = SimWorld::new(3);
-    world.write_file("/data/.keep", b"").unwrap();
-    let mut rig =
-        Rig::boot(Box::new(world.restart()), Path::new("/data"), &small(), LogLimits { journal_bytes: 0, ..limits() });
+    let world = world(3);
+    let mut rig = Rig::simulated(&world, &small(), LogLimits { journal_bytes: 0, ..limits() });
     world.faults(|faults| faults.capacity = 8 << 20);
     let id = rig.create("t-0", LogConfig { segment_bytes: 64 << 20, preallocate: true, ..small() });
     rig.append(id, 1, 1000).unwrap();
     rig.until_event("rejection", |event| *event == LogEvent::Rejected { id, from: 0, shortage: Shortage::Room });
     rig.until_event("healing", |event| *event == LogEvent::Healed { id });
-    (0..100).for_each(|_| _ = rig.append(id, 1, 1000).unwrap());
-    rig.until_durable(id);
+    rig.write_many(id, 100, 1, 1000);
     rig.check_whole(id);
     let rejected = rig.events.iter().filter(|event| matches!(event, LogEvent::Rejected { .. })).count();
     assert_eq!(rejected, 1);

@@ -1,10 +1,9 @@
 //! Errors that pass: no descriptors, inodes, room or memory for the moment. Whatever meets them refuses, no other log hears of it, and
 //! everything takes records again once they end, without a restart. A failed flush never passes, whatever its reason.
 
-use crate::rig::{Rig, limits, small};
+use crate::rig::{Rig, limits, small, world};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
 use engine::log::{AppendError, LogConfig, LogEvent, LogId, LogLimits, Shortage};
-use std::path::Path;
 
 const ENOMEM: i32 = 12;
 const ENFILE: i32 = 23;
@@ -13,16 +12,10 @@ const ENOSPC: i32 = 28;
 const EDQUOT: i32 = 122;
 const PASSING: [i32; 5] = [ENOMEM, ENFILE, EMFILE, ENOSPC, EDQUOT];
 
-fn world(seed: u64) -> SimWorld {
-    let world = SimWorld::new(seed);
-    world.write_file("/data/.keep", b"").unwrap();
-    world
-}
-
 /// Without the scrub, which would take faults that are meant for others.
 fn boot(world: &SimWorld, limits: LogLimits) -> Rig {
     let limits = LogLimits { scrub_interval_ms: 0, ..limits };
-    Rig::boot(Box::new(world.restart()), Path::new("/data"), &small(), limits)
+    Rig::simulated(world, &small(), limits)
 }
 
 /// A log of the partition that its name says: what the journal holds is told apart by that.
@@ -166,15 +159,12 @@ fn a_failed_flush_does_not_pass() {
         rig.pass(60_000);
         assert_eq!(rig.append(bad, 1, 100), Err(AppendError::Fenced), "errno {code}: until a restart");
         assert_eq!(rig.set().offsets(bad).durable, durable);
-        rig.append(good, 1, 100).unwrap();
-        rig.until_durable(good);
+        rig.write(good, 1, 100);
         world.kill();
         drop(rig);
-        let mut rig = boot(&world, limits());
-        let bad = rig.logs["bad-1"];
+        let (mut rig, bad) = boot(&world, limits()).with_log("bad-1");
         assert!(rig.set().offsets(bad).end >= durable);
-        rig.append(bad, 1, 100).unwrap();
-        rig.until_durable(bad);
+        rig.write(bad, 1, 100);
         rig.check_whole(bad);
     }
 }
@@ -229,16 +219,14 @@ fn offsets_go_on_after_retention_has_taken_everything_from_a_full_disk() {
     let world = world(1);
     let mut rig = boot(&world, LogLimits { retention_check_ms: 100, ..limits() });
     let id = create(&mut rig, "t-0", small());
-    rig.append(id, 22, 3000).unwrap();
-    rig.until_durable(id);
+    rig.write(id, 22, 3000);
     world.faults(|faults| faults.short_of = ENOSPC);
     rig.set().set_config(id, LogConfig { retention_ms: 0, ..small() });
     rig.pass(3_000);
     assert_eq!(rig.set().offsets(id).start, 22);
     world.kill();
     world.faults(SimFaults::end_all);
-    let mut rig = boot(&world, limits());
-    let id = rig.logs["t-0"];
+    let (mut rig, id) = boot(&world, limits()).with_log("t-0");
     assert_eq!(rig.set().offsets(id).end, 22);
 }
 

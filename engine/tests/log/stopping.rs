@@ -1,19 +1,17 @@
 //! A clean end takes as long as its work does. What would break without it: a node that has much to flush ends like a killed one,
 //! or one whose disk is stuck never ends.
 
-use crate::rig::{Rig, limits, small};
-use engine::io::sim::{SimFaults, SimWorld};
+use crate::rig::{Rig, limits, small, world};
+use engine::io::sim::SimFaults;
 use engine::log::ShutdownError;
-use std::path::Path;
 
 /// What each step of the end may take.
 const PATIENCE_MS: u64 = 100;
 
 /// Ends a set of many written logs on such a disk: how, and after how many milliseconds.
 fn end(disk: impl FnOnce(&mut SimFaults)) -> (Result<(), ShutdownError>, u64) {
-    let world = SimWorld::new(7);
-    world.write_file("/data/.keep", b"").unwrap();
-    let mut rig = Rig::boot(Box::new(world.restart()), Path::new("/data"), &small(), limits());
+    let world = world(7);
+    let mut rig = Rig::simulated(&world, &small(), limits());
     for number in 0..300 {
         let id = rig.create(&format!("t-{number}"), small());
         rig.append(id, 1, 1000).unwrap();

@@ -2,7 +2,7 @@
 //! them. If this breaks, `offsetsForTimes` passes over records that are there.
 
 use crate::rig::{Rig, limits, on_every_driver, small};
-use engine::log::{Append, LogConfig, LogId, LogLimits};
+use engine::log::{LogConfig, LogId, LogLimits};
 use records::batch::{BatchBuilder, patch, set_max_timestamp};
 
 /// Records of one batch: so many milliseconds behind its first.
@@ -15,12 +15,7 @@ fn append(rig: &mut Rig, id: LogId, first_ms: i64, claimed_ms: i64) {
     set_max_timestamp(&mut bytes, claimed_ms);
     let base_offset = rig.set().offsets(id).end;
     patch(&mut bytes, base_offset, 0);
-    let last_offset = base_offset + TIMES.len() as i64 - 1;
-    // What recovery makes of the header.
-    let (max_timestamp, offset_of_max_timestamp) = (claimed_ms, last_offset);
-    let append =
-        Append { bytes: &bytes, base_offset, last_offset, leader_epoch: 0, max_timestamp, offset_of_max_timestamp };
-    rig.set().append(id, append).unwrap();
+    rig.append_batch(id, &bytes, 0).unwrap();
     rig.until_durable(id);
 }
 

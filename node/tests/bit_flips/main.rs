@@ -5,7 +5,7 @@
 //! The full tier takes every batch header and some blocks of each large file, the quick tier a sample of those.
 //! `RINGLOG_FLIPS=1 cargo test --release -p node --test bit_flips` takes every block of every file, `RINGLOG_FLIPS=16` sixteen bits of each.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a broken set-up should fail its test")]
+#![allow(clippy::expect_used, clippy::unwrap_used, reason = "a broken set-up should fail its test")]
 
 #[path = "../common/mod.rs"]
 mod common;

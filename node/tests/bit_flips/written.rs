@@ -1,7 +1,7 @@
 //! What the tests flip bits in: a folder that a real node wrote, with several topics, small segments, recycled files,
 //! indexes, snapshots and committed offsets.
 
-use crate::common::{Broker, Client, files, folder, until};
+use crate::common::{Broker, Client, files, folder, retry, until};
 use engine::log::CheckpointFile;
 use protocol::batch::BatchBuilder;
 use protocol::messages::{find_coordinator, offset_commit};
@@ -29,15 +29,15 @@ pub(crate) fn written(end: End) -> Vec<File> {
     let args = [&args[..], &["--override", "log.retention.check.interval.ms=50"]].concat();
     let broker = Broker::start(dir.path(), &args);
     let mut client = broker.client();
-    create(&mut client, "wide", 2, &[("segment.bytes", "1048576"), ("retention.ms", "-1")]);
-    create(&mut client, "narrow", 1, &[("retention.ms", "-1")]);
+    assert_eq!(client.create_topic_with("wide", 2, &[("segment.bytes", "1048576"), ("retention.ms", "-1")]), 0);
+    assert_eq!(client.create_topic_with("narrow", 1, &[("retention.ms", "-1")]), 0);
     let hot = [
         ("segment.bytes", "1048576"),
         ("retention.bytes", "1048576"),
         ("retention.ms", "-1"),
         ("file.delete.delay.ms", "0"),
     ];
-    create(&mut client, "hot", 1, &hot);
+    assert_eq!(client.create_topic_with("hot", 1, &hot), 0);
     for n in 0..44 {
         produce(&mut client, "wide", n % 2, &batch(n, 60_000));
         produce(&mut client, "narrow", 0, &batch(n, 200));
@@ -72,12 +72,6 @@ fn await_checkpoints(client: &mut Client, data: &Path) {
         topics.iter().any(|topic| topics.iter().filter(|other| *other == topic).count() == 2)
     };
     until(is_covered, "a checkpoint of each shard");
-}
-
-fn create(client: &mut Client, name: &str, partitions: i32, configs: &[(&str, &str)]) {
-    let request = requests::create_topic(name, partitions, 1, configs);
-    let error = client.ask(5, &request).read().topics[0].error_code;
-    assert_eq!(error, 0, "{name}");
 }
 
 /// Three records, about `bytes` in all, which follow from `n`.
@@ -124,19 +118,10 @@ fn commit(client: &mut Client, offsets: &[(&str, i32, i64)]) {
         let name = topic.to_owned().into();
         offset_commit::OffsetCommitRequestTopic { name, partitions: vec![partition], ..Default::default() }
     });
-    let topics: Vec<_> = topics.collect();
-    let end = Instant::now() + crate::common::PATIENCE;
-    loop {
-        let request = offset_commit::OffsetCommitRequest {
-            group_id: "group".into(),
-            topics: topics.clone(),
-            ..Default::default()
-        };
-        let error = client.ask(7, &request).read().topics[0].partitions[0].error_code;
-        if error == 0 {
-            return;
-        }
-        assert!(Instant::now() < end, "the offsets are not committed: error {error}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    let request =
+        offset_commit::OffsetCommitRequest { group_id: "group".into(), topics: topics.collect(), ..Default::default() };
+    retry("the commit", || match client.ask(7, &request).read().topics[0].partitions[0].error_code {
+        0 => Ok(()),
+        error => Err(error),
+    });
 }

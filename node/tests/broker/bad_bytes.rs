@@ -1,16 +1,14 @@
 //! Bytes that are no Kafka request end their own connection with a word in the log, and nothing else.
 
+use crate::common::Broker;
 use crate::common::memory::MOVES_MAX_KIB;
-use crate::common::{Broker, folder};
 use std::io::Write;
 use std::net::Shutdown;
 
 #[test]
 fn foreign_bytes_end_their_connection_only() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &[]);
-    let mut witness = broker.client();
-    assert_eq!(witness.create_topic("t", 1), 0);
+    let broker = Broker::fresh(&[]);
+    let mut witness = broker.client_with_topic("t", 1);
     assert_eq!(witness.produce("t", 0, &["x"]), (0, 0));
     let before = broker.peak_kib();
     for (bytes, said) in [
@@ -41,10 +39,8 @@ fn foreign_bytes_end_their_connection_only() {
 
 #[test]
 fn a_client_that_dies_inside_a_body_leaves_nothing() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &[]);
-    let mut witness = broker.client();
-    assert_eq!(witness.create_topic("t", 1), 0);
+    let broker = Broker::fresh(&[]);
+    let mut witness = broker.client_with_topic("t", 1);
     for arrived in [10, 40_000, 600_000] {
         let mut peer = broker.client();
         let frame = [&1_000_000u32.to_be_bytes()[..], &vec![0; arrived]].concat();

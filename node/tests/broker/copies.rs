@@ -1,11 +1,8 @@
 //! How often bytes are copied between socket, log memory and disk, counted by the real binary over real sockets. What fails
 //! here costs CPU on every byte: a batch that is moved although it could lie where it arrived.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
 use crate::common::counts::Counts;
-use crate::common::{Broker, Client, DRIVERS, folder};
-use protocol::batch::BatchBuilder;
+use crate::common::{Broker, Client, DRIVERS, batch_of};
 use std::io::Write;
 
 const VERSION: i16 = 9;
@@ -13,13 +10,11 @@ const KIB: usize = 1 << 10;
 
 /// A batch whose only value has so many bytes; the batch is about a hundred bytes longer.
 fn batch(len: usize) -> Vec<u8> {
-    let mut builder = BatchBuilder::new();
-    builder.append(1_700_000_000_000, None, Some(&vec![b'v'; len]), &[]);
-    builder.build()
+    batch_of(&[&"v".repeat(len)])
 }
 
-fn start(data: &std::path::Path, driver: &str, shards: usize) -> Broker {
-    let broker = Broker::start(data, &["--io", driver, "--shards", &shards.to_string()]);
+fn start(driver: &str, shards: usize) -> Broker {
+    let broker = Broker::fresh(&["--io", driver, "--shards", &shards.to_string()]);
     assert_eq!(broker.client().create_topic("t", 8), 0);
     broker
 }
@@ -34,8 +29,7 @@ fn produce(client: &mut Client, partition: i32, count: usize, batch: &[u8]) {
 #[test]
 fn a_large_batch_of_one_producer_is_never_copied() {
     for driver in DRIVERS {
-        let data = folder();
-        let broker = start(data.path(), driver, 1);
+        let broker = start(driver, 1);
         for (partition, len) in (0..).zip([32 * KIB, 40 * KIB, 64 * KIB, 128 * KIB, 1000 * KIB]) {
             let (mut client, batch) = (broker.client(), batch(len));
             // The log has no segment at first, the transport has not seen a head, and is a few bytes off at second.
@@ -52,8 +46,7 @@ fn a_large_batch_of_one_producer_is_never_copied() {
 #[test]
 fn a_smaller_batch_is_copied_once_into_its_log() {
     for driver in DRIVERS {
-        let data = folder();
-        let broker = start(data.path(), driver, 1);
+        let broker = start(driver, 1);
         for (partition, len) in (0..).zip([10, 100, KIB, 4 * KIB, 16 * KIB, 31 * KIB]) {
             let (mut client, batch) = (broker.client(), batch(len));
             let done = &broker.counted(1, || produce(&mut client, partition, 20, &batch))[0];
@@ -74,8 +67,7 @@ fn burst(client: &mut Client, count: usize, batch: &[u8]) {
 #[test]
 fn frames_in_a_row_are_moved_only_where_a_receive_cut_them() {
     for driver in DRIVERS {
-        let data = folder();
-        let broker = start(data.path(), driver, 1);
+        let broker = start(driver, 1);
         for len in [100, 4 * KIB, 16 * KIB] {
             let (mut client, batch) = (broker.client(), batch(len));
             let done = &broker.counted(1, || (0..10).for_each(|_| burst(&mut client, 20, &batch)))[0];
@@ -101,8 +93,7 @@ const HALF: usize = 90_000;
 #[test]
 fn two_producers_of_one_partition_cost_a_copy_at_most() {
     for driver in DRIVERS {
-        let data = folder();
-        let broker = start(data.path(), driver, 1);
+        let broker = start(driver, 1);
         let (mut slow, mut quick, batch) = (broker.client(), broker.client(), batch(200 * KIB));
         produce(&mut slow, 0, 3, &batch);
         let done = &broker.counted(1, || {
@@ -139,8 +130,7 @@ fn across(broker: &Broker) -> (Client, usize, usize) {
 #[test]
 fn a_batch_for_another_shard_crosses_once_and_is_copied_once() {
     for driver in DRIVERS {
-        let data = folder();
-        let broker = start(data.path(), driver, 2);
+        let broker = start(driver, 2);
         let (mut client, front, owner) = across(&broker);
         for len in [100, 4 * KIB, 32 * KIB, 100 * KIB, 1000 * KIB] {
             let batch = batch(len);
@@ -161,8 +151,7 @@ fn a_batch_for_another_shard_crosses_once_and_is_copied_once() {
 #[test]
 fn a_hot_fetch_is_one_send_of_what_the_log_holds() {
     for driver in DRIVERS {
-        let data = folder();
-        let broker = start(data.path(), driver, 2);
+        let broker = start(driver, 2);
         let (mut client, front, owner) = across(&broker);
         let mut near = broker.client();
         while broker.shard_of(&mut near, 2) != owner {
@@ -185,8 +174,7 @@ fn a_hot_fetch_is_one_send_of_what_the_log_holds() {
 #[test]
 fn answers_of_a_turn_leave_in_one_send() {
     for driver in DRIVERS {
-        let data = folder();
-        let broker = start(data.path(), driver, 1);
+        let broker = start(driver, 1);
         let mut client = broker.client();
         burst(&mut client, 1, &batch(10));
         let done = &broker.counted(1, || (0..10).for_each(|_| burst(&mut client, 100, &batch(10))))[0];

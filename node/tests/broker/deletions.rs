@@ -1,13 +1,10 @@
 //! A deleted topic stays deleted, whatever ends the broker, and its name and space are free again. If this breaks, deleted records come
 //! back, or a topic that is made again takes no records.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, PATIENCE, binary, folder};
+use crate::common::{Broker, folder, program, retry};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
 
 /// Deleted files go at once.
 const AT_ONCE: [&str; 2] = ["--override", "log.segment.delete.delay.ms=0"];
@@ -25,11 +22,7 @@ fn left(data: &Path, topic: &str) -> Vec<PathBuf> {
 }
 
 fn until_gone(data: &Path, topic: &str) {
-    let begin = Instant::now();
-    while !left(data, topic).is_empty() {
-        assert!(begin.elapsed() < PATIENCE, "{:?}", left(data, topic));
-        std::thread::sleep(std::time::Duration::from_millis(5));
-    }
+    retry("its directories go", || left(data, topic).pop().map_or(Ok(()), Err));
 }
 
 /// The deletion is durable, and a crash has left the folders as if nothing had happened to them.
@@ -91,11 +84,8 @@ fn a_deletion_is_remembered_until_every_folder_was_there() {
     let home = fs::canonicalize(home.path()).expect("it exists");
     let (a, b, away) = (home.join("a"), home.join("b"), home.join("away"));
     let dirs = format!("log.dirs={},{}", a.display(), b.display());
-    let start = || {
-        let mut command = Command::new(binary());
-        command.args(["--listen", "127.0.0.1:0", "--shards", "1", "--override", &dirs]).args(AT_ONCE);
-        Broker::spawn(command)
-    };
+    let args = ["--listen", "127.0.0.1:0", "--shards", "1", "--override", &dirs];
+    let start = || Broker::spawn(program(&[&args[..], &AT_ONCE].concat()));
     let broker = start();
     assert_eq!(broker.client().create_topic("t", 4), 0);
     (0..4).for_each(|partition| assert_eq!(broker.client().produce("t", partition, &["old"]), (0, 0)));

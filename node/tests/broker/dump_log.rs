@@ -1,28 +1,22 @@
 //! `ringlog dump-log` shows what is in a partition's files and where the first bad byte is. Without it, a broken disk could
 //! only be looked at through a broker that refuses to serve it.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, binary, files, folder};
+use crate::common::{Broker, files, folder, output, program};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 const SEGMENT: &str = "t-0/00000000000000000000.log";
 
 /// Exit code, what it printed, what it said on stderr.
 fn dump(paths: &[&Path]) -> (i32, String, String) {
-    let run = Command::new(binary()).arg("dump-log").args(paths).output().expect("it starts");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    (run.status.code().expect("no signal"), text(&run.stdout), text(&run.stderr))
+    output(program(&["dump-log"]).args(paths))
 }
 
 /// A folder with two batches of one record in partition 0 of `t`, closed cleanly; and the position of the second.
 fn two_batches() -> (tempfile::TempDir, u64) {
     let data = folder();
     let broker = Broker::start(data.path(), &[]);
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("t", 1), 0);
+    let mut client = broker.client_with_topic("t", 1);
     assert_eq!(client.produce("t", 0, &["first value"]), (0, 0));
     assert_eq!(client.produce("t", 0, &["second value"]), (0, 1));
     broker.stop();

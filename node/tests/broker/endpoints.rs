@@ -1,9 +1,7 @@
 //! One port and one broker id for each core (`core.endpoints`): what clients are told, where their requests go, and that a
 //! request at the wrong core is served all the same. Without it, clients would be sent to brokers that are not there.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, Client, DRIVERS, binary, folder, refused, ringlog};
+use crate::common::{Broker, Client, DRIVERS, folder, program, refused, ringlog};
 use protocol::messages::{describe_cluster, find_coordinator, list_groups};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -43,8 +41,7 @@ fn a_client_that_follows_its_metadata_never_crosses() {
     for driver in DRIVERS {
         let data = folder();
         let broker = start(data.path(), driver, 2);
-        let mut client = broker.client();
-        assert_eq!(client.create_topic("t", 6), 0);
+        let mut client = broker.client_with_topic("t", 6);
         let (brokers, leaders) = told(&mut client, "t");
         assert_eq!(brokers.keys().copied().collect::<Vec<_>>(), [1, 1_000_001]);
         assert_eq!(brokers[&1], broker.address, "core 0 is where the listener is");
@@ -76,8 +73,7 @@ fn a_client_that_follows_its_metadata_never_crosses() {
 fn groups_are_coordinated_and_listed_by_their_core() {
     let data = folder();
     let broker = start(data.path(), "posix", 2);
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("t", 1), 0);
+    let mut client = broker.client_with_topic("t", 1);
     crate::common::until(|| coordinator(&mut client, "g0").0 == 0, "there is a coordinator");
     let (brokers, _) = told(&mut client, "__consumer_offsets");
     let mut by_core: BTreeMap<i32, Vec<String>> = BTreeMap::new();
@@ -138,11 +134,8 @@ fn bad_combinations_stop_the_start() {
         assert!(text.contains(said), "{text}");
     }
     let data = folder();
-    let mut command = std::process::Command::new(binary());
-    command
-        .args(["--listen", "127.0.0.1:65535", "--shards", "2", "--override", ENDPOINTS, "--data-dir"])
-        .arg(data.path());
-    command.stdin(std::process::Stdio::null()).env_remove("RUST_LOG");
+    let mut command = program(&["--listen", "127.0.0.1:65535", "--shards", "2", "--override", ENDPOINTS, "--data-dir"]);
+    command.arg(data.path());
     let text = refused(command);
     assert!(text.contains("needs the ports 65535 to 65536 for 2 cores"), "{text}");
 }

@@ -1,16 +1,14 @@
 //! What containers and service managers say by variables, through the binary. Which settings they become is tested beside the
 //! configuration.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, PATIENCE, binary, folder};
+use crate::common::{Broker, PATIENCE, folder, output, program};
 use std::os::unix::net::UnixDatagram;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 /// The binary without arguments, with these variables.
 fn with(variables: &[(&str, &str)]) -> Command {
-    let mut command = Command::new(binary());
-    command.env_remove("RUST_LOG").envs(variables.iter().copied()).stdin(Stdio::null());
+    let mut command = program(&[]);
+    command.envs(variables.iter().copied());
     command
 }
 
@@ -68,8 +66,7 @@ fn handed_over(variables: &[(&str, &str)], args: &[&str]) -> Vec<String> {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/container-start");
     let mut command = Command::new("sh");
     command.arg(script).args(args).env_clear().env("PATH", path).envs(variables.iter().copied());
-    let output = command.output().expect("sh is there");
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    let (_, text, _) = output(&mut command);
     let mut lines: Vec<String> = text.lines().filter(|line| line.starts_with("KAFKA_")).map(str::to_owned).collect();
     lines.sort();
     lines

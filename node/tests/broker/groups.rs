@@ -1,11 +1,7 @@
 //! Limits, expiry and deletion of groups, by the settings under Kafka's names, through the real binary. If this breaks, an
 //! operator's setting is not followed, or offsets stay or go against what was asked.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, Client, Join, binary, folder, ringlog, timing, until};
-use std::path::Path;
-use std::process::Command;
+use crate::common::{Broker, Client, Join, folder, output, program, timing, until};
 use std::time::{Duration, Instant};
 
 const GROUP_ID_NOT_FOUND: i16 = 69;
@@ -18,16 +14,10 @@ const REBALANCE_IN_PROGRESS: i16 = 27;
 /// What a consumer of topic `t` says about itself.
 const READS_T: &[u8] = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff";
 
-fn start(data: &Path, overrides: &[&str]) -> Broker {
-    let words: Vec<&str> = overrides.iter().flat_map(|text| ["--override", text]).collect();
-    Broker::start(data, &words)
-}
-
 /// How long the first member of a group waits to be let in.
 fn first_join(broker: &Broker) -> Duration {
-    let mut client = broker.client();
+    let mut client = broker.client_with_topic("t", 1);
     // So that making `__consumer_offsets` does not count.
-    assert_eq!(client.create_topic("t", 1), 0);
     client.commit_in_time("warm", "t", 1);
     let begin = Instant::now();
     assert_eq!(client.join(&Join::of("g")).error, 0);
@@ -37,23 +27,21 @@ fn first_join(broker: &Broker) -> Duration {
 /// The broker's effective `group.initial.rebalance.delay.ms`.
 fn initial_delay_ms(broker: &Broker) -> u64 {
     let args = ["configs", "describe", "broker", "1", "--all", "-b", &broker.address.to_string()];
-    let output = Command::new(binary()).args(args).output().expect("it starts");
-    let text = String::from_utf8_lossy(&output.stdout);
+    let (_, text, _) = output(&mut program(&args));
     let row = text.lines().find_map(|line| line.strip_prefix("group.initial.rebalance.delay.ms "));
     row.and_then(|row| row.split_whitespace().next()?.parse().ok()).unwrap_or_else(|| panic!("no delay in {text}"))
 }
 
 #[test]
 fn the_first_member_waits_for_others_only_where_there_is_a_properties_file() {
-    let data = folder();
-    let broker = start(data.path(), &[]);
+    let broker = Broker::fresh(&[]);
     assert_eq!(initial_delay_ms(&broker), 0);
     timing::report("first-join", "no properties file", first_join(&broker));
 
-    let (data, file) = (folder(), folder());
+    let file = folder();
     let path = file.path().join("server.properties");
     std::fs::write(&path, "num.partitions=1\n").expect("a file");
-    let broker = Broker::spawn(ringlog(data.path(), &[path.to_str().expect("text")]));
+    let broker = Broker::fresh(&[path.to_str().expect("text")]);
     assert_eq!(initial_delay_ms(&broker), 3_000, "Kafka's default");
     let waited = first_join(&broker);
     // Load only lengthens the wait. The broker rounds its clock down to a millisecond.
@@ -63,8 +51,7 @@ fn the_first_member_waits_for_others_only_where_there_is_a_properties_file() {
 
 #[test]
 fn a_group_takes_as_many_members_as_it_may_have() {
-    let data = folder();
-    let broker = start(data.path(), &["group.max.size=2"]);
+    let broker = Broker::fresh(&["--override", "group.max.size=2"]);
     let mut members: Vec<Client> = (0..3).map(|_| broker.client()).collect();
     let (one, generation) = members[0].settle_in(&Join::of("g"));
     let told = members[1].join_once(&Join::of("g"));
@@ -83,8 +70,8 @@ fn a_group_takes_as_many_members_as_it_may_have() {
 
 #[test]
 fn session_timeouts_are_held_to_their_limits() {
-    let data = folder();
-    let broker = start(data.path(), &["group.min.session.timeout.ms=100", "group.max.session.timeout.ms=2000"]);
+    let (min, max) = ("group.min.session.timeout.ms=100", "group.max.session.timeout.ms=2000");
+    let broker = Broker::fresh(&["--override", min, "--override", max]);
     let mut client = broker.client();
     for (session_timeout_ms, error) in [(99, INVALID_SESSION_TIMEOUT), (2_001, INVALID_SESSION_TIMEOUT), (-1, 26)] {
         let joined = client.join(&Join { session_timeout_ms, ..Join::of("g") });
@@ -101,9 +88,8 @@ fn session_timeouts_are_held_to_their_limits() {
 #[test]
 fn offsets_end_when_their_time_is_over_and_the_group_with_them() {
     let data = folder();
-    let broker = start(data.path(), &["offsets.retention.check.interval.ms=100"]);
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("t", 1), 0);
+    let broker = Broker::start(data.path(), &["--override", "offsets.retention.check.interval.ms=100"]);
+    let mut client = broker.client_with_topic("t", 1);
     client.commit_in_time("keeps", "t", 7);
     client.commit_in_time("ends", "t", 6);
     assert_eq!(client.commit_for("ends", "t", 8, 3_600_000), 0);
@@ -114,7 +100,7 @@ fn offsets_end_when_their_time_is_over_and_the_group_with_them() {
     assert_eq!(client.committed("keeps", "t"), (0, 7));
     // What has ended has ended for good, also for whoever reads the log again.
     broker.kill();
-    let broker = start(data.path(), &[]);
+    let broker = Broker::start(data.path(), &[]);
     let mut client = broker.client();
     assert_eq!(client.committed_in_time("ends", "t"), -1);
     assert_eq!(client.committed_in_time("keeps", "t"), 7);
@@ -122,10 +108,8 @@ fn offsets_end_when_their_time_is_over_and_the_group_with_them() {
 
 #[test]
 fn several_groups_are_asked_for_at_once() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &["--shards", "2"]);
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("t", 1), 0);
+    let broker = Broker::fresh(&["--shards", "2"]);
+    let mut client = broker.client_with_topic("t", 1);
     let groups = ["a", "b", "c", "d", "e", "f"];
     for (n, group) in groups.iter().enumerate() {
         client.commit_in_time(group, "t", n as i64);
@@ -143,8 +127,7 @@ fn several_groups_are_asked_for_at_once() {
 
 #[test]
 fn what_is_in_use_is_not_deleted() {
-    let data = folder();
-    let broker = start(data.path(), &[]);
+    let broker = Broker::fresh(&[]);
     let mut client = broker.client();
     assert_eq!((client.create_topic("t", 1), client.create_topic("other", 1)), (0, 0));
     client.commit_in_time("simple", "t", 3);

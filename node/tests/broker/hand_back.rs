@@ -2,9 +2,7 @@
 //! That Kafka itself agrees is shown by `clients/test_hand_back.py`. Without this, a crash in the middle could leave a folder that neither
 //! Kafka nor Ringlog opens.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, binary, files, folder, refused};
+use crate::common::{Broker, files, folder, output, program, refused};
 use broker::BrokerSettings;
 use broker::metadata::quorum::QuorumState;
 use broker::metadata::replay::Replay;
@@ -16,13 +14,10 @@ use protocol::Uuid;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 
 fn hand_back(args: &[&Path]) -> (i32, String, String) {
-    let run = Command::new(binary()).arg("hand-back").args(args).output().expect("it starts");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    (run.status.code().expect("no signal"), text(&run.stdout), text(&run.stderr))
+    output(program(&["hand-back"]).args(args))
 }
 
 /// A folder with records in two topics, and the file that Kafka would start with on it.
@@ -256,7 +251,7 @@ fn a_refused_join_changes_nothing() {
     reserved.set_reuse_address(true).expect("an option");
     reserved.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("a free port");
     let controller = reserved.local_addr().expect("bound").as_socket().expect("IPv4");
-    let mut join = Command::new(binary());
+    let mut join = program(&[]);
     join.arg(&file).arg("--join");
     join.arg(format!("--override=listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{controller}"));
     join.arg(format!("--override=controller.quorum.voters=1@{controller}"));

@@ -1,9 +1,7 @@
 //! Heartbeats that wait for news, through the real binary over sockets, with connections and groups on either of two shards. If this
 //! breaks, members hear of a rebalance only with their next heartbeat, or the broker keeps clients from what they want to send.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, Client, Join, folder, timing, until};
+use crate::common::{Broker, Client, Join, timing, until};
 use std::time::{Duration, Instant};
 
 const REBALANCE_IN_PROGRESS: i16 = 27;
@@ -14,10 +12,8 @@ const HOLD: &str = "group.heartbeat.hold.ms=20000";
 /// Hang timeout for a heartbeat. It has to be below the longest hold, which ends every wait.
 const HANG: Duration = Duration::from_secs(18);
 
-fn start(data: &std::path::Path, overrides: &[&str]) -> Broker {
-    let mut words = vec!["--shards", "2"];
-    words.extend(overrides.iter().flat_map(|text| ["--override", text]));
-    Broker::start(data, &words)
+fn start(hold: &str) -> Broker {
+    Broker::fresh(&["--shards", "2", "--override", hold])
 }
 
 /// A member of a group of its own, as the Java client says that it is, whose heartbeats may wait.
@@ -32,8 +28,7 @@ fn member<'a>(broker: &Broker, group: &'a str) -> (Client, Join<'a>, String, i32
 
 #[test]
 fn a_rebalance_is_heard_of_when_it_begins_and_a_request_behind_ends_the_wait() {
-    let data = folder();
-    let broker = start(data.path(), &[HOLD]);
+    let broker = start(HOLD);
     assert_eq!(broker.client().create_topic("t", 1), 0);
     for group in ["a", "b", "c", "d", "e", "f"] {
         let (mut client, join, id, generation) = member(&broker, group);
@@ -51,8 +46,7 @@ fn a_rebalance_is_heard_of_when_it_begins_and_a_request_behind_ends_the_wait() {
 
 #[test]
 fn a_stop_waits_for_no_heartbeat() {
-    let data = folder();
-    let mut broker = start(data.path(), &[HOLD]);
+    let mut broker = start(HOLD);
     let mut members = ["a", "b", "c"].map(|group| member(&broker, group));
     let requests = || broker.counts(2).iter().map(|counts| counts["requests"]).sum::<u64>();
     let before = requests();
@@ -70,8 +64,7 @@ fn a_stop_waits_for_no_heartbeat() {
 
 #[test]
 fn switched_off_every_heartbeat_is_answered_at_once() {
-    let data = folder();
-    let broker = start(data.path(), &["group.heartbeat.hold.ms=0"]);
+    let broker = start("group.heartbeat.hold.ms=0");
     let (mut client, _, id, generation) = member(&broker, "g");
     let begin = Instant::now();
     (0..3).for_each(|_| assert_eq!(client.heartbeat("g", &id, None, generation), 0));

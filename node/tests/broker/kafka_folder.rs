@@ -1,8 +1,6 @@
 //! A folder that Kafka wrote opens: its topics are served under their ids, nothing of them is deleted, appends go on.
 //! Without this, moving to ringlog would mean copying every record.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
 use crate::common::{Broker, files, folder};
 use std::fs;
 use std::path::Path;
@@ -31,8 +29,7 @@ fn as_kafka_left_it(data: &Path) {
 fn topics_of_kafka_are_served() {
     let data = folder();
     let broker = Broker::start(data.path(), &[]);
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("old", 2), 0);
+    let mut client = broker.client_with_topic("old", 2);
     for partition in 0..2 {
         assert_eq!(client.produce("old", partition, &["a", "b"]), (0, 0));
     }

@@ -1,10 +1,7 @@
 //! Large batches, which are received straight into the tail of their log where that is possible, against the real binary:
 //! whatever the client or its neighbours do, what is stored is what was acknowledged, once and in order.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, Client, EVERY_DRIVER, folder};
-use protocol::batch::BatchBuilder;
+use crate::common::{Broker, Client, EVERY_DRIVER, batch_of};
 use std::io::Write;
 use std::time::Duration;
 
@@ -14,8 +11,7 @@ const VERSION: i16 = 9;
 fn everywhere(check: impl Fn(&Broker)) {
     for driver in EVERY_DRIVER {
         for shards in ["1", "2"] {
-            let data = folder();
-            let broker = Broker::start(data.path(), &["--io", driver, "--shards", shards]);
+            let broker = Broker::fresh(&["--io", driver, "--shards", shards]);
             assert_eq!(broker.client().create_topic("big", 1), 0);
             assert_eq!(broker.client().produce("big", 0, &["first"]), (0, 0));
             check(&broker);
@@ -28,14 +24,8 @@ fn value(letter: &str) -> String {
     letter.repeat(LEN)
 }
 
-fn batch(letter: &str) -> Vec<u8> {
-    let mut builder = BatchBuilder::new();
-    builder.append(1_700_000_000_000, None, Some(value(letter).as_bytes()), &[]);
-    builder.build()
-}
-
 fn frame(client: &mut Client, letter: &str) -> Vec<u8> {
-    client.produce_frame(VERSION, "big", 0, &batch(letter))
+    client.produce_frame(VERSION, "big", 0, &batch_of(&[&value(letter)]))
 }
 
 /// Sends bytes and lets the broker take them before anything else happens.
@@ -59,7 +49,7 @@ fn every_version_in_pieces() {
     everywhere(|broker| {
         let mut client = broker.client();
         for (version, at) in (3..=12).zip([1, 4, 60, 90, 30_000, 40_000, 65_536, 200_000, 300_000, 300_060]) {
-            let frame = client.produce_frame(version, "big", 0, &batch("v"));
+            let frame = client.produce_frame(version, "big", 0, &batch_of(&[&value("v")]));
             push(&mut client, &frame[..at]);
             push(&mut client, &frame[at..]);
             assert_eq!(client.produced(version), (0, i64::from(version) - 2), "version {version} cut at {at}");

@@ -1,16 +1,11 @@
 //! Limits that a system puts on a process: locked memory for rings, open files. The broker starts within any of them, and what it
 //! has to refuse for a moment it takes again without a restart.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, PATIENCE, folder, ringlog, unprivileged, until};
+use crate::common::{Broker, folder, ringlog, unprivileged, until};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
-use std::time::{Duration, Instant};
-
-const KAFKA_STORAGE_ERROR: i16 = 56;
 
 /// Lets `command` run under a limit, `resource` as setrlimit(2) knows it.
 fn limited(mut command: Command, resource: libc::__rlimit_resource_t, most: u64) -> Command {
@@ -57,23 +52,10 @@ fn a_topic_may_have_more_partitions_than_there_are_descriptors() {
     let data = folder();
     let command = ringlog(data.path(), &["--io", "auto", "--shards", "1"]);
     let broker = Broker::spawn(limited(command, libc::RLIMIT_NOFILE, 200));
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("t", PARTITIONS), 0);
+    let mut client = broker.client_with_topic("t", PARTITIONS);
     for round in 0..2 {
         for partition in 0..PARTITIONS {
-            let end = Instant::now() + PATIENCE;
-            loop {
-                match client.produce("t", partition, &["x"]) {
-                    (0, offset) => {
-                        assert_eq!(offset, round, "partition {partition}");
-                        break;
-                    }
-                    (error, _) => {
-                        assert!(error == KAFKA_STORAGE_ERROR && Instant::now() < end, "partition {partition}: {error}");
-                    }
-                }
-                std::thread::sleep(Duration::from_millis(20));
-            }
+            assert_eq!(client.produce_in_time("t", partition, "x"), round, "partition {partition}");
         }
     }
     let log = broker.log_so_far();
@@ -88,10 +70,8 @@ fn a_topic_may_have_more_partitions_than_there_are_descriptors() {
 #[test]
 fn a_listener_has_its_own_connection_limit() {
     const KEY: &str = "listener.name.plaintext.max.connections";
-    let data = folder();
-    let broker = Broker::start(data.path(), &["--override", &format!("{KEY}=1")]);
-    let mut first = broker.client();
-    assert_eq!(first.create_topic("t", 1), 0);
+    let broker = Broker::fresh(&["--override", &format!("{KEY}=1")]);
+    let mut first = broker.client_with_topic("t", 1);
     assert_eq!(broker.client().produce_or_closed("t", 0, &["x"]), None);
 
     assert_eq!(first.set_broker_configs("1", &[(KEY, "2")]), 0);

@@ -1,13 +1,10 @@
 //! A partition's folder may be a symbolic link, as administrators leave one who move a partition to a larger disk. If this breaks, such
 //! a partition looks empty.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, EVERY_DRIVER, PATIENCE, binary, folder};
+use crate::common::{Broker, EVERY_DRIVER, folder, until, verify};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 #[test]
 fn a_linked_partition_is_served_and_deleted() {
@@ -18,16 +15,14 @@ fn a_linked_partition_is_served_and_deleted() {
     for driver in EVERY_DRIVER {
         let args = ["--io", driver, "--override", "log.segment.delete.delay.ms=0"];
         let broker = Broker::start(data.path(), &args);
-        assert_eq!(broker.client().create_topic_with("t", &settings), 0);
+        assert_eq!(broker.client().create_topic_with("t", 1, &settings), 0);
         assert_eq!(broker.client().produce("t", 0, &["a", "b"]), (0, 0));
         broker.stop();
         let moved = Command::new("mv").arg(&link).arg(&place).status().expect("mv is there");
         assert!(moved.success());
         symlink(&place, &link).expect("free");
-        let verified = Command::new(binary()).arg("verify").arg(data.path()).output();
-        let verified = verified.expect("it starts");
-        let said = String::from_utf8_lossy(&verified.stdout).into_owned();
-        assert!(verified.status.success() && said.contains(" 0 findings in 3 logs"), "{driver}: {said}");
+        let (code, said, _) = verify(data.path());
+        assert!(code == 0 && said.contains(" 0 findings in 3 logs"), "{driver}: {said}");
         for round in 0..2 {
             let broker = Broker::start(data.path(), &args);
             let mut client = broker.client();
@@ -41,11 +36,8 @@ fn a_linked_partition_is_served_and_deleted() {
         assert!(crate::common::files(&place).len() > 5, "segments roll there");
         let broker = Broker::start(data.path(), &args);
         assert_eq!(broker.client().delete_topic("t"), 0);
-        let begin = Instant::now();
-        while fs::symlink_metadata(&link).is_ok() || !crate::common::files(&place).is_empty() {
-            assert!(begin.elapsed() < PATIENCE, "{driver}: {:?}", crate::common::files(&place));
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        let is_gone = || fs::symlink_metadata(&link).is_err() && crate::common::files(&place).is_empty();
+        until(is_gone, &format!("{driver}: the link and its files go"));
         broker.stop();
         // As with Kafka, the folder that the link stood for is the administrator's.
         fs::remove_dir(&place).expect("it is left, and empty");

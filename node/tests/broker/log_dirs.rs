@@ -1,26 +1,22 @@
 //! Several log directories of the real binary: moves under load that a SIGKILL meets anywhere, and a directory that cannot be used.
 //! If this breaks, moving a partition or losing a disk loses records that have nothing to do with it.
 
-#![allow(clippy::expect_used, clippy::unwrap_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, Client, binary, folder};
+use crate::common::{Broker, Client, folder, program, refused, retry};
 use protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
 use protocol::messages::describe_log_dirs::DescribeLogDirsRequest;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 const STORAGE: i16 = 56;
 
 fn command(dirs: &[PathBuf], driver: &str) -> Command {
     let listed: Vec<_> = dirs.iter().map(|dir| dir.display().to_string()).collect();
-    let mut command = Command::new(binary());
-    command.args(["--listen", "127.0.0.1:0", "--shards", "2", "--io", driver, "--override"]);
-    command.arg(format!("log.dirs={}", listed.join(","))).env_remove("RUST_LOG").stdin(Stdio::null());
-    command
+    let listed = format!("log.dirs={}", listed.join(","));
+    program(&["--listen", "127.0.0.1:0", "--shards", "2", "--io", driver, "--override", &listed])
 }
 
 /// Error of each directory, and topic, partition and whether it is a copy of each replica there.
@@ -51,8 +47,7 @@ fn alter(client: &mut Client, topic: &str, partition: i32, to: &Path) -> i16 {
 
 /// Waits until the partition lies in the directory and nowhere else.
 fn until_moved(client: &mut Client, topic: &str, partition: i32, to: usize) {
-    let begin = Instant::now();
-    loop {
+    retry("the move", || {
         let described = describe(client);
         let of_it = |(name, index, _): &&(String, i32, bool)| name == topic && *index == partition;
         let places: Vec<(usize, bool)> = described
@@ -60,12 +55,8 @@ fn until_moved(client: &mut Client, topic: &str, partition: i32, to: usize) {
             .enumerate()
             .flat_map(|(at, (_, replicas))| replicas.iter().filter(of_it).map(move |replica| (at, replica.2)))
             .collect();
-        if places == [(to, false)] {
-            return;
-        }
-        assert!(begin.elapsed() < crate::common::PATIENCE, "{places:?}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+        if places == [(to, false)] { Ok(()) } else { Err(places) }
+    });
 }
 
 fn two(home: &Path) -> Vec<PathBuf> {
@@ -84,8 +75,7 @@ fn partitions_move_while_they_are_used() {
         let home = folder();
         let dirs = two(home.path());
         let broker = Broker::spawn(command(&dirs, driver));
-        let mut client = broker.client();
-        assert_eq!(client.create_topic("t", 1), 0);
+        let mut client = broker.client_with_topic("t", 1);
         let value = "v".repeat(10_000);
         let mut sent = 0;
         for round in 0..4 {
@@ -146,8 +136,7 @@ fn a_directory_that_cannot_be_used_takes_only_its_own_partitions() {
     let home = folder();
     let dirs = two(home.path());
     let broker = Broker::spawn(command(&dirs, "auto"));
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("t", 8), 0);
+    let mut client = broker.client_with_topic("t", 8);
     (0..8).for_each(|partition| assert_eq!(client.produce("t", partition, &["v"]), (0, 0)));
     let lost: Vec<i32> = (0..8).filter(|partition| dirs[1].join(format!("t-{partition}")).is_dir()).collect();
     assert!(!lost.is_empty() && lost.len() < 8, "both directories have some: {lost:?}");
@@ -184,9 +173,8 @@ fn a_directory_taken_off_the_list_stops_the_start() {
     assert_eq!(broker.client().create_topic("t", 4), 0);
     (0..4).for_each(|partition| assert_eq!(broker.client().produce("t", partition, &["v"]), (0, 0)));
     broker.stop();
-    let out = command(&dirs[..1], "auto").output().expect("it runs");
-    let said = String::from_utf8_lossy(&out.stderr).into_owned();
-    assert!(!out.status.success() && said.contains("does not list") && said.contains("/b"), "{said}");
+    let said = refused(command(&dirs[..1], "auto"));
+    assert!(said.contains("does not list") && said.contains("/b"), "{said}");
     let swapped = [dirs[1].clone(), dirs[0].clone()];
     let broker = Broker::spawn(command(&swapped, "auto"));
     (0..4).for_each(|partition| assert_eq!(broker.client().fetch_all("t", partition), ["v"], "in any order"));

@@ -3,6 +3,8 @@
 //! The files are one program because each program is linked with the whole node. A file beside this folder is one of its own,
 //! which cargo finds by itself.
 
+#![allow(clippy::expect_used, clippy::unwrap_used, reason = "a broken set-up should fail its test")]
+
 #[path = "../common/mod.rs"]
 mod common;
 

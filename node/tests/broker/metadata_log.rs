@@ -1,9 +1,7 @@
 //! The metadata log begins in Kafka's place: from nothing, from the first release's, or behind Kafka's own, and the power may fail at
 //! any moment of that. If this breaks, an upgrade loses topics, or two versions go on with two histories of one folder.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, binary, files, folder, refused, ringlog};
+use crate::common::{Broker, files, folder, refused, ringlog, verify};
 use crate::hand_back::{contents, run};
 use broker::BrokerSettings;
 use broker::controller::plan::{TakeOver, first_image};
@@ -317,11 +315,6 @@ fn served() -> tempfile::TempDir {
     data
 }
 
-fn verify(data: &Path) -> (Option<i32>, String) {
-    let run = Command::new(binary()).arg("verify").arg(data).output().expect("it starts");
-    (run.status.code(), String::from_utf8_lossy(&run.stdout).into_owned())
-}
-
 #[test]
 fn without_its_metadata_a_folder_is_refused_and_loses_nothing() {
     let (data, aside) = (served(), folder());
@@ -331,8 +324,8 @@ fn without_its_metadata_a_folder_is_refused_and_loses_nothing() {
         (".ringlog/metadata-from-0", "this empty file is missing"),
     ] {
         fs::rename(data.path().join(name), aside.path().join("it")).expect("one file system");
-        let (said, (code, found)) = (refused(ringlog(data.path(), &[])), verify(data.path()));
-        assert!(said.contains(words) && code == Some(1) && found.contains(words), "{name}: {said}\n{found}");
+        let (said, (code, found, _)) = (refused(ringlog(data.path(), &[])), verify(data.path()));
+        assert!(said.contains(words) && code == 1 && found.contains(words), "{name}: {said}\n{found}");
         fs::rename(aside.path().join("it"), data.path().join(name)).expect("one file system");
         let broker = Broker::start(data.path(), &[]);
         assert_eq!(broker.client().fetch_all("t", 0), ["a"]);
@@ -362,12 +355,12 @@ fn two_snapshots_are_kept_and_a_damaged_one_costs_a_longer_replay() {
         let mut bytes = fs::read(damaged).expect("it is there");
         bytes[200] ^= 1;
         fs::write(damaged, bytes).expect("writable");
-        let (code, found) = verify(data.path());
-        assert!(code == Some(1) && found.contains(&*damaged.to_string_lossy()), "{found}");
+        let (code, found, _) = verify(data.path());
+        assert!(code == 1 && found.contains(&*damaged.to_string_lossy()), "{found}");
         let broker = Broker::start(data.path(), &[]);
         assert_eq!(broker.client().metadata("v"), (0, vec![0]));
         broker.stop();
-        assert_eq!(verify(data.path()).0, Some(0));
+        assert_eq!(verify(data.path()).0, 0);
     }
 }
 

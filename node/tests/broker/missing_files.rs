@@ -1,9 +1,7 @@
 //! Files of a stopped broker that are gone are missed: nothing takes the place of acknowledged records without a word. If this breaks,
 //! offsets are given out a second time, and consumers read other records where they had committed.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, binary, folder, refused, ringlog};
+use crate::common::{Broker, folder, output, program, refused, ringlog, until};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -14,9 +12,8 @@ const CORRUPT: i16 = 2;
 
 /// Exit code, and what a command of ours printed.
 fn run(command: &str, path: &Path) -> (i32, String) {
-    let run = Command::new(binary()).arg(command).arg(path).output().expect("it starts");
-    let said = [run.stdout, run.stderr].concat();
-    (run.status.code().expect("no signal"), String::from_utf8_lossy(&said).into_owned())
+    let (code, stdout, stderr) = output(program(&[command]).arg(path));
+    (code, stdout + &stderr)
 }
 
 /// A folder whose partition 0 of `t` has 12 records of half a segment each.
@@ -24,7 +21,7 @@ fn written() -> tempfile::TempDir {
     let data = folder();
     let broker = Broker::start(data.path(), &[]);
     let mut client = broker.client();
-    assert_eq!(client.create_topic_with("t", &[("segment.bytes", "1048576")]), 0);
+    assert_eq!(client.create_topic_with("t", 1, &[("segment.bytes", "1048576")]), 0);
     for n in 0..12 {
         assert_eq!(client.produce("t", 0, &[&format!("{n}{}", "x".repeat(400_000))]), (0, n));
     }
@@ -78,11 +75,7 @@ fn missing_segments_are_missed_until_they_are_given_up() {
         let broker = Broker::start(data.path(), &[]);
         let mut client = broker.client();
         assert_eq!(client.produce("t", 0, &["other"]), (0, 12), "{count}");
-        let consumed = Command::new(binary())
-            .args(["consume", "t", "-e", "-b", &broker.address.to_string()])
-            .output()
-            .expect("it starts");
-        let values = String::from_utf8_lossy(&consumed.stdout).into_owned();
+        let (_, values, _) = output(&mut program(&["consume", "t", "-e", "-b", &broker.address.to_string()]));
         assert!(values.ends_with("\nother\n") || values == "other\n", "{count}: consumers pass over what is missing");
         assert_eq!(values.lines().count() as i64, end + 1, "{count}");
         broker.stop();
@@ -96,8 +89,7 @@ fn missing_segments_are_missed_until_they_are_given_up() {
 fn a_folder_that_goes_while_it_is_served_is_missed() {
     let data = folder();
     let mut broker = Broker::start(data.path(), &[]);
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("t", 1), 0);
+    let mut client = broker.client_with_topic("t", 1);
     assert_eq!(client.produce("t", 0, &["a", "b"]), (0, 0));
     fs::remove_dir_all(data.path().join("t-0")).expect("it is there");
     // Its file is still open, and takes records until the broker notices.
@@ -107,7 +99,7 @@ fn a_folder_that_goes_while_it_is_served_is_missed() {
         last_offset = if code == 0 { offset } else { last_offset };
         code == STORAGE
     };
-    crate::common::until(is_refused, "the missing file is noticed");
+    until(is_refused, "the missing file is noticed");
     broker.signal("TERM");
     assert_eq!(broker.wait().code(), Some(1));
     let (code, said) = run("verify", data.path());
@@ -126,14 +118,10 @@ fn idle_empty_and_deleted_logs_are_not_missed() {
     let mut client = broker.client();
     assert_eq!(client.create_topic("never.written", 3), 0);
     // Its records are from 2023.
-    assert_eq!(client.create_topic_with("emptied", &[("retention.ms", "1000")]), 0);
+    assert_eq!(client.create_topic_with("emptied", 1, &[("retention.ms", "1000")]), 0);
     assert_eq!(client.produce("emptied", 0, &["x"]), (0, 0));
     assert_eq!(client.delete_topic("t"), 0);
-    let begin = std::time::Instant::now();
-    while client.list_offset("emptied", 0, -2) != (0, 1) {
-        assert!(begin.elapsed() < crate::common::PATIENCE);
-        std::thread::sleep(std::time::Duration::from_millis(5));
-    }
+    until(|| client.list_offset("emptied", 0, -2) == (0, 1), "retention empties the log");
     broker.stop();
     for _ in 0..2 {
         let (code, said) = run("verify", data.path());

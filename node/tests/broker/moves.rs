@@ -1,8 +1,6 @@
 //! Connections that move to the core that does their work (`core.connection.moves`), moved as often as possible: a producer
 //! that pipelines with sequence numbers loses and reorders nothing, and a fetch session goes on.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
 use crate::common::{Broker, Client, DRIVERS, folder, memory_folder};
 use protocol::batch::BatchBuilder;
 use protocol::messages::fetch;

@@ -1,6 +1,6 @@
 //! What is produced is fetched, in order, over every driver and number of shards.
 
-use crate::common::{Broker, EVERY_DRIVER, folder};
+use crate::common::{Broker, EVERY_DRIVER};
 
 fn everywhere(check: impl Fn(&[&str])) {
     for driver in EVERY_DRIVER {
@@ -13,10 +13,8 @@ fn everywhere(check: impl Fn(&[&str])) {
 #[test]
 fn a_round_trip() {
     everywhere(|args| {
-        let data = folder();
-        let broker = Broker::start(data.path(), args);
-        let mut client = broker.client();
-        assert_eq!(client.create_topic("orders", 4), 0);
+        let broker = Broker::fresh(args);
+        let mut client = broker.client_with_topic("orders", 4);
         for partition in 0..4 {
             assert_eq!(client.produce("orders", partition, &["a", "b"]), (0, 0), "{args:?} partition {partition}");
             assert_eq!(client.produce("orders", partition, &["c"]), (0, 2), "{args:?} partition {partition}");
@@ -30,8 +28,7 @@ fn a_round_trip() {
 
 #[test]
 fn asking_makes_a_topic() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &["--override", "num.partitions=3"]);
+    let broker = Broker::fresh(&["--override", "num.partitions=3"]);
     let mut client = broker.client();
     assert_eq!(client.metadata("made"), (0, vec![0, 1, 2]));
     assert_eq!(client.produce("made", 2, &["x"]), (0, 0));
@@ -41,10 +38,8 @@ fn asking_makes_a_topic() {
 #[test]
 fn a_batch_of_a_megabyte() {
     everywhere(|args| {
-        let data = folder();
-        let broker = Broker::start(data.path(), args);
-        let mut client = broker.client();
-        assert_eq!(client.create_topic("big", 1), 0);
+        let broker = Broker::fresh(args);
+        let mut client = broker.client_with_topic("big", 1);
         let value = "x".repeat(1_000_000);
         for i in 0..5 {
             assert_eq!(client.produce("big", 0, &[&value]), (0, i), "{args:?}");

@@ -1,18 +1,14 @@
 //! Properties through the binary: a value that cannot be followed stops the start before anything is touched, and says
 //! where it stands and what is expected. Every single rule is tested beside the configuration.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, binary, folder, refused, ringlog};
+use crate::common::{Broker, folder, program, refused, ringlog};
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 /// The binary with this file and these overrides, and nothing else said.
-fn with_file(file: &Path, args: &[&str]) -> Command {
-    let mut command = Command::new(binary());
-    command.arg(file).args(args).env_remove("RUST_LOG").stdin(Stdio::null());
-    command
+pub(crate) fn with_file(file: &Path, args: &[&str]) -> Command {
+    program(&[&[file.to_str().expect("a plain path")], args].concat())
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! Where a seccomp profile refuses io_uring, as container runtimes do, the broker serves over posix and says so once.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
 use crate::common::{Broker, folder, refused, ringlog};
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, apply_filter};
 use std::collections::BTreeMap;
@@ -25,8 +23,7 @@ fn without_uring(mut command: Command) -> Command {
 fn auto_falls_back_with_one_warning() {
     let data = folder();
     let broker = Broker::spawn(without_uring(ringlog(data.path(), &["--io", "auto"])));
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("t", 1), 0);
+    let mut client = broker.client_with_topic("t", 1);
     assert_eq!(client.produce("t", 0, &["x"]), (0, 0));
     assert_eq!(client.fetch_all("t", 0), ["x"]);
     assert!(broker.started.iter().any(|line| line.contains("posix (io_uring is refused here")), "{:?}", broker.started);

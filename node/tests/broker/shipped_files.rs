@@ -1,12 +1,10 @@
 //! The settings of the `server.properties` that come with Kafka and with Confluent Platform, version by version: each starts, tells
 //! the operator one thing, and serves every address, as the broker does that it was written for.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, Client, binary, folder};
+use crate::common::{Broker, Client, folder};
+use crate::properties::with_file;
 use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr, TcpStream};
-use std::process::{Command, Stdio};
 
 /// What all of them set, and what Kafka 0.10 did beside it.
 const ZOOKEEPER: &str = "
@@ -105,10 +103,8 @@ fn shipped_files_start_and_serve_every_address() {
         let (file, dirs) = (parent.path().join("server.properties"), format!("log.dirs={}", parent.path().display()));
         // Nothing can listen on port 0, so the broker joins no controller that happens to run on this machine.
         fs::write(&file, parts.concat().replace("localhost:2181", "127.0.0.1:0")).expect("writable");
-        let mut command = Command::new(binary());
-        command.arg(&file).args(["--io", "posix", "--shards", "1", "--override", &dirs, "--override", free_port]);
-        command.env_remove("RUST_LOG").stdin(Stdio::null());
-        let broker = Broker::spawn(command);
+        let args = ["--io", "posix", "--shards", "1", "--override", &dirs, "--override", free_port];
+        let broker = Broker::spawn(with_file(&file, &args));
         let port = broker.address.port();
         let mut client = Client::connect((Ipv4Addr::LOCALHOST, port).into());
         assert_eq!(client.metadata("made"), (0, vec![0]), "{version}");
@@ -124,9 +120,7 @@ fn a_topic_that_a_clusters_file_does_not_allow_is_named_once() {
     let parent = folder();
     let (file, dirs) = (parent.path().join("server.properties"), format!("log.dirs={}", parent.path().display()));
     fs::write(&file, "listeners=PLAINTEXT://127.0.0.1:0\ndefault.replication.factor=3\n").expect("writable");
-    let mut command = Command::new(binary());
-    command.arg(&file).args(["--shards", "1", "--override", &dirs]).env_remove("RUST_LOG").stdin(Stdio::null());
-    let broker = Broker::spawn(command);
+    let broker = Broker::spawn(with_file(&file, &["--shards", "1", "--override", &dirs]));
     let mut client = broker.client();
     for topic in ["a", "a", "b"] {
         assert_ne!(client.metadata(topic).0, 0, "it cannot be made");

@@ -1,8 +1,6 @@
 //! How connections are spread over shards. What fails here leaves a core idle beside one that is busy.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, Client, DRIVERS, folder};
+use crate::common::{Broker, Client, DRIVERS};
 
 const SHARDS: usize = 2;
 
@@ -13,8 +11,7 @@ fn spread(broker: &Broker) -> Vec<u64> {
 #[test]
 fn connections_are_dealt_out_evenly() {
     for driver in DRIVERS {
-        let data = folder();
-        let broker = Broker::start(data.path(), &["--io", driver, "--shards", "2"]);
+        let broker = Broker::fresh(&["--io", driver, "--shards", "2"]);
         // One after the other, as clients come; and all at once, as after a restart.
         let mut one_by_one: Vec<Client> = (0..64).map(|_| broker.client()).collect();
         one_by_one.iter_mut().for_each(|client| drop(client.metadata("t")));

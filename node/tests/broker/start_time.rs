@@ -1,8 +1,6 @@
 //! A start is quick: at once where there is nothing, and with many partitions without reading them. If this breaks, a restart is
 //! an outage that grows with the data. `bench timing` judges the times.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
 use crate::common::{Broker, folder, timing};
 use std::fs;
 
@@ -23,8 +21,7 @@ fn an_empty_broker_starts_and_stops() {
 fn many_partitions_open_after_a_stop_and_after_a_kill() {
     let data = folder();
     let broker = Broker::start(data.path(), &[]);
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("many", 200), 0);
+    let mut client = broker.client_with_topic("many", 200);
     for partition in 0..200 {
         assert_eq!(client.produce("many", partition, &["a", "b"]), (0, 0));
     }
@@ -47,8 +44,7 @@ fn a_clean_start_reads_no_records() {
     // Reads of the posix driver are the process's own calls, which the kernel counts.
     let args = ["--io", "posix", "--shards", "1"];
     let broker = Broker::start(data.path(), &args);
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("large", 1), 0);
+    let mut client = broker.client_with_topic("large", 1);
     let value = "x".repeat(900_000);
     for _ in 0..32 {
         assert_eq!(client.produce("large", 0, &[&value]).0, 0);

@@ -1,9 +1,8 @@
 //! What a start says, and every reason not to start: each names what is wrong, where, and what to do.
 
-use crate::common::{Broker, binary, folder, refused, ringlog, unprivileged};
+use crate::common::{Broker, folder, output, program, refused, ringlog, unprivileged};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 
 #[test]
 fn the_start_lines_say_what_an_operator_asks() {
@@ -27,10 +26,8 @@ fn clients_are_told_where_the_data_is() {
     let parent = folder();
     let data = parent.path().join("data");
     let broker = Broker::start(&data, &[]);
-    let mut command = Command::new(binary());
     let at = broker.address.to_string();
-    let told = command.args(["configs", "describe", "broker", "1", "--all", "-b", &at]).output().expect("it starts");
-    let told = String::from_utf8_lossy(&told.stdout);
+    let (_, told, _) = output(&mut program(&["configs", "describe", "broker", "1", "--all", "-b", &at]));
     for key in ["log.dir ", "log.dirs "] {
         let line = told.lines().find(|line| line.starts_with(key)).unwrap_or_default();
         assert!(line.contains(&data.display().to_string()), "{key}: {line:?}");
@@ -49,8 +46,7 @@ fn the_start_lines_say_what_each_driver_is() {
         if driver != "posix" && !skips::require(skips::Need::IoUring) {
             continue;
         }
-        let data = folder();
-        let broker = Broker::start(data.path(), &["--io", driver]);
+        let broker = Broker::fresh(&["--io", driver]);
         let asked = format!("{driver} (asked for with --io); ");
         let line = broker.started.iter().find(|line| line.contains(&asked));
         assert!(line.is_some_and(|line| line.contains(said)), "{said:?} is not in {:#?}", broker.started);
@@ -71,8 +67,8 @@ fn a_second_start_on_the_port_is_refused() {
     let (data, other) = (folder(), folder());
     let broker = Broker::start(data.path(), &[]);
     let address = broker.address.to_string();
-    let mut command = Command::new(binary());
-    command.args(["--listen", &address, "--data-dir"]).arg(other.path());
+    let mut command = program(&["--listen", &address, "--data-dir"]);
+    command.arg(other.path());
     let text = refused(command);
     assert!(text.contains(&format!("cannot listen on {address}")) && text.contains("--listen"), "{text}");
 }

@@ -1,22 +1,18 @@
 //! Signals and output: every way in which operators, terminals and wrappers end a broker is a clean stop, and nobody has to read
 //! what it says.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, Client, PATIENCE, binary, folder, ringlog};
+use crate::common::{Broker, Client, folder, program, retry, ringlog, wait};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::io::{PipeWriter, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Child, Command};
 
 #[test]
 fn every_signal_that_asks_for_an_end_gets_a_clean_one() {
     for signal in ["TERM", "INT", "HUP"] {
-        let data = folder();
-        let mut broker = Broker::start(data.path(), &["--shards", "1"]);
+        let mut broker = Broker::fresh(&["--shards", "1"]);
         let mut client = broker.client();
         assert_eq!((client.create_topic("t", 1), client.produce("t", 0, &["x"])), (0, (0, 0)));
         broker.signal("QUIT");
@@ -50,33 +46,18 @@ fn into(output: &PipeWriter, data: &Path) -> (Child, Client) {
     // Held on one loopback address, the port stays free on another: no other test can be given it meanwhile.
     let reserved = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = SocketAddr::from(([127, 0, 0, 2], reserved.local_addr().expect("bound").port()));
-    let mut command = Command::new(binary());
-    command.args(["--shards", "1", "--listen", &address.to_string(), "--data-dir"]).arg(data);
-    let both = [output, output].map(|output| output.try_clone().expect("a descriptor"));
-    let [out, err] = both;
-    let child = command.env_remove("RUST_LOG").stdin(Stdio::null()).stdout(out).stderr(err).spawn();
-    let begin = Instant::now();
-    while TcpStream::connect(address).is_err() {
-        assert!(begin.elapsed() < PATIENCE, "nobody listens at {address}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    let mut command = program(&["--shards", "1", "--listen", &address.to_string(), "--data-dir"]);
+    let [out, err] = [output, output].map(|output| output.try_clone().expect("a descriptor"));
+    let child = command.arg(data).stdout(out).stderr(err).spawn();
+    retry(&format!("a listener at {address}"), || TcpStream::connect(address));
     (child.expect("the binary starts"), Client::connect(address))
 }
 
 /// Ends it, which must be a clean stop.
 fn end(mut child: Child) {
     kill(Pid::from_raw(child.id() as i32), Signal::SIGTERM).expect("it is our child");
-    let begin = Instant::now();
-    loop {
-        match child.try_wait().expect("it is our child") {
-            Some(status) => return assert!(status.success(), "{status}"),
-            None if begin.elapsed() > PATIENCE => {
-                let _ = child.kill();
-                panic!("it does not end");
-            }
-            None => std::thread::sleep(Duration::from_millis(5)),
-        }
-    }
+    let status = wait(&mut child);
+    assert!(status.success(), "{status}");
 }
 
 #[test]

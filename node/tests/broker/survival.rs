@@ -91,10 +91,8 @@ fn kill_9_loses_nothing_acknowledged() {
 #[test]
 fn signals_end_in_time_whatever_connections_do() {
     for (driver, signal) in EVERY_DRIVER.into_iter().zip(["TERM", "INT"].into_iter().cycle()) {
-        let data = folder();
-        let mut broker = Broker::start(data.path(), &["--io", driver]);
-        let mut client = broker.client();
-        assert_eq!(client.create_topic("t", 1), 0);
+        let mut broker = Broker::fresh(&["--io", driver]);
+        let mut client = broker.client_with_topic("t", 1);
         assert_eq!(client.produce("t", 0, &["x"]), (0, 0));
         let mut half_way = broker.client();
         half_way.stream.write_all(&[0, 0, 1, 0, 7]).expect("it reads");

@@ -2,8 +2,6 @@
 //! Here the scripts of its modules run as ordinary processes, with the image's files in a folder of the test's. If this breaks, people's
 //! tests do not start with our image.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
 use crate::common::{Broker, binary, folder};
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -1,31 +1,20 @@
 //! `ringlog verify`, a start, a fetch and the scrub agree about a flipped bit, through the real binary. Without this an
 //! operator with a doubtful disk could only wait for a consumer to complain.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, binary, files, folder, refused, ringlog};
+use crate::common::{Broker, files, folder, output, program, refused, ringlog, verify};
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 const SEGMENT: &str = "t-0/00000000000000000000.log";
 /// Kafka's CORRUPT_MESSAGE.
 const CORRUPT: i16 = 2;
 
-/// Exit code, what it printed, what it said on stderr.
-fn verify(dir: &Path) -> (i32, String, String) {
-    let run = Command::new(binary()).arg("verify").arg(dir).output().expect("it starts");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    (run.status.code().expect("no signal"), text(&run.stdout), text(&run.stderr))
-}
-
 /// A folder with five batches of one record in partition 0 of `t`, closed cleanly; and where each batch begins.
 fn written() -> (tempfile::TempDir, Vec<usize>) {
     let data = folder();
     let broker = Broker::start(data.path(), &[]);
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("t", 1), 0);
+    let mut client = broker.client_with_topic("t", 1);
     for n in 0..5 {
         assert_eq!(client.produce("t", 0, &[&format!("value {n}")]), (0, n));
     }
@@ -102,12 +91,9 @@ fn a_cluster_node_is_advised_to_replicate_instead_of_restoring() {
 fn every_log_directory_of_a_cluster_node_gets_that_advice() {
     let parent = folder();
     let dirs = ["a", "b"].map(|name| parent.path().join(name));
-    let mut command = Command::new(binary());
-    command.args(["--listen", "127.0.0.1:0", "--override"]);
-    command.arg(format!("log.dirs={},{}", dirs[0].display(), dirs[1].display()));
-    let broker = Broker::spawn(command);
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("t", 2), 0);
+    let listed = format!("log.dirs={},{}", dirs[0].display(), dirs[1].display());
+    let broker = Broker::spawn(program(&["--listen", "127.0.0.1:0", "--override", &listed]));
+    let mut client = broker.client_with_topic("t", 2);
     (0..2).for_each(|partition| assert_eq!(client.produce("t", partition, &["value"]), (0, 0)));
     broker.stop();
 
@@ -125,14 +111,14 @@ fn a_consumer_that_times_out_at_a_corrupt_batch_fails() {
     let broker = Broker::start(data.path(), &[]);
     let run = |line: &str| {
         let address = ["--bootstrap-server".to_owned(), broker.address.to_string()];
-        let run = Command::new(binary()).args(line.split(' ')).args(address).output().expect("it starts");
-        (run.status.code(), String::from_utf8_lossy(&run.stderr).contains("t-0 cannot be read at offset 2"))
+        let (code, _, said) = output(program(&[]).args(line.split(' ')).args(address));
+        (code, said.contains("t-0 cannot be read at offset 2"))
     };
-    assert_eq!(run("consume t --timeout 3000"), (Some(1), true));
-    assert_eq!(run("consume t --offset end --timeout 100"), (Some(0), false));
+    assert_eq!(run("consume t --timeout 3000"), (1, true));
+    assert_eq!(run("consume t --offset end --timeout 100"), (0, false));
     // Kafka's own tool exits with 0 too.
     let of_kafka = "kafka-console-consumer --topic t --partition 0 --offset earliest --timeout-ms 3000";
-    assert_eq!(run(of_kafka), (Some(0), true));
+    assert_eq!(run(of_kafka), (0, true));
     broker.stop();
 }
 

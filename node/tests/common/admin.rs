@@ -1,9 +1,8 @@
 //! What tests of storage ask besides records: topics with settings, deletions, committed offsets.
 
-use super::{Client, PATIENCE};
+use super::{Client, KAFKA_STORAGE_ERROR, batch_of, retry};
 use protocol::messages::{delete_topics, find_coordinator};
 use std::io::Write;
-use std::time::{Duration, Instant};
 
 /// Error codes that a client retries without being told more: the coordinator moves, loads, or is not there yet.
 const COORDINATOR_MOVES: [i16; 3] = [14, 15, 16];
@@ -12,18 +11,23 @@ impl Client {
     /// As [`Client::produce`]; `None` when the broker ends the connection instead.
     pub fn produce_or_closed(&mut self, topic: &str, partition: i32, values: &[&str]) -> Option<(i16, i64)> {
         let version = 9;
-        let mut builder = protocol::batch::BatchBuilder::new();
-        values.iter().for_each(|value| builder.append(1_700_000_000_000, None, Some(value.as_bytes()), &[]));
-        let frame = self.produce_frame(version, topic, partition, &builder.build());
+        let frame = self.produce_frame(version, topic, partition, &batch_of(values));
         self.stream.write_all(&frame).ok()?;
         self.stream.peek(&mut [0; 4]).ok().filter(|got| *got > 0)?;
         Some(self.produced(version))
     }
 
-    /// Makes a topic of one partition with these settings; the error code is the answer.
-    pub fn create_topic_with(&mut self, name: &str, settings: &[(&str, &str)]) -> i16 {
+    /// Produces one value, and retries while the broker reports a storage error. Returns its offset.
+    pub fn produce_in_time(&mut self, topic: &str, partition: i32, value: &str) -> i64 {
+        retry(&format!("produce to {topic}-{partition}"), || {
+            unless_retriable(&[KAFKA_STORAGE_ERROR], self.produce(topic, partition, &[value]))
+        })
+    }
+
+    /// Makes a topic with these settings; the error code is the answer.
+    pub fn create_topic_with(&mut self, name: &str, partitions: i32, settings: &[(&str, &str)]) -> i16 {
         let version = 5;
-        let mut request = requests::create_topic(name, 1, 1, settings);
+        let mut request = requests::create_topic(name, partitions, 1, settings);
         request.timeout_ms = 10_000;
         self.ask(version, &request).read().topics[0].error_code
     }
@@ -54,18 +58,10 @@ impl Client {
 
     /// Finds the coordinator and commits, again for as long as clients do.
     pub fn commit_in_time(&mut self, group: &str, topic: &str, offset: i64) {
-        let end = Instant::now() + PATIENCE;
-        loop {
-            let error = match self.find_coordinator(group) {
-                0 => self.commit(group, topic, offset),
-                error => error,
-            };
-            if error == 0 {
-                return;
-            }
-            assert!(COORDINATOR_MOVES.contains(&error) && Instant::now() < end, "commit of {group}: error {error}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        retry(&format!("commit of {group}"), || match self.find_coordinator(group) {
+            0 => unless_retriable(&COORDINATOR_MOVES, (self.commit(group, topic, offset), ())),
+            error => unless_retriable(&COORDINATOR_MOVES, (error, ())),
+        });
     }
 
     /// Error code and committed offset of partition 0 of `topic`.
@@ -81,15 +77,15 @@ impl Client {
 
     /// The committed offset, once the coordinator has read its log.
     pub fn committed_in_time(&mut self, group: &str, topic: &str) -> i64 {
-        let end = Instant::now() + PATIENCE;
-        loop {
+        retry(&format!("offset of {group}"), || {
             self.find_coordinator(group);
-            let (error, offset) = self.committed(group, topic);
-            if error == 0 {
-                return offset;
-            }
-            assert!(COORDINATOR_MOVES.contains(&error) && Instant::now() < end, "offset of {group}: error {error}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            unless_retriable(&COORDINATOR_MOVES, self.committed(group, topic))
+        })
     }
+}
+
+/// The value of a response, or its error if that is `retriable`. Any other error fails the test.
+fn unless_retriable<T>(retriable: &[i16], (error, value): (i16, T)) -> Result<T, i16> {
+    assert!(error == 0 || retriable.contains(&error), "error {error}, and only {retriable:?} are retried");
+    if error == 0 { Ok(value) } else { Err(error) }
 }

@@ -67,10 +67,7 @@ impl Client {
 
     /// Makes a topic; the error code is the answer.
     pub fn create_topic(&mut self, name: &str, partitions: i32) -> i16 {
-        let version = 5;
-        let mut request = requests::create_topic(name, partitions, 1, &[]);
-        request.timeout_ms = 10_000;
-        self.ask(version, &request).read().topics[0].error_code
+        self.create_topic_with(name, partitions, &[])
     }
 
     /// Error code, and partitions with their leaders' error codes, of a topic that may be made by asking.
@@ -84,21 +81,14 @@ impl Client {
 
     /// Produces one batch with these values and acks=all; error code and base offset are the answer.
     pub fn produce(&mut self, topic: &str, partition: i32, values: &[&str]) -> (i16, i64) {
-        let mut builder = BatchBuilder::new();
-        for value in values {
-            builder.append(1_700_000_000_000, None, Some(value.as_bytes()), &[]);
-        }
-        self.produce_batch(topic, partition, &builder.build())
+        self.produce_batch(topic, partition, &batch_of(values))
     }
 
     /// Produces these bytes with acks=all.
     pub fn produce_batch(&mut self, topic: &str, partition: i32, batch: &[u8]) -> (i16, i64) {
         let version = 9;
         let request = produce::ProduceRequest { timeout_ms: 10_000, ..requests::produce(topic, partition, batch) };
-        let answer = self.ask(version, &request);
-        let response = answer.read();
-        let partition = &response.responses[0].partition_responses[0];
-        (partition.error_code, partition.base_offset)
+        first_partition(&self.ask(version, &request))
     }
 
     /// A Produce request with acks=all as it travels, for whoever sends it in pieces.
@@ -109,10 +99,7 @@ impl Client {
 
     /// Error code and base offset of the next answer, which is to such a request.
     pub fn produced(&mut self, version: i16) -> (i16, i64) {
-        let answer = self.answer::<produce::ProduceRequest<'_>>(version);
-        let response = answer.read();
-        let partition = &response.responses[0].partition_responses[0];
-        (partition.error_code, partition.base_offset)
+        first_partition(&self.answer(version))
     }
 
     /// Sends a fetch that waits for more than there is, and does not wait for its answer.
@@ -153,6 +140,18 @@ impl Client {
         let partition = &response.topics[0].partitions[0];
         (partition.error_code, partition.offset)
     }
+}
+
+/// One batch of these values, without keys.
+pub fn batch_of(values: &[&str]) -> Vec<u8> {
+    let mut builder = BatchBuilder::new();
+    values.iter().for_each(|value| builder.append(1_700_000_000_000, None, Some(value.as_bytes()), &[]));
+    builder.build()
+}
+
+fn first_partition(answer: &Answer<produce::ProduceRequest<'_>>) -> (i16, i64) {
+    let partition = &answer.read().responses[0].partition_responses[0];
+    (partition.error_code, partition.base_offset)
 }
 
 const FETCH_VERSION: i16 = 11;

@@ -1,13 +1,10 @@
 //! A data folder on a disk whose faults the test switches while the broker runs.
 
-use super::{Broker, folder};
+use super::{Broker, DRIVERS, folder};
 use faultfs::{FaultFs, RuleId};
 use std::path::PathBuf;
 
 pub const EIO: i32 = 5;
-
-/// What Kafka calls trouble with the disk.
-pub const KAFKA_STORAGE_ERROR: i16 = 56;
 
 /// The fields drop in order: unmounted before the folder goes.
 pub struct FaultyDisk {
@@ -28,6 +25,11 @@ impl FaultyDisk {
         Some(FaultyDisk { faults, _folder: folder })
     }
 
+    /// A new disk for each of [`DRIVERS`], mounted when its turn comes.
+    pub fn for_each_driver() -> impl Iterator<Item = (&'static str, FaultyDisk)> {
+        DRIVERS.into_iter().map_while(|driver| Some((driver, FaultyDisk::mount()?)))
+    }
+
     /// The broker's folder.
     pub fn data(&self) -> PathBuf {
         self.faults.path().join("data")
@@ -36,6 +38,13 @@ impl FaultyDisk {
     /// A broker on this disk.
     pub fn start(&self, driver: &str) -> Broker {
         Broker::start(&self.data(), &["--io", driver])
+    }
+
+    /// Kills `broker`, loses what was not flushed, and starts another.
+    pub fn restart_after_power_cut(&self, broker: Broker, driver: &str) -> Broker {
+        broker.kill();
+        self.faults.cut_power().expect("the folder underneath works");
+        self.start(driver)
     }
 
     /// Waits until a rule has struck.

@@ -6,7 +6,6 @@ use protocol::messages::{
     api_versions, delete_groups, heartbeat, join_group, leave_group, offset_commit, offset_delete, offset_fetch,
     sync_group,
 };
-use std::time::{Duration, Instant};
 
 /// MEMBER_ID_REQUIRED: join again with the id that came along.
 pub const MEMBER_ID_REQUIRED: i16 = 79;
@@ -47,16 +46,12 @@ pub struct Joined {
     pub members: usize,
 }
 
-fn own(text: &str) -> protocol::Str<'static> {
-    text.to_owned().into()
-}
-
 impl Client {
     /// Says which client this is, as clients do first.
     pub fn introduce(&mut self, software: &str) {
         let request = api_versions::ApiVersionsRequest {
-            client_software_name: own(software),
-            client_software_version: own("4.3.1"),
+            client_software_name: software.into(),
+            client_software_version: "4.3.1".into(),
         };
         self.ask(3, &request);
     }
@@ -64,9 +59,9 @@ impl Client {
     /// Sends a Heartbeat and does not wait for its answer.
     pub fn send_heartbeat(&mut self, group: &str, member: &str, generation: i32) {
         let request = heartbeat::HeartbeatRequest {
-            group_id: own(group),
+            group_id: group.into(),
             generation_id: generation,
-            member_id: own(member),
+            member_id: member.into(),
             ..Default::default()
         };
         self.send(3, &request);
@@ -79,15 +74,17 @@ impl Client {
 
     /// Sends a JoinGroup and does not wait for its answer, which may take a rebalance.
     pub fn send_join(&mut self, join: &Join<'_>) {
-        let protocols =
-            vec![join_group::JoinGroupRequestProtocol { name: own("range"), metadata: join.metadata.to_vec().into() }];
+        let protocols = vec![join_group::JoinGroupRequestProtocol {
+            name: "range".into(),
+            metadata: join.metadata.to_vec().into(),
+        }];
         let request = join_group::JoinGroupRequest {
-            group_id: own(join.group),
+            group_id: join.group.into(),
             session_timeout_ms: join.session_timeout_ms,
             rebalance_timeout_ms: 300_000,
-            member_id: own(join.member),
-            group_instance_id: join.instance.map(own),
-            protocol_type: own(join.protocol_type),
+            member_id: join.member.into(),
+            group_instance_id: join.instance.map(Into::into),
+            protocol_type: join.protocol_type.into(),
             protocols,
             ..Default::default()
         };
@@ -115,17 +112,15 @@ impl Client {
 
     /// As clients join: finds the coordinator, asks for an id where it has none, joins with it.
     pub fn join(&mut self, join: &Join<'_>) -> Joined {
-        let end = Instant::now() + super::PATIENCE;
-        loop {
+        super::retry("a coordinator", || {
             self.find_coordinator(join.group);
             let told = self.join_once(join);
             match told.error {
-                MEMBER_ID_REQUIRED => return self.join_once(&Join { member: &told.member, ..*join }),
-                14..=16 => assert!(Instant::now() < end, "no coordinator: {told:?}"),
-                _ => return told,
+                MEMBER_ID_REQUIRED => Ok(self.join_once(&Join { member: &told.member, ..*join })),
+                14..=16 => Err(told),
+                _ => Ok(told),
             }
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        })
     }
 
     /// Becomes the only member of a group whose assignment is stored; its id and generation.
@@ -140,14 +135,14 @@ impl Client {
     /// SyncGroup: error code and assignment.
     pub fn sync(&mut self, group: &str, member: &str, generation: i32, assigned: &[(&str, &[u8])]) -> (i16, Vec<u8>) {
         let version = 3;
-        let assignments = assigned.iter().map(|(member, assignment)| sync_group::SyncGroupRequestAssignment {
-            member_id: own(member),
+        let assignments = assigned.iter().map(|&(member, assignment)| sync_group::SyncGroupRequestAssignment {
+            member_id: member.into(),
             assignment: assignment.to_vec().into(),
         });
         let request = sync_group::SyncGroupRequest {
-            group_id: own(group),
+            group_id: group.into(),
             generation_id: generation,
-            member_id: own(member),
+            member_id: member.into(),
             assignments: assignments.collect(),
             ..Default::default()
         };
@@ -160,10 +155,10 @@ impl Client {
     pub fn heartbeat(&mut self, group: &str, member: &str, instance: Option<&str>, generation: i32) -> i16 {
         let version = 3;
         let request = heartbeat::HeartbeatRequest {
-            group_id: own(group),
+            group_id: group.into(),
             generation_id: generation,
-            member_id: own(member),
-            group_instance_id: instance.map(own),
+            member_id: member.into(),
+            group_instance_id: instance.map(Into::into),
         };
         self.ask(version, &request).read().error_code
     }
@@ -171,8 +166,8 @@ impl Client {
     /// LeaveGroup of one member; the error code is the answer.
     pub fn leave(&mut self, group: &str, member: &str) -> i16 {
         let version = 3;
-        let members = vec![leave_group::MemberIdentity { member_id: own(member), ..Default::default() }];
-        let request = leave_group::LeaveGroupRequest { group_id: own(group), members, ..Default::default() };
+        let members = vec![leave_group::MemberIdentity { member_id: member.into(), ..Default::default() }];
+        let request = leave_group::LeaveGroupRequest { group_id: group.into(), members, ..Default::default() };
         let answer = self.ask(version, &request);
         let response = answer.read();
         let of_member = response.members.first().map_or(0, |member| member.error_code);
@@ -190,8 +185,8 @@ impl Client {
         let version = 7;
         let request = offset_commit::OffsetCommitRequest {
             generation_id_or_member_epoch: generation,
-            member_id: own(member),
-            group_instance_id: instance.map(own),
+            member_id: member.into(),
+            group_instance_id: instance.map(Into::into),
             ..requests::offset_commit(group, topic, 0, offset)
         };
         self.ask(version, &request).read().topics[0].partitions[0].error_code
@@ -210,8 +205,8 @@ impl Client {
     /// Everything that several groups committed to partition 0 of their topics, in one request: error code and offsets of each.
     pub fn offsets_of(&mut self, groups: &[&str], require_stable: bool) -> Vec<GroupOffsets> {
         let version = 8;
-        let groups = groups.iter().map(|group| offset_fetch::OffsetFetchRequestGroup {
-            group_id: own(group),
+        let groups = groups.iter().map(|&group| offset_fetch::OffsetFetchRequestGroup {
+            group_id: group.into(),
             topics: None,
             ..Default::default()
         });
@@ -231,8 +226,8 @@ impl Client {
     /// OffsetDelete of partition 0: error codes of the request and of the partition.
     pub fn delete_offset(&mut self, group: &str, topic: &str) -> (i16, i16) {
         let partitions = vec![offset_delete::OffsetDeleteRequestPartition { partition_index: 0 }];
-        let topics = vec![offset_delete::OffsetDeleteRequestTopic { name: own(topic), partitions }];
-        let request = offset_delete::OffsetDeleteRequest { group_id: own(group), topics };
+        let topics = vec![offset_delete::OffsetDeleteRequestTopic { name: topic.into(), partitions }];
+        let request = offset_delete::OffsetDeleteRequest { group_id: group.into(), topics };
         let answer = self.ask(0, &request);
         let response = answer.read();
         let of_partition = response.topics.first().map_or(0, |topic| topic.partitions[0].error_code);
@@ -243,7 +238,7 @@ impl Client {
     pub fn delete_groups(&mut self, groups: &[&str]) -> Vec<(String, i16)> {
         let version = 2;
         let request =
-            delete_groups::DeleteGroupsRequest { groups_names: groups.iter().map(|group| own(group)).collect() };
+            delete_groups::DeleteGroupsRequest { groups_names: groups.iter().map(|&group| group.into()).collect() };
         let answer = self.ask(version, &request);
         let response = answer.read();
         let mut outcomes = response.results.iter().map(|r| (r.group_id.to_string(), r.error_code)).collect::<Vec<_>>();

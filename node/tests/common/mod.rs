@@ -1,6 +1,5 @@
 //! The real binary on a free port with a folder of its own, and a small Kafka client on a plain socket.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part")]
-#![allow(clippy::expect_used, clippy::unwrap_used, reason = "a broken start should fail its test")]
 
 mod admin;
 mod client;
@@ -11,12 +10,13 @@ pub mod memory;
 pub mod timing;
 pub mod witness;
 
-pub use client::Client;
+pub use client::{Client, batch_of};
 #[allow(unused_imports, reason = "each test binary takes what it needs")]
 pub use groups::Join;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use std::fmt::Debug;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
@@ -31,6 +31,8 @@ use std::time::{Duration, Instant};
 
 /// Hang timeout: far longer than anything takes on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(60);
+
+pub const KAFKA_STORAGE_ERROR: i16 = 56;
 
 const DRIVER_NAMES: [&str; 4] = ["posix", "uring", "tokio-uring", "glommio"];
 
@@ -73,12 +75,33 @@ pub struct Broker {
     pub started: Vec<String>,
     /// Lines that it logs.
     log: Receiver<String>,
+    /// Its log directory, unless the test owns that.
+    data: Option<tempfile::TempDir>,
 }
 
 /// The binary under test: the one that `RINGLOG_BIN` names, or that of this build.
 pub fn binary() -> PathBuf {
     let path = std::env::var_os("RINGLOG_BIN").unwrap_or_else(|| env!("CARGO_BIN_EXE_ringlog").into());
     std::fs::canonicalize(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// The binary with these arguments only, and without the log level or the input of the test.
+pub fn program(args: &[&str]) -> Command {
+    let mut command = Command::new(binary());
+    command.args(args).env_remove("RUST_LOG").stdin(Stdio::null());
+    command
+}
+
+/// Runs a command to its end. Returns its exit code, stdout and stderr.
+pub fn output(command: &mut Command) -> (i32, String, String) {
+    let run = command.output().expect("it starts");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    (run.status.code().expect("no signal"), text(&run.stdout), text(&run.stderr))
+}
+
+/// The [`output`] of `ringlog verify`.
+pub fn verify(data: &Path) -> (i32, String, String) {
+    output(program(&["verify"]).arg(data))
 }
 
 /// As [`ringlog`], but never as root, to whom permissions and most limits do not apply.
@@ -115,13 +138,25 @@ impl Broker {
         Broker::spawn(ringlog(data, args))
     }
 
+    /// Starts one on an empty log directory, which is removed with it.
+    pub fn fresh(args: &[&str]) -> Broker {
+        Broker::owning(folder(), args)
+    }
+
+    /// Starts one on `data`, which is removed with it.
+    pub fn owning(data: tempfile::TempDir, args: &[&str]) -> Broker {
+        let mut broker = Broker::start(data.path(), args);
+        broker.data = Some(data);
+        broker
+    }
+
     /// Starts `command` and waits until it is ready.
     pub fn spawn(mut command: Command) -> Broker {
         memory::disable_huge_pages();
         let (to_log, log) = channel();
         let (to_lines, lines) = channel();
         let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
-        let mut broker = Broker { child, address: ([0, 0, 0, 0], 0).into(), started: Vec::new(), log };
+        let mut broker = Broker { child, address: ([0, 0, 0, 0], 0).into(), started: Vec::new(), log, data: None };
         let stderr = BufReader::new(broker.child.stderr.take().expect("piped"));
         std::thread::spawn(move || {
             for line in stderr.lines().map_while(Result::ok) {
@@ -145,6 +180,14 @@ impl Broker {
     /// A new connection.
     pub fn client(&self) -> Client {
         Client::connect(self.address)
+    }
+
+    /// A new connection that has created a topic.
+    #[track_caller]
+    pub fn client_with_topic(&self, name: &str, partitions: i32) -> Client {
+        let mut client = self.client();
+        assert_eq!(client.create_topic(name, partitions), 0, "creating {name}");
+        client
     }
 
     /// Its process id.
@@ -211,9 +254,17 @@ impl Drop for Broker {
 
 /// Polls until `condition` holds.
 pub fn until(mut condition: impl FnMut() -> bool, what: &str) {
+    retry(what, || condition().then_some(()).ok_or(()));
+}
+
+/// Repeats `attempt` until it succeeds. A timeout reports the last failure.
+pub fn retry<T, E: Debug>(what: &str, mut attempt: impl FnMut() -> Result<T, E>) -> T {
     let end = Instant::now() + PATIENCE;
-    while !condition() {
-        assert!(Instant::now() < end, "timed out: {what}");
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(last) => assert!(Instant::now() < end, "timed out: {what}: {last:?}"),
+        }
         std::thread::sleep(Duration::from_millis(10));
     }
 }
@@ -228,7 +279,8 @@ pub fn refused(mut command: Command) -> String {
     text
 }
 
-fn wait(child: &mut Child) -> ExitStatus {
+/// Waits for the end of a process, and kills one that hangs.
+pub fn wait(child: &mut Child) -> ExitStatus {
     let end = Instant::now() + PATIENCE;
     while Instant::now() < end {
         if let Some(status) = child.try_wait().expect("it is our child") {

@@ -23,9 +23,14 @@ pub struct Witness {
 
 impl Witness {
     pub fn new(broker: &Broker, topic: &str) -> Witness {
-        let mut client = broker.client();
-        assert_eq!(client.create_topic(topic, 1), 0);
-        Witness { client, topic: topic.to_owned(), produced: 0 }
+        Witness { client: broker.client_with_topic(topic, 1), topic: topic.to_owned(), produced: 0 }
+    }
+
+    /// The control for [`Witness::report_p99`], with its undisturbed broker.
+    pub fn control(driver: &str) -> (Broker, Witness) {
+        let quiet = Broker::owning(super::memory_folder(), &["--io", driver]);
+        let control = Witness::new(&quiet, "control");
+        (quiet, control)
     }
 
     /// Produces a record, which is on the disk then, and reads it.

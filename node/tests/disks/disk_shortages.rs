@@ -3,11 +3,8 @@
 //!
 //! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::faulty::{EIO, FaultyDisk, KAFKA_STORAGE_ERROR};
-use crate::common::{DRIVERS, refused, ringlog};
-use crate::full::produce_in_time;
+use crate::common::faulty::{EIO, FaultyDisk};
+use crate::common::{DRIVERS, KAFKA_STORAGE_ERROR, refused, ringlog};
 use faultfs::{Fault, OpKind};
 use std::time::Duration;
 
@@ -27,7 +24,7 @@ fn a_file_that_cannot_be_made_now_is_made_when_it_can() {
             assert_eq!(client.produce("hurt", 0, &["x"]), (KAFKA_STORAGE_ERROR, -1), "{driver}, errno {errno}");
             assert_eq!(client.produce("well", 0, &["x"]), (0, 0), "{driver}: the other log goes on");
             disk.faults.lift(rule);
-            assert_eq!(produce_in_time(&mut client, "hurt", "x"), 0, "{driver}, errno {errno}: without a restart");
+            assert_eq!(client.produce_in_time("hurt", 0, "x"), 0, "{driver}, errno {errno}: without a restart");
             let log = broker.log_so_far();
             assert_eq!(log.iter().filter(|line| line.contains("appends are refused")).count(), 1, "{log:#?}");
             assert!(log.iter().all(|line| !line.contains("ERROR")), "{log:#?}");
@@ -38,11 +35,9 @@ fn a_file_that_cannot_be_made_now_is_made_when_it_can() {
 
 #[test]
 fn a_flush_that_finds_the_disk_full_fences_its_log_for_good() {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
-        let mut client = broker.client();
-        assert_eq!(client.create_topic("hurt", 1), 0);
+        let mut client = broker.client_with_topic("hurt", 1);
         assert_eq!(client.produce("hurt", 0, &["first"]), (0, 0));
         let rule = disk.faults.inject_once(OpKind::Sync, "data/hurt-0/*.log", Fault::LosesUnsynced(ENOSPC));
         assert_eq!(client.produce("hurt", 0, &["lost"]), (KAFKA_STORAGE_ERROR, -1), "{driver}");
@@ -62,18 +57,14 @@ fn a_flush_that_finds_the_disk_full_fences_its_log_for_good() {
 /// ext3, NFS before 4.2 and many others.
 #[test]
 fn space_need_not_be_reserved() {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         disk.faults.inject(OpKind::Allocate, "*", Fault::Fails(EOPNOTSUPP));
         let broker = disk.start(driver);
-        let mut client = broker.client();
-        assert_eq!(client.create_topic("t", 1), 0);
+        let mut client = broker.client_with_topic("t", 1);
         let large = "x".repeat(300_000);
         assert_eq!(client.produce("t", 0, &["first"]), (0, 0), "{driver}");
         assert_eq!(client.produce("t", 0, &[&large]), (0, 1), "{driver}");
-        broker.kill();
-        disk.faults.cut_power().expect("the folder underneath works");
-        let broker = disk.start(driver);
+        let broker = disk.restart_after_power_cut(broker, driver);
         assert!(broker.client().fetch_all("t", 0) == ["first".to_owned(), large], "{driver}");
         assert_eq!(broker.client().produce("t", 0, &["last"]), (0, 2), "{driver}");
         broker.stop();

@@ -4,21 +4,21 @@
 //!
 //! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::faulty::{EIO, FaultyDisk, KAFKA_STORAGE_ERROR};
-use crate::common::{Broker, Client, DRIVERS, until};
+use crate::common::faulty::{EIO, FaultyDisk};
+use crate::common::{Broker, Client, KAFKA_STORAGE_ERROR, until};
 use faultfs::{Fault, OpKind};
 
 /// Producers side by side when a group commit fails.
 const PRODUCERS: usize = 8;
 
-/// Two topics with a record each.
-fn two_topics(client: &mut Client) {
+/// Creates two topics with a record each.
+pub(crate) fn two_topics(broker: &Broker) -> Client {
+    let mut client = broker.client();
     for topic in ["hurt", "well"] {
         assert_eq!(client.create_topic(topic, 1), 0);
         assert_eq!(client.produce(topic, 0, &["first"]), (0, 0));
     }
+    client
 }
 
 /// The log that was hit refuses and still serves what it acknowledged; everything else goes on.
@@ -49,11 +49,9 @@ fn heals_by_restart(disk: &FaultyDisk, broker: Broker, driver: &str, what: &str)
 
 /// Injects a fault into the next such operation of the log `hurt`, and produces into it.
 fn hit_by(kind: OpKind, fault: Fault, what: &str) {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
-        let mut client = broker.client();
-        two_topics(&mut client);
+        let mut client = two_topics(&broker);
         let rule = disk.faults.inject_once(kind, "data/hurt-0/*.log", fault);
         assert_eq!(client.produce("hurt", 0, &["lost"]), (KAFKA_STORAGE_ERROR, -1), "{driver}: {what}");
         assert_eq!(disk.faults.struck(rule), 1, "{driver}: {what}");
@@ -87,15 +85,12 @@ fn a_short_write_is_finished() {
     let Some(disk) = FaultyDisk::mount() else { return };
     let broker = disk.start("auto");
     assert!(broker.logged("user space").contains("WARN"), "the operator is told");
-    let mut client = broker.client();
-    two_topics(&mut client);
+    let mut client = two_topics(&broker);
     let rule = disk.faults.inject(OpKind::Write, "data/hurt-0/*.log", Fault::Short(4096));
     let value = "x".repeat(100_000);
     assert_eq!(client.produce("hurt", 0, &[&value]), (0, 1));
     assert!(disk.faults.struck(rule) > 20, "{} writes", disk.faults.struck(rule));
-    broker.kill();
-    disk.faults.cut_power().expect("the folder underneath works");
-    let broker = disk.start("auto");
+    let broker = disk.restart_after_power_cut(broker, "auto");
     assert!(broker.client().fetch_all("hurt", 0) == ["first".to_owned(), value], "durable as promised");
     broker.stop();
 }
@@ -119,10 +114,9 @@ fn produce_until_refused(mut client: Client, name: usize) -> Vec<(String, i64)> 
 /// Many producers share the flush that fails, and those before it: none is told more than is there after a power cut.
 #[test]
 fn nobody_of_a_group_commit_is_told_what_is_lost() {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
-        two_topics(&mut broker.client());
+        two_topics(&broker);
         let producers: Vec<_> = (0..PRODUCERS)
             .map(|name| {
                 let client = broker.client();
@@ -135,9 +129,7 @@ fn nobody_of_a_group_commit_is_told_what_is_lost() {
         let told: Vec<_> =
             producers.into_iter().flat_map(|producer| producer.join().expect("it was refused")).collect();
         assert!(told.len() > PRODUCERS, "{driver}: only {} records", told.len());
-        broker.kill();
-        disk.faults.cut_power().expect("the folder underneath works");
-        let broker = disk.start(driver);
+        let broker = disk.restart_after_power_cut(broker, driver);
         let read = broker.client().fetch_all("hurt", 0);
         for (value, offset) in &told {
             assert_eq!(read.get(*offset as usize), Some(value), "{driver}: acknowledged at {offset}");
@@ -149,17 +141,13 @@ fn nobody_of_a_group_commit_is_told_what_is_lost() {
 /// The control of all of the above: a disk that lies about its flushes loses acknowledged records, and these tests see it.
 #[test]
 fn a_lying_disk_is_seen_to_lose() {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
-        let mut client = broker.client();
-        two_topics(&mut client);
+        let mut client = two_topics(&broker);
         disk.faults.inject(OpKind::Sync, "data/hurt-0/*.log", Fault::Lies);
         assert_eq!(client.produce("hurt", 0, &["acknowledged"]), (0, 1), "{driver}");
         assert_eq!(client.produce("well", 0, &["acknowledged"]), (0, 1), "{driver}");
-        broker.kill();
-        disk.faults.cut_power().expect("the folder underneath works");
-        let broker = disk.start(driver);
+        let broker = disk.restart_after_power_cut(broker, driver);
         assert_eq!(broker.client().fetch_all("hurt", 0), ["first"], "{driver}: the disk lied");
         assert_eq!(broker.client().fetch_all("well", 0), ["first", "acknowledged"], "{driver}: it did not lie here");
         broker.stop();

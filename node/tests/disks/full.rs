@@ -3,19 +3,15 @@
 //!
 //! Needs root, for a file system of its own on a loop device; counts as a skip without.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::{Broker, Client, DRIVERS, PATIENCE, folder};
+use crate::common::{Broker, Client, DRIVERS, KAFKA_STORAGE_ERROR, folder};
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
 
 const DISK_BYTES: u64 = 64 << 20;
 /// Left free beside the ballast: less than the log that grows will want.
 const LEFT_BYTES: u64 = 3 << 20;
-const KAFKA_STORAGE_ERROR: i16 = 56;
 
 /// A small file system, mounted until dropped.
 struct Disk {
@@ -93,18 +89,6 @@ fn use_up_space(ballast: &Path) {
     while file.write_all(&[0; 4096]).is_ok() {}
 }
 
-/// Tries until it is accepted.
-pub(crate) fn produce_in_time(client: &mut Client, topic: &str, value: &str) -> i64 {
-    let end = Instant::now() + PATIENCE;
-    loop {
-        match client.produce(topic, 0, &[value]) {
-            (0, offset) => return offset,
-            (error, _) => assert!(error == KAFKA_STORAGE_ERROR && Instant::now() < end, "{topic}: error {error}"),
-        }
-        std::thread::sleep(std::time::Duration::from_millis(50));
-    }
-}
-
 fn read_back(data: &Path, driver: &str, acknowledged: &[String], small: &[&str]) {
     let broker = Broker::start(data, &["--io", driver]);
     let mut client = broker.client();
@@ -120,8 +104,7 @@ fn a_full_disk_refuses_and_heals() {
         let data = disk.path().join("data");
         // Other shards learn that the disk is full only after that is logged.
         let broker = Broker::start(&data, &["--io", driver, "--shards", "1"]);
-        let mut client = broker.client();
-        assert_eq!(client.create_topic("grows", 1), 0);
+        let mut client = broker.client_with_topic("grows", 1);
         assert_eq!(client.create_topic("small", 1), 0);
         assert_eq!(client.produce("small", 0, &["before"]), (0, 0));
         let ballast = disk.add_ballast();
@@ -139,10 +122,10 @@ fn a_full_disk_refuses_and_heals() {
 
         fs::remove_file(ballast).expect("ours");
         let next = acknowledged.len() as i64;
-        assert_eq!(produce_in_time(&mut client, "grows", "healed"), next, "{driver}: no offset is skipped");
+        assert_eq!(client.produce_in_time("grows", 0, "healed"), next, "{driver}: no offset is skipped");
         acknowledged.push("healed".to_owned());
         assert!(client.fetch_all("grows", 0) == acknowledged, "{driver}: once there is room");
-        assert_eq!(produce_in_time(&mut client, "small", "after"), 1, "{driver}");
+        assert_eq!(client.produce_in_time("small", 0, "after"), 1, "{driver}");
         // Killed, not stopped: what was acknowledged must not need the end of a stop, which a busy disk may make late.
         broker.kill();
         read_back(&data, driver, &acknowledged, &["before", "after"]);
@@ -172,7 +155,7 @@ fn a_full_disk_takes_offsets_and_heals_by_a_deletion() {
         assert_eq!(client.committed("group", "small"), (0, 2), "{driver}");
         assert_eq!(client.delete_topic("doomed"), 0, "{driver}: a deletion needs no room to speak of");
         let next = acknowledged.len() as i64;
-        assert_eq!(produce_in_time(&mut client, "grows", "healed"), next, "{driver}: the deletion made room");
+        assert_eq!(client.produce_in_time("grows", 0, "healed"), next, "{driver}: the deletion made room");
         acknowledged.push("healed".to_owned());
         broker.kill();
         let broker = Broker::start(&data, &["--io", driver]);
@@ -190,8 +173,7 @@ fn a_kill_while_the_disk_is_full_loses_nothing_acknowledged() {
         let Some(disk) = Disk::mount() else { return };
         let data = disk.path().join("data");
         let broker = Broker::start(&data, &["--io", driver]);
-        let mut client = broker.client();
-        assert_eq!(client.create_topic("grows", 1), 0);
+        let mut client = broker.client_with_topic("grows", 1);
         assert_eq!(client.create_topic("small", 1), 0);
         assert_eq!(client.produce("small", 0, &["before"]), (0, 0));
         let ballast = disk.add_ballast();
@@ -203,7 +185,7 @@ fn a_kill_while_the_disk_is_full_loses_nothing_acknowledged() {
         assert!(client.fetch_all("grows", 0) == acknowledged, "{driver}: a start on a full disk");
         fs::remove_file(ballast).expect("ours");
         let next = acknowledged.len() as i64;
-        assert_eq!(produce_in_time(&mut client, "grows", "healed"), next, "{driver}");
+        assert_eq!(client.produce_in_time("grows", 0, "healed"), next, "{driver}");
         acknowledged.push("healed".to_owned());
         broker.stop();
         read_back(&data, driver, &acknowledged, &["before"]);
@@ -216,8 +198,7 @@ fn topics_cannot_be_made_without_room_and_can_be_afterwards() {
     for driver in DRIVERS {
         let Some(disk) = Disk::mount() else { return };
         let broker = Broker::start(&disk.path().join("data"), &["--io", driver]);
-        let mut client = broker.client();
-        assert_eq!(client.create_topic("grows", 1), 0);
+        let mut client = broker.client_with_topic("grows", 1);
         let ballast = disk.add_ballast();
         assert_eq!(fill(&mut client, "grows", &mut Vec::new()), KAFKA_STORAGE_ERROR, "{driver}");
         use_up_space(&ballast);
@@ -225,7 +206,7 @@ fn topics_cannot_be_made_without_room_and_can_be_afterwards() {
         assert_eq!(refused, Some(KAFKA_STORAGE_ERROR), "{driver}");
         fs::remove_file(ballast).expect("ours");
         crate::common::until(|| client.create_topic("afterwards", 1) == 0, &format!("{driver}: a topic is created"));
-        assert_eq!(produce_in_time(&mut client, "afterwards", "x"), 0, "{driver}");
+        assert_eq!(client.produce_in_time("afterwards", 0, "x"), 0, "{driver}");
         broker.kill();
     }
 }

@@ -3,10 +3,8 @@
 //!
 //! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::DRIVERS;
-use crate::common::faulty::{EIO, FaultyDisk, KAFKA_STORAGE_ERROR};
+use crate::common::KAFKA_STORAGE_ERROR;
+use crate::common::faulty::{EIO, FaultyDisk};
 use faultfs::{Fault, OpKind};
 
 /// What Kafka tells a group whose offsets cannot be written: look for the coordinator again.
@@ -14,8 +12,7 @@ const NOT_COORDINATOR: i16 = 16;
 
 #[test]
 fn a_metadata_log_that_fails_refuses_changes_only() {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
         let mut client = broker.client();
         assert_eq!(client.create_topic("before", 1), 0, "{driver}");
@@ -40,8 +37,7 @@ fn a_metadata_log_that_fails_refuses_changes_only() {
 
 #[test]
 fn offsets_that_cannot_be_written_are_refused_and_the_last_ones_stay() {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
         let mut client = broker.client();
         assert_eq!(client.create_topic("t", 1), 0, "{driver}");
@@ -68,8 +64,7 @@ fn offsets_that_cannot_be_written_are_refused_and_the_last_ones_stay() {
 /// Checkpoints make starts fast and rot visible; without them everything is verified.
 #[test]
 fn checkpoints_that_cannot_be_written_cost_nothing_but_time() {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
         let mut client = broker.client();
         assert_eq!(client.create_topic("t", 1), 0, "{driver}");

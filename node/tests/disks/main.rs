@@ -1,5 +1,7 @@
 //! Disks that fail, fill up, read wrong bytes or are slow, under the real binary.
 
+#![allow(clippy::expect_used, clippy::unwrap_used, reason = "a broken set-up should fail its test")]
+
 #[path = "../common/mod.rs"]
 mod common;
 

@@ -4,27 +4,11 @@
 //!
 //! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::faulty::{FaultyDisk, KAFKA_STORAGE_ERROR};
-use crate::common::{Client, DRIVERS, PATIENCE};
+use crate::common::faulty::FaultyDisk;
+use crate::common::{DRIVERS, KAFKA_STORAGE_ERROR};
 use faultfs::{Fault, OpKind};
-use std::time::{Duration, Instant};
 
 const ENOSPC: i32 = 28;
-
-/// Produces until it is accepted; how often it was refused.
-fn produce_in_time(client: &mut Client, topic: &str, value: &str) -> (i64, u32) {
-    let end = Instant::now() + PATIENCE;
-    for refused in 0.. {
-        match client.produce(topic, 0, &[value]) {
-            (0, offset) => return (offset, refused),
-            (error, _) => assert!(error == KAFKA_STORAGE_ERROR && Instant::now() < end, "{topic}: error {error}"),
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    unreachable!("the loop returns or panics")
-}
 
 #[test]
 fn a_write_or_reservation_without_space_is_refused_and_heals() {
@@ -32,8 +16,7 @@ fn a_write_or_reservation_without_space_is_refused_and_heals() {
         for kind in [OpKind::Write, OpKind::Allocate] {
             let Some(disk) = FaultyDisk::mount() else { return };
             let broker = disk.start(driver);
-            let mut client = broker.client();
-            assert_eq!(client.create_topic("hurt", 1), 0);
+            let mut client = broker.client_with_topic("hurt", 1);
             assert_eq!(client.produce("hurt", 0, &["first"]), (0, 0));
             let rule = disk.faults.inject(kind, "data/hurt-0/*", Fault::Fails(ENOSPC));
             // Larger than what is reserved, so that both kinds are needed.
@@ -42,10 +25,8 @@ fn a_write_or_reservation_without_space_is_refused_and_heals() {
             assert!(broker.logged("disk full").contains("WARN"));
             assert_eq!(client.fetch_all("hurt", 0), ["first"], "{driver}, {kind:?}");
             disk.faults.lift(rule);
-            assert_eq!(produce_in_time(&mut client, "hurt", &large).0, 1, "{driver}, {kind:?}: no offset is skipped");
-            broker.kill();
-            disk.faults.cut_power().expect("the folder underneath works");
-            let broker = disk.start(driver);
+            assert_eq!(client.produce_in_time("hurt", 0, &large), 1, "{driver}, {kind:?}: no offset is skipped");
+            let broker = disk.restart_after_power_cut(broker, driver);
             assert!(broker.client().fetch_all("hurt", 0) == ["first".to_owned(), large], "{driver}, {kind:?}");
             broker.stop();
         }
@@ -56,13 +37,10 @@ fn a_write_or_reservation_without_space_is_refused_and_heals() {
 /// power cut.
 #[test]
 fn filling_and_emptying_loses_nothing() {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
-        let mut client = broker.client();
-        assert_eq!(client.create_topic("grows", 1), 0);
+        let mut client = broker.client_with_topic("grows", 1);
         let mut acknowledged = Vec::new();
-        let mut refused = 0;
         for round in 0..4 {
             disk.faults.set_room(Some(600_000));
             let full = (0..100).find(|count| {
@@ -77,16 +55,13 @@ fn filling_and_emptying_loses_nothing() {
             assert!(full.is_some(), "{driver}: 10 MB went into 600,000 bytes");
             disk.faults.set_room(None);
             let value = format!("{round}-healed");
-            let (offset, times) = produce_in_time(&mut client, "grows", &value);
+            let offset = client.produce_in_time("grows", 0, &value);
             assert_eq!(offset, acknowledged.len() as i64, "{driver}: no offset is skipped");
             acknowledged.push(value);
-            refused += times;
         }
-        println!("{driver}: {} acknowledged, {refused} refused while it healed", acknowledged.len());
+        println!("{driver}: {} acknowledged", acknowledged.len());
         assert!(client.fetch_all("grows", 0) == acknowledged, "{driver}");
-        broker.kill();
-        disk.faults.cut_power().expect("the folder underneath works");
-        let broker = disk.start(driver);
+        let broker = disk.restart_after_power_cut(broker, driver);
         assert!(broker.client().fetch_all("grows", 0) == acknowledged, "{driver}: after a power cut");
         broker.stop();
     }

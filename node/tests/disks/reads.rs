@@ -3,10 +3,8 @@
 //!
 //! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::common::faulty::{EIO, FaultyDisk, KAFKA_STORAGE_ERROR};
-use crate::common::{Broker, DRIVERS, refused, ringlog};
+use crate::common::faulty::{EIO, FaultyDisk};
+use crate::common::{Broker, KAFKA_STORAGE_ERROR, refused, ringlog};
 use faultfs::{Fault, OpKind};
 
 const CORRUPT_MESSAGE: i16 = 2;
@@ -29,8 +27,7 @@ fn cold(disk: &FaultyDisk, driver: &str) -> Broker {
 
 /// A fetch of `hurt` fails with `error` while `fault` lasts, on a connection on which everything else works.
 fn is_told(fault: Fault, error: i16) {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = cold(&disk, driver);
         let mut client = broker.client();
         let rule = disk.faults.inject(OpKind::Read, "data/hurt-0/*.log", fault);
@@ -76,8 +73,7 @@ fn a_short_read_is_finished() {
 /// One log that cannot be read when the broker starts keeps nobody else from being served, and loses nothing.
 #[test]
 fn a_log_that_cannot_be_read_at_the_start_harms_no_other() {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         cold(&disk, driver).kill();
         let rule = disk.faults.inject(OpKind::Read, "data/hurt-0/*.log", Fault::Fails(EIO));
         let broker = disk.start(driver);
@@ -103,8 +99,7 @@ fn a_log_that_cannot_be_read_at_the_start_harms_no_other() {
 /// Offsets that cannot be read are unknown, not absent: a group that started from nothing would read everything again.
 #[test]
 fn groups_whose_offsets_cannot_be_read_are_not_served() {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = cold(&disk, driver);
         broker.client().commit_in_time("group", "well", 2);
         broker.kill();
@@ -126,8 +121,7 @@ fn groups_whose_offsets_cannot_be_read_are_not_served() {
 /// What says which topics there are must be read before anything is served: guessing would put empty logs in the place of full ones.
 #[test]
 fn a_start_without_its_metadata_is_refused() {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         cold(&disk, driver).kill();
         let rule = disk.faults.inject(OpKind::Read, "data/__cluster_metadata-0/*.log", Fault::Fails(EIO));
         let said = refused(ringlog(&disk.data(), &["--io", driver]));
@@ -142,8 +136,7 @@ fn a_start_without_its_metadata_is_refused() {
 /// Where it cannot be read whose a folder is, that partition takes nothing, and all others are served.
 #[test]
 fn a_folder_that_cannot_be_read_concerns_nobody_else() {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         cold(&disk, driver).kill();
         let rule = disk.faults.inject(OpKind::Read, "data/hurt-0/*", Fault::Fails(EIO));
         let broker = disk.start(driver);

@@ -3,10 +3,8 @@
 //!
 //! Needs root and `/dev/fuse`, for a file system that is slow on demand; counts as a skip without.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
 use crate::common::faulty::FaultyDisk;
-use crate::common::{Broker, Client, DRIVERS, timing};
+use crate::common::{Broker, Client, timing};
 use faultfs::{Fault, OpKind};
 use std::time::{Duration, Instant};
 
@@ -14,11 +12,7 @@ use std::time::{Duration, Instant};
 const SLOW: Duration = Duration::from_millis(20);
 
 fn two_topics(broker: &Broker) -> Client {
-    let mut client = broker.client();
-    for topic in ["hurt", "well"] {
-        assert_eq!(client.create_topic(topic, 1), 0);
-        assert_eq!(client.produce(topic, 0, &["first"]), (0, 0));
-    }
+    let mut client = crate::errors::two_topics(broker);
     client.commit_in_time("group", "well", 1);
     client
 }
@@ -38,8 +32,7 @@ fn answers_without_disk(client: &mut Client, driver: &str) {
 
 #[test]
 fn a_slow_disk_is_only_slow() {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
         let mut client = two_topics(&broker);
         for kind in [OpKind::Write, OpKind::Sync, OpKind::Allocate, OpKind::Open, OpKind::Create, OpKind::Read] {
@@ -66,8 +59,7 @@ fn a_slow_disk_is_only_slow() {
 /// A flush of one log that does not come back. Others go on with io_uring; the posix driver has one thread for the disk.
 #[test]
 fn a_stuck_flush_is_waited_for_by_its_log_alone() {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
         let mut client = two_topics(&broker);
         let rule = disk.faults.inject(OpKind::Sync, "data/hurt-0/*.log", Fault::Stuck);
@@ -92,8 +84,7 @@ fn a_stuck_flush_is_waited_for_by_its_log_alone() {
 /// soon as the kernel lets go of the process.
 #[test]
 fn a_stop_on_a_stuck_disk_can_be_cut_short() {
-    for driver in DRIVERS {
-        let Some(disk) = FaultyDisk::mount() else { return };
+    for (driver, disk) in FaultyDisk::for_each_driver() {
         let mut broker = disk.start(driver);
         let mut client = two_topics(&broker);
         let stuck = disk.faults.inject(OpKind::Sync, "data/*", Fault::Stuck);

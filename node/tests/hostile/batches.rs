@@ -1,30 +1,20 @@
 //! Record sets that must not be appended: Kafka's error code for their partition, nothing appended there, and the other
 //! partitions of the same request unharmed.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
 use crate::common::memory::MOVES_MAX_KIB;
-use crate::common::{Broker, Client, folder};
+use crate::common::{Broker, Client, batch_of};
 use protocol::ErrorCode;
-use protocol::batch::{BatchBuilder, layout};
+use protocol::batch::layout;
 use protocol::compress::{Codec, compress};
 use protocol::crc::crc32c;
 
-const NOW_MS: i64 = 1_700_000_000_000;
-
 fn good() -> Vec<u8> {
-    let mut builder = BatchBuilder::new();
-    for value in ["a", "b", "c"] {
-        builder.append(NOW_MS, None, Some(value.as_bytes()), &[]);
-    }
-    builder.build()
+    batch_of(&["a", "b", "c"])
 }
 
 /// A good batch with `bytes` at `at`, its checksum made right again.
 fn with(at: usize, bytes: &[u8]) -> Vec<u8> {
-    let mut batch = good();
-    batch[at..at + bytes.len()].copy_from_slice(bytes);
-    sealed(batch)
+    sealed(unsealed(at, bytes))
 }
 
 /// Makes length and checksum right.
@@ -45,24 +35,19 @@ fn unsealed(at: usize, bytes: &[u8]) -> Vec<u8> {
 
 /// One record whose value is `len` zeros, compressed: some kilobytes that say they are much.
 fn bomb(codec: Codec, len: usize) -> Vec<u8> {
-    let varint = |number: usize| {
-        let (mut zigzag, mut bytes) = (number << 1, Vec::new());
-        while zigzag >= 0x80 {
-            bytes.push(zigzag as u8 | 0x80);
-            zigzag >>= 7;
-        }
-        bytes.push(zigzag as u8);
-        bytes
-    };
+    let varint = |number: usize| crate::frames::varint((number as u32) << 1);
     // Attributes, timestamp delta, offset delta, null key; the value; no headers.
     let body = [&[0, 0, 0, 1][..], &varint(len), &vec![0; len], &[0]].concat();
     let plain = [varint(body.len()), body].concat();
-    let mut batch = BatchBuilder::new();
-    batch.append(NOW_MS, None, Some(b""), &[]);
-    let mut batch = batch.build();
+    with_body(codec, &compress(codec, None, &plain))
+}
+
+/// A batch of one record with this compressed body.
+pub(crate) fn with_body(codec: Codec, body: &[u8]) -> Vec<u8> {
+    let mut batch = batch_of(&[""]);
     batch[layout::ATTRIBUTES + 1] = codec.id();
     batch.truncate(layout::HEADER_LEN);
-    batch.extend(compress(codec, None, &plain));
+    batch.extend_from_slice(body);
     sealed(batch)
 }
 
@@ -135,10 +120,8 @@ fn a_damaged_batch_is_refused_for_itself() {
         ("two batches", [good(), good()].concat(), ErrorCode::InvalidRecord),
         ("a batch and a half", [&good()[..], &good()[..40]].concat(), ErrorCode::InvalidRecord),
     ];
-    let data = folder();
-    let broker = Broker::start(data.path(), &["--shards", "2"]);
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("t", 3), 0);
+    let broker = Broker::fresh(&["--shards", "2"]);
+    let mut client = broker.client_with_topic("t", 3);
     broker.peak_holds(|| cases.iter().for_each(|(what, bad, expect)| check(&mut client, what, bad, *expect)));
     assert_eq!(client.fetch_all("t", 1), [""; 0]);
 }
@@ -153,10 +136,8 @@ fn counts(records: i32) -> Vec<u8> {
 #[test]
 fn what_expands_beyond_the_cap_is_refused() {
     const BEYOND_CAP: usize = (128 << 20) + 1;
-    let data = folder();
-    let broker = Broker::start(data.path(), &["--shards", "1", "--override", "message.max.bytes=16777216"]);
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("t", 3), 0);
+    let broker = Broker::fresh(&["--shards", "1", "--override", "message.max.bytes=16777216"]);
+    let mut client = broker.client_with_topic("t", 3);
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let bad = bomb(codec, BEYOND_CAP);
         let allowed = MOVES_MAX_KIB + 5 * (bad.len() as u64 >> 10);

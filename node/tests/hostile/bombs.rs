@@ -2,14 +2,12 @@
 //! recompress, stamp or demand keys. Each is refused with Kafka's code for a batch that is too large (which makes the Java producer
 //! split it) in bounded time and memory, its neighbours in the same request are stored, and the connection goes on.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
+use crate::batches::with_body;
 use crate::common::memory::MOVES_MAX_KIB;
-use crate::common::{Broker, Client, folder, timing};
+use crate::common::{Broker, timing};
 use protocol::ErrorCode;
-use protocol::batch::{BatchBuilder, layout};
+use protocol::batch::BatchBuilder;
 use protocol::compress::{Codec, compress};
-use protocol::crc::crc32c;
 use std::time::{Duration, Instant};
 
 const NOW_MS: i64 = 1_700_000_000_000;
@@ -27,21 +25,6 @@ fn record_head() -> Vec<u8> {
     [&huge[..], &[0, 0, 0, 1], &value].concat()
 }
 
-/// A batch of one record with this compressed body.
-fn batch(codec: Codec, body: &[u8]) -> Vec<u8> {
-    let mut builder = BatchBuilder::new();
-    builder.append(NOW_MS, None, Some(b""), &[]);
-    let mut batch = builder.build();
-    batch.truncate(layout::HEADER_LEN);
-    batch.extend_from_slice(body);
-    batch[layout::ATTRIBUTES + 1] = codec.id();
-    let length = i32::try_from(batch.len() - layout::LENGTH_PREFIX_LEN).expect("small");
-    batch[layout::BATCH_LENGTH..layout::LEADER_EPOCH].copy_from_slice(&length.to_be_bytes());
-    let crc = crc32c(&batch[layout::ATTRIBUTES..]);
-    batch[layout::CRC..layout::ATTRIBUTES].copy_from_slice(&crc.to_be_bytes());
-    batch
-}
-
 /// Members or frames one behind the other, which gzip, snappy and zstd take for one stream. Of lz4 Kafka reads one frame, so there the
 /// pieces are blocks of one.
 fn in_pieces(codec: Codec) -> Vec<u8> {
@@ -56,7 +39,7 @@ fn in_pieces(codec: Codec) -> Vec<u8> {
         body.extend_from_slice(piece);
     }
     body.extend_from_slice(end);
-    batch(codec, &body)
+    with_body(codec, &body)
 }
 
 /// One zstd frame with a window of 2^27 whose blocks say "this byte, 128 Ki times": 32 GiB.
@@ -69,25 +52,19 @@ fn zstd_window() -> Vec<u8> {
         body.extend_from_slice(&repeated[..3]);
         body.push(0);
     }
-    batch(Codec::Zstd, &body)
+    with_body(Codec::Zstd, &body)
 }
 
 /// Snappy without framing: the length, then copies of 64 bytes that take three each.
 fn snappy_raw(claimed: u32) -> Vec<u8> {
-    let mut body = Vec::new();
-    let mut rest = claimed;
-    while rest >= 0x80 {
-        body.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    body.push(rest as u8);
+    let mut body = crate::frames::varint(claimed);
     let head = [record_head(), vec![0; 46]].concat();
     body.push(59 << 2);
     body.extend_from_slice(&head);
     while body.len() < BOMB_BYTES {
         body.extend_from_slice(&[63 << 2 | 2, 1, 0]);
     }
-    batch(Codec::Snappy, &body)
+    with_body(Codec::Snappy, &body)
 }
 
 fn good() -> Vec<u8> {
@@ -96,16 +73,9 @@ fn good() -> Vec<u8> {
     builder.build()
 }
 
-/// Makes a topic with settings.
-fn topic(client: &mut Client, name: &str, settings: &[(&str, &str)]) {
-    let code = client.create_topic_with(name, settings);
-    assert_eq!(code, 0, "{name}");
-}
-
 #[test]
 fn bombs_are_refused_and_cost_no_memory() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &["--shards", "1"]);
+    let broker = Broker::fresh(&["--shards", "1"]);
     let mut client = broker.client();
     let topics = [
         ("plain", vec![]),
@@ -115,7 +85,7 @@ fn bombs_are_refused_and_cost_no_memory() {
         ("compacted", vec![("cleanup.policy", "compact")]),
     ];
     for (name, settings) in &topics {
-        topic(&mut client, name, settings);
+        assert_eq!(client.create_topic_with(name, 1, settings), 0);
     }
     let too_large = ErrorCode::MessageTooLarge.code();
     // Snappy holds 21 times its bytes at most, which is allowed: what its record claims then is not there. A block that is not as long
@@ -161,11 +131,10 @@ fn bombs_are_refused_and_cost_no_memory() {
 /// What expands much but within the cap is stored, and looked into without being there as a whole.
 #[test]
 fn what_is_just_allowed_is_looked_into_in_a_stream() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &["--shards", "1"]);
+    let broker = Broker::fresh(&["--shards", "1"]);
     let mut client = broker.client();
-    topic(&mut client, "plain", &[]);
-    topic(&mut client, "recompressed", &[("compression.type", "gzip")]);
+    assert_eq!(client.create_topic_with("plain", 1, &[]), 0);
+    assert_eq!(client.create_topic_with("recompressed", 1, &[("compression.type", "gzip")]), 0);
     assert_eq!(client.produce_batch("plain", 0, &good()).0, 0);
     for codec in [Codec::Gzip, Codec::Lz4, Codec::Zstd] {
         let mut builder = BatchBuilder::new().compression(codec, None);

@@ -1,8 +1,6 @@
 //! Clients that waste the broker's patience cost themselves: one that sends a byte a second, one that dies inside a body,
 //! one that never reads its answers, one that claims much and sends little, many times over.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
 use crate::common::memory::MOVES_MAX_KIB;
 use crate::common::{Broker, Client, DRIVERS, folder, memory_folder};
 use protocol::messages::metadata::MetadataRequest;
@@ -31,10 +29,8 @@ fn is_served(witness: &mut Client, produced: &mut i64) {
 #[test]
 fn a_byte_a_second_is_served_in_its_own_time() {
     // In memory, so that a slow fsync for the witness cannot delay the next byte.
-    let data = memory_folder();
-    let broker = Broker::start(data.path(), &["--shards", "1", "--override", "connections.max.idle.ms=5000"]);
-    let mut witness = broker.client();
-    assert_eq!(witness.create_topic("t", 1), 0);
+    let broker = Broker::owning(memory_folder(), &["--shards", "1", "--override", "connections.max.idle.ms=5000"]);
+    let mut witness = broker.client_with_topic("t", 1);
     let (mut slow, mut silent, mut produced) = (broker.client(), broker.client(), 0);
     let request = metadata_request();
     silent.stream.write_all(&request[..5]).expect("it reads");
@@ -53,8 +49,7 @@ fn a_client_that_never_reads_its_answers_holds_little_and_nobody_up() {
     for driver in DRIVERS {
         let data = folder();
         let broker = Broker::start(data.path(), &["--shards", "1", "--io", driver]);
-        let mut witness = broker.client();
-        assert_eq!(witness.create_topic("t", 1), 0);
+        let mut witness = broker.client_with_topic("t", 1);
         assert_eq!(witness.create_topic("big", 1), 0);
         let value = "v".repeat(900_000);
         for _ in 0..20 {
@@ -88,10 +83,8 @@ fn a_client_that_never_reads_its_answers_holds_little_and_nobody_up() {
 #[test]
 fn many_that_claim_100_mb_and_send_little() {
     for driver in DRIVERS {
-        let data = folder();
-        let broker = Broker::start(data.path(), &["--shards", "1", "--io", driver]);
-        let mut witness = broker.client();
-        assert_eq!(witness.create_topic("t", 1), 0);
+        let broker = Broker::fresh(&["--shards", "1", "--io", driver]);
+        let mut witness = broker.client_with_topic("t", 1);
         let mut produced = 0;
         is_served(&mut witness, &mut produced);
         let before = broker.peak_kib();
@@ -111,10 +104,8 @@ fn many_that_claim_100_mb_and_send_little() {
 #[test]
 fn many_that_die_inside_a_body() {
     for driver in DRIVERS {
-        let data = folder();
-        let broker = Broker::start(data.path(), &["--shards", "1", "--io", driver]);
-        let mut witness = broker.client();
-        assert_eq!(witness.create_topic("t", 1), 0);
+        let broker = Broker::fresh(&["--shards", "1", "--io", driver]);
+        let mut witness = broker.client_with_topic("t", 1);
         let mut produced = 0;
         let die = |broker: &Broker| {
             for arrived in [5, 70_000, 900_000] {

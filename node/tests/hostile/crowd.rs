@@ -7,13 +7,12 @@
 //!
 //! 2,000 connections by default; `RINGLOG_CROWD=10000` and `cargo xtask hostile` take as long as it needs.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
-use crate::alone;
 use crate::common::witness::{Ends, Witness};
-use crate::common::{Broker, DRIVERS, PATIENCE, memory_folder, ringlog, timing, until};
+use crate::common::{Broker, DRIVERS, PATIENCE, memory_folder, timing, until};
+use crate::{alone, without_warnings};
+use protocol::ApiKey;
+use protocol::client::InFlight;
 use protocol::messages::metadata::MetadataRequest;
-use protocol::{ApiKey, RequestHeader, Writer};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -47,15 +46,9 @@ enum Kind {
 const KINDS: [Kind; 4] = [Kind::Silent, Kind::CrawlsSmall, Kind::CrawlsLarge, Kind::NeverReads];
 
 fn request(topics: usize) -> Vec<u8> {
-    let mut writer = Writer::new();
-    let start = writer.begin_frame();
-    let client_id = Some("c".repeat(40).into());
-    let header = RequestHeader { api_key: ApiKey::Metadata as i16, api_version: 1, correlation_id: 7, client_id };
-    header.encode(&mut writer).expect("a good header");
     let all = MetadataRequest { topics: (topics == 0).then(Vec::new), ..Default::default() };
-    all.encode(&mut writer, 1).expect("a good request");
-    writer.end_frame(start).expect("a small frame");
-    writer.into_bytes().expect("no external pieces")
+    let in_flight = InFlight { key: ApiKey::Metadata, version: 1, correlation_id: 7 };
+    in_flight.frame(&"c".repeat(40), |writer| all.encode(writer, 1)).expect("a good request")
 }
 
 /// The crowd, and what its crawlers send.
@@ -143,14 +136,9 @@ fn a_crowd_costs_little_and_nobody_else() {
     let count = crowd_size();
     for driver in DRIVERS {
         let data = memory_folder();
-        // Each frame that crawls ends in a warning: not for a test's output.
-        let mut command = ringlog(data.path(), &["--io", driver]);
-        command.env("RUST_LOG", "error");
-        let broker = Broker::spawn(command);
+        let broker = without_warnings(data.path(), &["--io", driver]);
         let mut witness = Witness::new(&broker, "honest");
-        let (quiet_data, args) = (memory_folder(), ["--io", driver]);
-        let quiet = Broker::start(quiet_data.path(), &args);
-        let mut control = Witness::new(&quiet, "control");
+        let (_quiet, mut control) = Witness::control(driver);
         (0..200).for_each(|_| witness.is_served());
         let (before, before_kib, files) = (witness.p99(), broker.peak_kib(), broker.descriptors());
         let begin = Instant::now();

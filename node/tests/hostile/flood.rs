@@ -4,8 +4,6 @@
 //!
 //! A flood is a fixed number of connections. In a measured run it goes on for at least `RINGLOG_FLOOD_SECONDS`.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
 use crate::alone;
 use crate::common::witness::{Ends, Witness};
 use crate::common::{Broker, DRIVERS, PATIENCE, memory_folder, ringlog, timing, until};
@@ -66,12 +64,9 @@ fn connections_that_come_and_go_hold_nobody_up() {
     const CONNECTIONS: usize = 4_000;
     let _alone = alone();
     for driver in DRIVERS {
-        let data = memory_folder();
-        let broker = Broker::start(data.path(), &["--io", driver]);
+        let broker = Broker::owning(memory_folder(), &["--io", driver]);
         let mut witness = Witness::new(&broker, "honest");
-        let quiet_data = memory_folder();
-        let quiet = Broker::start(quiet_data.path(), &["--io", driver]);
-        let mut control = Witness::new(&quiet, "control");
+        let (_quiet, mut control) = Witness::control(driver);
         (0..200).for_each(|_| witness.is_served());
         let (before, before_kib, files) = (witness.p99(), broker.resident_kib(), broker.descriptors());
 
@@ -115,12 +110,9 @@ fn bursts_beyond_the_limit_are_turned_away() {
     }
     let _alone = alone();
     for driver in DRIVERS {
-        let data = memory_folder();
-        let broker = Broker::start(data.path(), &["--io", driver, "--override", "max.connections=200"]);
+        let broker = Broker::owning(memory_folder(), &["--io", driver, "--override", "max.connections=200"]);
         let mut witness = Witness::new(&broker, "honest");
-        let quiet_data = memory_folder();
-        let quiet = Broker::start(quiet_data.path(), &["--io", driver]);
-        let mut control = Witness::new(&quiet, "control");
+        let (_quiet, mut control) = Witness::control(driver);
         (0..200).for_each(|_| witness.is_served());
         let (before, files) = (witness.p99(), broker.descriptors());
         let mut peak = 0;

@@ -1,11 +1,10 @@
 //! Counts of 2³¹−1 wherever a count can stand, in every request that the broker serves, in every version: each costs its
 //! connection at most, never memory and never the process. The decoders' own bound is proven in `protocol`.
 
-#![allow(clippy::expect_used, clippy::unwrap_used, reason = "a broken set-up should fail its test")]
-
 use crate::common::memory::MOVES_MAX_KIB;
-use crate::common::{Broker, DRIVERS, folder, ringlog};
+use crate::common::{Broker, DRIVERS, folder};
 use crate::sample::{Rng, Sample};
+use crate::without_warnings;
 use protocol::messages::*;
 use protocol::{ApiKey, DecodeError, Reader, RequestHeader, Str, Writer};
 use std::io::{Read, Write};
@@ -196,12 +195,8 @@ fn check_counts(versions: Versions) {
         // The decoders are the same with each driver.
         let has_all_versions = versions == Versions::All && nth == 0;
         let data = folder();
-        // Each refused frame is a warning: not for a test's output.
-        let mut command = ringlog(data.path(), &["--io", driver, "--shards", "1"]);
-        command.env("RUST_LOG", "error");
-        let broker = Broker::spawn(command);
-        let mut witness = broker.client();
-        assert_eq!(witness.create_topic("t", 1), 0);
+        let broker = without_warnings(data.path(), &["--io", driver, "--shards", "1"]);
+        let mut witness = broker.client_with_topic("t", 1);
         assert_eq!(witness.produce("t", 0, &["x"]), (0, 0));
         send_all(&broker, &vec![frame(&[0x7f, 0xff, 0, 0, 0, 0, 0, 0]); 2 * AT_ONCE], "warm-up");
         let (before, mut sent) = (broker.peak_kib(), 0);
@@ -231,11 +226,8 @@ fn check_counts(versions: Versions) {
 fn frames_that_are_nothing_but_lists() {
     const BODY_BYTES: usize = 30_000;
     let data = folder();
-    let mut command = ringlog(data.path(), &["--shards", "1"]);
-    command.env("RUST_LOG", "error");
-    let broker = Broker::spawn(command);
-    let mut witness = broker.client();
-    assert_eq!(witness.create_topic("t", 1), 0);
+    let broker = without_warnings(data.path(), &["--shards", "1"]);
+    let mut witness = broker.client_with_topic("t", 1);
     assert_eq!(witness.produce("t", 0, &["x"]), (0, 0));
     let before = broker.peak_kib();
     for served in served() {
@@ -262,7 +254,7 @@ fn unknown_tags(count: u32, is_repeated: bool) -> Vec<u8> {
     bytes
 }
 
-fn varint(mut number: u32) -> Vec<u8> {
+pub(crate) fn varint(mut number: u32) -> Vec<u8> {
     let mut bytes = Vec::new();
     while number >= 0x80 {
         bytes.push(number as u8 | 0x80);
@@ -279,11 +271,8 @@ fn varint(mut number: u32) -> Vec<u8> {
 fn tagged_fields_by_the_thousand() {
     const COUNT: u32 = 2_000;
     let data = folder();
-    let mut command = ringlog(data.path(), &["--shards", "1"]);
-    command.env("RUST_LOG", "error");
-    let broker = Broker::spawn(command);
-    let mut witness = broker.client();
-    assert_eq!(witness.create_topic("t", 1), 0);
+    let broker = without_warnings(data.path(), &["--shards", "1"]);
+    let mut witness = broker.client_with_topic("t", 1);
     let tags = [unknown_tags(COUNT, true), unknown_tags(COUNT, false)];
     // Tags that claim 2 GiB: of them, and of one's value.
     let lies = [vec![0xff, 0xff, 0xff, 0xff, 0x07], vec![1, 90, 0xff, 0xff, 0xff, 0xff, 0x07]];
@@ -326,8 +315,7 @@ fn tagged_fields_by_the_thousand() {
 /// What is served is advertised: a request that the broker learns has to be added above.
 #[test]
 fn every_served_request_is_here() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &[]);
+    let broker = Broker::fresh(&[]);
     let answer = broker.client().ask(0, &ApiVersionsRequest::default());
     let advertised: Vec<i16> = answer.read().api_keys.iter().map(|key| key.api_key).collect();
     let known: Vec<i16> = served().iter().map(|served| served.key as i16).collect();
@@ -338,8 +326,7 @@ fn every_served_request_is_here() {
 /// Keys and versions that nobody serves end their connection and are named in the log; ApiVersions alone answers any version.
 #[test]
 fn unknown_keys_and_versions() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &[]);
+    let broker = Broker::fresh(&[]);
     for (key, version, said) in [
         (-1, 0, "API key -1"),
         (9999, 0, "9999"),

@@ -3,8 +3,6 @@
 //! break this: an offset taken from a fenced consumer, a group that anybody can throw out of its generation, a table that
 //! grows with every request.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
 use crate::alone;
 use crate::common::groups::MEMBER_ID_REQUIRED;
 use crate::common::witness::{Ends, Witness};
@@ -21,17 +19,15 @@ const INVALID_REQUEST: i16 = 42;
 const FENCED_INSTANCE_ID: i16 = 82;
 const GROUP_MAX_SIZE_REACHED: i16 = 81;
 
-fn start() -> (tempfile::TempDir, Broker, Client) {
-    let data = memory_folder();
-    let broker = Broker::start(data.path(), &[]);
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("t", 1), 0);
-    (data, broker, client)
+fn start() -> (Broker, Client) {
+    let broker = Broker::owning(memory_folder(), &[]);
+    let client = broker.client_with_topic("t", 1);
+    (broker, client)
 }
 
 #[test]
 fn whoever_is_no_member_commits_nothing_and_disturbs_nobody() {
-    let (_data, _broker, mut client) = start();
+    let (_broker, mut client) = start();
     let (member, generation) = client.settle_in(&Join::of("g"));
     assert_eq!(client.commit_as(("g", &member, generation), None, "t", 5), 0);
     for (who, at, error) in [
@@ -63,7 +59,7 @@ fn whoever_is_no_member_commits_nothing_and_disturbs_nobody() {
 
 #[test]
 fn the_former_self_of_a_static_member_is_fenced() {
-    let (_data, _broker, mut client) = start();
+    let (_broker, mut client) = start();
     let join = Join { instance: Some("i"), ..Join::of("g") };
     let (old, generation) = client.settle_in(&join);
     assert_eq!(client.commit_as(("g", &old, generation), Some("i"), "t", 5), 0);
@@ -81,7 +77,7 @@ fn the_former_self_of_a_static_member_is_fenced() {
 
 #[test]
 fn a_member_with_megabytes_to_say_costs_no_more_than_they_are() {
-    let (_data, broker, mut client) = start();
+    let (broker, mut client) = start();
     let (member, generation) = client.settle_in(&Join::of("honest"));
     let before = broker.peak_kib();
     // What no record can hold is let in, since it might leave again, and fails when the assignment is to be stored.
@@ -116,7 +112,7 @@ const PENDING_KIB: u64 = 48 << 10;
 #[test]
 fn joins_by_the_ten_thousand_leave_members_alone() {
     let _alone = alone();
-    let (_data, broker, mut client) = start();
+    let (broker, mut client) = start();
     let (member, generation) = client.settle_in(&Join::of("honest"));
     let (inside, at) = client.settle_in(&Join::of("flooded"));
     let mut witness = Witness::new(&broker, "w");

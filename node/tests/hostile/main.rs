@@ -1,5 +1,7 @@
 //! Peers that mean harm, or behave as if they did: what they cost the real binary, and what honest clients notice of it.
 
+#![allow(clippy::expect_used, clippy::unwrap_used, reason = "a broken set-up should fail its test")]
+
 #[path = "../common/mod.rs"]
 mod common;
 #[path = "../../../kafka/protocol/tests/messages/sample.rs"]
@@ -25,4 +27,11 @@ static ALONE: Mutex<()> = Mutex::new(());
 
 fn alone() -> MutexGuard<'static, ()> {
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A broker that logs errors only: each hostile frame ends in a warning, which would flood a test's output.
+fn without_warnings(data: &std::path::Path, args: &[&str]) -> common::Broker {
+    let mut command = common::ringlog(data, args);
+    command.env("RUST_LOG", "error");
+    common::Broker::spawn(command)
 }

@@ -1,8 +1,6 @@
 //! Many that ask for much from the disk and do not take it. Without a charge before a read begins, 121 connections with one
 //! fetch of 10 MB each took 1.3 GB.
 
-#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
-
 use crate::common::{Broker, Client, EVERY_DRIVER, folder, timing, until};
 use node::budget::ShardBudget;
 use node::machine::Machine;

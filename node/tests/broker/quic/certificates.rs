@@ -1,8 +1,7 @@
 //! Each side takes only the certificates that it was told to, and says what is wrong with others.
-#![allow(clippy::unwrap_used, reason = "a certificate that cannot be made fails its test")]
 
-use super::{QUIC, gateway, printed, program};
-use crate::common::{Broker, folder, refused, ringlog};
+use super::{QUIC, gateway, printed};
+use crate::common::{Broker, folder, output, program, refused, ringlog};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -41,10 +40,9 @@ fn write(dir: &Path, name: &str, bytes: impl AsRef<[u8]>) -> String {
 fn reach(address: &str, properties: &str) -> Result<(), String> {
     let files = folder();
     let config = write(files.path(), "client.properties", properties);
-    let output = program(&["log-dirs", "-b", address, "--command-config", &config, "--connect-timeout", "60000"])
-        .output()
-        .unwrap();
-    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
+    let (code, _, said) =
+        output(&mut program(&["log-dirs", "-b", address, "--command-config", &config, "--connect-timeout", "60000"]));
+    if code == 0 { Ok(()) } else { Err(said) }
 }
 
 #[test]
@@ -189,8 +187,7 @@ fn the_key_that_a_start_makes_is_private_and_never_replaced() {
 
 #[test]
 fn a_command_that_was_told_to_use_tls_does_not_go_on_without() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &[]);
+    let broker = Broker::fresh(&[]);
     let said = reach(&broker.address.to_string(), "security.protocol=SSL").unwrap_err();
     assert!(said.contains("it speaks no TLS"), "{said}");
 }

@@ -4,16 +4,9 @@ mod certificates;
 mod relay;
 mod serving;
 
-use crate::common::{Broker, binary};
-use std::process::Command;
+use crate::common::{Broker, program};
 
 const QUIC: [&str; 2] = ["--transport", "quic"];
-
-fn program(args: &[&str]) -> Command {
-    let mut command = Command::new(binary());
-    command.args(args).env_remove("RUST_LOG");
-    command
-}
 
 /// A gateway says that it is ready as a broker does.
 fn gateway(upstream: &str, args: &[&str]) -> Broker {

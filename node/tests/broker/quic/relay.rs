@@ -1,5 +1,4 @@
 //! An address translator between one client and a broker, which gives the client another address again and again.
-#![allow(clippy::unwrap_used, reason = "a relay without sockets fails its test")]
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;

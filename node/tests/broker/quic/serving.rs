@@ -1,20 +1,17 @@
 //! Records over QUIC are those over TCP, whatever the driver, the shard and the client's address.
 
 use super::relay::Relay;
-use super::{QUIC, gateway, printed, program};
-use crate::common::{Broker, Client, EVERY_DRIVER, PATIENCE, folder, refused, until};
-use protocol::batch::BatchBuilder;
+use super::{QUIC, gateway, printed};
+use crate::common::{Broker, Client, EVERY_DRIVER, batch_of, folder, program, refused, until};
 use protocol::messages::MetadataRequest;
 use std::io::Write;
 use std::net::SocketAddr;
-use std::time::Instant;
 
 #[test]
 fn both_transports_serve_the_same_records_on_every_driver() {
     for (driver, congestion) in EVERY_DRIVER.into_iter().zip(["cubic", "rate", "rate", "rate"]) {
-        let data = folder();
         let args = ["--transport", "tcp,quic", "--io", driver, "--shards", "2", "--congestion", congestion];
-        let broker = Broker::start(data.path(), &args);
+        let broker = Broker::fresh(&args);
         let gateway = gateway(&printed(&broker)[0], &["--congestion", congestion]);
         let (mut tcp, mut quic, large) = (broker.client(), gateway.client(), "x".repeat(500_000));
         assert_eq!(quic.create_topic("t", 2), 0);
@@ -51,12 +48,10 @@ fn a_gateway_verifies_the_cluster_id_without_sasl_credentials() {
 
 #[test]
 fn a_client_that_moves_in_mid_stream_notices_nothing_and_stays_on_its_shard() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &["--transport", "quic", "--shards", "3"]);
+    let broker = Broker::fresh(&["--transport", "quic", "--shards", "3"]);
     let relay = Relay::to(broker.address);
     let gateway = gateway(&format!("quic://{}", relay.address), &[]);
-    let mut client = gateway.client();
-    assert_eq!(client.create_topic("t", 1), 0);
+    let mut client = gateway.client_with_topic("t", 1);
     let values: Vec<String> = (0..10).map(|number| number.to_string().repeat(500_000)).collect();
     for (value, offset) in values.iter().zip(0..) {
         assert_eq!(client.produce("t", 0, &[value]), (0, offset));
@@ -89,11 +84,9 @@ fn a_broker_that_was_killed_is_known_again_and_says_that_connections_are_gone() 
 
 #[test]
 fn a_killed_broker_is_detected_without_a_timeout() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &QUIC);
+    let broker = Broker::fresh(&QUIC);
     let gateway = gateway(&printed(&broker)[0], &[]);
-    let mut client = gateway.client();
-    assert_eq!(client.create_topic("t", 1), 0);
+    let mut client = gateway.client_with_topic("t", 1);
     broker.kill();
     gateway.logged("is lost (its host reports that the UDP port is closed)");
     assert!(client.is_closed() && Client::connect(gateway.address).is_closed());
@@ -140,28 +133,22 @@ fn a_command_ends_behind_its_records_and_gives_its_connections_back() {
 
 #[test]
 fn what_a_client_sent_before_it_reset_its_connection_counts() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &QUIC);
+    let broker = Broker::fresh(&QUIC);
     let gateway = gateway(&printed(&broker)[0], &[]);
-    let (mut hasty, mut batch) = (gateway.client(), BatchBuilder::new());
-    assert_eq!(hasty.create_topic("t", 1), 0);
-    batch.append(1_700_000_000_000, None, Some(b"record"), &[]);
-    let frame = hasty.produce_frame(9, "t", 0, &batch.build());
+    let mut hasty = gateway.client_with_topic("t", 1);
+    let frame = hasty.produce_frame(9, "t", 0, &batch_of(&["record"]));
     // A socket that is closed with an unread answer resets.
     hasty.stream.write_all(&frame).unwrap();
     hasty.stream.peek(&mut [0]).unwrap();
     hasty.stream.write_all(&frame.repeat(49)).unwrap();
     drop(hasty);
-    let (mut client, begin) = (gateway.client(), Instant::now());
-    while client.list_offset("t", 0, -1) != (0, 50) {
-        assert!(begin.elapsed() < PATIENCE, "{:?}", client.list_offset("t", 0, -1));
-    }
+    let mut client = gateway.client();
+    until(|| client.list_offset("t", 0, -1) == (0, 50), "all records are stored");
 }
 
 #[test]
 fn commands_name_the_broker_and_not_their_own_gateway() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &QUIC);
+    let broker = Broker::fresh(&QUIC);
     let address = format!("QUIC://{}", broker.address);
     let output = program(&["kafka-broker-api-versions", "--bootstrap-server", &address]).output().unwrap();
     assert!(output.stdout.starts_with(format!("{} (id: ", broker.address).as_bytes()), "{output:?}");

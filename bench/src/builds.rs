@@ -119,16 +119,7 @@ pub fn compare(context: &Context, earlier: &Path, name: &str, loads: &[Load], tu
 
 fn start(context: &Context, binary: &Path) -> Result<Broker, Failure> {
     let tools = &Tools { ringlog: binary.to_owned(), ..context.tools.clone() };
-    let (cpu, parent) = (context.broker_cpu, &context.dir);
-    let broker = Broker::start(&Setup {
-        contender: RINGLOG,
-        tools,
-        cpu,
-        parent,
-        properties: &[],
-        group: None,
-        kafka_heap_mib: 0,
-    })?;
+    let broker = Broker::start(&Setup { tools, ..context.setup(RINGLOG) })?;
     frames::created(&load::ask(broker.address, &frames::create_topic(TOPIC, PARTITIONS, 1, &[])?)?)?;
     Ok(broker)
 }

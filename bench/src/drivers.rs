@@ -2,7 +2,7 @@
 
 use crate::compare::facts;
 use crate::measure::{self, Context};
-use crate::peers::{Broker, BrokerError, Setup, contender::RINGLOG};
+use crate::peers::{Broker, BrokerError, contender::RINGLOG};
 use crate::report::number;
 use crate::results::{Pair, Results, estimate};
 use crate::scenario::Scenario;
@@ -36,16 +36,7 @@ pub fn usable(context: &Context, wanted: &[String]) -> (Vec<String>, Vec<String>
 }
 
 fn try_start(context: &Context) -> Result<(), String> {
-    let setup = Setup {
-        contender: RINGLOG,
-        tools: &context.tools,
-        cpu: context.broker_cpu,
-        parent: &context.dir,
-        properties: &[],
-        group: None,
-        kafka_heap_mib: 0,
-    };
-    match Broker::start(&setup) {
+    match Broker::start(&context.setup(RINGLOG)) {
         Ok(_) => Ok(()),
         Err(BrokerError::NotListening { log, .. }) => {
             Err(first_words(&std::fs::read_to_string(&log).unwrap_or_default()))

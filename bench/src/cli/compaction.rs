@@ -2,12 +2,12 @@
 
 use super::host::Host;
 use bench::compaction::{self, Figures, Plan};
+use bench::estimate::Estimate;
 use bench::peers::Contender;
 use bench::peers::contender::{KAFKA, RINGLOG};
 use bench::scenario::Timing;
 use clap::Args;
 use protocol::compress::Codec;
-use std::process::Command;
 use std::time::Duration;
 
 /// What is asked: ours by theirs at least, and how much slower others may get.
@@ -57,7 +57,8 @@ impl Compaction {
         let context = self.host.context(Timing::FULL);
         bench::measure::present(&context.tools.ringlog, "`cargo build --release -p node` first")?;
         bench::peers::process::sweep(&context.dir);
-        stay_on(context.load_cpu)?;
+        bench::machine::pin(context.load_cpu)
+            .map_err(|error| format!("pinning to CPU {}: {error}", context.load_cpu))?;
         let contenders: &[Contender] = if self.ours_only { &[RINGLOG] } else { &[RINGLOG, KAFKA] };
         println!("{HEAD}");
         for &codec in &self.codecs {
@@ -92,13 +93,6 @@ impl Compaction {
     }
 }
 
-/// Puts this process on one processor. The brokers choose their own.
-fn stay_on(cpu: usize) -> Result<(), String> {
-    let words = ["-pc".to_owned(), cpu.to_string(), std::process::id().to_string()];
-    let output = Command::new("taskset").args(words).output().map_err(|error| format!("taskset: {error}"))?;
-    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()) }
-}
-
 const HEAD: &str = "\
                   sealed MB                        MB per      others, p99 in ms: produced      delivered, slowest
 contender   codec   before    left      s  CPU s   CPU s    s   before  meanwhile   before  meanwhile  meanwhile";
@@ -123,7 +117,9 @@ fn row(contender: Contender, codec: Codec, figures: &Figures) -> String {
 /// Medians of the rounds against what is asked.
 fn verdict(codec: Codec, rounds: &[(Contender, Figures)]) -> String {
     let of = |contender: Contender, figure: fn(&Figures) -> f64| {
-        median(rounds.iter().filter(|(of, _)| *of == contender).map(|(_, figures)| figure(figures)).collect())
+        let values: Vec<f64> =
+            rounds.iter().filter(|(of, _)| *of == contender).map(|(_, figures)| figure(figures)).collect();
+        Estimate::of(&values).map(|it| it.median)
     };
     let word = |is_met: bool| if is_met { "met" } else { "missed" };
     let mut text = format!("{}: ", codec.name());
@@ -138,13 +134,6 @@ fn verdict(codec: Codec, rounds: &[(Contender, Figures)]) -> String {
         text += &format!("; Kafka's {slower:.2} ×");
     }
     text + "; medians"
-}
-
-fn median(mut values: Vec<f64>) -> Option<f64> {
-    values.sort_by(f64::total_cmp);
-    let at = values.len() / 2;
-    let upper = *values.get(at)?;
-    Some(if values.len().is_multiple_of(2) { f64::midpoint(values[at - 1], upper) } else { upper })
 }
 
 #[cfg(test)]

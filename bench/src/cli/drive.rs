@@ -339,7 +339,7 @@ fn drive(
 }
 
 /// Tells the comparison that counting begins.
-fn begun(json: bool) {
+pub(super) fn begun(json: bool) {
     if json {
         println!("{}", bench::measure::BEGIN);
     }

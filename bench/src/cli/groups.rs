@@ -1,5 +1,6 @@
 //! The commands about groups.
 
+use super::drive::begun;
 use bench::members::{self, Figures, MembersError, Plan, Protocol};
 use clap::Args;
 use std::net::SocketAddr;
@@ -41,11 +42,11 @@ pub(crate) struct Groups {
 
 impl Groups {
     pub(crate) fn settle(&self) -> Result<(), String> {
-        self.tell(members::settle(&Plan { groups: 1, ..self.plan() }, || self.begun()))
+        self.tell(members::settle(&Plan { groups: 1, ..self.plan() }, || begun(self.json)))
     }
 
     pub(crate) fn live(&self) -> Result<(), String> {
-        self.tell(members::heartbeats(&self.plan(), || self.begun()))
+        self.tell(members::heartbeats(&self.plan(), || begun(self.json)))
     }
 
     fn plan(&self) -> Plan {
@@ -59,12 +60,6 @@ impl Groups {
             heartbeat: Duration::from_millis(self.heartbeat_ms),
             warm_up: Duration::from_secs(self.warm_up),
             duration: Duration::from_secs(self.seconds),
-        }
-    }
-
-    fn begun(&self) {
-        if self.json {
-            println!("{}", bench::measure::BEGIN);
         }
     }
 

@@ -1,5 +1,6 @@
 //! The command that commits transactions.
 
+use super::drive::begun;
 use bench::transactors::{self, Plan};
 use clap::Args;
 use std::net::SocketAddr;
@@ -31,12 +32,7 @@ impl Transact {
     pub(crate) fn run(self) -> Result<(), String> {
         let (warm_up, duration) = (Duration::from_secs(self.warm_up), Duration::from_secs(self.seconds));
         let plan = Plan { address: self.bootstrap, topic: self.topic, producers: self.producers, warm_up, duration };
-        let begun = || {
-            if self.json {
-                println!("{}", bench::measure::BEGIN);
-            }
-        };
-        println!("{}", transactors::run(&plan, begun).map_err(|error| error.to_string())?);
+        println!("{}", transactors::run(&plan, || begun(self.json)).map_err(|error| error.to_string())?);
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! What a run asks before and after the load: topics made, partitions led, a greeting.
 
-use super::{AnswerError, frame, i16_at};
+use super::{AnswerError, check_code, frame, i16_at};
 use protocol::messages::api_versions::ApiVersionsRequest;
 use protocol::messages::delete_topics::DeleteTopicsRequest;
 use protocol::messages::metadata::{MetadataRequest, MetadataResponse};
@@ -27,10 +27,7 @@ pub fn create_topic(
 /// The error code of a CreateTopics answer (without its length prefix) with one topic.
 pub fn created(answer: &[u8]) -> Result<(), AnswerError> {
     let name = i16_at(answer, 12)?.max(0) as usize;
-    match i16_at(answer, 14 + name)? {
-        0 => Ok(()),
-        code => Err(AnswerError::Code(code)),
-    }
+    check_code(i16_at(answer, 14 + name)?)
 }
 
 pub(crate) fn delete_topics(topics: &[String]) -> Result<Vec<u8>, EncodeError> {
@@ -46,10 +43,7 @@ pub fn set_topic_config(topic: &str, key: &str, value: &str) -> Result<Vec<u8>, 
 /// The error code for the first resource, rule or quota in an answer (without its length prefix) to a change of them.
 pub fn altered(answer: &[u8]) -> Result<(), AnswerError> {
     // correlation, throttle time, count, code
-    match i16_at(answer, 12)? {
-        0 => Ok(()),
-        code => Err(AnswerError::Code(code)),
-    }
+    check_code(i16_at(answer, 12)?)
 }
 
 /// A Metadata request for one topic that must exist.

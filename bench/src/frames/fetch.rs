@@ -1,6 +1,6 @@
 //! Fetch: a request whose offset is patched in place, and what stands in front of an answer's records.
 
-use super::{AnswerError, frame, i16_at, i32_at, i64_at};
+use super::{AnswerError, check_code, frame, i16_at, i32_at, i64_at};
 use protocol::EncodeError;
 use protocol::messages::fetch::FetchRequest;
 
@@ -66,16 +66,10 @@ pub fn fetch_head(front: &[u8], len: usize) -> Result<Option<FetchHead>, AnswerE
 
 fn read_head(front: &[u8]) -> Result<FetchHead, AnswerError> {
     // correlation, throttle, error, session, topic count, name, partition count, index, error
-    let top = i16_at(front, 8)?;
-    if top != 0 {
-        return Err(AnswerError::Code(top));
-    }
+    check_code(i16_at(front, 8)?)?;
     let name = i16_at(front, 18)?.max(0) as usize;
     let at = 20 + name + 4 + 4;
-    let code = i16_at(front, at)?;
-    if code != 0 {
-        return Err(AnswerError::Code(code));
-    }
+    check_code(i16_at(front, at)?)?;
     let high_watermark = i64_at(front, at + 2)?;
     // high watermark, last stable offset, log start, aborted transactions (16 bytes each), preferred replica, length
     let aborted = i32_at(front, at + 26)?.max(0) as usize;

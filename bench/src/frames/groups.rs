@@ -1,7 +1,7 @@
 //! What consumers ask of their coordinator: who it is, and that it keeps their offsets. Members of groups are in
 //! [`members`](crate::members).
 
-use super::{AnswerError, frame, i16_at, i32_at};
+use super::{AnswerError, check_code, frame, i16_at, i32_at};
 use protocol::EncodeError;
 use protocol::messages::api_versions::ApiVersionsRequest;
 use protocol::messages::find_coordinator::FindCoordinatorRequest;
@@ -23,7 +23,7 @@ pub fn commit(group: &str, topic: &str, partition: i32, offset: i64) -> Result<V
 pub fn committed(answer: &[u8]) -> Result<(), AnswerError> {
     // correlation, throttle, topic count, name, partition count, index, error
     let name = i16_at(answer, 12)?.max(0) as usize;
-    code(i16_at(answer, 14 + name + 4 + 4)?)
+    check_code(i16_at(answer, 14 + name + 4 + 4)?)
 }
 
 /// The ApiVersions request with which a client says who it is.
@@ -41,11 +41,7 @@ pub fn find_coordinator(group: &str) -> Result<Vec<u8>, EncodeError> {
 /// The error of a FindCoordinator answer (without its length prefix).
 pub fn coordinator_found(answer: &[u8]) -> Result<(), AnswerError> {
     i32_at(answer, 4)?;
-    code(i16_at(answer, 8)?)
-}
-
-fn code(code: i16) -> Result<(), AnswerError> {
-    if code == 0 { Ok(()) } else { Err(AnswerError::Code(code)) }
+    check_code(i16_at(answer, 8)?)
 }
 
 #[cfg(test)]

@@ -58,6 +58,10 @@ pub(crate) fn frame<Q: Api>(version: i16, request: &Q) -> Result<Vec<u8>, Encode
     InFlight { key: Q::KEY, version, correlation_id: 1 }.frame("bench", |w| request.encode(w, version))
 }
 
+fn check_code(code: i16) -> Result<(), AnswerError> {
+    if code == 0 { Ok(()) } else { Err(AnswerError::Code(code)) }
+}
+
 fn array<const N: usize>(bytes: &[u8], at: usize) -> Result<[u8; N], AnswerError> {
     bytes.get(at..).and_then(|b| b.first_chunk::<N>()).copied().ok_or(AnswerError::Short(bytes.len()))
 }

@@ -1,6 +1,6 @@
 //! Produce: batches, the request around them, and its answer.
 
-use super::{AnswerError, frame, i16_at, i64_at};
+use super::{AnswerError, check_code, frame, i16_at, i64_at};
 use protocol::EncodeError;
 use protocol::batch::BatchBuilder;
 use protocol::messages::produce::ProduceRequest;
@@ -44,10 +44,8 @@ pub fn produced(answer: &[u8]) -> Result<i64, AnswerError> {
     // correlation, topic count, name, partition count, index, error, base offset
     let name = i16_at(answer, 8)?.max(0) as usize;
     let at = 10 + name + 4 + 4;
-    match i16_at(answer, at)? {
-        0 => i64_at(answer, at + 2),
-        code => Err(AnswerError::Code(code)),
-    }
+    check_code(i16_at(answer, at)?)?;
+    i64_at(answer, at + 2)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! Broker and page cache share one bound on memory, where a control group can be made; where not, the files are put out of the
 //! page cache beforehand, which is the weaker form: what is read ahead then stays. Which it was is kept with the figures.
 
-use super::drive::{flags, of_side};
+use super::drive::of_side;
 use super::{Job, MeasureError};
 use crate::disk;
 use crate::peers::ControlGroup;
@@ -24,11 +24,8 @@ pub(super) fn run(job: &Job<'_>) -> Result<Value, MeasureError> {
     let broker = job.start_with(group.as_ref(), KAFKA_HEAP_MIB, &[])?;
     job.topic(&broker, COLD, PARTITIONS, None)?;
     job.topic(&broker, HOT, PARTITIONS, None)?;
-    job.drive(&broker, &job.fill(COLD, PARTITIONS, 64_000, job.timing().cold_bytes))?;
-    let mut quiet = vec!["produce".to_owned()];
-    quiet.extend(producers());
-    quiet.extend(job.window(u64::MAX, u64::MAX));
-    let quiet = of_side(job.drive(&broker, &quiet)?, "writes");
+    job.fill(&broker, COLD, PARTITIONS, 64_000, job.timing().cold_bytes)?;
+    let quiet = job.measure(&broker, &format!("produce {}", producers()), "writes")?;
     // Once to warm up the code that reads, once to measure.
     catch_up(job, &broker, PARTITIONS)?;
     let measured = catch_up(job, &broker, PARTITIONS)?;
@@ -48,25 +45,10 @@ pub(super) fn run(job: &Job<'_>) -> Result<Value, MeasureError> {
 
 pub(super) fn catch_up(job: &Job<'_>, broker: &crate::peers::Broker, partitions: i32) -> Result<Value, MeasureError> {
     disk::evict(broker.folder());
-    let mut words = vec!["catch-up".to_owned()];
-    words.extend(producers());
-    words.extend(flags(&[
-        ("--cold-topic", COLD.to_owned()),
-        ("--cold-partitions", partitions.to_string()),
-        ("--max-bytes", "1000000".to_owned()),
-        ("--warm-up", "0".to_owned()),
-        ("--seconds", "300".to_owned()),
-    ]));
-    job.drive(broker, &words)
+    let cold = format!("--cold-topic {COLD} --cold-partitions {partitions} --max-bytes 1000000");
+    job.drive(broker, &format!("catch-up {} {cold} --warm-up 0 --seconds 300", producers()))
 }
 
-pub(super) fn producers() -> Vec<String> {
-    flags(&[
-        ("--topic", HOT.to_owned()),
-        ("--partitions", PARTITIONS.to_string()),
-        ("--connections", "4".to_owned()),
-        ("--batch", "16000".to_owned()),
-        ("--record", "1000".to_owned()),
-        ("--rate", RATE.to_owned()),
-    ])
+pub(super) fn producers() -> String {
+    format!("--topic {HOT} --partitions {PARTITIONS} --connections 4 --batch 16000 --record 1000 --rate {RATE}")
 }

@@ -2,7 +2,7 @@
 
 use super::{Job, MeasureError};
 use crate::machine::Ticks;
-use crate::peers::{Broker, Peer, Usage};
+use crate::peers::{Broker, Usage};
 use crate::{disk, warm_up};
 use serde_json::{Value, json};
 use std::ffi::OsStr;
@@ -38,19 +38,19 @@ impl Sample {
 }
 
 impl Job<'_> {
-    /// Runs `bench <words>` and returns what it measured, with what the broker used meanwhile.
-    pub(super) fn drive(&self, broker: &Broker, words: &[String]) -> Result<Value, MeasureError> {
-        self.drive_all(std::slice::from_ref(broker), words)
+    /// Runs `bench <line>` and returns what it measured, with what the broker used meanwhile. Spaces separate the arguments.
+    pub(super) fn drive(&self, broker: &Broker, line: &str) -> Result<Value, MeasureError> {
+        self.drive_all(std::slice::from_ref(broker), line)
     }
 
     /// The same with what several brokers used together.
-    pub(super) fn drive_all(&self, brokers: &[Broker], words: &[String]) -> Result<Value, MeasureError> {
+    pub(super) fn drive_all(&self, brokers: &[Broker], line: &str) -> Result<Value, MeasureError> {
         let mut generator = self.on_load_cpu(std::env::current_exe().map_err(|e| failed(e.to_string()))?);
-        generator.args(words).args(["--bootstrap", &brokers[0].address.to_string(), "--json"]);
+        generator.args(line.split_whitespace()).args(["--bootstrap", &brokers[0].address.to_string(), "--json"]);
         if let Some(tls) = &self.tls {
             generator.arg("--ca").arg(tls.ca_file());
         }
-        let until_flat = words.iter().any(|word| word == UNTIL_FLAT);
+        let until_flat = line.contains(UNTIL_FLAT);
         if until_flat {
             generator.args(brokers.iter().map(|broker| format!("--jvm-pid={}", broker.pid())));
         }
@@ -63,9 +63,9 @@ impl Job<'_> {
     }
 
     /// Runs only the warm-up of a produce load.
-    pub(super) fn warm_up(&self, brokers: &[Broker], mut words: Vec<String>) -> Result<(), MeasureError> {
-        words.extend(self.window(disk::free_bytes(&self.context.dir) / 6 / brokers.len() as u64, 0));
-        self.drive_all(brokers, &words).map(drop)
+    pub(super) fn warm_up(&self, brokers: &[Broker], line: &str) -> Result<(), MeasureError> {
+        let window = self.window(disk::free_bytes(&self.context.dir) / 6 / brokers.len() as u64, 0);
+        self.drive_all(brokers, &format!("{line} {window}")).map(drop)
     }
 
     /// One of Kafka's Java tools on the load's core. The locale fixes the decimal point in its output.
@@ -122,53 +122,43 @@ impl Job<'_> {
         Ok(with_usage(figures, &before, &after))
     }
 
-    /// `--protocol` and the window's flags, for a run that counts.
-    pub(super) fn window(&self, warm_bytes_max: u64, bytes_max: u64) -> Vec<String> {
+    /// The window's flags, for a run that counts.
+    pub(super) fn window(&self, warm_bytes_max: u64, bytes_max: u64) -> String {
         let t = self.timing();
-        let (warm, requests) = if self.is_jvm() { (t.warm_jvm_s, t.warm_jvm_requests) } else { (t.warm_s, 0) };
-        let mut words = flags(&[
-            ("--seconds", t.seconds.to_string()),
-            ("--warm-up", warm.to_string()),
-            ("--warm-up-requests", requests.to_string()),
-            ("--warm-up-max", t.warm_jvm_max_s.to_string()),
-            ("--warm-up-bytes-max", warm_bytes_max.to_string()),
-            ("--bytes-max", bytes_max.to_string()),
-        ]);
-        words.extend(self.is_jvm().then(|| UNTIL_FLAT.to_owned()));
-        words
+        let (warm, requests, until_flat) =
+            if self.is_jvm() { (t.warm_jvm_s, t.warm_jvm_requests, UNTIL_FLAT) } else { (t.warm_s, 0, "") };
+        format!(
+            "--seconds {} --warm-up {warm} --warm-up-requests {requests} --warm-up-max {} \
+             --warm-up-bytes-max {warm_bytes_max} --bytes-max {bytes_max} {until_flat}",
+            t.seconds, t.warm_jvm_max_s
+        )
     }
 
-    /// The flags of a run that writes so many bytes and measures nothing.
-    pub(super) fn fill(&self, topic: &str, partitions: i32, batch: usize, bytes: u64) -> Vec<String> {
-        let mut words = vec!["produce".to_owned()];
-        words.extend(flags(&[
-            ("--topic", topic.to_owned()),
-            ("--partitions", partitions.to_string()),
-            ("--connections", partitions.to_string()),
-            ("--depth", "2".to_owned()),
-            ("--batch", batch.to_string()),
-            ("--record", "1000".to_owned()),
-            ("--warm-up", "0".to_owned()),
-            ("--seconds", "600".to_owned()),
-            ("--bytes-max", bytes.to_string()),
-        ]));
-        words
+    /// Runs a load for a window without a limit on bytes, and returns the figures of one side.
+    pub(super) fn measure(&self, broker: &Broker, load: &str, side: &str) -> Result<Value, MeasureError> {
+        let window = self.window(u64::MAX, u64::MAX);
+        Ok(of_side(self.drive(broker, &format!("{load} {window}"))?, side))
     }
 
-    /// Which protocol the generator speaks.
-    pub(super) fn protocol(&self) -> [String; 2] {
-        let name = if self.contender.peer == Peer::Nats { "nats" } else { "kafka" };
-        ["--protocol".to_owned(), name.to_owned()]
+    /// Writes so many bytes, and measures nothing.
+    pub(super) fn fill(
+        &self,
+        broker: &Broker,
+        topic: &str,
+        partitions: i32,
+        batch: usize,
+        bytes: u64,
+    ) -> Result<(), MeasureError> {
+        let line = format!(
+            "produce --topic {topic} --partitions {partitions} --connections {partitions} --depth 2 --batch {batch} \
+             --record 1000 --warm-up 0 --seconds 600 --bytes-max {bytes}"
+        );
+        self.drive(broker, &line).map(drop)
     }
 }
 
 fn failed(reason: String) -> MeasureError {
     MeasureError::Load { program: "the load generator".into(), reason }
-}
-
-/// Flags and values as words.
-pub(super) fn flags(pairs: &[(&str, String)]) -> Vec<String> {
-    pairs.iter().flat_map(|(flag, value)| [(*flag).to_owned(), value.clone()]).collect()
 }
 
 pub(super) fn with_usage(mut figures: Value, before: &Sample, after: &Sample) -> Value {

@@ -1,7 +1,6 @@
 //! Groups: how long one takes to come to rest, and what many cost that only live.
 
 use super::commits::wait_for_coordinator;
-use super::drive::flags;
 use super::{Job, MeasureError};
 use crate::members::Protocol;
 use crate::peers::Broker;
@@ -19,24 +18,12 @@ pub(super) fn settle(
     protocol: Protocol,
 ) -> Result<Value, MeasureError> {
     let broker = ready(job, partitions, 1)?;
-    let words = job.members(
-        "settle",
-        &[
-            ("--members", members.to_string()),
-            ("--partitions", partitions.to_string()),
-            ("--protocol", protocol.name().to_owned()),
-        ],
-    );
-    job.drive(&broker, &words)
+    drive(job, &broker, &format!("settle --members {members} --partitions {partitions} --protocol {}", protocol.name()))
 }
 
 pub(super) fn live(job: &Job<'_>, groups: usize) -> Result<Value, MeasureError> {
     let broker = ready(job, 1, groups)?;
-    let words = job.members(
-        "live",
-        &[("--groups", groups.to_string()), ("--members", "1".to_owned()), ("--partitions", "1".to_owned())],
-    );
-    job.drive(&broker, &words)
+    drive(job, &broker, &format!("live --groups {groups} --members 1 --partitions 1"))
 }
 
 /// A broker with the topic, and a coordinator for every group.
@@ -50,18 +37,9 @@ fn ready(job: &Job<'_>, partitions: i32, groups: usize) -> Result<Broker, Measur
     Ok(broker)
 }
 
-impl Job<'_> {
-    fn members(&self, command: &str, more: &[(&str, String)]) -> Vec<String> {
-        let timing = self.timing();
-        let warm_s = if self.is_jvm() { timing.warm_jvm_s } else { timing.warm_s };
-        let mut words = vec![command.to_owned()];
-        words.extend(flags(more));
-        words.extend(flags(&[
-            ("--topic", TOPIC.to_owned()),
-            ("--heartbeat-ms", HEARTBEAT_MS.to_string()),
-            ("--seconds", timing.seconds.to_string()),
-            ("--warm-up", warm_s.to_string()),
-        ]));
-        words
-    }
+fn drive(job: &Job<'_>, broker: &Broker, load: &str) -> Result<Value, MeasureError> {
+    let timing = job.timing();
+    let warm_s = if job.is_jvm() { timing.warm_jvm_s } else { timing.warm_s };
+    let window = format!("--seconds {} --warm-up {warm_s}", timing.seconds);
+    job.drive(broker, &format!("{load} --topic {TOPIC} --heartbeat-ms {HEARTBEAT_MS} {window}"))
 }

@@ -2,7 +2,6 @@
 //! milliseconds, so end to end is measured afterwards by our generator, at the same rate, on the same warm broker; not both at
 //! once, since they would share a core.
 
-use super::drive::{flags, of_side};
 use super::{Job, MeasureError};
 use crate::peers::{Broker, Usage};
 use serde_json::{Value, json};
@@ -28,17 +27,11 @@ pub(super) fn run(job: &Job<'_>) -> Result<Value, MeasureError> {
     job.topic(&broker, TOPIC, PARTITIONS, None)?;
     job.topic(&broker, FOLLOWED, PARTITIONS, None)?;
     let cpu = under_java(job, &broker)?;
-    let mut words = vec!["end-to-end".to_owned()];
-    words.extend(flags(&[
-        ("--topic", FOLLOWED.to_owned()),
-        ("--partitions", PARTITIONS.to_string()),
-        ("--connections", PARTITIONS.to_string()),
-        ("--batch", "16000".to_owned()),
-        ("--record", RECORD_BYTES.to_string()),
-        ("--rate", BATCHES_PER_S.to_owned()),
-    ]));
-    words.extend(job.window(u64::MAX, u64::MAX));
-    let mut figures = of_side(job.drive(&broker, &words)?, "delivered");
+    let load = format!(
+        "end-to-end --topic {FOLLOWED} --partitions {PARTITIONS} --connections {PARTITIONS} --batch 16000 \
+         --record {RECORD_BYTES} --rate {BATCHES_PER_S}"
+    );
+    let mut figures = job.measure(&broker, &load, "delivered")?;
     figures["end_to_end_cpu_share"] = figures["cpu_share"].take();
     for (key, value) in cpu {
         figures[key] = json!(value);

@@ -58,6 +58,20 @@ impl Context {
     pub fn both_cpus(&self) -> String {
         format!("{},{}", self.broker_cpu, self.load_cpu)
     }
+
+    /// A broker on the broker's processor and the measured disk, with default settings and no control group.
+    pub(crate) fn setup(&self, contender: Contender) -> Setup<'_> {
+        let (tools, kafka_heap_mib) = (&self.tools, self.tools.kafka.heap_mib);
+        Setup {
+            contender,
+            tools,
+            cpu: self.broker_cpu,
+            parent: &self.dir,
+            properties: &[],
+            group: None,
+            kafka_heap_mib,
+        }
+    }
 }
 
 /// Why there are no figures.
@@ -227,15 +241,7 @@ impl Job<'_> {
         ];
         properties.extend(extra.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
         properties.extend(self.tls_properties());
-        let setup = Setup {
-            contender: self.contender,
-            tools: &self.context.tools,
-            cpu: self.context.broker_cpu,
-            parent: &self.context.dir,
-            properties: &properties,
-            group,
-            kafka_heap_mib,
-        };
+        let setup = Setup { properties: &properties, group, kafka_heap_mib, ..self.context.setup(self.contender) };
         let mut broker = Broker::start(&setup)?;
         broker.protection = self.protection();
         if self.contender.peer == Peer::Gateway {
@@ -275,29 +281,41 @@ impl Job<'_> {
             .map_err(|error| MeasureError::Ask { what: what(), error })?;
         match frames::created(&answer) {
             // Kafka says so when many partitions take longer than a request may; it goes on.
-            Ok(()) | Err(AnswerError::Code(7)) => wait_for_leaders(broker, name, partitions, Duration::from_secs(300)),
+            Ok(()) | Err(AnswerError::Code(7)) => wait_for_leaders(broker, name, partitions),
             Err(error) => Err(MeasureError::Refused { what: what(), error }),
         }
     }
 }
 
 /// Until every partition of a topic has a leader that serves it: Kafka's metadata name one a moment before it does.
-fn wait_for_leaders(broker: &Broker, topic: &str, partitions: i32, within: Duration) -> Result<(), MeasureError> {
+fn wait_for_leaders(broker: &Broker, topic: &str, partitions: i32) -> Result<(), MeasureError> {
     let request = frames::metadata(topic)?;
-    let begin = Instant::now();
     let mut served = 0;
-    while begin.elapsed() < within {
+    wait_until(&format!("a leader for each of {partitions} partitions"), 300, Duration::from_millis(20), || {
         let led = broker.request(&request).ok().and_then(|answer| frames::leaders(&answer).ok());
-        if led == usize::try_from(partitions).ok() {
-            served = serving(broker, topic, served, partitions)?;
-            if served == partitions {
-                return Ok(());
-            }
+        if led != usize::try_from(partitions).ok() {
+            return Ok(None);
         }
-        std::thread::sleep(Duration::from_millis(20));
+        served = serving(broker, topic, served, partitions)?;
+        Ok((served == partitions).then_some(()))
+    })
+}
+
+/// Calls `look` every `interval` until it finds something or fails, for at most `seconds`.
+fn wait_until<T>(
+    what: &str,
+    seconds: u64,
+    interval: Duration,
+    mut look: impl FnMut() -> Result<Option<T>, MeasureError>,
+) -> Result<T, MeasureError> {
+    let begin = Instant::now();
+    while begin.elapsed().as_secs() < seconds {
+        if let Some(found) = look()? {
+            return Ok(found);
+        }
+        std::thread::sleep(interval);
     }
-    let what = format!("a leader for each of {partitions} partitions");
-    Err(MeasureError::Late { what, seconds: within.as_secs() })
+    Err(MeasureError::Late { what: what.into(), seconds })
 }
 
 /// The first partition from `from` on that does not answer a fetch of its start.

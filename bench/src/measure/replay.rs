@@ -1,6 +1,6 @@
 //! Consumers that read a log once from its start: right after it was written, or from disk.
 
-use super::drive::{flags, of_side};
+use super::drive::of_side;
 use super::warm_jvm::Lease;
 use super::{Job, MeasureError, cold};
 use crate::disk;
@@ -30,12 +30,11 @@ pub(super) fn fresh(job: &Job<'_>, consumers: usize) -> Result<Value, MeasureErr
 pub(super) fn from_disk(job: &Job<'_>) -> Result<Value, MeasureError> {
     let broker = start_filled(job)?;
     job.topic(&broker, cold::HOT, cold::PARTITIONS, None)?;
-    job.drive(&broker, &job.fill(cold::HOT, cold::PARTITIONS, 256_000, DISPLACING_BYTES))?;
+    job.fill(&broker, cold::HOT, cold::PARTITIONS, 256_000, DISPLACING_BYTES)?;
     disk::evict(broker.folder());
     let mut figures = read_once(job, &broker, 1)?;
 
-    let window = flags(&[("--warm-up", "1".into()), ("--seconds", "2".into())]);
-    let quiet = job.drive(&broker, &[vec!["produce".into()], cold::producers(), window].concat())?;
+    let quiet = job.drive(&broker, &format!("produce {} --warm-up 1 --seconds 2", cold::producers()))?;
     let beside = cold::catch_up(job, &broker, 1)?;
     let [quiet_us, beside_us] = [&quiet, &beside].map(|run| run["writes"]["p99_us"].as_f64());
     figures["quiet_p99_us"] = json!(quiet_us);
@@ -49,8 +48,8 @@ pub(super) fn from_disk(job: &Job<'_>) -> Result<Value, MeasureError> {
 fn start_filled<'a>(job: &'a Job<'_>) -> Result<Lease<'a>, MeasureError> {
     let broker = job.lease()?;
     write(job, &broker, "warm-up", 32_000_000)?;
-    let fetch = ["fetch", "--topic", "warm-up", "--connections", "4", "--max-bytes", "64000"];
-    job.drive(&broker, &[fetch.map(str::to_owned).into(), job.window(u64::MAX, 0)].concat())?;
+    let window = job.window(u64::MAX, 0);
+    job.drive(&broker, &format!("fetch --topic warm-up --connections 4 --max-bytes 64000 {window}"))?;
     write(job, &broker, cold::COLD, LOG_BYTES)?;
     Ok(broker)
 }
@@ -58,30 +57,15 @@ fn start_filled<'a>(job: &'a Job<'_>) -> Result<Lease<'a>, MeasureError> {
 /// Creates a topic of one partition and fills it with batches of the Java producer's default size.
 fn write(job: &Job<'_>, broker: &Broker, topic: &str, bytes: u64) -> Result<(), MeasureError> {
     job.topic(broker, topic, 1, None)?;
-    let load = flags(&[
-        ("--topic", topic.into()),
-        ("--connections", "16".into()),
-        ("--depth", "5".into()),
-        ("--batch", "16000".into()),
-        ("--record", "1000".into()),
-        ("--warm-up", "0".into()),
-        ("--seconds", "600".into()),
-        ("--bytes-max", bytes.to_string()),
-    ]);
-    job.drive(broker, &[vec!["produce".into()], load].concat()).map(drop)
+    let load = format!("produce --topic {topic} --connections 16 --depth 5 --batch 16000 --record 1000");
+    job.drive(broker, &format!("{load} --warm-up 0 --seconds 600 --bytes-max {bytes}")).map(drop)
 }
 
 fn read_once(job: &Job<'_>, broker: &Broker, consumers: usize) -> Result<Value, MeasureError> {
-    let load = flags(&[
-        ("--topic", cold::COLD.into()),
-        ("--connections", consumers.to_string()),
-        // The Java consumer's `max.partition.fetch.bytes`.
-        ("--max-bytes", "1048576".into()),
-        ("--warm-up", "0".into()),
-        ("--seconds", "600".into()),
-    ]);
+    // `--max-bytes` is the Java consumer's `max.partition.fetch.bytes`.
+    let load = format!("fetch --once --topic {} --connections {consumers} --max-bytes 1048576", cold::COLD);
     let before = disk::read_bytes(&job.context.dir);
-    let mut figures = of_side(job.drive(broker, &[vec!["fetch".into(), "--once".into()], load].concat())?, "reads");
+    let mut figures = of_side(job.drive(broker, &format!("{load} --warm-up 0 --seconds 600"))?, "reads");
 
     // Shows how much came from a cache.
     let read = disk::read_bytes(&job.context.dir).zip(before);

@@ -2,8 +2,7 @@
 //! leader and some, spread over all, take records. With many partitions also what each of them, with a record, holds in memory
 //! while nobody uses it.
 
-use super::drive::flags;
-use super::{Job, MeasureError};
+use super::{Job, MeasureError, wait_until};
 use crate::frames;
 use crate::load::ask;
 use crate::peers::Broker;
@@ -37,7 +36,7 @@ pub(super) fn logs(job: &Job<'_>) -> Result<Value, MeasureError> {
     let topics = [("restart".to_owned(), PARTITIONS)];
     job.topic(&broker, &topics[0].0, PARTITIONS, None)?;
     let bytes = job.timing().restart_bytes;
-    job.drive(&broker, &job.fill(&topics[0].0, PARTITIONS, 64_000, bytes))?;
+    job.fill(&broker, &topics[0].0, PARTITIONS, 64_000, bytes)?;
     let mut figures = killed_under_load(job, &mut broker, &topics)?;
     figures["log_gb"] = json!(bytes as f64 / 1e9);
     Ok(figures)
@@ -78,31 +77,17 @@ pub(super) fn topics_of(partitions: i32) -> Vec<Topic> {
 /// Waits until all partitions of a topic have a leader.
 pub(super) fn until_led(broker: &Broker, topic: &Topic) -> Result<(), MeasureError> {
     let (metadata, wanted) = (frames::metadata(&topic.0)?, usize::try_from(topic.1).unwrap_or(0));
-    let begin = Instant::now();
-    while !ask(broker.address, &metadata).is_ok_and(|answer| frames::leaders(&answer).is_ok_and(|n| n == wanted)) {
-        if begin.elapsed() > Duration::from_secs(READY_WITHIN_S) {
-            return Err(MeasureError::Late { what: "a new topic's leaders".into(), seconds: READY_WITHIN_S });
-        }
-        std::thread::sleep(Duration::from_millis(2));
-    }
-    Ok(())
+    wait_until("a new topic's leaders", READY_WITHIN_S, Duration::from_millis(2), || {
+        let led = ask(broker.address, &metadata).ok().and_then(|answer| frames::leaders(&answer).ok());
+        Ok((led == Some(wanted)).then_some(()))
+    })
 }
 
 /// Each partition gets a record or two, so that none is an empty folder.
-pub(super) fn a_record_each(topic: &str, partitions: i32) -> Vec<String> {
+pub(super) fn a_record_each(topic: &str, partitions: i32) -> String {
     let bytes = u64::try_from(partitions).unwrap_or(0) * 2 * 170;
-    let mut words = vec!["produce".to_owned()];
-    words.extend(flags(&[
-        ("--topic", topic.to_owned()),
-        ("--partitions", partitions.to_string()),
-        ("--connections", "50".to_owned()),
-        ("--batch", "1".to_owned()),
-        ("--record", "100".to_owned()),
-        ("--warm-up", "0".to_owned()),
-        ("--seconds", "300".to_owned()),
-        ("--bytes-max", bytes.to_string()),
-    ]));
-    words
+    let load = format!("produce --topic {topic} --partitions {partitions} --connections 50 --batch 1 --record 100");
+    format!("{load} --warm-up 0 --seconds 300 --bytes-max {bytes}")
 }
 
 fn killed_under_load(job: &Job<'_>, broker: &mut Broker, topics: &[Topic]) -> Result<Value, MeasureError> {

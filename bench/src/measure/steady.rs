@@ -2,8 +2,8 @@
 //!
 //! The load counts from the topic's first record, because a broker's background work is heaviest then.
 
-use super::drive::{flags, of_side};
-use super::produce::{TOPIC, load_flags};
+use super::drive::of_side;
+use super::produce::{TOPIC, load_line};
 use super::{Job, MeasureError};
 use crate::disk;
 use crate::estimate::Estimate;
@@ -47,9 +47,8 @@ pub(super) fn run(job: &Job<'_>, segments: Segments) -> Result<Value, MeasureErr
         [("segment.bytes", segment_bytes), ("retention.bytes", segment_bytes / 16), ("file.delete.delay.ms", 1_000)];
     job.topic_with(&broker, TOPIC, LOAD.partitions, &configs)?;
 
-    let load = load_flags(&Produce { pace: Pace::Open { per_s }, ..LOAD });
-    let window = flags(&[("--warm-up", "0".into()), ("--seconds", seconds.to_string())]);
-    let mut figures = of_side(job.drive(&broker, &[vec!["produce".into()], load, window].concat())?, "writes");
+    let load = load_line(&Produce { pace: Pace::Open { per_s }, ..LOAD });
+    let mut figures = of_side(job.drive(&broker, &format!("{load} --warm-up 0 --seconds {seconds}"))?, "writes");
 
     let windows = figures["window_p99_us"].as_array().into_iter().flatten();
     let windows: Vec<f64> = windows.filter_map(Value::as_f64).collect();
@@ -80,14 +79,10 @@ fn extent(segments: Segments, partition_bytes_per_s: u64, seconds_min: u64) -> (
 /// Otherwise Kafka's first windows would measure its JIT compiler. The topic is another one, so that the measured one is new.
 fn warm_jvm(job: &Job<'_>, broker: &Broker) -> Result<(), MeasureError> {
     job.topic(broker, "warm-up", LOAD.partitions, None)?;
-    let mut words = vec!["produce".to_owned()];
-    words.extend(flags(&[
-        ("--topic", "warm-up".into()),
-        ("--partitions", LOAD.partitions.to_string()),
-        ("--connections", LOAD.connections.to_string()),
-        ("--record", LOAD.record.to_string()),
-    ]));
-    job.warm_up(std::slice::from_ref(broker), words)?;
+    let Produce { partitions, connections, record, .. } = LOAD;
+    let load =
+        format!("produce --topic warm-up --partitions {partitions} --connections {connections} --record {record}");
+    job.warm_up(std::slice::from_ref(broker), &load)?;
     disk::settle();
     Ok(())
 }

@@ -1,14 +1,14 @@
 //! End-to-end latency against offered load: the rate doubles until the broker falls behind. Each partition has one producer and one consumer.
 
-use super::drive::{flags, of_side};
-use super::produce::{TOPIC, load_flags};
-use super::{Job, MeasureError, cluster};
+use super::drive::of_side;
+use super::produce::{TOPIC, load_line};
+use super::{Job, MeasureError, cluster, wait_until};
 use crate::load::{Pace, STALL_S};
 use crate::peers::Broker;
 use crate::scenario::{Produce, SWEEP_STEPS, Sweep};
 use crate::{disk, frames};
 use serde_json::{Value, json};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const LOAD: Produce = Produce {
     partitions: 6,
@@ -36,22 +36,19 @@ pub(super) fn run(job: &Job<'_>, sweep: Sweep) -> Result<Value, MeasureError> {
 fn measure(job: &Job<'_>, nodes: &[Broker], leaders: &[usize]) -> Result<Value, MeasureError> {
     let leaders: Vec<&Broker> = leaders.iter().map(|id| &nodes[*id]).collect();
 
-    job.warm_up(nodes, command(&leaders, LOAD.pace)?)?;
+    job.warm_up(nodes, &command(&leaders, LOAD.pace)?)?;
     disk::settle();
 
     let batch_bytes = LOAD.encoded_batch_bytes() as f64;
     let mut figures = json!({"mb_per_s": 0.0});
     let (mut steps, mut steal) = (Vec::new(), 0.0);
     for step in SWEEP_STEPS {
-        let mut words = command(&leaders, Pace::Open { per_s: step.mb_per_s * 1e6 / batch_bytes })?;
-        words.extend(flags(&[
-            ("--warm-up", "0".into()),
-            // Leaves out each connection's first requests.
-            ("--warm-up-requests", "200".into()),
-            ("--seconds", job.timing().sweep_step_s().to_string()),
-            ("--bytes-max", (disk::free_bytes(&job.context.dir) / 3 / nodes.len() as u64).to_string()),
-        ]));
-        let result = of_side(job.drive_all(nodes, &words)?, "delivered");
+        let load = command(&leaders, Pace::Open { per_s: step.mb_per_s * 1e6 / batch_bytes })?;
+        let seconds = job.timing().sweep_step_s();
+        let bytes_max = disk::free_bytes(&job.context.dir) / 3 / nodes.len() as u64;
+        // The warm-up leaves out each connection's first requests.
+        let line = format!("{load} --warm-up 0 --warm-up-requests 200 --seconds {seconds} --bytes-max {bytes_max}");
+        let result = of_side(job.drive_all(nodes, &line)?, "delivered");
         let delivered = result["mb_per_s"].as_f64().unwrap_or(0.0);
 
         steal += result["steal"].as_f64().unwrap_or(0.0);
@@ -74,11 +71,11 @@ fn measure(job: &Job<'_>, nodes: &[Broker], leaders: &[usize]) -> Result<Value, 
     Ok(figures)
 }
 
-fn command(leaders: &[&Broker], pace: Pace) -> Result<Vec<String>, MeasureError> {
+fn command(leaders: &[&Broker], pace: Pace) -> Result<String, MeasureError> {
     let addresses: Vec<String> = leaders.iter().map(|leader| leader.address.to_string()).collect();
     let offsets: Vec<String> = end_offsets(leaders)?.iter().map(i64::to_string).collect();
-    let consumers = flags(&[("--leaders", addresses.join(",")), ("--consume-from", offsets.join(","))]);
-    Ok([vec!["produce".into()], load_flags(&Produce { pace, ..LOAD }), consumers].concat())
+    let load = load_line(&Produce { pace, ..LOAD });
+    Ok(format!("{load} --leaders {} --consume-from {}", addresses.join(","), offsets.join(",")))
 }
 
 /// The high watermarks once they stand still. A late batch of the previous step would be mistaken for one of the next.
@@ -88,13 +85,10 @@ fn end_offsets(leaders: &[&Broker]) -> Result<Vec<i64>, MeasureError> {
         Some(frames::fetch_head(&response, response.len()).ok()??.high_watermark)
     };
 
-    let (begin, mut previous) = (Instant::now(), None);
-    while begin.elapsed().as_secs() < STALL_S {
-        match leaders.iter().zip(0..).map(high_watermark).collect::<Option<Vec<i64>>>() {
-            Some(offsets) if previous.as_ref() == Some(&offsets) => return Ok(offsets),
-            offsets => previous = offsets,
-        }
-        std::thread::sleep(Duration::from_millis(200));
-    }
-    Err(MeasureError::Late { what: "the end of the previous step's writes".into(), seconds: STALL_S })
+    let mut previous = None;
+    wait_until("the end of the previous step's writes", STALL_S, Duration::from_millis(200), || {
+        let offsets = leaders.iter().zip(0..).map(high_watermark).collect::<Option<Vec<i64>>>();
+        let stands_still = std::mem::replace(&mut previous, offsets.clone()) == offsets;
+        Ok(offsets.filter(|_| stands_still))
+    })
 }

@@ -1,6 +1,5 @@
 //! Transactions on the load's core: by Kafka's Java clients, which `Transacting.java` drives, or by our generator.
 
-use super::drive::flags;
 use super::{Job, MeasureError};
 use crate::peers::Broker;
 use crate::scenario::TransactionWork;
@@ -23,13 +22,8 @@ pub(super) fn run(job: &Job<'_>, work: TransactionWork) -> Result<Value, Measure
         TransactionWork::LightProducers(count) => {
             let timing = job.timing();
             let warm_s = if job.is_jvm() { timing.warm_jvm_max_s } else { timing.warm_s };
-            let words = flags(&[
-                ("--topic", "in".to_owned()),
-                ("--producers", count.to_string()),
-                ("--warm-up", warm_s.to_string()),
-                ("--seconds", timing.seconds.to_string()),
-            ]);
-            job.drive(&broker, &[vec!["transact".to_owned()], words].concat())
+            let window = format!("--warm-up {warm_s} --seconds {}", timing.seconds);
+            job.drive(&broker, &format!("transact --topic in --producers {count} {window}"))
         }
     }
 }

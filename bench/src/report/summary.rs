@@ -50,52 +50,69 @@ pub struct Row<'a> {
     pub warnings: Vec<String>,
 }
 
+/// The key of a figure, and its heading.
+type Column = (&'static str, &'static str);
+
+const RATE: Column = ("mb_per_s", "MB/s");
+const REQUESTS: Column = ("requests_per_s", "requests/s");
+const CPU_PER_GB: Column = ("cpu_s_per_gb", "CPU s/GB");
+const CPU_SHARE: Column = ("cpu_share", "CPU, of a core");
+const P50: Column = ("p50_us", "p50 µs");
+const P99: Column = ("p99_us", "p99 µs");
+const RESIDENT: Column = ("resident_mb", "resident MB");
+const PEAK: Column = ("peak_resident_mb", "peak MB");
+const BUSY: Column = ("generator_busy", "generator busy");
+
 /// Figures that are shown for a kind of work, beside those that goals name.
-pub(super) fn columns(work: &Work) -> Vec<(&'static str, &'static str)> {
+pub(super) fn columns(work: &Work) -> Vec<Column> {
     let produce = [
-        ("mb_per_s", "MB/s"),
-        ("requests_per_s", "requests/s"),
-        ("cpu_s_per_gb", "CPU s/GB"),
+        RATE,
+        REQUESTS,
+        CPU_PER_GB,
         ("cpu_us_per_request", "CPU µs/request"),
-        ("p50_us", "p50 µs"),
-        ("p99_us", "p99 µs"),
+        P50,
+        P99,
         ("p999_us", "p99.9 µs"),
         ("max_us", "max µs"),
-        ("resident_mb", "resident MB"),
-        ("generator_busy", "generator busy"),
+        RESIDENT,
+        BUSY,
     ];
-    let (peak, busy) = (("peak_resident_mb", "peak MB"), ("generator_busy", "generator busy"));
-    let (rate, cpu, read) = (("mb_per_s", "MB/s"), ("cpu_s_per_gb", "CPU s/GB"), ("disk_read_mb", "MB from disk"));
+    let read = ("disk_read_mb", "MB from disk");
     match work {
         Work::Steady(_) => vec![
             ("worst_window_p99_us", "worst window p99 µs"),
             ("median_window_p99_us", "median window p99 µs"),
             ("fio_p99_us", "fio p99 µs"),
-            ("p50_us", "p50 µs"),
-            rate,
+            P50,
+            RATE,
             ("disk_bytes_per_byte", "write amplification"),
-            cpu,
-            peak,
+            CPU_PER_GB,
+            PEAK,
         ],
-        Work::Replay { .. } => vec![rate, ("third_pass_mb_per_s", "third pass MB/s"), cpu, read, peak, busy],
-        Work::ColdRead => {
-            vec![rate, cpu, read, ("produce_p99_us", "produce p99 µs"), ("quiet_p99_us", "p99 µs without reader"), peak]
-        }
-        Work::ProducerPerformance => vec![rate, ("mean_us", "mean µs"), cpu, peak, busy],
-        Work::EndToEndLatency => vec![("mean_us", "mean µs"), ("fio_flush_us", "fio flush µs"), peak],
+        Work::Replay { .. } => vec![RATE, ("third_pass_mb_per_s", "third pass MB/s"), CPU_PER_GB, read, PEAK, BUSY],
+        Work::ColdRead => vec![
+            RATE,
+            CPU_PER_GB,
+            read,
+            ("produce_p99_us", "produce p99 µs"),
+            ("quiet_p99_us", "p99 µs without reader"),
+            PEAK,
+        ],
+        Work::ProducerPerformance => vec![RATE, ("mean_us", "mean µs"), CPU_PER_GB, PEAK, BUSY],
+        Work::EndToEndLatency => vec![("mean_us", "mean µs"), ("fio_flush_us", "fio flush µs"), PEAK],
         Work::Sweep(_) => {
             let steps = SWEEP_STEPS.iter().map(|step| (step.p99_key, step.column));
-            [("mb_per_s", "highest MB/s")].into_iter().chain(steps).chain([peak]).collect()
+            [("mb_per_s", "highest MB/s")].into_iter().chain(steps).chain([PEAK]).collect()
         }
         Work::Cluster(ClusterWork::IdlePartitions(_)) => vec![
             ("cpu_us_beside_idle", "CPU µs/record"),
             ("cpu_us_alone", "without idle partitions"),
             ("rest_cpu_share", "cores at rest"),
             ("requests_per_s", "records/s"),
-            peak,
+            PEAK,
         ],
         Work::Produce(_) | Work::SlowDisk { .. } => produce.to_vec(),
-        Work::Streams => vec![("mb_per_s", "MB/s"), ("cpu_s_per_gb", "CPU s/GB"), ("generator_busy", "generator busy")],
+        Work::Streams => vec![RATE, CPU_PER_GB, BUSY],
         Work::Commits { .. } => {
             produce.iter().copied().filter(|(k, _)| !matches!(*k, "mb_per_s" | "cpu_s_per_gb")).collect()
         }
@@ -107,31 +124,26 @@ pub(super) fn columns(work: &Work) -> Vec<(&'static str, &'static str)> {
             ("again_ms", "right after another ms"),
             ("broker_ms", "once all know ms"),
             ("rounds", "rounds"),
-            ("cpu_share", "CPU, of a core"),
+            CPU_SHARE,
         ],
         Work::Transactions(work) => {
-            let (rate, p99) = (("transactions_per_s", "transactions/s"), ("p99_us", "p99 µs"));
+            let commits = ("transactions_per_s", "transactions/s");
             let mut all = match work {
-                TransactionWork::Producers(_) | TransactionWork::LightProducers(_) => vec![rate, p99],
-                TransactionWork::Seen => vec![p99, rate],
+                TransactionWork::Producers(_) | TransactionWork::LightProducers(_) => vec![commits, P99],
+                TransactionWork::Seen => vec![P99, commits],
                 TransactionWork::Streams => vec![("records_per_s", "records/s")],
             };
-            all.extend([("cpu_share", "CPU, of a core"), ("generator_busy", "generator busy")]);
+            all.extend([CPU_SHARE, BUSY]);
             all
         }
-        Work::Groups(_) => vec![
-            ("cpu_share", "CPU, of a core"),
-            ("requests_per_s", "requests/s"),
-            ("resident_mb", "resident MB"),
-            ("generator_busy", "generator busy"),
-        ],
+        Work::Groups(_) => vec![CPU_SHARE, REQUESTS, RESIDENT, BUSY],
         Work::Cluster(ClusterWork::Produce(_)) => vec![
-            ("mb_per_s", "MB/s"),
+            RATE,
             ("mb_per_cpu_s", "MB per CPU-second"),
-            ("p99_us", "p99 µs"),
-            ("cpu_share", "CPU, of a core"),
+            P99,
+            CPU_SHARE,
             ("disk_bytes_per_byte", "disk bytes a byte"),
-            ("generator_busy", "generator busy"),
+            BUSY,
         ],
         Work::Cluster(ClusterWork::InTurn(_)) => {
             vec![("gap_ms", "ms gap"), ("new_leader_ms", "ms to new leaders"), ("errors", "errors")]
@@ -153,38 +165,32 @@ pub(super) fn columns(work: &Work) -> Vec<(&'static str, &'static str)> {
         ],
         Work::Cold => vec![
             ("mb_per_s", "read MB/s"),
-            ("cpu_s_per_gb", "CPU s/GB"),
+            CPU_PER_GB,
             ("p50_us", "produce p50 µs"),
             ("p99_us", "produce p99 µs"),
             ("quiet_p99_us", "p99 µs without reader"),
-            ("resident_mb", "resident MB"),
-            ("generator_busy", "generator busy"),
+            RESIDENT,
+            BUSY,
         ],
         Work::Java => vec![
-            ("mb_per_s", "MB/s"),
-            ("cpu_share", "CPU, of a core"),
-            ("cpu_s_per_gb", "CPU s/GB"),
+            RATE,
+            CPU_SHARE,
+            CPU_PER_GB,
             ("p50_us", "end to end p50 µs"),
             ("p99_us", "end to end p99 µs"),
             ("p999_us", "p99.9 µs"),
-            ("generator_busy", "generator busy"),
+            BUSY,
         ],
-        Work::RestartLogs => vec![("ready_s", "ready s"), ("log_gb", "log GB"), ("resident_mb", "resident MB")],
+        Work::RestartLogs => vec![("ready_s", "ready s"), ("log_gb", "log GB"), RESIDENT],
         Work::RestartPartitions(_) => {
             vec![("ready_s", "ready s"), ("created_s", "created in s"), ("resident_before_mb", "resident MB")]
         }
-        Work::CreatePartitions(_) => vec![
-            ("created_s", "created in s"),
-            ("kib_per_partition", "KiB per partition"),
-            ("resident_mb", "resident MB"),
-        ],
-        Work::Idle | Work::Cluster(ClusterWork::Idle) => {
-            vec![("resident_mb", "resident MB"), ("cpu_share", "CPU, of a core")]
+        Work::CreatePartitions(_) => {
+            vec![("created_s", "created in s"), ("kib_per_partition", "KiB per partition"), RESIDENT]
         }
-        Work::Connections(_) => vec![("kib_per_connection", "KiB per connection"), ("resident_mb", "resident MB")],
-        Work::Append { .. } => {
-            vec![("mb_per_s", "MB/s"), ("cpu_s_per_gb", "CPU s/GB"), ("p50_us", "p50 µs"), ("p99_us", "p99 µs")]
-        }
+        Work::Idle | Work::Cluster(ClusterWork::Idle) => vec![RESIDENT, CPU_SHARE],
+        Work::Connections(_) => vec![("kib_per_connection", "KiB per connection"), RESIDENT],
+        Work::Append { .. } => vec![RATE, CPU_PER_GB, P50, P99],
     }
 }
 
@@ -298,7 +304,7 @@ impl Row<'_> {
     }
 
     /// The columns of its table. A sweep omits the rates that no system sustained.
-    pub(super) fn columns(&self) -> Vec<(&'static str, &'static str)> {
+    pub(super) fn columns(&self) -> Vec<Column> {
         let mut columns = columns(&self.scenario.work);
         if matches!(self.scenario.work, Work::Sweep(_)) {
             columns.retain(|(key, _)| self.contenders.iter().any(|c| self.estimate(*c, key).is_some()));

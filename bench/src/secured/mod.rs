@@ -156,17 +156,8 @@ impl Variant {
         protection: &Protection,
     ) -> Result<Variant, Failure> {
         let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
-        let (tools, properties) = (&context.tools, &Vec::from_iter(properties.iter().chain(&SHORT_LOG).map(owned)));
-        let setup = Setup {
-            contender,
-            tools,
-            cpu: context.broker_cpu,
-            parent: dir,
-            properties,
-            group: None,
-            kafka_heap_mib: tools.kafka.heap_mib,
-        };
-        let broker = Broker::start(&setup)?;
+        let properties = &Vec::from_iter(properties.iter().chain(&SHORT_LOG).map(owned));
+        let broker = Broker::start(&Setup { parent: dir, properties, ..context.setup(contender) })?;
         let mut client = Client::connect(broker.address, protection)?;
         let configs = Vec::from_iter(contender.topic_settings().iter().map(owned));
         frames::created(&client.ask(&frames::create_topic(TOPIC, 1, 1, &configs)?)?)?;

@@ -2,8 +2,8 @@
 
 use super::nodes::Cluster;
 use crate::load::Pace;
-use crate::measure::drive::{flags, of_side};
-use crate::measure::produce::{TOPIC, load_flags};
+use crate::measure::drive::of_side;
+use crate::measure::produce::{TOPIC, load_line};
 use crate::measure::{Job, MeasureError, restart};
 use crate::peers::Broker;
 use crate::scenario::Produce;
@@ -41,9 +41,9 @@ fn cost(job: &Job<'_>, cluster: &mut Cluster) -> Result<(f64, Value), MeasureErr
     let before = (0..RESTS_MAX).map(|_| cores_at_rest(&cluster.nodes)).find(|cores| *cores <= REST_CORES_MAX);
 
     // The busy topic was created first.
-    let leader = flags(&[("--leaders", cluster.nodes[all[0].leader].address.to_string())]);
-    let words = [vec!["produce".to_owned()], load_flags(&LOAD), leader, job.window(u64::MAX, u64::MAX)].concat();
-    let mut figures = of_side(job.drive_all(&cluster.nodes, &words)?, "writes");
+    let leader = cluster.nodes[all[0].leader].address;
+    let line = format!("{} --leaders {leader} {}", load_line(&LOAD), job.window(u64::MAX, u64::MAX));
+    let mut figures = of_side(job.drive_all(&cluster.nodes, &line)?, "writes");
 
     // The lower of two samples, because subtracting leftover work would flatter the result.
     let rest = cores_at_rest(&cluster.nodes).min(before.unwrap_or(f64::INFINITY));

@@ -4,17 +4,15 @@ mod idle_partitions;
 mod nodes;
 mod producer;
 
-use super::drive::{flags, of_side};
-use super::produce::{TOPIC, load_flags};
+use super::drive::of_side;
+use super::produce::{TOPIC, load_line};
 use super::{Job, MeasureError, restart};
 use crate::disk;
-use crate::machine::Ticks;
+use crate::machine::{self, Ticks};
 use crate::peers::Broker;
 use crate::peers::cluster::NODES;
 use crate::scenario::{ClusterWork, Fault, Produce, Timing};
-use nix::sched::{CpuSet, sched_setaffinity};
 use nix::sys::signal::Signal;
-use nix::unistd::Pid;
 use nodes::Cluster;
 use producer::Producer;
 use rigs::disk::{Disk, FileSystem};
@@ -84,9 +82,8 @@ fn produce(job: &Job<'_>, cluster: &mut Cluster, load: &Produce) -> Result<Value
     let leaders: Vec<String> = all.iter().map(|led| cluster.nodes[led.leader].address.to_string()).collect();
     // All replicas together may take half of what is free.
     let free = disk::free_bytes(&job.context.dir) / NODES as u64;
-    let leaders = flags(&[("--leaders", leaders.join(","))]);
-    let words = [vec!["produce".to_owned()], load_flags(load), leaders, job.window(free / 6, free / 3)].concat();
-    let mut figures = of_side(job.drive_all(&cluster.nodes, &words)?, "writes");
+    let line = format!("{} --leaders {} {}", load_line(load), leaders.join(","), job.window(free / 6, free / 3));
+    let mut figures = of_side(job.drive_all(&cluster.nodes, &line)?, "writes");
     figures["mb_per_cpu_s"] = json!(figures["cpu_s_per_gb"].as_f64().map(|cpu_s| 1e3 / cpu_s));
     Ok(figures)
 }
@@ -150,9 +147,8 @@ fn spin(job: &Job<'_>) {
     thread::scope(|scope| {
         for cpu in [job.context.broker_cpu, job.context.load_cpu].repeat(SPINNERS) {
             scope.spawn(move || {
-                let mut set = CpuSet::new();
                 // A thread that cannot be pinned spins elsewhere; `machine_busy` tells.
-                let _ = set.set(cpu).and_then(|()| sched_setaffinity(Pid::from_raw(0), &set));
+                let _ = machine::pin(cpu);
                 while begin.elapsed().as_secs() < seconds {}
             });
         }

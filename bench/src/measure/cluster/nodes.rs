@@ -2,14 +2,14 @@
 
 use crate::frames::{self, AnswerError, Led};
 use crate::measure::restart::Topic;
-use crate::measure::{Job, MeasureError};
+use crate::measure::{Job, MeasureError, wait_until};
 use crate::peers::Broker;
 use crate::peers::cluster::{self, NODES};
 use rigs::disk::Disk;
 use std::collections::BTreeSet;
 use std::fs;
 use std::thread;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Between two looks at the cluster.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
@@ -121,15 +121,7 @@ impl Cluster {
         what: &str,
         mut look: impl FnMut(&Cluster) -> Option<T>,
     ) -> Result<T, MeasureError> {
-        let begin = Instant::now();
-        while begin.elapsed().as_secs() < WITHIN_S {
-            self.check_alive()?;
-            if let Some(found) = look(self) {
-                return Ok(found);
-            }
-            thread::sleep(LOOK_EVERY);
-        }
-        Err(MeasureError::Late { what: what.into(), seconds: WITHIN_S })
+        wait_until(what, WITHIN_S, LOOK_EVERY, || self.check_alive().map(|()| look(self)))
     }
 
     /// Fails when a node has ended by itself.
@@ -140,14 +132,8 @@ impl Cluster {
 
     /// Waits for the end of a node that was told to stop.
     pub(super) fn until_ended(&mut self, id: usize) -> Result<(), MeasureError> {
-        let begin = Instant::now();
-        while self.nodes[id].runs() {
-            if begin.elapsed().as_secs() >= WITHIN_S {
-                return Err(MeasureError::Late { what: format!("the end of node {id}"), seconds: WITHIN_S });
-            }
-            thread::sleep(LOOK_EVERY);
-        }
-        Ok(())
+        let what = format!("the end of node {id}");
+        wait_until(&what, WITHIN_S, LOOK_EVERY, || Ok((!self.nodes[id].runs()).then_some(())))
     }
 
     fn present(&self) -> impl Iterator<Item = (usize, &Broker)> {

@@ -6,6 +6,7 @@ use protocol::btree::CollectBTree;
 use protocol::messages::metadata::{MetadataRequestTopic, MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::{ErrorCode, Uuid};
+use std::collections::BTreeMap;
 
 /// Which topics to ask for.
 #[derive(Clone, Copy, Debug)]
@@ -78,6 +79,27 @@ pub struct Partition {
     pub offline: Vec<i32>,
 }
 
+/// A partition by its topic and number. It is shown as `orders-0`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "the names are Kafka's terms")]
+pub struct TopicPartition {
+    pub topic: String,
+    pub partition: i32,
+}
+
+impl TopicPartition {
+    /// This partition of `topic`.
+    pub fn new(topic: &str, partition: i32) -> Self {
+        TopicPartition { topic: topic.to_owned(), partition }
+    }
+}
+
+impl std::fmt::Display for TopicPartition {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}-{}", self.topic, self.partition)
+    }
+}
+
 /// A topic without a description.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicError {
@@ -105,6 +127,11 @@ impl Client {
         let cluster = Cluster::new(&response);
         self.brokers = cluster.brokers.iter().map(|broker| (broker.id, broker.address.clone())).collect_map();
         Ok(cluster)
+    }
+
+    /// The same for the named topics, which may repeat.
+    pub(crate) fn metadata_of(&mut self, names: &mut dyn Iterator<Item = &str>) -> Result<Cluster, Error> {
+        self.metadata(Topics::Named(&Vec::from_iter(names.collect_set())))
     }
 
     /// The topic that was meant by the name of one that does not exist, if a name is near. Who cannot be told is not.
@@ -164,17 +191,13 @@ impl Cluster {
         if let Some(failed) = self.failed.iter().find(|failed| failed.name == name) {
             Error::check(failed.code, None, || format!("topic `{name}`"))?;
         }
-        let missing = || Error::Refused {
-            what: format!("topic `{name}`"),
-            code: ErrorCode::UnknownTopicOrPartition,
-            message: None,
-        };
+        let missing = || Error::refused(ErrorCode::UnknownTopicOrPartition, format!("topic `{name}`"));
         self.topic(name).ok_or_else(missing)
     }
 
     /// The broker that leads a partition, or why nobody can be asked.
     pub fn leader(&self, topic: &str, partition: i32) -> Result<i32, Error> {
-        let refuse = |code: ErrorCode| Error::Refused { what: format!("{topic}-{partition}"), code, message: None };
+        let refuse = |code: ErrorCode| Error::refused(code, format!("{topic}-{partition}"));
         let all = &self.require(topic)?.partitions;
         let at = all.binary_search_by_key(&partition, |found| found.index);
         let found = &all[at.map_err(|_| refuse(ErrorCode::UnknownTopicOrPartition))?];
@@ -220,6 +243,15 @@ impl Partition {
             offline: partition.offline_replicas.clone(),
         }
     }
+}
+
+/// Values under their keys, as requests have partitions under their topics.
+pub fn grouped<K: Ord, V>(pairs: impl IntoIterator<Item = (K, V)>) -> BTreeMap<K, Vec<V>> {
+    let mut groups: BTreeMap<K, Vec<V>> = BTreeMap::new();
+    for (key, value) in pairs {
+        groups.entry(key).or_default().push(value);
+    }
+    groups
 }
 
 #[cfg(test)]

@@ -102,10 +102,7 @@ fn cause(error: io::Error, within: Duration) -> Cause {
 
 /// Asks what the broker serves, which also shows whether it is one.
 fn introduce(mut connection: Connection, end: Instant, within: Duration) -> Result<Connection, Cause> {
-    let request = ApiVersionsRequest {
-        client_software_name: SOFTWARE.into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
-    };
+    let request = crate::api_versions_request(SOFTWARE);
     let mut version = 3;
     loop {
         let left = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));

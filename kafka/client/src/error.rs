@@ -69,7 +69,7 @@ pub enum Error {
         cause: EncodeError,
     },
     /// A broker id that metadata does not know.
-    #[error("the cluster has no broker {id}; it has {}", list(.known))]
+    #[error("the cluster has no broker {id}; it has {}", crate::text::joined(.known, ", "))]
     UnknownBroker {
         /// The id.
         id: i32,
@@ -95,10 +95,6 @@ fn versions(ours: &VersionRange, theirs: &Option<VersionRange>) -> String {
     }
 }
 
-fn list(ids: &[i32]) -> String {
-    ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", ")
-}
-
 fn refusal(what: &str, code: ErrorCode, message: &Option<String>) -> String {
     let words = message.as_deref().map_or(code.message(), |message| message.trim_end_matches('.'));
     if what.is_empty() { format!("{words} ({code})") } else { format!("{what}: {words} ({code})") }
@@ -108,6 +104,11 @@ impl Error {
     /// `Ok` for code 0, otherwise the refusal that a response field stands for.
     pub fn check(code: i16, message: Option<&str>, what: impl FnOnce() -> String) -> Result<(), Error> {
         if code == 0 { Ok(()) } else { Err(Error::from_code(code, message, what())) }
+    }
+
+    /// A refusal without a message from the broker.
+    pub fn refused(code: ErrorCode, what: impl Into<String>) -> Error {
+        Error::Refused { what: what.into(), code, message: None }
     }
 
     /// The response has no entry for `what`, which must not count as success.

@@ -57,7 +57,7 @@ pub mod units;
 mod versions;
 
 pub use address::Address;
-pub use cluster::{Broker, Cluster, Partition, Topic, TopicError, Topics};
+pub use cluster::{Broker, Cluster, Partition, Topic, TopicError, TopicPartition, Topics, grouped};
 pub use connection::Connection;
 pub use coordinator::CoordinatorKind;
 pub use error::{Cause, Error, Unreachable};
@@ -68,7 +68,7 @@ pub use pipe::{Pipe, await_any};
 pub use produce::{ProduceTo, Produced, produce_request};
 pub use protocol::client::{Answer, Api};
 pub use settings::{Door, Notice, Settings, SettingsError, Way, read_file};
-pub use versions::Served;
+pub use versions::{Served, api_versions_request};
 
 use crate::progress::Progress;
 use protocol::ErrorCode;

@@ -3,7 +3,7 @@
 use super::{Address, Answer, Api, Broker, Cause, Client, Error, Settings, connect};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
-use protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
+use protocol::messages::DescribeClusterRequest;
 use protocol::sickness::{self, Sickness};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -63,10 +63,7 @@ impl Client {
     pub fn hello(&self, address: &Address) -> Result<Hello, Error> {
         let within = self.settings.connect_timeout;
         let made = connect::one(address, &self.settings.client_id, &self.way, within);
-        let request = ApiVersionsRequest {
-            client_software_name: "ringlog".into(),
-            client_software_version: env!("CARGO_PKG_VERSION").into(),
-        };
+        let request = crate::api_versions_request("ringlog");
         let answer = made.map_err(|cause| super::unreachable(address.clone(), cause))?.ask(&request, within)?;
         let said = answer.read();
         Ok(Hello {
@@ -143,10 +140,7 @@ impl Client {
     pub(crate) fn examine(&self, addresses: &[&Address], within: Duration) -> Vec<Result<Vec<Sickness>, Cause>> {
         let (name, way) = (self.settings.client_id.as_str(), &self.way);
         let examine = move |address: &Address| {
-            let request = ApiVersionsRequest {
-                client_software_name: sickness::CLIENT_SOFTWARE_NAME.into(),
-                client_software_version: env!("CARGO_PKG_VERSION").into(),
-            };
+            let request = crate::api_versions_request(sickness::CLIENT_SOFTWARE_NAME);
             let response = connect::one(address, name, way, within)?.ask(&request, within);
             Ok(Sickness::decode(response.map_or(0, |response| response.read().ringlog)))
         };

@@ -2,6 +2,7 @@
 
 use super::{Client, Cluster, Error};
 use protocol::VersionRange;
+use protocol::btree::CollectBTree;
 use protocol::messages::ListOffsetsRequest;
 use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopic};
 use std::collections::BTreeMap;
@@ -107,6 +108,19 @@ impl Client {
             |client, cluster| client.ask_leaders(cluster, wanted, isolation),
             |row| Some((&row.topic, row.partition, row.result.as_ref().err()?)),
         )
+    }
+
+    /// The offset of one point in each partition. Omits partitions that fail.
+    pub fn offsets(
+        &mut self,
+        cluster: &Cluster,
+        partitions: &[(&str, i32)],
+        at: At,
+        isolation: Isolation,
+    ) -> Result<BTreeMap<(String, i32), i64>, Error> {
+        let wanted = Vec::from_iter(partitions.iter().map(|&(topic, partition)| (topic, partition, at)));
+        let found = self.list_offsets(cluster, &wanted, isolation)?;
+        Ok(found.into_iter().filter_map(|row| Some(((row.topic, row.partition), row.result.ok()?.0))).collect_map())
     }
 
     fn ask_leaders(

@@ -5,7 +5,6 @@ use super::Error;
 use protocol::Records;
 use protocol::messages::produce::{PartitionProduceData, PartitionProduceResponse, TopicProduceData};
 use protocol::messages::{ProduceRequest, ProduceResponse};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A batch and where it goes. Kafka takes one batch a partition in a request.
@@ -33,11 +32,9 @@ pub struct Produced {
 /// What a leader is asked. `acks` is −1, 1 or 0; with 0 there is no answer. `timeout` is how long the broker may wait for
 /// replicas.
 pub fn produce_request<'a>(acks: i16, timeout: Duration, batches: &[ProduceTo<'a>]) -> ProduceRequest<'a> {
-    let mut topics: BTreeMap<&str, Vec<PartitionProduceData<'a>>> = BTreeMap::new();
-    for to in batches {
-        let row = PartitionProduceData { index: to.partition, records: Records::Bytes(to.batch), mirror_at: -1 };
-        topics.entry(to.topic).or_default().push(row);
-    }
+    let topics = crate::grouped(batches.iter().map(|to| {
+        (to.topic, PartitionProduceData { index: to.partition, records: Records::Bytes(to.batch), mirror_at: -1 })
+    }));
     let topics = topics.into_iter().map(|(name, partition_data)| TopicProduceData {
         name: name.into(),
         partition_data,

@@ -56,7 +56,7 @@ impl Client {
     ) -> Result<Vec<R>, Error> {
         use ErrorCode::{NotLeaderOrFollower, OffsetNotAvailable, UnknownTopicOrPartition};
         let names: Vec<&str> = cluster.topics.iter().map(|topic| topic.name.as_str()).collect();
-        let moved = |what| Error::Refused { what, code: NotLeaderOrFollower, message: None };
+        let moved = |what: String| Error::refused(NotLeaderOrFollower, what);
         let (mut is_first, mut last) = (true, None);
         let outcome = self.retrying(|client| {
             let cluster =

@@ -3,7 +3,7 @@
 
 use protocol::btree::CollectBTree;
 use protocol::client::Api;
-use protocol::messages::ApiVersionsResponse;
+use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, VersionRange};
 use std::collections::BTreeMap;
 
@@ -42,4 +42,12 @@ pub(super) fn spoken<Q: Api>() -> VersionRange {
         _ => Q::VERSIONS.max,
     };
     VersionRange::new(Q::VERSIONS.min, max)
+}
+
+/// The request that asks a node what it supports, in the name of this `software`.
+pub fn api_versions_request(software: &'static str) -> ApiVersionsRequest<'static> {
+    ApiVersionsRequest {
+        client_software_name: software.into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+    }
 }

@@ -7,8 +7,8 @@ use crate::options::KafkaArgs;
 use clap::Args;
 use protocol::ApiKey;
 use protocol::btree::CollectBTree;
+use protocol::messages::ApiVersionsResponse;
 use protocol::messages::keys::supported;
-use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use std::collections::BTreeMap;
 
 /// Keys of Kafka 4.4.0 that brokers and controllers speak among themselves: clients are not told of them.
@@ -32,10 +32,7 @@ pub fn api_versions(args: &ApiVersionsArgs, io: &mut Io<'_>) -> Outcome {
     let mut client = args.cluster.connect(io)?;
     let brokers = client.metadata(Topics::None)?.brokers;
     for broker in brokers {
-        let request = ApiVersionsRequest {
-            client_software_name: "ringlog".into(),
-            client_software_version: env!("CARGO_PKG_VERSION").into(),
-        };
+        let request = client::api_versions_request("ringlog");
         let answer = client.broker(broker.id, &request)?;
         write!(io.out, "{}", shown(&broker, &answer.read()))?;
     }

@@ -1,10 +1,11 @@
-//! What the leader of the metadata log says of its voters and observers: DescribeQuorum.
+//! The controller quorum: what its leader says of voters and observers, and adding and removing voters.
 
-use crate::{Address, Error};
-use protocol::ErrorCode;
+use crate::{Address, Client, Error};
 use protocol::btree::CollectBTree;
+use protocol::messages::add_raft_voter::Listener;
 use protocol::messages::describe_quorum::{PartitionData, PartitionState, ReplicaState, TopicData};
-use protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
+use protocol::messages::{AddRaftVoterRequest, DescribeQuorumRequest, DescribeQuorumResponse, RemoveRaftVoterRequest};
+use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
 
 /// The quorum at one moment.
@@ -27,8 +28,38 @@ pub fn request() -> DescribeQuorumRequest<'static> {
     DescribeQuorumRequest { topics: vec![TopicData { topic_name: "__cluster_metadata".into(), partitions }] }
 }
 
+/// Asks the active controller.
+pub fn describe(client: &mut Client) -> Result<Quorum, Error> {
+    Quorum::new(&client.active(&request(), code)?.read())
+}
+
+/// Makes a controller a voter, and waits until that is committed. `listeners` are names with their addresses.
+pub fn add_voter(client: &mut Client, id: i32, directory: Uuid, listeners: &[(String, Address)]) -> Result<(), Error> {
+    let listeners =
+        listeners.iter().map(|(name, at)| Listener { name: name.into(), host: (&at.host).into(), port: at.port });
+    let request = AddRaftVoterRequest {
+        cluster_id: None,
+        timeout_ms: client.settings().request_timeout_ms(),
+        voter_id: id,
+        voter_directory_id: directory,
+        listeners: listeners.collect(),
+        ack_when_committed: true,
+    };
+    let answer = client.active(&request, |response| response.error_code)?;
+    let response = answer.read();
+    Error::check(response.error_code, response.error_message.as_deref(), || format!("controller {id}"))
+}
+
+/// Removes a controller from the voters.
+pub fn remove_voter(client: &mut Client, id: i32, directory: Uuid) -> Result<(), Error> {
+    let request = RemoveRaftVoterRequest { cluster_id: None, voter_id: id, voter_directory_id: directory };
+    let answer = client.active(&request, |response| response.error_code)?;
+    let response = answer.read();
+    Error::check(response.error_code, response.error_message.as_deref(), || format!("controller {id}"))
+}
+
 /// The error of an answer, wherever it stands.
-pub fn code(response: &DescribeQuorumResponse<'_>) -> i16 {
+fn code(response: &DescribeQuorumResponse<'_>) -> i16 {
     log(response).filter(|_| response.error_code == 0).map_or(response.error_code, |log| log.error_code)
 }
 
@@ -42,7 +73,7 @@ impl Quorum {
         let what = || "the quorum".to_owned();
         let messages = [response.error_message.as_deref(), log(response).and_then(|log| log.error_message.as_deref())];
         Error::check(code(response), messages.into_iter().flatten().find(|text| !text.is_empty()), what)?;
-        let no_leader = || Error::Refused { what: what(), code: ErrorCode::LeaderNotAvailable, message: None };
+        let no_leader = || Error::refused(ErrorCode::LeaderNotAvailable, what());
         let log = log(response).ok_or_else(no_leader)?;
         let leader = log.current_voters.iter().chain(&log.observers).find(|node| node.replica_id == log.leader_id);
         let listeners = response.nodes.iter().map(|node| {

@@ -1,6 +1,6 @@
 //! DeleteRecords, sent to each partition's leader.
 
-use crate::{Client, Cluster, Error, Topics};
+use crate::{Client, Cluster, Error};
 use protocol::messages::DeleteRecordsRequest;
 use protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 use std::collections::BTreeMap;
@@ -25,10 +25,7 @@ pub struct Purged {
 
 /// Deletes what lies before the offsets. A partition that fails fails alone.
 pub fn purge(client: &mut Client, plan: &[Until]) -> Result<Vec<Purged>, Error> {
-    let mut names: Vec<&str> = plan.iter().map(|until| until.topic.as_str()).collect();
-    names.sort_unstable();
-    names.dedup();
-    let cluster = client.metadata(Topics::Named(&names))?;
+    let cluster = client.metadata_of(&mut plan.iter().map(|until| until.topic.as_str()))?;
     client.following_leaders(
         &cluster,
         |client, cluster| ask_leaders(client, cluster, plan),

@@ -2,7 +2,7 @@
 
 use super::assign::{Assignor, Place, Subscriber};
 use super::member::{Beat, GroupSettings, Link, Protocol, Shared};
-use crate::{Client, Error, Topics};
+use crate::{Client, Error};
 use protocol::btree::CollectBTree;
 use protocol::messages::consumer_protocol::TopicPartition;
 use protocol::messages::join_group::{JoinGroupRequestProtocol, JoinGroupResponse};
@@ -13,7 +13,6 @@ use protocol::messages::{
     SyncGroupRequest,
 };
 use protocol::{ErrorCode, Reader, Writer};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -227,8 +226,7 @@ fn millis(duration: Duration) -> i32 {
 }
 
 fn by_topic(places: &[Place]) -> Vec<TopicPartition<'_>> {
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    places.iter().for_each(|(topic, partition)| topics.entry(topic).or_default().push(*partition));
+    let topics = crate::grouped(places.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
     topics.into_iter().map(|(topic, partitions)| TopicPartition { topic: topic.into(), partitions }).collect()
 }
 
@@ -267,10 +265,7 @@ fn divide(client: &mut Client, joined: &JoinGroupResponse<'_>) -> Result<Vec<(St
             Subscriber { id: member.member_id.to_string(), instance, ..subscriber(&member.metadata) }
         })
         .collect();
-    let topics: BTreeSet<&str> =
-        members.iter().flat_map(|member| member.topics.iter().map(String::as_str)).collect_set();
-    let topics: Vec<&str> = topics.into_iter().collect();
-    let cluster = client.metadata(Topics::Named(&topics))?;
+    let cluster = client.metadata_of(&mut members.iter().flat_map(|member| &member.topics).map(String::as_str))?;
     let count = |len: usize| i32::try_from(len).unwrap_or(i32::MAX);
     let counts = cluster.topics.iter().map(|topic| (topic.name.clone(), count(topic.partitions.len()))).collect_map();
     let chosen = joined.protocol_name.as_deref().unwrap_or_default();

@@ -6,7 +6,7 @@ use crate::{Client, Error, Topics};
 use protocol::messages::ConsumerGroupHeartbeatRequest;
 use protocol::messages::consumer_group_heartbeat::{Assignment, TopicPartitions};
 use protocol::{ErrorCode, Uuid};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -80,8 +80,7 @@ impl Modern {
 
     fn owned_by_id(&self) -> Vec<TopicPartitions> {
         let id_of: HashMap<&str, Uuid> = self.ids.iter().map(|(id, name)| (name.as_str(), *id)).collect();
-        let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-        self.owned.iter().for_each(|(topic, partition)| topics.entry(topic).or_default().push(*partition));
+        let topics = crate::grouped(self.owned.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
         let known = topics.into_iter().filter_map(|(topic, partitions)| Some((*id_of.get(topic)?, partitions)));
         known.map(|(topic_id, partitions)| TopicPartitions { topic_id, partitions }).collect()
     }

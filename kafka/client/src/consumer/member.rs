@@ -14,11 +14,10 @@
 use super::assign::{Assignor, Place};
 use super::classic::Classic;
 use super::heartbeat::Modern;
+use crate::admin::groups::change::commit_request;
 use crate::{Client, CoordinatorKind, Error, Settings};
 use protocol::ErrorCode;
 use protocol::messages::OffsetCommitRequest;
-use protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -347,10 +346,14 @@ impl Actor<'_> {
 
     fn commit(&mut self, offsets: &[(Place, i64)]) -> Result<(), Error> {
         let (member, generation) = self.protocol.identity();
-        let instance = self.settings.instance.clone();
+        let request = OffsetCommitRequest {
+            generation_id_or_member_epoch: generation,
+            member_id: member.into(),
+            group_instance_id: self.settings.instance.as_deref().map(Into::into),
+            ..commit_request(&self.settings.group, offsets.iter().map(|(place, offset)| (place, *offset, "")))
+        };
         let end = Instant::now() + self.link.client.settings().request_timeout;
         loop {
-            let request = commit_request(&self.settings.group, &member, generation, instance.as_deref(), offsets);
             match commit_once(&mut self.link, &request) {
                 Err(error) if self.link.is_elsewhere(&error) && Instant::now() < end => {
                     std::thread::sleep(Duration::from_millis(100));
@@ -371,35 +374,4 @@ fn commit_once(link: &mut Link, request: &OffsetCommitRequest<'_>) -> Result<(),
         }
     }
     Ok(())
-}
-
-fn commit_request<'a>(
-    group: &'a str,
-    member: &'a str,
-    generation: i32,
-    instance: Option<&'a str>,
-    offsets: &'a [(Place, i64)],
-) -> OffsetCommitRequest<'a> {
-    let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition<'_>>> = BTreeMap::new();
-    for ((topic, partition), offset) in offsets {
-        topics.entry(topic).or_default().push(OffsetCommitRequestPartition {
-            partition_index: *partition,
-            committed_offset: *offset,
-            committed_metadata: Some("".into()),
-            ..OffsetCommitRequestPartition::default()
-        });
-    }
-    let topics = topics.into_iter().map(|(name, partitions)| OffsetCommitRequestTopic {
-        name: name.into(),
-        partitions,
-        ..OffsetCommitRequestTopic::default()
-    });
-    OffsetCommitRequest {
-        group_id: group.into(),
-        generation_id_or_member_epoch: generation,
-        member_id: member.into(),
-        group_instance_id: instance.map(Into::into),
-        topics: topics.collect(),
-        ..OffsetCommitRequest::default()
-    }
 }

@@ -408,9 +408,7 @@ fn await_topic(
             Ok(topic) if topic.partitions.iter().any(|partition| partition.leader.is_some()) => {
                 return Ok(topic.clone());
             }
-            Ok(_) => {
-                Error::Refused { what: format!("topic `{name}`"), code: ErrorCode::LeaderNotAvailable, message: None }
-            }
+            Ok(_) => Error::refused(ErrorCode::LeaderNotAvailable, format!("topic `{name}`")),
             Err(error) => error,
         };
         let limit = match error.code() {

@@ -245,5 +245,5 @@ fn outcome(result: Result<i64, Error>) -> Result<(), Trouble> {
 }
 
 fn no_leader(topic: &str) -> Error {
-    Error::Refused { what: format!("topic `{topic}`"), code: ErrorCode::LeaderNotAvailable, message: None }
+    Error::refused(ErrorCode::LeaderNotAvailable, format!("topic `{topic}`"))
 }

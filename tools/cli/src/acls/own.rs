@@ -9,7 +9,7 @@ use crate::progress::counted;
 use crate::table::Table;
 use clap::{Args, Subcommand};
 use client::admin::acls::{self, ALL};
-use protocol::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use client::admin::configs::resource;
 use security::acl::{Acl, Filter, Operation, Pattern, Permission, Resource, Subnet};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -166,21 +166,10 @@ fn add(args: &RuleArgs, permission: Permission, io: &mut Io<'_>) -> Outcome {
 }
 
 fn is_open_without_rules(client: &mut Client) -> Result<bool, Error> {
-    const BROKER: i8 = 4;
-    let id = client.metadata(Topics::None)?.controller;
-    let configuration_keys = Some(vec!["allow.everyone.if.no.acl.found".into()]);
-    let resources = vec![DescribeConfigsResource {
-        resource_type: BROKER,
-        resource_name: id.to_string().into(),
-        configuration_keys,
-    }];
-    let answer = client.broker(id, &DescribeConfigsRequest { resources, ..Default::default() })?;
-    Ok(answer
-        .read()
-        .results
-        .iter()
-        .flat_map(|it| &it.configs)
-        .any(|it| it.value.as_deref().is_some_and(|it| it.eq_ignore_ascii_case("true"))))
+    let (id, timeout) = (client.metadata(Topics::None)?.controller, client.settings().request_timeout);
+    let broker = resource::Resource::new(resource::Kind::Brokers, id.to_string());
+    let value = broker.value_on(client, id, "allow.everyone.if.no.acl.found", timeout);
+    Ok(value.is_some_and(|it| it.eq_ignore_ascii_case("true")))
 }
 
 fn print(rules: &[Acl], output: Output, io: &mut Io<'_>) -> Outcome {

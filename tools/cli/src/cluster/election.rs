@@ -101,7 +101,7 @@ pub(super) fn preferred(client: &mut Client, partitions: &[TopicPartition]) -> R
 
 fn elect(client: &mut Client, election: Election, partitions: Option<&[TopicPartition]>) -> Result<Results, Error> {
     let topic_partitions = partitions.map(|partitions| {
-        let topics = grouped(partitions.iter().map(|partition| (partition.topic.as_str(), partition.index)));
+        let topics = grouped(partitions.iter().map(|partition| (partition.topic.as_str(), partition.partition)));
         topics.into_iter().map(|(topic, partitions)| TopicPartitions { topic: topic.into(), partitions }).collect()
     });
     let timeout_ms = client.settings().request_timeout_ms();
@@ -122,5 +122,5 @@ fn elect(client: &mut Client, election: Election, partitions: Option<&[TopicPart
 }
 
 fn in_javas_order(results: &mut Results) {
-    java::hash_order(results, 16, |(partition, _)| java::topic_partition_hash(&partition.topic, partition.index));
+    java::hash_order(results, 16, |(partition, _)| java::topic_partition_hash(&partition.topic, partition.partition));
 }

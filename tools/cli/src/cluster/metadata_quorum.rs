@@ -3,7 +3,7 @@
 //! Deviation: `--human-readable` counts by the leader's clock, where Kafka's tool takes its own and fails if the two differ.
 
 use super::{joined, nodes};
-use crate::client::{Address, Error, read_file};
+use crate::client::{Address, read_file};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::ControllerArgs;
@@ -11,9 +11,7 @@ use crate::properties::Entry;
 use clap::{ArgGroup, Args, Subcommand};
 use client::admin::quorum::{self, Quorum};
 use protocol::Uuid;
-use protocol::messages::add_raft_voter::Listener;
 use protocol::messages::describe_quorum::ReplicaState;
-use protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use std::path::PathBuf;
 
 /// The options of `kafka-metadata-quorum`.
@@ -73,7 +71,7 @@ pub fn run(args: &QuorumArgs, io: &mut Io<'_>) -> Outcome {
         None => return Err(Failure::usage("one of describe, add-controller and remove-controller is needed")),
         Some(Action::Describe { status, human_readable, .. }) => {
             let mut client = args.cluster.connect(io)?;
-            let quorum = Quorum::new(&client.active(&quorum::request(), quorum::code)?.read())?;
+            let quorum = quorum::describe(&mut client)?;
             match status {
                 true => summary(&nodes::cluster_id(&mut client)?, &quorum),
                 false => replication(&quorum, |moment| match quorum.age_ms(moment) {
@@ -92,13 +90,7 @@ pub fn run(args: &QuorumArgs, io: &mut Io<'_>) -> Outcome {
             if !dry_run {
                 // Most of a server's settings mean nothing to a client, and deserve no notice here.
                 let quiet = &mut Io { out: io.out, err: &mut std::io::sink(), watched: io.watched, cluster: None };
-                let mut client = args.cluster.connect(quiet)?;
-                let request = voter.request(directory, client.settings().request_timeout_ms());
-                let answer = client.active(&request, |response| response.error_code)?;
-                let response = answer.read();
-                Error::check(response.error_code, response.error_message.as_deref(), || {
-                    format!("controller {}", voter.id)
-                })?;
+                quorum::add_voter(&mut args.cluster.connect(quiet)?, voter.id, directory, &voter.listeners)?;
             }
             let done = if dry_run { "DRY RUN of adding" } else { "Added" };
             let endpoints = joined(voter.listeners.iter().map(|(name, address)| format!("{name}://{address}")), ", ");
@@ -111,10 +103,7 @@ pub fn run(args: &QuorumArgs, io: &mut Io<'_>) -> Outcome {
             dry_run,
         }) => {
             if !dry_run {
-                let request = RemoveRaftVoterRequest { cluster_id: None, voter_id: id, voter_directory_id: directory };
-                let answer = args.cluster.connect(io)?.active(&request, |response| response.error_code)?;
-                let response = answer.read();
-                Error::check(response.error_code, response.error_message.as_deref(), || format!("controller {id}"))?;
+                quorum::remove_voter(&mut args.cluster.connect(io)?, id, directory)?;
             }
             let done = if dry_run { "DRY RUN of removing" } else { "Removed" };
             // The two blanks are Kafka's.
@@ -227,23 +216,6 @@ impl Voter {
         let entries = read_file(&path).map_err(|error| wrong(error.to_string()))?;
         let id = value(&entries, "directory.id").and_then(|id| id.parse().ok());
         id.ok_or_else(|| wrong(format!("{} has no directory.id", path.display())))
-    }
-
-    fn request(&self, directory: Uuid, timeout_ms: i32) -> AddRaftVoterRequest<'_> {
-        let listeners = self.listeners.iter();
-        let listeners = listeners.map(|(name, at)| Listener {
-            name: name.as_str().into(),
-            host: at.host.as_str().into(),
-            port: at.port,
-        });
-        AddRaftVoterRequest {
-            cluster_id: None,
-            timeout_ms,
-            voter_id: self.id,
-            voter_directory_id: directory,
-            listeners: listeners.collect(),
-            ack_when_committed: true,
-        }
     }
 }
 

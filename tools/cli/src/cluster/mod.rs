@@ -17,43 +17,14 @@ pub mod survey;
 use crate::client::{Client, Error};
 use crate::failure::{Failure, Outcome};
 use client::admin::health::Picture;
-use client::text::{joined, plural};
-use std::collections::BTreeMap;
-use std::fmt;
+use client::text::joined;
+use client::{TopicPartition, grouped};
 use std::time::{Duration, Instant};
 
 /// The pause between two checks of a command that waits.
 const POLL: Duration = Duration::from_millis(500);
 /// For how long such a command tolerates a cluster that does not respond.
 const OUTAGE_MAX: Duration = Duration::from_secs(120);
-
-/// A partition by its topic and number. It is shown as `orders-0`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct TopicPartition {
-    topic: String,
-    index: i32,
-}
-
-impl TopicPartition {
-    fn new(topic: &str, index: i32) -> Self {
-        TopicPartition { topic: topic.to_owned(), index }
-    }
-}
-
-impl fmt::Display for TopicPartition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.topic, self.index)
-    }
-}
-
-/// Values under their keys, as requests have partitions under their topics.
-fn grouped<K: Ord, V>(pairs: impl IntoIterator<Item = (K, V)>) -> BTreeMap<K, Vec<V>> {
-    let mut groups: BTreeMap<K, Vec<V>> = BTreeMap::new();
-    for (key, value) in pairs {
-        groups.entry(key).or_default().push(value);
-    }
-    groups
-}
 
 /// The cluster's own words for a refusal, which Kafka's tools print as they are.
 fn words(error: &Error) -> String {

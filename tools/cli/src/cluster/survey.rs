@@ -3,12 +3,11 @@
 use super::{TopicPartition, election};
 use crate::client::{Address, Client, Error, Hello, Partition, Program, Settings, Topics};
 use client::admin::configs::resource::{Kind, Resource};
+use client::admin::groups;
 use client::admin::quorum::{self, Quorum};
 use client::admin::topics::read;
 use protocol::btree::CollectBTree;
-use protocol::messages::add_raft_voter::Listener;
 use protocol::messages::describe_quorum::ReplicaState;
-use protocol::messages::{AddRaftVoterRequest, ListGroupsRequest, RemoveRaftVoterRequest};
 use protocol::{ApiKey, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -122,7 +121,7 @@ impl Surveyor {
             name: it.topic.name,
             partitions: it.topic.partitions,
         };
-        let quorum = Quorum::new(&self.client.active(&quorum::request(), quorum::code)?.read())?;
+        let quorum = quorum::describe(&mut self.client)?;
         let registered = self.client.nodes()?;
         let mut nodes: BTreeMap<i32, Node> = BTreeMap::new();
         for broker in registered.all {
@@ -179,16 +178,9 @@ impl Surveyor {
             node.broker.is_some() && !node.is_fenced && node.hello.as_ref().is_some_and(|it| !it.is_joining)
         });
         for (&id, _) in serving {
-            let groups = self.client.retrying(|client| {
-                let answer = client.broker(id, &ListGroupsRequest::default())?;
-                Error::check(answer.read().error_code, None, || format!("groups of broker {id}")).map(|()| answer)
-            })?;
-            let typed = groups
-                .read()
-                .groups
-                .into_iter()
-                .map(|group| (group.group_id.to_string(), group.group_type.to_lowercase()));
-            found.other_groups.extend(typed.filter(|(_, kind)| !["", "classic", "consumer"].contains(&kind.as_str())));
+            let groups = self.client.retrying(|client| groups::read::list_on(client, id, &[], &[]))?;
+            let typed = groups.into_iter().map(|group| (group.id, group.kind.to_lowercase()));
+            found.other_groups.extend(typed.filter(|(_, kind)| !["unknown", "classic", "consumer"].contains(&&**kind)));
             let entries = Resource::new(Kind::Brokers, id.to_string()).read(&mut self.client, true)?;
             let made = entries.into_iter().filter(|entry| entry.source.name() != "DEFAULT_CONFIG");
             found.settings.insert(id, made.filter_map(|entry| Some((entry.name, entry.value?))).collect_map());
@@ -225,30 +217,12 @@ impl Surveyor {
 
     /// Gives a controller a vote.
     pub fn add_voter(&mut self, id: i32, node: &Node) -> Result<(), Error> {
-        let listeners = node.controller.iter().map(|(name, at)| Listener {
-            name: name.as_str().into(),
-            host: at.host.as_str().into(),
-            port: at.port,
-        });
-        let request = AddRaftVoterRequest {
-            cluster_id: None,
-            timeout_ms: self.client.settings().request_timeout_ms(),
-            voter_id: id,
-            voter_directory_id: node.directory,
-            listeners: listeners.collect(),
-            ack_when_committed: true,
-        };
-        let answer = self.client.active(&request, |response| response.error_code)?;
-        let response = answer.read();
-        Error::check(response.error_code, response.error_message.as_deref(), || format!("controller {id}"))
+        quorum::add_voter(&mut self.client, id, node.directory, node.controller.as_slice())
     }
 
     /// Takes its vote away.
     pub fn remove_voter(&mut self, id: i32, node: &Node) -> Result<(), Error> {
-        let request = RemoveRaftVoterRequest { cluster_id: None, voter_id: id, voter_directory_id: node.directory };
-        let answer = self.client.active(&request, |response| response.error_code)?;
-        let response = answer.read();
-        Error::check(response.error_code, response.error_message.as_deref(), || format!("controller {id}"))
+        quorum::remove_voter(&mut self.client, id, node.directory)
     }
 }
 

@@ -245,11 +245,7 @@ pub(crate) fn deleted_offsets(
     out: &mut dyn Write,
 ) -> io::Result<Option<Failure>> {
     let mut rows: BTreeMap<Place, Result<(), Error>> = BTreeMap::new();
-    let not_there = |topic: &String| Error::Refused {
-        what: format!("topic `{topic}`"),
-        code: ErrorCode::UnknownTopicOrPartition,
-        message: None,
-    };
+    let not_there = |topic: &String| Error::refused(ErrorCode::UnknownTopicOrPartition, format!("topic `{topic}`"));
     rows.extend(missing.iter().map(|topic| ((topic.clone(), -1), Err(not_there(topic)))));
     let mut top = None;
     match outcome {
@@ -261,8 +257,7 @@ pub(crate) fn deleted_offsets(
         Err(error) => {
             let code = error.code().unwrap_or(ErrorCode::UnknownServerError);
             top = Some(message(code, None)).or(top);
-            let of =
-                |place: &Place| (place.clone(), Err(Error::Refused { what: group.to_owned(), code, message: None }));
+            let of = |place: &Place| (place.clone(), Err(Error::refused(code, group)));
             rows.extend(places.iter().map(of));
         }
     }

@@ -1,6 +1,6 @@
 //! `ringlog mirror cutover`: says when the copies have everything, and makes them topics like any other.
 
-use super::progress::{self, DIVERGED, Row, offsets};
+use super::progress::{self, DIVERGED, Row};
 use super::topics::{self, Look, Standing};
 use super::{Place, Sides, SidesArgs, groups};
 use crate::client::{At, Error, Isolation};
@@ -67,7 +67,7 @@ pub(super) fn run(args: &CutoverArgs, io: &mut Io<'_>) -> Outcome {
         "Cut over, with the offsets of {}. Start the clients at the target.",
         counted(copied.count - copied.kept.len() as u64, "group")
     )?;
-    let after = offsets(&mut sides.source, &look.source, &look.places(), At::Latest, Isolation::ReadUncommitted)?;
+    let after = sides.source.offsets(&look.source, &look.places(), At::Latest, Isolation::ReadUncommitted)?;
     let late = after.iter().filter(|(place, end)| ends.get(*place) < Some(*end));
     let failure = |(place @ (topic, index), _): (&Place, _)| {
         Failure::failed(format!(
@@ -148,7 +148,7 @@ fn hindrance(
     for (side, client, cluster) in
         [("source", &mut sides.source, &look.source), ("target", &mut sides.target, &look.target)]
     {
-        let stable = offsets(client, cluster, &look.places(), At::Latest, Isolation::ReadCommitted)?;
+        let stable = client.offsets(cluster, &look.places(), At::Latest, Isolation::ReadCommitted)?;
         if let Some(((topic, index), _)) = ends.iter().find(|(place, end)| stable.get(*place) < Some(*end)) {
             return Ok(Some(format!("a transaction is open in {topic}-{index} at the {side}")));
         }

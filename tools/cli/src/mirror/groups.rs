@@ -2,11 +2,12 @@
 
 use super::{Place, Sides};
 use crate::client::Error;
+use client::admin::acls;
 use client::admin::groups::change::commit_with_metadata;
 use client::admin::groups::read::{self, Committed, Kind};
 use client::admin::groups::{any, share};
 use protocol::ErrorCode;
-use protocol::messages::DescribeAclsRequest;
+use security::acl::{Filter, Pattern};
 use std::collections::BTreeMap;
 
 /// What came of it.
@@ -23,18 +24,9 @@ pub(super) struct Copied {
 
 /// A warning if the source lists only some of its groups. DescribeAcls needs the right that shows all.
 pub(super) fn doubt(sides: &mut Sides) -> Option<&'static str> {
-    const ANY: i8 = 1;
-    let request = DescribeAclsRequest {
-        resource_type_filter: ANY,
-        principal_filter: Some("User:".into()),
-        operation: ANY,
-        permission_type: ANY,
-        ..Default::default()
-    };
-    let is_denied = sides
-        .source
-        .any(&request)
-        .is_ok_and(|answer| answer.read().error_code == ErrorCode::ClusterAuthorizationFailed.code());
+    let listed =
+        acls::list(&mut sides.source, Filter { principal: Some("User:"), pattern: Pattern::Literal, ..acls::ALL });
+    let is_denied = listed.is_err_and(|error| error.code() == Some(ErrorCode::ClusterAuthorizationFailed));
     is_denied.then_some("without DESCRIBE on the source's cluster, groups that this user may not describe are not seen, and their offsets are not copied")
 }
 

@@ -1,7 +1,7 @@
 //! One thread that copies some partitions of one broker of the source. After any trouble a partition finds its place anew: where the
 //! copy ends, and that the source has the same record there.
 
-use super::progress::{DIVERGED, offsets, witnesses};
+use super::progress::{DIVERGED, witnesses};
 use super::{Place, batches};
 use crate::client::{
     At, Client, Error, FetchFrom, FetchLimits, Isolation, ProduceTo, Produced, Settings, Topics, produce_request,
@@ -100,9 +100,9 @@ impl Lane<'_> {
         let lost: Vec<(&str, i32)> = lost.map(|(topic, index)| (topic.as_str(), *index)).collect();
         let names = Vec::from_iter(lost.iter().map(|(topic, _)| *topic).collect_set());
         let (there, here) = (source.metadata(Topics::Named(&names))?, target.metadata(Topics::Named(&names))?);
-        let ends = offsets(target, &here, &lost, At::Latest, Isolation::Appended)?;
-        let starts = offsets(source, &there, &lost, At::Earliest, Isolation::ReadUncommitted)?;
-        let source_ends = offsets(source, &there, &lost, At::Latest, Isolation::ReadUncommitted)?;
+        let ends = target.offsets(&here, &lost, At::Latest, Isolation::Appended)?;
+        let starts = source.offsets(&there, &lost, At::Earliest, Isolation::ReadUncommitted)?;
+        let source_ends = source.offsets(&there, &lost, At::Latest, Isolation::ReadUncommitted)?;
         let (copied, original) = (witnesses(target, &here, &ends)?, witnesses(source, &there, &ends)?);
         for (place, &end) in &ends {
             let partition = here.topic(&place.0).and_then(|topic| topic.partitions.get(place.1 as usize));

@@ -22,10 +22,8 @@ use crate::io::Io;
 use crate::options::{ClusterArgs, Output};
 use crate::topic_filter::TopicFilter;
 use clap::{Args, Subcommand};
+use client::admin::groups::plan::Place;
 use std::path::PathBuf;
-
-/// A topic and a partition.
-type Place = (String, i32);
 
 /// `ringlog mirror`.
 #[derive(Clone, Debug, Args)]

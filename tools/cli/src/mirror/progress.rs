@@ -17,19 +17,6 @@ use std::collections::BTreeMap;
 /// What is said of a partition whose source is not the log that was copied.
 pub(super) const DIVERGED: &str = "the source has lost or replaced records that the copy has, as after an unclean election. To copy it anew, delete the topic at the target";
 
-/// A point of each partition; one that fails is left out.
-pub(super) fn offsets(
-    client: &mut Client,
-    cluster: &Cluster,
-    places: &[(&str, i32)],
-    at: At,
-    isolation: Isolation,
-) -> Result<BTreeMap<Place, i64>, Error> {
-    let wanted: Vec<_> = places.iter().map(|(topic, index)| (*topic, *index, at)).collect();
-    let found = client.list_offsets(cluster, &wanted, isolation)?;
-    Ok(found.into_iter().filter_map(|row| Some(((row.topic, row.partition), row.result.ok()?.0))).collect_map())
-}
-
 /// The record before each of these ends, where there is one. A partition that cannot be read now is left out.
 pub(super) fn witnesses(
     client: &mut Client,
@@ -89,8 +76,8 @@ impl Row {
 pub(super) fn rows(sides: &mut Sides, look: &Look) -> Result<Vec<Row>, Error> {
     let places = look.places();
     // In this order a copy is never ahead of a sound source.
-    let copy_ends = offsets(&mut sides.target, &look.target, &places, At::Latest, Isolation::ReadUncommitted)?;
-    let source_ends = offsets(&mut sides.source, &look.source, &places, At::Latest, Isolation::ReadUncommitted)?;
+    let copy_ends = sides.target.offsets(&look.target, &places, At::Latest, Isolation::ReadUncommitted)?;
+    let source_ends = sides.source.offsets(&look.source, &places, At::Latest, Isolation::ReadUncommitted)?;
     let here = witnesses(&mut sides.target, &look.target, &copy_ends)?;
     let there = witnesses(&mut sides.source, &look.source, &copy_ends)?;
     let row = |place: Place| {
@@ -112,8 +99,8 @@ pub(super) fn stuck(sides: &mut Sides, look: &Look) -> Result<Vec<(String, Strin
     let of = |standing| look.pairs.iter().filter(move |pair| pair.standing() == standing);
     let own = of(Standing::Own).flat_map(|pair| pair.source.topic.partitions.iter().map(|it| (pair.name(), it.index)));
     let own: Vec<_> = own.collect();
-    let here = offsets(&mut sides.target, &look.target, &own, At::Latest, Isolation::ReadUncommitted)?;
-    let there = offsets(&mut sides.source, &look.source, &own, At::Latest, Isolation::ReadUncommitted)?;
+    let here = sides.target.offsets(&look.target, &own, At::Latest, Isolation::ReadUncommitted)?;
+    let there = sides.source.offsets(&look.source, &own, At::Latest, Isolation::ReadUncommitted)?;
     let mut shorter: Vec<&str> = there
         .iter()
         .filter(|(place, end)| **end > here.get(*place).copied().unwrap_or(0))

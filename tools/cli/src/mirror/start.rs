@@ -1,7 +1,6 @@
 //! `ringlog mirror start`: looks at both clusters every few seconds, and keeps lanes running for what there is.
 
 use super::lane::{self, Shared};
-use super::progress::offsets;
 use super::topics::{self, Look, Standing};
 use super::{Place, Sides, SidesArgs, groups};
 use crate::client::{At, Error, Isolation, Settings};
@@ -111,8 +110,8 @@ impl Mirror<'_> {
         self.assign(&look);
         let places = look.places();
         let Sides { source, target, .. } = &mut self.sides;
-        let ends = offsets(target, &look.target, &places, At::Latest, Isolation::ReadUncommitted)?;
-        let source_ends = offsets(source, &look.source, &places, At::Latest, Isolation::ReadUncommitted)?;
+        let ends = target.offsets(&look.target, &places, At::Latest, Isolation::ReadUncommitted)?;
+        let source_ends = source.offsets(&look.source, &places, At::Latest, Isolation::ReadUncommitted)?;
         let lag = ends.iter().filter_map(|(place, end)| Some((source_ends.get(place)? - end).max(0))).sum();
         self.report(&look, lag, io);
         self.follow_starts(&look, &ends)?;
@@ -180,8 +179,8 @@ impl Mirror<'_> {
     /// What the source has deleted goes here too.
     fn follow_starts(&mut self, look: &Look, ends: &BTreeMap<Place, i64>) -> Result<(), Error> {
         let places = look.places();
-        let here = offsets(&mut self.sides.target, &look.target, &places, At::Earliest, Isolation::ReadUncommitted)?;
-        let there = offsets(&mut self.sides.source, &look.source, &places, At::Earliest, Isolation::ReadUncommitted)?;
+        let here = self.sides.target.offsets(&look.target, &places, At::Earliest, Isolation::ReadUncommitted)?;
+        let there = self.sides.source.offsets(&look.source, &places, At::Earliest, Isolation::ReadUncommitted)?;
         let due = there
             .into_iter()
             .filter(|(place, start)| here.get(place).is_some_and(|own| own < start) && ends.get(place) >= Some(start));

@@ -7,9 +7,8 @@ use crate::failure::Failure;
 use crate::io::Io;
 use crate::options::ClusterArgs;
 use clap::Args;
+use client::admin::quorum;
 use protocol::ErrorCode;
-use protocol::messages::DescribeQuorumRequest;
-use protocol::messages::describe_quorum::{PartitionData, TopicData};
 use std::path::PathBuf;
 
 /// Brokers that are tried if they respond without a quorum.
@@ -77,10 +76,7 @@ fn classify(error: Error) -> Primary {
 
 fn check_quorum(client: &mut Client, state: &State) -> Result<(), Error> {
     let what = || "the other region's quorum".to_owned();
-    let partitions = vec![PartitionData { partition_index: 0 }];
-    let request =
-        DescribeQuorumRequest { topics: vec![TopicData { topic_name: "__cluster_metadata".into(), partitions }] };
-    let answer = client.any_within(&request, client.settings().connect_timeout)?;
+    let answer = client.any_within(&quorum::request(), client.settings().connect_timeout)?;
 
     let id = client.metadata(Topics::None)?.id;
     if id.as_deref() != state.value(PEER_ID) {

@@ -1,27 +1,12 @@
-//! Fetches and prints the controller's [`Report`]s.
+//! Prints the controller's [`Report`]s.
 
 use super::state::SILENT_MS;
-use crate::client::Client;
 use crate::failure::Outcome;
 use crate::io::Io;
 use crate::progress::counted;
 use crate::table::Table;
-use protocol::messages::DescribeConfigsRequest;
-use protocol::messages::describe_configs::DescribeConfigsResource;
-use protocol::region::{RESOURCE_TYPE, Report, STATUS};
+use protocol::region::Report;
 use serde_json::{Value, json};
-
-/// There are none from an older release, or while no controller is active.
-pub(super) fn fetch(client: &mut Client) -> Vec<Report> {
-    let resource = DescribeConfigsResource {
-        resource_type: RESOURCE_TYPE,
-        resource_name: STATUS.into(),
-        configuration_keys: None,
-    };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let Ok(answer) = client.any_within(&request, client.settings().connect_timeout) else { return Vec::new() };
-    Report::decode(answer.read().results.iter().flat_map(|it| &it.configs).map(|it| &*it.name))
-}
 
 /// A follower as its primary shows it.
 pub(super) fn print_follower(report: &Report, io: &mut Io<'_>) -> Outcome {

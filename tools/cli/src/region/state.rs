@@ -1,15 +1,15 @@
 //! How a region stands: its keys, and what the leader of each partition knows of the other region.
 
 use super::report;
-use crate::client::{Client, Error, Topics};
+use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::progress::counted;
 use crate::table::Table;
+use client::admin::configs::resource::BROKER_DEFAULTS;
+use client::admin::region;
 use protocol::btree::CollectBTree;
-use protocol::messages::describe_configs::DescribeConfigsResource;
-use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-use protocol::messages::{DescribeConfigsRequest, DescribeLogDirsRequest, IncrementalAlterConfigsRequest};
+use protocol::messages::DescribeLogDirsRequest;
 use protocol::region::{CUT_PENDING, Report};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -21,8 +21,7 @@ pub(super) const TROUBLE: &str = "region.trouble";
 pub(super) const CUT: &str = "region.cut";
 const PEER_BROKERS: &str = "region.peer.brokers";
 const GENERATION: &str = "region.generation";
-/// The resource type of brokers.
-const BROKER: i8 = 4;
+
 /// A peer that has been silent for so many milliseconds is taken for cut off.
 pub(super) const SILENT_MS: i64 = 10_000;
 
@@ -58,34 +57,13 @@ pub(super) struct State {
 
 /// Sets keys of all brokers.
 pub(super) fn set(client: &mut Client, values: &[(&str, &str)]) -> Outcome {
-    let config = |(name, value): &(&str, &str)| AlterableConfig {
-        name: name.to_string().into(),
-        config_operation: 0,
-        value: Some(value.to_string().into()),
-    };
-    let resource = AlterConfigsResource {
-        resource_type: BROKER,
-        resource_name: "".into(),
-        configs: values.iter().map(config).collect(),
-    };
-    let answer = client.any(&IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false })?;
-    let checked = answer
-        .read()
-        .responses
-        .iter()
-        .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref(), || "the region".to_owned()));
-    Ok(checked?)
+    Ok(region::set(client, values)?)
 }
 
 /// Whether this broker knows that its region yields.
 pub(super) fn yields_at(client: &mut Client, broker: i32) -> bool {
-    let configuration_keys = Some(vec![ROLE.into()]);
-    let resource = DescribeConfigsResource { resource_type: BROKER, resource_name: "".into(), configuration_keys };
-    client.broker(broker, &DescribeConfigsRequest { resources: vec![resource], ..Default::default() }).is_ok_and(
-        |answer| {
-            answer.read().results.iter().flat_map(|it| &it.configs).any(|it| it.value.as_deref() == Some("yielding"))
-        },
-    )
+    let timeout = client.settings().request_timeout;
+    BROKER_DEFAULTS.value_on(client, broker, ROLE, timeout).is_some_and(|role| role == "yielding")
 }
 
 impl Copy {
@@ -117,18 +95,10 @@ impl Copy {
 
 impl State {
     pub(super) fn of(client: &mut Client) -> Result<State, Failure> {
-        let resource =
-            DescribeConfigsResource { resource_type: BROKER, resource_name: "".into(), configuration_keys: None };
-        let answer = client.any(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() })?;
-        let results = answer.read().results;
-        results
-            .iter()
-            .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref(), || "the region".to_owned()))?;
-        let values = results
-            .iter()
-            .flat_map(|it| &it.configs)
-            .filter_map(|it| Some((it.name.to_string(), it.value.as_deref()?.to_owned())));
-        let mut state = State { values: values.collect_map(), copies: Vec::new(), reports: report::fetch(client) };
+        let values = region::values(client)?;
+        // There are none from an older release, or while no controller is active.
+        let reports = region::reports(client, client.settings().connect_timeout).unwrap_or_default();
+        let mut state = State { values, copies: Vec::new(), reports };
         if !state.follows() {
             return Ok(state);
         }

@@ -4,23 +4,19 @@
 use super::state::{self, State};
 use crate::client::{At, Client, Cluster, Error, Isolation, Topic, Topics};
 use crate::failure::{Failure, Outcome};
+use client::admin::configs::resource::{Kind, describe_request};
+use client::admin::groups::{read, share};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
-use protocol::messages::describe_configs::DescribeConfigsResource;
-use protocol::messages::describe_share_group_offsets::{
-    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsResponseGroup,
-};
+use protocol::messages::OffsetFetchRequest;
+use protocol::messages::describe_share_group_offsets::DescribeShareGroupOffsetsResponseGroup;
 use protocol::messages::offset_fetch::OffsetFetchRequestGroup;
-use protocol::messages::{
-    DescribeConfigsRequest, DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest,
-};
 use protocol::region::{LOCAL_KEYS, RETENTION_KEYS};
 use std::collections::BTreeMap;
 
 /// Topics or groups per request.
 const BATCH: usize = 200;
-/// The resource type of topics.
-const TOPIC: i8 = 2;
+
 /// The source of a topic's override.
 const OVERRIDE: i8 = 1;
 
@@ -87,12 +83,14 @@ pub(super) fn compare(
         return Ok(found);
     }
 
-    let own_starts = offsets(follower, &here, &shared, At::Earliest, Isolation::ReadUncommitted)?;
-    let own_ends = offsets(follower, &here, &shared, At::Latest, Isolation::ReadUncommitted)?;
-    let starts = offsets(primary, &there, &shared, At::Earliest, Isolation::ReadUncommitted)?;
-    let stable = offsets(primary, &there, &shared, At::Latest, Isolation::ReadCommitted)?;
-    let ends = offsets(primary, &there, &shared, At::Latest, Isolation::Appended)?;
-    for place in shared.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.clone(), it.index))) {
+    let places = shared.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it.index)));
+    let places = Vec::from_iter(places);
+    let own_starts = follower.offsets(&here, &places, At::Earliest, Isolation::ReadUncommitted)?;
+    let own_ends = follower.offsets(&here, &places, At::Latest, Isolation::ReadUncommitted)?;
+    let starts = primary.offsets(&there, &places, At::Earliest, Isolation::ReadUncommitted)?;
+    let stable = primary.offsets(&there, &places, At::Latest, Isolation::ReadCommitted)?;
+    let ends = primary.offsets(&there, &places, At::Latest, Isolation::Appended)?;
+    for place in places.iter().map(|&(topic, index)| (topic.to_owned(), index)) {
         let name = format!("{}-{}", place.0, place.1);
         // Equal offsets mean equal records only after a fetch has compared the leader epochs.
         let is_compared = state.copy(&place.0, place.1).is_some_and(|copy| copy.peer_end.is_some());
@@ -229,27 +227,9 @@ impl Differences {
     }
 }
 
-/// Omits partitions that fail.
-fn offsets(
-    client: &mut Client,
-    cluster: &Cluster,
-    topics: &[&Topic],
-    at: At,
-    isolation: Isolation,
-) -> Result<Offsets, Error> {
-    let wanted = topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it.index, at)));
-    let found = client.list_offsets(cluster, &wanted.collect::<Vec<_>>(), isolation)?;
-    Ok(found.into_iter().filter_map(|it| Some(((it.topic, it.partition), it.result.ok()?.0))).collect_map())
-}
-
 /// In the order of `topics`.
 fn settings(client: &mut Client, topics: &[&Topic]) -> Result<Vec<Settings>, Error> {
-    let resources = topics.iter().map(|topic| DescribeConfigsResource {
-        resource_type: TOPIC,
-        resource_name: topic.name.as_str().into(),
-        configuration_keys: None,
-    });
-    let answer = client.any(&DescribeConfigsRequest { resources: resources.collect(), ..Default::default() })?;
+    let answer = client.any(&describe_request(Kind::Topics.code(), topics.iter().map(|topic| topic.name.as_str())))?;
     let mut all = vec![Settings::new(); topics.len()];
     for (result, settings) in answer.read().results.iter().zip(&mut all) {
         Error::check(result.error_code, None, || format!("settings of topic `{}`", result.resource_name))?;
@@ -265,20 +245,14 @@ fn groups(client: &mut Client, cluster: &Cluster) -> Result<BTreeMap<String, Gro
     let names = cluster.topics.iter().map(|topic| (topic.id, topic.name.as_str())).collect_map();
     let mut groups: BTreeMap<String, Group> = BTreeMap::new();
     for broker in &cluster.brokers {
-        let answer = client.broker(broker.id, &ListGroupsRequest::default())?;
-        let listed = answer.read();
-        Error::check(listed.error_code, None, || format!("groups of broker {}", broker.id))?;
-        for it in &listed.groups {
-            groups.entry(it.group_id.to_string()).or_default().has_members =
-                !matches!(&*it.group_state, "Empty" | "Dead");
+        let listed = read::list_on(client, broker.id, &[], &[])?;
+        for it in &listed {
+            groups.entry(it.id.clone()).or_default().has_members = !matches!(&*it.state, "Empty" | "Dead");
         }
 
-        let (share_groups, others): (Vec<_>, Vec<_>) = listed.groups.iter().partition(|it| it.group_type == "share");
+        let (share_groups, others): (Vec<_>, Vec<_>) = listed.iter().partition(|it| it.kind == "Share");
         for batch in share_groups.chunks(BATCH) {
-            let wanted = batch
-                .iter()
-                .map(|it| DescribeShareGroupOffsetsRequestGroup { group_id: it.group_id.clone(), topics: None });
-            let request = DescribeShareGroupOffsetsRequest { groups: wanted.collect() };
+            let request = share::offsets_request(&Vec::from_iter(batch.iter().map(|it| it.id.as_str())));
             for described in client.broker(broker.id, &request)?.read().groups {
                 groups.entry(described.group_id.to_string()).or_default().offsets = start_offsets(&described)?;
             }
@@ -286,7 +260,7 @@ fn groups(client: &mut Client, cluster: &Cluster) -> Result<BTreeMap<String, Gro
 
         for batch in others.chunks(BATCH) {
             let wanted = batch.iter().map(|it| OffsetFetchRequestGroup {
-                group_id: it.group_id.clone(),
+                group_id: it.id.as_str().into(),
                 topics: None,
                 ..Default::default()
             });

@@ -3,7 +3,7 @@
 //! Deviations: a command line that the parser refuses ends with 2; the words of errors are ours; a topic or partition that does
 //! not exist is reported at once; `find-hanging` fails where a coordinator is down, whose transactions Kafka's tool calls hanging.
 
-use crate::client::Client;
+use crate::client::{Client, TopicPartition};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -12,7 +12,7 @@ use crate::options::KafkaArgs;
 use clap::{Args, Subcommand};
 use client::admin::transactions::coordinators;
 use client::admin::transactions::hanging::{self, Scope};
-use client::admin::transactions::partitions::{self, Marker, Place, Replica};
+use client::admin::transactions::partitions::{self, Marker, Replica};
 use client::time::now_ms;
 use protocol::messages::ListTransactionsRequest;
 
@@ -153,9 +153,9 @@ fn act(args: &TransactionsArgs, io: &mut Io<'_>) -> Outcome {
     }
 }
 
-impl From<&PlaceArgs> for Place {
+impl From<&PlaceArgs> for TopicPartition {
     fn from(args: &PlaceArgs) -> Self {
-        Place { topic: args.topic.clone(), partition: args.partition }
+        TopicPartition { topic: args.topic.clone(), partition: args.partition }
     }
 }
 
@@ -177,12 +177,12 @@ fn describe(client: &mut Client, id: &str, io: &mut Io<'_>) -> Outcome {
         ("TransactionTimeoutMs", found.timeout_ms.to_string()),
         ("CurrentTransactionStartTimeMs", or_none(found.start_ms)),
         ("TransactionDurationMs", or_none(found.start_ms.map(|start| now_ms() - start))),
-        ("TopicPartitions", found.places.iter().map(Place::to_string).collect::<Vec<_>>().join(",")),
+        ("TopicPartitions", found.places.iter().map(TopicPartition::to_string).collect::<Vec<_>>().join(",")),
     ];
     print(cells.each_ref().map(|(head, _)| *head), [cells.map(|(_, cell)| cell)], io)
 }
 
-fn describe_producers(client: &mut Client, place: &Place, replica: Replica, io: &mut Io<'_>) -> Outcome {
+fn describe_producers(client: &mut Client, place: &TopicPartition, replica: Replica, io: &mut Io<'_>) -> Outcome {
     let heads = [
         "ProducerId",
         "ProducerEpoch",
@@ -205,7 +205,7 @@ fn describe_producers(client: &mut Client, place: &Place, replica: Replica, io: 
 }
 
 fn abort(cluster: &KafkaArgs, args: &AbortArgs, io: &mut Io<'_>) -> Outcome {
-    let place = Place::from(&args.place);
+    let place = TopicPartition::from(&args.place);
     if let Some(start_offset) = args.start_offset {
         let mut client = cluster.connect(io)?;
         let marker = partitions::open_at(&mut client, &place, start_offset)?.marker()?;

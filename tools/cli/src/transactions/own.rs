@@ -1,6 +1,6 @@
 //! `ringlog transactions`: list, describe, find-hanging, abort.
 
-use crate::client::{Client, Error};
+use crate::client::{Client, Error, TopicPartition};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
@@ -9,7 +9,7 @@ use crate::table::Table;
 use clap::{ArgGroup, Args, Subcommand};
 use client::admin::transactions::coordinators::{self, OPEN_STATES, Transaction};
 use client::admin::transactions::hanging::{self, Scope};
-use client::admin::transactions::partitions::{self, Open, Place, Replica};
+use client::admin::transactions::partitions::{self, Open, Replica};
 use client::time;
 use client::time::now_ms;
 use protocol::ErrorCode;
@@ -120,7 +120,7 @@ pub fn run(args: &TransactionsArgs, io: &mut Io<'_>) -> Outcome {
         Action::Abort(args) => match (&args.id, &args.topic, args.partition, args.start_offset) {
             (Some(id), ..) => abort_by_id(&args.cluster, id, io),
             (None, Some(topic), Some(partition), Some(start_offset)) => {
-                abort_hanging(args, &Place { topic: topic.clone(), partition }, start_offset, io)
+                abort_hanging(args, &TopicPartition { topic: topic.clone(), partition }, start_offset, io)
             }
             _ => Err(Failure::usage("expected a transactional id, or --topic, --partition and --start-offset")),
         },
@@ -208,7 +208,7 @@ fn table(transactions: &[Transaction], now_ms: i64) -> Table {
         ["TRANSACTIONAL-ID", "STATE", "PRODUCER", "EPOCH", "COORDINATOR", "TIMEOUT-MS", "OPEN-MS", "PARTITIONS"];
     let mut table = Table::new(&heads);
     for transaction in transactions {
-        let places: Vec<String> = transaction.places.iter().map(Place::to_string).collect();
+        let places: Vec<String> = transaction.places.iter().map(TopicPartition::to_string).collect();
         table.row(vec![
             transaction.id.clone(),
             transaction.state.clone(),
@@ -238,7 +238,7 @@ fn find_hanging(args: &FindArgs, io: &mut Io<'_>) -> Outcome {
     let scope = Scope { topics: &args.topics, partition: None, replica, idle_ms_min: args.older_than };
     let hanging::Found { hanging, unsearched: mut failures } = hanging::find(&mut args.cluster.connect(io)?, scope)?;
     let command = |open: &Open| {
-        let Place { topic, partition } = &open.place;
+        let TopicPartition { topic, partition } = &open.place;
         let which = format!("--topic {} --partition {partition} --start-offset {}", quoted(topic), open.start_offset());
         abort_command(&args.cluster, &which)
     };
@@ -312,7 +312,7 @@ fn abort_by_id(cluster: &ClusterArgs, id: &str, io: &mut Io<'_>) -> Outcome {
     Ok(writeln!(io.out, "The transaction of `{id}` has ended, and its producer is fenced.")?)
 }
 
-fn abort_hanging(args: &AbortArgs, place: &Place, start_offset: i64, io: &mut Io<'_>) -> Outcome {
+fn abort_hanging(args: &AbortArgs, place: &TopicPartition, start_offset: i64, io: &mut Io<'_>) -> Outcome {
     let mut client = args.cluster.connect(io)?;
     let open = partitions::open_at(&mut client, place, start_offset)?;
     let which = format!("the transaction at offset {start_offset} of {place}");

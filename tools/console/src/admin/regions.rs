@@ -2,15 +2,12 @@
 //! serves it. `page/types.d.ts` declares the same types.
 
 use super::Person;
+use client::admin::region;
 use client::exit::Exit;
 use client::failure::Failure;
-use client::{Client, Error};
-use protocol::messages::DescribeConfigsRequest;
-use protocol::messages::describe_configs::DescribeConfigsResource;
-use protocol::region::{PartitionLag, RESOURCE_TYPE, Report, STATUS};
+use protocol::region::{PartitionLag, Report};
 use serde_json::{Value, json};
 
-const BROKER_RESOURCE: i8 = 4;
 /// A report is stale at this age, plus a millisecond for each partition, since those slow its measurement.
 const STALE_MS: u64 = 10_000;
 
@@ -31,11 +28,12 @@ pub(super) struct RegionStatus {
 impl RegionStatus {
     pub(super) fn read(person: &Person) -> Result<RegionStatus, Failure> {
         let client = &mut person.connect()?;
-        let configs = describe(client, BROKER_RESOURCE, "")?;
+        let configs = region::values(client)?;
         let [role, peer, trouble, cut] = ["region.role", "region.peer", "region.trouble", "region.cut"]
-            .map(|key| configs.iter().find(|(name, value)| name == key && !value.is_empty()).map(|it| it.1.clone()));
-        let (reports, failure) = match describe(client, RESOURCE_TYPE, STATUS) {
-            Ok(lines) => (Report::decode(lines.iter().map(|(line, _)| &**line)), None),
+            .map(|key| configs.get(key).filter(|value| !value.is_empty()).cloned());
+        let (reports, failure) = match region::reports(client, client.settings().request_timeout).map_err(Failure::from)
+        {
+            Ok(reports) => (reports, None),
             Err(failure) if failure.exit == Exit::Denied => return Err(failure),
             Err(failure) => (Vec::new(), Some(failure.message)),
         };
@@ -82,19 +80,6 @@ impl RegionStatus {
         }
         problems
     }
-}
-
-/// The names and values of a resource.
-fn describe(client: &mut Client, resource_type: i8, name: &'static str) -> Result<Vec<(String, String)>, Failure> {
-    let resource = DescribeConfigsResource { resource_type, resource_name: name.into(), configuration_keys: None };
-    let response = client.any(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() })?;
-    let result = response.read().results.pop().ok_or_else(|| Failure::failed("the broker's response is empty"))?;
-    Error::check(result.error_code, result.error_message.as_deref(), || "the region".to_owned())?;
-    Ok(result
-        .configs
-        .iter()
-        .map(|it| (it.name.to_string(), it.value.as_deref().unwrap_or_default().to_owned()))
-        .collect())
 }
 
 fn report_json(report: &Report) -> Value {

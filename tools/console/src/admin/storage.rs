@@ -2,9 +2,9 @@
 
 use super::Person;
 use client::admin::log_dirs::{self, LogDir};
+use client::admin::reassignments;
 use client::failure::Failure;
 use client::{Client, Cluster, Error, Settings, Topics};
-use protocol::messages::ListPartitionReassignmentsRequest;
 use security::acl::Operation;
 use serde_json::{Value, json};
 use std::collections::HashMap;
@@ -58,26 +58,21 @@ pub(super) fn sizes(person: &Person, topic: &str) -> Result<Value, Failure> {
 
 pub(super) fn reassignments(person: &Person) -> Result<Value, Failure> {
     let client = &mut person.connect()?;
-    let request =
-        ListPartitionReassignmentsRequest { timeout_ms: client.settings().request_timeout_ms(), topics: None };
-    let answer = client.any(&request)?;
-    let response = answer.read();
-    Error::check(response.error_code, response.error_message.as_deref(), || "reassignments".to_owned())?;
-    if response.topics.is_empty() {
+    let moves = reassignments::listed_in(client.any(&reassignments::request(client))?.read())?;
+    if moves.is_empty() {
         return Ok(json!({ "reassignments": [] }));
     }
 
     let survey = Survey::of(person, &client.metadata(Topics::None)?);
     let sizes = survey.sizes();
-    let moves = response.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&*topic.name, it)));
-    let rows = moves.map(|(topic, it)| {
-        let (index, adding) = (it.partition_index, &it.adding_replicas);
+    let rows = moves.iter().map(|(at, it)| {
+        let (topic, index, adding) = (&at.topic, at.partition, &it.adding);
         let copies = sizes.replicas(topic, index).iter().filter(|(broker, _)| adding.contains(broker));
         // Without a source, the partial copies would pass for the whole.
         let has_source = sizes.replicas(topic, index).iter().any(|(broker, _)| !adding.contains(broker));
         let size = sizes.largest(topic, index).filter(|_| has_source);
         json!({
-            "topic": topic, "partition": index, "replicas": it.replicas, "adding": adding, "removing": it.removing_replicas,
+            "topic": topic, "partition": index, "replicas": it.replicas, "adding": adding, "removing": it.removing,
             "copied_bytes": copies.map(|(_, bytes)| *bytes).fold(0, i64::saturating_add),
             "total_bytes": size.map(|bytes| bytes.saturating_mul(adding.len() as i64)),
         })

@@ -11,16 +11,13 @@ pub use balancer::{Move, Obstacle, Plan, State};
 pub use preview::preview;
 pub use progress::{Reassignment, reassignments};
 
-use crate::admin::configs::resource::{Kind, Resource};
+use crate::admin::configs::resource::{BROKER_DEFAULTS, describe_request};
 use crate::{Client, Error};
 use balancer::job::{DECOMMISSIONED, JOB, LAST_JOB, MAINTENANCE, parse_ids};
 use protocol::ErrorCode;
-use protocol::messages::describe_configs::DescribeConfigsResource;
-use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use protocol::messages::incremental_alter_configs::AlterableConfig;
 
-/// Resource type and operations of IncrementalAlterConfigs.
-const BROKER: i8 = 4;
+/// Operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
@@ -28,12 +25,7 @@ const SUBTRACT: i8 = 3;
 
 /// What the active controller reports. Fails with `UnsupportedVersion` if it, or the broker that forwards the request, has no balancer.
 pub fn status(client: &mut Client) -> Result<Status, Error> {
-    let resources = vec![DescribeConfigsResource {
-        resource_type: protocol::region::RESOURCE_TYPE,
-        resource_name: balancer::status::RESOURCE_NAME.into(),
-        configuration_keys: None,
-    }];
-    let request = DescribeConfigsRequest { resources, include_synonyms: false, include_documentation: false };
+    let request = describe_request(protocol::region::RESOURCE_TYPE, [balancer::status::RESOURCE_NAME]);
     let answer = client.active(&request, |response| response.results.first().map_or(0, |it| it.error_code))?;
     let response = answer.read();
 
@@ -54,9 +46,10 @@ pub fn status(client: &mut Client) -> Result<Status, Error> {
 /// The nodes in maintenance and the decommissioned ones, as a broker knows them. Unlike [`status`], it needs no controller, and finds
 /// none if the broker does not tell.
 pub fn withdrawn_nodes(client: &mut Client, broker: i32) -> (Vec<i32>, Vec<i32>) {
-    let (defaults, timeout) = (Resource::new(Kind::Brokers, String::new()), client.settings().connect_timeout);
-    let ids =
-        |key| defaults.value_on(client, broker, key, timeout).and_then(|list| parse_ids(&list)).unwrap_or_default();
+    let timeout = client.settings().connect_timeout;
+    let ids = |key| {
+        BROKER_DEFAULTS.value_on(client, broker, key, timeout).and_then(|list| parse_ids(&list)).unwrap_or_default()
+    };
     [MAINTENANCE, DECOMMISSIONED].map(ids).into()
 }
 
@@ -88,8 +81,7 @@ pub fn recommission(client: &mut Client, node: i32) -> Result<(), Error> {
 /// All operations are idempotent, so they are retried across a controller failover.
 fn alter(client: &mut Client, key: &str, config_operation: i8, value: &str) -> Result<(), Error> {
     let configs = vec![AlterableConfig { name: key.into(), config_operation, value: Some(value.into()) }];
-    let resources = vec![AlterConfigsResource { resource_type: BROKER, resource_name: "".into(), configs }];
-    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+    let request = BROKER_DEFAULTS.alter_request(configs, false);
     client.retrying(|client| {
         let answer = client.any(&request)?;
         let response = answer.read();

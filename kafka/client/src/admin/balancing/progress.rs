@@ -1,11 +1,12 @@
 //! The reassignments in progress, and how many bytes each has left.
 
-use crate::{Client, Error};
+use crate::admin::reassignments;
+use crate::admin::topics::read::Moving;
+use crate::{Client, Error, TopicPartition, grouped};
 use balancer::Move;
 use protocol::btree::CollectBTree;
+use protocol::messages::DescribeLogDirsRequest;
 use protocol::messages::describe_log_dirs::DescribableLogDirTopic;
-use protocol::messages::list_partition_reassignments::OngoingTopicReassignment;
-use protocol::messages::{DescribeLogDirsRequest, ListPartitionReassignmentsRequest};
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -23,43 +24,28 @@ pub struct Reassignment {
 
 /// All reassignments, whether a job or an operator began them.
 pub fn reassignments(client: &mut Client) -> Result<Vec<Reassignment>, Error> {
-    let request =
-        ListPartitionReassignmentsRequest { timeout_ms: client.settings().request_timeout_ms(), topics: None };
-    let answer = client.active(&request, |response| response.error_code)?;
-    let response = answer.read();
-    Error::check(response.error_code, response.error_message.as_deref(), || "reassignments".to_owned())?;
-    let sizes = sizes(client, &response.topics)?;
+    let ongoing = reassignments::list(client)?;
+    let sizes = sizes(client, &ongoing)?;
 
-    let mut found = Vec::new();
-    for topic in &response.topics {
-        for row in &topic.partitions {
-            let size_on =
-                |id: &i32| sizes.get(&(topic.name.to_string(), row.partition_index, *id)).copied().unwrap_or(0);
-            let without = |ids: &[i32]| row.replicas.iter().copied().filter(|id| !ids.contains(id)).collect();
-            let size_bytes = row.replicas.iter().map(size_on).max().unwrap_or(0);
-            let (from, to) = (without(&row.adding_replicas), without(&row.removing_replicas));
-            let lacking = row.adding_replicas.iter().map(|id| size_bytes.saturating_sub(size_on(id)));
-            found.push(Reassignment {
-                change: Move { topic: (*topic.name).into(), index: row.partition_index, from, to, size_bytes },
-                bytes_left: lacking.fold(0, u64::saturating_add),
-            });
+    let reassignment = |(at, moving): &(TopicPartition, Moving)| {
+        let size_on = |id: &i32| sizes.get(&(at.topic.clone(), at.partition, *id)).copied().unwrap_or(0);
+        let size_bytes = moving.replicas.iter().map(size_on).max().unwrap_or(0);
+        let from = moving.replicas.iter().copied().filter(|id| !moving.adding.contains(id)).collect();
+        let lacking = moving.adding.iter().map(|id| size_bytes.saturating_sub(size_on(id)));
+        Reassignment {
+            change: Move { topic: (*at.topic).into(), index: at.partition, from, to: moving.target(), size_bytes },
+            bytes_left: lacking.fold(0, u64::saturating_add),
         }
-    }
-    Ok(found)
+    };
+    Ok(ongoing.iter().map(reassignment).collect())
 }
 
 /// By topic, partition and broker.
-fn sizes(
-    client: &mut Client,
-    topics: &[OngoingTopicReassignment<'_>],
-) -> Result<HashMap<(String, i32, i32), u64>, Error> {
-    let wanted = topics.iter().map(|topic| DescribableLogDirTopic {
-        topic: topic.name.clone(),
-        partitions: topic.partitions.iter().map(|row| row.partition_index).collect(),
-    });
+fn sizes(client: &mut Client, ongoing: &[(TopicPartition, Moving)]) -> Result<HashMap<(String, i32, i32), u64>, Error> {
+    let wanted = grouped(ongoing.iter().map(|(at, _)| (at.topic.as_str(), at.partition))).into_iter();
+    let wanted = wanted.map(|(topic, partitions)| DescribableLogDirTopic { topic: topic.into(), partitions });
     let request = DescribeLogDirsRequest { topics: Some(wanted.collect()) };
-    let involved =
-        topics.iter().flat_map(|topic| &topic.partitions).flat_map(|row| &row.replicas).copied().collect_set();
+    let involved = ongoing.iter().flat_map(|(_, moving)| &moving.replicas).copied().collect_set();
 
     let mut sizes = HashMap::new();
     for broker in client.metadata(crate::Topics::None)?.brokers.iter().filter(|it| involved.contains(&it.id)) {

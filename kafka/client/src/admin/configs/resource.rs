@@ -42,7 +42,7 @@ impl Kind {
     }
 
     /// The number on the wire.
-    fn code(self) -> i8 {
+    pub fn code(self) -> i8 {
         match self {
             Kind::Topics => 2,
             Kind::Brokers => 4,
@@ -52,6 +52,9 @@ impl Kind {
         }
     }
 }
+
+/// The defaults of all brokers, which also hold the state of the balancer and of regions.
+pub static BROKER_DEFAULTS: Resource = Resource { kind: Kind::Brokers, name: String::new() };
 
 /// Where a value comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,15 +160,8 @@ impl Resource {
 
     /// The settings by name; with `all`, also those that were made elsewhere or nowhere.
     pub fn read(&self, client: &mut Client, all: bool) -> Result<Vec<Entry>, Error> {
-        let request = DescribeConfigsRequest {
-            resources: vec![DescribeConfigsResource {
-                resource_type: self.kind.code(),
-                resource_name: self.name.as_str().into(),
-                configuration_keys: None,
-            }],
-            include_synonyms: true,
-            include_documentation: false,
-        };
+        let request =
+            DescribeConfigsRequest { include_synonyms: true, ..describe_request(self.kind.code(), [&*self.name]) };
         let answer = self.ask(client, &request)?;
         let response = answer.read();
         let result = response.results.first().ok_or_else(|| Error::omitted(self.shown()))?;
@@ -180,30 +176,29 @@ impl Resource {
 
     /// The value of `key` on one broker, without retries; none if that broker does not report it.
     pub fn value_on(&self, client: &mut Client, broker: i32, key: &str, timeout: Duration) -> Option<String> {
-        let resources = vec![DescribeConfigsResource {
-            resource_type: self.kind.code(),
-            resource_name: self.name.as_str().into(),
-            configuration_keys: Some(vec![key.into()]),
-        }];
-        let request = DescribeConfigsRequest { resources, include_synonyms: false, include_documentation: false };
+        let mut request = describe_request(self.kind.code(), [&*self.name]);
+        request.resources[0].configuration_keys = Some(vec![key.into()]);
         let answer = client.broker_within(broker, &request, timeout).ok()?;
         answer.read().results.first()?.configs.first()?.value.as_deref().map(str::to_owned)
     }
 
     /// Changes settings, or only asks whether they could be.
     pub fn change(&self, client: &mut Client, changes: &[Change], validate_only: bool) -> Result<(), Error> {
-        let request = IncrementalAlterConfigsRequest {
-            resources: vec![AlterConfigsResource {
-                resource_type: self.kind.code(),
-                resource_name: self.name.as_str().into(),
-                configs: changes.iter().map(Change::row).collect(),
-            }],
-            validate_only,
-        };
+        let request = self.alter_request(changes.iter().map(Change::row).collect(), validate_only);
         let answer = self.ask(client, &request)?;
         let response = answer.read();
         let result = response.responses.first().ok_or_else(|| Error::omitted(self.shown()))?;
         Error::check(result.error_code, result.error_message.as_deref(), || self.shown())
+    }
+
+    pub(crate) fn alter_request<'a>(
+        &'a self,
+        configs: Vec<AlterableConfig<'a>>,
+        validate_only: bool,
+    ) -> IncrementalAlterConfigsRequest<'a> {
+        let resource =
+            AlterConfigsResource { resource_type: self.kind.code(), resource_name: (&self.name).into(), configs };
+        IncrementalAlterConfigsRequest { resources: vec![resource], validate_only }
     }
 
     /// What is to be set on brokers and is none of their settings. Brokers store it all the same, for plug-ins.
@@ -297,6 +292,13 @@ impl Change {
             }
         }
     }
+}
+
+/// A request for all settings of the named resources, whose type is given by its number on the wire.
+pub fn describe_request<'a>(resource_type: i8, names: impl IntoIterator<Item = &'a str>) -> DescribeConfigsRequest<'a> {
+    let resource =
+        |name: &'a str| DescribeConfigsResource { resource_type, resource_name: name.into(), configuration_keys: None };
+    DescribeConfigsRequest { resources: names.into_iter().map(resource).collect(), ..Default::default() }
 }
 
 /// The names of a kind's resources, in the order the cluster gives them.

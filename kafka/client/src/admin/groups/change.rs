@@ -1,7 +1,7 @@
 //! What can be done to groups: committing for them, forgetting their offsets, deleting them.
 
 use super::plan::Place;
-use crate::{Client, CoordinatorKind, Error};
+use crate::{Client, CoordinatorKind, Error, grouped};
 use protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_delete::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use protocol::messages::{DeleteGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest};
@@ -18,22 +18,7 @@ pub fn commit_with_metadata<'a>(
     id: &str,
     offsets: impl Iterator<Item = (&'a Place, i64, &'a str)>,
 ) -> Result<(), Error> {
-    let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition<'_>>> = BTreeMap::new();
-    for ((topic, partition), offset, metadata) in offsets {
-        topics.entry(topic).or_default().push(OffsetCommitRequestPartition {
-            partition_index: *partition,
-            committed_offset: offset,
-            committed_metadata: Some(metadata.into()),
-            ..OffsetCommitRequestPartition::default()
-        });
-    }
-    let topics = topics.into_iter().map(|(name, partitions)| OffsetCommitRequestTopic {
-        name: name.into(),
-        partitions,
-        ..OffsetCommitRequestTopic::default()
-    });
-    let request =
-        OffsetCommitRequest { group_id: id.into(), topics: topics.collect(), ..OffsetCommitRequest::default() };
+    let request = commit_request(id, offsets);
     client.retrying(|client| {
         let broker = client.coordinator(CoordinatorKind::Group, id)?;
         let answer = client.broker(broker, &request)?;
@@ -47,16 +32,41 @@ pub fn commit_with_metadata<'a>(
     })
 }
 
+/// A commit from outside the group. A member adds its identity.
+pub(crate) fn commit_request<'a, 'o: 'a>(
+    id: &'a str,
+    offsets: impl Iterator<Item = (&'o Place, i64, &'o str)>,
+) -> OffsetCommitRequest<'a> {
+    let rows = offsets.map(|((topic, partition), offset, metadata)| {
+        let row = OffsetCommitRequestPartition {
+            partition_index: *partition,
+            committed_offset: offset,
+            committed_metadata: Some(metadata.into()),
+            ..Default::default()
+        };
+        (topic.as_str(), row)
+    });
+    let topic = |(name, partitions): (&'a str, _)| OffsetCommitRequestTopic {
+        name: name.into(),
+        partitions,
+        ..Default::default()
+    };
+    OffsetCommitRequest {
+        group_id: id.into(),
+        topics: grouped(rows).into_iter().map(topic).collect(),
+        ..Default::default()
+    }
+}
+
 /// Forgets what a group has committed for these partitions: what became of each, or why nothing was tried.
 pub fn delete_offsets(
     client: &mut Client,
     id: &str,
     places: &[Place],
 ) -> Result<BTreeMap<Place, Result<(), Error>>, Error> {
-    let mut topics: BTreeMap<&str, Vec<OffsetDeleteRequestPartition>> = BTreeMap::new();
-    for (topic, partition) in places {
-        topics.entry(topic).or_default().push(OffsetDeleteRequestPartition { partition_index: *partition });
-    }
+    let topics = grouped(
+        places.iter().map(|(topic, index)| (topic.as_str(), OffsetDeleteRequestPartition { partition_index: *index })),
+    );
     let topics =
         topics.into_iter().map(|(name, partitions)| OffsetDeleteRequestTopic { name: name.into(), partitions });
     let request = OffsetDeleteRequest { group_id: id.into(), topics: topics.collect() };

@@ -62,10 +62,8 @@ fn of_share_group(client: &mut Client, id: &str) -> Result<Vec<Row>, Error> {
 /// Ends of logs. Partitions that are gone, or that nobody leads, have none.
 pub fn ends(client: &mut Client, places: &[Place]) -> Result<BTreeMap<Place, i64>, Error> {
     let cluster = reset::cluster_of(client, places)?;
-    let wanted: Vec<_> = places.iter().map(|(topic, partition)| (topic.as_str(), *partition, At::Latest)).collect();
-    let found = client.list_offsets(&cluster, &wanted, Isolation::ReadUncommitted)?;
-    let known = found.into_iter().filter_map(|row| Some(((row.topic, row.partition), row.result.ok()?.0)));
-    Ok(known.collect_map())
+    let partitions = Vec::from_iter(places.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
+    client.offsets(&cluster, &partitions, At::Latest, Isolation::ReadUncommitted)
 }
 
 fn rows(members: &[Member], committed: &BTreeMap<Place, Committed>, ends: &BTreeMap<Place, i64>) -> Vec<Row> {

@@ -113,21 +113,28 @@ fn list_once(client: &mut Client, states: &[String], types: &[String]) -> Result
     let cluster = client.metadata(Topics::None)?;
     let mut groups: Vec<Listed> = Vec::new();
     for broker in &cluster.brokers {
-        let text = |all: &[String]| all.iter().map(|one| one.clone().into()).collect();
-        let request = ListGroupsRequest { states_filter: text(states), types_filter: text(types) };
-        let answer = client.broker(broker.id, &request)?;
-        Error::check(answer.read().error_code, None, || format!("groups of broker {}", broker.id))?;
-        groups.extend(answer.read().groups.iter().map(|group| Listed {
-            id: group.group_id.to_string(),
-            kind: if group.group_type.is_empty() { "Unknown".to_owned() } else { title(&group.group_type) },
-            state: group.group_state.to_string(),
-            protocol: group.protocol_type.to_string(),
-        }));
+        groups.extend(list_on(client, broker.id, states, types)?);
     }
     // A group whose coordinator moves meanwhile is named by both brokers.
     let mut seen = BTreeSet::new();
     groups.retain(|group| seen.insert(group.id.clone()));
     Ok(groups)
+}
+
+/// The groups that one broker coordinates, without retries.
+pub fn list_on(client: &mut Client, broker: i32, states: &[String], types: &[String]) -> Result<Vec<Listed>, Error> {
+    let text = |all: &[String]| all.iter().map(|one| one.clone().into()).collect();
+    let answer =
+        client.broker(broker, &ListGroupsRequest { states_filter: text(states), types_filter: text(types) })?;
+    let response = answer.read();
+    Error::check(response.error_code, None, || format!("groups of broker {broker}"))?;
+    let groups = response.groups.iter().map(|group| Listed {
+        id: group.group_id.to_string(),
+        kind: if group.group_type.is_empty() { "Unknown".to_owned() } else { title(&group.group_type) },
+        state: group.group_state.to_string(),
+        protocol: group.protocol_type.to_string(),
+    });
+    Ok(groups.collect())
 }
 
 fn title(text: &str) -> String {
@@ -162,11 +169,7 @@ pub fn coordinator(client: &mut Client, id: &str) -> Result<Broker, Error> {
     let known = client.metadata(Topics::None)?.brokers;
     let found = known.into_iter().find(|broker| broker.id == broker_id);
     // It was fenced between the two questions.
-    found.ok_or_else(|| Error::Refused {
-        what: format!("group `{id}`"),
-        code: ErrorCode::CoordinatorNotAvailable,
-        message: None,
-    })
+    found.ok_or_else(|| Error::refused(ErrorCode::CoordinatorNotAvailable, format!("group `{id}`")))
 }
 
 /// What the description of groups of the new protocol brought.
@@ -232,7 +235,7 @@ fn describe_classic(client: &mut Client, id: &str, broker: &Broker) -> Result<Gr
     let not_found = ErrorCode::GroupIdNotFound.code();
     let response = answer.read();
     let Some(group) = response.groups.into_iter().next() else {
-        return Err(Error::Refused { what: what(), code: ErrorCode::GroupIdNotFound, message: None });
+        return Err(Error::refused(ErrorCode::GroupIdNotFound, what()));
     };
     Error::check(group.error_code, group.error_message.as_deref(), what)?;
     // Before version 6 a group that does not exist was described as a dead one.
@@ -326,49 +329,40 @@ fn committed_at(
     let response = answer.read();
     let what = || format!("offsets of group `{id}`");
     Error::check(response.error_code, None, what)?;
+    response.groups.iter().try_for_each(|group| Error::check(group.error_code, None, what))?;
+
+    // Version 8 moved the same fields into a list of groups.
+    let single = response.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|it| {
+            (
+                &topic.name,
+                it.partition_index,
+                it.error_code,
+                it.committed_offset,
+                it.committed_leader_epoch,
+                &it.metadata,
+            )
+        })
+    });
+    let batched = response.groups.iter().flat_map(|group| &group.topics).flat_map(|topic| {
+        topic.partitions.iter().map(|it| {
+            (
+                &topic.name,
+                it.partition_index,
+                it.error_code,
+                it.committed_offset,
+                it.committed_leader_epoch,
+                &it.metadata,
+            )
+        })
+    });
+
     let mut all = BTreeMap::new();
-    let mut take = |topic: &str,
-                    partition: i32,
-                    offset: i64,
-                    epoch: i32,
-                    metadata: Option<&str>,
-                    code: i16|
-     -> Result<(), Error> {
+    for (topic, partition, code, offset, epoch, metadata) in single.chain(batched) {
         Error::check(code, None, || format!("offset of group `{id}` for {topic}-{partition}"))?;
         if offset >= 0 {
-            let leader_epoch = (epoch >= 0).then_some(epoch);
-            all.insert(
-                (topic.to_owned(), partition),
-                Committed { offset, leader_epoch, metadata: metadata.unwrap_or_default().to_owned() },
-            );
-        }
-        Ok(())
-    };
-    for topic in &response.topics {
-        for p in &topic.partitions {
-            take(
-                &topic.name,
-                p.partition_index,
-                p.committed_offset,
-                p.committed_leader_epoch,
-                p.metadata.as_deref(),
-                p.error_code,
-            )?;
-        }
-    }
-    for group in &response.groups {
-        Error::check(group.error_code, None, what)?;
-        for topic in &group.topics {
-            for p in &topic.partitions {
-                take(
-                    &topic.name,
-                    p.partition_index,
-                    p.committed_offset,
-                    p.committed_leader_epoch,
-                    p.metadata.as_deref(),
-                    p.error_code,
-                )?;
-            }
+            let (leader_epoch, metadata) = ((epoch >= 0).then_some(epoch), metadata.as_deref().unwrap_or_default());
+            all.insert((topic.to_string(), partition), Committed { offset, leader_epoch, metadata: metadata.into() });
         }
     }
     Ok(all)

@@ -6,7 +6,7 @@ use super::{any, if_found};
 use crate::failure::Failure;
 use crate::text::counted;
 use crate::time::{self, TimeError, now_ms};
-use crate::{At, Client, Cluster, Error, Isolation, Topics};
+use crate::{At, Client, Cluster, Error, Isolation};
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -135,9 +135,7 @@ pub fn preview(client: &mut Client, group: &str, topics: &[String], scenario: &S
 /// # Errors
 /// Topics and partitions that are not there, and partitions that nobody leads.
 pub fn existing(client: &mut Client, wanted: &[plan::Asked]) -> Result<Vec<Place>, ResetError> {
-    let names: BTreeSet<&str> = wanted.iter().map(|(topic, _)| topic.as_str()).collect_set();
-    let names: Vec<&str> = names.into_iter().collect();
-    let cluster = client.metadata(Topics::Named(&names))?;
+    let cluster = client.metadata_of(&mut wanted.iter().map(|(topic, _)| topic.as_str()))?;
     let mut found = Vec::new();
     for (topic, partitions) in wanted {
         let all =
@@ -188,9 +186,7 @@ pub fn prepare(
 
 /// The picture of the cluster with these partitions' topics.
 pub(crate) fn cluster_of(client: &mut Client, places: &[Place]) -> Result<Cluster, Error> {
-    let names: BTreeSet<&str> = places.iter().map(|(topic, _)| topic.as_str()).collect_set();
-    let names: Vec<&str> = names.into_iter().collect();
-    client.metadata(Topics::Named(&names))
+    client.metadata_of(&mut places.iter().map(|(topic, _)| topic.as_str()))
 }
 
 /// A point of each log. Every partition must answer.

@@ -1,21 +1,17 @@
 //! What there is to know about topics: metadata, the settings that differ from the defaults, replicas on the move.
 
-use crate::{Client, Cluster, Error, Partition, Topic, Topics};
+use crate::admin::configs::resource::{Kind, describe_request};
+use crate::admin::reassignments;
+use crate::{Client, Cluster, Error, Partition, Topic, TopicPartition, Topics, grouped};
 use protocol::btree::CollectBTree;
-use protocol::messages::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult};
+use protocol::messages::describe_configs::DescribeConfigsResourceResult;
 use protocol::messages::describe_topic_partitions::{Cursor, DescribeTopicPartitionsResponsePartition, TopicRequest};
-use protocol::messages::list_partition_reassignments::{
-    ListPartitionReassignmentsTopics, OngoingPartitionReassignment, OngoingTopicReassignment,
-};
+use protocol::messages::list_partition_reassignments::ListPartitionReassignmentsTopics;
 use protocol::messages::metadata::MetadataRequestTopic;
-use protocol::messages::{
-    DescribeConfigsRequest, DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
-};
+use protocol::messages::{DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest, MetadataRequest};
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
 
-/// The resource type of topics in DescribeConfigs.
-const TOPIC: i8 = 2;
 /// The source of a value that is set on the topic.
 const TOPIC_CONFIG: i8 = 1;
 /// The source of a value that nobody set.
@@ -145,9 +141,9 @@ pub fn without_controller(client: &mut Client, names: &[&str]) -> Result<Vec<Des
 
 /// Adds the replicas that are on the move.
 pub(crate) fn add_moves(client: &mut Client, topics: &mut [Described]) -> Result<(), Error> {
-    let mut moving = moves(client, topics)?;
+    let mut moving = grouped(moves(client, topics)?.into_iter().map(|(at, it)| (at.topic, (at.partition, it))));
     for described in topics {
-        described.moving = moving.remove(&described.topic.name).unwrap_or_default();
+        described.moving = moving.remove(&described.topic.name).into_iter().flatten().collect_map();
     }
     Ok(())
 }
@@ -226,7 +222,7 @@ fn paged(client: &mut Client, names: &[&str], per_answer: i32) -> Result<Vec<Wit
 }
 
 fn missing(name: &str) -> Error {
-    Error::Refused { what: format!("topic `{name}`"), code: ErrorCode::UnknownTopicOrPartition, message: None }
+    Error::refused(ErrorCode::UnknownTopicOrPartition, format!("topic `{name}`"))
 }
 
 fn partition(row: &DescribeTopicPartitionsResponsePartition) -> Partition {
@@ -263,13 +259,7 @@ fn with_settings(client: &mut Client, topics: Vec<WithElr>) -> Result<Vec<Descri
 
 /// The settings by topic.
 fn configs(client: &mut Client, topics: &[WithElr]) -> Result<BTreeMap<String, Vec<Setting>>, Error> {
-    let resource =
-        |name| DescribeConfigsResource { resource_type: TOPIC, resource_name: name, configuration_keys: None };
-    let request = DescribeConfigsRequest {
-        resources: topics.iter().map(|(topic, _)| resource(topic.name.as_str().into())).collect(),
-        include_synonyms: false,
-        include_documentation: false,
-    };
+    let request = describe_request(Kind::Topics.code(), topics.iter().map(|(topic, _)| topic.name.as_str()));
     let answer = client.any(&request)?;
     let mut configs = BTreeMap::new();
     for result in answer.read().results {
@@ -287,37 +277,22 @@ fn configs(client: &mut Client, topics: &[WithElr]) -> Result<BTreeMap<String, V
 }
 
 /// The moves by topic and partition; none where the broker cannot say, as Kafka's tool has it.
-fn moves(client: &mut Client, topics: &[Described]) -> Result<BTreeMap<String, BTreeMap<i32, Moving>>, Error> {
+fn moves(client: &mut Client, topics: &[Described]) -> Result<Vec<(TopicPartition, Moving)>, Error> {
     if !client.home()?.served().has(ListPartitionReassignmentsRequest::KEY) {
-        return Ok(BTreeMap::new());
+        return Ok(Vec::new());
     }
     let asked = topics.iter().map(|Described { topic, .. }| ListPartitionReassignmentsTopics {
         name: topic.name.as_str().into(),
         partition_indexes: topic.partitions.iter().map(|partition| partition.index).collect(),
     });
-    let request = ListPartitionReassignmentsRequest {
-        timeout_ms: client.settings().request_timeout_ms(),
-        topics: Some(asked.collect()),
-    };
-    let answer = client.any(&request)?;
-    let response = answer.read();
-    match Error::check(response.error_code, response.error_message.as_deref(), || "reassignments".to_owned()) {
+    let request = ListPartitionReassignmentsRequest { topics: Some(asked.collect()), ..reassignments::request(client) };
+    match reassignments::listed_in(client.any(&request)?.read()) {
         // Who may describe topics need not be one who may see moves.
-        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => return Ok(BTreeMap::new()),
+        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Ok(Vec::new()),
         // Without a controller no move goes on, and the rest of the description is needed most. Kafka's tool fails here.
-        Err(error) if error.is_retriable() => return Ok(BTreeMap::new()),
-        outcome => outcome?,
+        Err(error) if error.is_retriable() => Ok(Vec::new()),
+        outcome => outcome,
     }
-    let moving = |row: &OngoingPartitionReassignment| Moving {
-        replicas: row.replicas.clone(),
-        adding: row.adding_replicas.clone(),
-        removing: row.removing_replicas.clone(),
-    };
-    let of_topic = |topic: &OngoingTopicReassignment<'_>| {
-        let rows = topic.partitions.iter().map(|row| (row.partition_index, moving(row)));
-        (topic.name.to_string(), rows.collect_map())
-    };
-    Ok(response.topics.iter().map(of_topic).collect_map())
 }
 
 #[cfg(test)]

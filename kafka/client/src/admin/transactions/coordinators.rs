@@ -1,8 +1,6 @@
 //! What coordinators know and do: ListTransactions, DescribeTransactions, and InitProducerId to fence a producer.
 
-use super::partitions::Place;
-use super::unanswered;
-use crate::{Client, CoordinatorKind, Error, Topics};
+use crate::{Client, CoordinatorKind, Error, TopicPartition, Topics};
 use protocol::messages::{DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest};
 
 /// The states in which a transaction has begun and its markers are not all written.
@@ -31,7 +29,7 @@ pub struct Transaction {
     /// When it began, since 1970. A coordinator keeps this after the end.
     pub start_ms: Option<i64>,
     /// The partitions that will get a marker, in the order of the answer.
-    pub places: Vec<Place>,
+    pub places: Vec<TopicPartition>,
 }
 
 impl Transaction {
@@ -77,10 +75,10 @@ pub fn describe(client: &mut Client, id: &str) -> Result<Transaction, Error> {
         let answer = client.broker(coordinator, &DescribeTransactionsRequest { transactional_ids: vec![id.into()] })?;
         let response = answer.read();
         let row = response.transaction_states.iter().find(|row| row.transactional_id == id);
-        let row = row.ok_or_else(|| unanswered(named(id)))?;
+        let row = row.ok_or_else(|| Error::omitted(named(id)))?;
         Error::check(row.error_code, None, || named(id))?;
         let places = row.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|&partition| Place { topic: topic.topic.to_string(), partition })
+            topic.partitions.iter().map(|&partition| TopicPartition { topic: topic.topic.to_string(), partition })
         });
         Ok(Transaction {
             id: id.to_owned(),

@@ -5,10 +5,10 @@
 //! that the same transaction is still open.
 
 use super::coordinators::{self, Transaction};
-use super::partitions::{self, Open, Place, Replica};
+use super::partitions::{self, Open, Replica};
 use crate::failure::Failure;
 use crate::time::now_ms;
-use crate::{Client, Cluster, Error, Topics};
+use crate::{Client, Cluster, Error, TopicPartition, Topics};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use protocol::messages::ListTransactionsRequest;
@@ -78,7 +78,7 @@ pub fn owner(client: &mut Client, open: &Open) -> Result<Option<Transaction>, Fa
     Ok(known(client, std::slice::from_ref(open))?.into_iter().find(|known| owns(known, open)))
 }
 
-fn places(cluster: &Cluster, scope: Scope<'_>) -> Result<Vec<Place>, Error> {
+fn places(cluster: &Cluster, scope: Scope<'_>) -> Result<Vec<TopicPartition>, Error> {
     let known: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
     let broker = match scope.replica {
         Replica::On(id) if !known.contains(&id) => return Err(Error::UnknownBroker { id, known }),
@@ -90,7 +90,7 @@ fn places(cluster: &Cluster, scope: Scope<'_>) -> Result<Vec<Place>, Error> {
         let held = topic.partitions.iter().filter(|row| broker.is_none_or(|id| row.replicas.contains(&id)));
         // A partition that was named is asked for, so that its broker says what is wrong with it.
         let indexes = scope.partition.map_or_else(|| held.map(|row| row.index).collect(), |index| vec![index]);
-        places.extend(indexes.into_iter().map(|partition| Place { topic: topic.name.clone(), partition }));
+        places.extend(indexes.into_iter().map(|partition| TopicPartition { topic: topic.name.clone(), partition }));
     }
     Ok(places)
 }
@@ -102,7 +102,7 @@ fn look(client: &mut Client, mut open: Vec<Open>, replica: Replica) -> Result<Ve
     }
     let known = known(client, &open)?;
     open.retain(|open| !known.iter().any(|known| owns(known, open)));
-    let places: BTreeSet<Place> = open.iter().map(|open| open.place.clone()).collect_set();
+    let places: BTreeSet<TopicPartition> = open.iter().map(|open| open.place.clone()).collect_set();
     let mut still = BTreeSet::new();
     let identity = |open: &Open| (open.place.clone(), open.producer.producer_id, open.start_offset());
     for row in partitions::producers(client, &Vec::from_iter(places), replica)? {

@@ -1,30 +1,14 @@
 //! What partitions know and do: DescribeProducers, and WriteTxnMarkers to abort without a coordinator.
 
-use super::unanswered;
 use crate::failure::Failure;
-use crate::{Client, Cluster, Error, Topics};
+use crate::{Client, Cluster, Error, TopicPartition, Topics};
 use protocol::messages::describe_producers::{ProducerState, TopicRequest};
 use protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::{DescribeProducersRequest, WriteTxnMarkersRequest};
 use std::collections::BTreeMap;
-use std::fmt;
 
 /// So many partitions are asked for in one request, so that a search of a large cluster does not hold a broker up.
 const PARTITIONS_MAX: usize = 500;
-
-/// A partition of a topic.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[expect(missing_docs, reason = "the other names are Kafka's terms")]
-pub struct Place {
-    pub topic: String,
-    pub partition: i32,
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.topic, self.partition)
-    }
-}
 
 /// Which replica of a partition is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +23,7 @@ pub enum Replica {
 #[derive(Debug)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Producers {
-    pub place: Place,
+    pub place: TopicPartition,
     pub result: Result<Vec<ProducerState>, Error>,
 }
 
@@ -47,7 +31,7 @@ pub struct Producers {
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Open {
-    pub place: Place,
+    pub place: TopicPartition,
     pub producer: ProducerState,
 }
 
@@ -63,7 +47,7 @@ pub struct Marker {
 
 impl Open {
     /// The open transactions among the producers of a partition.
-    pub fn among(place: &Place, producers: Vec<ProducerState>) -> impl Iterator<Item = Open> {
+    pub fn among(place: &TopicPartition, producers: Vec<ProducerState>) -> impl Iterator<Item = Open> {
         let open = producers.into_iter().filter(|producer| producer.current_txn_start_offset >= 0);
         open.map(|producer| Open { place: place.clone(), producer })
     }
@@ -93,14 +77,11 @@ impl Open {
 }
 
 /// The producers of partitions, a row for each. A partition that its broker refuses, or that has no leader, fails alone.
-pub fn producers(client: &mut Client, places: &[Place], replica: Replica) -> Result<Vec<Producers>, Error> {
+pub fn producers(client: &mut Client, places: &[TopicPartition], replica: Replica) -> Result<Vec<Producers>, Error> {
     if let Replica::On(broker) = replica {
         return client.retrying(|client| ask(client, broker, &places.iter().collect::<Vec<_>>()));
     }
-    let mut names: Vec<&str> = places.iter().map(|place| place.topic.as_str()).collect();
-    names.sort_unstable();
-    names.dedup();
-    let cluster = client.metadata(Topics::Named(&names))?;
+    let cluster = client.metadata_of(&mut places.iter().map(|place| place.topic.as_str()))?;
     client.following_leaders(
         &cluster,
         |client, cluster| ask_leaders(client, cluster, places),
@@ -109,13 +90,17 @@ pub fn producers(client: &mut Client, places: &[Place], replica: Replica) -> Res
 }
 
 /// The producers of one partition.
-pub fn producers_of(client: &mut Client, place: &Place, replica: Replica) -> Result<Vec<ProducerState>, Error> {
+pub fn producers_of(
+    client: &mut Client,
+    place: &TopicPartition,
+    replica: Replica,
+) -> Result<Vec<ProducerState>, Error> {
     let row = producers(client, std::slice::from_ref(place), replica)?.pop();
-    row.ok_or_else(|| unanswered(place.to_string()))?.result
+    row.ok_or_else(|| Error::omitted(place.to_string()))?.result
 }
 
 /// The transaction whose first record is at `start_offset`.
-pub fn open_at(client: &mut Client, place: &Place, start_offset: i64) -> Result<Open, Failure> {
+pub fn open_at(client: &mut Client, place: &TopicPartition, start_offset: i64) -> Result<Open, Failure> {
     let open: Vec<Open> = Open::among(place, producers_of(client, place, Replica::Leader)?).collect();
     if let Some(found) = open.iter().find(|open| open.start_offset() == start_offset) {
         return Ok(found.clone());
@@ -129,7 +114,7 @@ pub fn open_at(client: &mut Client, place: &Place, start_offset: i64) -> Result<
 }
 
 /// Has the leader write an abort marker. No coordinator learns of it.
-pub fn abort(client: &mut Client, place: &Place, marker: Marker) -> Result<(), Error> {
+pub fn abort(client: &mut Client, place: &TopicPartition, marker: Marker) -> Result<(), Error> {
     let topic = WritableTxnMarkerTopic { name: place.topic.as_str().into(), partition_indexes: vec![place.partition] };
     let request = WriteTxnMarkersRequest {
         markers: vec![WritableTxnMarker {
@@ -148,13 +133,13 @@ pub fn abort(client: &mut Client, place: &Place, marker: Marker) -> Result<(), E
         let answer = client.broker(leader, &request)?;
         let response = answer.read();
         let row = response.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions).next();
-        Error::check(row.ok_or_else(|| unanswered(place.to_string()))?.error_code, None, || place.to_string())
+        Error::check(row.ok_or_else(|| Error::omitted(place.to_string()))?.error_code, None, || place.to_string())
     })
 }
 
-fn ask_leaders(client: &mut Client, cluster: &Cluster, places: &[Place]) -> Result<Vec<Producers>, Error> {
+fn ask_leaders(client: &mut Client, cluster: &Cluster, places: &[TopicPartition]) -> Result<Vec<Producers>, Error> {
     let mut rows = Vec::new();
-    let mut by_leader: BTreeMap<i32, Vec<&Place>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<i32, Vec<&TopicPartition>> = BTreeMap::new();
     for place in places {
         match cluster.leader(&place.topic, place.partition) {
             Ok(leader) => by_leader.entry(leader).or_default().push(place),
@@ -167,19 +152,18 @@ fn ask_leaders(client: &mut Client, cluster: &Cluster, places: &[Place]) -> Resu
     Ok(rows)
 }
 
-fn ask(client: &mut Client, broker: i32, places: &[&Place]) -> Result<Vec<Producers>, Error> {
+fn ask(client: &mut Client, broker: i32, places: &[&TopicPartition]) -> Result<Vec<Producers>, Error> {
     let mut rows = Vec::new();
     for places in places.chunks(PARTITIONS_MAX) {
-        let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-        places.iter().for_each(|place| topics.entry(&place.topic).or_default().push(place.partition));
+        let topics = crate::grouped(places.iter().map(|place| (place.topic.as_str(), place.partition)));
         let topics =
             topics.into_iter().map(|(name, partition_indexes)| TopicRequest { name: name.into(), partition_indexes });
         let answer = client.broker(broker, &DescribeProducersRequest { topics: topics.collect() })?;
         let response = answer.read();
-        let said = |place: &Place| {
+        let said = |place: &TopicPartition| {
             let topics = response.topics.iter().filter(|topic| topic.name == place.topic);
             let row = topics.flat_map(|topic| &topic.partitions).find(|row| row.partition_index == place.partition);
-            let row = row.ok_or_else(|| unanswered(place.to_string()))?;
+            let row = row.ok_or_else(|| Error::omitted(place.to_string()))?;
             Error::check(row.error_code, row.error_message.as_deref(), || place.to_string())?;
             Ok(row.active_producers.clone())
         };

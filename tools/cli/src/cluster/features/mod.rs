@@ -9,8 +9,8 @@ use crate::io::Io;
 use crate::options::ControllerArgs;
 use clap::{Args, Subcommand};
 use levels::METADATA;
+use protocol::messages::UpdateFeaturesRequest;
 use protocol::messages::update_features::FeatureUpdateKey;
-use protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
 
 /// The options of `kafka-features`.
 #[derive(Clone, Debug, Args)]
@@ -147,10 +147,7 @@ impl Wanted {
 }
 
 fn describe(client: &mut Client, node: Option<i32>, io: &mut Io<'_>) -> Outcome {
-    let request = ApiVersionsRequest {
-        client_software_name: "ringlog".into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
-    };
+    let request = client::api_versions_request("ringlog");
     let answer = match node {
         Some(id) => client.broker(id, &request)?,
         None => client.any(&request)?,

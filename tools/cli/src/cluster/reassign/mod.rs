@@ -97,7 +97,7 @@ fn execute(args: &ReassignArgs, plan: &Plan, client: &mut Client, io: &mut Io<'_
     let mut current = assignment(&cluster);
     current.retain(|partition, _| plan.replicas.contains_key(partition));
     if let Some(missing) = plan.replicas.keys().find(|partition| !current.contains_key(partition)) {
-        return Err(Failure::not_found(format!("topic `{}` has no partition {}", missing.topic, missing.index)));
+        return Err(Failure::not_found(format!("topic `{}` has no partition {}", missing.topic, missing.partition)));
     }
     let current = with_folders(client, &cluster, current)?;
     writeln!(io.out, "Current partition replica assignment\n\n{current}\n")?;

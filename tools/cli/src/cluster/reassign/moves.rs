@@ -3,15 +3,13 @@
 use super::plan::{Folders, Replica};
 use crate::client::{Client, Error};
 use crate::cluster::{TopicPartition, grouped};
-use client::admin::log_dirs;
 use client::admin::topics::read::Moving;
+use client::admin::{log_dirs, reassignments};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use protocol::messages::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
 use protocol::messages::alter_replica_log_dirs::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
-use protocol::messages::{
-    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, ListPartitionReassignmentsRequest,
-};
+use protocol::messages::{AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest};
 use std::collections::BTreeMap;
 
 /// The partitions that move between brokers.
@@ -34,20 +32,7 @@ pub(super) struct Whereabouts {
 }
 
 pub(super) fn ongoing(client: &mut Client) -> Result<Ongoing, Error> {
-    let request =
-        ListPartitionReassignmentsRequest { timeout_ms: client.settings().request_timeout_ms(), topics: None };
-    let answer = client.active(&request, |response| response.error_code)?;
-    let response = answer.read();
-    Error::check(response.error_code, response.error_message.as_deref(), || "reassignments".to_owned())?;
-    let mut ongoing = Ongoing::new();
-    for topic in response.topics {
-        for row in topic.partitions {
-            let moving =
-                Moving { replicas: row.replicas, adding: row.adding_replicas, removing: row.removing_replicas };
-            ongoing.insert(TopicPartition::new(&topic.name, row.partition_index), moving);
-        }
-    }
-    Ok(ongoing)
+    Ok(reassignments::list(client)?.into_iter().collect_map())
 }
 
 /// Moves partitions to these brokers; without any, back to where they were.
@@ -57,7 +42,7 @@ pub(super) fn to_brokers<'p>(
     factor: Factor,
 ) -> Result<Refused, Error> {
     let rows = targets
-        .map(|(at, replicas)| (at.topic.as_str(), ReassignablePartition { partition_index: at.index, replicas }));
+        .map(|(at, replicas)| (at.topic.as_str(), ReassignablePartition { partition_index: at.partition, replicas }));
     let topics =
         grouped(rows).into_iter().map(|(name, partitions)| ReassignableTopic { name: name.into(), partitions });
     let request = AlterPartitionReassignmentsRequest {
@@ -95,7 +80,7 @@ pub(super) fn whereabouts(client: &mut Client, brokers: impl Iterator<Item = i32
 
 /// Moves a replica to a folder. False if its broker has not heard of the replica yet.
 pub(super) fn to_folder(client: &mut Client, replica: &Replica, folder: &str) -> Result<bool, Error> {
-    let TopicPartition { topic, index } = &replica.partition;
+    let TopicPartition { topic, partition: index } = &replica.partition;
     let topics = vec![AlterReplicaLogDirTopic { name: topic.as_str().into(), partitions: vec![*index] }];
     let request = AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path: folder.into(), topics }] };
     let answer = client.broker(replica.broker, &request)?;

@@ -78,7 +78,7 @@ impl fmt::Display for Plan {
                 self.folders.get(&Replica { broker, partition: partition.clone() }).map_or(ANY, String::as_str)
             };
             let folders: Value = brokers.iter().map(folder).collect();
-            let (topic, index, brokers) = (json!(partition.topic), partition.index, json!(brokers));
+            let (topic, index, brokers) = (json!(partition.topic), partition.partition, json!(brokers));
             format!(r#"{{"topic":{topic},"partition":{index},"replicas":{brokers},"log_dirs":{folders}}}"#)
         });
         write!(f, r#"{{"version":1,"partitions":[{}]}}"#, joined(rows, ","))

@@ -38,7 +38,7 @@ pub(super) fn between_brokers(ongoing: &Ongoing, current: &Assignment, wanted: &
         for (list, ids) in
             lists.entry(&partition.topic).or_default().iter_mut().zip([senders, &without(target, senders)])
         {
-            list.extend(ids.iter().map(|id| format!("{}:{id}", partition.index)));
+            list.extend(ids.iter().map(|id| format!("{}:{id}", partition.partition)));
             brokers.extend(ids.iter().copied());
         }
     }

@@ -99,10 +99,8 @@ fn print_offsets(group: &Group, args: &CommonArgs, client: &mut Client, io: &mut
     java::hash_order(&mut places, 16, |(topic, partition)| java::topic_partition_hash(topic, *partition));
 
     let cluster = client.metadata(Topics::All)?;
-    let wanted = Vec::from_iter(places.iter().map(|(topic, partition)| (topic.as_str(), *partition, At::Earliest)));
-    let starts = client.list_offsets(&cluster, &wanted, Isolation::ReadUncommitted)?.into_iter();
-    let starts =
-        HashMap::<_, _>::from_iter(starts.filter_map(|it| Some(((it.topic, it.partition), it.result.ok()?.0))));
+    let wanted = Vec::from_iter(places.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
+    let starts = client.offsets(&cluster, &wanted, At::Earliest, Isolation::ReadUncommitted)?;
 
     let columns = [
         ("GROUP", AtLeast(15)),

@@ -126,6 +126,14 @@ impl Error {
         Error::Refused { what, code, message }
     }
 
+    /// The cluster's own words for a refusal, which Kafka's tools print as they are.
+    pub fn words(&self) -> String {
+        match self {
+            Error::Refused { code, message, .. } => message.as_deref().unwrap_or(code.message()).to_owned(),
+            other => other.to_string(),
+        }
+    }
+
     /// Kafka's error, where the cluster gave one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {

@@ -44,6 +44,11 @@ impl Table {
     }
 }
 
+/// A cell that may have no value.
+pub fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

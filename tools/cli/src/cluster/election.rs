@@ -1,6 +1,6 @@
 //! `kafka-leader-election`: Kafka 4.3.1's options and standard output.
 
-use super::{TopicPartition, file, grouped, joined, words};
+use super::{TopicPartition, file, grouped, joined};
 use crate::client::{Client, Error};
 use crate::failure::{self, Failure, Outcome};
 use crate::io::Io;
@@ -71,7 +71,7 @@ pub fn run(args: &ElectionArgs, io: &mut Io<'_>) -> Outcome {
     let mut failures = Vec::new();
     for (partition, error) in failed.into_iter().filter_map(|(partition, error)| Some((partition, error?))) {
         let class = java::exception_class(error.code().unwrap_or(ErrorCode::UnknownServerError));
-        writeln!(io.out, "Error completing {what} for partition: {partition}: {class}: {}", words(&error))?;
+        writeln!(io.out, "Error completing {what} for partition: {partition}: {class}: {}", error.words())?;
         failures.push(error.into());
     }
     failure::all(failures)

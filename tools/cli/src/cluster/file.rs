@@ -20,11 +20,8 @@ pub(super) fn rows<K: Ord + Display, V>(
     name: &str,
     parse: impl Fn(&Value) -> Result<(K, V), String>,
 ) -> Result<BTreeMap<K, V>, String> {
-    if let Some(version) = document.get("version").filter(|version| version.as_i64() != Some(1)) {
-        return Err(format!("version {version}: only 1 is known"));
-    }
     let mut rows = BTreeMap::new();
-    for (at, row) in field(document, name, "an array", Value::as_array)?.iter().enumerate() {
+    for (at, row) in array(document, name)?.iter().enumerate() {
         let (key, value) = parse(row).map_err(|why| format!("{name}[{at}].{why}"))?;
         if rows.contains_key(&key) {
             return Err(format!("{name}[{at}]: {key} is named twice"));
@@ -34,7 +31,15 @@ pub(super) fn rows<K: Ord + Display, V>(
     Ok(rows)
 }
 
-pub(super) fn field<'v, T>(
+/// The array `name` of a document whose version is known.
+pub(crate) fn array<'v>(document: &'v Value, name: &str) -> Result<&'v Vec<Value>, String> {
+    if let Some(version) = document.get("version").filter(|version| version.as_i64() != Some(1)) {
+        return Err(format!("version {version}: only 1 is known"));
+    }
+    field(document, name, "an array", Value::as_array)
+}
+
+pub(crate) fn field<'v, T>(
     row: &'v Value,
     name: &str,
     expected: &str,
@@ -48,7 +53,7 @@ pub(super) fn topic(row: &Value) -> Result<&str, String> {
     field(row, "topic", "a topic's name", Value::as_str)
 }
 
-pub(super) fn partition(row: &Value) -> Result<TopicPartition, String> {
+pub(crate) fn partition(row: &Value) -> Result<TopicPartition, String> {
     Ok(TopicPartition::new(topic(row)?, field(row, "partition", "a partition's number", number)?))
 }
 

@@ -5,6 +5,7 @@
 use super::{joined, nodes};
 use crate::client::{Address, read_file};
 use crate::failure::{Failure, Outcome};
+use crate::groups::table::print_tabbed;
 use crate::io::Io;
 use crate::options::ControllerArgs;
 use crate::properties::Entry;
@@ -72,13 +73,10 @@ pub fn run(args: &QuorumArgs, io: &mut Io<'_>) -> Outcome {
         Some(Action::Describe { status, human_readable, .. }) => {
             let mut client = args.cluster.connect(io)?;
             let quorum = quorum::describe(&mut client)?;
-            match status {
-                true => summary(&nodes::cluster_id(&mut client)?, &quorum),
-                false => replication(&quorum, |moment| match quorum.age_ms(moment) {
-                    Some(age) if human_readable => format!("{age} ms ago"),
-                    _ => moment.to_string(),
-                }),
+            if !status {
+                return replication(&quorum, human_readable, io);
             }
+            summary(&nodes::cluster_id(&mut client)?, &quorum)
         }
         Some(Action::AddController { dry_run }) => {
             let missing =
@@ -153,9 +151,13 @@ fn object(quorum: &Quorum, replica: &ReplicaState) -> String {
     format!("{{{}}}", fields.join(", "))
 }
 
-fn replication(quorum: &Quorum, moment: impl Fn(i64) -> String) -> String {
+fn replication(quorum: &Quorum, human_readable: bool, io: &mut Io<'_>) -> Outcome {
+    let moment = |moment: i64| match quorum.age_ms(moment) {
+        Some(age) if human_readable => format!("{age} ms ago"),
+        _ => moment.to_string(),
+    };
     let row = |replica: &ReplicaState, status: &str| {
-        [
+        vec![
             replica.replica_id.to_string(),
             replica.replica_directory_id.to_string(),
             replica.log_end_offset.to_string(),
@@ -167,13 +169,11 @@ fn replication(quorum: &Quorum, moment: impl Fn(i64) -> String) -> String {
     };
     let heads =
         ["NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status"];
-    let mut rows = vec![heads.map(str::to_owned), row(&quorum.leader, "Leader")];
+    let mut rows = vec![row(&quorum.leader, "Leader")];
     for (replicas, status) in [(&quorum.voters, "Follower"), (&quorum.observers, "Observer")] {
         rows.extend(replicas.iter().filter(|replica| **replica != quorum.leader).map(|replica| row(replica, status)));
     }
-    let widths: [usize; 7] = std::array::from_fn(|at| rows.iter().map(|row| row[at].len()).max().unwrap_or(0));
-    let line = |row: &[String; 7]| joined(row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}\t")), "");
-    joined(rows.iter().map(line), "\n")
+    Ok(print_tabbed(&heads, rows, io.out)?)
 }
 
 /// A controller, as its server.properties describes it.

@@ -4,7 +4,7 @@
 
 pub mod election;
 pub mod features;
-mod file;
+pub(crate) mod file;
 pub mod jobs;
 pub mod maintenance;
 pub mod metadata_quorum;
@@ -17,7 +17,7 @@ pub mod survey;
 use crate::client::{Client, Error};
 use crate::failure::{Failure, Outcome};
 use client::admin::health::Picture;
-use client::text::joined;
+use client::text::{joined, plural};
 use client::{TopicPartition, grouped};
 use std::time::{Duration, Instant};
 
@@ -25,14 +25,6 @@ use std::time::{Duration, Instant};
 const POLL: Duration = Duration::from_millis(500);
 /// For how long such a command tolerates a cluster that does not respond.
 const OUTAGE_MAX: Duration = Duration::from_secs(120);
-
-/// The cluster's own words for a refusal, which Kafka's tools print as they are.
-fn words(error: &Error) -> String {
-    match error {
-        Error::Refused { code, message, .. } => message.as_deref().unwrap_or(code.message()).to_owned(),
-        other => other.to_string(),
-    }
-}
 
 /// Whether a failover or a restart explains the error.
 fn is_transient(error: &Error) -> bool {

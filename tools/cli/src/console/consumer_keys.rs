@@ -29,8 +29,8 @@ pub(super) const KNOWN: &[&str] = &[
 ];
 
 /// The group, which may be named in three places that must agree.
-pub(super) fn group_id(option: Option<String>, keys: &Keys, file: Option<String>) -> Result<Option<String>, Failure> {
-    let named = [option, keys.text("group.id").map(str::to_owned), file];
+pub(super) fn group_id(option: Option<String>, keys: &Keys) -> Result<Option<String>, Failure> {
+    let named = [option, keys.text("group.id").map(str::to_owned), keys.file_group.clone()];
     let mut named: Vec<String> = named.into_iter().flatten().collect();
     named.dedup();
     if named.len() > 1 {

@@ -8,7 +8,7 @@ use super::consumer_keys as keys;
 use super::format::{Formatter, WriteError};
 use super::formatter_args::FormatterArgs;
 use super::interrupt::Interrupt;
-use super::keys::Keys;
+use super::keys::{Keys, note_aliases};
 use crate::client::{At, Client};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -84,16 +84,10 @@ pub fn run(args: &ConsumerArgs, io: &mut Io<'_>) -> Outcome {
     }
     let interrupt = Interrupt::watch();
     args.check(io)?;
-    let mut cluster = args.cluster.clone();
-    cluster.command_config = cluster.command_config.or(args.consumer_config.clone());
-    let (mut settings, file) = cluster.settings(io, keys::KNOWN)?;
     let properties = [args.consumer_property.as_slice(), args.command_property.as_slice()].concat();
-    let file_group = file.iter().rev().find(|entry| entry.key == "group.id").map(|entry| entry.value.clone());
-    let keys = Keys::new(file, &properties, &mut settings, keys::KNOWN, io)?;
-    if settings.client_id == crate::client::Settings::default().client_id {
-        "console-consumer".clone_into(&mut settings.client_id);
-    }
-    let plan = args.plan(&keys, file_group)?;
+    let (cluster, config) = (args.cluster.clone(), args.consumer_config.clone());
+    let (settings, keys) = Keys::load(cluster, config, &properties, keys::KNOWN, "console-consumer", io)?;
+    let plan = args.plan(&keys)?;
     let formatter = args.format.formatter()?;
     let client = Client::connect(settings)?;
     let mut printer =
@@ -115,9 +109,7 @@ impl ConsumerArgs {
             (!self.consumer_property.is_empty(), "--consumer-property", "--command-property"),
             (self.consumer_config.is_some(), "--consumer.config", "--command-config"),
         ];
-        for (_, old, new) in old.into_iter().filter(|(is_given, ..)| *is_given) {
-            io.notice(format!("{old} is a deprecated alias of {new}"));
-        }
+        note_aliases(&old, io);
         if self.topic.is_some() == self.include.is_some() {
             return Err(Failure::usage("exactly one of --topic and --include is needed"));
         }
@@ -136,8 +128,8 @@ impl ConsumerArgs {
         Ok(())
     }
 
-    fn plan(&self, keys: &Keys, file_group: Option<String>) -> Result<Plan, Failure> {
-        let group = self.group_id(keys, file_group)?;
+    fn plan(&self, keys: &Keys) -> Result<Plan, Failure> {
+        let group = self.group_id(keys)?;
         let isolation = self.isolation_level.as_deref().or(keys.text("isolation.level")).unwrap_or("read_uncommitted");
         let in_group = group.is_some();
         Ok(Plan {
@@ -158,8 +150,8 @@ impl ConsumerArgs {
         })
     }
 
-    fn group_id(&self, keys: &Keys, file: Option<String>) -> Result<Option<String>, Failure> {
-        let group = keys::group_id(self.group.clone(), keys, file)?;
+    fn group_id(&self, keys: &Keys) -> Result<Option<String>, Failure> {
+        let group = keys::group_id(self.group.clone(), keys)?;
         if group.is_some() && self.partition.is_some() {
             return Err(Failure::usage(
                 "--group and --partition are mutually exclusive: a group assigns partitions itself",

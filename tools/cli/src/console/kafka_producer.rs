@@ -3,7 +3,7 @@
 //! Deviations: a record that was not written, for which Kafka's tool leaves a line in its log and ends with 0, ends with
 //! another code and a reason; an unreachable broker is said after 3 s, not 60; notices about old options go to standard error.
 
-use super::keys::{Keys, from_file_and_options};
+use super::keys::{Keys, from_file_and_options, note_aliases};
 use super::reader::LineReader;
 use super::typing::{self, Form, Input};
 use crate::client::Client;
@@ -126,13 +126,8 @@ pub fn run(args: &ProducerArgs, io: &mut Io<'_>) -> Outcome {
     let reader = args.reader()?;
     let mut cluster = args.cluster.clone();
     cluster.bootstrap_server = cluster.bootstrap_server.or(args.broker_list.clone());
-    cluster.command_config = cluster.command_config.or(args.producer_config.clone());
-    let (mut client, file) = cluster.settings(io, KNOWN)?;
     let properties = [args.producer_property.as_slice(), args.command_property.as_slice()].concat();
-    let keys = Keys::new(file, &properties, &mut client, KNOWN, io)?;
-    if client.client_id == crate::client::Settings::default().client_id {
-        "console-producer".clone_into(&mut client.client_id);
-    }
+    let (client, keys) = Keys::load(cluster, args.producer_config.clone(), &properties, KNOWN, "console-producer", io)?;
     let settings = args.settings(topic, &keys)?;
     let client = Client::connect(client)?;
     // As Kafka's tool: a person at a terminal gets a prompt, a pipe does not.
@@ -150,9 +145,7 @@ impl ProducerArgs {
             (self.broker_list.is_some(), "--broker-list", "--bootstrap-server"),
             (self.max_partition_memory_bytes.is_some(), "--max-partition-memory-bytes", "--batch-size"),
         ];
-        for (_, old, new) in old.into_iter().filter(|(is_given, ..)| *is_given) {
-            io.notice(format!("{old} is a deprecated alias of {new}"));
-        }
+        note_aliases(&old, io);
         if self.socket_buffer_size.is_some() {
             io.notice("--socket-buffer-size has no effect: the kernel sizes its buffers");
         }

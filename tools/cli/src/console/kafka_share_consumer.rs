@@ -7,8 +7,8 @@ use super::consumer_keys;
 use super::format::{Formatter, WriteError};
 use super::formatter_args::FormatterArgs;
 use super::interrupt::Interrupt;
-use super::keys::Keys;
-use crate::client::{Client, Isolation, Settings};
+use super::keys::{Keys, note_aliases};
+use crate::client::{Client, Isolation};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -97,16 +97,10 @@ pub fn run(args: &ShareConsumerArgs, io: &mut Io<'_>) -> Outcome {
     let interrupt = Interrupt::watch();
     args.report_deprecated(io);
 
-    let mut cluster = args.cluster.clone();
-    cluster.command_config = cluster.command_config.or(args.consumer_config.clone());
-    let (mut settings, file) = cluster.settings(io, PROPERTIES)?;
-    let file_group = file.iter().rfind(|entry| entry.key == "group.id").map(|entry| entry.value.clone());
     let properties = [args.consumer_property.as_slice(), args.command_property.as_slice()].concat();
-    let keys = Keys::new(file, &properties, &mut settings, PROPERTIES, io)?;
-    if settings.client_id == Settings::default().client_id {
-        NAME.clone_into(&mut settings.client_id);
-    }
-    let share = args.share_settings(&keys, file_group)?;
+    let (cluster, config) = (args.cluster.clone(), args.consumer_config.clone());
+    let (settings, keys) = Keys::load(cluster, config, &properties, PROPERTIES, NAME, io)?;
+    let share = args.share_settings(&keys)?;
     let max_poll_records = keys.parsed("max.poll.records", "a number, 1 or more")?.map_or(500, NonZeroU32::get);
 
     let mut printer = Printer { args, formatter: args.format.formatter()?, count: 0, error: None };
@@ -137,12 +131,10 @@ impl ShareConsumerArgs {
             (!self.consumer_property.is_empty(), "--consumer-property", "--command-property"),
             (self.consumer_config.is_some(), "--consumer-config", "--command-config"),
         ];
-        for (_, old, new) in deprecated.into_iter().filter(|(is_given, ..)| *is_given) {
-            io.notice(format!("{old} is a deprecated alias of {new}"));
-        }
+        note_aliases(&deprecated, io);
     }
 
-    fn share_settings(&self, keys: &Keys, file_group: Option<String>) -> Result<ShareSettings, Failure> {
+    fn share_settings(&self, keys: &Keys) -> Result<ShareSettings, Failure> {
         let acquire_mode = match keys.text("share.acquire.mode").map(str::to_lowercase).as_deref() {
             None if self.limit() < u64::MAX => AcquireMode::RecordLimit,
             None | Some("batch_optimized") => AcquireMode::BatchOptimized,
@@ -155,7 +147,7 @@ impl ShareConsumerArgs {
         };
         let limits = consumer_keys::limits(keys, Isolation::default())?;
         Ok(ShareSettings {
-            group: consumer_keys::group_id(self.group.clone(), keys, file_group)?.unwrap_or(NAME.to_owned()),
+            group: consumer_keys::group_id(self.group.clone(), keys)?.unwrap_or(NAME.to_owned()),
             topics: Vec::from_iter(self.topic.clone()),
             auto_create: keys.is("allow.auto.create.topics")?.unwrap_or(true),
             acquire_mode,

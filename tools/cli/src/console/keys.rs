@@ -3,9 +3,11 @@
 use crate::client::Settings;
 use crate::failure::Failure;
 use crate::io::Io;
+use crate::options::KafkaArgs;
 use crate::properties::Entry;
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -13,6 +15,8 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Keys {
     values: BTreeMap<String, String>,
+    /// The `group.id` of the file, with which options must agree.
+    pub(super) file_group: Option<String>,
 }
 
 impl Keys {
@@ -27,7 +31,25 @@ impl Keys {
         let entries = pairs(options).into_iter().map(|(key, value)| Entry { line: 0, key, value }).collect();
         let (rest, notices) = settings.apply(entries, known)?;
         notices.into_iter().for_each(|notice| io.notice(notice));
-        Ok(Keys { values: file.into_iter().chain(rest).map(|entry| (entry.key, entry.value)).collect_map() })
+        let file_group = file.iter().rfind(|entry| entry.key == "group.id").map(|entry| entry.value.clone());
+        let values = file.into_iter().chain(rest).map(|entry| (entry.key, entry.value)).collect_map();
+        Ok(Keys { values, file_group })
+    }
+
+    /// The settings and keys of one of Kafka's console tools. `older_config` stands in for `--command-config`.
+    pub(super) fn load(
+        mut cluster: KafkaArgs,
+        older_config: Option<PathBuf>,
+        options: &[String],
+        known: &[&str],
+        client_id: &str,
+        io: &mut Io<'_>,
+    ) -> Result<(Settings, Self), Failure> {
+        cluster.command_config = cluster.command_config.or(older_config);
+        let (mut settings, file) = cluster.settings(io, known)?;
+        let keys = Keys::new(file, options, &mut settings, known, io)?;
+        default_client_id(&mut settings, client_id);
+        Ok((settings, keys))
     }
 
     /// The same with values for keys that have none.
@@ -36,7 +58,7 @@ impl Keys {
         for (key, value) in defaults.iter().filter(|(key, _)| self.text(key).is_none()) {
             values.insert((*key).to_owned(), (*value).to_owned());
         }
-        Keys { values }
+        Keys { values, file_group: self.file_group.clone() }
     }
 
     pub(super) fn text(&self, key: &str) -> Option<&str> {
@@ -89,6 +111,20 @@ pub(super) fn from_file_and_options(
     Ok(all)
 }
 
+/// A notice for each (is given, old name, new name).
+pub(super) fn note_aliases(aliases: &[(bool, &str, &str)], io: &mut Io<'_>) {
+    for (_, old, new) in aliases.iter().filter(|(is_given, ..)| *is_given) {
+        io.notice(format!("{old} is a deprecated alias of {new}"));
+    }
+}
+
+/// Gives a tool its own client id, unless a property has set one.
+pub(super) fn default_client_id(settings: &mut Settings, client_id: &str) {
+    if settings.client_id == Settings::default().client_id {
+        client_id.clone_into(&mut settings.client_id);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -96,7 +132,7 @@ mod tests {
     #[test]
     fn values_and_their_types() {
         let options = ["a=1", "b", "c=x=y", "d=TRUE", "e=never"].map(str::to_owned);
-        let keys = Keys { values: pairs(&options) };
+        let keys = Keys { values: pairs(&options), file_group: None };
         assert_eq!((keys.text("a"), keys.text("b"), keys.text("c")), (Some("1"), Some(""), Some("x=y")));
         assert_eq!(keys.parsed::<i32>("a", "a number").expect("good"), Some(1));
         assert_eq!(keys.is("d").expect("good"), Some(true));

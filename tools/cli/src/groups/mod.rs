@@ -4,7 +4,7 @@ pub mod kafka;
 mod own;
 mod print;
 mod status;
-mod table;
+pub(crate) mod table;
 
 pub use client::admin::groups::change::commit;
 pub use client::admin::groups::read::assigned;

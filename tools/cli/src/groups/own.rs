@@ -6,7 +6,7 @@ use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
 use crate::progress::counted;
-use crate::table::Table;
+use crate::table::{Table, or_dash};
 use crate::watch::WatchArgs;
 use clap::{Args, Subcommand};
 use client::admin::groups::read::{Group, Kind, Member};
@@ -197,16 +197,15 @@ fn print_group(group: &Group, rows: &[lag::Row], io: &mut Io<'_>) -> Outcome {
 }
 
 fn cells(group: &Group, row: &lag::Row) -> Vec<String> {
-    let number = |number: Option<i64>| number.map_or("-".to_owned(), |number| number.to_string());
     let member = row.member.map(|at| &group.members[at]);
-    let text = |of: fn(&Member) -> &String| member.map_or("-".to_owned(), |member| of(member).clone());
+    let text = |of: fn(&Member) -> &String| or_dash(member.map(of));
     let (topic, partition) = row.place.clone().unwrap_or_default();
     vec![
         topic,
         partition.to_string(),
-        number(row.committed.as_ref().map(|committed| committed.offset)),
-        number(row.end),
-        number(row.lag()),
+        or_dash(row.committed.as_ref().map(|committed| committed.offset)),
+        or_dash(row.end),
+        or_dash(row.lag()),
         text(|member| &member.id),
         text(|member| &member.client),
         text(|member| &member.host),
@@ -216,7 +215,7 @@ fn cells(group: &Group, row: &lag::Row) -> Vec<String> {
 fn print_reset(preview: &Preview, io: &mut Io<'_>) -> Outcome {
     let mut table = Table::new(&["TOPIC", "PARTITION", "BEFORE", "OFFSET"]);
     for (place, offset) in &preview.offsets {
-        let before = preview.before.get(place).map_or("-".to_owned(), |offset| offset.to_string());
+        let before = or_dash(preview.before.get(place));
         table.row(vec![place.0.clone(), place.1.to_string(), before, offset.to_string()]);
     }
     Ok(table.print(io.out)?)

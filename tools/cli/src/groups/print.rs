@@ -1,19 +1,19 @@
 //! What `kafka-consumer-groups` prints, character for character.
 
-use super::table;
+use super::table::Width::{AtLeast, Fixed, Unpadded};
+use super::table::{self, length};
 use crate::client::Error;
 use crate::failure::Failure;
 use crate::io::Io;
 use crate::java;
+use crate::table::or_dash;
 use client::admin::groups::lag::Row;
 use client::admin::groups::plan::{self, Place};
 use client::admin::groups::read::{Group, Kind, Listed};
+use client::text::joined;
 use protocol::ErrorCode;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-
-/// What stands where nothing is known.
-const MISSING: &str = "-";
 
 /// An error as Java prints its exception.
 pub(crate) fn exception(code: ErrorCode, message: Option<&str>) -> String {
@@ -49,35 +49,16 @@ pub(crate) fn message_of(error: &Error) -> String {
     }
 }
 
-/// A cell that may have no value.
-pub(crate) fn or_missing(value: Option<impl ToString>) -> String {
-    value.map_or(MISSING.to_owned(), |value| value.to_string())
-}
-
 /// `--list`.
 pub(crate) fn list(groups: &[Listed], with_type: bool, with_state: bool, out: &mut dyn Write) -> io::Result<()> {
     if !with_type && !with_state {
         return groups.iter().try_for_each(|group| writeln!(out, "{}", group.id));
     }
-    let longest = groups.iter().map(|group| group.id.encode_utf16().count()).max().unwrap_or(0);
-    let mut columns = vec![("GROUP", Some(longest.max(15) + 10))];
-    if with_type {
-        columns.push(("TYPE", Some(20)));
-    }
-    if with_state {
-        columns.push(("STATE", Some(20)));
-    }
-    let rows: Vec<Vec<String>> = groups
-        .iter()
-        .map(|group| {
-            let mut row = vec![group.id.clone()];
-            row.extend(with_type.then(|| group.kind.clone()));
-            row.extend(with_state.then(|| group.state.clone()));
-            row
-        })
-        .collect();
-    let lines = table::lines(&columns, &vec![false; columns.len()], &rows);
-    lines.iter().try_for_each(|line| writeln!(out, "{line}"))
+    let width = groups.iter().map(|group| length(&group.id)).fold(15, usize::max) + 10;
+    let columns =
+        [("GROUP", Fixed(width)), ("TYPE", Fixed(20).shown_if(with_type)), ("STATE", Fixed(20).shown_if(with_state))];
+    let rows = groups.iter().map(|group| vec![group.id.clone(), group.kind.clone(), group.state.clone()]);
+    table::print(&columns, rows.collect(), out)
 }
 
 /// Says on standard error what the state means for what follows. False if nothing follows.
@@ -98,44 +79,36 @@ pub(crate) fn offsets(group: &Group, rows: &[Row], verbose: bool, io: &mut Io<'_
     if rows.is_empty() {
         return Ok(());
     }
-    let mut columns = vec![("GROUP", Some(15)), ("TOPIC", Some(15)), ("PARTITION", Some(10))];
-    if verbose {
-        columns.push(("LEADER-EPOCH", Some(15)));
-    }
-    columns.extend([("CURRENT-OFFSET", Some(15)), ("LOG-END-OFFSET", Some(15)), ("LAG", Some(15))]);
-    columns.extend([("CONSUMER-ID", Some(15)), ("HOST", Some(15)), ("CLIENT-ID", None)]);
-    let grows: Vec<bool> =
-        columns.iter().map(|(title, _)| matches!(*title, "GROUP" | "TOPIC" | "CONSUMER-ID" | "HOST")).collect();
-    let cells: Vec<_> = rows.iter().map(|row| offset_row(group, row, verbose)).collect();
-    for line in table::lines(&columns, &grows, &cells) {
-        write!(io.out, "\n{line}")?;
-    }
-    writeln!(io.out)
-}
-
-fn offset_row(group: &Group, row: &Row, verbose: bool) -> Vec<String> {
-    let number = |number: Option<i64>| number.map_or(MISSING.to_owned(), |number| number.to_string());
-    let place = row.place.as_ref();
-    let member = row.member.map(|at| &group.members[at]);
-    let mut cells = vec![
-        group.id.clone(),
-        place.map_or(MISSING.to_owned(), |place| place.0.clone()),
-        number(place.map(|place| i64::from(place.1))),
+    let columns = [
+        ("GROUP", AtLeast(15)),
+        ("TOPIC", AtLeast(15)),
+        ("PARTITION", Fixed(10)),
+        ("LEADER-EPOCH", Fixed(15).shown_if(verbose)),
+        ("CURRENT-OFFSET", Fixed(15)),
+        ("LOG-END-OFFSET", Fixed(15)),
+        ("LAG", Fixed(15)),
+        ("CONSUMER-ID", AtLeast(15)),
+        ("HOST", AtLeast(15)),
+        ("CLIENT-ID", Unpadded),
     ];
-    if verbose {
-        cells.push(number(row.committed.as_ref().and_then(|committed| committed.leader_epoch).map(i64::from)));
-    }
-    cells.extend([
-        number(row.committed.as_ref().map(|committed| committed.offset)),
-        number(row.end),
-        number(row.lag()),
-    ]);
-    cells.extend([
-        member.map_or(MISSING.to_owned(), |member| member.id.clone()),
-        member.map_or(MISSING.to_owned(), |member| member.host.clone()),
-        member.map_or(MISSING.to_owned(), |member| member.client.clone()),
-    ]);
-    cells
+    let rows = rows.iter().map(|row| {
+        let (place, committed) = (row.place.as_ref(), row.committed.as_ref());
+        let member = row.member.map(|at| &group.members[at]);
+        vec![
+            group.id.clone(),
+            or_dash(place.map(|it| &it.0)),
+            or_dash(place.map(|it| it.1)),
+            or_dash(committed.and_then(|it| it.leader_epoch)),
+            or_dash(committed.map(|it| it.offset)),
+            or_dash(row.end),
+            or_dash(row.lag()),
+            or_dash(member.map(|it| &it.id)),
+            or_dash(member.map(|it| &it.host)),
+            or_dash(member.map(|it| &it.client)),
+        ]
+    });
+    writeln!(io.out)?;
+    table::print(&columns, rows.collect(), io.out)
 }
 
 /// `--describe --members`.
@@ -144,80 +117,80 @@ pub(crate) fn members(group: &Group, verbose: bool, io: &mut Io<'_>) -> io::Resu
     let with_instance = group.members.iter().any(|member| member.instance.is_some());
     let with_upgraded =
         verbose && group.kind == Kind::Consumer && group.members.iter().any(|member| member.is_upgraded == Some(false));
-    let mut columns = vec![("GROUP", Some(15)), ("CONSUMER-ID", Some(15))];
-    if with_instance {
-        columns.push(("GROUP-INSTANCE-ID", Some(17)));
-    }
-    columns.extend([("HOST", Some(15)), ("CLIENT-ID", Some(15)), ("#PARTITIONS", Some(15))]);
-    if verbose {
-        columns.extend([("CURRENT-EPOCH", Some(15)), ("CURRENT-ASSIGNMENT", Some(20))]);
-        columns.extend([("TARGET-EPOCH", Some(15)), ("TARGET-ASSIGNMENT", Some(20))]);
-    }
-    if with_upgraded {
-        columns.push(("UPGRADED", Some(15)));
-    }
-    let grows: Vec<bool> =
-        columns.iter().map(|(title, _)| !matches!(*title, "#PARTITIONS" | "CURRENT-EPOCH" | "TARGET-EPOCH")).collect();
-    let row = |member: &client::admin::groups::read::Member| {
-        let mut cells = vec![group.id.clone(), member.id.clone()];
-        cells.extend(with_instance.then(|| member.instance.clone().unwrap_or_default()));
-        cells.extend([member.host.clone(), member.client.clone(), member.assigned.len().to_string()]);
-        if verbose {
-            let epoch = |epoch: Option<i32>| epoch.map_or(MISSING.to_owned(), |epoch| epoch.to_string());
-            cells.extend([epoch(member.epoch), assignment(&member.assigned)]);
-            cells.extend([epoch(group.epochs.map(|(_, target)| target)), assignment(&member.target)]);
-        }
-        let upgraded = || member.is_upgraded.map_or(MISSING.to_owned(), |is| is.to_string());
-        cells.extend(with_upgraded.then(upgraded));
-        cells
-    };
-    let rows: Vec<_> = group.members.iter().map(row).collect();
-    let end = if verbose { "" } else { " " };
+    let columns = [
+        ("GROUP", AtLeast(15)),
+        ("CONSUMER-ID", AtLeast(15)),
+        ("GROUP-INSTANCE-ID", AtLeast(17).shown_if(with_instance)),
+        ("HOST", AtLeast(15)),
+        ("CLIENT-ID", AtLeast(15)),
+        // As the last column, it includes a trailing space.
+        ("#PARTITIONS", Fixed(if verbose { 15 } else { 16 })),
+        ("CURRENT-EPOCH", Fixed(15).shown_if(verbose)),
+        ("CURRENT-ASSIGNMENT", AtLeast(20).shown_if(verbose)),
+        ("TARGET-EPOCH", Fixed(15).shown_if(verbose)),
+        ("TARGET-ASSIGNMENT", AtLeast(20).shown_if(verbose)),
+        ("UPGRADED", AtLeast(15).shown_if(with_upgraded)),
+    ];
+    let rows = group.members.iter().map(|member| {
+        vec![
+            group.id.clone(),
+            member.id.clone(),
+            member.instance.clone().unwrap_or_default(),
+            member.host.clone(),
+            member.client.clone(),
+            member.assigned.len().to_string(),
+            or_dash(member.epoch),
+            assignment(&member.assigned),
+            or_dash(group.epochs.map(|(_, target)| target)),
+            assignment(&member.target),
+            or_dash(member.is_upgraded),
+        ]
+    });
     writeln!(io.out)?;
-    table::lines(&columns, &grows, &rows).iter().try_for_each(|line| writeln!(io.out, "{line}{end}"))
+    table::print(&columns, rows.collect(), io.out)
 }
 
 /// `topic:0,1;other:2`.
 pub(crate) fn assignment(places: &[Place]) -> String {
-    if places.is_empty() {
-        return MISSING.to_owned();
-    }
-    let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    places.iter().for_each(|(topic, partition)| by_topic.entry(topic).or_default().push(*partition));
-    let mut parts: Vec<String> = by_topic
-        .into_iter()
-        .map(|(topic, mut partitions)| {
-            partitions.sort_unstable();
-            format!("{topic}:{}", partitions.iter().map(i32::to_string).collect::<Vec<_>>().join(","))
-        })
-        .collect();
+    let topics = client::grouped(places.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
+    let mut parts = Vec::from_iter(topics.into_iter().map(|(topic, mut partitions)| {
+        partitions.sort_unstable();
+        format!("{topic}:{}", joined(partitions, ","))
+    }));
     parts.sort();
-    parts.join(";")
+    or_dash((!parts.is_empty()).then(|| parts.join(";")))
 }
 
 /// `--describe --state`.
 pub(crate) fn state(group: &Group, verbose: bool, io: &mut Io<'_>) -> io::Result<()> {
     announce(group, io)?;
-    let at = &group.coordinator;
-    let coordinator = format!("{}:{}  ({})", at.address.shown().host, at.address.shown().port, at.id);
-    let mut columns = vec![("GROUP", Some(15)), ("COORDINATOR (ID)", Some(25)), ("ASSIGNMENT-STRATEGY", Some(20))];
-    columns.push(("STATE", Some(20)));
-    if verbose {
-        columns.extend([("GROUP-EPOCH", Some(15)), ("TARGET-ASSIGNMENT-EPOCH", Some(25))]);
-    }
-    columns.push(("#MEMBERS", None));
-    let grows: Vec<bool> = columns.iter().map(|(title, _)| matches!(*title, "GROUP" | "COORDINATOR (ID)")).collect();
-    let assignor = if group.assignor.is_empty() { MISSING.to_owned() } else { group.assignor.clone() };
-    let mut cells = vec![group.id.clone(), coordinator, assignor, group.state.clone()];
-    if verbose {
-        let epoch = |epoch: Option<i32>| epoch.map_or(MISSING.to_owned(), |epoch| epoch.to_string());
-        cells.extend([epoch(group.epochs.map(|epochs| epochs.0)), epoch(group.epochs.map(|epochs| epochs.1))]);
-    }
-    cells.push(group.members.len().to_string());
-    for line in table::lines(&columns, &grows, &[cells]) {
-        write!(io.out, "\n{line}")?;
-    }
-    writeln!(io.out)
+    let columns = [
+        ("GROUP", AtLeast(15)),
+        ("COORDINATOR (ID)", AtLeast(25)),
+        ("ASSIGNMENT-STRATEGY", Fixed(20)),
+        ("STATE", Fixed(20)),
+        ("GROUP-EPOCH", Fixed(15).shown_if(verbose)),
+        ("TARGET-ASSIGNMENT-EPOCH", Fixed(25).shown_if(verbose)),
+        ("#MEMBERS", Unpadded),
+    ];
+    let mut cells = state_row(group);
+    cells.insert(2, or_dash(Some(&group.assignor).filter(|name| !name.is_empty())));
+    writeln!(io.out)?;
+    table::print(&columns, vec![cells], io.out)
+}
+
+/// The cells of `--describe --state --verbose` that all types of group have.
+pub(crate) fn state_row(group: &Group) -> Vec<String> {
+    let (address, (epoch, assignment_epoch)) = (group.coordinator.address.shown(), group.epochs.unzip());
+    let gap = if group.kind == Kind::Streams { " " } else { "  " };
+    vec![
+        group.id.clone(),
+        format!("{}:{}{gap}({})", address.host, address.port, group.coordinator.id),
+        group.state.clone(),
+        or_dash(epoch),
+        or_dash(assignment_epoch),
+        group.members.len().to_string(),
+    ]
 }
 
 /// `--delete`.
@@ -265,17 +238,14 @@ pub(crate) fn deleted_offsets(
         None => writeln!(out, "Request succeeded for deleting offsets from group {group}.")?,
         Some(words) => writeln!(out, "\nError: {words}")?,
     }
-    let columns = [("TOPIC", Some(15)), ("PARTITION", Some(10)), ("STATUS", Some(15))];
-    let cells: Vec<_> = rows.iter().map(|(place, row)| deleted_row(place, row)).collect();
-    for line in table::lines(&columns, &[true, false, false], &cells) {
-        write!(out, "\n{line}")?;
-    }
+    let columns = [("TOPIC", AtLeast(15)), ("PARTITION", Fixed(10)), ("STATUS", Fixed(15))];
     writeln!(out)?;
+    table::print(&columns, rows.iter().map(|(place, row)| deleted_row(place, row)).collect(), out)?;
     Ok(rows.into_values().find_map(Result::err).map(|error| Failure::from(error).already_said()))
 }
 
 fn deleted_row((topic, partition): &Place, row: &Result<(), Error>) -> Vec<String> {
-    let partition = if *partition < 0 { MISSING.to_owned() } else { partition.to_string() };
+    let partition = or_dash((*partition >= 0).then_some(partition));
     let status = match row {
         Ok(()) => "Successful".to_owned(),
         Err(error) => format!("Error: {}", exception(error.code().unwrap_or(ErrorCode::UnknownServerError), None)),
@@ -285,16 +255,14 @@ fn deleted_row((topic, partition): &Place, row: &Result<(), Error>) -> Vec<Strin
 
 /// What a reset does.
 pub(crate) fn reset(groups: &[(String, Vec<(Place, i64)>)], out: &mut dyn Write) -> io::Result<()> {
-    if !groups.is_empty() {
-        // Also of groups without a row.
-        let longest = groups.iter().map(|(group, _)| group.encode_utf16().count()).max().unwrap_or(0);
-        let columns =
-            [("GROUP", Some(longest.max(15))), ("TOPIC", Some(15)), ("PARTITION", Some(10)), ("NEW-OFFSET", None)];
-        for line in table::lines(&columns, &[true, true, false, false], &reset_rows(groups)) {
-            write!(out, "\n{line}")?;
-        }
+    writeln!(out)?;
+    if groups.is_empty() {
+        return Ok(());
     }
-    writeln!(out)
+    // Also of groups without a row.
+    let width = groups.iter().map(|(group, _)| length(group)).fold(15, usize::max);
+    let columns = [("GROUP", Fixed(width)), ("TOPIC", AtLeast(15)), ("PARTITION", Fixed(10)), ("NEW-OFFSET", Unpadded)];
+    table::print(&columns, reset_rows(groups), out)
 }
 
 pub(crate) fn reset_rows(groups: &[(String, Vec<(Place, i64)>)]) -> Vec<Vec<String>> {

@@ -6,7 +6,7 @@ use crate::failure::{self, Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
 use crate::progress::counted;
-use crate::table::Table;
+use crate::table::{Table, or_dash};
 use crate::watch::WatchArgs;
 use clap::Args;
 use client::admin::groups::any;
@@ -179,7 +179,7 @@ fn table(judged: &Judged, io: &mut Io<'_>) -> Outcome {
                 verdict.status.to_string(),
                 partition.current_lag.to_string(),
                 percent(verdict.complete),
-                owner.map_or("-".to_owned(), |member| member.client.clone()),
+                or_dash(owner.map(|member| &member.client)),
                 verdict.reason.to_string(),
             ]);
         }

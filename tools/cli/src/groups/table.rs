@@ -1,24 +1,8 @@
 //! Columns as Kafka's `printf` lays them out: each as wide as its widest cell, at least as wide as the format says, one
 //! space between.
 
+use client::text::joined;
 use std::io::{self, Write};
-
-/// One column: its title, and the width below which it is not made; none for a last column without padding.
-pub(crate) type Column = (&'static str, Option<usize>);
-
-/// The table's lines, title first. A column marked in `grows` is as wide as its widest cell.
-pub(crate) fn lines(columns: &[Column], grows: &[bool], rows: &[Vec<String>]) -> Vec<String> {
-    let widths: Vec<_> = columns
-        .iter()
-        .enumerate()
-        .map(|(at, (_, width))| {
-            let longest = rows.iter().map(|row| length(&row[at])).max().unwrap_or(0);
-            width.map(|width| if grows[at] { width.max(longest) } else { width })
-        })
-        .collect();
-    let title = columns.iter().map(|(title, _)| (*title).to_owned()).collect();
-    std::iter::once(&title).chain(rows).map(|row: &Vec<String>| line(row, &widths)).collect()
-}
 
 /// How a column is padded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,32 +22,38 @@ impl Width {
 }
 
 /// Prints titles and rows. A row has cells for hidden columns too.
-pub(crate) fn print(
-    columns: &[(&'static str, Width)],
-    mut rows: Vec<Vec<String>>,
-    out: &mut dyn Write,
-) -> io::Result<()> {
-    for row in &mut rows {
-        assert_eq!(row.len(), columns.len());
-        let mut columns = columns.iter();
-        row.retain(|_| columns.next().is_some_and(|(_, width)| *width != Width::Hidden));
-    }
-    let shown = columns.iter().filter_map(|&(title, width)| match width {
-        Width::Fixed(width) => Some(((title, Some(width)), false)),
-        Width::AtLeast(width) => Some(((title, Some(width)), true)),
-        Width::Unpadded => Some(((title, None), false)),
+pub(crate) fn print(columns: &[(&str, Width)], rows: Vec<Vec<String>>, out: &mut dyn Write) -> io::Result<()> {
+    assert!(rows.iter().all(|row| row.len() == columns.len()));
+    let widths = Vec::from_iter(columns.iter().enumerate().map(|(at, (_, width))| match *width {
+        Width::Fixed(width) => Some(width),
+        Width::AtLeast(width) => Some(rows.iter().map(|row| length(&row[at])).fold(width, usize::max)),
+        Width::Unpadded => Some(0),
         Width::Hidden => None,
-    });
-    let (columns, grows): (Vec<Column>, Vec<bool>) = shown.unzip();
-    lines(&columns, &grows, &rows).iter().try_for_each(|line| writeln!(out, "{line}"))
+    }));
+
+    let titles = columns.iter().map(|(title, _)| (*title).to_owned()).collect();
+    for row in std::iter::once(titles).chain(rows) {
+        let cells = row.iter().zip(&widths).filter_map(|(cell, width)| Some(padded(cell, (*width)?)));
+        writeln!(out, "{}", joined(cells, " "))?;
+    }
+    Ok(())
 }
 
-fn line(cells: &[String], widths: &[Option<usize>]) -> String {
-    let padded = cells.iter().zip(widths).map(|(cell, width)| match width {
-        Some(width) => format!("{cell}{}", " ".repeat(width.saturating_sub(length(cell)))),
-        None => cell.clone(),
-    });
-    padded.collect::<Vec<_>>().join(" ")
+/// The layout of the tools for transactions and the quorum: every cell, the last too, fills its column and ends with a tab.
+pub(crate) fn print_tabbed(titles: &[&str], rows: Vec<Vec<String>>, out: &mut dyn Write) -> io::Result<()> {
+    let width = |at: usize| rows.iter().map(|row| length(&row[at])).fold(length(titles[at]), usize::max);
+    let widths = Vec::from_iter((0..titles.len()).map(width));
+
+    let titles = titles.iter().map(|&title| title.to_owned()).collect();
+    for row in std::iter::once(titles).chain(rows) {
+        writeln!(out, "{}\t", joined(row.iter().zip(&widths).map(|(cell, width)| padded(cell, *width)), "\t"))?;
+    }
+    Ok(())
+}
+
+/// `%-Ns`.
+pub(crate) fn padded(cell: &str, width: usize) -> String {
+    format!("{cell}{}", " ".repeat(width.saturating_sub(length(cell))))
 }
 
 /// What Java calls the length of a string.
@@ -77,11 +67,10 @@ mod tests {
 
     #[test]
     fn columns_that_grow_and_columns_that_do_not() {
-        let columns = [("GROUP", Some(7)), ("P", Some(3)), ("END", None)];
+        let columns = [("GROUP", Width::AtLeast(7)), ("P", Width::Fixed(3)), ("END", Width::Unpadded)];
         let rows = [["a-long-group", "12345", "x"], ["g", "1", "y"]].map(|row| row.map(str::to_owned).to_vec());
-        assert_eq!(
-            lines(&columns, &[true, false, false], &rows),
-            ["GROUP        P   END", "a-long-group 12345 x", "g            1   y"]
-        );
+        let mut out = Vec::new();
+        print(&columns, rows.into(), &mut out).unwrap();
+        assert_eq!(str::from_utf8(&out).unwrap(), "GROUP        P   END\na-long-group 12345 x\ng            1   y\n");
     }
 }

@@ -10,6 +10,7 @@ use crate::java;
 use crate::options::KafkaArgs;
 use clap::Args;
 use client::admin::log_dirs::{self, LogDir, Replica};
+use client::text::joined;
 use serde_json::json;
 
 /// The options of `kafka-log-dirs`.
@@ -48,8 +49,8 @@ pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
         let known: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
         return Err(Failure::not_found(format!(
             "--broker-list: no broker {}; there are {}",
-            commas(&missing),
-            commas(&known)
+            joined(&missing, ","),
+            joined(&known, ",")
         )));
     }
     let mut brokers: Vec<i32> =
@@ -57,12 +58,8 @@ pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
     java::hash_order(&mut brokers, 16, |id| *id);
     writeln!(io.out, "Querying brokers for log directories information")?;
     let dirs = log_dirs::read(&mut client, &brokers, &parts(&args.topic_list))?;
-    writeln!(io.out, "Received log directory information from brokers {}", commas(&brokers))?;
+    writeln!(io.out, "Received log directory information from brokers {}", joined(&brokers, ","))?;
     Ok(writeln!(io.out, "{}", document(&brokers, dirs))?)
-}
-
-fn commas(ids: &[i32]) -> String {
-    ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
 
 /// The JSON, with keys and rows in the order of Kafka's hash maps.

@@ -5,7 +5,7 @@ use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
 use crate::progress;
-use crate::table::Table;
+use crate::table::{Table, or_dash};
 use clap::Args;
 use client::admin::log_dirs::{self, LogDir};
 use serde_json::{Value, json};
@@ -67,14 +67,14 @@ fn by_folder(dirs: &[LogDir], units: bool) -> Table {
             Ok(bytes) if units => progress::bytes(bytes),
             _ => bytes.to_string(),
         };
-        let dash = |bytes: Option<i64>| bytes.map_or_else(|| "-".to_owned(), shown);
+
         table.row(vec![
             dir.broker.to_string(),
             dir.path.clone(),
             dir.replicas.len().to_string(),
             shown(bytes),
-            dash(dir.usable_bytes),
-            dash(dir.total_bytes),
+            or_dash(dir.usable_bytes.map(shown)),
+            or_dash(dir.total_bytes.map(shown)),
         ]);
     }
     table

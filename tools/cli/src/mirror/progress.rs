@@ -8,7 +8,7 @@ use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{Output, print_json};
 use crate::progress::counted;
-use crate::table::Table;
+use crate::table::{Table, or_dash};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use serde_json::{Value, json};
@@ -136,8 +136,7 @@ pub(super) fn status(sides: &mut Sides, all: bool, output: Output, io: &mut Io<'
         let listed: Vec<&Row> = rows.iter().filter(|row| all || row.lag() != Some(0)).collect();
         let mut table = Table::new(&["TOPIC", "PARTITION", "SOURCE-END", "COPY-END", "LAG"]);
         for row in &listed {
-            let numbers =
-                [row.source_end, row.copy_end, row.lag()].map(|it| it.map_or("-".to_owned(), |it| it.to_string()));
+            let numbers = [row.source_end, row.copy_end, row.lag()].map(or_dash);
             table.row([row.place.0.clone(), row.place.1.to_string()].into_iter().chain(numbers).collect());
         }
         if !listed.is_empty() {

@@ -5,9 +5,9 @@ use crate::client::{At, Client, Cluster, FoundOffset, Isolation, Topics};
 use crate::failure::{self, Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
-use crate::table::Table;
+use crate::table::{Table, or_dash};
 use clap::Args;
-use protocol::ErrorCode;
+use client::admin::topics::no_such_topic;
 use serde_json::json;
 
 /// `ringlog offsets`.
@@ -45,9 +45,7 @@ fn chosen<'a>(names: &[String], cluster: &'a Cluster) -> Result<Vec<(&'a str, i3
     }
     let mut partitions = Vec::new();
     for name in names {
-        let known = || cluster.topics.iter().map(|topic| topic.name.as_str());
-        let words = || format!("topic `{name}` does not exist ({})", ErrorCode::UnknownTopicOrPartition);
-        let topic = cluster.topic(name).ok_or_else(|| Failure::not_found(words()).did_you_mean(name, known()))?;
+        let topic = cluster.topic(name).ok_or_else(|| no_such_topic(name, cluster))?;
         partitions.extend(topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.index)));
     }
     Ok(partitions)
@@ -78,7 +76,7 @@ fn one_point(
             Ok((offset, timestamp)) => {
                 let known = |number: i64| Some(number).filter(|number| *number >= 0);
                 rows.push(json!({ "topic": topic, "partition": partition, "offset": known(offset), "timestamp": known(timestamp) }));
-                table.row(vec![topic, partition.to_string(), dash(known(offset)), dash(known(timestamp))]);
+                table.row(vec![topic, partition.to_string(), or_dash(known(offset)), or_dash(known(timestamp))]);
             }
             Err(error) => failures.push(Failure::from(error)),
         }
@@ -88,10 +86,6 @@ fn one_point(
         Output::Json => print_json(io, &json!({ "schema": "ringlog.offsets.at/v1", "partitions": rows }))?,
     }
     failure::all(failures)
-}
-
-fn dash(number: Option<i64>) -> String {
-    number.map_or_else(|| "-".to_owned(), |number| number.to_string())
 }
 
 fn both_ends(

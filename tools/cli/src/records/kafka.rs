@@ -51,10 +51,5 @@ pub fn run(args: &DeleteRecordsArgs, io: &mut Io<'_>) -> Outcome {
 
 /// The error as Java shows an exception.
 fn exception(error: &Error) -> String {
-    match error {
-        Error::Refused { code, message, .. } => {
-            format!("{}: {}", java::exception_class(*code), message.as_deref().unwrap_or(code.message()))
-        }
-        other => other.to_string(),
-    }
+    error.code().map_or_else(|| error.words(), |code| format!("{}: {}", java::exception_class(code), error.words()))
 }

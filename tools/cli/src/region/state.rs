@@ -5,7 +5,7 @@ use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::progress::counted;
-use crate::table::Table;
+use crate::table::{Table, or_dash};
 use client::admin::configs::resource::BROKER_DEFAULTS;
 use client::admin::region;
 use protocol::btree::CollectBTree;
@@ -277,7 +277,13 @@ impl State {
             for copy in shown {
                 let mut state = copy.trouble().unwrap_or_else(|| "copying".to_owned());
                 state.extend(copy.lag_ms.filter(|ms| *ms > 0).map(|ms| format!(" ({} s behind)", report::seconds(ms))));
-                table.row(vec![copy.name(), cell(copy.known_end()), cell(copy.end_there()), cell(copy.lag()), state]);
+                table.row(vec![
+                    copy.name(),
+                    or_dash(copy.known_end()),
+                    or_dash(copy.end_there()),
+                    or_dash(copy.lag()),
+                    state,
+                ]);
             }
             table.print(io.out)?;
         }
@@ -321,9 +327,9 @@ impl State {
         }
         writeln!(io.out)?;
         let mut table = Table::new(&["PARTITION", "LOST FROM", "KNOWN LOST"]);
-        self.copies
-            .iter()
-            .for_each(|copy| table.row(vec![copy.name(), cell(copy.tail.or(copy.known_end())), cell(copy.lag())]));
+        self.copies.iter().for_each(|copy| {
+            table.row(vec![copy.name(), or_dash(copy.tail.or(copy.known_end())), or_dash(copy.lag())])
+        });
         table.print(io.out)?;
         Ok(writeln!(
             io.out,
@@ -355,8 +361,4 @@ impl Copy {
     fn known_end(&self) -> Option<i64> {
         Some(self.end).filter(|_| !self.is_offline)
     }
-}
-
-fn cell(value: Option<i64>) -> String {
-    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }

@@ -6,6 +6,7 @@
 use crate::client::{Client, TopicPartition};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
+use crate::groups::table::print_tabbed;
 use crate::io::Io;
 use crate::java;
 use crate::options::KafkaArgs;
@@ -161,8 +162,8 @@ impl From<&PlaceArgs> for TopicPartition {
 
 fn list(client: &mut Client, filters: &ListTransactionsRequest<'_>, io: &mut Io<'_>) -> Outcome {
     let rows = coordinators::list(client, filters)?.into_iter();
-    let rows = rows.map(|row| [row.id, row.coordinator.to_string(), row.producer_id.to_string(), row.state]);
-    print(["TransactionalId", "Coordinator", "ProducerId", "TransactionState"], rows, io)
+    let rows = rows.map(|row| vec![row.id, row.coordinator.to_string(), row.producer_id.to_string(), row.state]);
+    Ok(print_tabbed(&["TransactionalId", "Coordinator", "ProducerId", "TransactionState"], rows.collect(), io.out)?)
 }
 
 fn describe(client: &mut Client, id: &str, io: &mut Io<'_>) -> Outcome {
@@ -179,7 +180,7 @@ fn describe(client: &mut Client, id: &str, io: &mut Io<'_>) -> Outcome {
         ("TransactionDurationMs", or_none(found.start_ms.map(|start| now_ms() - start))),
         ("TopicPartitions", found.places.iter().map(TopicPartition::to_string).collect::<Vec<_>>().join(",")),
     ];
-    print(cells.each_ref().map(|(head, _)| *head), [cells.map(|(_, cell)| cell)], io)
+    Ok(print_tabbed(&cells.each_ref().map(|(head, _)| *head), vec![cells.map(|(_, cell)| cell).into()], io.out)?)
 }
 
 fn describe_producers(client: &mut Client, place: &TopicPartition, replica: Replica, io: &mut Io<'_>) -> Outcome {
@@ -192,7 +193,7 @@ fn describe_producers(client: &mut Client, place: &TopicPartition, replica: Repl
         "CurrentTransactionStartOffset",
     ];
     let rows = partitions::producers_of(client, place, replica)?.into_iter().map(|producer| {
-        [
+        vec![
             producer.producer_id.to_string(),
             producer.producer_epoch.to_string(),
             producer.coordinator_epoch.max(-1).to_string(),
@@ -201,7 +202,7 @@ fn describe_producers(client: &mut Client, place: &TopicPartition, replica: Repl
             or_none(Some(producer.current_txn_start_offset).filter(|offset| *offset >= 0)),
         ]
     });
-    print(heads, rows, io)
+    Ok(print_tabbed(&heads, rows.collect(), io.out)?)
 }
 
 fn abort(cluster: &KafkaArgs, args: &AbortArgs, io: &mut Io<'_>) -> Outcome {
@@ -256,7 +257,7 @@ fn find_hanging(cluster: &KafkaArgs, args: &FindArgs, io: &mut Io<'_>) -> Outcom
     ];
     let now_ms = now_ms();
     let rows = found.hanging.iter().map(|open| {
-        [
+        vec![
             open.place.topic.clone(),
             open.place.partition.to_string(),
             open.producer.producer_id.to_string(),
@@ -267,23 +268,9 @@ fn find_hanging(cluster: &KafkaArgs, args: &FindArgs, io: &mut Io<'_>) -> Outcom
             (open.idle_ms(now_ms) / MINUTE_MS).to_string(),
         ]
     });
-    print(heads, rows, io)
+    Ok(print_tabbed(&heads, rows.collect(), io.out)?)
 }
 
 fn or_none(number: Option<i64>) -> String {
     number.map_or_else(|| "None".to_owned(), |number| number.to_string())
-}
-
-/// Every cell, the last too, is filled with blanks to its column's width and ends with a tab. Widths count as Java's strings do.
-fn print<const N: usize>(heads: [&str; N], rows: impl IntoIterator<Item = [String; N]>, io: &mut Io<'_>) -> Outcome {
-    let lines: Vec<[String; N]> = [heads.map(str::to_owned)].into_iter().chain(rows).collect();
-    let width = |cell: &str| cell.encode_utf16().count();
-    let widths: [usize; N] = std::array::from_fn(|at| lines.iter().map(|line| width(&line[at])).max().unwrap_or(0));
-    for line in &lines {
-        for (cell, column) in line.iter().zip(widths) {
-            write!(io.out, "{cell}{}\t", " ".repeat(column - width(cell)))?;
-        }
-        writeln!(io.out)?;
-    }
-    Ok(())
 }

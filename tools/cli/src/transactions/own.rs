@@ -5,7 +5,7 @@ use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
 use crate::progress::counted;
-use crate::table::Table;
+use crate::table::{Table, or_dash};
 use clap::{ArgGroup, Args, Subcommand};
 use client::admin::transactions::coordinators::{self, OPEN_STATES, Transaction};
 use client::admin::transactions::hanging::{self, Scope};
@@ -216,7 +216,7 @@ fn table(transactions: &[Transaction], now_ms: i64) -> Table {
             transaction.producer_epoch.to_string(),
             transaction.coordinator.to_string(),
             transaction.timeout_ms.to_string(),
-            open_ms(transaction, now_ms).map_or_else(|| "-".to_owned(), |ms| ms.to_string()),
+            or_dash(open_ms(transaction, now_ms)),
             if places.is_empty() { "-".to_owned() } else { places.join(",") },
         ]);
     }

@@ -2,7 +2,6 @@
 
 mod levels;
 
-use super::words;
 use crate::client::{Client, Error};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -190,7 +189,7 @@ fn apply(client: &mut Client, update: &Update, io: &mut Io<'_>) -> Outcome {
         let to = if *verb == "disable" { String::new() } else { format!(" to {level}") };
         match Error::check(code, message.as_deref(), String::new) {
             Ok(()) => writeln!(io.out, "{name} {done} {verb}d{to}.")?,
-            Err(error) => writeln!(io.out, "{not_done} {verb} {name}{to}. {}", words(refusal.insert(error)))?,
+            Err(error) => writeln!(io.out, "{not_done} {verb} {name}{to}. {}", refusal.insert(error).words())?,
         }
     }
     refusal.map_or(Ok(()), |error| Err(Failure::from(error).already_said()))

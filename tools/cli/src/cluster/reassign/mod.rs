@@ -11,7 +11,7 @@ mod throttle;
 
 pub use args::ReassignArgs;
 
-use super::{TopicPartition, file, joined, plural, words};
+use super::{TopicPartition, file, joined, plural};
 use crate::client::{Broker, Client, Cluster, Endpoints, Error, Topics};
 use crate::exit::Exit;
 use crate::failure::{self, Failure, Outcome};
@@ -242,7 +242,7 @@ fn change_throttles(client: &mut Client, changes: &throttle::Changes, io: &mut I
 
 fn tell_refused(head: &str, refused: Refused, io: &mut Io<'_>) -> Outcome {
     if !refused.is_empty() {
-        let lines = refused.iter().map(|(partition, error)| format!("{partition}: {}", words(error)));
+        let lines = refused.iter().map(|(partition, error)| format!("{partition}: {}", error.words()));
         writeln!(io.out, "{head}\n{}", joined(lines, "\n"))?;
     }
     failure::all(refused.into_values().map(Failure::from).collect()).map_err(Failure::already_said)

@@ -2,10 +2,12 @@
 
 use super::ConfigsArgs;
 use crate::client::{Client, Error};
+use crate::console::numbers;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use client::admin::configs::resource::Change;
 use client::admin::users;
+use client::text::joined;
 use protocol::messages::alter_client_quotas::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
 use protocol::messages::describe_client_quotas::{ComponentData, DescribeClientQuotasRequest};
 use security::sasl::Mechanism;
@@ -101,13 +103,8 @@ fn describe(client: &mut Client, parts: &[Part], io: &mut Io<'_>) -> Outcome {
             let kind = if it.entity_type == "user" { "user-principal" } else { &it.entity_type };
             it.entity_name.as_ref().map_or_else(|| format!("the default {kind}"), |name| format!("{kind} '{name}'"))
         });
-        let values = entry.values.iter().map(|it| format!("{}={}", it.key, java_double(it.value)));
-        writeln!(
-            io.out,
-            "Quota configs for {} are {}",
-            Vec::from_iter(whose).join(", "),
-            Vec::from_iter(values).join(", ")
-        )?;
+        let values = entry.values.iter().map(|it| format!("{}={}", it.key, numbers::double(it.value)));
+        writeln!(io.out, "Quota configs for {} are {}", joined(whose, ", "), joined(values, ", "))?;
     }
     let name = match parts {
         [("user", name)] if name.as_deref() != Some("") => name.as_deref(),
@@ -115,22 +112,7 @@ fn describe(client: &mut Client, parts: &[Part], io: &mut Io<'_>) -> Outcome {
     };
     for user in users::list(client, name)? {
         let all = user.credentials.iter().map(|(mechanism, iterations)| format!("{mechanism}=iterations={iterations}"));
-        writeln!(
-            io.out,
-            "SCRAM credential configs for user-principal '{}' are {}",
-            user.name,
-            Vec::from_iter(all).join(", ")
-        )?;
+        writeln!(io.out, "SCRAM credential configs for user-principal '{}' are {}", user.name, joined(all, ", "))?;
     }
     Ok(())
-}
-
-/// As `Double.toString`.
-fn java_double(value: f64) -> String {
-    let text = format!("{value:E}");
-    match text.split_once('E') {
-        _ if (1e-3..1e7).contains(&value) => format!("{value:?}"),
-        Some((digits, power)) if !digits.contains('.') => format!("{digits}.0E{power}"),
-        _ => text,
-    }
 }

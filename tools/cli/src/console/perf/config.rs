@@ -2,7 +2,7 @@
 
 use crate::client::Settings;
 use crate::console::kafka_producer::ProducerArgs;
-use crate::console::keys::Keys;
+use crate::console::keys::{Keys, default_client_id};
 use crate::failure::Failure;
 use crate::io::Io;
 use crate::options::{BOOTSTRAP_VARIABLE, KafkaArgs};
@@ -38,9 +38,7 @@ pub(super) fn load(
         _ => {}
     }
 
-    if settings.client_id == Settings::default().client_id {
-        client_id.clone_into(&mut settings.client_id);
-    }
+    default_client_id(&mut settings, client_id);
     Ok((settings, keys))
 }
 
@@ -71,13 +69,6 @@ pub(super) fn except(keys: &[&'static str], fixed: &[&str]) -> Vec<&'static str>
 /// Required options are not left to clap, so that `--version` works alone.
 pub(super) fn missing(option: &str) -> Failure {
     Failure::usage(format!("{option} is missing"))
-}
-
-/// A notice for each (is given, old name, new name).
-pub(super) fn note_aliases(aliases: &[(bool, &str, &str)], io: &mut Io<'_>) {
-    for (_, old, new) in aliases.iter().filter(|(is_given, ..)| *is_given) {
-        io.notice(format!("{old} is a deprecated alias of {new}"));
-    }
 }
 
 pub(super) fn positive(text: &str) -> Result<u64, &'static str> {

@@ -7,7 +7,7 @@ use super::date_format;
 use super::stats::{self, MIB, per_second};
 use crate::client::{Client, FetchLimits};
 use crate::console::interrupt::Interrupt;
-use crate::console::keys::Keys;
+use crate::console::keys::{Keys, note_aliases};
 use crate::console::{Consumed, consumer_keys};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -148,7 +148,7 @@ impl ConsumerPerfArgs {
             (self.messages.is_some(), "--messages", "--num-records"),
             (self.consumer_config.is_some(), "--consumer.config", "--command-config"),
         ];
-        config::note_aliases(&aliases, io);
+        note_aliases(&aliases, io);
         if self.socket_buffer_size.is_some() {
             io.notice("--socket-buffer-size has no effect: the kernel sizes its buffers");
         }

@@ -9,7 +9,7 @@ use super::stats;
 use crate::client::Client;
 use crate::console::interrupt::Interrupt;
 use crate::console::kafka_producer;
-use crate::console::keys::Keys;
+use crate::console::keys::{Keys, note_aliases};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::KafkaArgs;
@@ -81,7 +81,7 @@ pub fn run(args: &ProducerPerfArgs, io: &mut Io<'_>) -> Outcome {
         (!args.producer_props.is_empty(), "--producer-props", "--command-property"),
         (args.producer_config.is_some(), "--producer.config", "--command-config"),
     ];
-    config::note_aliases(&aliases, io);
+    note_aliases(&aliases, io);
 
     let mut cluster = args.cluster.clone();
     cluster.command_config = cluster.command_config.or(args.producer_config.clone());

@@ -1,7 +1,7 @@
 //! `kafka-groups`: lists groups of every type.
 
 use crate::failure::Outcome;
-use crate::groups::table::length;
+use crate::groups::table::{length, padded};
 use crate::io::Io;
 use crate::java;
 use crate::options::KafkaArgs;
@@ -48,7 +48,7 @@ pub fn run(args: &AllGroupsArgs, io: &mut Io<'_>) -> Outcome {
         groups.iter().map(|it| [&*it.id, if it.kind == "Unknown" { "" } else { &it.kind }, &it.protocol]),
     );
     let width = rows.iter().flatten().map(|cell| length(cell)).fold(20, usize::max);
-    let line = |cells: [&str; 3]| cells.map(|cell| cell.to_owned() + &" ".repeat(width - length(cell))).join(" ");
+    let line = |cells: [&str; 3]| cells.map(|cell| padded(cell, width)).join(" ");
     writeln!(io.out, "{}", line(["GROUP", "TYPE", "PROTOCOL"]))?;
     Ok(rows.into_iter().try_for_each(|row| writeln!(io.out, "{} ", line(row)))?)
 }

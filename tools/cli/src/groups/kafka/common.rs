@@ -7,7 +7,7 @@ use crate::groups::print;
 use crate::groups::table::{self, Width};
 use crate::io::Io;
 use crate::java;
-use client::admin::groups::read::{self, Group, Kind, Listed};
+use client::admin::groups::read::{self, Kind, Listed};
 use client::admin::groups::reset::ResetError;
 use client::admin::groups::{change, explain};
 use protocol::ErrorCode;
@@ -21,11 +21,9 @@ pub(super) enum Stop {
 
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
-        match &error {
-            Error::Refused { code, message, .. } => {
-                Stop::Said(print::exception(*code, message.as_deref()), error.into())
-            }
-            _ => Stop::Other(error.into()),
+        match error.code() {
+            Some(_) => Stop::Said(print::exception_of(&error), error.into()),
+            None => Stop::Other(error.into()),
         }
     }
 }
@@ -126,20 +124,6 @@ pub(super) fn list(
     }
     let rows = groups.into_iter().map(|group| vec![group.id, group.state]).collect();
     Ok(table::print(&[("GROUP", Width::AtLeast(15)), ("STATE", Width::Unpadded)], rows, io.out)?)
-}
-
-/// The cells of `--describe --state --verbose` for a share or streams group.
-pub(super) fn state_row(group: &Group) -> Vec<String> {
-    let (address, (epoch, assignment_epoch)) = (group.coordinator.address.shown(), group.epochs.unzip());
-    let gap = if group.kind == Kind::Share { "  " } else { " " };
-    vec![
-        group.id.clone(),
-        format!("{}:{}{gap}({})", address.host, address.port, group.coordinator.id),
-        group.state.clone(),
-        print::or_missing(epoch),
-        print::or_missing(assignment_epoch),
-        group.members.len().to_string(),
-    ]
 }
 
 /// Deletes share or streams groups, and prints the result. Returns the deleted groups and the first failure.

@@ -145,10 +145,7 @@ fn delete(args: &GroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(),
         }
     }
     print::deleted(&deleted, &failed, io.out)?;
-    match failed.into_iter().next() {
-        None => Ok(()),
-        Some((_, error)) => Err(Stop::Other(Failure::from(error).already_said())),
-    }
+    reported(failed.into_iter().next().map(|(_, error)| error.into()))
 }
 
 fn reset_offsets(args: &GroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {

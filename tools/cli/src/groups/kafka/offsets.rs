@@ -110,9 +110,8 @@ pub(super) fn delete(group: &str, parsed: &[Asked], client: &mut Client, io: &mu
     }
     let outcome = if places.is_empty() { Ok(BTreeMap::new()) } else { change::delete_offsets(client, group, &places) };
     let outcome = match outcome {
-        Err(error @ Error::Refused { .. }) => Err(error),
-        Err(error) => return Err(error.into()),
-        Ok(rows) => Ok(rows),
+        Err(error) if error.code().is_none() => return Err(error.into()),
+        outcome => outcome,
     };
     let failed = print::deleted_offsets(group, &places, &missing, outcome, io.out)?;
     failed.map_or(Ok(()), |failure| Err(Stop::Other(failure)))

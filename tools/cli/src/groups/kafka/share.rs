@@ -5,12 +5,11 @@ use super::offsets::Reset;
 use super::options::{Action, CommonArgs, Rule, ScenarioArgs, require};
 use crate::client::{Client, Error};
 use crate::failure::{self, Failure, Outcome};
-use crate::groups::print::{self, message_of, or_missing};
-use crate::groups::table::{
-    self,
-    Width::{AtLeast, Fixed, Unpadded},
-};
+use crate::groups::print::{self, message_of};
+use crate::groups::table;
+use crate::groups::table::Width::{AtLeast, Fixed, Unpadded};
 use crate::io::Io;
+use crate::table::or_dash;
 use clap::Args;
 use client::admin::groups::read::{Group, Kind};
 use client::admin::groups::{if_found, plan, reset, share};
@@ -129,9 +128,9 @@ fn print_offsets(group: &str, offsets: &share::Offsets, args: &CommonArgs, io: &
             group.to_owned(),
             topic.clone(),
             partition.to_string(),
-            or_missing(start.and_then(|it| it.leader_epoch)),
-            or_missing(start.map(|it| it.offset)),
-            or_missing(start.and_then(|it| it.lag)),
+            or_dash(start.and_then(|it| it.leader_epoch)),
+            or_dash(start.map(|it| it.offset)),
+            or_dash(start.and_then(|it| it.lag)),
         ])
     }));
 
@@ -162,7 +161,7 @@ fn print_members(group: &Group, args: &CommonArgs, io: &mut Io<'_>) -> io::Resul
             member.host.clone(),
             member.client.clone(),
             member.assigned.len().to_string(),
-            or_missing(member.epoch),
+            or_dash(member.epoch),
             if member.assigned.is_empty() { String::new() } else { print::assignment(&member.assigned) },
         ]
     }));
@@ -182,7 +181,7 @@ fn print_state(group: &Group, args: &CommonArgs, io: &mut Io<'_>) -> io::Result<
         ("#MEMBERS", Unpadded),
     ];
     writeln!(io.out)?;
-    table::print(&columns, vec![common::state_row(group)], io.out)
+    table::print(&columns, vec![print::state_row(group)], io.out)
 }
 
 fn delete(args: &CommonArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {

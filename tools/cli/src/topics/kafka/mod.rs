@@ -27,13 +27,7 @@ enum Stop {
 
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
-        match &error {
-            Error::Refused { code, message, .. } => {
-                let words = message.clone().unwrap_or_else(|| code.message().to_owned());
-                Stop::Said(words, error.into())
-            }
-            _ => Stop::Other(error.into()),
-        }
+        if error.code().is_some() { Stop::Said(error.words(), error.into()) } else { Stop::Other(error.into()) }
     }
 }
 

@@ -47,6 +47,7 @@ fn head(topic: &Described) -> String {
 
 /// A partition's line.
 fn line(topic: &Described, partition: &Partition) -> String {
+    let ids = |ids: &[i32]| client::text::joined(ids, ",");
     let leader = partition.leader.map_or_else(|| "none".to_owned(), |id| id.to_string());
     let elr = topic.elr.get(&partition.index);
     let moving = topic.moving.get(&partition.index).map_or_else(String::new, |moving| {
@@ -61,10 +62,6 @@ fn line(topic: &Described, partition: &Partition) -> String {
         elr.map_or_else(|| "N/A".to_owned(), |elr| ids(&elr.eligible)),
         elr.map_or_else(|| "N/A".to_owned(), |elr| ids(&elr.last_known)),
     )
-}
-
-fn ids(ids: &[i32]) -> String {
-    ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]

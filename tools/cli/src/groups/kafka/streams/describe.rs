@@ -1,15 +1,13 @@
 //! `kafka-streams-groups --describe`.
 
 use crate::client::{At, Client, Isolation, Topics};
-use crate::groups::kafka::common::{self, Stop};
+use crate::groups::kafka::common::Stop;
 use crate::groups::kafka::options::CommonArgs;
-use crate::groups::print::or_missing;
-use crate::groups::table::{
-    self,
-    Width::{AtLeast, Fixed, Unpadded},
-};
+use crate::groups::table::Width::{AtLeast, Fixed, Unpadded};
+use crate::groups::{print, table};
 use crate::io::Io;
 use crate::java;
+use crate::table::or_dash;
 use client::admin::groups::lag;
 use client::admin::groups::read::{Group, Kind};
 use client::admin::groups::streams::{self, StreamsGroup, Tasks};
@@ -45,7 +43,7 @@ fn print_state(group: &Group, args: &CommonArgs, io: &mut Io<'_>) -> io::Result<
         ("TARGET-ASSIGNMENT-EPOCH", Fixed(25).shown_if(args.verbose)),
         ("#MEMBERS", Unpadded),
     ];
-    table::print(&columns, vec![common::state_row(group)], io.out)
+    table::print(&columns, vec![print::state_row(group)], io.out)
 }
 
 fn print_members(described: &StreamsGroup, args: &CommonArgs, io: &mut Io<'_>) -> io::Result<()> {
@@ -65,11 +63,11 @@ fn print_members(described: &StreamsGroup, args: &CommonArgs, io: &mut Io<'_>) -
         let target = if args.verbose { tasks("TARGET-", &streams.target) } else { String::new() };
         vec![
             group.id.clone(),
-            or_missing(group.epochs.map(|(_, target)| target)),
-            or_missing(described.topology_epoch),
+            or_dash(group.epochs.map(|(_, target)| target)),
+            or_dash(described.topology_epoch),
             member.id.clone(),
             if streams.is_classic { "classic" } else { "streams" }.to_owned(),
-            or_missing(member.epoch),
+            or_dash(member.epoch),
             streams.process.clone(),
             member.client.clone(),
             tasks("", &streams.assigned) + &target,
@@ -85,7 +83,7 @@ fn tasks(prefix: &str, tasks: &Tasks) -> String {
     for (role, tasks) in roles.into_iter().filter(|(_, tasks)| !tasks.is_empty()) {
         text += &format!("{prefix}{role}: ");
         for (subtopology, partitions) in tasks {
-            text += &format!("{subtopology}:[{}]; ", Vec::from_iter(partitions.iter().map(i32::to_string)).join(","));
+            text += &format!("{subtopology}:[{}]; ", client::text::joined(partitions, ","));
         }
     }
     text
@@ -117,10 +115,10 @@ fn print_offsets(group: &Group, args: &CommonArgs, client: &mut Client, io: &mut
             group.id.clone(),
             place.0.clone(),
             place.1.to_string(),
-            or_missing(row.committed.as_ref().map(|it| it.offset)),
-            or_missing(row.committed.as_ref().and_then(|it| it.leader_epoch)),
-            or_missing(row.end),
-            or_missing(row.lag().or_else(|| row.end?.checked_sub(*starts.get(place)?))),
+            or_dash(row.committed.as_ref().map(|it| it.offset)),
+            or_dash(row.committed.as_ref().and_then(|it| it.leader_epoch)),
+            or_dash(row.end),
+            or_dash(row.lag().or_else(|| row.end?.checked_sub(*starts.get(place)?))),
         ]
     });
     Ok(table::print(&columns, cells.collect(), io.out)?)

@@ -4,8 +4,8 @@
 use super::address::Address;
 use super::error::Error;
 use super::versions::{Served, spoken};
-use protocol::ApiKey;
 use protocol::client::{Answer, AnswerError, Api, InFlight, Incoming};
+use protocol::{ApiKey, VersionRange};
 use security::client::Stream;
 use std::io::{self, Read};
 use std::net::TcpStream;
@@ -74,8 +74,12 @@ impl Connection {
 
     /// The version that a request would be sent in.
     pub fn version_for<Q: Api>(&self) -> Result<i16, Error> {
-        let (ours, theirs) = (spoken::<Q>(), self.served.range(Q::KEY));
-        let refusal = Error::NotServed { address: self.address.clone(), api: Q::KEY, ours, theirs };
+        self.negotiate(Q::KEY, spoken::<Q>())
+    }
+
+    fn negotiate(&self, api: ApiKey, ours: VersionRange) -> Result<i16, Error> {
+        let theirs = self.served.range(api);
+        let refusal = Error::NotServed { address: self.address.clone(), api, ours, theirs };
         let Some(theirs) = theirs else { return Err(refusal) };
         let version = theirs.max.min(ours.max);
         if version < theirs.min.max(ours.min) { Err(refusal) } else { Ok(version) }
@@ -83,26 +87,34 @@ impl Connection {
 
     /// The same in a version of the caller's choice.
     pub(super) fn ask_in<Q: Api>(&mut self, request: &Q, version: i16, within: Duration) -> Result<Answer<Q>, Error> {
-        // What the broker said it would not read is no part of the time that it has for an answer.
-        let end = Instant::now().max(self.muted_until) + within;
         let asked = InFlight { key: Q::KEY, version, correlation_id: self.next };
-        self.send(frame(&asked, request, &self.client_id, &self.address)?, end)?;
-        loop {
-            let frame = self.receive(end).map_err(|cause| self.receive_error(cause, Q::KEY, within))?;
-            if let Some(answer) = self.answer(frame, &asked)? {
-                self.muted_until = Instant::now() + answer.throttled();
-                return Ok(answer);
-            }
-        }
+        let frame = frame(&asked, request, &self.client_id, &self.address)?;
+        let mut answer = None;
+        self.exchange(Q::KEY, frame, within, &mut |frame| Ok(answer.insert(Answer::new(&asked, frame)?).throttled()))?;
+        Ok(answer.unwrap_or_else(|| unreachable!("the exchange stored its answer")))
     }
 
-    /// The answer in a frame; `None` if it belongs to an earlier request, whose answer nobody waited for.
-    fn answer<Q: Api>(&self, frame: Vec<u8>, asked: &InFlight) -> Result<Option<Answer<Q>>, Error> {
-        match Answer::new(asked, frame) {
-            Ok(answer) => Ok(Some(answer)),
-            Err(AnswerError::OtherRequest { got, expected }) if (0..expected).contains(&got) => Ok(None),
-            Err(error) => Err(no_answer(Q::KEY, &self.address, error)),
-        }
+    /// Sends a frame, and reads until `accept` takes one as the answer and returns its throttle time.
+    fn exchange(
+        &mut self,
+        api: ApiKey,
+        frame: Vec<u8>,
+        within: Duration,
+        accept: &mut dyn FnMut(Vec<u8>) -> Result<Duration, AnswerError>,
+    ) -> Result<(), Error> {
+        // What the broker said it would not read is no part of the time that it has for an answer.
+        let end = Instant::now().max(self.muted_until) + within;
+        self.send(frame, end)?;
+        let throttled = loop {
+            match accept(self.receive(end).map_err(|cause| self.receive_error(cause, api, within))?) {
+                Ok(throttled) => break throttled,
+                // It belongs to an earlier request, whose answer nobody waited for.
+                Err(AnswerError::OtherRequest { got, expected }) if (0..expected).contains(&got) => {}
+                Err(error) => return Err(no_answer(api, &self.address, error)),
+            }
+        };
+        self.muted_until = Instant::now() + throttled;
+        Ok(())
     }
 
     fn send(&mut self, frame: Vec<u8>, end: Instant) -> Result<(), Error> {

@@ -71,7 +71,7 @@ pub use settings::{Door, Notice, Settings, SettingsError, Way, read_file};
 pub use versions::{Served, api_versions_request};
 
 use crate::progress::Progress;
-use protocol::ErrorCode;
+use protocol::{ApiKey, ErrorCode};
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
@@ -135,15 +135,12 @@ impl Client {
     /// Asks whichever broker is connected. Requests for the controller go here too: brokers pass them on, but for those of
     /// ZooKeeper's time, for which there is [`controller`](Self::controller).
     pub fn any<Q: Api>(&mut self, request: &Q) -> Result<Answer<Q>, Error> {
-        let home = self.home()?.address().clone();
-        let _progress = self.progress::<Q>(&home);
-        self.ask(&home, request, self.settings.request_timeout)
+        self.ask(None, request, None)
     }
 
     /// The same with a time of its own and without a sign of life.
     pub fn any_within<Q: Api>(&mut self, request: &Q, within: Duration) -> Result<Answer<Q>, Error> {
-        let home = self.home()?.address().clone();
-        self.ask(&home, request, within)
+        self.ask(None, request, Some(within))
     }
 
     /// Asks whichever broker is connected, and the controller itself if `codes` of the answer say that it is another broker, as
@@ -163,15 +160,12 @@ impl Client {
 
     /// Asks one broker by its id.
     pub fn broker<Q: Api>(&mut self, id: i32, request: &Q) -> Result<Answer<Q>, Error> {
-        let address = self.address_of(id)?;
-        let _progress = self.progress::<Q>(&address);
-        self.ask(&address, request, self.settings.request_timeout)
+        self.ask(Some(id), request, None)
     }
 
     /// The same with a time of its own and without a sign of life, for requests that the broker holds back: long polls, joins.
     pub fn broker_within<Q: Api>(&mut self, id: i32, request: &Q, within: Duration) -> Result<Answer<Q>, Error> {
-        let address = self.address_of(id)?;
-        self.ask(&address, request, within)
+        self.ask(Some(id), request, Some(within))
     }
 
     /// Sends one broker a request that has no answer.
@@ -211,17 +205,32 @@ impl Client {
         self.brokers.get(&id).cloned().ok_or_else(unknown)
     }
 
-    /// Tells the user who is waited for, should it take long.
-    fn progress<Q: Api>(&self, address: &Address) -> Progress {
-        Progress::begin(self.settings.signs, format!("waiting for {address} to respond to {:?}", Q::KEY))
+    fn ask<Q: Api>(&mut self, broker: Option<i32>, request: &Q, within: Option<Duration>) -> Result<Answer<Q>, Error> {
+        let (mut answer, timeout) = (None, within.unwrap_or(self.settings.request_timeout));
+        let awaited = within.is_none().then_some(Q::KEY);
+        self.exchange(broker, awaited, &mut |connection| connection.ask(request, timeout).map(|it| answer = Some(it)))?;
+        Ok(answer.unwrap_or_else(|| unreachable!("the exchange stored its answer")))
     }
 
-    fn ask<Q: Api>(&mut self, address: &Address, request: &Q, within: Duration) -> Result<Answer<Q>, Error> {
-        let answer = self.connection(address)?.ask(request, within);
+    /// Runs `ask` on the connection to `broker`, or to any. Tells the user of an `awaited` response that takes long. Not generic, so
+    /// that all types of request share one copy.
+    fn exchange(
+        &mut self,
+        broker: Option<i32>,
+        awaited: Option<ApiKey>,
+        ask: &mut dyn FnMut(&mut Connection) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let address = match broker {
+            Some(id) => self.address_of(id)?,
+            None => self.home()?.address().clone(),
+        };
+        let _progress = awaited
+            .map(|api| Progress::begin(self.settings.signs, format!("waiting for {address} to respond to {api:?}")));
+
         // After an answer that did not come, the next bytes on the connection would belong to nobody knows what.
-        answer.inspect_err(|error| {
+        ask(self.connection(&address)?).inspect_err(|error| {
             if matches!(error, Error::Lost { .. } | Error::Late { .. } | Error::Unreadable { .. }) {
-                self.forget(address);
+                self.forget(&address);
             }
         })
     }

@@ -187,7 +187,7 @@ fn foreground(line: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     std::iter::once("kafka-server-start".into()).chain(rest.filter(|word| !is_daemon(word))).collect()
 }
 
-fn said_since(path: &Path, position: u64) -> io::Result<String> {
+pub(crate) fn said_since(path: &Path, position: u64) -> io::Result<String> {
     let mut file = File::open(path)?;
     file.seek(SeekFrom::Start(position))?;
     let mut bytes = Vec::new();

@@ -9,6 +9,9 @@ mod stop;
 mod storage;
 mod zookeeper;
 
+pub(crate) use background::said_since;
+pub(crate) use stop::command_line;
+
 use crate::args::StartArgs;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use std::ffi::OsString;

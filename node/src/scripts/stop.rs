@@ -152,8 +152,9 @@ fn system_of(process: &str) -> Option<(PathBuf, u64, u64)> {
     Some((fs::read_link(process.join("ns/pid")).ok()?, root.dev(), root.ino()))
 }
 
-pub(super) fn command_line(pid: i32) -> Option<Vec<OsString>> {
-    Some(words(&fs::read(format!("/proc/{pid}/cmdline")).ok()?))
+/// None for a process that is exiting, which has lost it.
+pub(crate) fn command_line(pid: i32) -> Option<Vec<OsString>> {
+    Some(words(&fs::read(format!("/proc/{pid}/cmdline")).ok().filter(|line| !line.is_empty())?))
 }
 
 /// The process, if it is a broker.

@@ -6,14 +6,12 @@
 use super::at;
 use super::layout::NodeFiles;
 use crate::args::Cli;
+use crate::scripts::{command_line, said_since};
 use crate::sys;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use cli::process;
-use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions};
-use std::io::{Read, Seek, SeekFrom};
-use std::os::unix::ffi::OsStrExt;
 use std::process::{Child, Command, Stdio};
 
 /// Lines of a log that are shown when a node has trouble.
@@ -152,13 +150,8 @@ impl Process {
     }
 
     fn said(&self) -> String {
-        let mut bytes = Vec::new();
         // A log that was taken away says nothing.
-        let _ = File::open(&self.files.log).and_then(|mut log| {
-            log.seek(SeekFrom::Start(self.log_position))?;
-            log.read_to_end(&mut bytes)
-        });
-        String::from_utf8_lossy(&bytes).into_owned()
+        said_since(&self.files.log, self.log_position).unwrap_or_default()
     }
 
     fn enter(&mut self, state: State) {
@@ -178,7 +171,5 @@ fn serving(files: &NodeFiles) -> Option<i32> {
 
 /// The process, if its command line starts a broker.
 fn as_broker(pid: i32) -> Option<i32> {
-    let line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-    let words = line.strip_suffix(b"\0")?.split(|byte| *byte == 0).map(|word| OsStr::from_bytes(word).to_owned());
-    Cli::served_by(words.collect()).map(|_| pid)
+    Cli::served_by(command_line(pid)?).map(|_| pid)
 }

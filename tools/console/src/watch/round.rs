@@ -4,7 +4,7 @@ use super::ends::Ends;
 use super::shares::{self, Samples};
 use super::{Group, Judging, Row, View};
 use crate::now_ms;
-use client::admin::groups::read::assigned;
+use client::admin::groups::read::{Member, classic_member, consumer_member};
 use client::admin::groups::{share, streams};
 use client::failure::Failure;
 use client::lag::history::{Commits, Entry};
@@ -266,16 +266,16 @@ fn ends_of<'a>(logs: &'a Logs, (topic, partition): &Place) -> Option<&'a Ends> {
 fn members(client: &mut Client, cluster: &Cluster) -> Result<(BTreeMap<String, Members>, Vec<shares::Listed>), Error> {
     let mut share_groups = Vec::new();
     let mut all: BTreeMap<String, Members> = BTreeMap::new();
-    let mut add = |group: &str, host: &str, client_id: &str, places: Vec<(String, i32)>| {
-        let (members, owner) =
-            (all.entry(group.to_owned()).or_default(), Arc::new((host.to_owned(), client_id.to_owned())));
-        members.count += 1;
-        let exists = |(topic, partition): &(String, i32)| {
-            cluster.topic(topic).is_some_and(|it| usize::try_from(*partition).is_ok_and(|at| at < it.partitions.len()))
-        };
-        members.owners.extend(
-            places.into_iter().filter(exists).map(|(topic, partition)| ((topic.into(), partition), Arc::clone(&owner))),
-        );
+    let exists = |(topic, partition): &(String, i32)| {
+        cluster.topic(topic).is_some_and(|it| usize::try_from(*partition).is_ok_and(|at| at < it.partitions.len()))
+    };
+    let mut add = |group: &str, described: &mut dyn Iterator<Item = Member>| {
+        for Member { host, client, assigned, .. } in described {
+            let (members, owner) = (all.entry(group.to_owned()).or_default(), Arc::new((host, client)));
+            members.count += 1;
+            let places = assigned.into_iter().filter(exists).map(|(topic, partition)| (topic.into(), partition));
+            members.owners.extend(places.map(|place| (place, Arc::clone(&owner))));
+        }
     };
     for broker in cluster.brokers.iter().map(|it| it.id) {
         let listed = client.broker(broker, &ListGroupsRequest::default())?;
@@ -292,44 +292,29 @@ fn members(client: &mut Client, cluster: &Cluster) -> Result<(BTreeMap<String, M
         let alive = listed.iter().filter(|it| it.protocol_type == "consumer" && it.group_state != "Empty");
         let (new, classic): (Vec<_>, Vec<_>) = alive.partition(|it| it.group_type.eq_ignore_ascii_case("consumer"));
         for part in classic.chunks(GROUPS_AT_ONCE) {
-            let request = DescribeGroupsRequest {
-                groups: part.iter().map(|it| it.group_id.clone()).collect(),
-                ..Default::default()
-            };
+            let groups = part.iter().map(|it| it.group_id.clone()).collect();
+            let request = DescribeGroupsRequest { groups, ..Default::default() };
             for group in client.broker(broker, &request)?.read().groups {
-                for it in &group.members {
-                    add(&group.group_id, &it.client_host, &it.client_id, assigned(&it.member_assignment));
-                }
+                add(&group.group_id, &mut group.members.iter().map(classic_member));
             }
         }
         for part in new.chunks(GROUPS_AT_ONCE) {
-            let request = ConsumerGroupDescribeRequest {
-                group_ids: part.iter().map(|it| it.group_id.clone()).collect(),
-                ..Default::default()
-            };
+            let group_ids = part.iter().map(|it| it.group_id.clone()).collect();
+            let request = ConsumerGroupDescribeRequest { group_ids, ..Default::default() };
             for group in client.broker(broker, &request)?.read().groups {
-                for it in &group.members {
-                    let topics = it.assignment.topic_partitions.iter();
-                    let places =
-                        topics.flat_map(|row| row.partitions.iter().map(|at| (row.topic_name.to_string(), *at)));
-                    add(&group.group_id, &it.client_host, &it.client_id, places.collect());
-                }
+                add(&group.group_id, &mut group.members.iter().map(consumer_member));
             }
         }
         for part in active("share").chunks(GROUPS_AT_ONCE) {
             let request = ShareGroupDescribeRequest { group_ids: part.to_vec(), ..Default::default() };
             for group in client.broker(broker, &request)?.read().groups {
-                share::members(&group)
-                    .into_iter()
-                    .for_each(|it| add(&group.group_id, &it.host, &it.client, it.assigned));
+                add(&group.group_id, &mut share::members(&group).into_iter());
             }
         }
         for part in active("streams").chunks(GROUPS_AT_ONCE) {
             let request = StreamsGroupDescribeRequest { group_ids: part.to_vec(), ..Default::default() };
             for group in client.broker(broker, &request)?.read().groups {
-                streams::members(&group)
-                    .into_iter()
-                    .for_each(|it| add(&group.group_id, &it.host, &it.client, it.assigned));
+                add(&group.group_id, &mut streams::members(&group).into_iter());
             }
         }
     }

@@ -33,11 +33,7 @@ pub(super) async fn go_through(
 ) -> Result<Option<Done>, Trouble> {
     let home = &job.folders[0].path;
     if !home.join(MEMBER).exists() || *home != job.metadata.path {
-        return Err(Trouble::InTheWay(format!(
-            "the metadata log is in {0}, and Kafka would look for it in {1}. Set this in the file, and hand back again:\nmetadata.log.dir={0}",
-            home.display(),
-            job.metadata.path.display()
-        )));
+        return Err(steps::misplaced_metadata(job));
     }
     steps::check_folders(io, job).await?;
     check_features(io, home).await?;

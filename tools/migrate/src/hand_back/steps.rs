@@ -136,11 +136,7 @@ pub async fn look(io: &Io, job: &Job) -> Result<Known, Trouble> {
     let folder = job.metadata.path.join(FOLDER);
     let in_the_way = in_place.take_if(|ours| ours.dir() != folder);
     if in_the_way.as_ref().is_some_and(|ours| ours.from > 0) {
-        return Err(Trouble::InTheWay(format!(
-            "the metadata log is in {0}, and Kafka would look for it in {1}. Set this in the file, and hand back again:\nmetadata.log.dir={0}",
-            home.display(),
-            job.metadata.path.display()
-        )));
+        return Err(misplaced_metadata(job));
     }
     let kafka = match kafka_folder::read_log(io, &folder, in_place.as_ref()).await {
         // Ours has all of it but the settings that never counted here.
@@ -157,6 +153,14 @@ pub async fn look(io: &Io, job: &Job) -> Result<Known, Trouble> {
     // One that was only formatted has nothing to say.
     let kafka = kafka.filter(|log| log.next_offset() > 0);
     Ok(Known { image: Some(image).filter(|image| image.version() > 0), kafka, in_place, in_the_way })
+}
+
+pub(super) fn misplaced_metadata(job: &Job) -> Trouble {
+    Trouble::InTheWay(format!(
+        "the metadata log is in {0}, and Kafka would look for it in {1}. Set this in the file, and hand back again:\nmetadata.log.dir={0}",
+        job.folders[0].path.display(),
+        job.metadata.path.display()
+    ))
 }
 
 /// Says why Kafka would not start, or would lose something, before anything is done.

@@ -164,7 +164,7 @@ impl Cluster {
             }
         }
         let as_answered = topics.iter().map(|topic: &Topic| topic.name.clone()).collect();
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        crate::sort::by(&mut topics, |a, b| a.name.cmp(&b.name));
         Cluster {
             id: response.cluster_id.as_deref().map(str::to_owned),
             controller: response.controller_id,
@@ -220,14 +220,14 @@ fn brokers(response: &MetadataResponse<'_>) -> Vec<Broker> {
             rack: broker.rack.as_deref().map(str::to_owned),
         })
         .collect();
-    brokers.sort_by_key(|broker| broker.id);
+    crate::sort::by_key(&mut brokers, |broker| broker.id);
     brokers
 }
 
 impl Topic {
     pub(crate) fn new(topic: &MetadataResponseTopic<'_>) -> Self {
         let mut partitions: Vec<Partition> = topic.partitions.iter().map(Partition::new).collect();
-        partitions.sort_by_key(|partition| partition.index);
+        crate::sort::by_key(&mut partitions, |partition| partition.index);
         Topic { name: name_of(topic), id: topic.topic_id, is_internal: topic.is_internal, partitions }
     }
 }

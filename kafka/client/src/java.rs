@@ -18,30 +18,17 @@ pub fn topic_partition_hash(topic: &str, partition: i32) -> i32 {
 /// Sorts items as a `HashMap` would give them back after they were put in this order. `capacity` is what the map was made
 /// with: 16 if nothing was said.
 pub fn hash_order<T>(items: &mut [T], capacity: usize, hash: impl Fn(&T) -> i32) {
-    for (a, b) in swaps_into_hash_order(items.iter().map(hash).collect(), capacity) {
-        items.swap(a, b);
-    }
-}
-
-/// Not generic, so that all callers share one sort.
-fn swaps_into_hash_order(hashes: Vec<i32>, capacity: usize) -> Vec<(usize, usize)> {
     let mut size = capacity.max(1).next_power_of_two();
     // It grows once it holds more than three quarters.
-    while hashes.len() * 4 > size * 3 {
+    while items.len() * 4 > size * 3 {
         size *= 2;
     }
-    let bucket = |hash: u32| (hash ^ (hash >> 16)) as usize & (size - 1);
+    let bucket = |hash: i32| {
+        let hash = hash.cast_unsigned();
+        (hash ^ (hash >> 16)) as usize & (size - 1)
+    };
     // Stable: what shares a bucket stays in the order it was put.
-    let mut sources = Vec::from_iter(0..hashes.len());
-    sources.sort_by_key(|at| bucket(hashes[*at].cast_unsigned()));
-
-    // An item that stood at an earlier place has been swapped to that place's source.
-    for at in 0..sources.len() {
-        while sources[at] < at {
-            sources[at] = sources[sources[at]];
-        }
-    }
-    sources.into_iter().enumerate().collect()
+    crate::sort::by_key(items, |item| bucket(hash(item)));
 }
 
 /// Sorts items as Scala's immutable `Set` gives them back, in which one of Kafka's tools collects what it shows: as they were put
@@ -170,17 +157,6 @@ mod tests {
             (ErrorCode::UnknownServerError, "UnknownServerException"),
         ] {
             assert_eq!(exception_class(code), format!("org.apache.kafka.common.errors.{name}"));
-        }
-    }
-
-    #[test]
-    fn hash_order_is_a_stable_sort_by_bucket() {
-        for count in 0..100 {
-            let hash = |item: &i32| (item * item * 7 + count) % 61;
-            let (mut items, mut expected) = (Vec::from_iter(0..count), Vec::from_iter(0..count));
-            hash_order(&mut items, 256, hash);
-            expected.sort_by_key(hash);
-            assert_eq!(items, expected);
         }
     }
 }

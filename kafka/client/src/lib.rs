@@ -49,6 +49,7 @@ pub mod record;
 mod retry;
 mod settings;
 pub mod share;
+pub mod sort;
 pub mod suggest;
 pub mod text;
 pub mod time;

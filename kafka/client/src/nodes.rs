@@ -107,7 +107,7 @@ impl Client {
             rack: row.rack.as_deref().map(str::to_owned),
         });
         let mut all: Vec<Broker> = all.collect();
-        all.sort_by_key(|node| node.id);
+        crate::sort::by_key(&mut all, |node| node.id);
         self.brokers = all.iter().map(|node| (node.id, node.address.clone())).collect_map();
         let fenced = response.brokers.iter().filter(|row| row.is_fenced).map(|row| row.broker_id).collect_set();
         Ok(Nodes { cluster_id: response.cluster_id.to_string(), controller: response.controller_id, all, fenced })

@@ -144,7 +144,7 @@ impl Client {
                 found.extend(topic.partitions.iter().map(|row| FoundOffset::new(&topic.name, row)));
             }
         }
-        found.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        crate::sort::by(&mut found, |a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         Ok(found)
     }
 }

@@ -45,7 +45,7 @@ fn shown(broker: &Broker, answer: &ApiVersionsResponse<'_>) -> String {
     let served: BTreeMap<i16, (i16, i16)> = served.collect_map();
     let known = (0..=LAST_KEY).filter(|key| !INTERNAL.contains(key));
     let mut keys: Vec<i16> = known.chain(served.keys().copied()).collect();
-    keys.sort_unstable();
+    client::sort::ascending(&mut keys);
     keys.dedup();
     let line = |key: i16| {
         let api = ApiKey::try_from(key).ok();

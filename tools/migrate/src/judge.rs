@@ -215,7 +215,7 @@ pub(super) fn order(survey: &Survey, to: Program) -> Vec<i32> {
         .filter(|(id, node)| is_left(id, node))
         .map(|(id, node)| (node.votes, node.broker.is_none(), *id))
         .collect();
-    left.sort_unstable();
+    client::sort::ascending(&mut left);
     if to == Program::Kafka {
         left.reverse();
     }

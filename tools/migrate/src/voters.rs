@@ -42,7 +42,7 @@ fn next(survey: &Survey, to: Program, accepts_few: bool) -> Result<Option<Change
             .hint("start more of them; docs/migration.md says how. --accept-pause takes fewer"));
     }
     // The leader goes last, which makes one election of all this.
-    leaving.sort_by_key(|id| *id == survey.leader);
+    client::sort::by_key(&mut leaving, |id| *id == survey.leader);
     Ok(match (waiting.first(), leaving.first()) {
         (Some(&id), _) if voting.len() + leaving.len() <= coming => Some(Change::Add(id)),
         (_, Some(&id)) => Some(Change::Remove(id)),

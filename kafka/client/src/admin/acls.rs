@@ -48,7 +48,7 @@ pub fn list(client: &mut Client, filter: Filter<'_>) -> Result<Vec<Acl>, Error> 
         })
     });
     let mut rules: Vec<Acl> = rules.collect();
-    rules.sort_unstable();
+    crate::sort::ascending(&mut rules);
     Ok(rules)
 }
 

@@ -62,6 +62,6 @@ fn ask_leaders(client: &mut Client, cluster: &Cluster, plan: &[Until]) -> Result
     let place = |purged: &Purged| {
         plan.iter().position(|until| (&until.topic, until.partition) == (&purged.topic, purged.partition))
     };
-    done.sort_by_key(place);
+    crate::sort::by_key(&mut done, place);
     Ok(done)
 }

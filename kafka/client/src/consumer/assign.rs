@@ -55,7 +55,9 @@ impl Assignor {
     pub(crate) fn assign(self, members: &[Subscriber], counts: &BTreeMap<String, i32>) -> Assignment {
         let mut members: Vec<&Subscriber> = members.iter().collect();
         // Static members first, by the id that survives a restart, so that restarts move nothing.
-        members.sort_by_key(|member| (member.instance.is_none(), member.instance.clone(), member.id.clone()));
+        crate::sort::by_key(&mut members, |member| {
+            (member.instance.is_none(), member.instance.clone(), member.id.clone())
+        });
         match self {
             Assignor::Range => range(&members, counts),
             Assignor::RoundRobin => round_robin(&members, counts),
@@ -120,7 +122,7 @@ fn sticky(members: &[&Subscriber], counts: &BTreeMap<String, i32>) -> Assignment
         .collect_set();
     // Who got a partition in the newest generation owns it; an older claim is of a member that was away.
     let mut claims: Vec<_> = members.iter().flat_map(|member| member.owned.iter().map(move |p| (*member, p))).collect();
-    claims.sort_by_key(|(member, _)| std::cmp::Reverse(member.generation));
+    crate::sort::by_key(&mut claims, |(member, _)| std::cmp::Reverse(member.generation));
     for (member, place) in claims {
         if wants(member, &place.0) && free.remove(place) {
             assignment.entry(member.id.clone()).or_default().push(place.clone());
@@ -136,14 +138,14 @@ fn sticky(members: &[&Subscriber], counts: &BTreeMap<String, i32>) -> Assignment
         assignment.entry(from).or_default().retain(|other| *other != place);
         assignment.entry(to).or_default().push(place);
     }
-    assignment.values_mut().for_each(|places| places.sort());
+    assignment.values_mut().for_each(|places| crate::sort::ascending(places));
     assignment
 }
 
 /// A partition whose move makes two members more alike: each such move lowers the sum of squares, so that they end.
 fn improvement(members: &[&Subscriber], assignment: &Assignment) -> Option<(String, String, Place)> {
     let mut from: Vec<_> = assignment.iter().collect();
-    from.sort_by_key(|(_, places)| std::cmp::Reverse(places.len()));
+    crate::sort::by_key(&mut from, |(_, places)| std::cmp::Reverse(places.len()));
     for (id, places) in from {
         for place in places.iter().rev() {
             let readers = members.iter().filter(|member| wants(member, &place.0) && member.id != *id);

@@ -138,7 +138,7 @@ pub fn run(args: &GroupsArgs, io: &mut Io<'_>) -> Outcome {
 
 fn list(client: &mut Client, output: Output, io: &mut Io<'_>) -> Outcome {
     let mut groups = any::list(client)?;
-    groups.sort_by(|a, b| a.id.cmp(&b.id));
+    client::sort::by(&mut groups, |a, b| a.id.cmp(&b.id));
     if output == Output::Json {
         return print_json(io, &json::groups(&groups));
     }

@@ -154,10 +154,10 @@ pub(crate) fn members(group: &Group, verbose: bool, io: &mut Io<'_>) -> io::Resu
 pub(crate) fn assignment(places: &[Place]) -> String {
     let topics = client::grouped(places.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
     let mut parts = Vec::from_iter(topics.into_iter().map(|(topic, mut partitions)| {
-        partitions.sort_unstable();
+        client::sort::ascending(&mut partitions);
         format!("{topic}:{}", joined(partitions, ","))
     }));
-    parts.sort();
+    client::sort::ascending(&mut parts);
     or_dash((!parts.is_empty()).then(|| parts.join(";")))
 }
 

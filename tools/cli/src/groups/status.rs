@@ -99,7 +99,7 @@ fn look(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<
     let (shared, committing): (Vec<_>, Vec<_>) =
         any::list(client)?.into_iter().partition(|group| group.consumes_as() == Some(Kind::Share));
     let mut known: Vec<String> = committing.into_iter().map(|group| group.id).collect();
-    known.sort();
+    client::sort::ascending(&mut known);
     let names = if is_all { known.clone() } else { args.group.clone() };
     let (mut judged, mut failed) = (Vec::new(), Vec::new());
     for name in &names {

@@ -64,7 +64,7 @@ pub fn run(args: &GetOffsetsArgs, io: &mut Io<'_>) -> Outcome {
 
 /// By topic and partition as text, as Kafka's tool sorts them: `a-10` before `a-2`.
 fn print(mut found: Vec<FoundOffset>, io: &mut Io<'_>) -> Outcome {
-    found.sort_by_key(|found| format!("{}-{}", found.topic, found.partition));
+    client::sort::by_key(&mut found, |found| format!("{}-{}", found.topic, found.partition));
     let mut failures = Vec::new();
     for found in found {
         match found.result {

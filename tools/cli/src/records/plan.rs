@@ -32,7 +32,7 @@ fn until(row: &Value) -> Result<Until, String> {
 
 fn refuse_doubles(plan: &[Until]) -> Result<(), String> {
     let mut names: Vec<String> = plan.iter().map(|until| format!("{}-{}", until.topic, until.partition)).collect();
-    names.sort_unstable();
+    client::sort::ascending(&mut names);
     let mut twice: Vec<String> =
         names.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0].clone()).collect();
     twice.dedup();

@@ -140,7 +140,7 @@ fn find(client: &mut Client, io: &mut Io<'_>) -> Result<Vec<Revoked>, Failure> {
             }
         }
     }
-    all.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    client::sort::by(&mut all, |a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     Ok(all)
 }
 

@@ -144,7 +144,7 @@ fn list(args: &ListArgs, io: &mut Io<'_>) -> Outcome {
             _ => error.into(),
         }
     })?;
-    listed.sort_by(|a, b| a.id.cmp(&b.id));
+    client::sort::by(&mut listed, |a, b| a.id.cmp(&b.id));
     if args.output == Output::Json {
         let rows = listed.iter().map(|row| {
             json!({
@@ -194,7 +194,7 @@ fn described(client: &mut Client, id: &str) -> Result<Transaction, Failure> {
             .did_you_mean(id, known.iter().map(|row| row.id.as_str()))
             .hint("ringlog transactions list prints those that do")
     })?;
-    transaction.places.sort();
+    client::sort::ascending(&mut transaction.places);
     Ok(transaction)
 }
 

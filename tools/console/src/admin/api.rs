@@ -71,7 +71,7 @@ fn dispatch(console: &Console, person: &Person, route: &str, request: &Request) 
         "groups" => {
             let client = &mut person.connect()?;
             let mut groups = groups::any::list(client)?;
-            groups.sort_by(|a, b| a.id.cmp(&b.id));
+            client::sort::by(&mut groups, |a, b| a.id.cmp(&b.id));
 
             let (mut listed, topics, view) = (json::groups(&groups), visible_topics(client)?, watch.view());
             for (index, group) in groups.iter().enumerate() {

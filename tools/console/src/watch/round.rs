@@ -11,6 +11,7 @@ use client::lag::history::{Commits, Entry};
 use client::lag::rules::{Status, Tolerance, judge};
 use client::lag::{Commit, Partition, Window};
 use client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation, Settings, Topics};
+use protocol::btree::CollectBTree;
 use protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, ListGroupsRequest, ShareGroupDescribeRequest,
     StreamsGroupDescribeRequest,
@@ -101,9 +102,8 @@ impl Watcher {
         };
         for leader in cluster.brokers.iter().map(|it| it.id) {
             // Each is read up to where it ended at the first answer, however fast groups commit.
-            let mut ends = BTreeMap::from_iter(
-                topic.partitions.iter().filter(|it| it.leader == Some(leader)).map(|it| (it.index, i64::MAX)),
-            );
+            let led = topic.partitions.iter().filter(|it| it.leader == Some(leader));
+            let mut ends = led.map(|it| (it.index, i64::MAX)).collect_map();
             while !ends.is_empty() {
                 let from = |partition: &i32| FetchFrom {
                     topic: OFFSETS_TOPIC,

@@ -84,7 +84,7 @@ impl Webhook {
         if changes.is_empty() || view.seen_ms < self.retry_at_ms {
             return;
         }
-        changes.sort_by_key(|(group, ..)| *group <= self.refused);
+        client::sort::by_key(&mut changes, |(group, ..)| *group <= self.refused);
         let ((done, posting), url) = (channel(), self.url.clone());
         let post = move || {
             for (group, status, document) in changes {

@@ -338,7 +338,7 @@ pub(super) async fn prepare_all(io: &Io, job: &Job, found: Vec<FoundLog>) -> Res
         async move { prepare(&io, log, is_fit).await }
     });
     let mut logs = side_by_side(io, prepared.collect()).await?;
-    logs.sort_unstable_by(|a, b| (&a.found.topic, a.found.partition).cmp(&(&b.found.topic, b.found.partition)));
+    client::sort::by(&mut logs, |a, b| (&a.found.topic, a.found.partition).cmp(&(&b.found.topic, b.found.partition)));
     Ok(logs)
 }
 
@@ -450,7 +450,7 @@ async fn write_metadata(
         let directory = id_of(log.found.name.data_dir())?;
         Some(((Uuid(log.found.uid?), log.found.partition), Lies { directory, leader_epoch: log.leader_epoch }))
     });
-    let lies: BTreeMap<(Uuid, i32), Lies> = lies.collect();
+    let lies: BTreeMap<(Uuid, i32), Lies> = lies.collect_map();
     let kafka = known.kafka.clone().unwrap_or_default();
     let directories: Vec<Uuid> = job.folders.iter().map(|folder| folder.id).collect();
     let (mut quorum, mut end) = match &known.kafka {

@@ -170,7 +170,7 @@ impl Resource {
         if let (Some(own), false) = (self.own_source(), all) {
             entries.retain(|entry| entry.source == own);
         }
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        crate::sort::by(&mut entries, |a, b| a.name.cmp(&b.name));
         Ok(entries)
     }
 

@@ -75,16 +75,16 @@ fn rows(members: &[Member], committed: &BTreeMap<Place, Committed>, ends: &BTree
         share_lag: None,
     };
     let mut busy: Vec<usize> = (0..members.len()).filter(|&at| !members[at].assigned.is_empty()).collect();
-    busy.sort_by_key(|&at| std::cmp::Reverse(members[at].assigned.len()));
+    crate::sort::by_key(&mut busy, |&at| std::cmp::Reverse(members[at].assigned.len()));
     let mut rows = Vec::new();
     for at in busy {
         let mut places = members[at].assigned.clone();
-        places.sort_by_key(|(_, partition)| *partition);
+        crate::sort::by_key(&mut places, |(_, partition)| *partition);
         rows.extend(places.iter().map(|place| row(place, Some(at))));
     }
     let held: BTreeSet<&Place> = members.iter().flat_map(|member| &member.assigned).collect_set();
     let mut free: Vec<&Place> = committed.keys().filter(|place| !held.contains(place)).collect();
-    free.sort_by_key(|(_, partition)| *partition);
+    crate::sort::by_key(&mut free, |(_, partition)| *partition);
     rows.extend(free.into_iter().map(|place| row(place, None)));
     rows
 }

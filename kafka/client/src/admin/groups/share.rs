@@ -119,7 +119,7 @@ pub fn offsets_in(group: &DescribeShareGroupOffsetsResponseGroup<'_>) -> Result<
 /// Sets start offsets of a group without members, and creates the group if necessary. Discards the partitions' delivery state.
 pub fn alter_offsets(client: &mut Client, id: &str, offsets: &[(Place, i64)]) -> Result<(), Error> {
     let mut offsets = offsets.to_vec();
-    offsets.sort();
+    crate::sort::ascending(&mut offsets);
     let partition = |((_, index), offset): &(Place, i64)| AlterShareGroupOffsetsRequestPartition {
         partition_index: *index,
         start_offset: *offset,

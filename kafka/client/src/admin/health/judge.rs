@@ -192,7 +192,7 @@ impl Picture {
     pub fn findings(&self) -> Vec<Finding<'_>> {
         let all = self.topics.iter().flat_map(|topic| topic.topic.partitions.iter().map(move |row| (topic, row)));
         let mut findings: Vec<_> = all.filter_map(|(topic, partition)| self.finding(topic, partition)).collect();
-        findings.sort_by_key(|finding| finding.harm);
+        crate::sort::by_key(&mut findings, |finding| finding.harm);
         findings
     }
 

@@ -116,7 +116,7 @@ fn seat(nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) {
     for (replicas, seat) in seats {
         // Of a broker that was emptied, the new disk has fetched last.
         let mut replicas: Vec<_> = replicas.iter().collect();
-        replicas.sort_by_key(|replica| replica.last_fetch_timestamp);
+        crate::sort::by_key(&mut replicas, |replica| replica.last_fetch_timestamp);
         for replica in replicas {
             let node = nodes.entry(replica.replica_id).or_default();
             let listener = quorum.listeners.get(&replica.replica_id).and_then(|listeners| listeners.first());

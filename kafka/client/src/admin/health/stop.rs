@@ -4,8 +4,8 @@ use super::{Node, Picture};
 use crate::admin::log_dirs;
 use crate::text::joined;
 use crate::{Client, Error, Topics};
+use protocol::btree::CollectBTree;
 use protocol::sickness::Sickness;
-use std::collections::BTreeSet;
 use std::fmt;
 
 /// A reason not to stop a node.
@@ -65,7 +65,7 @@ impl Picture {
             return Ok(Vec::new());
         }
         let replicas = log_dirs::read(client, &[id], &[])?.into_iter().flat_map(|dir| dir.replicas);
-        let mut topics = BTreeSet::from_iter(replicas.map(|replica| replica.topic));
+        let mut topics = replicas.map(|replica| replica.topic).collect_set();
         for described in &self.topics {
             topics.remove(&described.topic.name);
         }

@@ -183,7 +183,7 @@ fn paged(client: &mut Client, names: &[&str], per_answer: i32) -> Result<Vec<Wit
     let mut found: BTreeMap<String, WithElr> = BTreeMap::new();
     // The broker answers in the order of names, whatever the request's; its cursor counts on it.
     let mut sorted = names.to_vec();
-    sorted.sort_unstable();
+    crate::sort::ascending(&mut sorted);
     let mut next: Option<(String, i32)> = None;
     loop {
         let from = next.as_ref().map_or("", |(topic, _)| topic.as_str());

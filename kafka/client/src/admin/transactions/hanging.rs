@@ -60,7 +60,7 @@ pub fn find(client: &mut Client, scope: Scope<'_>) -> Result<Found, Failure> {
     }
     let now_ms = now_ms();
     open.retain(|open| scope.idle_ms_min.is_none_or(|min| open.idle_ms(now_ms) > min));
-    open.sort_by_key(|open| (open.place.clone(), open.start_offset()));
+    crate::sort::by_key(&mut open, |open| (open.place.clone(), open.start_offset()));
     Ok(Found { hanging: among(client, open, scope.replica)?, unsearched })
 }
 

@@ -118,7 +118,7 @@ pub fn run(args: &FeaturesArgs, io: &mut Io<'_>) -> Outcome {
             Update { verb: "disable", direction: down(is_unsafe), levels, dry_run: *dry_run }
         }
     };
-    update.levels.sort();
+    client::sort::ascending(&mut update.levels);
     if update.levels.is_empty() {
         return Err(Failure::usage(format!("there is nothing to {}", update.verb)).hint("add --feature"));
     }
@@ -153,7 +153,7 @@ fn describe(client: &mut Client, node: Option<i32>, io: &mut Io<'_>) -> Outcome 
     };
     let mut response = answer.read();
     Error::check(response.error_code, None, || "features".to_owned())?;
-    response.supported_features.sort_by(|a, b| a.name.cmp(&b.name));
+    client::sort::by(&mut response.supported_features, |a, b| a.name.cmp(&b.name));
     let epoch = response.finalized_features_epoch;
     let epoch = if epoch < 0 { "-".to_owned() } else { epoch.to_string() };
     for feature in &response.supported_features {

@@ -142,7 +142,7 @@ impl ConfigsArgs {
                 .map(|it| it.1)
         };
         let mut parts: Vec<_> = given.iter().filter_map(|(plural, name)| Some((kind(plural)?, name.clone()))).collect();
-        parts.sort_by(|one, other| other.0.cmp(one.0));
+        client::sort::by(&mut parts, |one, other| other.0.cmp(one.0));
         match parts[..] {
             [] => Ok(None),
             [_] | [("user", _), ("client-id", _)] if parts.len() == given.len() && names.next().is_none() => {

@@ -98,7 +98,7 @@ fn describe(client: &mut Client, parts: &[Part], io: &mut Io<'_>) -> Outcome {
     let response = answer.read();
     Error::check(response.error_code, response.error_message.as_deref(), String::new)?;
     for mut entry in response.entries.unwrap_or_default() {
-        entry.entity.sort_by(|one, other| other.entity_type.cmp(&one.entity_type));
+        client::sort::by(&mut entry.entity, |one, other| other.entity_type.cmp(&one.entity_type));
         let whose = entry.entity.iter().map(|it| {
             let kind = if it.entity_type == "user" { "user-principal" } else { &it.entity_type };
             it.entity_name.as_ref().map_or_else(|| format!("the default {kind}"), |name| format!("{kind} '{name}'"))

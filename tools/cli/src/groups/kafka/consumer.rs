@@ -116,7 +116,7 @@ fn list(args: &GroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(), S
 
 fn describe(args: &CommonArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {
     let mut names = args.groups(client, Kind::Consumer)?;
-    names.sort();
+    client::sort::ascending(&mut names);
     names.dedup();
     let describe = |name: &String| read::describe(client, name).map_err(|error| Stop::describing(client, name, error));
 

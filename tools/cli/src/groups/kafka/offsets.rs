@@ -122,7 +122,7 @@ pub(super) fn delete(group: &str, parsed: &[Asked], client: &mut Client, io: &mu
 fn in_order(places: &[Place], prepared: &Prepared, io: &mut Io<'_>) -> std::io::Result<Vec<(Place, i64)>> {
     let mut offsets: Vec<_> = prepared.offsets.iter().map(|(place, offset)| (place.clone(), *offset)).collect();
     let at = |place: &Place| places.iter().position(|other| other == place);
-    offsets.sort_by_key(|(place, _)| at(place));
+    client::sort::by_key(&mut offsets, |(place, _)| at(place));
     java::hash_order(&mut offsets, 16, |((topic, partition), _)| java::topic_partition_hash(topic, *partition));
     for ((topic, partition), _) in offsets.iter().filter(|(place, _)| prepared.without_record.contains(place)) {
         writeln!(

@@ -90,7 +90,7 @@ impl ShareGroupsArgs {
 
 fn describe(args: &CommonArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {
     let mut names = args.groups(client, Kind::Share)?;
-    names.sort();
+    client::sort::ascending(&mut names);
     names.dedup();
     let describe = |name: &String| share::describe(client, name).map_err(|error| Stop::describing(client, name, error));
 
@@ -165,7 +165,7 @@ fn print_members(group: &Group, args: &CommonArgs, io: &mut Io<'_>) -> io::Resul
             if member.assigned.is_empty() { String::new() } else { print::assignment(&member.assigned) },
         ]
     }));
-    rows.sort();
+    client::sort::ascending(&mut rows);
 
     writeln!(io.out)?;
     table::print(&columns, rows, io.out)
@@ -215,7 +215,7 @@ fn reset_offsets(args: &ShareGroupsArgs, client: &mut Client, io: &mut Io<'_>) -
 
 fn delete_offsets(args: &ShareGroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {
     let mut topics = args.topic.clone();
-    topics.sort();
+    client::sort::ascending(&mut topics);
     topics.dedup();
     let row = |topic: &String, error: Option<&Error>| {
         vec![topic.clone(), error.map_or("Successful".to_owned(), |error| format!("Error: {}", message_of(error)))]

@@ -28,7 +28,7 @@ pub fn hash_order<T>(items: &mut [T], capacity: usize, hash: impl Fn(&T) -> i32)
         (hash ^ (hash >> 16)) as usize & (size - 1)
     };
     // Stable: what shares a bucket stays in the order it was put.
-    items.sort_by_key(|item| bucket(hash(item)));
+    crate::sort::by_key(items, |item| bucket(hash(item)));
 }
 
 /// Sorts items as Scala's immutable `Set` gives them back, in which one of Kafka's tools collects what it shows: as they were put

@@ -2,6 +2,7 @@
 
 use super::{Client, Cluster, Error};
 use protocol::VersionRange;
+use protocol::btree::CollectBTree;
 use protocol::messages::ListOffsetsRequest;
 use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopic};
 use std::collections::BTreeMap;
@@ -109,6 +110,19 @@ impl Client {
         )
     }
 
+    /// The offset of one point in each partition. Omits partitions that fail.
+    pub fn offsets(
+        &mut self,
+        cluster: &Cluster,
+        partitions: &[(&str, i32)],
+        at: At,
+        isolation: Isolation,
+    ) -> Result<BTreeMap<(String, i32), i64>, Error> {
+        let wanted = Vec::from_iter(partitions.iter().map(|&(topic, partition)| (topic, partition, at)));
+        let found = self.list_offsets(cluster, &wanted, isolation)?;
+        Ok(found.into_iter().filter_map(|row| Some(((row.topic, row.partition), row.result.ok()?.0))).collect_map())
+    }
+
     fn ask_leaders(
         &mut self,
         cluster: &Cluster,
@@ -130,7 +144,7 @@ impl Client {
                 found.extend(topic.partitions.iter().map(|row| FoundOffset::new(&topic.name, row)));
             }
         }
-        found.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        crate::sort::by(&mut found, |a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         Ok(found)
     }
 }

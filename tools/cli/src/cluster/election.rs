@@ -1,6 +1,6 @@
 //! `kafka-leader-election`: Kafka 4.3.1's options and standard output.
 
-use super::{TopicPartition, file, grouped, joined, words};
+use super::{TopicPartition, file, grouped, joined};
 use crate::client::{Client, Error};
 use crate::failure::{self, Failure, Outcome};
 use crate::io::Io;
@@ -71,7 +71,7 @@ pub fn run(args: &ElectionArgs, io: &mut Io<'_>) -> Outcome {
     let mut failures = Vec::new();
     for (partition, error) in failed.into_iter().filter_map(|(partition, error)| Some((partition, error?))) {
         let class = java::exception_class(error.code().unwrap_or(ErrorCode::UnknownServerError));
-        writeln!(io.out, "Error completing {what} for partition: {partition}: {class}: {}", words(&error))?;
+        writeln!(io.out, "Error completing {what} for partition: {partition}: {class}: {}", error.words())?;
         failures.push(error.into());
     }
     failure::all(failures)
@@ -101,7 +101,7 @@ pub(super) fn preferred(client: &mut Client, partitions: &[TopicPartition]) -> R
 
 fn elect(client: &mut Client, election: Election, partitions: Option<&[TopicPartition]>) -> Result<Results, Error> {
     let topic_partitions = partitions.map(|partitions| {
-        let topics = grouped(partitions.iter().map(|partition| (partition.topic.as_str(), partition.index)));
+        let topics = grouped(partitions.iter().map(|partition| (partition.topic.as_str(), partition.partition)));
         topics.into_iter().map(|(topic, partitions)| TopicPartitions { topic: topic.into(), partitions }).collect()
     });
     let timeout_ms = client.settings().request_timeout_ms();
@@ -122,5 +122,5 @@ fn elect(client: &mut Client, election: Election, partitions: Option<&[TopicPart
 }
 
 fn in_javas_order(results: &mut Results) {
-    java::hash_order(results, 16, |(partition, _)| java::topic_partition_hash(&partition.topic, partition.index));
+    java::hash_order(results, 16, |(partition, _)| java::topic_partition_hash(&partition.topic, partition.partition));
 }

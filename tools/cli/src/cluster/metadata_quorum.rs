@@ -3,17 +3,16 @@
 //! Deviation: `--human-readable` counts by the leader's clock, where Kafka's tool takes its own and fails if the two differ.
 
 use super::{joined, nodes};
-use crate::client::{Address, Error, read_file};
+use crate::client::{Address, read_file};
 use crate::failure::{Failure, Outcome};
+use crate::groups::table::print_tabbed;
 use crate::io::Io;
 use crate::options::ControllerArgs;
 use crate::properties::Entry;
 use clap::{ArgGroup, Args, Subcommand};
 use client::admin::quorum::{self, Quorum};
 use protocol::Uuid;
-use protocol::messages::add_raft_voter::Listener;
 use protocol::messages::describe_quorum::ReplicaState;
-use protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use std::path::PathBuf;
 
 /// The options of `kafka-metadata-quorum`.
@@ -73,14 +72,11 @@ pub fn run(args: &QuorumArgs, io: &mut Io<'_>) -> Outcome {
         None => return Err(Failure::usage("one of describe, add-controller and remove-controller is needed")),
         Some(Action::Describe { status, human_readable, .. }) => {
             let mut client = args.cluster.connect(io)?;
-            let quorum = Quorum::new(&client.active(&quorum::request(), quorum::code)?.read())?;
-            match status {
-                true => summary(&nodes::cluster_id(&mut client)?, &quorum),
-                false => replication(&quorum, |moment| match quorum.age_ms(moment) {
-                    Some(age) if human_readable => format!("{age} ms ago"),
-                    _ => moment.to_string(),
-                }),
+            let quorum = quorum::describe(&mut client)?;
+            if !status {
+                return replication(&quorum, human_readable, io);
             }
+            summary(&nodes::cluster_id(&mut client)?, &quorum)
         }
         Some(Action::AddController { dry_run }) => {
             let missing =
@@ -92,13 +88,7 @@ pub fn run(args: &QuorumArgs, io: &mut Io<'_>) -> Outcome {
             if !dry_run {
                 // Most of a server's settings mean nothing to a client, and deserve no notice here.
                 let quiet = &mut Io { out: io.out, err: &mut std::io::sink(), watched: io.watched, cluster: None };
-                let mut client = args.cluster.connect(quiet)?;
-                let request = voter.request(directory, client.settings().request_timeout_ms());
-                let answer = client.active(&request, |response| response.error_code)?;
-                let response = answer.read();
-                Error::check(response.error_code, response.error_message.as_deref(), || {
-                    format!("controller {}", voter.id)
-                })?;
+                quorum::add_voter(&mut args.cluster.connect(quiet)?, voter.id, directory, &voter.listeners)?;
             }
             let done = if dry_run { "DRY RUN of adding" } else { "Added" };
             let endpoints = joined(voter.listeners.iter().map(|(name, address)| format!("{name}://{address}")), ", ");
@@ -111,10 +101,7 @@ pub fn run(args: &QuorumArgs, io: &mut Io<'_>) -> Outcome {
             dry_run,
         }) => {
             if !dry_run {
-                let request = RemoveRaftVoterRequest { cluster_id: None, voter_id: id, voter_directory_id: directory };
-                let answer = args.cluster.connect(io)?.active(&request, |response| response.error_code)?;
-                let response = answer.read();
-                Error::check(response.error_code, response.error_message.as_deref(), || format!("controller {id}"))?;
+                quorum::remove_voter(&mut args.cluster.connect(io)?, id, directory)?;
             }
             let done = if dry_run { "DRY RUN of removing" } else { "Removed" };
             // The two blanks are Kafka's.
@@ -164,9 +151,13 @@ fn object(quorum: &Quorum, replica: &ReplicaState) -> String {
     format!("{{{}}}", fields.join(", "))
 }
 
-fn replication(quorum: &Quorum, moment: impl Fn(i64) -> String) -> String {
+fn replication(quorum: &Quorum, human_readable: bool, io: &mut Io<'_>) -> Outcome {
+    let moment = |moment: i64| match quorum.age_ms(moment) {
+        Some(age) if human_readable => format!("{age} ms ago"),
+        _ => moment.to_string(),
+    };
     let row = |replica: &ReplicaState, status: &str| {
-        [
+        vec![
             replica.replica_id.to_string(),
             replica.replica_directory_id.to_string(),
             replica.log_end_offset.to_string(),
@@ -178,13 +169,11 @@ fn replication(quorum: &Quorum, moment: impl Fn(i64) -> String) -> String {
     };
     let heads =
         ["NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status"];
-    let mut rows = vec![heads.map(str::to_owned), row(&quorum.leader, "Leader")];
+    let mut rows = vec![row(&quorum.leader, "Leader")];
     for (replicas, status) in [(&quorum.voters, "Follower"), (&quorum.observers, "Observer")] {
         rows.extend(replicas.iter().filter(|replica| **replica != quorum.leader).map(|replica| row(replica, status)));
     }
-    let widths: [usize; 7] = std::array::from_fn(|at| rows.iter().map(|row| row[at].len()).max().unwrap_or(0));
-    let line = |row: &[String; 7]| joined(row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}\t")), "");
-    joined(rows.iter().map(line), "\n")
+    Ok(print_tabbed(&heads, rows, io.out)?)
 }
 
 /// A controller, as its server.properties describes it.
@@ -227,23 +216,6 @@ impl Voter {
         let entries = read_file(&path).map_err(|error| wrong(error.to_string()))?;
         let id = value(&entries, "directory.id").and_then(|id| id.parse().ok());
         id.ok_or_else(|| wrong(format!("{} has no directory.id", path.display())))
-    }
-
-    fn request(&self, directory: Uuid, timeout_ms: i32) -> AddRaftVoterRequest<'_> {
-        let listeners = self.listeners.iter();
-        let listeners = listeners.map(|(name, at)| Listener {
-            name: name.as_str().into(),
-            host: at.host.as_str().into(),
-            port: at.port,
-        });
-        AddRaftVoterRequest {
-            cluster_id: None,
-            timeout_ms,
-            voter_id: self.id,
-            voter_directory_id: directory,
-            listeners: listeners.collect(),
-            ack_when_committed: true,
-        }
     }
 }
 

@@ -6,7 +6,7 @@ use crate::failure::{self, Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
 use crate::progress::counted;
-use crate::table::Table;
+use crate::table::{Table, or_dash};
 use crate::watch::WatchArgs;
 use clap::Args;
 use client::admin::groups::any;
@@ -99,7 +99,7 @@ fn look(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<
     let (shared, committing): (Vec<_>, Vec<_>) =
         any::list(client)?.into_iter().partition(|group| group.consumes_as() == Some(Kind::Share));
     let mut known: Vec<String> = committing.into_iter().map(|group| group.id).collect();
-    known.sort();
+    client::sort::ascending(&mut known);
     let names = if is_all { known.clone() } else { args.group.clone() };
     let (mut judged, mut failed) = (Vec::new(), Vec::new());
     for name in &names {
@@ -179,7 +179,7 @@ fn table(judged: &Judged, io: &mut Io<'_>) -> Outcome {
                 verdict.status.to_string(),
                 partition.current_lag.to_string(),
                 percent(verdict.complete),
-                owner.map_or("-".to_owned(), |member| member.client.clone()),
+                or_dash(owner.map(|member| &member.client)),
                 verdict.reason.to_string(),
             ]);
         }

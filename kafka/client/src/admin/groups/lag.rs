@@ -62,10 +62,8 @@ fn of_share_group(client: &mut Client, id: &str) -> Result<Vec<Row>, Error> {
 /// Ends of logs. Partitions that are gone, or that nobody leads, have none.
 pub fn ends(client: &mut Client, places: &[Place]) -> Result<BTreeMap<Place, i64>, Error> {
     let cluster = reset::cluster_of(client, places)?;
-    let wanted: Vec<_> = places.iter().map(|(topic, partition)| (topic.as_str(), *partition, At::Latest)).collect();
-    let found = client.list_offsets(&cluster, &wanted, Isolation::ReadUncommitted)?;
-    let known = found.into_iter().filter_map(|row| Some(((row.topic, row.partition), row.result.ok()?.0)));
-    Ok(known.collect_map())
+    let partitions = Vec::from_iter(places.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
+    client.offsets(&cluster, &partitions, At::Latest, Isolation::ReadUncommitted)
 }
 
 fn rows(members: &[Member], committed: &BTreeMap<Place, Committed>, ends: &BTreeMap<Place, i64>) -> Vec<Row> {
@@ -77,16 +75,16 @@ fn rows(members: &[Member], committed: &BTreeMap<Place, Committed>, ends: &BTree
         share_lag: None,
     };
     let mut busy: Vec<usize> = (0..members.len()).filter(|&at| !members[at].assigned.is_empty()).collect();
-    busy.sort_by_key(|&at| std::cmp::Reverse(members[at].assigned.len()));
+    crate::sort::by_key(&mut busy, |&at| std::cmp::Reverse(members[at].assigned.len()));
     let mut rows = Vec::new();
     for at in busy {
         let mut places = members[at].assigned.clone();
-        places.sort_by_key(|(_, partition)| *partition);
+        crate::sort::by_key(&mut places, |(_, partition)| *partition);
         rows.extend(places.iter().map(|place| row(place, Some(at))));
     }
     let held: BTreeSet<&Place> = members.iter().flat_map(|member| &member.assigned).collect_set();
     let mut free: Vec<&Place> = committed.keys().filter(|place| !held.contains(place)).collect();
-    free.sort_by_key(|(_, partition)| *partition);
+    crate::sort::by_key(&mut free, |(_, partition)| *partition);
     rows.extend(free.into_iter().map(|place| row(place, None)));
     rows
 }

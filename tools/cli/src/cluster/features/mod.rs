@@ -2,15 +2,14 @@
 
 mod levels;
 
-use super::words;
 use crate::client::{Client, Error};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::ControllerArgs;
 use clap::{Args, Subcommand};
 use levels::METADATA;
+use protocol::messages::UpdateFeaturesRequest;
 use protocol::messages::update_features::FeatureUpdateKey;
-use protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
 
 /// The options of `kafka-features`.
 #[derive(Clone, Debug, Args)]
@@ -119,7 +118,7 @@ pub fn run(args: &FeaturesArgs, io: &mut Io<'_>) -> Outcome {
             Update { verb: "disable", direction: down(is_unsafe), levels, dry_run: *dry_run }
         }
     };
-    update.levels.sort();
+    client::sort::ascending(&mut update.levels);
     if update.levels.is_empty() {
         return Err(Failure::usage(format!("there is nothing to {}", update.verb)).hint("add --feature"));
     }
@@ -147,17 +146,14 @@ impl Wanted {
 }
 
 fn describe(client: &mut Client, node: Option<i32>, io: &mut Io<'_>) -> Outcome {
-    let request = ApiVersionsRequest {
-        client_software_name: "ringlog".into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
-    };
+    let request = client::api_versions_request("ringlog");
     let answer = match node {
         Some(id) => client.broker(id, &request)?,
         None => client.any(&request)?,
     };
     let mut response = answer.read();
     Error::check(response.error_code, None, || "features".to_owned())?;
-    response.supported_features.sort_by(|a, b| a.name.cmp(&b.name));
+    client::sort::by(&mut response.supported_features, |a, b| a.name.cmp(&b.name));
     let epoch = response.finalized_features_epoch;
     let epoch = if epoch < 0 { "-".to_owned() } else { epoch.to_string() };
     for feature in &response.supported_features {
@@ -193,7 +189,7 @@ fn apply(client: &mut Client, update: &Update, io: &mut Io<'_>) -> Outcome {
         let to = if *verb == "disable" { String::new() } else { format!(" to {level}") };
         match Error::check(code, message.as_deref(), String::new) {
             Ok(()) => writeln!(io.out, "{name} {done} {verb}d{to}.")?,
-            Err(error) => writeln!(io.out, "{not_done} {verb} {name}{to}. {}", words(refusal.insert(error)))?,
+            Err(error) => writeln!(io.out, "{not_done} {verb} {name}{to}. {}", refusal.insert(error).words())?,
         }
     }
     refusal.map_or(Ok(()), |error| Err(Failure::from(error).already_said()))

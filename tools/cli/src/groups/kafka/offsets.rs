@@ -110,9 +110,8 @@ pub(super) fn delete(group: &str, parsed: &[Asked], client: &mut Client, io: &mu
     }
     let outcome = if places.is_empty() { Ok(BTreeMap::new()) } else { change::delete_offsets(client, group, &places) };
     let outcome = match outcome {
-        Err(error @ Error::Refused { .. }) => Err(error),
-        Err(error) => return Err(error.into()),
-        Ok(rows) => Ok(rows),
+        Err(error) if error.code().is_none() => return Err(error.into()),
+        outcome => outcome,
     };
     let failed = print::deleted_offsets(group, &places, &missing, outcome, io.out)?;
     failed.map_or(Ok(()), |failure| Err(Stop::Other(failure)))
@@ -123,7 +122,7 @@ pub(super) fn delete(group: &str, parsed: &[Asked], client: &mut Client, io: &mu
 fn in_order(places: &[Place], prepared: &Prepared, io: &mut Io<'_>) -> std::io::Result<Vec<(Place, i64)>> {
     let mut offsets: Vec<_> = prepared.offsets.iter().map(|(place, offset)| (place.clone(), *offset)).collect();
     let at = |place: &Place| places.iter().position(|other| other == place);
-    offsets.sort_by_key(|(place, _)| at(place));
+    client::sort::by_key(&mut offsets, |(place, _)| at(place));
     java::hash_order(&mut offsets, 16, |((topic, partition), _)| java::topic_partition_hash(topic, *partition));
     for ((topic, partition), _) in offsets.iter().filter(|(place, _)| prepared.without_record.contains(place)) {
         writeln!(

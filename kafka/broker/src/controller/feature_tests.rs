@@ -5,7 +5,8 @@ use crate::BrokerSettings;
 use crate::config::Values;
 use crate::metadata::MetadataImage;
 use crate::metadata::features::{
-    self, BOOTSTRAP_PREFIX, GROUP_VERSION, RINGLOG_REPORTS, RINGLOG_VERSION, SHARE_VERSION, STREAMS_VERSION,
+    self, BOOTSTRAP_PREFIX, GROUP_VERSION, KRAFT_VERSION, RINGLOG_REPORTS, RINGLOG_VERSION, SHARE_VERSION,
+    STREAMS_VERSION,
 };
 use crate::metadata::record::METADATA_VERSION;
 use crate::settings::ClusterSettings;
@@ -58,6 +59,22 @@ fn a_single_node_follows_a_downgrade() {
     plan.activate();
     plan.update_feature(GROUP_VERSION, 0).unwrap();
     assert!(!serves_consumers(&plan));
+}
+
+#[test]
+fn only_a_node_without_a_quorum_address_takes_kraft_version_from_a_feature_record() {
+    let mut single = Plan::new(MetadataImage::default());
+    single.activate();
+    single.update_feature(KRAFT_VERSION, 1).unwrap();
+    assert_eq!(single.level(KRAFT_VERSION), 1);
+
+    let bootstrap_servers = vec![raft::Address { host: "controller".to_owned(), port: 9093 }];
+    let cluster = Some(ClusterSettings { bootstrap_servers, ..ClusterSettings::new(&Values::new()) });
+    let mut image = MetadataImage::new(Arc::new(BrokerSettings { cluster, ..BrokerSettings::default() }));
+    single.image().records().iter().for_each(|record| image.apply(record).unwrap());
+    let mut member = Plan::new(image);
+    assert_eq!(member.level(KRAFT_VERSION), 0);
+    assert_eq!(member.update_feature(KRAFT_VERSION, 1).unwrap_err().code, ErrorCode::InvalidUpdateVersion);
 }
 
 #[test]

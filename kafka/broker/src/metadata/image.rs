@@ -121,6 +121,8 @@ pub struct MetadataImage {
     features: Arc<BTreeMap<String, i16>>,
     /// A record has set `group.version` to 0, which differs from a log that never had the feature.
     is_group_version_disabled: bool,
+    /// The `kraft.version` that was set on a node without a quorum address, which has no voter record to write.
+    requested_kraft_version: i16,
     members: Arc<Members>,
     quorum: Arc<QuorumState>,
     clients: Clients,
@@ -153,6 +155,7 @@ impl MetadataImage {
             configs: BTreeMap::new(),
             features: Arc::default(),
             is_group_version_disabled: false,
+            requested_kraft_version: 0,
             members: Arc::default(),
             quorum: Arc::default(),
             clients: Clients::default(),

@@ -6,8 +6,10 @@ use broker::ConnId;
 use broker::controller::limits::SNAPSHOT_EVERY_BYTES;
 use broker::settings::BrokerSettings;
 use broker::testing::World;
+use protocol::ErrorCode;
 use protocol::batch::iter_batches;
-use protocol::messages::create_topics::CreateTopicsRequest;
+use protocol::messages::update_features::FeatureUpdateKey;
+use protocol::messages::{ApiVersionsRequest, CreateTopicsRequest, UpdateFeaturesRequest};
 
 const SHARDS: u16 = 2;
 
@@ -52,6 +54,35 @@ fn contents(world: &World) -> (Vec<String>, i64) {
     };
     assert_eq!(of(0), of(1));
     of(0)
+}
+
+#[test]
+fn an_upgrade_of_kraft_version_is_reported_and_survives_restarts() {
+    let update = |world: &mut World, max_version_level, upgrade_type, validate_only| {
+        let feature = "kraft.version".into();
+        let feature_updates = vec![FeatureUpdateKey { feature, max_version_level, upgrade_type, ..Default::default() }];
+        let conn = world.connect(0);
+        world.call(conn, 2, &UpdateFeaturesRequest { feature_updates, validate_only, ..Default::default() }).error_code
+    };
+    let levels = |world: &mut World| {
+        let request = ApiVersionsRequest { client_software_name: "test".into(), client_software_version: "1".into() };
+        [0, 1].map(|shard| {
+            let conn = world.connect(shard);
+            let features = world.call(conn, 4, &request).finalized_features;
+            features.iter().find(|it| it.name == "kraft.version").map_or(0, |it| it.max_version_level)
+        })
+    };
+
+    let (mut world, _) = started();
+    assert_eq!((update(&mut world, 1, 1, true), levels(&mut world)), (0, [0, 0]), "a dry run");
+    assert_eq!((update(&mut world, 1, 1, false), levels(&mut world)), (0, [1, 1]));
+    assert_eq!(update(&mut world, 0, 2, false), ErrorCode::InvalidUpdateVersion.code(), "it never falls");
+
+    world.restart_from_metadata(SHARDS);
+    assert_eq!(levels(&mut world), [1, 1], "from the log");
+    stop_and_start(&mut world);
+    assert!(kept(&world) > 0);
+    assert_eq!(levels(&mut world), [1, 1], "from a snapshot");
 }
 
 #[test]

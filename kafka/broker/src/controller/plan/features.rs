@@ -73,13 +73,6 @@ impl Plan {
             return Ok(());
         }
 
-        // Without a controller listener there is no voter address to record, and the level rises once there is. A refusal would
-        // fail every `upgrade --release-version`.
-        let is_standalone = self.image.settings().cluster().controller.is_none();
-        if is_standalone && (name, level, direction) == (KRAFT_VERSION, 1, Direction::Upgrade) {
-            return Ok(());
-        }
-
         let refuse = |message: String| Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message));
         if let Err(reason) = self.check_support(name, level).and_then(|()| self.check_move(name, level, direction)) {
             return refuse(format!("Invalid update version {level} for feature {name}. {reason}"));
@@ -134,7 +127,8 @@ impl Plan {
             "Can't downgrade to a newer version."
         } else if name == RINGLOG_VERSION && direction == Direction::SafeDowngrade && self.may_have_new_formats() {
             "Replication between regions may have stored data that the previous release misreads."
-        } else if name == KRAFT_VERSION {
+        } else if name == KRAFT_VERSION && (level == 0 || self.image.settings().cluster().has_quorum_address()) {
+            // Without a quorum address there is no voter to wait for. The voter record follows when the log is shared.
             "It rises by itself once all voters are Ringlogs that have reached the leader, and never falls."
         } else if name == ELR_VERSION && self.image.metadata_version() < ELR_SINCE {
             &format!("{name} could not be set to {level} because it depends on metadata.version level {ELR_SINCE}")

@@ -3,7 +3,7 @@
 use super::{INTERNAL_TOPICS, MetadataImage, PartitionImage, TopicImage};
 use crate::config::resource::ResourceType;
 use crate::config::{TopicSettings, Values};
-use crate::metadata::features::GROUP_VERSION;
+use crate::metadata::features::{GROUP_VERSION, KRAFT_VERSION};
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
 use protocol::messages::{ConfigRecord, PartitionChangeRecord};
@@ -80,8 +80,12 @@ impl MetadataImage {
                 return Err(ApplyError::ProducerIdsBack { have: self.next_producer_id, got: ids.next_producer_id });
             }
             ProducerIds(ids) => self.next_producer_id = ids.next_producer_id,
-            // Its level stands in a control record (KAFKA-18979).
-            FeatureLevel(level) if level.name == "kraft.version" => {}
+            // Where voters have addresses, only a control record sets this level (KAFKA-18979).
+            FeatureLevel(level) if level.name == KRAFT_VERSION => {
+                if !self.settings.cluster().has_quorum_address() {
+                    self.requested_kraft_version = level.feature_level;
+                }
+            }
             FeatureLevel(level) => {
                 if level.name == GROUP_VERSION {
                     self.is_group_version_disabled = level.feature_level == 0;

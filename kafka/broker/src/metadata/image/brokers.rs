@@ -238,7 +238,8 @@ impl MetadataImage {
     /// All features above level 0, `kraft.version` among them.
     pub fn levels(&self) -> impl Iterator<Item = (&str, i16)> {
         let levels = self.features.iter().map(|(name, level)| (name.as_str(), *level));
-        levels.chain([(KRAFT_VERSION, self.quorum.kraft_version())]).filter(|(_, level)| *level > 0)
+        let kraft_version = self.quorum.kraft_version().max(self.requested_kraft_version);
+        levels.chain([(KRAFT_VERSION, kraft_version)]).filter(|(_, level)| *level > 0)
     }
 
     /// Whether partitions have eligible leader replicas.

@@ -2,7 +2,7 @@
 
 use super::MetadataImage;
 use crate::config::resource::ResourceType;
-use crate::metadata::features::GROUP_VERSION;
+use crate::metadata::features::{GROUP_VERSION, KRAFT_VERSION};
 use crate::metadata::record::{self, METADATA_VERSION, Record};
 use protocol::metadata_record::{MetadataRecord, Note};
 
@@ -15,6 +15,9 @@ impl MetadataImage {
         let mut records: Vec<MetadataRecord<'_>> =
             features.into_iter().map(|(name, level)| record::feature(name, *level)).collect();
         records.extend(self.is_group_version_disabled.then(|| record::feature(GROUP_VERSION, 0)));
+        if self.requested_kraft_version > 0 {
+            records.push(record::feature(KRAFT_VERSION, self.requested_kraft_version));
+        }
         records.extend(self.members.brokers.values().cloned().map(MetadataRecord::from));
         records.extend(self.members.controllers.values().cloned().map(MetadataRecord::from));
         for topic in self.topics() {

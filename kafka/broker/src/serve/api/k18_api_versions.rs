@@ -127,12 +127,8 @@ fn response<S: Store>(
     let feature = |(name, min, max): (&'static str, i16, i16)| {
         // A single node can have inherited levels from Kafka that it does not serve.
         let finalized = broker.image.levels().find(|(known, _)| *known == name).map_or(0, |(_, level)| level.min(max));
-        Feature {
-            name,
-            min,
-            max,
-            finalized: broker.kraft_version().filter(|_| name == features::KRAFT_VERSION).unwrap_or(finalized),
-        }
+        let in_quorum = broker.kraft_version().filter(|_| name == features::KRAFT_VERSION).unwrap_or(0);
+        Feature { name, min, max, finalized: finalized.max(in_quorum) }
     };
     let features = features::SUPPORTED.map(feature);
     let has_quic = broker.settings.cluster().has_quic_links;

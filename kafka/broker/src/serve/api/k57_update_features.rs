@@ -2,7 +2,7 @@
 //!
 //! Behaviour: all levels of a request are set, or none. A level falls only where the request says that it may.
 //!
-//! KIPs: 584, 778, 1022. Deviations: `kraft.version` rises without being asked.
+//! KIPs: 584, 778, 1022. Deviations: `kraft.version` rises without a request, except on a node without a controller listener.
 
 use super::answer::{Change, Planning, error_of};
 use crate::controller::plan::{Direction, Rejection};

@@ -104,7 +104,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
 /// As [`start`], with more transports beside the built-in ones. If one has a dialer, it carries the links.
 pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), StartError> {
     let mut config = crate::ensemble::configure(args)?;
-    let is_controller_optional = config.cluster.is_none() && standalone::is_marked(&config.data_dirs);
+    let is_controller_optional = !config.shares_metadata_log() && standalone::is_marked(&config.data_dirs);
     if is_controller_optional {
         config = standalone::open(config, args);
     }
@@ -163,7 +163,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
         checked.map_err(|error| LogDirsError::Io { path: dirs[0].path.join(metadata_log::FOLDER), error })?;
     }
     let (sockets, zookeeper) = early.map_or_else(bind, Ok)?;
-    let controller = config.cluster.as_ref().and_then(|cluster| cluster.controller.as_ref()).map(|own| own.bind);
+    let controller = config.controller().map(|own| own.bind);
     let controller_socket = match controller.map(|address| endpoints::ControllerSockets::bind(address, &config)) {
         Some(Err(error)) if is_controller_optional => {
             tracing::warn!("the controller listener stays closed, so no other node can join: {error}");
@@ -174,8 +174,8 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let controller = controller.filter(|_| controller_socket.is_some());
     let paths: Vec<PathBuf> = dirs.iter().map(|dir| dir.path.clone()).collect();
     let choice = driver::choose(args.io, &paths, shards)?;
-    if (config.is_set_up || config.cluster.is_some()) && past == join::Past::Alone && dirs.iter().all(|dir| dir.is_new)
-    {
+    let is_new_cluster = past == join::Past::Alone && dirs.iter().all(|dir| dir.is_new);
+    if is_new_cluster && (config.is_set_up || config.shares_metadata_log()) {
         let shown = paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
         tracing::info!("{shown} is empty: creating a new cluster. If there should be data, is the disk mounted?");
     }
@@ -186,7 +186,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
             identity.cluster_id
         );
     }
-    if past == join::Past::Alone && config.cluster.is_some() {
+    if past == join::Past::Alone && config.shares_metadata_log() {
         std::fs::create_dir_all(paths[0].join(metadata_log::released::HOME)).map_err(system("write to .ringlog"))?;
     } else if is_shared {
         if !paths[0].join(join::MEMBER).exists() {
@@ -259,7 +259,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     print(&report.text());
     match shards.serve() {
         Ok(contents) => {
-            if config.cluster.is_some() && !is_controller_optional {
+            if config.shares_metadata_log() && !is_controller_optional {
                 standalone::unmark(&paths[0]);
             }
             if let Some((probes, stages)) = shards.observed.take() {
@@ -306,7 +306,7 @@ fn check_stored_trust(renewal: &Renewal, config: &Config) -> Result<(), String> 
     let home = &config.data_dirs[0];
     let image = match join::Past::of(&config.data_dirs) {
         join::Past::Unused => crate::stopped::metadata_of_member(home),
-        _ if config.cluster.is_none() => crate::stopped::metadata(home),
+        _ if !config.shares_metadata_log() => crate::stopped::metadata(home),
         _ => None,
     };
     let (Some(image), Ok(Some(identity))) = (image, identity::stored(home)) else { return Ok(()) };
@@ -350,7 +350,7 @@ fn settings(
     broker.legacy_bytes_max = budget.legacy_bytes;
     broker.log_dirs = places.log_dirs();
     broker.cluster.clone_from(&config.cluster);
-    if broker.cluster.is_some()
+    if config.shares_metadata_log()
         && let Some(bootstrap) = crate::kafka_bootstrap::read(&config.data_dirs)
     {
         for (feature, level) in bootstrap.features() {
@@ -363,7 +363,7 @@ fn settings(
         .map_err(system("read region.sasl.jaas.config"))?;
     broker.security.first_users =
         first_users::read(&config.data_dirs).map_err(system("read the users of --add-scram"))?;
-    broker.security.kafkas_first_users = first_users::of_kafka(&config.data_dirs, config.cluster.is_none());
+    broker.security.kafkas_first_users = first_users::of_kafka(&config.data_dirs, !config.shares_metadata_log());
     broker.security.secret = security::Secret(security::random::<32>().into());
     broker.loggers = logging::loggers();
     broker.cluster_id = Some(identity.cluster_id.clone());

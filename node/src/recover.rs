@@ -127,7 +127,7 @@ fn not_found(dirs: &[log::DataDir]) -> Vec<Promised> {
 pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverError> {
     let data_dirs = &settings.data_dirs[..];
     let data = &data_dirs[0];
-    let stays_private = settings.broker.cluster.is_none() && !share::is_shared(io, data).await?;
+    let stays_private = !settings.broker.cluster().has_quorum_address() && !share::is_shared(io, data).await?;
     make_home(io, data, &data.join(if stays_private { released::HOME } else { ".ringlog" })).await?;
     let mut dirs = Vec::new();
     for path in data_dirs {

@@ -487,7 +487,8 @@ impl Member {
             shard.share_connections();
         }
         link_up(&mut shard, &io, &settings, &mut bindings).map_err(system("listen for other nodes"))?;
-        let failed = if settings.broker.cluster.is_some() { ShardsError::Cluster } else { ShardsError::Metadata };
+        let has_quorum = settings.broker.cluster().has_quorum_address();
+        let failed = if has_quorum { ShardsError::Cluster } else { ShardsError::Metadata };
         let check = |shard: &Shard| shard.failure().map_or(Ok(()), |reason| Err(failed(reason.to_owned())));
         let loaded =
             shard.run_until(|shard| shard.is_loaded() && (!scan || shard.has_joined() || shard.failure().is_some()));
@@ -529,7 +530,7 @@ impl Member {
 
 /// Gives a shard its ways to and from other nodes.
 fn link_up(shard: &mut Shard, io: &Io, settings: &ShardSettings, bindings: &mut Bindings) -> io::Result<()> {
-    if shard.number() == 0 && settings.broker.cluster.as_ref().is_some_and(|cluster| cluster.controller.is_some()) {
+    if shard.number() == 0 && settings.broker.cluster().controller.is_some() {
         shard.open_controller(bindings)?;
     }
     if let Some(dialer) = transports::dialer(bindings, io)? {

@@ -173,9 +173,14 @@ impl BrokerSettings {
         self.cluster.as_ref().unwrap_or_else(|| &DEFAULTS)
     }
 
+    /// The name of the listener that other brokers connect to.
+    pub fn inter_broker_listener(&self) -> Option<&str> {
+        Some(&self.cluster.as_ref()?.inter_broker_listener_name)
+    }
+
     /// Whether replicas can fetch from this node. The metadata need not name them: they may be in another region.
     pub fn has_inter_broker_listener(&self) -> bool {
-        self.cluster.is_some()
+        self.inter_broker_listener().is_some()
     }
 
     /// Whether the directory at this place in `log_dirs` is for partitions. One for the metadata log alone is shown to no client or controller.

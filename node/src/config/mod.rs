@@ -36,7 +36,7 @@ use broker::config::Values;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
 use broker::config::broker::{self as table, Standing};
 use broker::config::value::decimal;
-use broker::settings::ClusterSettings;
+use broker::settings::{ClusterSettings, ControllerListener};
 use listeners::Listener;
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, HashMap};
@@ -162,7 +162,7 @@ pub struct Transports {
 /// Everything that a start needs to know.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// `None`: the node is alone.
+    /// The quorum and replication settings; `None` for a node that has no listener for other nodes.
     pub cluster: Option<ClusterSettings>,
     /// Where to listen for clients; at least one, unless the node is only a controller.
     pub listeners: Vec<Listener>,
@@ -225,6 +225,16 @@ pub struct Config {
 }
 
 impl Config {
+    /// Whether the metadata log is opened to a quorum. Otherwise a new one is private, and this node is its only voter.
+    pub(crate) fn shares_metadata_log(&self) -> bool {
+        self.cluster.as_ref().is_some_and(ClusterSettings::has_quorum_address)
+    }
+
+    /// This node's controller listener.
+    pub(crate) fn controller(&self) -> Option<&ControllerListener> {
+        self.cluster.as_ref()?.controller.as_ref()
+    }
+
     /// Reads the properties file, if one is named, or else the environment, and puts everything together.
     pub fn load(args: &StartArgs) -> Result<Self, ConfigError> {
         let file = match &args.properties {

@@ -124,7 +124,7 @@ pub fn start(config: &Config, renewal: Option<Arc<Renewal>>) -> io::Result<Start
 
 /// Without waiting for a port: that would delay the start of every second node of a machine.
 fn bind(port: &Port, config: &Config) -> Listener {
-    let controller = config.cluster.as_ref().and_then(|it| it.controller.as_ref()).map(|it| it.bind);
+    let controller = config.controller().map(|it| it.bind);
     let mut own =
         config.listeners.iter().map(|it| it.bind).chain(controller).chain(config.zookeeper.as_ref().map(|it| it.bind));
     let any = || listen::bind_once(SocketAddr::new(port.bind.ip(), 0));

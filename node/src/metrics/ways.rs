@@ -31,10 +31,10 @@ pub(super) fn of(config: &Config, broker: &BrokerSettings, probes: &Arc<Probes>,
         let (door, probes, opening) = (Arc::clone(&broker.security.door), Arc::clone(probes), Arc::clone(&opening));
         Way { protection: Protection::default(), door: Some(Arc::new(move || enter(&door, &probes, &opening, guest))) }
     };
-    let watcher = match &broker.cluster {
+    let watcher = match broker.inter_broker_listener() {
         None => settings(broker.listeners.first()?, by_door(Guest::Watcher)),
-        Some(cluster) => {
-            let listener = broker.listeners.iter().find(|it| it.name == cluster.inter_broker_listener_name)?;
+        Some(name) => {
+            let listener = broker.listeners.iter().find(|it| it.name == name)?;
             settings(listener, Way { protection: config.security.to_brokers.clone(), door: None })
         }
     };
@@ -47,11 +47,11 @@ pub(super) fn of(config: &Config, broker: &BrokerSettings, probes: &Arc<Probes>,
         !passwords(it).is_empty() && it.certificates != Certificates::Required && config.transports.tcp
     });
     // In a container, the other listeners often advertise addresses that only the host can reach.
-    let is_internal = |name: &str| broker.cluster.as_ref().is_some_and(|it| it.inter_broker_listener_name == name);
+    let is_internal = |name: &str| broker.inter_broker_listener() == Some(name);
     let anonymous = listeners().filter(|(_, it)| !it.has_login()).min_by_key(|(it, _)| !is_internal(&it.name));
     let guests = match with_login.or(anonymous) {
         None => Err("the console logs in by SCRAM or PLAIN, and no listener offers that over TCP to clients without a certificate".to_owned()),
-        Some((listener, _)) if with_login.is_none() && broker.cluster.is_none() => {
+        Some((listener, _)) if with_login.is_none() && !broker.has_inter_broker_listener() => {
             Ok(Guests { settings: settings(listener, by_door(Guest::Anonymous)), mechanisms: Vec::new() })
         }
         Some((listener, security)) => {

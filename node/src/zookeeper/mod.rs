@@ -106,7 +106,7 @@ impl ZooKeeper {
                 && view.is_fit(&image)
             {
                 let chroot = image.chroot().and_then(|path| path.parse().ok());
-                let is_only_voter = image.settings().cluster.as_ref().is_some_and(|it| it.voters.len() == 1);
+                let is_only_voter = image.settings().cluster().voters.len() == 1;
                 let mut cluster = view.cluster(image);
                 if STARTED.get().is_some() {
                     server.handle_chroot(chroot.unwrap_or_default(), unix_ms());

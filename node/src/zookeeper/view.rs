@@ -31,7 +31,7 @@ impl View {
         self.image = image;
         let (image, settings) = (&self.image, self.image.settings());
         let controller = image.controller_id();
-        let (mode, brokers) = if settings.cluster.is_some() {
+        let (mode, brokers) = if settings.has_inter_broker_listener() {
             let alive = image.members().brokers.values().filter(|record| !record.fenced);
             let mode = if controller == Some(settings.node_id) { Mode::Leader } else { Mode::Follower };
             (mode, alive.map(|record| (record.broker_id, registered(record))).collect_map())

@@ -45,8 +45,7 @@ impl MetadataImage {
             "transaction.state.log.replication.factor"
         };
         let settings = self.settings();
-        let has_one_server =
-            self.chroot().is_some() && settings.cluster.as_ref().is_some_and(|it| it.voters.len() == 1);
+        let has_one_server = self.chroot().is_some() && settings.cluster().voters.len() == 1;
         if !has_one_server || settings.statics.contains_key(key) {
             return i16::MAX;
         }

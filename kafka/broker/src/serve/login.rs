@@ -72,8 +72,7 @@ impl<S: Store> Broker<S> {
             }
             (Some(_), _) => {}
         }
-        let is_of_nodes = client.is_at_controller
-            || settings.cluster.as_ref().is_some_and(|it| it.inter_broker_listener_name == name);
+        let is_of_nodes = client.is_at_controller || settings.inter_broker_listener() == Some(name);
         let quorum_epoch = self.quorum().filter(|_| client.is_at_controller).map(|quorum| quorum.leader().epoch);
         self.connections.add(conn, Conn { login, quorum_epoch, ..Conn::new(client) });
         match refusal {

@@ -28,16 +28,14 @@ impl MetadataImage {
     /// Whether the node has no controller listener and no configured quorum.
     #[deprecated(note = "use `has_peers`")]
     pub fn is_alone(&self) -> bool {
-        self.settings.cluster.is_none()
+        !self.settings.has_inter_broker_listener()
     }
 
     /// Whether any other node votes, is registered or is in a linked region, so that it might take over from this one.
     pub fn has_peers(&self) -> bool {
         let me = self.settings.node_id;
-        self.settings
-            .cluster
-            .as_ref()
-            .is_some_and(|cluster| !cluster.is_broker || self.quorum.electorate() != [me] || self.names_peer_of(me))
+        self.settings.has_inter_broker_listener()
+            && (!self.settings.cluster().is_broker || self.quorum.electorate() != [me] || self.names_peer_of(me))
     }
 
     /// Whether no other node has a part in the cluster, has a replica, or is known to follow it from another region.
@@ -167,7 +165,7 @@ impl MetadataImage {
 
     /// A registered broker's inter-broker listener.
     pub(crate) fn inter_broker_address(&self, id: i32) -> Option<raft::Address> {
-        let at = self.endpoint(id, &self.settings().cluster.as_ref()?.inter_broker_listener_name)?;
+        let at = self.endpoint(id, self.settings.inter_broker_listener()?)?;
         Some(raft::Address { host: at.host, port: at.port })
     }
 

@@ -29,10 +29,10 @@ impl<S: Store> Broker<S> {
     pub(super) fn announce_lost_vote(&mut self) {
         let Some(quorum) = self.quorum() else { return };
         // The finding outlasts the snapshot that removes the recovery from the log.
-        let has_lost_vote =
-            self.settings.cluster.as_ref().is_some_and(|cluster| cluster.controller.is_some() && cluster.auto_join)
-                && quorum.voters().iter().all(|voter| voter.key.id != self.settings.node_id)
-                && (self.cluster.has_lost_vote || quorum.is_dropped_by_recovery());
+        let has_lost_vote = self.settings.cluster().controller.is_some()
+            && self.settings.cluster().auto_join
+            && quorum.voters().iter().all(|voter| voter.key.id != self.settings.node_id)
+            && (self.cluster.has_lost_vote || quorum.is_dropped_by_recovery());
         if std::mem::replace(&mut self.cluster.has_lost_vote, has_lost_vote) != has_lost_vote {
             self.broadcast(|| Message::LostVote(has_lost_vote));
         }

@@ -38,7 +38,6 @@ const PUSHES_MAX: usize = 16;
 /// See the module.
 pub struct Observed {
     started: SystemTime,
-    is_standalone: bool,
     renewal: Option<Arc<Renewal>>,
     access_token: Option<Secret<String>>,
     latency_window: Mutex<requests::Window>,
@@ -68,13 +67,10 @@ pub struct Started {
 
 /// Listens at once, so that probes are answered while logs are recovered. A port that cannot be had is no reason not to start.
 pub fn start(config: &Config, renewal: Option<Arc<Renewal>>) -> io::Result<Started> {
-    let is_standalone =
-        config.cluster.is_none() || crate::cluster::standalone::is_optional(&config.data_dirs) == Some(true);
     let access_token =
         config.statics.get(crate::config::console::TOKEN).map(|it| it.trim()).filter(|it| !it.is_empty());
     let observed = Arc::new(Observed {
         started: SystemTime::now(),
-        is_standalone,
         renewal,
         access_token: access_token.map(|it| Secret(it.to_owned())),
         latency_window: Mutex::default(),
@@ -199,7 +195,7 @@ impl Node for Observed {
         let Some(readings) = running.probes.read(false) else { return Health::Stuck };
         match readings.worst_sickness() {
             // No other broker can take its clients, and the operator needs it in order to delete topics.
-            Some(_) if self.is_standalone && readings.serves_reads() => Health::Ready,
+            Some(_) if !readings.image().has_peers() && readings.serves_reads() => Health::Ready,
             // Kubernetes removes the DNS name of a pod that is not ready, which would keep it cut off.
             Some(cause) if cause == protocol::sickness::Sickness::CutOff.description() => Health::Ready,
             Some(cause) => Health::Unready(cause),

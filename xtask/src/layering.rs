@@ -66,6 +66,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "transport-quic",
             "node",
             "marks",
+            "requests",
         ],
     ),
     ("requests", &["protocol"]),

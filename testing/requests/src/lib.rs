@@ -2,8 +2,12 @@
 //!
 //! Other fields keep the protocol's defaults: `FetchRequest { min_bytes: 1, ..requests::fetch("t", 0, 0) }`.
 
-use protocol::Records;
+mod transaction;
+
+pub use transaction::{Transactional, init_producer_id};
+
 use protocol::messages::*;
+use protocol::{Records, Uuid};
 
 const TIMEOUT_MS: i32 = 30_000;
 
@@ -41,6 +45,13 @@ pub fn fetch_many<'a>(
     FetchRequest { topics, ..Default::default() }
 }
 
+/// Fetches from one partition of the topic with this id, from version 13.
+pub fn fetch_by_id(topic_id: Uuid, partition: i32, offset: i64, partition_max_bytes: i32) -> FetchRequest<'static> {
+    let mut request = fetch_many([("", partition, offset)], partition_max_bytes);
+    request.topics[0].topic_id = topic_id;
+    request
+}
+
 /// Looks up a timestamp as a consumer: -1 is the end of the log and -2 its start.
 pub fn list_offsets(topic: &str, partition_index: i32, timestamp: i64) -> ListOffsetsRequest<'_> {
     let partitions = vec![list_offsets::ListOffsetsPartition { partition_index, timestamp, ..Default::default() }];
@@ -66,6 +77,19 @@ pub fn create_topic<'a>(
         configs.iter().map(|&(k, v)| CreatableTopicConfig { name: k.into(), value: Some(v.into()) }).collect();
     let topic = CreatableTopic { name: name.into(), num_partitions, replication_factor, configs, ..Default::default() };
     CreateTopicsRequest { topics: vec![topic], ..Default::default() }
+}
+
+/// Creates one topic that has these replicas for each partition.
+pub fn create_assigned_topic<'a>(
+    name: &'a str,
+    replicas: impl IntoIterator<Item = Vec<i32>>,
+    configs: &[(&'a str, &'a str)],
+) -> CreateTopicsRequest<'a> {
+    let assign =
+        |(partition_index, broker_ids)| create_topics::CreatableReplicaAssignment { partition_index, broker_ids };
+    let mut request = create_topic(name, -1, -1, configs);
+    request.topics[0].assignments = (0..).zip(replicas).map(assign).collect();
+    request
 }
 
 /// Deletes one topic, up to version 5.

@@ -5,7 +5,8 @@
 //! ends the run. `checks` holds what must be true.
 //!
 //! [`logs`] drives one shard's logs directly, harder than any client could. [`campaign`] runs many seeds, [`planted`] examines whether
-//! they would notice a bug, and [`reach`] whether they reach rare states. [`quic`] is deterministic QUIC.
+//! they would notice a bug, and [`reach`] whether they reach rare states. [`quic`] is deterministic QUIC. [`host`] runs one node
+//! for a caller that scripts its own requests.
 
 mod actor;
 pub mod campaign;
@@ -13,6 +14,7 @@ mod checks;
 mod clients;
 pub mod cluster;
 mod faults;
+pub mod host;
 pub mod logs;
 mod net;
 mod node;

@@ -14,17 +14,13 @@ use crate::faults::nemesis;
 use crate::scene::Scene;
 use broker::metadata::MetadataImage;
 use broker::metadata::region::{CUT, PEER, ROLE, RegionRole, generation_of};
-use protocol::Records;
 use protocol::batch::{BatchBuilder, iter_batches};
 use protocol::messages::FindCoordinatorRequest;
-use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
-use protocol::messages::incremental_alter_configs::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
-use protocol::messages::offset_commit::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
-use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use protocol::messages::create_topics::CreateTopicsRequest;
+use protocol::messages::fetch::FetchRequest;
+use protocol::messages::incremental_alter_configs::IncrementalAlterConfigsRequest;
+use protocol::messages::offset_fetch::OffsetFetchRequest;
+use protocol::messages::produce::ProduceRequest;
 use protocol::region::{CUT_CONSISTENT, CUT_PENDING, SHADOW_TRANSACTIONS};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -65,19 +61,15 @@ pub(crate) async fn tell(mut me: Actor) -> Checked {
         ensure!(me.now() < deadline, "stuck: no topic can be made");
         me.sleep(200).await;
         let replication_factor = ids(&scene, 0).len() as i16;
-        let topic = |name: &'static str, num_partitions| CreatableTopic {
-            name: name.into(),
-            num_partitions,
-            replication_factor,
-            ..Default::default()
-        };
-        let configs = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")]
-            .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
-        let topics = vec![
-            topic(TOPIC, PARTITIONS),
-            topic(pipeline::STREAM, pipeline::STREAM_PARTITIONS),
-            CreatableTopic { configs: configs.into(), ..topic(pipeline::STATE, 1) },
+        let compacted = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")];
+        let topics = [
+            (TOPIC, PARTITIONS, &[][..]),
+            (pipeline::STREAM, pipeline::STREAM_PARTITIONS, &[]),
+            (pipeline::STATE, 1, &compacted),
         ];
+        let topics = topics
+            .map(|(name, count, configs)| requests::create_topic(name, count, replication_factor, configs).topics)
+            .concat();
         me.ask(1, 5, &CreateTopicsRequest { topics, timeout_ms: 2_000, validate_only: false }).await?;
     }
     for side in [0, 1] {
@@ -295,11 +287,9 @@ async fn fail_over(me: &mut Actor, side: usize) -> Checked {
 
 /// The value is too large for anything to expire.
 async fn change_retention(me: &mut Actor, side: usize) -> Checked {
-    let value = Some(((1 << 40) + me.rng.below(1_000)).to_string().into());
-    let configs = vec![AlterableConfig { name: "retention.ms".into(), config_operation: 0, value }];
-    let resources = vec![AlterConfigsResource { resource_type: 2, resource_name: TOPIC.into(), configs }];
+    let value = ((1 << 40) + me.rng.below(1_000)).to_string();
     let to = me.pick(&ids(&me.scene, side));
-    me.ask(to, 1, &IncrementalAlterConfigsRequest { resources, validate_only: false }).await.map(drop)
+    me.ask(to, 1, &requests::set_configs(2, TOPIC, &[("retention.ms", &value)])).await.map(drop)
 }
 
 /// Writes to a region whatever its role is, and commits how far that has got.
@@ -319,12 +309,9 @@ async fn write(mut me: Actor, side: usize, shared: Rc<Shared>) -> Checked {
             &[],
         );
         let (batch, was_read_only) = (builder.build(), shared.is_read_only[side].get());
-        let partition_data = vec![PartitionProduceData { index, records: Records::Bytes(&batch), mirror_at: -1 }];
-        let topic_data = vec![TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() }];
+        let request = ProduceRequest { timeout_ms: 2_000, ..requests::produce(TOPIC, index, &batch) };
         shared.writing.update(|count| count + 1);
-        if let Some(answer) =
-            me.ask(to, 9, &ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 2_000, topic_data }).await?
-        {
+        if let Some(answer) = me.ask(to, 9, &request).await? {
             let part = answer.read::<ProduceRequest<'_>>(WHO)?.responses[0].partition_responses[0].clone();
             if part.error_code == 0 {
                 ensure!(
@@ -371,20 +358,7 @@ fn leader(scene: &Scene, side: usize, index: i32) -> Option<i32> {
 /// Sets keys of a region until that is answered, and waits until its role `is_right`.
 async fn set(me: &mut Actor, side: usize, values: &[(&str, &str)], is_right: fn(RegionRole) -> bool) -> Checked {
     tracing::info!("region {side} gets {values:?}");
-    let config = |(name, value): &(&str, &str)| AlterableConfig {
-        name: name.to_string().into(),
-        config_operation: 0,
-        value: Some(value.to_string().into()),
-    };
-    let resource = AlterConfigsResource {
-        resource_type: 4,
-        resource_name: "".into(),
-        configs: values.iter().map(config).collect(),
-    };
-    let (request, deadline) = (
-        IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false },
-        me.now().plus_millis(PATIENCE_MS),
-    );
+    let (request, deadline) = (requests::set_configs(4, "", values), me.now().plus_millis(PATIENCE_MS));
     // An operator's request that is answered late, or twice, is not what is tested here.
     let was_held = me.scene.is_held.replace(true);
     while me.scene.deeds.get() > 0 {
@@ -513,10 +487,7 @@ async fn read(me: &mut Actor, side: usize) -> Checked<Option<Log>> {
         let mut fetch_offset = 0;
         loop {
             let Some(to) = leader(&me.scene, side, partition) else { return Ok(None) };
-            let partitions =
-                vec![FetchPartition { partition, fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() }];
-            let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
-            let Some(answer) = me.ask(to, 12, &FetchRequest { topics, ..Default::default() }).await? else {
+            let Some(answer) = me.ask(to, 12, &requests::fetch(TOPIC, partition, fetch_offset)).await? else {
                 return Ok(None);
             };
             let part = &answer.read::<FetchRequest<'_>>(WHO)?.responses[0].partitions[0];
@@ -554,20 +525,13 @@ async fn find_coordinator(me: &mut Actor, side: usize, key: &str, key_type: i8) 
 
 async fn commit(me: &mut Actor, side: usize, committed_offset: i64) -> Checked {
     let Some(to) = find_coordinator(me, side, GROUP, 0).await? else { return Ok(()) };
-    let partitions = vec![OffsetCommitRequestPartition { committed_offset, ..Default::default() }];
-    let topics = vec![OffsetCommitRequestTopic { name: TOPIC.into(), partitions, ..Default::default() }];
-    me.ask(to, 8, &OffsetCommitRequest { group_id: GROUP.into(), topics, ..Default::default() }).await.map(drop)
+    me.ask(to, 8, &requests::offset_commit(GROUP, TOPIC, 0, committed_offset)).await.map(drop)
 }
 
 /// The group's offset in a region, if its coordinator says it.
 async fn committed(me: &mut Actor, side: usize) -> Checked<Option<i64>> {
     let Some(to) = find_coordinator(me, side, GROUP, 0).await? else { return Ok(None) };
-    let topics = Some(vec![OffsetFetchRequestTopic { name: TOPIC.into(), partition_indexes: vec![0] }]);
-    let Some(answer) =
-        me.ask(to, 7, &OffsetFetchRequest { group_id: GROUP.into(), topics, ..Default::default() }).await?
-    else {
-        return Ok(None);
-    };
+    let Some(answer) = me.ask(to, 7, &requests::offset_fetch(GROUP, TOPIC, 0)).await? else { return Ok(None) };
     let answer = answer.read::<OffsetFetchRequest<'_>>(WHO)?;
     let part = answer.topics.first().and_then(|topic| topic.partitions.first());
     Ok(part.filter(|part| answer.error_code == 0 && part.error_code == 0).map(|part| part.committed_offset))

@@ -4,8 +4,7 @@ use engine::io::sim::SimPeer;
 use protocol::batch::{BatchBuilder, Limits, iter_batches};
 use protocol::client::{Answer, Api, InFlight, Incoming};
 use protocol::messages::FetchRequest;
-
-use super::host::Host;
+use sim::host::Host;
 
 /// Its topic, which no script can name.
 pub(super) const TOPIC: &str = "honest.0123456789abcdef";

@@ -2,11 +2,11 @@
 //! node acknowledges must survive a power cut, and must not keep it from serving or stopping.
 
 use super::honest::Honest;
-use super::host::{Ending, Host};
 use crate::targets::resealed;
 use protocol::batch::{BatchBuilder, BatchView, HEADER_LEN};
 use protocol::compress::Codec;
 use protocol::messages::FetchRequest;
+use sim::host::{Ending, Host};
 
 const TOPIC: &str = "copy";
 const BATCHES_MAX: usize = 8;
@@ -16,7 +16,7 @@ const MAX_TIMESTAMP: i64 = -3;
 
 /// Batches, each after a byte that is added to the right `MirrorAt` and a byte for its length. Checksums are corrected.
 pub fn appends(mut data: &[u8]) {
-    let host = &mut Host::boot();
+    let host = &mut super::boot();
     let client = &mut Honest::arrive(host);
     let request = requests::create_topic(TOPIC, 1, 1, &[("mirror.source", "other"), ("retention.ms", "-1")]);
     assert_eq!(client.ask(host, 5, &request).read().topics[0].error_code, 0);

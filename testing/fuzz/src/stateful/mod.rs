@@ -5,19 +5,19 @@
 //! requests; a client beside them that keeps to the protocol is answered within seconds, and reads all that was
 //! acknowledged to it, in order, also after every restart; the node stops cleanly.
 //!
-//! Reading order: `host` is the node in its world, `asks` the requests, `rogue` and `honest` the two kinds of clients.
+//! Reading order: `sim::host` is the node in its world, `asks` the requests, `rogue` and `honest` the two kinds of clients.
 
 pub mod mirror;
 
 mod asks;
 mod honest;
-mod host;
 mod rogue;
 
 use crate::mutate::Rng;
+use engine::log::LogLimits;
 use honest::Honest;
-use host::{Ending, Host};
 use rogue::{Learned, Rogue};
+use sim::host::{self, Ending, Host};
 
 /// Memory of a node with its world: its buffers, the simulated disk, and what the clients hold.
 pub const MEMORY_BYTES_MAX: usize = 96 << 20;
@@ -62,7 +62,7 @@ struct Scene {
 /// Carries a script out.
 pub fn script(data: &[u8]) {
     let mut script = Script(data);
-    let mut host = Host::boot();
+    let mut host = boot();
     let honest = Honest::arrive(&mut host);
     let (rogues, learned) = (Default::default(), Learned::default());
     let mut scene = Scene { host, honest, rogues, learned, restarts: 0 };
@@ -188,4 +188,24 @@ pub fn scripts() -> Vec<Vec<u8>> {
     }
     seeds.push([[8, 0, 20].as_slice(), &[255; 20], &[10, 0, 1, 14, 1, 3, 4, 5, 15, 2, 3, 0, 0, 0, 12]].concat());
     seeds
+}
+
+/// A node that is small enough for segments to roll and memory to run short within a script.
+fn boot() -> Host {
+    let log_limits = LogLimits {
+        tail_cache_bytes: 256 << 10,
+        unwritten_bytes_max: 1 << 20,
+        segment_bytes_max: 16 << 10,
+        retention_check_ms: 1_000,
+        checkpoint_ms: 500,
+        ..LogLimits::default()
+    };
+    let statics = [
+        ("offsets.topic.num.partitions", "1"),
+        ("offsets.topic.replication.factor", "1"),
+        ("group.initial.rebalance.delay.ms", "0"),
+        ("group.min.session.timeout.ms", "100"),
+        ("max.incremental.fetch.session.cache.slots", "2"),
+    ];
+    Host::boot(host::setup(1, log_limits, &statics))
 }

@@ -11,7 +11,7 @@ use broker::config::Values;
 use engine::log::log_of_folder;
 use protocol::ErrorCode;
 use protocol::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
-use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use protocol::messages::create_topics::CreateTopicsRequest;
 use protocol::messages::{DeleteTopicsRequest, MetadataRequest};
 
 /// It is never deleted.
@@ -171,19 +171,9 @@ pub(super) fn draw_topic(me: &mut Actor, name: &str) -> TopicSpec {
 pub(super) async fn create(me: &mut Actor, spec: &TopicSpec) -> Checked<bool> {
     let TopicSpec { ref name, num_partitions, replication_factor, ref configs } = *spec;
     tracing::info!("{name} is to be created with {configs:?}");
-    let configs = configs
-        .iter()
-        .map(|(key, value)| CreatableTopicConfig { name: key.as_str().into(), value: Some(value.as_str().into()) })
-        .collect();
-    let topic = CreatableTopic {
-        name: name.as_str().into(),
-        num_partitions,
-        replication_factor,
-        assignments: Vec::new(),
-        configs,
-    };
-    let (to, request) =
-        (me.any_node(), CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false });
+    let configs = Vec::from_iter(configs.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    let request = requests::create_topic(name, num_partitions, replication_factor, &configs);
+    let (to, request) = (me.any_node(), CreateTopicsRequest { timeout_ms: TIMEOUT_MS, ..request });
     let Some(answer) = me.ask(to, 7, &request).await? else { return Ok(false) };
 
     let result = answer.read::<CreateTopicsRequest<'_>>(&me.name)?.topics.pop().ok_or("no result")?;
@@ -248,10 +238,7 @@ async fn delete(me: &mut Actor, name: &str) -> Checked {
         // Aims between the metadata record and the removal of the last directory.
         single_node::crash_soon(&me.scene, &mut me.rng, 40);
     }
-    let (to, request) = (
-        me.any_node(),
-        DeleteTopicsRequest { topic_names: vec![name.into()], timeout_ms: TIMEOUT_MS, ..Default::default() },
-    );
+    let (to, request) = (me.any_node(), DeleteTopicsRequest { timeout_ms: TIMEOUT_MS, ..requests::delete_topic(name) });
     let Some(answer) = me.ask(to, 5, &request).await? else { return Ok(()) };
     let code = answer.read::<DeleteTopicsRequest<'_>>(&me.name)?.responses.first().ok_or("no result")?.error_code;
     if code != ErrorCode::UnknownTopicOrPartition.code() && me.succeeded(&answer, code)? {

@@ -8,7 +8,7 @@ use broker::PartitionKey;
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
 use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
-use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use protocol::messages::list_offsets::ListOffsetsRequest;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -223,9 +223,8 @@ impl Fetcher {
 /// A leader with current metadata never reports an end below what was committed (KIP-207), and no search by time skips a record.
 async fn list_offset(me: &mut Actor, id: i32, key: PartitionKey, timestamp: i64) -> Checked {
     let known = me.scene.log(key).bounds();
-    let partitions = vec![ListOffsetsPartition { partition_index: key.index, timestamp, ..Default::default() }];
-    let topics = vec![ListOffsetsTopic { name: me.scene.log(key).topic.clone().into(), partitions }];
-    let (version, request) = (me.pick(&[5, 7]), ListOffsetsRequest { replica_id: -1, topics, ..Default::default() });
+    let topic = me.scene.log(key).topic.clone();
+    let (version, request) = (me.pick(&[5, 7]), requests::list_offsets(&topic, key.index, timestamp));
     let Some(answer) = me.ask(id, version, &request).await? else { return Ok(()) };
     let found = &answer.read::<ListOffsetsRequest<'_>>(&me.name)?.topics[0].partitions[0];
     if !me.succeeded_for(key, &answer, found.error_code)? || !me.must_be_current() || !me.scene.exists(key) {

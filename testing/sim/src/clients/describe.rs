@@ -6,7 +6,6 @@ use crate::checks::{Checked, Violation, ensure};
 use crate::net::wire::Answer;
 use crate::plan::Feature;
 use broker::PartitionKey;
-use protocol::messages::create_topics::CreatableTopic;
 use protocol::messages::describe_producers::TopicRequest;
 use protocol::messages::describe_topic_partitions::Cursor;
 use protocol::messages::offset_for_leader_epoch::{OffsetForLeaderPartition, OffsetForLeaderTopic};
@@ -147,9 +146,8 @@ async fn unregister(me: &mut Actor, to: i32) -> Checked<bool> {
 }
 
 async fn validate_topic(me: &mut Actor, to: i32) -> Checked<bool> {
-    let topic =
-        CreatableTopic { name: VALIDATED_TOPIC.into(), num_partitions: 2, replication_factor: 1, ..Default::default() };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 2_000, validate_only: true };
+    let request = requests::create_topic(VALIDATED_TOPIC, 2, 1, &[]);
+    let request = CreateTopicsRequest { timeout_ms: 2_000, validate_only: true, ..request };
     let Some(answer) = me.ask(to, 7, &request).await? else { return Ok(false) };
     let code = answer.read::<CreateTopicsRequest<'_>>(&me.name)?.topics.first().ok_or("no result")?.error_code;
     Ok(!admin::lacks_brokers(me, code) && me.succeeded(&answer, code)?)

@@ -9,7 +9,7 @@ use crate::checks::{Checked, ensure, key_of};
 use broker::PartitionKey;
 use protocol::Reader;
 use protocol::batch::{Limits, Marker, iter_batches};
-use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use protocol::messages::fetch::FetchRequest;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The topic that transactions write to, and nobody else.
@@ -102,10 +102,8 @@ pub(crate) async fn audit(me: &mut Actor, offsets: &BTreeMap<&'static str, i64>)
 /// Takes the committed records out of an answer, as Kafka's consumer does. `None` after an error.
 async fn fetch(me: &mut Actor, from: i32, key: PartitionKey, offset: i64) -> Checked<Option<Read>> {
     let partition_max_bytes = me.pick(&[1, 2 << 10, 32 << 10]);
-    let partition =
-        FetchPartition { partition: key.index, fetch_offset: offset, partition_max_bytes, ..Default::default() };
-    let topics = vec![FetchTopic { topic_id: key.topic, partitions: vec![partition], ..Default::default() }];
-    let request = FetchRequest { max_wait_ms: 200, min_bytes: 1, isolation_level: 1, topics, ..Default::default() };
+    let request = requests::fetch_by_id(key.topic, key.index, offset, partition_max_bytes);
+    let request = FetchRequest { max_wait_ms: 200, min_bytes: 1, isolation_level: 1, ..request };
     let Some(answer) = me.ask(from, 13, &request).await? else { return Ok(None) };
     let part = &answer.read::<FetchRequest<'_>>("a reader of committed records")?.responses[0].partitions[0];
     if part.error_code != 0 {

@@ -5,7 +5,7 @@ use crate::checks::{Checked, Violation, ensure};
 use broker::PartitionKey;
 use protocol::ErrorCode;
 use protocol::messages::DeleteGroupsRequest;
-use protocol::messages::offset_commit::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::offset_commit::OffsetCommitRequest;
 use protocol::messages::offset_delete::{OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use std::collections::BTreeMap;
@@ -60,22 +60,17 @@ impl Offsets {
             _ => Change::Commit(key, me.rng.below(1 << 20) as i64),
         });
         let key = if let Change::Commit(key, _) | Change::Delete(key) = change { key } else { key };
-        let (group_id, name, partition_index) = (self.group.into(), me.scene.log(key).topic.clone().into(), key.index);
+        let topic = me.scene.log(key).topic.clone();
         match change {
-            Change::Commit(_, committed_offset) => {
-                let partitions =
-                    vec![OffsetCommitRequestPartition { partition_index, committed_offset, ..Default::default() }];
-                let topics = vec![OffsetCommitRequestTopic { name, partitions, ..Default::default() }];
-                me.send(to, 8, &OffsetCommitRequest { group_id, topics, ..Default::default() });
+            Change::Commit(_, offset) => {
+                me.send(to, 8, &requests::offset_commit(self.group, &topic, key.index, offset))
             }
             Change::Delete(_) => {
-                let topics = vec![OffsetDeleteRequestTopic {
-                    name,
-                    partitions: vec![OffsetDeleteRequestPartition { partition_index }],
-                }];
-                me.send(to, 0, &OffsetDeleteRequest { group_id, topics });
+                let partitions = vec![OffsetDeleteRequestPartition { partition_index: key.index }];
+                let topics = vec![OffsetDeleteRequestTopic { name: topic.into(), partitions }];
+                me.send(to, 0, &OffsetDeleteRequest { group_id: self.group.into(), topics });
             }
-            Change::DeleteGroup => me.send(to, 2, &DeleteGroupsRequest { groups_names: vec![group_id] }),
+            Change::DeleteGroup => me.send(to, 2, &DeleteGroupsRequest { groups_names: vec![self.group.into()] }),
         }
         let (is_commit, coordinates) = (matches!(change, Change::Commit(..)), me.scene.coordinates(to, self.group));
         if !is_commit {

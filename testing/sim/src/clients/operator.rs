@@ -11,7 +11,7 @@ use protocol::Str;
 use protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
-use protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use protocol::messages::delete_records::DeleteRecordsRequest;
 use protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
@@ -53,11 +53,7 @@ async fn change(me: &mut Actor, duty: Feature) -> Checked {
             return admin::create(me, &spec).await.map(drop);
         }
         Feature::TopicChanges if me.rng.below(3) == 0 => {
-            me.send(
-                to,
-                5,
-                &DeleteTopicsRequest { topic_names: vec![PASSING_TOPIC.into()], timeout_ms, ..Default::default() },
-            );
+            me.send(to, 5, &DeleteTopicsRequest { timeout_ms, ..requests::delete_topic(PASSING_TOPIC) });
         }
         Feature::Reassignments => {
             let mut ids = me.scene.ids();
@@ -106,11 +102,8 @@ async fn delete_records(me: &mut Actor, leader: i32, key: PartitionKey) -> Check
     me.scene.log(key).deletable = deletable;
     tracing::info!("{name}-{} is to start at {offset}", key.index);
 
-    let partitions = vec![DeleteRecordsPartition { partition_index: key.index, offset }];
-    let topics = vec![DeleteRecordsTopic { name: name.into(), partitions }];
-    let Some(answer) = me.ask(leader, 2, &DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS }).await? else {
-        return Ok(());
-    };
+    let request = DeleteRecordsRequest { timeout_ms: TIMEOUT_MS, ..requests::delete_records(&name, key.index, offset) };
+    let Some(answer) = me.ask(leader, 2, &request).await? else { return Ok(()) };
     let result = &answer.read::<DeleteRecordsRequest<'_>>(&me.name)?.topics[0].partitions[0];
     // A new leader's high watermark may be behind, and a restart may have lost the records.
     if result.error_code != ErrorCode::OffsetOutOfRange.code() && me.succeeded_for(key, &answer, result.error_code)? {

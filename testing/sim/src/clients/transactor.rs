@@ -6,15 +6,11 @@ use crate::clients::admin::LASTING_TOPIC;
 use crate::clients::ledger::{self, Attempt, BATCHES, LEDGER_TOPIC};
 use crate::plan::Feature;
 use broker::PartitionKey;
+use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 use protocol::client::Api;
-use protocol::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
-use protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use protocol::messages::offset_fetch::OffsetFetchRequestTopic;
-use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
-use protocol::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
 use protocol::messages::*;
-use protocol::{ErrorCode, Records};
+use requests::Transactional;
 use std::collections::BTreeMap;
 
 /// Each is the name of its group, too.
@@ -92,8 +88,7 @@ async fn read_offset(me: &mut Actor, id: &'static str, topic: &'static str) -> C
     let Some(from) = find(me, id, To::Group).await? else { return Ok(None) };
     // As in Kafka, a coordinator that has not heard of its successor answers with what it has.
     let is_current = me.scene.node(from).version() >= me.scene.image().version();
-    let topics = Some(vec![OffsetFetchRequestTopic { name: topic.into(), partition_indexes: vec![0] }]);
-    let request = OffsetFetchRequest { group_id: id.into(), topics, require_stable: true, ..Default::default() };
+    let request = OffsetFetchRequest { require_stable: true, ..requests::offset_fetch(id, topic, 0) };
     let Some(answer) = me.ask(from, 7, &request).await? else { return Ok(None) };
     let answer = answer.read::<OffsetFetchRequest<'_>>(WHO)?;
     let part = answer.topics.first().and_then(|topic| topic.partitions.first());
@@ -163,14 +158,8 @@ impl Producer {
     async fn init(&mut self) -> Checked<bool> {
         let (producer_id, producer_epoch) =
             if self.me.rng.below(3) == 0 { (self.producer_id, self.epoch) } else { (-1, -1) };
-        let transactional_id = Some(self.id.into());
-        let request = InitProducerIdRequest {
-            transactional_id,
-            transaction_timeout_ms: TIMEOUT_MS,
-            producer_id,
-            producer_epoch,
-            ..Default::default()
-        };
+        let request =
+            InitProducerIdRequest { producer_id, producer_epoch, ..requests::init_producer_id(self.id, TIMEOUT_MS) };
         let mut given = (-1, -1);
         let read = |answer: InitProducerIdResponse| {
             given = (answer.producer_id, answer.producer_epoch);
@@ -226,17 +215,12 @@ impl Producer {
         Ok(has_ended)
     }
 
+    fn transactional(&self) -> Transactional<'static> {
+        Transactional(self.id, (self.producer_id, self.epoch))
+    }
+
     async fn add(&mut self, key: PartitionKey) -> Checked<bool> {
-        let request = AddPartitionsToTxnRequest {
-            v3_and_below_transactional_id: self.id.into(),
-            v3_and_below_producer_id: self.producer_id,
-            v3_and_below_producer_epoch: self.epoch,
-            v3_and_below_topics: vec![AddPartitionsToTxnTopic {
-                name: LEDGER_TOPIC.into(),
-                partitions: vec![key.index],
-            }],
-            ..Default::default()
-        };
+        let request = self.transactional().add_partitions(&[(LEDGER_TOPIC, &[key.index])]);
         self.call(To::Coordinator, 3, &request, |it| {
             it.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
         })
@@ -254,11 +238,8 @@ impl Producer {
             builder.append(self.me.scene.world.wall_ms(), Some(name.as_bytes()), Some(&value), &[]);
         }
         let bytes = builder.build();
-        let partition_data =
-            vec![PartitionProduceData { index: key.index, records: Records::Bytes(&bytes), mirror_at: -1 }];
-        let topic_data = vec![TopicProduceData { name: LEDGER_TOPIC.into(), partition_data, ..Default::default() }];
-        let request =
-            ProduceRequest { transactional_id: Some(self.id.into()), acks: -1, timeout_ms: 5_000, topic_data };
+        let request = requests::produce(LEDGER_TOPIC, key.index, &bytes);
+        let request = ProduceRequest { transactional_id: Some(self.id.into()), timeout_ms: 5_000, ..request };
         let version = if self.bumps { 12 } else { 11 };
         if !is_impatient {
             return self
@@ -275,9 +256,7 @@ impl Producer {
 
     /// Commits an offset in the transaction, and then the next one outside of it. The later one counts, whenever the marker comes.
     async fn replace_offset(&mut self, staged: i64) -> Checked<bool> {
-        let partitions = vec![OffsetCommitRequestPartition { committed_offset: staged + 1, ..Default::default() }];
-        let topics = vec![OffsetCommitRequestTopic { name: LASTING_TOPIC.into(), partitions, ..Default::default() }];
-        let request = OffsetCommitRequest { group_id: self.id.into(), topics, ..Default::default() };
+        let request = requests::offset_commit(self.id, LASTING_TOPIC, 0, staged + 1);
         let is_replaced = self.commit_offset(LASTING_TOPIC, staged).await?
             && self.call(To::Group, 8, &request, |it| it.topics[0].partitions[0].error_code).await?;
         self.replaced = is_replaced.then_some(staged);
@@ -285,33 +264,16 @@ impl Producer {
     }
 
     async fn commit_offset(&mut self, topic: &'static str, committed_offset: i64) -> Checked<bool> {
-        let (transactional_id, group_id, producer_id, producer_epoch) =
-            (self.id.into(), self.id.into(), self.producer_id, self.epoch);
-        let add = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
+        let add = self.transactional().add_offsets(self.id);
         if !self.bumps && !self.call(To::Coordinator, 4, &add, |it| it.error_code).await? {
             return Ok(false);
         }
-        let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() }];
-        let topics = vec![TxnOffsetCommitRequestTopic { name: topic.into(), partitions }];
-        let AddOffsetsToTxnRequest { transactional_id, group_id, .. } = add;
-        let request = TxnOffsetCommitRequest {
-            transactional_id,
-            group_id,
-            producer_id,
-            producer_epoch,
-            topics,
-            ..Default::default()
-        };
+        let request = self.transactional().commit_offset(self.id, topic, 0, committed_offset);
         self.call(To::Group, if self.bumps { 5 } else { 4 }, &request, |it| it.topics[0].partitions[0].error_code).await
     }
 
     async fn end(&mut self, committed: bool) -> Checked<bool> {
-        let request = EndTxnRequest {
-            transactional_id: self.id.into(),
-            producer_id: self.producer_id,
-            producer_epoch: self.epoch,
-            committed,
-        };
+        let request = self.transactional().end(committed);
         let mut next = (-1, -1);
         let read = |answer: EndTxnResponse| {
             next = (answer.producer_id, answer.producer_epoch);

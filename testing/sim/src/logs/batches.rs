@@ -1,6 +1,7 @@
 //! Batches to append: real ones, different from each other in every record.
 
 use engine::io::sim::Rng;
+use engine::log::{Append, AppendError, LogId, LogSet};
 use protocol::batch::{BatchBuilder, BatchView, patch};
 use protocol::compress::Codec;
 
@@ -15,6 +16,23 @@ pub(crate) struct Batch {
     /// Whether an idempotent producer sent it.
     pub(crate) has_producer: bool,
     pub(crate) bytes: Vec<u8>,
+}
+
+impl Batch {
+    /// Appends it as a producer sends it: the log fills in the base offset and the epoch.
+    pub(crate) fn append_to(&self, set: &mut LogSet, id: LogId) -> Result<(), AppendError> {
+        let mut sent = self.bytes.clone();
+        patch(&mut sent, 0, -1);
+        let append = Append {
+            bytes: &sent,
+            base_offset: self.base,
+            last_offset: self.last,
+            leader_epoch: self.epoch,
+            max_timestamp: self.max_timestamp,
+            offset_of_max_timestamp: self.last,
+        };
+        set.append(id, append).map(drop)
+    }
 }
 
 /// A batch for offset `base`; `serial` is in every record, so no two batches of a run are equal.

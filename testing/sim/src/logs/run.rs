@@ -11,8 +11,7 @@ use super::shard::{DATA, Found, Shard};
 use super::step::{Step, log_config, log_limits};
 use super::violation::Violation;
 use engine::io::sim::{Rng, SimWorld};
-use engine::log::{Append, AppendError, LogConfig, LogEvent, LogId, LogLimits, LogName, LogOffsets, Read, ReadError};
-use protocol::batch::patch;
+use engine::log::{AppendError, LogConfig, LogEvent, LogId, LogLimits, LogName, LogOffsets, Read, ReadError};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -347,18 +346,8 @@ impl Run {
             let fill = (self.rng.below(6) == 0).then(|| 8100 - written % 4096 - self.rng.below(120));
             let base = self.logs[&name].end;
             let batch = batch(&mut self.rng, base, self.epoch, self.serial, wall, fill);
-            let mut sent = batch.bytes.clone();
-            patch(&mut sent, 0, -1);
-            let append = Append {
-                bytes: &sent,
-                base_offset: base,
-                last_offset: batch.last,
-                leader_epoch: self.epoch,
-                max_timestamp: batch.max_timestamp,
-                offset_of_max_timestamp: batch.last,
-            };
-            match self.shard().set().append(id, append) {
-                Ok(_) => self.model(&name).appended(batch),
+            match batch.append_to(self.shard().set(), id) {
+                Ok(()) => self.model(&name).appended(batch),
                 Err(AppendError::Busy) => return Ok(()),
                 Err(error) => return Err(Violation::OutOfService { log: name, reason: error.to_string() }),
             }

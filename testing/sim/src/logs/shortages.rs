@@ -9,8 +9,7 @@ use super::shard::{DATA, Found, Shard};
 use super::step::{log_config, log_limits};
 use super::violation::Violation;
 use engine::io::sim::{OpKind, Rng, SimWorld};
-use engine::log::{Append, AppendError, LogEvent, LogId, LogLimits, LogName, LogOffsets, Read, ReadError};
-use protocol::batch::patch;
+use engine::log::{AppendError, LogEvent, LogId, LogLimits, LogName, LogOffsets, Read, ReadError};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -129,27 +128,17 @@ impl World {
         self.summary.ops += 1;
         let (base, wall) = (self.logs[&id].end, self.shard.io.wall().0);
         let batch = batch(&mut self.rng, base, self.epoch, self.serial, wall, None);
-        let mut sent = batch.bytes.clone();
-        patch(&mut sent, 0, -1);
-        let append = Append {
-            bytes: &sent,
-            base_offset: base,
-            last_offset: batch.last,
-            leader_epoch: self.epoch,
-            max_timestamp: batch.max_timestamp,
-            offset_of_max_timestamp: batch.last,
-        };
-        let taken = self.shard.set().append(id, append);
+        let taken = batch.append_to(self.shard.set(), id);
         let Some(model) = self.logs.get_mut(&id) else { return Ok(Ok(())) };
         match taken {
-            Ok(_) => model.appended(batch),
+            Ok(()) => model.appended(batch),
             Err(AppendError::Fenced) if !self.unflushed.contains_key(&id) => {
                 let (log, reason) = (model.to_string(), "fenced, and no flush had failed".to_owned());
                 return Err(Violation::OutOfService { log, reason });
             }
             Err(_) => {}
         }
-        Ok(taken.map(drop))
+        Ok(taken)
     }
 
     /// Lets `ms` pass, and learns what happens meanwhile.

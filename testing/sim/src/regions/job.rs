@@ -4,17 +4,9 @@
 use super::{PARTITIONS, Shared, TOPIC, WHO, find_coordinator, leader};
 use crate::actor::Actor;
 use crate::checks::{Checked, ensure};
-use protocol::Records;
 use protocol::batch::BatchBuilder;
-use protocol::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
-use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::offset_fetch::OffsetFetchRequestTopic;
-use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
-use protocol::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
-use protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, ListOffsetsRequest,
-    OffsetFetchRequest, ProduceRequest, TxnOffsetCommitRequest,
-};
+use protocol::messages::{InitProducerIdRequest, ListOffsetsRequest, OffsetFetchRequest, ProduceRequest};
+use requests::Transactional;
 use std::rc::Rc;
 
 /// The group id and transactional id, by region.
@@ -47,68 +39,39 @@ async fn transact(me: &mut Actor, side: usize) -> Checked {
     let (id, index) = (IDS[side], me.rng.below(PARTITIONS as u64) as i32);
     let nodes = (find_coordinator(me, side, id, 0).await?, find_coordinator(me, side, id, 1).await?);
     let ((Some(groups), Some(to)), Some(leader)) = (nodes, leader(&me.scene, side, index)) else { return Ok(()) };
-    let init = InitProducerIdRequest {
-        transactional_id: Some(id.into()),
-        transaction_timeout_ms: 5_000,
-        ..Default::default()
-    };
-    let Some(answer) = me.ask(to, 2, &init).await? else { return Ok(()) };
+    let Some(answer) = me.ask(to, 2, &requests::init_producer_id(id, 5_000)).await? else { return Ok(()) };
     let producer = answer.read::<InitProducerIdRequest<'_>>(WHO)?;
     let (0, producer_id, producer_epoch) = (producer.error_code, producer.producer_id, producer.producer_epoch) else {
         return Ok(());
     };
+    let producer = Transactional(id, (producer_id, producer_epoch));
 
     // If an addition fails, the write that depends on it is rejected.
-    let add = AddPartitionsToTxnRequest {
-        v3_and_below_transactional_id: id.into(),
-        v3_and_below_producer_id: producer_id,
-        v3_and_below_producer_epoch: producer_epoch,
-        v3_and_below_topics: vec![AddPartitionsToTxnTopic { name: TOPIC.into(), partitions: vec![index] }],
-        ..Default::default()
-    };
-    me.ask(to, 3, &add).await?;
-    me.ask(
-        to,
-        3,
-        &AddOffsetsToTxnRequest { transactional_id: id.into(), producer_id, producer_epoch, group_id: id.into() },
-    )
-    .await?;
+    me.ask(to, 3, &producer.add_partitions(&[(TOPIC, &[index])])).await?;
+    me.ask(to, 3, &producer.add_offsets(id)).await?;
 
     let mut builder = BatchBuilder::new().producer(producer_id, producer_epoch, 0).transactional();
     builder.append(me.scene.world.wall_ms(), None, Some(b"output"), &[]);
     let batch = builder.build();
-    let partition_data = vec![PartitionProduceData { index, records: Records::Bytes(&batch), mirror_at: -1 }];
-    let topic_data = vec![TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() }];
-    let produce = ProduceRequest { transactional_id: Some(id.into()), acks: -1, timeout_ms: 2_000, topic_data };
+    let produce = requests::produce(TOPIC, index, &batch);
+    let produce = ProduceRequest { transactional_id: Some(id.into()), timeout_ms: 2_000, ..produce };
     let Some(answer) = me.ask(leader, 9, &produce).await? else { return Ok(()) };
     let output = &answer.read::<ProduceRequest<'_>>(WHO)?.responses[0].partition_responses[0];
     if output.error_code != 0 {
         return Ok(());
     }
 
-    let committed_metadata = Some(format!("{index} {}", output.base_offset).into());
-    let partitions = vec![TxnOffsetCommitRequestPartition { committed_metadata, ..Default::default() }];
-    let commit = TxnOffsetCommitRequest {
-        transactional_id: id.into(),
-        group_id: id.into(),
-        producer_id,
-        producer_epoch,
-        topics: vec![TxnOffsetCommitRequestTopic { name: TOPIC.into(), partitions }],
-        ..Default::default()
-    };
+    let mut commit = producer.commit_offset(id, TOPIC, 0, 0);
+    commit.topics[0].partitions[0].committed_metadata = Some(format!("{index} {}", output.base_offset).into());
     me.ask(groups, 3, &commit).await?;
     me.sleep_about(100).await;
     let committed = me.rng.below(5) > 0;
-    me.ask(to, 3, &EndTxnRequest { transactional_id: id.into(), producer_id, producer_epoch, committed })
-        .await
-        .map(drop)
+    me.ask(to, 3, &producer.end(committed)).await.map(drop)
 }
 
 async fn check(me: &mut Actor, group: &str, side: usize) -> Checked {
     let Some(to) = find_coordinator(me, side, group, 0).await? else { return Ok(()) };
-    let topics = Some(vec![OffsetFetchRequestTopic { name: TOPIC.into(), partition_indexes: vec![0] }]);
-    let request = OffsetFetchRequest { group_id: group.into(), topics, ..Default::default() };
-    let Some(answer) = me.ask(to, 7, &request).await? else { return Ok(()) };
+    let Some(answer) = me.ask(to, 7, &requests::offset_fetch(group, TOPIC, 0)).await? else { return Ok(()) };
     let position = answer.read::<OffsetFetchRequest<'_>>(WHO)?.topics.first().and_then(|topic| {
         let (index, offset) = topic.partitions.first()?.metadata.as_deref()?.split_once(' ')?;
         index.parse::<i32>().ok().zip(offset.parse::<i64>().ok())
@@ -116,9 +79,7 @@ async fn check(me: &mut Actor, group: &str, side: usize) -> Checked {
     let Some((partition_index, output)) = position else { return Ok(()) };
 
     let Some(to) = leader(&me.scene, side, partition_index) else { return Ok(()) };
-    let partitions = vec![ListOffsetsPartition { partition_index, timestamp: -1, ..Default::default() }];
-    let topics = vec![ListOffsetsTopic { name: TOPIC.into(), partitions }];
-    let request = ListOffsetsRequest { replica_id: -1, isolation_level: 1, topics, ..Default::default() };
+    let request = ListOffsetsRequest { isolation_level: 1, ..requests::list_offsets(TOPIC, partition_index, -1) };
     let Some(answer) = me.ask(to, 7, &request).await? else { return Ok(()) };
     let stable = &answer.read::<ListOffsetsRequest<'_>>(WHO)?.topics[0].partitions[0];
     ensure!(

@@ -8,17 +8,12 @@
 use super::{Shared, WHO, find_coordinator, image};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
-use protocol::Records;
 use protocol::batch::{BatchBuilder, Limits, Marker, iter_batches};
-use protocol::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
-use protocol::messages::fetch::{FetchPartition, FetchTopic};
-use protocol::messages::offset_fetch::OffsetFetchRequestTopic;
-use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
-use protocol::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
 use protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, FetchRequest, InitProducerIdRequest,
     OffsetFetchRequest, ProduceRequest, TxnOffsetCommitRequest,
 };
+use requests::Transactional;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -131,11 +126,7 @@ impl Session {
     async fn begin(me: &mut Actor, job: Job, side: usize) -> Checked<Option<Session>> {
         let found = find_coordinator(me, side, job.id, 1).await?.zip(find_coordinator(me, side, job.id, 0).await?);
         let Some(coordinators) = found else { return Ok(None) };
-        let init = InitProducerIdRequest {
-            transactional_id: Some(job.id.into()),
-            transaction_timeout_ms: 5_000,
-            ..Default::default()
-        };
+        let init = requests::init_producer_id(job.id, 5_000);
         let Some(answer) = me.ask(coordinators.0, 2, &init).await? else { return Ok(None) };
         let response = answer.read::<InitProducerIdRequest<'_>>(WHO)?;
 
@@ -145,7 +136,7 @@ impl Session {
     }
 
     async fn transact(mut self, me: &mut Actor) -> Checked<Option<Session>> {
-        let Session { job: Job { id, input, outputs }, side, producer: (producer_id, producer_epoch), .. } = self;
+        let Session { job: Job { id, input, outputs }, side, .. } = self;
         if JOBS.iter().all(|job| !job.outputs.contains(&input)) {
             let value = me.rng.next_u64().to_string();
             produce(me, side, (STREAM, input), None, &value).await?;
@@ -165,20 +156,8 @@ impl Session {
                 return Ok(None);
             }
         }
-        let partitions = vec![TxnOffsetCommitRequestPartition {
-            partition_index: input,
-            committed_offset: next,
-            ..Default::default()
-        }];
-        let topics = vec![TxnOffsetCommitRequestTopic { name: STREAM.into(), partitions }];
-        let commit = TxnOffsetCommitRequest {
-            transactional_id: id.into(),
-            group_id: id.into(),
-            producer_id,
-            producer_epoch,
-            topics,
-            ..Default::default()
-        };
+        let producer = Transactional(id, self.producer);
+        let commit = producer.commit_offset(id, STREAM, input, next);
         let version = if self.bumps { 5 } else { 3 };
         let Some(answer) = me.ask(self.coordinators.1, version, &commit).await? else { return Ok(None) };
         if answer.read::<TxnOffsetCommitRequest<'_>>(WHO)?.topics[0].partitions[0].error_code != 0 {
@@ -187,8 +166,9 @@ impl Session {
 
         me.sleep_about(30).await;
         let committed = me.rng.below(4) > 0;
-        let end = EndTxnRequest { transactional_id: id.into(), producer_id, producer_epoch, committed };
-        let Some(answer) = me.ask(self.coordinators.0, version, &end).await? else { return Ok(None) };
+        let Some(answer) = me.ask(self.coordinators.0, version, &producer.end(committed)).await? else {
+            return Ok(None);
+        };
         let ended = answer.read::<EndTxnRequest<'_>>(WHO)?;
         if self.bumps {
             self.producer = (ended.producer_id, ended.producer_epoch);
@@ -201,23 +181,13 @@ impl Session {
 
     /// False unless all were added. A write could otherwise join the last transaction, where its marker is still to come.
     async fn add_partitions(&self, me: &mut Actor) -> Checked<bool> {
-        let (id, (producer_id, producer_epoch)) = (self.job.id, self.producer);
-        let topics = [(STREAM, self.job.outputs.to_vec()), (STATE, vec![0])];
-        let add = AddPartitionsToTxnRequest {
-            v3_and_below_transactional_id: id.into(),
-            v3_and_below_producer_id: producer_id,
-            v3_and_below_producer_epoch: producer_epoch,
-            v3_and_below_topics: topics
-                .map(|(name, partitions)| AddPartitionsToTxnTopic { name: name.into(), partitions })
-                .into(),
-            ..Default::default()
-        };
+        let producer = Transactional(self.job.id, self.producer);
+        let add = producer.add_partitions(&[(STREAM, &self.job.outputs[..]), (STATE, &[0])]);
         let Some(answer) = me.ask(self.coordinators.0, 3, &add).await? else { return Ok(false) };
         let results = answer.read::<AddPartitionsToTxnRequest<'_>>(WHO)?.results_by_topic_v3_and_below;
         let are_added = results.iter().flat_map(|it| &it.results_by_partition).all(|it| it.partition_error_code == 0);
 
-        let add =
-            AddOffsetsToTxnRequest { transactional_id: id.into(), producer_id, producer_epoch, group_id: id.into() };
+        let add = producer.add_offsets(self.job.id);
         let Some(answer) = me.ask(self.coordinators.0, 3, &add).await? else { return Ok(false) };
         Ok(are_added && answer.read::<AddOffsetsToTxnRequest<'_>>(WHO)?.error_code == 0)
     }
@@ -240,9 +210,8 @@ async fn produce(
     });
     builder.append(me.scene.world.wall_ms(), id.map(str::as_bytes), Some(value.as_bytes()), &[]);
     let batch = builder.build();
-    let partition_data = vec![PartitionProduceData { index: at.1, records: Records::Bytes(&batch), mirror_at: -1 }];
-    let topic_data = vec![TopicProduceData { name: at.0.into(), partition_data, ..Default::default() }];
-    let request = ProduceRequest { transactional_id: id.map(Into::into), acks: -1, timeout_ms: 2_000, topic_data };
+    let request = requests::produce(at.0, at.1, &batch);
+    let request = ProduceRequest { transactional_id: id.map(Into::into), timeout_ms: 2_000, ..request };
     let version = if session.is_some_and(|it| it.bumps) { 12 } else { 9 };
     let Some(answer) = me.ask(to, version, &request).await? else { return Ok(false) };
     Ok(answer.read::<ProduceRequest<'_>>(WHO)?.responses[0].partition_responses[0].error_code == 0)
@@ -254,8 +223,7 @@ async fn position(me: &mut Actor, side: usize, job: Job) -> Checked<Option<i64>>
     // A deposed coordinator would return an old offset. A real consumer joins its group first.
     let home = image(&me.scene, side)
         .and_then(|image| Some(broker::metadata::Coordinated::Groups.home(&image, job.id)?.leader));
-    let topics = Some(vec![OffsetFetchRequestTopic { name: STREAM.into(), partition_indexes: vec![job.input] }]);
-    let request = OffsetFetchRequest { group_id: job.id.into(), topics, require_stable: true, ..Default::default() };
+    let request = OffsetFetchRequest { require_stable: true, ..requests::offset_fetch(job.id, STREAM, job.input) };
     let Some(answer) = me.ask(to, 7, &request).await?.filter(|_| home == Some(to)) else { return Ok(None) };
     let response = answer.read::<OffsetFetchRequest<'_>>(WHO)?;
     let found = response.topics.first().and_then(|topic| topic.partitions.first());
@@ -285,12 +253,9 @@ async fn read(
 ) -> Checked<Option<(Vec<Record>, i64, i64)>> {
     let Some(to) = leader(me, side, at) else { return Ok(None) };
     let partition_max_bytes = me.pick(&[1 << 10, 1 << 20]);
-    let partitions =
-        vec![FetchPartition { partition: at.1, fetch_offset: offset, partition_max_bytes, ..Default::default() }];
-    let topics = vec![FetchTopic { topic: at.0.into(), partitions, ..Default::default() }];
-    let Some(answer) = me.ask(to, 12, &FetchRequest { isolation_level: 1, topics, ..Default::default() }).await? else {
-        return Ok(None);
-    };
+    let request =
+        FetchRequest { isolation_level: 1, ..requests::fetch_many([(at.0, at.1, offset)], partition_max_bytes) };
+    let Some(answer) = me.ask(to, 12, &request).await? else { return Ok(None) };
     let part = &answer.read::<FetchRequest<'_>>(WHO)?.responses[0].partitions[0];
 
     let mut aborted = part.aborted_transactions.clone().unwrap_or_default();

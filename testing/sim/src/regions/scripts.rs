@@ -8,9 +8,7 @@ use crate::checks::Checked;
 use crate::plan::{Links, Plan};
 use crate::scene::Scene;
 use broker::metadata::region::{PEER, ROLE, RegionRole};
-use protocol::messages::create_topics::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
+use protocol::messages::create_topics::CreateTopicsRequest;
 use std::rc::Rc;
 
 /// The follower region's only node.
@@ -72,21 +70,11 @@ async fn create_topics(me: &mut Actor, separate: &str) -> Checked<i32> {
     let node = (1..FOLLOWER).find(|id| !coordinators.contains(id)).ok_or("no free node")?;
 
     let topics = [(STREAM, STREAM_PARTITIONS, "delete"), (STATE, 1, "compact")].map(|(name, count, policy)| {
-        let assign = |partition_index| {
-            let id = if (name, partition_index) == (separate, 0) { node } else { coordinators[0] };
-            CreatableReplicaAssignment { partition_index, broker_ids: vec![id] }
-        };
-        let configs = [("cleanup.policy", policy), ("min.cleanable.dirty.ratio", "0"), ("min.insync.replicas", "1")]
-            .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
-        let assignments = (0..count).map(assign).collect();
-        CreatableTopic {
-            name: name.into(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments,
-            configs: configs.into(),
-        }
+        let assign =
+            |partition_index| vec![if (name, partition_index) == (separate, 0) { node } else { coordinators[0] }];
+        let configs = [("cleanup.policy", policy), ("min.cleanable.dirty.ratio", "0"), ("min.insync.replicas", "1")];
+        requests::create_assigned_topic(name, (0..count).map(assign), &configs).topics
     });
-    me.ask(1, 7, &CreateTopicsRequest { topics: topics.into(), timeout_ms: 2_000, validate_only: false }).await?;
+    me.ask(1, 7, &CreateTopicsRequest { topics: topics.concat(), timeout_ms: 2_000, validate_only: false }).await?;
     Ok(node)
 }

@@ -6,7 +6,7 @@ use crate::checks::{Checked, ensure};
 use crate::scene::Scene;
 use broker::metadata::shard_of;
 use broker::replication::checkpoint::HighWatermarks;
-use protocol::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
+use protocol::messages::create_topics::CreateTopicsRequest;
 
 #[test]
 fn followers_of_an_idle_partition_stay_in_the_isr_when_it_is_written_again() {
@@ -48,9 +48,7 @@ fn the_leader_of_an_idle_partition_hands_over_when_its_follower_cannot_reach_it(
 fn a_restart_spreads_the_partitions_that_a_node_prefers_to_lead() {
     play(async |mut me| {
         me.until(PATIENCE_MS, Scene::check_whole).await?;
-        let topic =
-            CreatableTopic { name: "t0".into(), num_partitions: 9, replication_factor: 3, ..Default::default() };
-        me.ask(1, 7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 2_000, validate_only: false }).await?;
+        me.ask(1, 7, &CreateTopicsRequest { timeout_ms: 2_000, ..requests::create_topic("t0", 9, 3, &[]) }).await?;
         me.sleep(1_000).await;
         restart_with(&me, 3).await?;
         me.until(PATIENCE_MS, Scene::check_whole).await?;
@@ -106,16 +104,8 @@ fn a_lost_log_that_only_a_marker_names_is_opened_by_the_shard_that_recovered_it(
         me.until(PATIENCE_MS, Scene::check_whole).await?;
         stop(&me, 1).await?;
         me.sleep(5_000).await;
-        let assign = |index| CreatableReplicaAssignment { partition_index: index, broker_ids: vec![2 + index % 2, 1] };
-        let assignments = (0..4).map(assign).collect();
-        let topic = CreatableTopic {
-            name: "t0".into(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments,
-            configs: vec![],
-        };
-        me.ask(2, 7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 2_000, validate_only: false }).await?;
+        let request = requests::create_assigned_topic("t0", (0..4).map(|index| vec![2 + index % 2, 1]), &[]);
+        me.ask(2, 7, &CreateTopicsRequest { timeout_ms: 2_000, ..request }).await?;
 
         let topic = me.scene.image().topic("t0").ok_or("no topic")?.id;
         let marker = format!("/data/.ringlog/new-segment-{:032x}-1-0", u128::from_be_bytes(topic.0));

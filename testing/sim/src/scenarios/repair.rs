@@ -8,7 +8,7 @@ use crate::faults::unlinking::{base_of, delete_active_segments, files_of};
 use crate::scene::Scene;
 use engine::io::sim::SimWorld;
 use protocol::batch::{Limits, iter_batches};
-use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use protocol::messages::fetch::FetchRequest;
 use std::io;
 use std::path::Path;
 
@@ -88,9 +88,9 @@ async fn check_keys(me: &mut Actor, id: i32) -> Checked {
     while offset < END {
         ensure!(me.now() < deadline, "node {id} does not serve offset {offset}");
         me.sleep(20).await;
-        let partition = FetchPartition { fetch_offset: offset, partition_max_bytes: 1 << 20, ..Default::default() };
-        let topics = vec![FetchTopic { topic_id, partitions: vec![partition], ..Default::default() }];
-        let Some(response) = me.ask(id, 13, &FetchRequest { topics, ..Default::default() }).await? else { continue };
+        let Some(response) = me.ask(id, 13, &requests::fetch_by_id(topic_id, 0, offset, 1 << 20)).await? else {
+            continue;
+        };
         let part = &response.read::<FetchRequest<'_>>("a test")?.responses[0].partitions[0];
         for batch in iter_batches(part.records.bytes().unwrap_or_default()) {
             let batch = batch?;

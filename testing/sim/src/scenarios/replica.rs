@@ -7,18 +7,15 @@ use crate::faults::disasters::blackout;
 use crate::faults::sickness::{Sickness, switch, write_everywhere};
 use crate::faults::unlinking::files_of;
 use crate::scene::Scene;
+use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 use protocol::messages::ElectLeadersRequest;
 use protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
-use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
-use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
-use protocol::messages::incremental_alter_configs::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
-use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use protocol::{ErrorCode, Records};
+use protocol::messages::create_topics::CreateTopicsRequest;
+use protocol::messages::fetch::FetchRequest;
+use protocol::messages::produce::ProduceRequest;
 
 /// Records of 900 bytes, which fill several segments.
 const END: i64 = 30;
@@ -34,10 +31,8 @@ fn a_forwarded_change_is_applied_before_the_response_although_the_controller_die
             from.link(to, |link| link.latency_ns = 100_000_000..100_000_001);
         }
 
-        let topic =
-            CreatableTopic { name: "t0".into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
         me.request_ms = PATIENCE_MS;
-        me.send(broker, 7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, validate_only: false });
+        me.send(broker, 7, &CreateTopicsRequest { timeout_ms: 30_000, ..requests::create_topic("t0", 1, 1, &[]) });
         until_exactly(&me, |scene| scene.image().topic("t0").is_some()).await?;
         // The response has reached the broker by then, and the commit has not.
         me.sleep(130).await;
@@ -58,9 +53,7 @@ fn a_batch_behind_one_that_came_before_the_election_gets_a_retriable_error() {
         let mut builder = BatchBuilder::new().producer(77, 0, sequence);
         builder.append(0, None, Some(b"v"), &[]);
         let batch = builder.build();
-        let partition_data = vec![PartitionProduceData { records: Records::Bytes(&batch), ..Default::default() }];
-        let topic_data = vec![TopicProduceData { name: "t0".into(), partition_data, ..Default::default() }];
-        let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 10_000, topic_data };
+        let request = ProduceRequest { timeout_ms: 10_000, ..requests::produce("t0", 0, &batch) };
         let response = me.ask(node, 7, &request).await?.ok_or("no response")?;
         let code = response.read::<ProduceRequest<'_>>("a test")?.responses[0].partition_responses[0].error_code;
         ensure!(ErrorCode::try_from(code).ok() == Some(expected), "sequence {sequence} got {code}, not {expected:?}");
@@ -88,16 +81,12 @@ fn a_batch_behind_one_that_came_before_the_election_gets_a_retriable_error() {
 fn repairs_do_not_use_up_the_replication_throttle() {
     play(async |mut me| {
         fill(&mut me, &[1, 2], &[("leader.replication.throttled.replicas", "*")]).await?;
-        let (name, value) = ("leader.replication.throttled.rate".into(), Some("1000".into()));
-        let configs = vec![AlterableConfig { name, config_operation: 0, value }];
-        let resources = vec![AlterConfigsResource { resource_type: 4, resource_name: "1".into(), configs }];
-        me.ask(1, 1, &IncrementalAlterConfigsRequest { resources, validate_only: false }).await?;
+        me.ask(1, 1, &requests::set_configs(4, "1", &[("leader.replication.throttled.rate", "1000")])).await?;
         stop(&me, 2).await?;
         produce(&mut me, END, 0, Some(b"missed")).await?;
 
-        let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
-        let topics = vec![FetchTopic { topic_id: me.scene.partitions()[0].topic, partitions, ..Default::default() }];
-        let repair = FetchRequest { replica_id: -7_001, topics, ..Default::default() };
+        let topic_id = me.scene.partitions()[0].topic;
+        let repair = FetchRequest { replica_id: -7_001, ..requests::fetch_by_id(topic_id, 0, 0, 1 << 20) };
         // Charged to the throttle, these would hold the follower back for minutes.
         for _ in 0..200 {
             let response = me.ask(1, 13, &repair).await?.ok_or("no response")?;

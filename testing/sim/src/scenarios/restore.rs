@@ -5,7 +5,7 @@ use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use crate::scene::Scene;
 use protocol::batch::iter_batches;
-use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use protocol::messages::fetch::FetchRequest;
 
 /// Node 2 never compacts, so its leader would keep every tombstone.
 const FOLLOWER: i32 = 3;
@@ -51,9 +51,7 @@ async fn rejoin(me: &Actor) -> Checked {
 async fn first_offset(me: &mut Actor, id: i32) -> Checked<i64> {
     let mut fetch_offset = 0;
     loop {
-        let partitions = vec![FetchPartition { fetch_offset, partition_max_bytes: 1, ..Default::default() }];
-        let topics = vec![FetchTopic { topic: "t0".into(), partitions, ..Default::default() }];
-        let answer = me.ask(id, 12, &FetchRequest { topics, ..Default::default() }).await?.ok_or("no response")?;
+        let answer = me.ask(id, 12, &requests::fetch_many([("t0", 0, fetch_offset)], 1)).await?.ok_or("no response")?;
         let records = &answer.read::<FetchRequest<'_>>(&me.name)?.responses[0].partitions[0].records;
         let batch = iter_batches(records.bytes().unwrap_or_default()).next().ok_or("no records")??;
         if batch.record_count() > 0 {

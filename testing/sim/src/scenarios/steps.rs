@@ -10,9 +10,7 @@ use broker::partition::ReplicaState;
 use engine::log::LogLimits;
 use protocol::Records;
 use protocol::batch::BatchBuilder;
-use protocol::messages::create_topics::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
+use protocol::messages::create_topics::CreateTopicsRequest;
 use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use std::rc::Rc;
 
@@ -53,17 +51,9 @@ fn run_with(
 pub(super) async fn create(me: &mut Actor, replicas: &[i32], configs: &[(&'static str, &'static str)]) -> Checked {
     me.until(PATIENCE_MS, Scene::check_whole).await?;
     let default = Some(("min.insync.replicas", "1")).filter(|(key, _)| configs.iter().all(|it| it.0 != *key));
-    let configs = configs.iter().copied().chain(default);
-    let topic = CreatableTopic {
-        name: "t0".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: replicas.to_vec() }],
-        configs: configs
-            .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) })
-            .collect(),
-    };
-    me.ask(1, 7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 2_000, validate_only: false }).await?;
+    let configs = Vec::from_iter(configs.iter().copied().chain(default));
+    let request = requests::create_assigned_topic("t0", [replicas.to_vec()], &configs);
+    me.ask(1, 7, &CreateTopicsRequest { timeout_ms: 2_000, ..request }).await?;
     me.until(PATIENCE_MS, Scene::check_whole).await
 }
 

@@ -5,13 +5,13 @@ use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure, name_of};
 use crate::scene::Scene;
 use broker::metadata::Coordinated;
+use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
-use protocol::messages::add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
-use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
-use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use protocol::messages::fetch::FetchRequest;
+use protocol::messages::produce::ProduceRequest;
 use protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 use protocol::messages::{EndTxnRequest, InitProducerIdRequest};
-use protocol::{ErrorCode, Records};
+use requests::Transactional;
 
 const ID: &str = "txn";
 
@@ -105,11 +105,7 @@ struct Transaction {
 impl Transaction {
     /// Gets a new epoch, and adds the partition.
     async fn begin(me: &mut Actor, coordinator: i32) -> Checked<Transaction> {
-        let request = InitProducerIdRequest {
-            transactional_id: Some(ID.into()),
-            transaction_timeout_ms: 60_000,
-            ..Default::default()
-        };
+        let request = requests::init_producer_id(ID, 60_000);
         let deadline = me.now().plus_millis(PATIENCE_MS);
         let (producer_id, producer_epoch) = loop {
             let answer = me.ask(coordinator, 4, &request).await?.ok_or("no response")?;
@@ -121,13 +117,7 @@ impl Transaction {
             me.sleep(20).await;
         };
 
-        let request = AddPartitionsToTxnRequest {
-            v3_and_below_transactional_id: ID.into(),
-            v3_and_below_producer_id: producer_id,
-            v3_and_below_producer_epoch: producer_epoch,
-            v3_and_below_topics: vec![AddPartitionsToTxnTopic { name: "t0".into(), partitions: vec![0] }],
-            ..Default::default()
-        };
+        let request = Transactional(ID, (producer_id, producer_epoch)).add_partitions(&[("t0", &[0])]);
         me.ask(coordinator, 3, &request).await?.ok_or("no response")?;
         Ok(Transaction { coordinator, producer_id, producer_epoch })
     }
@@ -137,32 +127,23 @@ impl Transaction {
         builder.append(me.scene.world.wall_ms(), None, Some(b"v"), &[]);
         let batch = builder.build();
 
-        let partition_data = vec![PartitionProduceData { records: Records::Bytes(&batch), ..Default::default() }];
-        let topic_data = vec![TopicProduceData { name: "t0".into(), partition_data, ..Default::default() }];
-        me.send(
-            leader,
-            11,
-            &ProduceRequest { transactional_id: Some(ID.into()), acks: -1, timeout_ms: 2_000, topic_data },
-        );
+        let request = requests::produce("t0", 0, &batch);
+        me.send(leader, 11, &ProduceRequest { transactional_id: Some(ID.into()), timeout_ms: 2_000, ..request });
     }
 
     /// Commits. A lost connection counts as a timeout.
     async fn end(self, me: &mut Actor) -> Checked<ErrorCode> {
         let Transaction { coordinator, producer_id, producer_epoch } = self;
-        let request = EndTxnRequest { transactional_id: ID.into(), producer_id, producer_epoch, committed: true };
+        let request = Transactional(ID, (producer_id, producer_epoch)).end(true);
         let Some(answer) = me.ask(coordinator, 4, &request).await? else { return Ok(ErrorCode::RequestTimedOut) };
         Ok(answer.read::<EndTxnRequest<'_>>(ID)?.error_code.try_into().unwrap_or(ErrorCode::UnknownServerError))
     }
 }
 
 async fn stable_offset_and_end(me: &mut Actor, id: i32) -> Checked<(i64, i64)> {
-    let topics =
-        vec![FetchTopic { topic: "t0".into(), partitions: vec![FetchPartition::default()], ..Default::default() }];
+    let request = FetchRequest { isolation_level: 1, ..requests::fetch_many([("t0", 0, 0)], 0) };
     me.hang_up();
-    let answer = me
-        .ask(id, 12, &FetchRequest { isolation_level: 1, topics, ..Default::default() })
-        .await?
-        .ok_or("no response")?;
+    let answer = me.ask(id, 12, &request).await?.ok_or("no response")?;
     let partition = &answer.read::<FetchRequest<'_>>(ID)?.responses[0].partitions[0];
     Ok((partition.last_stable_offset, partition.high_watermark))
 }

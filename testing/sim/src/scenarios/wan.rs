@@ -10,10 +10,7 @@ use broker::metadata::region::{PEER, ROLE};
 use engine::log::LogLimits;
 use protocol::Records;
 use protocol::batch::BatchBuilder;
-use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
-use protocol::messages::incremental_alter_configs::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
+use protocol::messages::create_topics::CreateTopicsRequest;
 use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -127,22 +124,12 @@ async fn set_up(me: &mut Actor, case: Case) -> Checked {
         Ok(())
     })
     .await?;
-    let topics = [("quiet", 1), ("busy", case.busy as i32)].map(|(name, num_partitions)| CreatableTopic {
-        name: name.into(),
-        num_partitions,
-        replication_factor: 1,
-        ..Default::default()
-    });
-    me.ask(1, 5, &CreateTopicsRequest { topics: topics.into(), timeout_ms: 2_000, validate_only: false }).await?;
+    let topics = [("quiet", 1), ("busy", case.busy as i32)]
+        .map(|(name, count)| requests::create_topic(name, count, 1, &[]).topics);
+    me.ask(1, 5, &CreateTopicsRequest { topics: topics.concat(), timeout_ms: 2_000, validate_only: false }).await?;
 
     let peer = format!("{}:{PORT}", me.scene.node(1).machine.address());
-    let configs = [(ROLE, "follower"), (PEER, &peer)].map(|(name, value)| AlterableConfig {
-        name: name.into(),
-        config_operation: 0,
-        value: Some(value.into()),
-    });
-    let resources = vec![AlterConfigsResource { resource_type: 4, resource_name: "".into(), configs: configs.into() }];
-    me.ask(case.leaders as i32 + 1, 1, &IncrementalAlterConfigsRequest { resources, validate_only: false }).await?;
+    me.ask(case.leaders as i32 + 1, 1, &requests::set_configs(4, "", &[(ROLE, "follower"), (PEER, &peer)])).await?;
     me.sleep(8_000).await;
     Ok(())
 }

@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a broken set-up should fail its test")]
 
-use crate::single_node::{Node, setup};
+use crate::single_node::Node;
 use protocol::batch::BatchBuilder;
 use protocol::client::{Answer, InFlight};
 use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
@@ -24,8 +24,9 @@ fn an_idempotent_request_for_several_partitions_does_not_allocate() {
 }
 
 fn check(version: i16, partitions: i32, producer_id: Option<i64>) {
-    let mut node = Node::new(&setup(1));
-    let peer = node.connect();
+    let mut node = Node::new(1);
+    node.host.meter = crate::counting::allocations;
+    let peer = node.host.connect();
     let topic_id = node.create_topic(&peer, partitions);
 
     let in_flight = |correlation_id| InFlight { key: ApiKey::Produce, version, correlation_id };
@@ -43,7 +44,7 @@ fn check(version: i16, partitions: i32, producer_id: Option<i64>) {
 
     for round in 0..WARM_UP_ROUNDS + ROUNDS {
         if round == WARM_UP_ROUNDS {
-            node.allocations = 0;
+            node.host.metered = 0;
         }
         let sequences = round * IN_FLIGHT..(round + 1) * IN_FLIGHT;
         peer.write(&Vec::from_iter(sequences.clone().flat_map(frame)));
@@ -57,7 +58,7 @@ fn check(version: i16, partitions: i32, producer_id: Option<i64>) {
     }
 
     // What remains is per operation, and includes the simulated network and disk.
-    let per_request = node.allocations as f64 / f64::from(ROUNDS * IN_FLIGHT);
+    let per_request = node.host.metered as f64 / f64::from(ROUNDS * IN_FLIGHT);
     println!("{per_request} allocations per request");
     assert!(per_request > 0.0 && per_request < 1.0, "{per_request} allocations per request");
 }

@@ -1,24 +1,22 @@
 //! An unknown producer may start at any sequence. If a full disk refuses its first batch and then takes the second, the two are
 //! reordered, and the first can never be appended.
 
-use crate::single_node::{Node, send, setup};
+use crate::single_node::{Node, send};
+use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
-use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use protocol::{ErrorCode, Records};
+use protocol::messages::produce::ProduceRequest;
 use std::time::Duration;
 
 #[test]
 fn a_batch_does_not_overtake_a_first_batch_that_a_full_disk_refused() {
-    let mut node = Node::new(&setup(1));
-    let (peer, world) = (node.connect(), node.world.clone());
+    let mut node = Node::new(1);
+    let (peer, world) = (node.host.connect(), node.host.world.clone());
     node.create_topic(&peer, 1);
     let mut produce = |producer_id, sequence| {
         let mut builder = BatchBuilder::new().producer(producer_id, 0, sequence);
         builder.append(0, None, Some(b"v"), &[]);
         let batch = builder.build();
-        let partition_data = vec![PartitionProduceData { records: Records::Bytes(&batch), ..Default::default() }];
-        let topic_data = vec![TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
-        let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 10_000, topic_data };
+        let request = ProduceRequest { timeout_ms: 10_000, ..requests::produce("t", 0, &batch) };
         let response = node.receive::<ProduceRequest<'static>>(&peer, &send(&peer, 7, &request));
         ErrorCode::try_from(response.read().responses[0].partition_responses[0].error_code).unwrap()
     };

@@ -2,71 +2,31 @@
 
 #![allow(clippy::unwrap_used, reason = "a broken set-up should fail its test")]
 
-use crate::counting::allocations;
-use broker::BrokerSettings;
-use broker::config::Values;
-use broker::settings::ListenerSettings;
-use engine::io::sim::{Rng, SimPeer, SimWorld};
+use engine::io::sim::SimPeer;
 use engine::log::LogLimits;
-use engine::time::Mono;
 use protocol::Uuid;
 use protocol::client::{Answer, Api, InFlight};
-use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
-use sim::cluster::process::{DATA, Phase, Process, Setup};
-use std::path::Path;
-
-pub(crate) fn setup(shards: usize) -> Setup {
-    let listener =
-        ListenerSettings { name: "PLAINTEXT".to_owned(), bind: ([127, 0, 0, 1], 9092).into(), advertised: None };
-    let statics = Values::from([("log.retention.ms".to_owned(), "-1".to_owned())]);
-    let mut broker = BrokerSettings::new(1, vec![listener], statics);
-    broker.cluster_id = Some("a simulated cluster 00".to_owned());
-    let log_limits = LogLimits { segment_bytes_max: 256 << 10, ..LogLimits::default() };
-    Setup { shards, folders: 1, log_limits, network_bytes: 4 << 20, quic: None, broker }
-}
+use protocol::messages::CreateTopicsRequest;
+use sim::host::{self, Host};
 
 pub(crate) struct Node {
-    pub(crate) world: SimWorld,
-    process: Process,
-    /// Heap allocations in the turns of its shards.
-    pub(crate) allocations: u64,
+    pub(crate) host: Host,
 }
 
 impl Node {
-    pub(crate) fn new(setup: &Setup) -> Node {
-        let world = SimWorld::new(1);
-        world.take_the_clock();
-        world.write_file(Path::new(DATA[0]).join(".keep"), b"").unwrap();
-        Node::start(world, setup)
-    }
-
-    pub(crate) fn restart(mut self, setup: &Setup) -> Node {
-        self.process.request_stop();
-        self.run_until(|process| process.phase() == Phase::Ended);
-        drop(self.process);
-        Node::start(self.world, setup)
-    }
-
-    fn start(world: SimWorld, setup: &Setup) -> Node {
-        let process = Process::start(&world, setup, Rng::new(world.now().0));
-        let mut node = Node { world, process, allocations: 0 };
-        node.run_until(|process| process.phase() == Phase::Serving);
-        node
+    pub(crate) fn new(shards: usize) -> Node {
+        let log_limits = LogLimits { segment_bytes_max: 256 << 10, ..LogLimits::default() };
+        Node { host: Host::boot(host::setup(shards, log_limits, &[("log.retention.ms", "-1")])) }
     }
 
     /// Creates the topic `t`, and returns its id.
     pub(crate) fn create_topic(&mut self, peer: &SimPeer, num_partitions: i32) -> Uuid {
-        let topic = CreatableTopic { name: "t".into(), num_partitions, replication_factor: 1, ..Default::default() };
-        let sent =
-            send(peer, 7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false });
+        let request = CreateTopicsRequest { timeout_ms: 10_000, ..requests::create_topic("t", num_partitions, 1, &[]) };
+        let sent = send(peer, 7, &request);
         let response = self.receive::<CreateTopicsRequest<'static>>(peer, &sent);
         let created = &response.read().topics[0];
         assert_eq!(created.error_code, 0);
         created.topic_id
-    }
-
-    pub(crate) fn connect(&self) -> SimPeer {
-        self.world.connect(self.process.listeners[0]).unwrap()
     }
 
     pub(crate) fn receive<Q: Api>(&mut self, peer: &SimPeer, in_flight: &InFlight) -> Answer<Q> {
@@ -76,7 +36,7 @@ impl Node {
     /// Waits for exactly `count` responses, and returns them without their length prefixes.
     pub(crate) fn receive_frames(&mut self, peer: &SimPeer, count: usize) -> Vec<Vec<u8>> {
         let (mut bytes, mut frames) = (Vec::new(), Vec::new());
-        self.run_until(|_| {
+        let is_complete = self.host.run_until(60_000, |_| {
             bytes.extend(peer.read(1 << 20));
             while let Some((size, rest)) = bytes.split_first_chunk()
                 && let Some((frame, rest)) = rest.split_at_checked(u32::from_be_bytes(*size) as usize)
@@ -86,21 +46,8 @@ impl Node {
             }
             frames.len() == count && bytes.is_empty()
         });
+        assert!(is_complete, "got {} of {count} responses", frames.len());
         frames
-    }
-
-    fn run_until(&mut self, mut is_done: impl FnMut(&Process) -> bool) {
-        let end = self.world.now().plus_millis(60_000);
-        while !is_done(&self.process) {
-            let now = self.world.now();
-            assert!(now < end, "stuck in {:?}: {:?}", self.process.phase(), self.process.failure());
-            let before = allocations();
-            let has_run = self.process.step(&self.world);
-            self.allocations += allocations() - before;
-            if !has_run {
-                self.world.advance_to(self.world.next_time().unwrap_or(end).clamp(Mono(now.0 + 1), now.plus_millis(1)));
-            }
-        }
     }
 }
 

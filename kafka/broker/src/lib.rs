@@ -28,6 +28,7 @@ mod membership;
 pub mod metadata;
 pub mod partition;
 pub mod quota;
+pub mod random;
 mod region;
 pub mod replication;
 pub mod request;

@@ -21,6 +21,7 @@ use crate::metadata::TopicImage;
 use crate::partition::PartitionKey;
 pub(crate) use crate::partition::ask::Told;
 use crate::partition::idle::{IdleFetch, WatchId};
+use crate::random::Random;
 use idle::Outbox;
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
@@ -107,7 +108,7 @@ pub(crate) struct Sessions {
 
 #[derive(Debug)]
 struct IdSource {
-    state: u64,
+    random: Random,
     me: ShardId,
     shards: u16,
 }
@@ -115,13 +116,8 @@ struct IdSource {
 impl IdSource {
     /// A positive id that only this shard gives out, and that a former run is unlikely to have given out.
     fn next(&mut self) -> i32 {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.state;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^= mixed >> 31;
         let places = (i32::MAX as u64 - u64::from(self.shards)) / u64::from(self.shards);
-        let id = 1 + (mixed % places) * u64::from(self.shards) + u64::from(self.me.0);
+        let id = 1 + (self.random.next_u64() % places) * u64::from(self.shards) + u64::from(self.me.0);
         id as i32
     }
 }
@@ -141,7 +137,7 @@ impl Sessions {
             by_id: BTreeMap::new(),
             consumer_slots: slots.div_ceil(usize::from(shards)),
             privileged_slots: slots,
-            ids: IdSource { state: seed, me, shards },
+            ids: IdSource { random: Random::new(seed), me, shards },
             outbox: Outbox::default(),
         }
     }
@@ -457,7 +453,7 @@ mod tests {
 
     #[test]
     fn ids_are_positive_and_of_their_shard() {
-        let mut ids = IdSource { state: 0, me: ShardId(1), shards: 3 };
+        let mut ids = IdSource { random: Random::new(0), me: ShardId(1), shards: 3 };
         for _ in 0..1000 {
             let id = ids.next();
             assert!(id > 0 && (id - 1) % 3 == 1);

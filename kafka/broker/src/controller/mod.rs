@@ -11,9 +11,10 @@ pub mod limits;
 pub mod names;
 pub mod plan;
 pub mod producer_ids;
-pub mod random;
 pub mod recovery;
 pub mod sessions;
+
+pub use crate::random;
 
 use crate::io::ShardId;
 use crate::metadata::MetadataImage;

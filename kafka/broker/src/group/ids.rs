@@ -114,10 +114,7 @@ impl MemberIds {
     /// The next 64 bits: a Weyl sequence over 128 bits through the finaliser of splitmix64.
     fn word(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
-        let mut word = (self.state >> 64) as u64 ^ (self.state as u64).rotate_left(32);
-        word = (word ^ word >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        word = (word ^ word >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        word ^ word >> 31
+        crate::random::mix((self.state >> 64) as u64 ^ (self.state as u64).rotate_left(32))
     }
 }
 

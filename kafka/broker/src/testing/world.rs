@@ -12,6 +12,7 @@ use crate::loggers::Loggers;
 use crate::metadata::record::{self, Record};
 use crate::metadata::{MetadataImage, shard_of};
 use crate::partition::lifecycle::RecoveredLog;
+use crate::random::Random;
 use crate::serve::effects::{Effect, Input};
 use crate::settings::BrokerSettings;
 use crate::store::{Chunk, LogId, ReadRange, Store, StoreEvent};
@@ -68,7 +69,7 @@ pub struct World {
     disk: Vec<VecDeque<Underway>>,
     outcomes: BTreeMap<(ConnId, u64), Outcome>,
     conns: BTreeMap<ConnId, (usize, u64)>,
-    random: u64,
+    random: Random,
 }
 
 /// What [`World::step`] may do next.
@@ -109,7 +110,7 @@ impl World {
             disk: (0..shards).map(|_| VecDeque::new()).collect(),
             outcomes: BTreeMap::new(),
             conns: BTreeMap::new(),
-            random: seed,
+            random: Random::new(seed),
         };
         world.boot(stores);
         world
@@ -433,11 +434,7 @@ impl World {
     }
 
     fn draw(&mut self) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.random;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) >> 8
+        self.random.next_u64() >> 8
     }
 }
 

@@ -12,14 +12,19 @@ impl Random {
 
     /// The next number.
     pub fn draw(&mut self) -> u128 {
-        u128::from(self.half()) << 64 | u128::from(self.half())
+        u128::from(self.next_u64()) << 64 | u128::from(self.next_u64())
     }
 
-    fn half(&mut self) -> u64 {
+    /// One step of SplitMix64.
+    pub(crate) fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        mix(self.0)
     }
+}
+
+/// The finalizer of SplitMix64.
+pub(crate) fn mix(state: u64) -> u64 {
+    let mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ (mixed >> 31)
 }

@@ -57,13 +57,13 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 
 fn commit_topic(access: Access<'_>, asked: &OffsetCommitRequestTopic<'_>, version: i16) -> CommitTopic {
     let known = if version >= TOPIC_IDS_SINCE { access.topic_by_id(asked.topic_id) } else { access.topic(&asked.name) };
-    let refused = |index: i32| known.as_ref().map_or_else(|code| Some(*code), |topic| no_such_partition(topic, index));
+
     let partitions = asked.partitions.iter().map(|partition| CommitPartition {
         index: partition.partition_index,
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch,
         metadata: partition.committed_metadata.as_deref().unwrap_or_default().into(),
-        refused: refused(partition.partition_index),
+        refused: refusal_of(&known, partition.partition_index),
     });
     CommitTopic {
         name: known.as_ref().map_or_else(|_| Arc::from(&*asked.name), |topic| topic.name.clone()),
@@ -72,8 +72,12 @@ fn commit_topic(access: Access<'_>, asked: &OffsetCommitRequestTopic<'_>, versio
     }
 }
 
-fn no_such_partition(topic: &TopicImage, index: i32) -> Option<ErrorCode> {
-    topic.partition(index).is_none().then_some(ErrorCode::UnknownTopicOrPartition)
+/// Why no offset can be committed for a partition of the topic that was looked up.
+pub(super) fn refusal_of(topic: &Result<Arc<TopicImage>, ErrorCode>, index: i32) -> Option<ErrorCode> {
+    match topic {
+        Ok(topic) => topic.partition(index).is_none().then_some(ErrorCode::UnknownTopicOrPartition),
+        Err(code) => Some(*code),
+    }
 }
 
 /// Answers once the records are durable, or it is known that they will not be.

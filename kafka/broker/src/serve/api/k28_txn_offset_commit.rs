@@ -6,6 +6,7 @@
 //!
 //! KIPs: 98, 320, 447, 890, 1319 (topic ids). Deviations: none known.
 
+use super::k08_offset_commit::refusal_of;
 use crate::group::commit::{CommitPartition, CommitReply, CommitRequest, CommitTopic};
 use crate::group::transactional::InTransaction;
 use crate::io::Origin;
@@ -53,12 +54,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             offset: it.committed_offset,
             leader_epoch: it.committed_leader_epoch,
             metadata: it.committed_metadata.as_deref().unwrap_or_default().into(),
-            refused: match &topic {
-                Ok(topic) => {
-                    topic.partition(it.partition_index).map_or(Some(ErrorCode::UnknownTopicOrPartition), |_| refusal)
-                }
-                Err(code) => Some(*code),
-            },
+            refused: refusal_of(&topic, it.partition_index).or(refusal),
         });
         let name = topic.as_ref().map_or_else(|_| Arc::from(&*asked.name), |topic| topic.name.clone());
         CommitTopic { name, id: asked.topic_id.0, partitions: partitions.collect() }

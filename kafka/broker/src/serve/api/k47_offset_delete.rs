@@ -4,6 +4,7 @@
 //! GROUP_SUBSCRIBED_TO_TOPIC for the others. A group with members that is not a consumer group keeps all
 //! (NON_EMPTY_GROUP). KIPs: 496. Deviations: none known.
 
+use super::k08_offset_commit::refusal_of;
 use crate::group::delete::{OffsetDeleteReply, OffsetDeleteTopic};
 use crate::io::Origin;
 use crate::request::{Disconnect, Header, Request};
@@ -22,10 +23,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     }
     let topics = body.topics.iter().map(|topic| {
         let known = broker.access(request).topic(&topic.name);
-        let outcome = |index: i32| match &known {
-            Ok(topic) => topic.partition(index).map_or(ErrorCode::UnknownTopicOrPartition, |_| ErrorCode::None),
-            Err(code) => *code,
-        };
+        let outcome = |index: i32| refusal_of(&known, index).unwrap_or(ErrorCode::None);
         let partitions = topic.partitions.iter().map(|p| (p.partition_index, outcome(p.partition_index)));
         OffsetDeleteTopic { name: (&*topic.name).into(), partitions: partitions.collect() }
     });

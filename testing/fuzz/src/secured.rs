@@ -4,6 +4,7 @@
 //! The others hold the key of `legacy.p12`: `PBE-SHA1-RC2-128`, `PBE-SHA1-3DES`, and Java's `KeyStore.setKeyEntry` with the password `other`.
 
 use crate::meter::unmeasured;
+use broker::testing::values;
 use security::listener::Certificates;
 use security::sasl::jaas;
 use security::sasl::scram::{Credential, Hash, Salted};
@@ -12,7 +13,6 @@ use security::tls::authority::Authority;
 use security::tls::config::{Acceptor, Connector};
 use security::tls::{self, Identity, MappingRules, Stores, Trusted};
 use security::{Keys, ListenerSecurity, Protocol};
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 /// Memory of a handshake, a store or a login.
@@ -28,10 +28,6 @@ const STORES: [&[u8]; 5] = [
     include_bytes!("../stores/rc2-128.p12"),
     include_bytes!("../stores/3des.pem"),
 ];
-
-fn values(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-    pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
-}
 
 /// JKS, PKCS12 or PEM, as keys and as authorities.
 pub fn store(data: &[u8]) {

@@ -106,6 +106,7 @@ fn without(list: &str, less: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::values;
 
     struct Some2;
 
@@ -124,9 +125,6 @@ mod tests {
     }
 
     fn check(before: &[(&str, &str)], steps: &[(&str, Operation, &str)], expect: Result<&[(&str, &str)], &str>) {
-        let values = |pairs: &[(&str, &str)]| -> Values {
-            pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
-        };
         let steps: Vec<Step> = steps
             .iter()
             .map(|(key, operation, value)| Step {

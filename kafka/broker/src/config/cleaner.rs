@@ -35,12 +35,10 @@ impl CleanerSettings {
 mod tests {
     use super::*;
     use crate::config::layers::Values;
+    use crate::testing::values;
 
     #[test]
     fn what_somebody_set_counts_and_nothing_else() {
-        let values = |pairs: &[(&str, &str)]| -> Values {
-            pairs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect()
-        };
         let [broker, cluster, statics] = [
             values(&[("log.cleaner.backoff.ms", "7")]),
             values(&[("log.cleaner.backoff.ms", "8"), ("log.cleaner.io.max.bytes.per.second", "1.5E6f")]),

@@ -425,10 +425,7 @@ pub const KEYS: &[GroupKey] = &[
 mod tests {
     use super::*;
     use crate::config::broker;
-
-    fn values(pairs: &[(&str, &str)]) -> Values {
-        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
-    }
+    use crate::testing::values;
 
     fn check(given: &[(&str, &str)], statics: &[(&str, &str)], expect: Result<(), &str>) {
         let none = Values::new();

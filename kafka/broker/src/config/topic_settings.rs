@@ -281,10 +281,7 @@ fn replicas(list: &str) -> ThrottledReplicas {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn values(pairs: &[(&str, &str)]) -> Values {
-        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
-    }
+    use crate::testing::values;
 
     fn resolve(overrides: &[(&str, &str)], dynamic: &[(&str, &str)], statics: &[(&str, &str)]) -> TopicSettings {
         let broker = values(dynamic);

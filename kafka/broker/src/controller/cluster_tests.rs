@@ -9,12 +9,11 @@ use super::{Controller, ControllerOutput};
 use crate::config::Values;
 use crate::controller::disk_report::DiskReport;
 use crate::metadata::image::{LOST_DIRECTORY, RECOVERING};
-use crate::metadata::{MetadataImage, PartitionImage, features};
+use crate::metadata::{PartitionImage, features};
 use crate::replication::report::{Condition, Kind, LogState, Report};
-use crate::settings::ClusterSettings;
-use crate::{BrokerSettings, ConnId, PartitionKey};
+use crate::testing::cluster_image;
+use crate::{ConnId, PartitionKey};
 use protocol::messages::alter_partition::{BrokerState, PartitionData};
-use protocol::messages::metadata_records::BrokerFeature;
 use protocol::messages::{BrokerHeartbeatRequest, RegisterBrokerRecord};
 use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
@@ -33,12 +32,7 @@ fn disk(number: i32) -> Uuid {
 impl Cluster {
     /// Brokers 1 and 2 share a rack, as do 3 and 4.
     fn new() -> Cluster {
-        let statics = Values::from([("min.insync.replicas".to_owned(), "2".to_owned())]);
-        let settings = BrokerSettings {
-            cluster: Some(ClusterSettings::new(&statics)),
-            ..BrokerSettings::new(1, Vec::new(), statics)
-        };
-        let plan = Plan::new(MetadataImage::new(Arc::new(settings)));
+        let plan = Plan::new(cluster_image(&[("min.insync.replicas", "2")]));
         let mut cluster =
             Cluster { plan, sessions: Sessions::default(), logs: LogReports::default(), random: Random::new(1) };
         cluster.plan.activate();
@@ -54,15 +48,10 @@ impl Cluster {
 
     /// A new process, which has lost nothing if it has its first disk.
     fn start(&mut self, id: i32, directory: Uuid) -> Result<(), ErrorCode> {
-        let features = features::registered().map(|(name, min, max)| BrokerFeature {
-            name: name.into(),
-            min_supported_version: min,
-            max_supported_version: max,
-        });
         let record = RegisterBrokerRecord {
             broker_id: id,
             incarnation_id: Uuid(self.random.draw().to_be_bytes()),
-            features: features.collect(),
+            features: features::of_broker().collect(),
             rack: Some(((id + 1) / 2).to_string().into()),
             log_dirs: vec![directory],
             ..Default::default()

@@ -2,18 +2,14 @@
 
 use super::plan::{Layout, NewTopic, Plan};
 use super::random::Random;
-use crate::BrokerSettings;
 use crate::config::Values;
-use crate::metadata::MetadataImage;
-use crate::settings::ClusterSettings;
+use crate::testing::cluster_image;
 use protocol::messages::RegisterBrokerRecord;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// The replicas of all partitions of `topics` new topics. Broker `n` is in the rack named by letter `n` of `racks`.
 fn place(racks: &str, topics: usize, partitions: usize, factor: usize) -> Vec<Vec<i32>> {
-    let settings = BrokerSettings { cluster: Some(ClusterSettings::new(&Values::new())), ..BrokerSettings::default() };
-    let mut plan = Plan::new(MetadataImage::new(Arc::new(settings)));
+    let mut plan = Plan::new(cluster_image(&[]));
     for (broker_id, rack) in (0..).zip(racks.chars()) {
         plan.push(
             RegisterBrokerRecord {

@@ -1,6 +1,7 @@
 //! The feature levels (KIP-584) that a node of a cluster has. Which are in force is in the image.
 
 use super::record::{METADATA_VERSION, METADATA_VERSIONS};
+use protocol::messages::metadata_records::BrokerFeature;
 
 /// Eligible leader replicas (KIP-966).
 pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
@@ -82,6 +83,15 @@ pub(crate) fn highest(feature: &str) -> i16 {
 /// What a node registers with.
 pub fn registered() -> impl Iterator<Item = (&'static str, i16, i16)> {
     finalizable().filter(|(_, _, max)| *max > 0).chain([(RINGLOG_REPLICATION, 0, 1), (RINGLOG_REPORTS, 0, 1)])
+}
+
+/// The same as a broker's registration record has them.
+pub(crate) fn of_broker() -> impl Iterator<Item = BrokerFeature<'static>> {
+    registered().map(|(name, min, max)| BrokerFeature {
+        name: name.into(),
+        min_supported_version: min,
+        max_supported_version: max,
+    })
 }
 
 /// Whether `ranges` have a level. A feature that they do not name is there at level 0.

@@ -187,6 +187,16 @@ impl FetchCall {
         Call::new(ApiKey::Fetch, self.version).frame(|writer, version| request.encode(writer, version))
     }
 
+    /// Sends the fetch, runs, and [reads](FetchCall::read) the response.
+    pub fn run(
+        &self,
+        world: &mut World,
+        conn: ConnId,
+        parts: &[(&str, Uuid, i32, i64)],
+    ) -> (ErrorCode, i32, Vec<FetchedPart>) {
+        self.read(&world.ask(conn, self.frame(parts)))
+    }
+
     /// What the answer says: the code of all, the session's id, and the parts.
     pub fn read(&self, outcome: &Outcome) -> (ErrorCode, i32, Vec<FetchedPart>) {
         let body = body_of(outcome, ApiKey::Fetch, self.version);
@@ -208,10 +218,8 @@ impl FetchCall {
 
 /// Fetches by name, without waiting and without a session.
 pub fn fetch(world: &mut World, conn: ConnId, parts: &[(&str, i32, i64)]) -> Vec<FetchedPart> {
-    let call = FetchCall::default();
     let parts: Vec<_> = parts.iter().map(|(name, index, offset)| (*name, Uuid::ZERO, *index, *offset)).collect();
-    let outcome = world.ask(conn, call.frame(&parts));
-    call.read(&outcome).2
+    FetchCall::default().run(world, conn, &parts).2
 }
 
 /// Asks for offsets: each part is a topic name, a partition and a timestamp; each answer a code, timestamp and offset.

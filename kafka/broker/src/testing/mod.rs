@@ -4,6 +4,7 @@
 mod calls;
 pub mod parsers;
 mod replicas;
+mod settings;
 mod store;
 mod world;
 
@@ -11,5 +12,6 @@ pub use calls::{
     Call, FetchCall, FetchedPart, Produced, ask_offsets, body_of, fetch, produce, produce_frame, produced, records,
 };
 pub use replicas::Replicas;
+pub use settings::{cluster_image, settings_with, values};
 pub use store::{Memory, MemoryChunk, Spoiled};
 pub use world::{Outcome, World};

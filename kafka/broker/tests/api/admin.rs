@@ -4,17 +4,16 @@
 use crate::calls::{Calls, encoded};
 use broker::ConnId;
 use broker::settings::BrokerSettings;
-use broker::testing::{World, body_of};
+use broker::testing::{World, settings_with};
 use protocol::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
-use protocol::messages::create_topics::{CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse};
+use protocol::messages::create_topics::{CreatableTopicConfig, CreateTopicsRequest};
 use protocol::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use protocol::messages::describe_cluster::DescribeClusterRequest;
 use protocol::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResult};
 use protocol::messages::describe_topic_partitions::{Cursor, DescribeTopicPartitionsRequest, TopicRequest};
 use protocol::messages::init_producer_id::InitProducerIdRequest;
-use protocol::messages::keys::ApiKey;
 use protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
-use protocol::{ErrorCode, Reader, Uuid};
+use protocol::{ErrorCode, Uuid};
 
 const OK: i16 = 0;
 
@@ -146,9 +145,7 @@ fn an_answer_waits_for_the_disk_and_gives_up_in_time() {
     world.advance(499);
     assert_eq!(world.outcome(conn, seq), None);
     world.advance(1);
-    let outcome = world.outcome(conn, seq).cloned().unwrap();
-    let body = body_of(&outcome, ApiKey::CreateTopics, 7).to_vec();
-    let answer = CreateTopicsResponse::decode(&mut Reader::new(&body), 7).unwrap();
+    let answer = world.response::<CreateTopicsRequest>(conn, 7, seq).unwrap();
     assert_eq!(answer.topics[0].error_code, ErrorCode::RequestTimedOut.code());
 }
 
@@ -171,9 +168,7 @@ fn a_refusal_waits_for_the_change_that_is_its_reason() {
     world.flush();
     world.run();
     for ((conn, seq), code) in asked.into_iter().zip([ErrorCode::None, ErrorCode::TopicAlreadyExists]) {
-        let outcome = world.outcome(conn, seq).cloned().unwrap();
-        let body = body_of(&outcome, ApiKey::CreateTopics, 7).to_vec();
-        let answer = CreateTopicsResponse::decode(&mut Reader::new(&body), 7).unwrap();
+        let answer = world.response::<CreateTopicsRequest>(conn, 7, seq).unwrap();
         assert_eq!(answer.topics[0].error_code, code.code());
     }
 }
@@ -263,12 +258,8 @@ fn described(world: &mut World, conn: ConnId, version: i16, kind: i8, name: &str
 
 #[test]
 fn configurations_say_where_they_come_from() {
-    let statics = [("log.retention.hours".to_owned(), "1".to_owned())].into();
-    let settings = BrokerSettings::new(1, BrokerSettings::default().listeners, statics);
-    let (mut world, conn) = started(2, 1, settings);
-    let mut configured = create("t", 1);
-    configured.topics[0].configs =
-        vec![CreatableTopicConfig { name: "cleanup.policy".into(), value: Some("compact".into()) }];
+    let (mut world, conn) = started(2, 1, settings_with(&[("log.retention.hours", "1")]));
+    let configured = requests::create_topic("t", 1, -1, &[("cleanup.policy", "compact")]);
     assert_eq!(world.call(conn, 7, &configured).topics[0].error_code, OK);
     for version in 1..=4 {
         let topic = described(&mut world, conn, version, 2, "t");

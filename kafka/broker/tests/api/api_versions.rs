@@ -7,15 +7,19 @@ use protocol::messages::api_versions_v5::{ApiVersionsRequest, ApiVersionsRespons
 use protocol::messages::keys::{ApiKey, VERSIONS};
 use protocol::{ErrorCode, Reader, Writer};
 
+fn request<'a>(name: &'a str, version: &'a str) -> ApiVersionsRequest<'a> {
+    ApiVersionsRequest {
+        client_software_name: name.into(),
+        client_software_version: version.into(),
+        ..Default::default()
+    }
+}
+
 fn ask(version: i16, name: &str, software_version: &str) -> Outcome {
     let mut world = World::new(1, 1);
     world.restart_from_metadata(1);
     let conn = world.connect(0);
-    let request = ApiVersionsRequest {
-        client_software_name: name.into(),
-        client_software_version: software_version.into(),
-        ..Default::default()
-    };
+    let request = request(name, software_version);
     let frame = Call::new(ApiKey::ApiVersions, version).frame(|writer: &mut Writer, version| match version {
         0..=5 => request.encode(writer, version),
         _ => request.encode(writer, 4),
@@ -96,12 +100,7 @@ fn a_client_that_expects_another_node_must_bootstrap_again() {
         (Some(cluster), -1, ErrorCode::InvalidRequest),
         (None, node, ErrorCode::InvalidRequest),
     ] {
-        let request = ApiVersionsRequest {
-            client_software_name: "a".into(),
-            client_software_version: "1".into(),
-            cluster_id: cluster_id.map(Into::into),
-            node_id,
-        };
+        let request = ApiVersionsRequest { cluster_id: cluster_id.map(Into::into), node_id, ..request("a", "1") };
         let frame = Call::new(ApiKey::ApiVersions, 5).frame(|writer, version| request.encode(writer, version));
         assert_eq!(read(&world.ask(conn, frame), 5).error_code, expected.code(), "{cluster_id:?} {node_id}");
     }
@@ -130,11 +129,7 @@ fn keys_that_are_not_served_close_the_connection() {
 fn a_body_that_is_cut_closes_the_connection() {
     let mut world = World::new(1, 1);
     let conn = world.connect(0);
-    let request = ApiVersionsRequest {
-        client_software_name: "a".into(),
-        client_software_version: "1".into(),
-        ..Default::default()
-    };
+    let request = request("a", "1");
     let frame = Call::new(ApiKey::ApiVersions, 3).frame(|writer, version| request.encode(writer, version));
     for len in 0..frame.len() {
         assert!(matches!(world.ask(conn, frame[..len].to_vec()), Outcome::Close(_)), "{len} bytes");

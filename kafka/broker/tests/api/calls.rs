@@ -11,6 +11,11 @@ pub(crate) fn encoded<Q: Api>(version: i16, request: &Q) -> Vec<u8> {
     Call::new(Q::KEY, version).frame(|writer, version| request.encode(writer, version))
 }
 
+/// A broker with one shard, and two with three shards whose messages arrive in different orders.
+pub(crate) fn worlds() -> impl Iterator<Item = World> {
+    [(1, 1), (3, 2), (3, 3)].into_iter().map(|(shards, seed)| World::new(shards, seed))
+}
+
 pub(crate) trait Calls {
     /// Starts every shard and runs until all are idle.
     fn started(self) -> Self;

@@ -2,21 +2,19 @@
 //! remembers it. If this breaks, settings that were acknowledged have no effect, come back half, or are lost.
 
 use crate::calls::{Calls, encoded};
-use broker::settings::BrokerSettings;
 use broker::store::Durability;
-use broker::testing::{Memory, World, body_of, produce, records};
+use broker::testing::{Memory, World, produce, records, settings_with};
 use broker::{Broker, ConnId};
 use protocol::messages::alter_configs::{self as legacy, AlterConfigsRequest};
 use protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
 };
 use protocol::messages::incremental_alter_configs::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use protocol::messages::keys::ApiKey;
 use protocol::messages::list_config_resources::ListConfigResourcesRequest;
 use protocol::messages::unregister_broker::UnregisterBrokerRequest;
-use protocol::{ErrorCode, Reader, Uuid};
+use protocol::{ErrorCode, Uuid};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -44,9 +42,7 @@ struct Cluster {
 
 impl Cluster {
     fn started(shards: u16, statics: &[(&str, &str)]) -> Cluster {
-        let statics = statics.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        let settings = BrokerSettings::new(1, BrokerSettings::default().listeners, statics);
-        let mut world = World::with(shards, 7, settings).started();
+        let mut world = World::with(shards, 7, settings_with(statics)).started();
         let conn = world.connect(usize::from(shards) - 1);
         Cluster { world, conn }
     }
@@ -589,9 +585,7 @@ fn alterations_at_once_follow_each_other_and_are_answered_in_their_order() {
     let codes: Vec<i16> = sent
         .iter()
         .map(|(conn, seq)| {
-            let outcome = cluster.world.outcome(*conn, *seq).expect("answered");
-            let body = body_of(outcome, ApiKey::IncrementalAlterConfigs, 1);
-            IncrementalAlterConfigsResponse::decode(&mut Reader::new(body), 1).unwrap().responses[0].error_code
+            cluster.world.response::<IncrementalAlterConfigsRequest>(*conn, 1, *seq).unwrap().responses[0].error_code
         })
         .collect();
     let invalid = ErrorCode::InvalidConfig.code();

@@ -32,8 +32,7 @@ fn every_version_by_name_and_by_id() {
         produce(&mut world, conn, &[("t", 0, &records(NOW_MS, &["a", "b"]))]);
         for version in 4..=18 {
             let call = FetchCall { version, ..FetchCall::default() };
-            let outcome = world.ask(conn, call.frame(&[("t", id, 0, 1)]));
-            let (code, session, parts) = call.read(&outcome);
+            let (code, session, parts) = call.run(&mut world, conn, &[("t", id, 0, 1)]);
             let expect = FetchedPart { log_start: if version < 5 { -1 } else { 0 }, ..part(0, 2, &[0]) };
             assert_eq!((code, session, parts), (ErrorCode::None, 0, vec![expect]), "version {version}");
         }
@@ -56,8 +55,8 @@ fn errors_are_of_their_partition() {
             [(2, ErrorCode::FencedLeaderEpoch), (4, ErrorCode::UnknownLeaderEpoch), (3, ErrorCode::None)]
         {
             let call = FetchCall { current_epoch, version: 13, ..FetchCall::default() };
-            let outcome = world.ask(conn, call.frame(&[("", id, 1, 0), ("", Uuid([8; 16]), 0, 0)]));
-            let codes: Vec<_> = call.read(&outcome).2.iter().map(|part| part.code).collect();
+            let (.., parts) = call.run(&mut world, conn, &[("", id, 1, 0), ("", Uuid([8; 16]), 0, 0)]);
+            let codes: Vec<_> = parts.iter().map(|part| part.code).collect();
             assert_eq!(codes, [code, ErrorCode::UnknownTopicId]);
         }
     }
@@ -75,8 +74,7 @@ fn limits_hold_but_for_the_first_batch() {
         let all = [("t", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 1, 0), ("t", Uuid::ZERO, 2, 0)];
         let mut count = |max_bytes, partition_bytes| {
             let call = FetchCall { max_bytes, partition_bytes, ..FetchCall::default() };
-            let outcome = world.ask(conn, call.frame(&all));
-            call.read(&outcome).2.iter().map(|part| part.batches.len()).sum::<usize>()
+            call.run(&mut world, conn, &all).2.iter().map(|part| part.batches.len()).sum::<usize>()
         };
         assert_eq!(count(1, 1), 1, "one batch comes whole");
         assert_eq!(count(1 << 20, 1 << 20), 9);
@@ -199,8 +197,8 @@ fn a_partition_that_the_disk_refuses_does_not_starve_those_behind_it() {
     let call = FetchCall { max_bytes: 100, ..FetchCall::default() };
     let parts = [("t", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 1, 0)];
     for batches in [&[][..], &[0]] {
-        let outcome = world.ask(conn, call.frame(&parts));
-        assert_eq!(call.read(&outcome).2, [failed(0, ErrorCode::KafkaStorageError), part(1, 1, batches)]);
+        let (.., fetched) = call.run(&mut world, conn, &parts);
+        assert_eq!(fetched, [failed(0, ErrorCode::KafkaStorageError), part(1, 1, batches)]);
     }
 }
 

@@ -23,8 +23,7 @@ fn each_way(check: impl Fn(&mut World, FetchCall, [(&'static str, Uuid, i32, i64
                     call.session = (0, 0);
                     if epoch > 0 {
                         let conn = world.connect(0);
-                        let outcome = world.ask(conn, call.frame(&parts));
-                        call.session = (call.read(&outcome).1, epoch);
+                        call.session = (call.run(&mut world, conn, &parts).1, epoch);
                     }
                 }
                 check(&mut world, FetchCall { max_wait_ms: 500, ..call }, parts);

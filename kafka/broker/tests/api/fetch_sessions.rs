@@ -1,6 +1,6 @@
 //! Fetch sessions (KIP-227): requests and answers carry what changed. If this breaks, consumers miss partitions.
 
-use crate::calls::encoded;
+use crate::calls::{encoded, worlds};
 use broker::BrokerSettings;
 use broker::testing::{FetchCall, World, body_of, produce, records};
 use protocol::messages::fetch::{FetchRequest, ForgottenTopic};
@@ -8,10 +8,6 @@ use protocol::messages::keys::ApiKey;
 use protocol::{ErrorCode, Uuid};
 
 const NOW_MS: i64 = 1_700_000_000_000;
-
-fn worlds() -> impl Iterator<Item = World> {
-    [(1, 1), (3, 2), (3, 3)].into_iter().map(|(shards, seed)| World::new(shards, seed))
-}
 
 const ALL: [(&str, Uuid, i32, i64); 3] = [("t", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 1, 0), ("t", Uuid::ZERO, 2, 0)];
 
@@ -23,8 +19,7 @@ fn ask(
 ) -> (ErrorCode, i32, Vec<(i32, usize)>) {
     let call = FetchCall { session, ..FetchCall::default() };
     let conn = world.connect(0);
-    let outcome = world.ask(conn, call.frame(parts));
-    let (code, id, parts) = call.read(&outcome);
+    let (code, id, parts) = call.run(world, conn, parts);
     (code, id, parts.into_iter().map(|part| (part.partition, part.batches.len())).collect())
 }
 
@@ -65,8 +60,7 @@ fn another_shard_does_not_know_the_session() {
     let (_, id, _) = ask(&mut world, (0, 0), &ALL);
     let elsewhere = world.connect(2);
     let call = FetchCall { session: (id, 1), ..FetchCall::default() };
-    let outcome = world.ask(elsewhere, call.frame(&[]));
-    assert_eq!(call.read(&outcome).0, ErrorCode::FetchSessionIdNotFound);
+    assert_eq!(call.run(&mut world, elsewhere, &[]).0, ErrorCode::FetchSessionIdNotFound);
 }
 
 #[test]
@@ -75,8 +69,7 @@ fn topics_are_forgotten_by_id() {
         let id = world.topic("t", 2, &[]);
         let conn = world.connect(0);
         let call = FetchCall { version: 15, session: (0, 0), ..FetchCall::default() };
-        let outcome = world.ask(conn, call.frame(&[("", id, 0, 0), ("", id, 1, 0)]));
-        let session_id = call.read(&outcome).1;
+        let session_id = call.run(&mut world, conn, &[("", id, 0, 0), ("", id, 1, 0)]).1;
         produce(&mut world, conn, &[("t", 0, &records(NOW_MS, &["a"])), ("t", 1, &records(NOW_MS, &["a"]))]);
         let request = FetchRequest {
             session_id,
@@ -119,12 +112,10 @@ fn partitions_take_turns_when_the_answer_is_full() {
     let set = records(NOW_MS, &["x".repeat(900).as_str()]);
     produce(&mut world, conn, &[("t", 0, &set), ("t", 1, &set), ("t", 2, &set)]);
     let call = |session| FetchCall { session, max_bytes: 500, ..FetchCall::default() };
-    let outcome = world.ask(conn, call((0, 0)).frame(&ALL));
-    let id = call((0, 0)).read(&outcome).1;
+    let id = call((0, 0)).run(&mut world, conn, &ALL).1;
     let mut served = Vec::new();
     for epoch in 1..=3 {
-        let outcome = world.ask(conn, call((id, epoch)).frame(&[]));
-        let parts = call((id, epoch)).read(&outcome).2;
+        let parts = call((id, epoch)).run(&mut world, conn, &[]).2;
         served.extend(parts.iter().filter(|part| !part.batches.is_empty()).map(|part| part.partition));
     }
     assert_eq!(served, [1, 2, 0]);

@@ -12,7 +12,7 @@ use protocol::messages::heartbeat::HeartbeatRequest;
 use protocol::messages::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
 use protocol::messages::leave_group::{LeaveGroupRequest, MemberIdentity};
 use protocol::messages::list_groups::ListGroupsRequest;
-use protocol::messages::offset_commit::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::offset_commit::OffsetCommitRequest;
 use protocol::messages::offset_delete::{OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
@@ -76,22 +76,12 @@ fn assign(world: &mut World, conn: ConnId, group: &str, member: &str, version: i
     assert_eq!((synced.error_code, &*synced.assignment), (NONE, &b"mine"[..]));
 }
 
-fn commit_request(group: &str, topic: (&str, Uuid), partition: i32, offset: i64) -> OffsetCommitRequest<'static> {
-    OffsetCommitRequest {
-        group_id: group.to_owned().into(),
-        topics: vec![OffsetCommitRequestTopic {
-            name: topic.0.to_owned().into(),
-            topic_id: topic.1,
-            partitions: vec![OffsetCommitRequestPartition {
-                partition_index: partition,
-                committed_offset: offset,
-                committed_leader_epoch: 0,
-                committed_metadata: Some("m".into()),
-                ..Default::default()
-            }],
-        }],
-        ..OffsetCommitRequest::default()
-    }
+fn commit_request<'a>(group: &'a str, topic: (&'a str, Uuid), partition: i32, offset: i64) -> OffsetCommitRequest<'a> {
+    let mut request = requests::offset_commit(group, topic.0, partition, offset);
+    request.topics[0].topic_id = topic.1;
+    let committed = &mut request.topics[0].partitions[0];
+    (committed.committed_leader_epoch, committed.committed_metadata) = (0, Some("m".into()));
+    request
 }
 
 /// Commits without being a member; the partition's code.
@@ -138,13 +128,7 @@ fn a_members_life_in_every_version() {
             let group = format!("group-{version}");
             let member = enter(&mut world, conn, &group, version.min(9));
             assign(&mut world, conn, &group, &member, version.min(5));
-            let heartbeat = HeartbeatRequest {
-                group_id: group.clone().into(),
-                generation_id: 1,
-                member_id: member.clone().into(),
-                ..HeartbeatRequest::default()
-            };
-            let beat = world.call(conn, version.min(4), &heartbeat);
+            let beat = world.call(conn, version.min(4), &heartbeat(&group, &member));
             assert_eq!(beat.error_code, NONE);
             let offset = 100 + i64::from(version);
             let request = OffsetCommitRequest {
@@ -480,9 +464,7 @@ fn heartbeats_are_answered_at_once_to_clients_that_might_not_bear_it() {
             let group = format!("g{software:?}");
             let conn = world.connect(0);
             if let Some(name) = software {
-                let request =
-                    ApiVersionsRequest { client_software_name: name.into(), client_software_version: "1".into() };
-                world.call(conn, 3, &request);
+                introduce(&mut world, conn, name);
             }
             let member = enter(&mut world, conn, &group, 9);
             assign(&mut world, conn, &group, &member, 5);

@@ -1,16 +1,13 @@
 //! Idempotent producers: a batch that is sent again is in the log once, also across restarts and lost writes. If this breaks,
 //! retries duplicate or lose records.
 
+use crate::calls::worlds;
 use broker::testing::{Produced, World, fetch, produce, produce_frame, produced};
 use protocol::batch::BatchBuilder;
 use protocol::{ErrorCode, Uuid};
 
 const NOW_MS: i64 = 1_700_000_000_000;
 const DAY_MS: u64 = 86_400_000;
-
-fn worlds() -> impl Iterator<Item = World> {
-    [(1, 1), (3, 2), (3, 3)].into_iter().map(|(shards, seed)| World::new(shards, seed))
-}
 
 /// A batch of producer 7: records with sequences `first ..= last`, counted on the ring.
 fn batch(epoch: i16, first: i32, last: i32) -> Vec<u8> {

@@ -3,9 +3,9 @@
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
 use crate::calls::Calls;
+use broker::ConnId;
 use broker::log_dirs::LogDir;
-use broker::testing::{World, produce, records};
-use broker::{BrokerSettings, ConnId};
+use broker::testing::{World, produce, records, settings_with};
 use protocol::messages::*;
 use protocol::{ErrorCode, Uuid};
 
@@ -21,9 +21,7 @@ struct Node {
 
 impl Node {
     fn start(statics: &[(&str, &str)]) -> Node {
-        let statics = statics.iter().chain(&[("group.consumer.assignment.interval.ms", "0")]);
-        let statics = statics.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        let mut settings = BrokerSettings::new(1, BrokerSettings::default().listeners, statics);
+        let mut settings = settings_with(&[statics, &[("group.consumer.assignment.interval.ms", "0")]].concat());
         settings.log_dirs = ["/a", "/b"].map(|path| LogDir { path: path.to_owned(), is_offline: false }).into();
 
         let mut world = World::with(3, 7, settings).started();

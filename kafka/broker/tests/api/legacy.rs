@@ -3,7 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
-use crate::calls::Calls;
+use crate::calls::{Calls, worlds};
 use broker::config::LegacyClients;
 use broker::testing::{
     Call, FetchCall, Outcome, Produced, World, body_of, fetch, produce, produce_frame, produced, records,
@@ -17,10 +17,6 @@ use protocol::messages::fetch::FetchResponse;
 use protocol::{ApiKey, ErrorCode, Reader, Uuid, legacy};
 
 const NOW_MS: i64 = 1_700_000_000_000;
-
-fn worlds() -> impl Iterator<Item = World> {
-    [(1, 1), (3, 2), (3, 3)].into_iter().map(|(shards, seed)| World::new(shards, seed))
-}
 
 fn batch(codec: Codec, values: &[&str]) -> Vec<u8> {
     let mut builder = BatchBuilder::new().compression(codec, None);

@@ -5,7 +5,7 @@
 
 use crate::calls::Calls;
 use broker::log_dirs::LogDir;
-use broker::testing::{World, produce, records};
+use broker::testing::{World, produce, records, settings_with};
 use broker::{BrokerSettings, ConnId};
 use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
@@ -18,8 +18,7 @@ use protocol::messages::describe_producers::{DescribeProducersRequest, TopicRequ
 const OK: i16 = 0;
 
 fn settings(offline: &[bool], statics: &[(&str, &str)]) -> BrokerSettings {
-    let statics = statics.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-    let mut settings = BrokerSettings::new(1, BrokerSettings::default().listeners, statics);
+    let mut settings = settings_with(statics);
     let dir = |(at, is_offline): (usize, &bool)| LogDir { path: format!("/d{at}"), is_offline: *is_offline };
     settings.log_dirs = offline.iter().enumerate().map(dir).collect();
     settings

@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
-use crate::calls::Calls;
+use crate::calls::{Calls, worlds};
 use broker::ConnId;
 use broker::testing::{World, ask_offsets, fetch, produce, records};
 use protocol::ErrorCode;
@@ -15,10 +15,6 @@ use protocol::messages::offset_for_leader_epoch::{
 
 const NOW_MS: i64 = 1_700_000_000_000;
 const OK: ErrorCode = ErrorCode::None;
-
-fn worlds() -> impl Iterator<Item = World> {
-    [(1, 1), (3, 2), (3, 3)].into_iter().map(|(shards, seed)| World::new(shards, seed))
-}
 
 /// Two partitions. The first has batches at 0 (times +10, +5), 2 (+30, +20, +30) and 5 (+25), the second none.
 fn filled(mut world: World) -> (World, ConnId) {

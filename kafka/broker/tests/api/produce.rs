@@ -1,6 +1,6 @@
 //! Producing: what is acknowledged, when, and with which error. If this breaks, clients lose records or retry for ever.
 
-use crate::calls::encoded;
+use crate::calls::{encoded, worlds};
 use broker::config::LegacyClients;
 use broker::io::ReplyPart;
 use broker::testing::{Call, Outcome, Produced, World, fetch, produce, produce_frame, produced, records};
@@ -10,11 +10,6 @@ use protocol::messages::produce::ProduceRequest;
 use protocol::{ErrorCode, Uuid};
 
 const NOW_MS: i64 = 1_700_000_000_000;
-
-/// The same with one shard and with three.
-fn worlds() -> impl Iterator<Item = World> {
-    [(1, 1), (3, 2), (3, 3)].into_iter().map(|(shards, seed)| World::new(shards, seed))
-}
 
 #[test]
 fn offsets_follow_each_other_in_every_partition() {

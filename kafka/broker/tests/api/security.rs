@@ -2,11 +2,11 @@
 //! testing/clients/test_rights.py.
 #![expect(clippy::unwrap_used, reason = "a mistake of a test ends the test")]
 
-use crate::calls::encoded;
+use crate::calls::{Calls, encoded};
 use broker::access::Rights;
 use broker::controller::random::Random;
 use broker::settings::SecuritySettings;
-use broker::testing::{self as calls, Call, Outcome, World};
+use broker::testing::{self as calls, Call, Outcome, World, values};
 use broker::{BrokerSettings, ConnId, Control};
 use protocol::client::{Answer, Api, InFlight};
 use protocol::messages::alter_client_quotas::{EntityData, EntryData, OpData};
@@ -25,16 +25,13 @@ const SESSION_MS: u64 = 5_000;
 fn world(seed: u64) -> World {
     let users =
         r#"org.apache.kafka.common.security.plain.PlainLoginModule required user_admin="admin" user_alice="alice";"#;
-    let statics = BTreeMap::from(
-        [
-            ("sasl.enabled.mechanisms", "PLAIN"),
-            ("listener.name.plaintext.plain.sasl.jaas.config", users),
-            ("connections.max.reauth.ms", &SESSION_MS.to_string()),
-            ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-            ("super.users", "User:admin"),
-        ]
-        .map(|(key, value)| (key.to_owned(), value.to_owned())),
-    );
+    let statics = values(&[
+        ("sasl.enabled.mechanisms", "PLAIN"),
+        ("listener.name.plaintext.plain.sasl.jaas.config", users),
+        ("connections.max.reauth.ms", &SESSION_MS.to_string()),
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("super.users", "User:admin"),
+    ]);
     let listener = ListenerSecurity::read(
         Keys::of_listener(&statics, "PLAINTEXT"),
         Protocol::SaslPlaintext,
@@ -53,9 +50,8 @@ fn frame<Q: Api>(request: &Q) -> Vec<u8> {
     encoded(Q::VERSIONS.max, request)
 }
 
-fn ask<Q: Api>(world: &mut World, conn: ConnId, request: &Q) -> Answer<Q> {
-    let Outcome::Reply(answer) = world.ask(conn, frame(request)) else { panic!("{:?} has no answer", Q::KEY) };
-    Answer::new(&InFlight { key: Q::KEY, version: Q::VERSIONS.max, correlation_id: 77 }, answer).unwrap()
+fn ask<Q: Api>(world: &mut World, conn: ConnId, request: &Q) -> Q::Response<'static> {
+    world.call(conn, Q::VERSIONS.max, request)
 }
 
 fn proof(user: &str) -> SaslAuthenticateRequest<'static> {
@@ -63,8 +59,8 @@ fn proof(user: &str) -> SaslAuthenticateRequest<'static> {
 }
 
 fn log_in(world: &mut World, conn: ConnId, user: &str) -> ConnId {
-    assert_eq!(ask(world, conn, &SaslHandshakeRequest { mechanism: "PLAIN".into() }).read().error_code, 0);
-    assert_eq!(ask(world, conn, &proof(user)).read().session_lifetime_ms, SESSION_MS as i64);
+    assert_eq!(ask(world, conn, &SaslHandshakeRequest { mechanism: "PLAIN".into() }).error_code, 0);
+    assert_eq!(ask(world, conn, &proof(user)).session_lifetime_ms, SESSION_MS as i64);
     conn
 }
 
@@ -75,7 +71,7 @@ fn session(world: &mut World, shard: usize, user: &str) -> ConnId {
 
 fn create(world: &mut World, conn: ConnId, name: &str, num_partitions: i32) -> (i16, i32) {
     let answer = ask(world, conn, &requests::create_topic(name, num_partitions, 1, &[]));
-    (answer.read().topics[0].error_code, answer.read().throttle_time_ms)
+    (answer.topics[0].error_code, answer.throttle_time_ms)
 }
 
 fn has_ended(world: &mut World, conn: ConnId) -> bool {
@@ -185,11 +181,7 @@ fn a_second_login_is_the_same_users() {
     world.advance(SESSION_MS + 1);
     log_in(&mut world, conn, "alice");
     let again = SaslHandshakeRequest { mechanism: "PLAIN".into() };
-    assert_eq!(
-        ask(&mut world, conn, &again).read().error_code,
-        ErrorCode::IllegalSaslState.code(),
-        "not twice in a second"
-    );
+    assert_eq!(ask(&mut world, conn, &again).error_code, ErrorCode::IllegalSaslState.code(), "not twice in a second");
     world.advance(1_000);
     ask(&mut world, conn, &again);
     let seq = world.send(conn, frame(&proof("admin")));
@@ -206,10 +198,7 @@ fn set_quota(world: &mut World, entity: &[(&str, Option<&str>)], key: &str, valu
         entity.iter().map(|(kind, name)| EntityData { entity_type: (*kind).into(), entity_name: name.map(Into::into) });
     let entries =
         vec![EntryData { entity: entity.collect(), ops: vec![OpData { key: key.into(), value, remove: false }] }];
-    assert_eq!(
-        ask(world, admin, &AlterClientQuotasRequest { entries, validate_only: false }).read().entries[0].error_code,
-        0
-    );
+    assert_eq!(ask(world, admin, &AlterClientQuotasRequest { entries, validate_only: false }).entries[0].error_code, 0);
 }
 
 #[test]
@@ -251,7 +240,7 @@ fn time_partitions_and_connections_have_quotas_too() {
     world.advance(2_000);
     assert_eq!(create(&mut world, conn, "b", 1), (0, 0));
     world.brokers[1].spent(conn, 103_000_000);
-    assert_eq!(ask(&mut world, conn, &MetadataRequest::default()).read().throttle_time_ms, 300);
+    assert_eq!(ask(&mut world, conn, &MetadataRequest::default()).throttle_time_ms, 300);
 
     set_quota(&mut world, &[("ip", None)], "connection_creation_rate", 1.0);
     let conns: Vec<ConnId> = (0..15).map(|n| world.connect(n % 3)).collect();
@@ -271,7 +260,6 @@ fn the_page_of_rights_is_the_table() {
         conn,
         &ApiVersionsRequest { client_software_name: "a".into(), client_software_version: "1".into() },
     )
-    .read()
     .api_keys
     {
         let key = ApiKey::try_from(served.api_key).unwrap();
@@ -321,7 +309,7 @@ fn region_settings_need_cluster_action() {
             operation: operation as i8,
             permission_type: Permission::Allow as i8,
         };
-        assert_eq!(ask(world, admin, &CreateAclsRequest { creations: vec![rule] }).read().results[0].error_code, 0);
+        assert_eq!(ask(world, admin, &CreateAclsRequest { creations: vec![rule] }).results[0].error_code, 0);
     };
     let set = |world: &mut World, conn, key: &'static str, value: Option<&'static str>| {
         use incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
@@ -333,7 +321,7 @@ fn region_settings_need_cluster_action() {
         let resources =
             vec![AlterConfigsResource { resource_type: 4, resource_name: "".into(), configs: vec![config] }];
         let answer = ask(world, conn, &IncrementalAlterConfigsRequest { resources, validate_only: false });
-        ErrorCode::try_from(answer.read().responses[0].error_code).unwrap()
+        ErrorCode::try_from(answer.responses[0].error_code).unwrap()
     };
     let replace_all = |world: &mut World| {
         let resources = vec![alter_configs::AlterConfigsResource {
@@ -342,7 +330,7 @@ fn region_settings_need_cluster_action() {
             configs: Vec::new(),
         }];
         let answer = ask(world, alice, &AlterConfigsRequest { resources, validate_only: false });
-        ErrorCode::try_from(answer.read().responses[0].error_code).unwrap()
+        ErrorCode::try_from(answer.responses[0].error_code).unwrap()
     };
 
     allow(&mut world, Operation::AlterConfigs);
@@ -372,7 +360,7 @@ fn consumers_that_share_a_quota_keep_to_it_and_all_get_records() {
         let entity = vec![EntityData { entity_type: "client-id".into(), entity_name: None }];
         let ops = vec![OpData { key: "consumer_byte_rate".into(), value: RATE as f64, remove: false }];
         let quota = AlterClientQuotasRequest { entries: vec![EntryData { entity, ops }], validate_only: false };
-        assert_eq!(ask(&mut world, admin, &quota).read().entries[0].error_code, 0);
+        assert_eq!(ask(&mut world, admin, &quota).entries[0].error_code, 0);
 
         // For each consumer: its connection, when its throttle time is over, and the bytes that it got.
         let mut consumers = Vec::from_iter((0..12).map(|n| (world.connect(n % 3), 0, 0)));

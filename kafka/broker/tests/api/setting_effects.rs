@@ -7,9 +7,9 @@ use crate::calls::encoded;
 use broker::config::broker::{Scope, find};
 use broker::config::resource::ResourceType;
 use broker::config::value::{Kind, Rule};
-use broker::config::{TopicSettings, Values, topic};
-use broker::testing::{Outcome, World, fetch, produce, records};
-use broker::{BrokerSettings, ConnId, Control};
+use broker::config::{TopicSettings, topic};
+use broker::testing::{Outcome, World, fetch, produce, records, settings_with};
+use broker::{ConnId, Control};
 use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 use protocol::client::{Answer, Api, InFlight};
@@ -65,12 +65,7 @@ const EFFECTS: &[Effect] = &[
         produce(&mut node.world, node.conn, &[("t", 0, &batch)])[0].base_offset == 1
     }),
     ("transactional.id.expiration.ms", "1000", |node| {
-        let request = InitProducerIdRequest {
-            transactional_id: Some("x".into()),
-            transaction_timeout_ms: 1,
-            ..Default::default()
-        };
-        assert_eq!(node.call(4, &request).read().error_code, 0);
+        assert_eq!(node.call(4, &requests::init_producer_id("x", 1)).read().error_code, 0);
         (0..2).for_each(|_| node.world.advance(3_600_000));
         node.call(0, &ListTransactionsRequest::default()).read().transaction_states.is_empty()
     }),
@@ -259,11 +254,9 @@ impl Node {
             ("listener.name.plaintext.plain.sasl.jaas.config", jaas),
             ("delegation.token.secret.key", "key"),
         ];
-        let statics: Values =
-            base.iter().chain(statics).map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let keys = Keys::of_listener(&statics, "PLAINTEXT");
+        let mut settings = settings_with(&[&base, statics].concat());
+        let keys = Keys::of_listener(&settings.statics, "PLAINTEXT");
         let listener = ListenerSecurity::read(keys, Protocol::SaslPlaintext, false, None, &mut Vec::new()).unwrap();
-        let mut settings = BrokerSettings::new(1, BrokerSettings::default().listeners, statics);
         settings.security.listeners.insert("PLAINTEXT".to_owned(), Arc::new(listener));
 
         let mut world = World::with(2, 7, settings);

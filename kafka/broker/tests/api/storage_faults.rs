@@ -1,13 +1,10 @@
 //! Disks that are full or broken: typed errors, other partitions unharmed, and no acknowledgement of what is not there.
 
-use broker::testing::{Produced, World, fetch, produce, produce_frame, produced, records};
+use crate::calls::worlds;
+use broker::testing::{Produced, fetch, produce, produce_frame, produced, records};
 use protocol::{ErrorCode, Uuid};
 
 const NOW_MS: i64 = 1_700_000_000_000;
-
-fn worlds() -> impl Iterator<Item = World> {
-    [(1, 1), (3, 2), (3, 3)].into_iter().map(|(shards, seed)| World::new(shards, seed))
-}
 
 #[test]
 fn a_full_disk_refuses_and_heals() {

@@ -9,12 +9,11 @@ use crate::controller::sessions::Sessions;
 use crate::controller::{CONTROLLER, ControllerOutput};
 use crate::io::{ConnId, Now};
 use crate::metadata::features;
-use crate::settings::{BrokerSettings, ClusterSettings};
+use crate::testing::cluster_image;
 use balancer::job::{JOB, MAINTENANCE};
 use protocol::Uuid;
 use protocol::messages::alter_partition::PartitionData;
 use protocol::messages::describe_log_dirs::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic};
-use protocol::messages::metadata_records::BrokerFeature;
 use protocol::messages::{BrokerHeartbeatRequest, RegisterBrokerRecord};
 use std::sync::Arc;
 
@@ -30,12 +29,7 @@ struct Rig {
 impl Rig {
     /// One broker for each letter of `racks`, and the topic `t`.
     fn new(racks: &str, assignment: Vec<Vec<i32>>) -> Rig {
-        let statics = Values::from([("min.insync.replicas".to_owned(), "2".to_owned())]);
-        let settings = BrokerSettings {
-            cluster: Some(ClusterSettings::new(&statics)),
-            ..BrokerSettings::new(1, Vec::new(), statics)
-        };
-        let controller = Controller::new(Arc::new(MetadataImage::new(Arc::new(settings))), 1, 1);
+        let controller = Controller::new(Arc::new(cluster_image(&[("min.insync.replicas", "2")])), 1, 1);
         let mut rig = Rig { controller, now_ms: 0, slow: Vec::new(), full: None };
         rig.change(Plan::activate);
         (1..).zip(racks.chars()).for_each(|(id, rack)| rig.change(|plan| register(plan, id, rack)));
@@ -111,10 +105,7 @@ impl Rig {
 
 /// The broker sends no replica reports, so its reassignments end without one.
 fn register(plan: &mut Plan, broker_id: i32, rack: char) {
-    let features =
-        features::registered().filter(|(name, ..)| *name != features::RINGLOG_REPORTS).map(|(name, min, max)| {
-            BrokerFeature { name: name.into(), min_supported_version: min, max_supported_version: max }
-        });
+    let features = features::of_broker().filter(|it| it.name != features::RINGLOG_REPORTS);
     let record = RegisterBrokerRecord {
         broker_id,
         features: features.collect(),

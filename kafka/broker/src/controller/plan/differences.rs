@@ -100,10 +100,7 @@ fn pairs(values: &Values) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn values(pairs: &[(&str, &str)]) -> Values {
-        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
-    }
+    use crate::testing::values;
 
     #[test]
     fn the_command_never_lets_a_limit_count_before_the_policy() {

@@ -7,7 +7,7 @@ use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY};
 use crate::metadata::quorum::QuorumState;
 use crate::metadata::{INTERNAL_TOPICS, MetadataImage, record};
 use protocol::Uuid;
-use protocol::messages::metadata_records::{BrokerEndpoint, BrokerFeature};
+use protocol::messages::metadata_records::BrokerEndpoint;
 use protocol::messages::{PartitionChangeRecord, RegisterBrokerRecord};
 
 impl Plan {
@@ -121,11 +121,6 @@ pub(crate) fn registration(image: &MetadataImage) -> RegisterBrokerRecord<'stati
         let security_protocol = settings.security.protocol(&listener.name) as i16;
         BrokerEndpoint { name: listener.name.clone().into(), host: host.into(), port, security_protocol }
     });
-    let features = features::registered().map(|(name, min, max)| BrokerFeature {
-        name: name.into(),
-        min_supported_version: min,
-        max_supported_version: max,
-    });
     let directories = settings.cluster().directory_ids.iter().enumerate().filter(|(at, id)| {
         image.metadata_version() >= DIRECTORIES_SINCE && !id.is_zero() && settings.is_for_partitions(*at)
     });
@@ -133,7 +128,7 @@ pub(crate) fn registration(image: &MetadataImage) -> RegisterBrokerRecord<'stati
     RegisterBrokerRecord {
         broker_id: settings.node_id,
         end_points: end_points.collect(),
-        features: features.collect(),
+        features: features::of_broker().collect(),
         rack: settings.rack.clone().map(Into::into),
         fenced: false,
         log_dirs: directories.map(|(_, id)| *id).collect(),

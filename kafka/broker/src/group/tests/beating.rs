@@ -277,10 +277,7 @@ pub(super) fn commits_need_the_epoch_in_which_the_partition_was_assigned() {
     s.settle(&mut clients);
     let mut commit = commit_request("a", 2, &[("t", 0, 5)]);
     commit.version = 9;
-    let ask = |s: &mut Scene, commit: &CommitRequest| {
-        let ticket = s.commit_with(commit.clone());
-        s.committed_as(ticket)
-    };
+    let ask = |s: &mut Scene, commit: &CommitRequest| s.commit_with_now(commit.clone());
     assert_eq!(ask(&mut s, &commit), ErrorCode::None);
     s.add_topic("u", 1);
     s.ask(Beat::at("a", 2).names(&["t", "u"])).unwrap();

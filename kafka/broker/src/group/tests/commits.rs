@@ -28,8 +28,7 @@ fn a_commit_that_cannot_be_stored_leaves_the_old_offset() {
         let mut s = Scene::new();
         s.commit("", -1, 10);
         s.disk(Disk::Failing(disk));
-        let ticket = s.commit("", -1, 20);
-        assert_eq!(s.committed_as(ticket), told);
+        assert_eq!(s.commit_now("", -1, 20), told);
         assert_eq!(s.committed(0), Some(10));
     }
 }
@@ -37,24 +36,20 @@ fn a_commit_that_cannot_be_stored_leaves_the_old_offset() {
 #[test]
 fn who_manages_partitions_itself_may_commit_to_an_empty_group_only() {
     let mut s = Scene::new();
-    let ticket = s.commit("", -1, 7);
-    assert_eq!(s.committed_as(ticket), ErrorCode::None);
+    assert_eq!(s.commit_now("", -1, 7), ErrorCode::None);
     assert_eq!(s.state(), "Empty");
     s.stable(1);
-    let ticket = s.commit("", -1, 8);
-    assert_eq!(s.committed_as(ticket), ErrorCode::UnknownMemberId);
+    assert_eq!(s.commit_now("", -1, 8), ErrorCode::UnknownMemberId);
     assert_eq!(s.committed(0), Some(7));
 }
 
 #[test]
 fn what_a_commit_is_refused_for() {
     let mut s = Scene::new();
-    let ticket = s.commit("a", 3, 1);
-    assert_eq!(s.committed_as(ticket), ErrorCode::IllegalGeneration);
+    assert_eq!(s.commit_now("a", 3, 1), ErrorCode::IllegalGeneration);
     let mut modern = commit_request("a", 3, &[("t", 0, 1)]);
     modern.version = 9;
-    let ticket = s.commit_with(modern);
-    assert_eq!(s.committed_as(ticket), ErrorCode::GroupIdNotFound);
+    assert_eq!(s.commit_with_now(modern), ErrorCode::GroupIdNotFound);
     let ids = s.stable(1);
     for (member, generation, error) in [
         ("stranger", 1, ErrorCode::UnknownMemberId),
@@ -62,8 +57,7 @@ fn what_a_commit_is_refused_for() {
         (ids[0].as_str(), 2, ErrorCode::IllegalGeneration),
         (ids[0].as_str(), -1, ErrorCode::IllegalGeneration),
     ] {
-        let ticket = s.commit(member, generation, 1);
-        assert_eq!(s.committed_as(ticket), error, "{member} {generation}");
+        assert_eq!(s.commit_now(member, generation, 1), error, "{member} {generation}");
     }
 }
 
@@ -76,8 +70,7 @@ fn in_a_rebalance_commits_are_taken_until_the_next_generation_is_formed() {
     assert_eq!(s.committed_as(ticket), ErrorCode::None);
     s.join(Join::new().member(&ids[1]));
     assert_eq!(s.joined(leader).generation, 2);
-    let ticket = s.commit(&ids[1], 2, 6);
-    assert_eq!(s.committed_as(ticket), ErrorCode::RebalanceInProgress);
+    assert_eq!(s.commit_now(&ids[1], 2, 6), ErrorCode::RebalanceInProgress);
 }
 
 #[test]
@@ -112,24 +105,20 @@ fn texts_that_no_record_can_carry_are_refused() {
     let mut s = Scene::with(|settings| settings.offset_metadata_units_max = 100_000);
     let mut request = commit_request("", -1, &[("t", 0, 1)]);
     request.topics[0].partitions[0].metadata = long.as_str().into();
-    let ticket = s.commit_with(request);
-    assert_eq!(s.committed_as(ticket), ErrorCode::OffsetMetadataTooLarge);
+    assert_eq!(s.commit_with_now(request), ErrorCode::OffsetMetadataTooLarge);
     let mut request = commit_request("", -1, &[("t", 0, 1)]);
     request.group = long.as_str().into();
-    let ticket = s.commit_with(request);
-    assert_eq!(s.committed_as(ticket), ErrorCode::InvalidGroupId);
+    assert_eq!(s.commit_with_now(request), ErrorCode::InvalidGroupId);
     let mut request = commit_request("", -1, &[("t", 0, 1)]);
     request.topics[0].partitions[0].metadata = long[1..].into();
-    let ticket = s.commit_with(request);
-    assert_eq!(s.committed_as(ticket), ErrorCode::None);
+    assert_eq!(s.commit_with_now(request), ErrorCode::None);
 }
 
 #[test]
 fn a_commit_larger_than_a_batch_may_be_is_refused() {
     let mut s = Scene::with(|settings| settings.batch_bytes_max = 500);
     let offsets: Vec<_> = (0..100).map(|p| ("t", p, 1)).collect();
-    let ticket = s.commit_with(commit_request("", -1, &offsets));
-    assert_eq!(s.committed_as(ticket), ErrorCode::InvalidCommitOffsetSize);
+    assert_eq!(s.commit_with_now(commit_request("", -1, &offsets)), ErrorCode::InvalidCommitOffsetSize);
     assert_eq!(s.committed(0), None);
     assert!(s.log.is_empty());
 }

@@ -23,6 +23,12 @@ impl Scene {
     }
 
     #[track_caller]
+    fn delete_now(&mut self) -> ErrorCode {
+        let ticket = self.delete();
+        self.deleted(ticket)
+    }
+
+    #[track_caller]
     fn delete_offset(&mut self, topic: &str, partition: i32) -> OffsetDeleteReply {
         let ticket = self.ticket();
         let topics = vec![OffsetDeleteTopic { name: topic.into(), partitions: vec![(partition, ErrorCode::None)] }];
@@ -39,8 +45,7 @@ impl Scene {
 fn an_empty_group_is_deleted_with_its_offsets_for_good() {
     let mut s = Scene::new();
     s.commit("", -1, 5);
-    let ticket = s.delete();
-    assert_eq!((s.deleted(ticket), s.state()), (ErrorCode::None, "Dead"));
+    assert_eq!((s.delete_now(), s.state()), (ErrorCode::None, "Dead"));
     s.restart();
     assert_eq!((s.state(), s.committed(0)), ("Dead", None));
     let again = s.delete();
@@ -51,8 +56,7 @@ fn an_empty_group_is_deleted_with_its_offsets_for_good() {
 fn a_group_with_members_is_not_deleted() {
     let mut s = Scene::new();
     s.stable(1);
-    let ticket = s.delete();
-    assert_eq!(s.deleted(ticket), ErrorCode::NonEmptyGroup);
+    assert_eq!(s.delete_now(), ErrorCode::NonEmptyGroup);
 }
 
 #[test]
@@ -192,8 +196,7 @@ fn commit_many(s: &mut Scene, topic: &str, count: i32) {
 fn a_group_of_more_offsets_than_a_batch_holds_is_deleted_all_the_same() {
     let mut s = small_batches();
     commit_many(&mut s, "t", 100);
-    let ticket = s.delete();
-    assert_eq!(s.deleted(ticket), ErrorCode::None);
+    assert_eq!(s.delete_now(), ErrorCode::None);
     s.restart();
     assert_eq!((s.state(), s.coordinator.committed_offsets(&"g".into()).len()), ("Dead", 0));
 }

@@ -6,8 +6,7 @@ use super::*;
 #[test]
 fn a_dynamic_member_is_first_told_its_id_and_then_waits_for_company() {
     let mut s = Scene::new();
-    let ticket = s.join(Join::new());
-    let told = s.joined(ticket);
+    let told = s.join_now(Join::new());
     assert_eq!((told.error, told.generation), (ErrorCode::MemberIdRequired, -1));
     assert!(told.member.starts_with("client-"));
     let ticket = s.join(Join::new().member(&told.member));
@@ -71,15 +70,13 @@ fn what_a_join_is_refused_for() {
     ];
     for (join, error) in table {
         let mut s = Scene::new();
-        let ticket = s.join(join);
-        assert_eq!(s.joined(ticket).error, error);
+        assert_eq!(s.join_now(join).error, error);
         assert_eq!(s.state(), "Dead");
     }
     let mut s = Scene::new();
     let mut nameless = Join::new();
     nameless.0.group = "".into();
-    let ticket = s.join(nameless);
-    assert_eq!(s.joined(ticket).error, ErrorCode::InvalidGroupId);
+    assert_eq!(s.join_now(nameless).error, ErrorCode::InvalidGroupId);
 }
 
 /// Flexible versions carry texts of any length, records do not: an answer must come of it, not a panic.
@@ -100,15 +97,13 @@ fn texts_that_no_record_can_carry_are_refused() {
         (named(&long[..32_731]), ErrorCode::InvalidRequest),
     ] {
         let mut s = Scene::new();
-        let ticket = s.join(join);
-        assert_eq!(s.joined(ticket).error, error);
+        assert_eq!(s.join_now(join).error, error);
         assert_eq!(s.state(), "Dead");
     }
     let mut s = Scene::new();
     let mut join = Join::new();
     join.0.group = long.as_str().into();
-    let ticket = s.join(join);
-    assert_eq!(s.joined(ticket).error, ErrorCode::InvalidGroupId);
+    assert_eq!(s.join_now(join).error, ErrorCode::InvalidGroupId);
 }
 
 /// The longest texts that are let in do fit, all the way to the record of the formed group.
@@ -132,8 +127,7 @@ fn a_member_that_does_not_fit_the_group_is_refused() {
     let mut s = Scene::new();
     s.stable(2);
     for join in [Join::new().protocols(&[("sticky", b"")]), Join::new().protocol_type("connect")] {
-        let ticket = s.join(join);
-        assert_eq!(s.joined(ticket).error, ErrorCode::InconsistentGroupProtocol);
+        assert_eq!(s.join_now(join).error, ErrorCode::InconsistentGroupProtocol);
     }
     assert_eq!(s.state(), "Stable");
 }
@@ -166,8 +160,7 @@ fn the_protocol_with_most_votes_among_the_common_ones_wins() {
 fn group_max_size_keeps_newcomers_out() {
     let mut s = Scene::with(|settings| settings.members_max = 2);
     let ids = s.stable(2);
-    let ticket = s.join(Join::new());
-    let refused = s.joined(ticket);
+    let refused = s.join_now(Join::new());
     assert_eq!((refused.error, refused.member.as_str()), (ErrorCode::GroupMaxSizeReached, ""));
     assert_eq!(s.heartbeat(&ids[0], 1), Ok(()));
 }
@@ -259,8 +252,7 @@ fn silence_for_the_session_timeout_ends_a_membership() {
 #[test]
 fn an_id_that_was_handed_out_expires() {
     let mut s = Scene::new();
-    let ticket = s.join(Join::new());
-    let told = s.joined(ticket).member;
+    let told = s.join_now(Join::new()).member;
     s.wait(SESSION_MS as u64);
     let late = s.join(Join::new().member(&told));
     assert_eq!(s.joined(late).error, ErrorCode::UnknownMemberId);
@@ -270,8 +262,7 @@ fn an_id_that_was_handed_out_expires() {
 fn a_rebalance_waits_for_members_that_were_only_told_their_id() {
     let mut s = Scene::new();
     let ids = s.stable(1);
-    let ticket = s.join(Join::new());
-    let told = s.joined(ticket).member;
+    let told = s.join_now(Join::new()).member;
     let leader = s.join(Join::new().member(&ids[0]));
     assert!(s.is_waiting(leader));
     let newcomer = s.join(Join::new().member(&told));
@@ -313,8 +304,7 @@ fn leaving_rebalances_the_rest_and_empties_the_group_in_the_end() {
     let ids = s.stable(2);
     assert_eq!(s.leave(&[(&ids[1], None), ("stranger", None)]), Ok(vec![Ok(()), Err(ErrorCode::UnknownMemberId)]));
     assert_eq!(s.heartbeat(&ids[0], 1), Err(ErrorCode::RebalanceInProgress));
-    let ticket = s.join(Join::new().member(&ids[0]));
-    assert_eq!(s.joined(ticket).generation, 2);
+    assert_eq!(s.join_now(Join::new().member(&ids[0])).generation, 2);
     assert_eq!(s.leave(&[(&ids[0], None)]), Ok(vec![Ok(())]));
     assert_eq!(s.state(), "Empty");
     assert_eq!(s.leave(&[(&ids[0], None)]), Ok(vec![Err(ErrorCode::UnknownMemberId)]));

@@ -52,11 +52,9 @@ pub(super) fn classic(s: &mut Scene) -> String {
 /// The classic member is told to join again, does so with what it kept, and syncs: generation and share.
 fn rejoin(s: &mut Scene, id: &str, generation: i32, owned: &[i32]) -> (i32, Vec<i32>) {
     assert_eq!(s.heartbeat(id, generation), Err(ErrorCode::RebalanceInProgress));
-    let ticket = s.join(join(owned).member(id));
-    let joined = s.joined(ticket);
+    let joined = s.join_now(join(owned).member(id));
     assert_eq!((joined.error, &*joined.leader), (ErrorCode::None, ""), "nobody leads");
-    let ticket = s.sync(id, joined.generation, &[]);
-    let synced = s.synced(ticket);
+    let synced = s.sync_now(id, joined.generation, &[]);
     assert_eq!(synced.error, ErrorCode::None);
     (joined.generation, read(&synced.assignment))
 }
@@ -80,8 +78,7 @@ fn up_and_down_again() {
     assert_eq!(new.count(), 2);
     assert_eq!(s.heartbeat(&old, generation), Ok(()));
     assert_eq!(s.consumer_state(), "Stable");
-    let ticket = s.commit(&old, generation, 7);
-    assert_eq!(s.committed_as(ticket), ErrorCode::None);
+    assert_eq!(s.commit_now(&old, generation, 7), ErrorCode::None);
 
     // The last consumer of the new protocol goes: the group is a classic one, with its offsets, and rebalances.
     s.ask(Beat::at("n", -1)).unwrap();
@@ -90,8 +87,7 @@ fn up_and_down_again() {
     let described = s.coordinator.describe(&"g".into()).unwrap().unwrap();
     assert_eq!(described.members.len(), 1);
     let generation = generation.max(3) + 1;
-    let ticket = s.join(join(&share).member(&old));
-    let joined = s.joined(ticket);
+    let joined = s.join_now(join(&share).member(&old));
     assert!(joined.generation >= generation - 1, "generations go on");
     assert_eq!(joined.leader, old);
     s.restart();
@@ -107,11 +103,9 @@ fn a_classic_member_joins_a_group_of_the_new_protocol() {
     let told = s.join(join(&[]));
     let told = s.joined(told);
     assert_eq!(told.error, ErrorCode::MemberIdRequired);
-    let ticket = s.join(join(&[]).member(&told.member));
-    let joined = s.joined(ticket);
+    let joined = s.join_now(join(&[]).member(&told.member));
     assert_eq!(joined.error, ErrorCode::None);
-    let ticket = s.sync(&told.member, joined.generation, &[]);
-    assert!(read(&s.synced(ticket).assignment).is_empty());
+    assert!(read(&s.sync_now(&told.member, joined.generation, &[]).assignment).is_empty());
     assert_eq!(s.heartbeat(&told.member, joined.generation), Ok(()), "there is nothing for it yet");
     new.cycle(&mut s);
     new.cycle(&mut s);
@@ -222,8 +216,7 @@ fn with_migration_disabled_no_classic_member_joins() {
     s.ask(Beat::join("n").instance("i")).unwrap();
 
     for request in [join(&[]), join(&[]).member("m"), join(&[]).instance("i"), join(&[]).instance("other")] {
-        let ticket = s.join(request);
-        let refused = s.joined(ticket);
+        let refused = s.join_now(request);
         assert_eq!((refused.error, &*refused.member), (ErrorCode::InconsistentGroupProtocol, ""));
     }
     assert_eq!(s.consumer_state(), "Stable");
@@ -236,8 +229,7 @@ fn a_classic_member_syncs_while_the_next_assignment_is_pending() {
     s.ask(Beat::join("n")).unwrap();
     let (id, ticket) = s.enter(join(&[]));
     assert_eq!((s.joined(ticket).generation, s.consumer_state()), (2, "Assigning"));
-    let ticket = s.sync(&id, 2, &[]);
-    assert_eq!(s.synced(ticket).error, ErrorCode::None);
+    assert_eq!(s.sync_now(&id, 2, &[]).error, ErrorCode::None);
 }
 
 #[test]
@@ -277,8 +269,7 @@ fn replacing_the_last_consumer_member_downgrades_and_rebalances() {
 
     // Its preferred assignor is not the one that the classic group can agree on.
     let metadata = subscription(&[]);
-    let ticket = s.join(Join::new().protocols(&[("sticky", &metadata), ("range", &metadata)]).instance("i"));
-    let joined = s.joined(ticket);
+    let joined = s.join_now(Join::new().protocols(&[("sticky", &metadata), ("range", &metadata)]).instance("i"));
     assert_eq!((joined.error, joined.protocol.as_deref()), (ErrorCode::None, Some("range")));
     let ticket = s.sync_as(&joined.member, Some("i"), joined.generation, &[]);
     assert_eq!((s.synced(ticket).error, s.state()), (ErrorCode::RebalanceInProgress, "PreparingRebalance"));

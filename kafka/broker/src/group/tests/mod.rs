@@ -341,6 +341,31 @@ impl Scene {
         }
     }
 
+    /// Joins, and takes the response, which must come at once. The other `_now` methods do the same.
+    #[track_caller]
+    fn join_now(&mut self, join: Join) -> JoinReply {
+        let ticket = self.join(join);
+        self.joined(ticket)
+    }
+
+    #[track_caller]
+    fn sync_now(&mut self, member: &str, generation: i32, assignments: &[(&str, &[u8])]) -> SyncReply {
+        let ticket = self.sync(member, generation, assignments);
+        self.synced(ticket)
+    }
+
+    #[track_caller]
+    fn commit_now(&mut self, member: &str, generation: i32, offset: i64) -> ErrorCode {
+        let ticket = self.commit(member, generation, offset);
+        self.committed_as(ticket)
+    }
+
+    #[track_caller]
+    fn commit_with_now(&mut self, request: CommitRequest) -> ErrorCode {
+        let ticket = self.commit_with(request);
+        self.committed_as(ticket)
+    }
+
     fn state(&self) -> &'static str {
         let described = self.coordinator.describe(&"g".into()).unwrap();
         described.map_or("Dead", |group| group.state)
@@ -348,8 +373,7 @@ impl Scene {
 
     /// Joins with the two steps of KIP-394; the second is not answered yet.
     fn enter(&mut self, join: Join) -> (String, RequestTicket) {
-        let ticket = self.join(join.clone());
-        let told = self.joined(ticket);
+        let told = self.join_now(join.clone());
         assert_eq!(told.error, ErrorCode::MemberIdRequired);
         let ticket = self.join(join.member(&told.member));
         (told.member, ticket)

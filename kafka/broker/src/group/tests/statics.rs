@@ -31,8 +31,7 @@ fn a_restarted_follower_takes_its_place_again_without_a_rebalance() {
     let mut s = Scene::new();
     let ids = stable(&mut s);
     let (old, instance) = &ids[1];
-    let ticket = s.join(Join::new().instance(instance));
-    let reply = s.joined(ticket);
+    let reply = s.join_now(Join::new().instance(instance));
     assert_eq!((reply.error, reply.generation, s.state()), (ErrorCode::None, 1, "Stable"));
     assert_ne!(&reply.member, old);
     assert!(!reply.skip_assignment && reply.members.is_empty());
@@ -46,8 +45,7 @@ fn a_restarted_follower_takes_its_place_again_without_a_rebalance() {
 fn a_restarted_leader_is_told_to_skip_the_assignment() {
     let mut s = Scene::new();
     let ids = stable(&mut s);
-    let ticket = s.join(Join::new().instance(ids[0].1));
-    let reply = s.joined(ticket);
+    let reply = s.join_now(Join::new().instance(ids[0].1));
     assert!(reply.skip_assignment);
     assert_eq!((&reply.leader, reply.members.len()), (&reply.member, 2));
 }
@@ -56,8 +54,7 @@ fn a_restarted_leader_is_told_to_skip_the_assignment() {
 fn an_old_client_that_leads_is_told_the_old_leader_so_that_it_does_not_assign() {
     let mut s = Scene::new();
     let ids = stable(&mut s);
-    let ticket = s.join(Join::new().version(8).instance(ids[0].1));
-    let reply = s.joined(ticket);
+    let reply = s.join_now(Join::new().version(8).instance(ids[0].1));
     assert_eq!((reply.leader.as_str(), reply.members.len(), reply.skip_assignment), (&*ids[0].0, 0, false));
 }
 
@@ -79,8 +76,7 @@ fn a_new_id_that_cannot_be_stored_leaves_the_old_member_in_place() {
     let mut s = Scene::new();
     let ids = stable(&mut s);
     s.disk(Disk::Failing(ErrorCode::KafkaStorageError));
-    let ticket = s.join(Join::new().instance(ids[0].1));
-    assert_eq!(s.joined(ticket).error, ErrorCode::NotCoordinator);
+    assert_eq!(s.join_now(Join::new().instance(ids[0].1)).error, ErrorCode::NotCoordinator);
     assert_eq!(s.heartbeat_as(&ids[0].0, Some(ids[0].1), 1), Ok(()));
 }
 
@@ -92,8 +88,7 @@ fn a_restart_with_another_subscription_that_changes_the_protocol_rebalances() {
     s.wait(DELAY_MS);
     let id = s.joined(ticket).member;
     s.sync_as(&id, Some("one"), 1, &[]);
-    let ticket = s.join(Join::new().instance("one").protocols(&[("sticky", b"")]));
-    let reply = s.joined(ticket);
+    let reply = s.join_now(Join::new().instance("one").protocols(&[("sticky", b"")]));
     assert_eq!((reply.generation, reply.protocol.as_deref()), (2, Some("sticky")));
 }
 
@@ -141,8 +136,7 @@ fn a_fenced_member_is_told_so_by_every_request() {
     let mut s = Scene::new();
     let ids = stable(&mut s);
     let (old, instance) = ids[1].clone();
-    let ticket = s.join(Join::new().instance(instance));
-    s.joined(ticket);
+    s.join_now(Join::new().instance(instance));
     let join = s.join(Join::new().member(&old).instance(instance));
     assert_eq!(s.joined(join).error, ErrorCode::FencedInstanceId);
     let sync = s.sync_as(&old, Some(instance), 1, &[]);

@@ -53,8 +53,7 @@ fn a_member_that_the_leader_left_out_gets_nothing() {
 #[test]
 fn what_a_sync_is_refused_for() {
     let mut s = Scene::new();
-    let none = s.sync("a", 1, &[]);
-    assert_eq!(s.synced(none).error, ErrorCode::UnknownMemberId);
+    assert_eq!(s.sync_now("a", 1, &[]).error, ErrorCode::UnknownMemberId);
     let ids = formed(&mut s, 1);
     let base = SyncRequest {
         group: "g".into(),

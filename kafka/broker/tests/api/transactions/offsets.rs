@@ -5,18 +5,8 @@ use crate::calls::encoded;
 use protocol::ErrorCode;
 use protocol::messages::*;
 
-fn stage_request((producer_id, producer_epoch): Producer, committed_offset: i64) -> TxnOffsetCommitRequest<'static> {
-    let partitions =
-        vec![txn_offset_commit::TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() }];
-    let topics = vec![txn_offset_commit::TxnOffsetCommitRequestTopic { name: "t".into(), partitions }];
-    TxnOffsetCommitRequest {
-        transactional_id: ID.into(),
-        group_id: "g".into(),
-        producer_id,
-        producer_epoch,
-        topics,
-        ..Default::default()
-    }
+fn stage_request(producer: Producer, offset: i64) -> TxnOffsetCommitRequest<'static> {
+    requests::Transactional(ID, producer).commit_offset("g", "t", 0, offset)
 }
 
 impl Rig {

@@ -2,13 +2,12 @@
 
 use crate::calls::{Calls, encoded};
 use broker::ConnId;
-use broker::config::Values;
-use broker::settings::BrokerSettings;
-use broker::testing::{Memory, World};
+use broker::testing::{Memory, World, settings_with};
 use protocol::ErrorCode;
 use protocol::batch::{BatchBuilder, Limits, Marker, iter_batches};
 use protocol::client::Api;
 use protocol::messages::*;
+use requests::Transactional;
 use std::collections::BTreeSet;
 
 pub(crate) const ID: &str = "id";
@@ -34,9 +33,7 @@ pub(crate) fn each_rig(test: impl Fn(&mut Rig)) {
 
 pub(crate) fn each_rig_with(statics: &[(&str, &str)], test: impl Fn(&mut Rig)) {
     let few = [("transaction.state.log.num.partitions", "3"), ("offsets.topic.num.partitions", "2")];
-    let statics: Values =
-        few.iter().chain(statics).map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-    let mut settings = BrokerSettings::new(1, BrokerSettings::default().listeners, statics);
+    let mut settings = settings_with(&[&few, statics].concat());
     settings.producer_epoch_max = Rig::EPOCH_MAX;
     for (shards, seed) in [(1, 1), (3, 2), (3, 3), (3, 4)] {
         let mut world = World::with(shards, seed, settings.clone()).started();
@@ -203,28 +200,15 @@ impl Rig {
 }
 
 pub(crate) fn init_request(id: &str) -> InitProducerIdRequest<'_> {
-    InitProducerIdRequest {
-        transactional_id: Some(id.into()),
-        transaction_timeout_ms: TIMEOUT_MS as i32,
-        ..Default::default()
-    }
+    requests::init_producer_id(id, TIMEOUT_MS as i32)
 }
 
-pub(crate) fn add_request((id, epoch): Producer, partitions: &[i32]) -> AddPartitionsToTxnRequest<'static> {
-    AddPartitionsToTxnRequest {
-        v3_and_below_transactional_id: ID.into(),
-        v3_and_below_producer_id: id,
-        v3_and_below_producer_epoch: epoch,
-        v3_and_below_topics: vec![add_partitions_to_txn::AddPartitionsToTxnTopic {
-            name: "t".into(),
-            partitions: partitions.into(),
-        }],
-        ..Default::default()
-    }
+pub(crate) fn add_request(producer: Producer, partitions: &[i32]) -> AddPartitionsToTxnRequest<'static> {
+    Transactional(ID, producer).add_partitions(&[("t", partitions)])
 }
 
-pub(crate) fn end_request((producer_id, producer_epoch): Producer, committed: bool) -> EndTxnRequest<'static> {
-    EndTxnRequest { transactional_id: ID.into(), producer_id, producer_epoch, committed }
+pub(crate) fn end_request(producer: Producer, committed: bool) -> EndTxnRequest<'static> {
+    Transactional(ID, producer).end(committed)
 }
 
 pub(crate) fn fetch_request(partition: i32, fetch_offset: i64, read_committed: bool) -> FetchRequest<'static> {

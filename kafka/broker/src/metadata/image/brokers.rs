@@ -28,16 +28,14 @@ impl MetadataImage {
     /// Whether the node has no controller listener and no configured quorum.
     #[deprecated(note = "use `has_peers`")]
     pub fn is_alone(&self) -> bool {
-        self.settings.cluster.is_none()
+        !self.settings.has_inter_broker_listener()
     }
 
     /// Whether any other node votes, is registered or is in a linked region, so that it might take over from this one.
     pub fn has_peers(&self) -> bool {
         let me = self.settings.node_id;
-        self.settings
-            .cluster
-            .as_ref()
-            .is_some_and(|cluster| !cluster.is_broker || self.quorum.electorate() != [me] || self.names_peer_of(me))
+        self.settings.has_inter_broker_listener()
+            && (!self.settings.cluster().is_broker || self.quorum.electorate() != [me] || self.names_peer_of(me))
     }
 
     /// Whether no other node has a part in the cluster, has a replica, or is known to follow it from another region.
@@ -167,7 +165,7 @@ impl MetadataImage {
 
     /// A registered broker's inter-broker listener.
     pub(crate) fn inter_broker_address(&self, id: i32) -> Option<raft::Address> {
-        let at = self.endpoint(id, &self.settings().cluster.as_ref()?.inter_broker_listener_name)?;
+        let at = self.endpoint(id, self.settings.inter_broker_listener()?)?;
         Some(raft::Address { host: at.host, port: at.port })
     }
 
@@ -238,7 +236,8 @@ impl MetadataImage {
     /// All features above level 0, `kraft.version` among them.
     pub fn levels(&self) -> impl Iterator<Item = (&str, i16)> {
         let levels = self.features.iter().map(|(name, level)| (name.as_str(), *level));
-        levels.chain([(KRAFT_VERSION, self.quorum.kraft_version())]).filter(|(_, level)| *level > 0)
+        let kraft_version = self.quorum.kraft_version().max(self.requested_kraft_version);
+        levels.chain([(KRAFT_VERSION, kraft_version)]).filter(|(_, level)| *level > 0)
     }
 
     /// Whether partitions have eligible leader replicas.

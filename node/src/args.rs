@@ -14,7 +14,7 @@ use transport_quic::congestion::Congestion;
 #[derive(Debug, Parser)]
 #[command(name = "ringlog", version, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
 pub struct Cli {
-    /// What to do; starting a broker if nothing is said.
+    /// The command; starts a broker if omitted.
     #[command(subcommand)]
     pub command: Option<Command>,
     /// How to start.
@@ -71,7 +71,7 @@ pub enum Command {
     /// skip them; the remaining records are kept. Exits with 0 on success, 2 on failure.
     AcceptLoss {
         /// Partition directories, as in LOG-DIR/TOPIC-PARTITION.
-        #[arg(required = true, value_name = "FOLDER")]
+        #[arg(required = true, value_name = "DIR")]
         folders: Vec<PathBuf>,
     },
     /// Convert the log directories of a stopped broker so that Kafka can start on them.
@@ -171,7 +171,7 @@ impl StartArgs {
 pub enum Transport {
     /// Kafka's protocol over TCP.
     Tcp,
-    /// Kafka's protocol over QUIC, with TLS 1.3; Kafka's clients come through `ringlog gateway`.
+    /// Kafka's protocol over QUIC, with TLS 1.3; Kafka clients connect through `ringlog gateway`.
     Quic,
 }
 
@@ -202,12 +202,12 @@ pub enum IoChoice {
     Auto,
     /// io_uring; fails if unavailable.
     Uring,
-    /// epoll and a thread for files.
+    /// epoll, with a helper thread for file I/O.
     Posix,
-    /// io_uring as tokio-uring drives it; fails if unavailable.
+    /// io_uring through tokio-uring; fails if unavailable.
     #[cfg_attr(not(feature = "tokio-uring"), value(hide = true))]
     TokioUring,
-    /// io_uring as glommio drives it; fails if unavailable.
+    /// io_uring through glommio; fails if unavailable.
     #[cfg_attr(not(feature = "glommio"), value(hide = true))]
     Glommio,
 }
@@ -277,8 +277,8 @@ mod tests {
     #[test]
     fn help_offers_the_drivers_that_this_build_has() {
         let help = Cli::command().render_long_help().to_string();
-        assert_eq!(help.contains("tokio-uring drives it"), cfg!(feature = "tokio-uring"));
-        assert_eq!(help.contains("glommio drives it"), cfg!(feature = "glommio"));
+        assert_eq!(help.contains("through tokio-uring"), cfg!(feature = "tokio-uring"));
+        assert_eq!(help.contains("through glommio"), cfg!(feature = "glommio"));
         assert_eq!(start("ringlog --io glommio").io, IoChoice::Glommio, "the start says what is missing");
     }
 

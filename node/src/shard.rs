@@ -323,7 +323,7 @@ impl Shard {
     fn tell_counts(&mut self) {
         let asks = self.stages.count_asks();
         if std::mem::replace(&mut self.counts_told, asks) != asks {
-            tracing::info!("counts of shard {}: {}", self.links.me().0, self.counts());
+            tracing::info!("counters of shard {}: {}", self.links.me().0, self.counts());
         }
     }
 

@@ -231,8 +231,8 @@ impl EngineStore {
         if self.nameless.contains_key(&name.dir) {
             let id = log::base64_url(&uid);
             tracing::error!(
-                "{dir} has no valid topic id, and the partition rejects writes. By the metadata its \
-                 partition.metadata has the lines `version: 0` and `topic_id: {id}`: restore them and restart"
+                "{dir} has no valid topic id, and the partition rejects writes. According to the \
+                 metadata, its partition.metadata should have the lines `version: 0` and `topic_id: {id}`: restore them and restart"
             );
         } else {
             tracing::error!(

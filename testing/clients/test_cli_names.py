@@ -160,7 +160,7 @@ def test_every_other_tool_has_a_sentence(bin_folder):
         kafka-verifiable-share-consumer trogdor""".split()
     for name in elsewhere:
         said = ours(name, "--list", code=2).err
-        assert re.fullmatch(rf"error: {name} (is not part of Ringlog; Kafka's own works with it|needs .*, which Ringlog does not have yet).*\n", said), said
+        assert re.fullmatch(rf"error: {name} (is not part of Ringlog; Kafka's own works with it|needs .*, which is not supported).*\n", said), said
         assert (bin_folder / f"{name}.sh").is_file()
     assert ours("kafka-jmx.sh", "--help").out.decode().startswith("kafka-jmx needs ")
     assert run(bin_folder / "kafka-jmx.sh", "--list", code=2).stderr == ours("kafka-jmx", "--list", code=2).err

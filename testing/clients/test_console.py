@@ -222,7 +222,7 @@ def test_a_topic_tells_its_offsets(console):
     ({"From": "An offset", "Offset": 148}, range(296, 300)),
     ({"From": "An offset", "Offset": 9999}, []),
     ({"From": "A time", "Time": time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(BEGIN_MS / 1000 + 297)).removesuffix(":00")}, range(297, 300)),
-    ({"Partition": 1, "At_most": "200"}, range(299, 0, -2)),
+    ({"Partition": 1, "Limit": "200"}, range(299, 0, -2)),
     ({"Key_contains": "key-29"}, [*range(299, 289, -1), 29]),
     ({"Value_contains": '"n": 7,'}, [7]),
     ({"Header": "trace=t42."}, [42]),
@@ -237,7 +237,7 @@ def test_records_are_found(console, fields, numbers):
 def test_a_wrong_search_and_what_is_not_there_are_explained(console):
     console.open("topic?name=orders").set(JSON_path="$..n").press("Search").says("expected a path such as")
     console.set(JSON_path="", Partition=9).press("Search").says("has no partition 9")
-    console.open("topic?name=none").says("UNKNOWN_TOPIC_OR_PARTITION").open("none").says("There is no such page")
+    console.open("topic?name=none").says("UNKNOWN_TOPIC_OR_PARTITION").open("none").says("Page not found")
     expect(console.open("group?name=none").says("GROUP_ID_NOT_FOUND").main.get_by_role("button")).to_have_count(0)
 
 
@@ -263,7 +263,7 @@ def test_a_hostile_group_name_stays_text_in_lists_addresses_and_the_log(console)
 
 def test_a_change_asks_for_the_token_and_the_record_is_seen(console):
     console.open("topic?name=topic-0&tab=Produce").set(Key="k", Value="hello\nworld", Headers="a=b=c").press("Send")
-    console.says("console-token").set(Token="wrong").press("Unlock").says("That is not the token")
+    console.says("console-token").set(Token="wrong").press("Unlock").says("Invalid token")
     console.set(Token=console.broker.token()).press("Unlock").says("at offset 0")
     console.page.get_by_role("link", name="Messages").click()
     console.says("1 shown").main.locator("summary").click()
@@ -327,7 +327,7 @@ def test_a_reset_is_shown_first_and_done_on_confirmation(console):
     console.press("Preview the reset").press("Set these offsets").says("The offsets are set")
     assert committed() == [50, 50]
     commit(console.broker.address, "reset", "topic-6", {0: 0})
-    console.set(Of_topic="topic-6", Reset_to="Latest").press("Preview the reset").says("first commit")
+    console.set(Topic="topic-6", Reset_to="Latest").press("Preview the reset").says("first commit")
     produce(console.broker.address, "topic-6", [b"unseen"])
     console.press("Set these offsets").says("The offsets are set")
     assert sorted(committed()) == [0, 0, 50, 50], "what came after the plan was shown is not skipped"
@@ -471,7 +471,7 @@ def test_with_the_configured_token_acls_and_users_are_managed(console):
             assert [http(f"{broker.console}/{route}", authorization=it).status for it in ("", f"Bearer {token[:-1]}")] == [401, 401]
         assert http(f"{broker.console}/api/topics", host="console.example", authorization=f"Bearer {token}").status == 200
 
-        console.open("security", broker).set(Token="wröng€").press("Log in").says("That is not the token").set(Token=token).press("Log in")
+        console.open("security", broker).set(Token="wröng€").press("Log in").says("Invalid token").set(Token=token).press("Log in")
         console.press("Create an ACL").set(Principal="bob", Name="shop.", Pattern="PREFIXED", Operation="WRITE", Host="laptop").press("Create").says("expected an IP address")
         console.set(Host="*").screenshot("acl-dialog").press("Create").says("1 ACL").page.get_by_role("link", name="Users").click()
         console.press("Create or update a user").set(Name="bob", Password="s3cret, [b]").press("Save").says("1 credential")

@@ -12,8 +12,8 @@ pub fn shortage(socket: &UdpSocket) -> Option<String> {
     let granted = SockRef::from(socket).recv_buffer_size().ok()? / 2;
     (granted < ENOUGH).then(|| {
         format!(
-            "a UDP socket gets {} KiB from the kernel, so that bursts of a fast path are lost and sent again; `sysctl -w \
-             net.core.rmem_max={ENOUGH} net.core.wmem_max={ENOUGH}` before a start allows enough",
+            "a UDP socket gets {} KiB from the kernel, so bursts on a fast link are dropped and retransmitted; `sysctl -w \
+             net.core.rmem_max={ENOUGH} net.core.wmem_max={ENOUGH}` before startup raises the limit",
             granted >> 10
         )
     })

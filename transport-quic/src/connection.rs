@@ -161,7 +161,7 @@ impl Connection {
 
     fn connected(&mut self, shared: &mut Shared, now: Instant) {
         let entered = match crate::tls::is_unproven_node(self.quic.crypto_session()) {
-            true => Err(CloseReason::Requested("it calls itself a node, and shows no certificate".to_owned())),
+            true => Err(CloseReason::Requested("it connects as a node, but presents no certificate".to_owned())),
             false => shared.enter(self.peer.ip(), self.local),
         };
         if let Err(reason) = entered {

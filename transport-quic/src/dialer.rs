@@ -329,7 +329,7 @@ impl Wire {
         let outcome = loop {
             match chunks.next(usize::MAX) {
                 Ok(Some(chunk)) if self.inbound.push(&chunk.bytes, &mut frames).is_ok() => {}
-                Ok(Some(_)) => break Err(io::Error::other("what it sends is not Kafka's protocol")),
+                Ok(Some(_)) => break Err(io::Error::other("its response is not valid Kafka protocol")),
                 Err(ReadError::Blocked) => break Ok(()),
                 Ok(None) | Err(ReadError::Reset(_)) => break Err(closed()),
             }
@@ -358,7 +358,7 @@ fn described(error: &ConnectionError) -> io::Error {
         match error {
             ConnectionError::ConnectionClosed(close) if is_of_tls(close.error_code) => {
                 format!(
-                    "it refuses this node's TLS handshake; its ssl.truststore.location must have the signer of our certificate, and its ssl.cipher.suites one of ours ({words})"
+                    "it refuses this node's TLS handshake; its ssl.truststore.location must have the CA of this node's certificate, and its ssl.cipher.suites a suite that this node enables ({words})"
                 )
             }
             _ => words,

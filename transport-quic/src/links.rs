@@ -165,7 +165,7 @@ impl Dialer for QuicLinks {
         if let Some((number, _)) =
             known.take_if(|(number, is_up)| *is_up && self.dialer.heard(*number).is_some_and(is_silent))
         {
-            self.fail(number, &io::Error::new(io::ErrorKind::TimedOut, "it has fallen silent"));
+            self.fail(number, &io::Error::new(io::ErrorKind::TimedOut, "it has stopped responding"));
         }
         let (number, is_up) = known.unwrap_or_else(|| (self.begin(&dial), false));
         if is_up {
@@ -326,7 +326,7 @@ impl QuicLinks {
             (Word::AskAt(_) | Word::Asked(_), _) => return,
             (Word::Serves, Some(error)) if error.kind() == io::ErrorKind::Other => copy(error),
             (Word::Serves, _) => {
-                io::Error::other("it responds over TCP, but not over QUIC; let UDP pass to the same port")
+                io::Error::other("it responds over TCP, but not over QUIC; allow UDP traffic to the same port")
             }
             (Word::Unreachable(_), Some(error)) if error.kind() != io::ErrorKind::TimedOut => copy(error),
             (Word::Unreachable(error), _) => copy(error),

@@ -49,10 +49,10 @@ impl QuicTransport {
                 connection.end_all(&reason, &mut self.shared, now);
             }
             Stalled::Wire(index) if connection.has_answers(index) => {
-                connection.fail(index, CloseReason::Requested(why("took none of")), &mut self.shared);
+                connection.fail(index, CloseReason::Requested(why("read none of")), &mut self.shared);
             }
             Stalled::Wire(index) => {
-                let why = format!("memory is short, and a frame that holds {bytes} bytes does not come on");
+                let why = format!("memory is short, and a frame that holds {bytes} bytes has stalled");
                 connection.fail(index, CloseReason::Requested(why), &mut self.shared);
             }
         }

@@ -126,7 +126,7 @@ impl Link {
                 .as_mut()
                 .map_or(Ok(()), |tls| tls.receive(records.as_mut_slice(), frames))
                 .map_err(io::Error::other)?;
-            cut.map_err(|_| io::Error::other("what it sends is not Kafka's protocol"))?;
+            cut.map_err(|_| io::Error::other("its response is not valid Kafka protocol"))?;
             self.flush();
         }
         Ok(())
@@ -146,7 +146,7 @@ impl Link {
         while !self.is_closed.get() {
             let wanted = 4 + rest.first_chunk().map_or(0, |length| u32::from_be_bytes(*length) as usize);
             if wanted > RESPONSE_BYTES_MAX {
-                return Err(io::Error::other("what it sends is not Kafka's protocol in plaintext"));
+                return Err(io::Error::other("its response is not plaintext Kafka protocol"));
             } else if rest.len() >= wanted {
                 take(rest.slice(4..wanted));
                 rest = rest.slice(wanted..rest.len());
@@ -207,5 +207,5 @@ async fn connect(io: &Io, addresses: &[IpAddr], port: u16) -> io::Result<(ConnId
             Err(error) => failure = failure.or(Some(error)),
         }
     }
-    Err(failure.unwrap_or_else(|| io::Error::new(io::ErrorKind::NotFound, "its name has no address")))
+    Err(failure.unwrap_or_else(|| io::Error::new(io::ErrorKind::NotFound, "its name resolves to no address")))
 }

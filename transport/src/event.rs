@@ -94,7 +94,9 @@ pub enum CloseReason {
         ms: u64,
     },
     /// A frame began and does not come on.
-    #[error("{arrived} bytes of a frame of {len} bytes came in {ms} ms, slower than any client waits for its answer")]
+    #[error(
+        "{arrived} bytes of a frame of {len} bytes arrived in {ms} ms, slower than any client waits for its response"
+    )]
     Slow {
         /// Bytes of the frame that had arrived, as far as was known.
         arrived: usize,

@@ -124,9 +124,10 @@ impl Resolver {
 
         match (entry.in_flight_since, &entry.error) {
             (Some(since), _) if entry.addresses.is_empty() || now < since.plus_millis(HEAD_START_MS) => None,
-            (None, Some(error)) if entry.addresses.is_empty() => {
-                Some(Err(io::Error::new(io::ErrorKind::NotFound, format!("its name is not known here (DNS: {error})"))))
-            }
+            (None, Some(error)) if entry.addresses.is_empty() => Some(Err(io::Error::new(
+                io::ErrorKind::NotFound,
+                format!("its name cannot be resolved (DNS: {error})"),
+            ))),
             (in_flight, error) => {
                 let is_stale = in_flight.is_some() || error.is_some();
                 Some(Ok(Resolved { addresses: entry.addresses.clone(), is_stale }))

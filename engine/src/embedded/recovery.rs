@@ -76,7 +76,7 @@ impl LogSpec {
 
         // This is no error, because retention on a full disk also deletes segments without a checkpoint.
         if let Some(start) = recovered.missing_start() {
-            tracing::warn!("{}: the segments of offsets {start}..{} are gone", self.name, recovered.start);
+            tracing::warn!("{}: the segments of offsets {start}..{} are missing", self.name, recovered.start);
         }
         Ok(OpenedLog::Recovered(Box::new(recovered)))
     }

@@ -37,7 +37,7 @@ pub(super) async fn clear(io: &Io, dir: &Path, uid: &[u8; 16], partition: i32) -
                 if io.now() >= end {
                     let other = super::base64_url(&other);
                     return Err(io::Error::other(format!(
-                        "{} is in the way: it holds records of the topic id {other}. Stop the broker and move it away",
+                        "{} already exists and holds records of the topic id {other}. Stop the broker and move it away",
                         dir.display()
                     )));
                 }

@@ -185,7 +185,7 @@ pub async fn read_through(
             return Ok(bytes.len() as u64);
         }
         if used == 0 {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("nothing whole in {piece} bytes")));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("no complete batch in {piece} bytes")));
         }
     }
 }

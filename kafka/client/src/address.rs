@@ -40,7 +40,7 @@ impl fmt::Display for Address {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     /// Nothing between two commas, or nothing at all.
-    #[error("an address is missing in `{list}`; expected HOST:PORT, several with commas between them")]
+    #[error("an address is missing in `{list}`; expected HOST:PORT, or a comma-separated list of them")]
     Empty {
         /// The list as it was given.
         list: String,

@@ -22,7 +22,7 @@ impl TopicFilter {
         let wrong = |error: regex::Error| {
             let text = format!("{option}: `{text}` is not a valid regular expression: {}", last_line(&error));
             Failure::usage(text).hint(
-                "a dot stands for any character, \\. for a dot; look-around and back-references are not supported",
+                "a dot matches any character, \\. a literal dot; look-around and back-references are not supported",
             )
         };
         Ok(TopicFilter { pattern: compiled.map_err(wrong)? })

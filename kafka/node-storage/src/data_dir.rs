@@ -142,7 +142,7 @@ impl DataDir {
                 error,
                 hint: "The link target does not exist: is the disk mounted?",
             },
-            _ => unusable("make it", error),
+            _ => unusable("create it", error),
         })?;
         let made: Vec<PathBuf> = missing.into_iter().filter_map(|dir| fs::canonicalize(dir).ok()).collect();
         let path = fs::canonicalize(path).map_err(|error| unusable("resolve it", error))?;

@@ -42,7 +42,7 @@ pub enum RecoverError {
     /// A folder of another broker that would be taken over in part.
     #[error(
         "{path} cannot be used, and the topics of another broker are taken over all or nothing: its partitions would \
-         start empty. Make it readable, or take it out of log.dirs to do without it"
+         start empty. Make it readable, or take it out of log.dirs to start without it"
     )]
     Partial {
         /// The folder that cannot be used.

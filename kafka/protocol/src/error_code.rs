@@ -85,7 +85,7 @@ impl std::fmt::Display for ErrorCode {
 error_codes! {
     UnknownServerError = -1, "UNKNOWN_SERVER_ERROR", fatal, "the broker failed in a way that has no code of its own";
     None = 0, "NONE", fatal, "success";
-    OffsetOutOfRange = 1, "OFFSET_OUT_OF_RANGE", fatal, "the offset lies outside what the partition holds";
+    OffsetOutOfRange = 1, "OFFSET_OUT_OF_RANGE", fatal, "the offset is out of range";
     CorruptMessage = 2, "CORRUPT_MESSAGE", retry, "a record batch is damaged: checksum, size or structure";
     UnknownTopicOrPartition = 3, "UNKNOWN_TOPIC_OR_PARTITION", retry, "this broker does not host such a topic or partition";
     InvalidFetchSize = 4, "INVALID_FETCH_SIZE", fatal, "the fetch size cannot be served";
@@ -106,13 +106,13 @@ error_codes! {
     NotEnoughReplicas = 19, "NOT_ENOUGH_REPLICAS", retry, "the ISR is smaller than min.insync.replicas";
     NotEnoughReplicasAfterAppend = 20, "NOT_ENOUGH_REPLICAS_AFTER_APPEND", retry, "the records were written, but the ISR is smaller than min.insync.replicas";
     InvalidRequiredAcks = 21, "INVALID_REQUIRED_ACKS", fatal, "acks must be 0, 1 or -1";
-    IllegalGeneration = 22, "ILLEGAL_GENERATION", fatal, "the group has moved to another generation";
+    IllegalGeneration = 22, "ILLEGAL_GENERATION", fatal, "the group generation is not current";
     InconsistentGroupProtocol = 23, "INCONSISTENT_GROUP_PROTOCOL", fatal, "the member's protocols are incompatible with the group's";
     InvalidGroupId = 24, "INVALID_GROUP_ID", fatal, "the group id is not acceptable";
     UnknownMemberId = 25, "UNKNOWN_MEMBER_ID", fatal, "the group knows no such member";
-    InvalidSessionTimeout = 26, "INVALID_SESSION_TIMEOUT", fatal, "the session timeout lies outside the broker's limits";
+    InvalidSessionTimeout = 26, "INVALID_SESSION_TIMEOUT", fatal, "the session timeout is outside the broker's limits";
     RebalanceInProgress = 27, "REBALANCE_IN_PROGRESS", fatal, "the group is rebalancing; the member must rejoin";
-    InvalidCommitOffsetSize = 28, "INVALID_COMMIT_OFFSET_SIZE", fatal, "the commit exceeds what one record may hold";
+    InvalidCommitOffsetSize = 28, "INVALID_COMMIT_OFFSET_SIZE", fatal, "the offset commit is too large";
     TopicAuthorizationFailed = 29, "TOPIC_AUTHORIZATION_FAILED", fatal, "not authorized for the topic";
     GroupAuthorizationFailed = 30, "GROUP_AUTHORIZATION_FAILED", fatal, "not authorized for the group";
     ClusterAuthorizationFailed = 31, "CLUSTER_AUTHORIZATION_FAILED", fatal, "not authorized for the cluster";
@@ -155,13 +155,13 @@ error_codes! {
     NonEmptyGroup = 68, "NON_EMPTY_GROUP", fatal, "the group still has members";
     GroupIdNotFound = 69, "GROUP_ID_NOT_FOUND", fatal, "no such group";
     FetchSessionIdNotFound = 70, "FETCH_SESSION_ID_NOT_FOUND", retry, "no such fetch session";
-    InvalidFetchSessionEpoch = 71, "INVALID_FETCH_SESSION_EPOCH", retry, "the fetch session is at another epoch";
+    InvalidFetchSessionEpoch = 71, "INVALID_FETCH_SESSION_EPOCH", retry, "the fetch session epoch is invalid";
     ListenerNotFound = 72, "LISTENER_NOT_FOUND", retry, "the leader has no listener of the requested name";
     TopicDeletionDisabled = 73, "TOPIC_DELETION_DISABLED", fatal, "topics cannot be deleted on this cluster";
     FencedLeaderEpoch = 74, "FENCED_LEADER_EPOCH", retry, "the client's leader epoch is older than the broker's";
     UnknownLeaderEpoch = 75, "UNKNOWN_LEADER_EPOCH", retry, "the client's leader epoch is newer than the broker's";
     UnsupportedCompressionType = 76, "UNSUPPORTED_COMPRESSION_TYPE", fatal, "the compression is not supported by this version of the API";
-    StaleBrokerEpoch = 77, "STALE_BROKER_EPOCH", fatal, "the broker has registered again since";
+    StaleBrokerEpoch = 77, "STALE_BROKER_EPOCH", fatal, "the broker epoch is stale";
     OffsetNotAvailable = 78, "OFFSET_NOT_AVAILABLE", retry, "the new leader does not know the high watermark yet";
     MemberIdRequired = 79, "MEMBER_ID_REQUIRED", fatal, "rejoin with the member id in this response";
     PreferredLeaderNotAvailable = 80, "PREFERRED_LEADER_NOT_AVAILABLE", retry, "the preferred leader is not available";
@@ -183,11 +183,11 @@ error_codes! {
     FeatureUpdateFailed = 96, "FEATURE_UPDATE_FAILED", fatal, "the features could not be changed";
     PrincipalDeserializationFailure = 97, "PRINCIPAL_DESERIALIZATION_FAILURE", fatal, "the forwarded principal cannot be read";
     SnapshotNotFound = 98, "SNAPSHOT_NOT_FOUND", fatal, "no such snapshot";
-    PositionOutOfRange = 99, "POSITION_OUT_OF_RANGE", fatal, "the position lies outside the snapshot";
+    PositionOutOfRange = 99, "POSITION_OUT_OF_RANGE", fatal, "the position is out of range for the snapshot";
     UnknownTopicId = 100, "UNKNOWN_TOPIC_ID", retry, "this broker hosts no topic of that id";
     DuplicateBrokerRegistration = 101, "DUPLICATE_BROKER_REGISTRATION", fatal, "the broker id is in use";
     BrokerIdNotRegistered = 102, "BROKER_ID_NOT_REGISTERED", fatal, "no broker of that id is registered";
-    InconsistentTopicId = 103, "INCONSISTENT_TOPIC_ID", retry, "the topic's id is not the one that the log has";
+    InconsistentTopicId = 103, "INCONSISTENT_TOPIC_ID", retry, "the topic id does not match the log's";
     InconsistentClusterId = 104, "INCONSISTENT_CLUSTER_ID", fatal, "the request comes from another cluster";
     TransactionalIdNotFound = 105, "TRANSACTIONAL_ID_NOT_FOUND", fatal, "no such transactional id";
     FetchSessionTopicIdError = 106, "FETCH_SESSION_TOPIC_ID_ERROR", retry, "the fetch session mixes topic names and topic ids";
@@ -207,7 +207,7 @@ error_codes! {
     TransactionAbortable = 120, "TRANSACTION_ABORTABLE", fatal, "the transaction failed; abort it, then retry";
     InvalidRecordState = 121, "INVALID_RECORD_STATE", fatal, "the record is not in a state that allows this acknowledgement";
     ShareSessionNotFound = 122, "SHARE_SESSION_NOT_FOUND", retry, "no such share session";
-    InvalidShareSessionEpoch = 123, "INVALID_SHARE_SESSION_EPOCH", retry, "the share session is at another epoch";
+    InvalidShareSessionEpoch = 123, "INVALID_SHARE_SESSION_EPOCH", retry, "the share session epoch is invalid";
     FencedStateEpoch = 124, "FENCED_STATE_EPOCH", fatal, "the share group state has a newer epoch";
     InvalidVoterKey = 125, "INVALID_VOTER_KEY", fatal, "the voter's id and directory do not match";
     DuplicateVoter = 126, "DUPLICATE_VOTER", fatal, "the voter is in the set";
@@ -217,7 +217,7 @@ error_codes! {
     StreamsInvalidTopology = 130, "STREAMS_INVALID_TOPOLOGY", fatal, "the streams topology is not acceptable";
     StreamsInvalidTopologyEpoch = 131, "STREAMS_INVALID_TOPOLOGY_EPOCH", fatal, "the streams topology epoch is not acceptable";
     StreamsTopologyFenced = 132, "STREAMS_TOPOLOGY_FENCED", fatal, "the streams topology epoch is outdated";
-    ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", retry, "the broker has no room for another share session";
+    ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", retry, "the share session limit is reached";
     GroupDeletionFailed = 134, "GROUP_DELETION_FAILED", fatal, "the group could not be deleted";
     StreamsTopologyDescriptionUpdateFailed = 135, "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED", fatal, "the topology description could not be stored";
     ControllerIdNotRegistered = 136, "CONTROLLER_ID_NOT_REGISTERED", fatal, "no controller of that id is registered";

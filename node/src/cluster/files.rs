@@ -177,7 +177,7 @@ impl ClusterFiles {
                             Err(error) if is_out_of_space(&error) => continue,
                             Err(error) if log.is_private() => {
                                 tracing::warn!(
-                                    "{}: {error}; without this snapshot a start replays more",
+                                    "{}: {error}; without this snapshot startup replays more of the log",
                                     log.dir.display()
                                 );
                                 continue;

@@ -85,7 +85,7 @@ fn with_listener(closed: &Config, args: &StartArgs) -> Result<Config, String> {
 
     let open = Config::load(&StartArgs { is_member: true, ..args.clone() }).map_err(|error| error.to_string())?;
     let cluster = open.cluster.as_ref().ok_or("the settings name no quorum")?;
-    let controller = cluster.controller.as_ref().ok_or("this node is no controller")?;
+    let controller = cluster.controller.as_ref().ok_or("this node is not a controller")?;
     let own = controller.bind;
     let is_own = |at: &Address| *at == controller.advertised || is_bound_to(own, at);
     if !cluster.voters.values().chain(&cluster.bootstrap_servers).all(is_own) {

@@ -76,19 +76,19 @@ fn load(file: &Path, options: &[OsString]) -> Result<Box<dyn Server>, Failure> {
         has("zookeeper.connect") && !has("controller.listener.names")
     });
     if is_of_zookeeper {
-        return Err(Failure::failed("this broker works with ZooKeeper, so no Ringlog can join its cluster")
+        return Err(Failure::failed("this broker uses ZooKeeper, so Ringlog cannot join its cluster")
             .hint("`ringlog mirror` copies it with the same offsets; see docs/mirror.md"));
     }
     let config = Config::load(&StartArgs { is_member: true, ..args.clone() }).map_err(refused)?;
     let first = &config.data_dirs[0];
     let stored = identity::stored(first).map_err(|error| Failure::failed(error.to_string()))?;
     let identity = stored.ok_or_else(|| {
-        Failure::failed(format!("{} has no meta.properties, so no node has it", first.display()))
+        Failure::failed(format!("{} has no meta.properties, so it belongs to no node", first.display()))
             .hint("run this on the node's machine, and in its working directory if log.dirs is relative")
     })?;
     if config.node_id.is_some_and(|id| id != identity.node_id) {
         return Err(Failure::failed(format!(
-            "{} is node {}'s, and the file has another node.id",
+            "{} belongs to node {}, and the file has another node.id",
             first.display(),
             identity.node_id
         )));

@@ -275,7 +275,7 @@ fn warn_out_of_reach(from: &Gathered, listeners: &[Listener], notices: &mut Vec<
             || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         if bind.ip().is_loopback() && !is_here {
             let text = format!(
-                "clients are sent to {host}, but {name} serves this machine only ({bind}); {}={name}://:{} lets others connect",
+                "the advertised host is {host}, but {name} serves this machine only ({bind}); {}={name}://:{} lets others connect",
                 from.place(LISTENERS).spell(LISTENERS),
                 bind.port()
             );

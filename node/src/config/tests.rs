@@ -328,7 +328,7 @@ fn one_warning_says_who_can_connect_and_what_closes_it() {
             "listeners=PLAINTEXT://127.0.0.1:9092\nadvertised.listeners=PLAINTEXT://kafka1.example.com:9092",
             &[(
                 "advertised.listeners",
-                "clients are sent to kafka1.example.com, but PLAINTEXT serves this machine only",
+                "the advertised host is kafka1.example.com, but PLAINTEXT serves this machine only",
             )],
         ),
         ("listeners=PLAINTEXT://127.0.0.1:9092\nadvertised.listeners=PLAINTEXT://localhost:1", &[]),

@@ -34,7 +34,7 @@ pub(super) fn of_process(observed: &Observed, is_serving: bool, out: &mut Exposi
             "Resident memory.",
             of_proc("status", "VmRSS:").map(|kib| kib as f64 * 1024.0),
         ),
-        ("process_open_fds", Gauge, "Open descriptors.", open_descriptors().map(|it| it as f64)),
+        ("process_open_fds", Gauge, "Open file descriptors.", open_descriptors().map(|it| it as f64)),
         (
             "process_max_fds",
             Gauge,
@@ -271,7 +271,7 @@ pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
     // Of a replica, with how many more are in sync than are needed, if this node leads.
     type OfReplica = fn(&ReplicaReading, Option<i64>) -> i64;
     let each: [(&str, &str, OfReplica); 5] = [
-        ("kafka_log_log_size", "Bytes of the replica.", |it, _| it.size_bytes as i64),
+        ("kafka_log_log_size", "Log size in bytes.", |it, _| it.size_bytes as i64),
         ("kafka_log_log_logstartoffset", "Log start offset.", |it, _| it.start),
         ("kafka_log_log_logendoffset", "Log end offset.", |it, _| it.end),
         ("kafka_cluster_partition_underminisr", "1 on the leader of a partition under min ISR.", |_, spare| {

@@ -21,7 +21,7 @@ pub struct ZkServerArgs {
     /// The directory with zoo.cfg [default: $ZOOCFGDIR, else `conf` next to this script's directory].
     #[arg(long, value_name = "DIR")]
     config: Option<PathBuf>,
-    /// What to do.
+    /// The action.
     action: Action,
     /// The server's configuration.
     #[arg(value_name = "zoo.cfg")]
@@ -42,7 +42,7 @@ enum Action {
 /// In earlier releases it did nothing and succeeded, and scripts for a single broker rely on that. So it fails only for an ensemble,
 /// and does not block a script.
 pub(super) fn server_start(args: &Ignored) -> Todo {
-    const GO_ON: &str = "a single broker needs no ZooKeeper, so go on with kafka-server-start";
+    const GO_ON: &str = "a single broker needs no ZooKeeper, so continue with kafka-server-start";
     let is_daemon = |word: &OsString| word == "-daemon" || word == "--daemon";
     let file = args.rest.iter().find(|word| !is_daemon(word)).map_or(Path::new(""), Path::new);
     if file.exists() && !args.rest.iter().any(is_daemon) && is_main_process() {

@@ -61,7 +61,7 @@ impl Shard {
     /// Flushes everything, marks the logs clean, and ends the shard.
     pub(super) fn begin_close(&mut self, now: Mono) {
         self.broker.keep_snapshots();
-        tracing::debug!("counts of shard {}: {}", self.links.me().0, self.counts());
+        tracing::debug!("counters of shard {}: {}", self.links.me().0, self.counts());
         let logs = self.broker.store_mut().take_logs(&self.io);
         let logs = logs.begin_shutdown(now.plus_millis(STUCK_MS));
         self.phase = Phase::Closing(Box::new(Closing {

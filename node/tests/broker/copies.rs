@@ -149,7 +149,11 @@ fn a_batch_for_another_shard_crosses_once_and_is_copied_once() {
             let (front, owner) = (&done[front], &done[owner]);
             assert_eq!(owner["produced_bytes"], 20 * batch.len() as u64);
             assert_eq!(owner.copied(), owner["produced_bytes"], "{len} bytes over {driver}, owner: {owner:?}");
-            assert_eq!((front["mail"], owner["mail"]), (20, 20), "{len} bytes over {driver}: one ask, one answer");
+            assert_eq!(
+                (front["cross_shard_messages"], owner["cross_shard_messages"]),
+                (20, 20),
+                "{len} bytes over {driver}: one ask, one answer"
+            );
             // The head of a large frame is received apart and then moved to where the frame has its room.
             let heads = if len < 32 * KIB { 0 } else { 20 * 512 };
             assert!(front.copied() <= heads, "{len} bytes over {driver}, front: {front:?}");
@@ -172,11 +176,14 @@ fn a_hot_fetch_is_one_send_of_what_the_log_holds() {
         for (reader, shard) in [(&mut client, front), (&mut near, owner)] {
             let done = broker.counted(2, || (0..20).for_each(|at| assert_eq!(reader.fetch("t", 0, at % 5).0, 0)));
             assert!(done[shard]["fetched_bytes"] >= 20 * 5 * 200 * KIB as u64, "it was all there: {done:?}");
-            assert_eq!((done[shard]["answers"], done[shard]["sends"]), (20, 20), "one send an answer, over {driver}");
+            assert_eq!((done[shard]["responses"], done[shard]["sends"]), (20, 20), "one send an answer, over {driver}");
             let copied: u64 = done.iter().map(|done| done["copied_fetched"] + done["copied_tail"]).sum();
             assert_eq!(copied, 0, "over {driver}: {done:?}");
             let crossed = if shard == owner { 0 } else { 20 };
-            assert_eq!(done[owner]["mail"], crossed, "one answer crosses for each fetch, over {driver}");
+            assert_eq!(
+                done[owner]["cross_shard_messages"], crossed,
+                "one answer crosses for each fetch, over {driver}"
+            );
         }
         broker.stop();
     }
@@ -190,7 +197,7 @@ fn answers_of_a_turn_leave_in_one_send() {
         let mut client = broker.client();
         burst(&mut client, 1, &batch(10));
         let done = &broker.counted(1, || (0..10).for_each(|_| burst(&mut client, 100, &batch(10))))[0];
-        assert_eq!(done["answers"], 1000);
+        assert_eq!(done["responses"], 1000);
         // One send for all, where the kernel hands over a burst whole; it may come in two pieces.
         assert!(done["sends"] <= 30, "{} sends for 10 bursts of 100 requests over {driver}", done["sends"]);
         broker.stop();

@@ -60,14 +60,21 @@ fn a_client_that_follows_its_metadata_never_crosses() {
                 assert_eq!(client.fetch("t", partition, 0), (0, vec!["near".to_owned()]));
             }
         });
-        assert!(done.iter().all(|done| done["mail"] == 0 && done["produced_bytes"] > 0), "over {driver}: {done:?}");
+        assert!(
+            done.iter().all(|done| done["cross_shard_messages"] == 0 && done["produced_bytes"] > 0),
+            "over {driver}: {done:?}"
+        );
         let done = broker.counted(2, || {
             for (partition, leader) in (0..).zip(&leaders) {
                 let (_, far) = clients.iter_mut().find(|(id, _)| *id != leader).expect("there are two");
                 assert_eq!(far.produce("t", partition, &["far"]), (0, 1), "no NOT_LEADER");
             }
         });
-        assert_eq!(done.iter().map(|done| done["mail"]).sum::<u64>(), 12, "each crossed once, and back");
+        assert_eq!(
+            done.iter().map(|done| done["cross_shard_messages"]).sum::<u64>(),
+            12,
+            "each crossed once, and back"
+        );
         broker.stop();
     }
 }

@@ -24,7 +24,7 @@ fn start(data: &std::path::Path, driver: &str, bytes: u64) -> (Broker, [i32; SHA
 }
 
 fn moved(broker: &Broker) -> u64 {
-    broker.counts(SHARDS).iter().map(|counts| counts["moved_away"]).sum()
+    broker.counts(SHARDS).iter().map(|counts| counts["moved_connections"]).sum()
 }
 
 /// One numbered record.

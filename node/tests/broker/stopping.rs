@@ -20,7 +20,7 @@ fn every_signal_that_asks_for_an_end_gets_a_clean_one() {
         let mut client = broker.client();
         assert_eq!((client.create_topic("t", 1), client.produce("t", 0, &["x"])), (0, (0, 0)));
         broker.signal("QUIT");
-        broker.logged("counts of shard 0");
+        broker.logged("counters of shard 0");
         broker.signal(signal);
         // Wrappers signal a process and its group; a terminal that closes sends its own.
         broker.signal("TERM");

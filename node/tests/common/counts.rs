@@ -50,8 +50,8 @@ impl Broker {
         self.signal("USR1");
         let mut counts: Vec<Option<Counts>> = vec![None; shards];
         while counts.iter().any(Option::is_none) {
-            let line = self.logged("counts of shard ");
-            let (_, line) = line.split_once("counts of shard ").expect("it was looked for");
+            let line = self.logged("counters of shard ");
+            let (_, line) = line.split_once("counters of shard ").expect("it was looked for");
             let (shard, line) = line.split_once(": ").expect("the number of the shard");
             counts[shard.parse::<usize>().expect("a number")] = Some(Counts::parse(line));
         }

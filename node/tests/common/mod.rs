@@ -197,8 +197,9 @@ impl Broker {
     pub fn log_so_far(&self) -> Vec<String> {
         // Lines pass through a thread on either side of the pipe. One that is requested now arrives after all earlier ones.
         self.signal("USR1");
-        let lines = std::iter::repeat_with(|| self.logged("")).take_while(|line| !line.contains("counts of shard 0:"));
-        lines.filter(|line| !line.contains("counts of shard ")).collect()
+        let lines =
+            std::iter::repeat_with(|| self.logged("")).take_while(|line| !line.contains("counters of shard 0:"));
+        lines.filter(|line| !line.contains("counters of shard ")).collect()
     }
 }
 

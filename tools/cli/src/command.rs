@@ -43,7 +43,7 @@ pub enum Command {
     Completions(completions::CompletionsArgs),
     /// Write a man page for each command.
     Manuals(manuals::ManualsArgs),
-    /// Print what can stand at the end of a line. For those scripts.
+    /// Print completion candidates for a command line. Used by the completion scripts.
     #[command(name = "__complete", hide = true)]
     Complete(complete::CompleteArgs),
     /// The tools with Kafka's names.

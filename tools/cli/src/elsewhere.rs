@@ -26,17 +26,17 @@ const TOOLS: &[(&str, Theirs)] = &[
     ("connect-plugin-path", Works("needs no broker")),
     ("connect-standalone", Works("runs Kafka Connect")),
     ("kafka-client-metrics", Works("`ringlog configs set client-metrics NAME …` does the same")),
-    ("kafka-delegation-tokens", Works("makes, renews and ends delegation tokens")),
-    ("kafka-jmx", Needs("a JVM with JMX")),
+    ("kafka-delegation-tokens", Works("creates, renews and expires delegation tokens")),
+    ("kafka-jmx", Needs("JMX")),
     ("kafka-metadata-shell", Works("reads the snapshots in __cluster_metadata-0 of a stopped broker")),
     ("kafka-replica-verification", Works("compares replicas")),
     ("kafka-run-class", Works("runs any class of Kafka's; for EndToEndLatency there is `ringlog kafka-e2e-latency`")),
     ("kafka-share-consumer-perf-test", Works("measures a share consumer's throughput")),
     ("kafka-streams-application-reset", Works("resets an application of Kafka Streams")),
-    ("kafka-verifiable-consumer", Works("is for tests")),
-    ("kafka-verifiable-producer", Works("is for tests")),
-    ("kafka-verifiable-share-consumer", Works("is for tests")),
-    ("trogdor", Works("is for tests of Kafka itself")),
+    ("kafka-verifiable-consumer", Works("a consumer for system tests")),
+    ("kafka-verifiable-producer", Works("a producer for system tests")),
+    ("kafka-verifiable-share-consumer", Works("a share consumer for system tests")),
+    ("trogdor", Works("Kafka's workload and fault injection framework")),
 ];
 
 /// The names of these tools.
@@ -47,7 +47,7 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 fn sentence(name: &str, theirs: Theirs) -> String {
     match theirs {
         Works(what) => format!("{name} is not part of Ringlog; Kafka's own works with it ({what})"),
-        Needs(what) => format!("{name} needs {what}, which Ringlog does not have yet"),
+        Needs(what) => format!("{name} needs {what}, which is not supported; use /metrics"),
     }
 }
 
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn one_sentence_each() {
-        assert_eq!(sentence("kafka-jmx", Needs("JMX")), "kafka-jmx needs JMX, which Ringlog does not have yet");
+        assert_eq!(sentence("kafka-jmx", Needs("JMX")), "kafka-jmx needs JMX, which is not supported; use /metrics");
         assert!(answer(&["ringlog".into(), "topics".into()]).is_none());
         assert!(answer(&["kafka-topics".into(), "--list".into()]).is_none());
     }

@@ -71,7 +71,7 @@ async function unlock() {
   const where = file.error ? `${file.path} cannot be written: ${file.error}` : ["On the broker's machine: ", h("code", {}, `cat ${file.path}`)];
   return ask("Changes need the broker's token", "Unlock", [h("p", {}, where), field("Token", token)], async () => {
     keepToken(token.value);
-    if (!(await get("session")).may_change) throw new Error("That is not the token. Each start of the broker makes a new one.");
+    if (!(await get("session")).may_change) throw new Error("Invalid token. The broker generates a new one at each start.");
   });
 }
 

@@ -86,7 +86,7 @@ function reset(name, topic) {
   const choose = () => { [ofAmount.hidden, ofTime.hidden] = [!["offset", "shift"].includes(where.value), where.value !== "time"]; };
   function target() {
     if (where.value === "time") return `@${new Date(time.value).toISOString()}`;
-    if (where.value === "offset" && Number(amount.value) < 0) throw new Error("An offset is 0 or more.");
+    if (where.value === "offset" && Number(amount.value) < 0) throw new Error("An offset must be 0 or more.");
     return where.value === "offset" ? amount.value : where.value === "shift" ? `${Number(amount.value) < 0 ? "" : "+"}${amount.value}` : where.value;
   }
   const effect = (/** @type {number} */ step) => (step < 0 ? `${number(-step)} are read again` : step > 0 ? `${number(step)} are skipped` : "none");
@@ -108,7 +108,7 @@ function reset(name, topic) {
     fill(plan, shown("Planned offsets", rows), form("Set these offsets", [], apply));
   }
   choose();
-  const steps = form("Preview the reset", [field("Of topic", topic), field("Reset to", where), ofAmount, ofTime], preview);
+  const steps = form("Preview the reset", [field("Topic", topic), field("Reset to", where), ofAmount, ofTime], preview);
   // A plan is that of the form as it was.
   steps.addEventListener("input", () => fill(plan));
   return [h("h2", {}, "Reset offsets"), h("p", { class: "faint" }, "Stop the group's consumers first. Nothing changes until you confirm what is shown."), steps, plan];

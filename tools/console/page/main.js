@@ -39,7 +39,7 @@ function tokenLogin() {
   const token = h("input", { type: "password", required: true, autocomplete: "current-password" });
   const submit = async () => {
     keepToken(token.value);
-    if (!(await get("session")).may_change) throw new Error("That is not the token.");
+    if (!(await get("session")).may_change) throw new Error("Invalid token.");
     show(true);
   };
   return [h("p", {}, "Enter the value of this broker's ", h("code", {}, "admin.token"), "."), form("Log in", field("Token", token), submit, "tall")];
@@ -54,9 +54,9 @@ async function logOut() {
 function draw(/** @type {AbortSignal} */ signal) {
   const [name, ...query] = location.hash.replace(/^#\/?/, "").split("?");
   const parameters = new URLSearchParams(query.join("?"));
-  const lost = () => [h("p", {}, h("a", { href: "#/" }, "To the overview"))];
+  const lost = () => [h("p", {}, h("a", { href: "#/" }, "Go to the overview"))];
   const gate = session.has_logins ? login : session.needs_token && tokenLogin;
-  const [kind, page] = gate && !session.may_change ? ["Log in", gate] : (PAGES.get(name) ?? ["There is no such page", lost]);
+  const [kind, page] = gate && !session.may_change ? ["Log in", gate] : (PAGES.get(name) ?? ["Page not found", lost]);
   const title = page === topic || page === group || page === broker ? `${kind} ${parameters.get("name") ?? ""}` : kind;
   document.title = `${title} · Ringlog`;
   for (const entry of document.querySelectorAll("header nav a")) {

@@ -96,7 +96,7 @@ export function messages(signal, topic) {
 
   choose();
   search();
-  const fields = [field("From", from), ofOffset, ofTime, field("Partition", partition), field("At most", limit), field("Key contains", key), field("Value contains", value), field("Header", header), field("JSON path", path), field("Show as", format)];
+  const fields = [field("From", from), ofOffset, ofTime, field("Partition", partition), field("Limit", limit), field("Key contains", key), field("Value contains", value), field("Header", header), field("JSON path", path), field("Show as", format)];
   return [form("Search", fields, async () => void search()), h("p", {}, bar, said, scanned, " ", stop), notes, list];
 }
 
@@ -105,7 +105,7 @@ export function produce(/** @type {string} */ topic) {
   const [value, headers] = [h("textarea", { rows: 8 }), h("textarea", { rows: 2, placeholder: "name=value, one per line" })];
   const isNull = h("input", { type: "checkbox", change: () => { value.disabled = isNull.checked; } });
   async function send() {
-    if (headers.value.split("\n").some((line) => line && !line.includes("="))) throw new Error("A header is name=value.");
+    if (headers.value.split("\n").some((line) => line && !line.includes("="))) throw new Error("A header must be name=value.");
     const pairs = headers.value.split("\n").filter(Boolean).map((line) => [line.split("=")[0], line.split("=").slice(1).join("=")]);
     const record = { topic, key: key.value || null, value: isNull.checked ? null : value.value, headers: pairs, partition: partition.value ? Number(partition.value) : null };
     const written = await post("produce", record);

@@ -36,7 +36,7 @@ export function topics(/** @type {AbortSignal} */ signal) {
     numeric("Replicas", (it) => it.partitions[0]?.[1].length),
     numeric("Messages", (it) => it.records),
     numeric("Size", size, bytes),
-    numeric("With replicas", (it) => sizes.get(it.name)?.disk_bytes, bytes),
+    numeric("Size with replicas", (it) => sizes.get(it.name)?.disk_bytes, bytes),
   ], { empty: "There is no topic yet. Create one here, or let a producer do it." }));
 
   // Polled separately, since it waits for every broker.

@@ -41,7 +41,7 @@ pub enum LinkError {
     },
     /// Nothing came back.
     #[error(
-        "{address} has not answered within {} s (--connect-timeout). Either UDP does not get there, or no broker with `--transport \
+        "{address} has not responded within {} s (--connect-timeout). Either UDP is blocked, or no broker with `--transport \
          quic` listens at that address",
         .within.as_secs_f64()
     )]
@@ -358,7 +358,9 @@ async fn close_when_refused(connection: quinn::Connection, udp: Arc<Udp>, addres
 }
 
 fn log_loss(address: &Address, why: &str) {
-    tracing::warn!("the connection to {address} is lost ({why}); its clients are closed, and the next connects again");
+    tracing::warn!(
+        "the connection to {address} is lost ({why}); its clients are disconnected, and the next client reconnects"
+    );
 }
 
 fn why_refused(error: &ConnectionError) -> String {
@@ -368,15 +370,15 @@ fn why_refused(error: &ConnectionError) -> String {
             "it does not speak Kafka over QUIC for clients".to_owned()
         }
         ConnectionError::ConnectionClosed(close) if TLS_ALERTS.contains(&close.error_code.into()) => format!(
-            "its TLS says {:?}. If it has ssl.client.auth, name a certificate that it trusts: ssl.keystore.location in --command-config. \
+            "it sent the TLS alert {:?}. If it has ssl.client.auth, name a certificate that it trusts: ssl.keystore.location in --command-config. \
              If it has ssl.cipher.suites, allow one of them",
             String::from_utf8_lossy(&close.reason)
         ),
         ConnectionError::ApplicationClosed(close) if close.error_code == code(CloseCode::GoingAway) => {
-            "it stops".to_owned()
+            "it is shutting down".to_owned()
         }
         ConnectionError::ApplicationClosed(close) if close.error_code == code(CloseCode::TooManyWires) => {
-            "it has as many clients as max.connections or max.connections.per.ip allow".to_owned()
+            "it has reached max.connections or max.connections.per.ip".to_owned()
         }
         ConnectionError::Reset => "it does not know the connection, as after a restart".to_owned(),
         // What TLS says of a certificate is in the reason; the library's prefix says nothing.

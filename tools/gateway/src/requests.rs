@@ -31,7 +31,7 @@ pub(crate) enum Refused {
         "{0:?} in version {1}, whose responses the gateway cannot read; its ApiVersions response lists the supported versions"
     )]
     Version(ApiKey, i16),
-    #[error("SASL as before Kafka 1.0 (SaslHandshake in version 0); the client has to use version 1")]
+    #[error("pre-1.0 SASL (SaslHandshake in version 0); the client has to use version 1")]
     OldSasl,
     #[error("a Produce request that cannot be read: {0}")]
     Unreadable(#[from] DecodeError),

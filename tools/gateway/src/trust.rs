@@ -106,8 +106,8 @@ fn explain(why: Rejected, got: Fingerprint) -> Error {
              must have a host that is among the certificate's subject alternative names"
         ),
         Rejected::Untrusted => format!(
-            "its certificate does not come from a trusted authority; name the one that signed it, or add #{got} to the \
-             address if that is what the broker's start prints"
+            "its certificate is not signed by a trusted CA; specify the CA that signed it, or add #{got} to the \
+             address if that is what the broker prints at startup"
         ),
         why => why.to_string(),
     })

@@ -64,7 +64,7 @@ pub struct Upstream {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpstreamError {
     /// Nothing between two commas, or nothing at all.
-    #[error("an address is missing in `{list}`; expected quic://HOST:PORT, several with commas between them")]
+    #[error("an address is missing in `{list}`; expected quic://HOST:PORT, or a comma-separated list of them")]
     Empty {
         /// The list as it was given.
         list: String,

@@ -105,7 +105,7 @@ impl Whose {
         if surveyor.has_quorum()? {
             return Ok(surveyor);
         }
-        Err(Failure::failed("this cluster has no KRaft quorum, so no Ringlog can join it. It may work with ZooKeeper, or be a single Ringlog")
+        Err(Failure::failed("this cluster has no KRaft quorum, so Ringlog cannot join it. It may use ZooKeeper, or be a single-node Ringlog cluster")
             .hint("`ringlog mirror` copies it with the same offsets; see docs/mirror.md"))
     }
 }
@@ -117,7 +117,7 @@ impl StepArgs {
         io: &mut Io<'_>,
         mut why_not: impl FnMut(&mut Io<'_>) -> Result<Option<String>, Failure>,
     ) -> Outcome {
-        let (begun, progress) = (Instant::now(), Progress::begin(signs(io), "looking at the cluster"));
+        let (begun, progress) = (Instant::now(), Progress::begin(signs(io), "checking the cluster"));
         loop {
             let asked = Instant::now();
             let why = match why_not(io) {

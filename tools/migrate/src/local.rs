@@ -49,7 +49,7 @@ impl Local {
             return Ok(());
         }
         Err(Failure::usage(format!(
-            "node {} is of cluster {}, and the bootstrap servers are of {}",
+            "node {} belongs to cluster {}, but the bootstrap servers belong to {}",
             self.id, self.facts.cluster_id, survey.cluster_id
         )))
     }

@@ -175,7 +175,7 @@ pub fn replace(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> Out
     match surveyor.elect(&survey, id) {
         Ok(0) => {}
         Ok(count) => say(io, format_args!("node {id}: leads {} again", counted(count as u64, "partition"))),
-        Err(error) => io.notice(format!("node {id} gets its leaders back later, not now: {error}")),
+        Err(error) => io.notice(format!("node {id} regains its leaderships later: {error}")),
     }
     say(
         io,
@@ -223,7 +223,7 @@ fn stop(args: &StepArgs, local: &Local, to: Program, surveyor: &mut Option<Surve
     }
     args.wait(io, |_| {
         let is_there = holder.pid.is_some_and(is_running) || local.holder()?.is_some_and(|now| now.program != to);
-        Ok(is_there.then(|| format!("{} has not ended", holder.program)))
+        Ok(is_there.then(|| format!("{} has not exited", holder.program)))
     })
 }
 
@@ -268,7 +268,7 @@ fn await_sync(
                         "{to} does not run on the directories of node {id}; its log says why"
                     )))
                 }
-                _ => return Ok(Some(format!("node {id} is down, and {to} has not begun on its directories"))),
+                _ => return Ok(Some(format!("node {id} is down, and {to} has not started on its directories"))),
             },
         }
         if ended.is_some() {
@@ -277,7 +277,7 @@ fn await_sync(
         survey = connected(&mut surveyor, args, local, io)?.survey()?;
         local.misfit(&survey)?;
         if survey.nodes.get(&id).and_then(Node::program) != Some(to) {
-            return Ok(Some(format!("{to} does not answer yet")));
+            return Ok(Some(format!("{to} does not respond yet")));
         }
         let is_new = survey.nodes[&id].votes && answers_since.get_or_insert_with(Instant::now).elapsed() < SETTLES;
         Ok(judge::unwell(&survey, Some(id)).or_else(|| is_new.then(|| format!("controller {id} catches up"))))
@@ -293,5 +293,5 @@ fn await_sync(
 fn last_words(log: &Path) -> Failure {
     let text = String::from_utf8_lossy(&std::fs::read(log).unwrap_or_default()).into_owned();
     let last: Vec<&str> = text.lines().skip(text.lines().count().saturating_sub(LAST_LINES)).collect();
-    Failure::failed(format!("Ringlog has ended; {} ends with\n{}", log.display(), last.join("\n")))
+    Failure::failed(format!("Ringlog has exited; {} ends with\n{}", log.display(), last.join("\n")))
 }

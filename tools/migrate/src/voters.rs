@@ -39,7 +39,7 @@ fn next(survey: &Survey, to: Program, accepts_few: bool) -> Result<Option<Change
             .hint("replace each controller on its own directories, with a step without --quorum"));
     } else if !leaving.is_empty() && coming < if accepts_few { 1 } else { 3 } {
         return Err(Failure::failed(format!("{coming} controllers run {to}, and 3 are needed to tolerate a failure"))
-            .hint("start more of them; docs/migration.md says how. --accept-pause takes fewer"));
+            .hint("start more of them; docs/migration.md says how. --accept-pause allows fewer"));
     }
     // The leader goes last, which makes one election of all this.
     leaving.sort_by_key(|id| *id == survey.leader);

@@ -31,7 +31,7 @@ impl TcpTransport {
         let Some(slot) = self.slot_of(id) else { return };
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
         if conn.handshake_until().is_some() {
-            return self.end(slot, CloseReason::Tls(format!("its TLS handshake is not over after {HANDSHAKE_MS} ms")));
+            return self.end(slot, CloseReason::Tls(format!("its TLS handshake timed out after {HANDSHAKE_MS} ms")));
         }
         let Some(begun_at) = conn.wire.pace.begun_at() else {
             conn.is_timed = false;
@@ -64,9 +64,9 @@ impl TcpTransport {
             let Some((bytes, slot)) = stalled.pop() else { return };
             over_bytes = over_bytes.saturating_sub(bytes);
             let why = if self.conn(slot).is_flushed() {
-                format!("memory is short, and a frame that holds {bytes} bytes does not come on")
+                format!("memory is short, and a frame that holds {bytes} bytes has stalled")
             } else {
-                format!("memory is short, and the peer took none of {bytes} response bytes for {STALLED_MS} ms")
+                format!("memory is short, and the peer read none of {bytes} response bytes for {STALLED_MS} ms")
             };
             self.end(slot, CloseReason::Requested(why));
         }

@@ -78,8 +78,8 @@ fn a_frame_that_crawls_ends_its_connection_and_one_that_walks_does_not() {
     assert_eq!(
         world.log[3..],
         [
-            "closed 0: 26 bytes of a frame of 1048576 bytes came in 30000 ms, slower than any client waits for its answer",
-            "closed 2: 2 bytes of a frame of 4 bytes came in 30000 ms, slower than any client waits for its answer",
+            "closed 0: 26 bytes of a frame of 1048576 bytes arrived in 30000 ms, slower than any client waits for its response",
+            "closed 2: 2 bytes of a frame of 4 bytes arrived in 30000 ms, slower than any client waits for its response",
         ]
     );
     assert!(world.peer(crawls).was_given_back && world.peer(silent).was_given_back);
@@ -95,7 +95,11 @@ fn a_room_that_is_not_filled_ends_its_connection() {
     for _ in 0..180 {
         world.advance_ms(1000);
     }
-    assert!(world.log[1].starts_with("closed 0: 59996 bytes of a frame of 2097152 bytes came in 1"), "{:?}", world.log);
+    assert!(
+        world.log[1].starts_with("closed 0: 59996 bytes of a frame of 2097152 bytes arrived in 1"),
+        "{:?}",
+        world.log
+    );
     assert_eq!((world.transport.connection_count(), world.transport.spent_bytes()), (0, 0));
 }
 

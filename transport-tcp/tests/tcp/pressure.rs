@@ -187,8 +187,7 @@ fn a_budget_spent_on_frames_that_stop_is_taken_back() {
     for _ in 0..21 {
         world.advance_ms(500);
     }
-    let ended =
-        world.log.iter().filter(|line| line.contains("a frame that holds 2097152 bytes does not come on")).count();
+    let ended = world.log.iter().filter(|line| line.contains("a frame that holds 2097152 bytes has stalled")).count();
     assert_eq!((ended, world.frames.len()), (1, 2), "{:?}", world.log);
 }
 

@@ -344,7 +344,7 @@ impl Drop for GlommioDriver {
             self.run_until_event(Some(Duration::from_millis(10)));
         }
         if self.shared.running.get() > 0 {
-            tracing::warn!("the kernel still holds buffers of a driver that is dropped; their memory is leaked");
+            tracing::warn!("the kernel still holds buffers of a dropped driver; their memory is leaked");
             return;
         }
         let shared = Rc::clone(&self.shared);

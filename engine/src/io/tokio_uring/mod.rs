@@ -284,7 +284,7 @@ impl Drop for TokioUringDriver {
         }
         self.in_flight.arrived.drain(..).for_each(drop_arrival);
         if !self.in_flight.is_empty() {
-            tracing::warn!("the kernel still holds buffers of a driver that is dropped; their memory is leaked");
+            tracing::warn!("the kernel still holds buffers of a dropped driver; their memory is leaked");
             return;
         }
         // SAFETY: neither is used again. What is in flight goes first: its eventfd is registered with the runtime.

@@ -33,7 +33,7 @@ impl Drop for UringDriver {
         }
         let held = std::mem::replace(&mut self.flights, Slots::new());
         if held.ids().next().is_some() || self.wake_armed {
-            tracing::warn!("the kernel still holds buffers of a driver that is dropped; their memory is leaked");
+            tracing::warn!("the kernel still holds buffers of a dropped driver; their memory is leaked");
             std::mem::forget(held);
             std::mem::forget(self.bufring.take());
             std::mem::forget(std::mem::take(&mut self.wake_count));

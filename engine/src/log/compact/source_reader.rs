@@ -68,7 +68,7 @@ impl SourceReader {
         if self.position >= self.limit {
             // The new segment's index would vouch for the damage.
             if self.sealed_chain.is_some_and(|sealed| sealed != self.chain) {
-                return Err(self.damaged("a base offset or a leader epoch before it is not what was sealed"));
+                return Err(self.damaged("a base offset or a leader epoch before it does not match the sealed index"));
             }
             return Ok(false);
         }
@@ -113,7 +113,7 @@ impl SourceReader {
                 Err(CleanError::Damaged { file, position, reason: stop.to_string() })
             }
             Next::Batch(view) if view.next_offset() > self.end => {
-                Err(self.damaged("the batch ends behind its segment"))
+                Err(self.damaged("the batch extends past the end of its segment"))
             }
             Next::Batch(view) => {
                 self.chain = bytes.first_chunk().map_or(self.chain, |header| chain(self.chain, header));

@@ -31,7 +31,7 @@ impl RecoveredLog {
             if scanned.index.bytes != index.bytes || !scanned.damage.is_empty() {
                 let (file, at) =
                     (path.display(), scanned.damage.first().map_or(scanned.index.bytes, |bad| bad.position));
-                return Err(io::Error::other(format!("{file}: byte {at}: a batch is not what was written")));
+                return Err(io::Error::other(format!("{file}: byte {at}: a batch is corrupt")));
             }
             unfit.push(base);
         }

@@ -289,16 +289,17 @@ impl Checkpoints {
                 Ok((file, wrong)) => {
                     if let Some((at, reason)) = wrong {
                         tracing::warn!(file = %path.display(), at, reason, "checkpoint read from its other copy");
-                        let reason = format!("checkpoint, byte {at}, {reason}: its other copy is taken");
+                        let reason = format!("checkpoint, byte {at}, {reason}: using its other copy");
                         checkpoints.report.push(Repair::rebuild(path.clone(), reason));
                     }
                     checkpoints.add(file);
                 }
                 Err(error) => {
-                    tracing::warn!(file = %path.display(), %error, "checkpoint unusable: more is verified");
-                    checkpoints
-                        .report
-                        .push(Repair::rebuild(path.clone(), format!("checkpoint, {error}: more is verified")));
+                    tracing::warn!(file = %path.display(), %error, "checkpoint unusable: recovery verifies more of the logs");
+                    checkpoints.report.push(Repair::rebuild(
+                        path.clone(),
+                        format!("checkpoint, {error}: recovery verifies more of the logs"),
+                    ));
                 }
             }
             merged.push(path);

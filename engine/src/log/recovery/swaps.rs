@@ -80,7 +80,7 @@ pub(super) async fn mark(io: &Io, dir: &Path, exists: bool, report: &mut Vec<Rep
         None => Ok(None),
         Some(Ok(found)) => {
             if let Some((at, reason)) = found.wrong {
-                report.push(Repair::rebuild(path, format!("byte {at}, {reason}: its other copy is taken")));
+                report.push(Repair::rebuild(path, format!("byte {at}, {reason}: using its other copy")));
                 found.mark.write(io, dir).await?;
             }
             Ok(Some(found.mark))

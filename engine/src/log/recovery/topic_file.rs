@@ -48,12 +48,12 @@ pub(super) async fn settle(
         None | Some(Ok(None)) => None,
         Some(Ok(Some(seal))) if seal.partition == partition => Some(seal),
         Some(Ok(Some(seal))) => {
-            let reason = format!("it is of partition {}: replaced by what partition.metadata says", seal.partition);
+            let reason = format!("it belongs to partition {}: restored from partition.metadata", seal.partition);
             report.push(Repair::rebuild(sealed_path.clone(), reason));
             None
         }
         Some(Err(error)) => {
-            let reason = format!("{error}: replaced by what partition.metadata says");
+            let reason = format!("{error}: restored from partition.metadata");
             report.push(Repair::rebuild(sealed_path.clone(), reason));
             None
         }
@@ -61,7 +61,7 @@ pub(super) async fn settle(
     match (sealed, said) {
         (Some(seal), _) if metadata.as_deref().is_some_and(|text| seal.matches(text)) => Ok(Some(seal.uid)),
         (Some(seal), _) => {
-            let reason = format!("not what was written: replaced by the topic id in {}", sealed_path.display());
+            let reason = format!("corrupt: replaced by the topic id in {}", sealed_path.display());
             report.push(Repair::rebuild(metadata_path.clone(), reason));
             let text = kafka_files::partition_metadata(&seal.uid).into_bytes();
             put(io, &sealed_path, TopicSeal::of(seal.uid, partition).to_file()).await;

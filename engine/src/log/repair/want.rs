@@ -72,7 +72,7 @@ impl Want {
         let indexed = self.expected.epoch_at(offset);
         let (lowest, highest) = (indexed.or(hole.epoch_before), indexed.or(hole.epoch_after));
         if !(lowest.unwrap_or(-1)..=highest.unwrap_or(i32::MAX)).contains(&epoch) {
-            return Err("is of another leader epoch");
+            return Err("has a different leader epoch");
         }
 
         let is_certain = highest == Some(epoch) || hole.epoch_after == Some(peer_epoch);

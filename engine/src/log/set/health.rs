@@ -76,13 +76,14 @@ impl LogSet {
         let is_first = self.short.is_empty();
         self.short.insert(id);
         if !is_first {
-            return tracing::debug!(log = %dir.display(), %error, "{shortage}: appends are refused here, too");
+            return tracing::debug!(log = %dir.display(), %error, "{shortage}: this log also rejects appends");
         }
         let (what, until) = match shortage {
             Shortage::Room => ("disk full", "space is available"),
-            Shortage::Files => {
-                ("no file can be opened", "one can; raise the limit of open files (ulimit -n, LimitNOFILE)")
-            }
+            Shortage::Files => (
+                "no file can be opened",
+                "files can be opened again; raise the open file limit (ulimit -n, LimitNOFILE)",
+            ),
             Shortage::Memory => ("the system is short of memory", "memory is available"),
         };
         tracing::warn!(log = %dir.display(), %error, "{what}: appends are refused until {until}, on this and any other affected log");

@@ -213,7 +213,7 @@ impl LogSet {
             }
             Err(error) => {
                 let data = data.display();
-                tracing::info!(%data, %error, "no journal was created; small batches are flushed each in its segment");
+                tracing::info!(%data, %error, "no journal was created; small batches are flushed separately, in their own segments");
                 State::Off
             }
         };

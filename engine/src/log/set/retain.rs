@@ -43,7 +43,7 @@ impl Log {
         if ahead_ms > FUTURE_MS && self.told_of_future != Some(oldest.base) {
             tracing::warn!(
                 log = %self.name.dir.display(), segment = oldest.base, newest_record_ms = oldest.max_timestamp,
-                "a record is dated in the future, so that retention by time removes nothing from this segment on until then"
+                "a record has a future timestamp, so time-based retention keeps this and all later segments until then"
             );
             self.told_of_future = Some(oldest.base);
         }
@@ -374,7 +374,7 @@ impl RemoveJob {
     fn stays(&self, segments: &[OldSegment], error: &io::Error, removed: &mut Removed) {
         let log = self.dir.display();
         if Shortage::of(error).is_some() {
-            tracing::debug!(%log, %error, "removed segments stay on disk for the moment");
+            tracing::debug!(%log, %error, "removed segments stay on disk for now");
             removed.left = segments.to_vec();
         } else {
             tracing::warn!(%log, count = segments.len(), %error, "removed segments stay on disk until the next start");

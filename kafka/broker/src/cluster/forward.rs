@@ -162,7 +162,7 @@ impl<C: Chunk> Forwards<C> {
         if is_hopeless || self.by_id.len() >= FORWARDED_MAX {
             return self.end(
                 asker,
-                Err(Rejection::new(ErrorCode::RequestTimedOut, "Too many requests wait for the controller")),
+                Err(Rejection::new(ErrorCode::RequestTimedOut, "Too many requests are waiting for the controller")),
             );
         }
         self.next_id += 1;

@@ -76,12 +76,7 @@ pub fn validate(values: &Values) -> Result<(), Fault> {
 fn validate_one(name: &str, value: &str) -> Result<(), Fault> {
     let Some(key) = find(name) else {
         let message = format!("Unknown client metrics configuration: {name}");
-        return Err(Fault::Request(InvalidValue::saying(
-            name,
-            value,
-            message,
-            "this is not a configuration of client metrics",
-        )));
+        return Err(Fault::Request(InvalidValue::saying(name, value, message, "this is not a client metrics config")));
     };
     check(name, key.kind, Rule::Any, value).map_err(Fault::Config)?;
     match name {

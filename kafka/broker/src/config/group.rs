@@ -50,7 +50,7 @@ pub fn validate(layers: Layers<'_>, values: &Values) -> Result<(), InvalidValue>
     for (name, value) in values {
         let Some(key) = find(name) else {
             let message = format!("Unknown group config name: {name}");
-            return Err(InvalidValue::saying(name, value, message, "this is not a configuration of groups"));
+            return Err(InvalidValue::saying(name, value, message, "this is not a group config"));
         };
         check(name, key.kind, key.rule, value)?;
         check_dead_letter_topic(key, value)?;

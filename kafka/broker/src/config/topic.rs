@@ -78,7 +78,7 @@ pub(crate) fn described(overrides: &Values) -> impl Iterator<Item = &'static Top
 pub fn validate(name: &str, value: &str) -> Result<(), InvalidValue> {
     let Some(key) = find(name) else {
         let message = format!("Unknown topic config name: {name}");
-        return Err(InvalidValue::saying(name, value, message, "this is not a configuration of topics"));
+        return Err(InvalidValue::saying(name, value, message, "this is not a topic config"));
     };
     check(name, key.kind, key.rule, value)?;
     refuse_what_is_not_there(name, value)
@@ -442,7 +442,7 @@ pub const KEYS: &[TopicKey] = &[
         "10485760",
         &[same("log.index.size.max.bytes")],
         "A segment is rolled when an index of this size is full in Kafka's format: 8 bytes for each index.interval.bytes, 12 \
-         where the newest timestamp rose. Our own index files are as large as what they hold.",
+         where the newest timestamp rose. Ringlog's index files are not preallocated.",
     ),
     key(
         "segment.jitter.ms",

@@ -254,7 +254,7 @@ impl Coordinator for Groups {
 
     fn replay(&mut self, partition: i32, batch: &BatchView<'_>) {
         if let Err(error) = self.coordinator.replay_batch(partition, batch) {
-            tracing::error!(partition, offset = batch.base_offset(), error, "records of {OFFSETS_TOPIC} passed over");
+            tracing::error!(partition, offset = batch.base_offset(), error, "records of {OFFSETS_TOPIC} skipped");
         }
     }
 

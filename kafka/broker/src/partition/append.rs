@@ -193,8 +193,7 @@ impl<S: Store> Partitions<S> {
                 if (self.has_peers || taken.is_transactional)
                     && taken.sequenced.is_some_and(|batch| partition.producers.doubts(&batch))
                 {
-                    let message =
-                        Some("this leader has not seen the producer's earlier batches: send again".to_owned());
+                    let message = Some("this leader has not seen the producer's earlier batches: retry".to_owned());
                     self.tell_produced(ticket, Err(Failure { message, ..ErrorCode::NotLeaderOrFollower.into() }));
                     return Outcome::Settled;
                 }

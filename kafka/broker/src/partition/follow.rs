@@ -332,7 +332,7 @@ fn take<S: Store>(
         {
             let (name, index) = (&partition.name, answer.partition_index);
             tracing::warn!(
-                "{name}-{index} is re-replicated: compaction may have removed records for those of its tail"
+                "{name}-{index} is re-replicated: compaction may have removed records that its divergent tail superseded"
             );
             return begin_again(store, partition, partition.offsets.start, 0);
         }
@@ -430,7 +430,7 @@ fn take<S: Store>(
                 Ok(begin_again(store, partition, start, start)?)
             };
             tracing::warn!(
-                "{name}-{index} is re-replicated: it ends at offset {}, and behind that its leader may have \
+                "{name}-{index} is re-replicated: it ends at offset {}, and after that its leader may have \
                  compacted tombstones or markers away (delete.retention.ms)",
                 offsets.end
             );

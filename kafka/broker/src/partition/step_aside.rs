@@ -157,7 +157,7 @@ fn wants_handover<C>(
     if last.is_none_or(|(_, since_ms)| now_ms >= since_ms + interval_ms) {
         marks::reached!("leader: asked for a successor because no follower fetches");
         tracing::warn!(
-            "{}-{index}: no follower that could lead has fetched for {for_ms} ms, so this broker asks to hand over its leadership. \
+            "{}-{index}: no follower that could lead has fetched for {for_ms} ms, so this broker requests a leadership transfer. \
              Check that the other brokers can connect to it",
             partition.name
         );

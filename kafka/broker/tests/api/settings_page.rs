@@ -10,7 +10,7 @@ use std::path::Path;
 const WRITE: &str = "RINGLOG_WRITE_DOCS";
 const BEGIN: &str = "<!-- tables: written by `cargo xtask fix` -->\n";
 /// How the description of a key begins that Kafka does not have.
-const OWN: &str = "Ours: ";
+const OWN: &str = "Ringlog only: ";
 
 #[test]
 fn the_page_has_the_tables_of_the_code() {
@@ -72,7 +72,7 @@ fn tables() -> String {
     section(
         &mut page,
         "Groups",
-        "Keys of share groups are stored and have no effect yet.",
+        "Settings of consumer, share and streams groups.",
         &["key", "default", "broker key", "what it does"],
         group::KEYS.iter().map(|key| {
             vec![code(key.name), code(key.default), code(key.synonym.unwrap_or_default()), key.doc.to_owned()]

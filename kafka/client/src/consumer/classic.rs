@@ -177,7 +177,7 @@ impl Protocol for Classic {
             Some(ErrorCode::UnknownMemberId) => {
                 self.set_member("");
                 self.generation = -1;
-                Beat::Lost("the coordinator does not know it any more".to_owned())
+                Beat::Lost("the coordinator no longer knows this member".to_owned())
             }
             Some(ErrorCode::IllegalGeneration) => {
                 self.generation = -1;

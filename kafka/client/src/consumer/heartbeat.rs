@@ -163,7 +163,7 @@ impl Protocol for Modern {
         match error.code() {
             Some(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch) => {
                 self.epoch = LEAVING;
-                Beat::Lost("the coordinator does not know it any more".to_owned())
+                Beat::Lost("the coordinator no longer knows this member".to_owned())
             }
             _ if link.is_elsewhere(&error) => Beat::Fine,
             _ => Beat::Failed(error),

@@ -206,7 +206,7 @@ fn assemble(sources: &mut [Source], start: OffsetAndEpoch, end: OffsetAndEpoch) 
         let epoch = if successor == Kind::Data { Some(wanted.epoch) } else { vote(sources, batch, is_possible) };
         let Some((epoch, mut batch)) = epoch.zip(sources[at].batches.pop()) else {
             return Err(io::Error::other(format!(
-                "the leader epoch of offset {offset} of the metadata log is corrupt, and the copies do not settle it"
+                "the leader epoch of offset {offset} of the metadata log is corrupt, and the copies do not determine it"
             )));
         };
         batch.end.epoch = epoch;

@@ -104,7 +104,7 @@ pub enum BatchError {
         max_bytes: usize,
     },
     /// A timestamp outside the window that the topic allows around now.
-    #[error("timestamp {got_ms} ms lies outside {earliest_ms} to {latest_ms} ms")]
+    #[error("timestamp {got_ms} ms is out of range: {}", violated_bound(*got_ms, *earliest_ms, *latest_ms))]
     Timestamp {
         /// The timestamp.
         got_ms: i64,
@@ -133,6 +133,15 @@ pub enum BatchError {
         /// Which record, from 0.
         index: i32,
     },
+}
+
+/// Names only the bound that a timestamp violates: the other one is usually unlimited.
+fn violated_bound(got_ms: i64, earliest_ms: i64, latest_ms: i64) -> String {
+    if got_ms < earliest_ms {
+        format!("message.timestamp.before.max.ms allows {earliest_ms} ms or later")
+    } else {
+        format!("message.timestamp.after.max.ms allows {latest_ms} ms or earlier")
+    }
 }
 
 impl BatchError {

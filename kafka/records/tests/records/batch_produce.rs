@@ -205,3 +205,10 @@ fn patching_keeps_the_checksum() {
     assert!(records.iter().all(|record| record.unwrap().timestamp == 77_000));
     assert_eq!(view.max_timestamp(), 77_000);
 }
+
+#[test]
+fn a_timestamp_error_names_the_violated_bound() {
+    let text = |got_ms| BatchError::Timestamp { got_ms, earliest_ms: 10, latest_ms: 20 }.to_string();
+    assert_eq!(text(9), "timestamp 9 ms is out of range: message.timestamp.before.max.ms allows 10 ms or later");
+    assert_eq!(text(21), "timestamp 21 ms is out of range: message.timestamp.after.max.ms allows 20 ms or earlier");
+}

@@ -158,7 +158,7 @@ pub fn untimely(error: &CertificateError) -> Option<String> {
     };
     match error {
         CertificateError::ExpiredContext { time, not_after } => Some(format!("expired {} ago", span(time, not_after))),
-        CertificateError::Expired => Some("expired before it began".to_owned()),
+        CertificateError::Expired => Some("expires before its validity period starts".to_owned()),
         CertificateError::NotValidYetContext { time, not_before } => {
             Some(format!("is valid only in {}", span(time, not_before)))
         }

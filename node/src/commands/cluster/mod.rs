@@ -51,9 +51,9 @@ pub enum ClusterCommand {
     Rebalance(JobArgs),
     /// Move all replicas off nodes, and remove them from the controller quorum.
     Decommission(DecommissionArgs),
-    /// Let a decommissioned node, or a new one with its id, have replicas again.
+    /// Allow replicas again on a decommissioned node, or on a new one with its id.
     Recommission(RecommissionArgs),
-    /// Move a broker's leaderships away, or give them back.
+    /// Enter or leave maintenance: move leadership off a broker, or restore it.
     Maintenance(MaintenanceArgs),
     /// Show, wait for or cancel the running job and reassignments.
     Moves(MovesArgs),
@@ -64,7 +64,7 @@ pub enum ClusterCommand {
 /// The options of `ringlog cluster start`.
 #[derive(Clone, Debug, Args)]
 pub struct ClusterStartArgs {
-    /// How many nodes; the first five are controllers too [default: 3, or as many as DIR has].
+    /// Number of nodes; the first five are controllers too [default: 3, or as many as DIR has].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     nodes: Option<u16>,
     /// Base directory of the cluster; created if missing.

@@ -28,7 +28,7 @@ pub(super) struct Secured {
 pub(super) fn make(dir: &Path, pem: &Path, host: &str) -> Result<Secured, Failure> {
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let hosts = ["localhost", "127.0.0.1", "::1", host, machine.trim()].into_iter().filter(|host| !host.is_empty());
-    let authority = Authority::new("Ringlog local authority").map_err(at(dir))?;
+    let authority = Authority::new("Ringlog local CA").map_err(at(dir))?;
     let own = authority.issue("node", &hosts.map(str::to_owned).collect::<Vec<_>>()).map_err(at(dir))?;
     let [admin, node] = [(); 2].map(|()| security::word(&security::random::<24>(), 24));
     let login = |name: &str, password: &str| {

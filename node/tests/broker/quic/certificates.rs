@@ -56,8 +56,8 @@ fn a_broker_is_known_by_its_authority_or_by_its_fingerprint() {
         (ours.pem.clone(), None),
         (ours.sign("localhost", 2020), Some("days ago; renew it")),
         (ours.sign("other.example", 2200), Some("not valid for name")),
-        (Authority::new("stranger").sign("localhost", 2200), Some("does not come from a trusted authority")),
-        (Authority::new("localhost").pem, Some("does not come from a trusted authority")),
+        (Authority::new("stranger").sign("localhost", 2200), Some("is not signed by a trusted CA")),
+        (Authority::new("localhost").pem, Some("is not signed by a trusted CA")),
     ] {
         let data = folder();
         let keystore = format!("ssl.keystore.location={}", write(files.path(), "broker.pem", pem));
@@ -153,7 +153,7 @@ fn a_client_can_disable_hostname_verification() {
         reach(&format!("quic://{}", broker.address), &text)
     };
     assert_eq!(trusting(&ours.pem), Ok(()));
-    assert!(trusting(&Authority::new("stranger").pem).unwrap_err().contains("does not come from a trusted authority"));
+    assert!(trusting(&Authority::new("stranger").pem).unwrap_err().contains("is not signed by a trusted CA"));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use std::path::Path;
 pub(super) fn read<T>(path: &Path, parse: impl FnOnce(&Value) -> Result<T, String>) -> Result<T, Failure> {
     let wrong = |why: String| Failure::failed(why).within(path);
     let bytes = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
-    parse(&serde_json::from_slice(&bytes).map_err(|error| wrong(format!("no JSON: {error}")))?).map_err(wrong)
+    parse(&serde_json::from_slice(&bytes).map_err(|error| wrong(format!("invalid JSON: {error}")))?).map_err(wrong)
 }
 
 /// The rows of the array `name`, each under a key that no other row has.
@@ -21,7 +21,7 @@ pub(super) fn rows<K: Ord + Display, V>(
     parse: impl Fn(&Value) -> Result<(K, V), String>,
 ) -> Result<BTreeMap<K, V>, String> {
     if let Some(version) = document.get("version").filter(|version| version.as_i64() != Some(1)) {
-        return Err(format!("version {version}: only 1 is known"));
+        return Err(format!("version {version}: only 1 is supported"));
     }
     let mut rows = BTreeMap::new();
     for (at, row) in field(document, name, "an array", Value::as_array)?.iter().enumerate() {

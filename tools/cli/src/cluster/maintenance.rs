@@ -19,7 +19,7 @@ use std::time::Instant;
 pub struct MaintenanceArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Each cancels the other.
+    /// Enter or leave maintenance.
     #[arg(value_enum)]
     mode: Mode,
     /// The broker's id.

@@ -68,10 +68,10 @@ pub(super) fn parse(line: &[u8], number: u64) -> Parsed<'static> {
     let wrong = |what: String| Failure::failed(format!("line {number}: {what}"));
     if number == 1 && line.trim_ascii_start().starts_with(b"[") {
         let what = "a list, where each line is to be a record such as {\"value\":\"…\"}";
-        return Err(wrong(what.to_owned()).hint("`jq -c '.[]' FILE` makes lines of a list"));
+        return Err(wrong(what.to_owned()).hint("`jq -c '.[]' FILE` converts a list to lines"));
     }
     let value: Value = serde_json::from_slice(line).map_err(|error| match std::str::from_utf8(line) {
-        Ok(_) => wrong(format!("no JSON: {error}")),
+        Ok(_) => wrong(format!("invalid JSON: {error}")),
         Err(_) => not_utf_8(&format!("line {number}")),
     })?;
     let object = value.as_object().ok_or_else(|| wrong("expected an object such as {\"value\":\"…\"}".to_owned()))?;
@@ -119,7 +119,7 @@ pub(super) fn parse(line: &[u8], number: u64) -> Parsed<'static> {
 pub(super) fn event<'a>(line: &'a [u8], number: u64, key: &str) -> Parsed<'a> {
     let wrong = |what: String| Failure::failed(format!("line {number}: {what}"));
     let object: Map<String, Value> = serde_json::from_slice(line).map_err(|error| match std::str::from_utf8(line) {
-        Ok(_) => wrong(format!("no JSON object: {error}")),
+        Ok(_) => wrong(format!("not a JSON object: {error}")),
         Err(_) => not_utf_8(&format!("line {number}")),
     })?;
     let text = match object.get(key) {
@@ -147,7 +147,7 @@ fn take(object: &Map<String, Value>, name: &str) -> Result<Option<Cow<'static, [
         (None | Some(Value::Null), None | Some(Value::Null)) => Ok(None),
         (Some(Value::String(text)), None) => Ok(Some(Cow::Owned(text.clone().into_bytes()))),
         (None, Some(Value::String(text))) => {
-            from_base64(text).map(|bytes| Some(Cow::Owned(bytes))).ok_or(format!("{encoded}: no base64"))
+            from_base64(text).map(|bytes| Some(Cow::Owned(bytes))).ok_or(format!("{encoded}: invalid base64"))
         }
         (Some(other), None) => Ok(Some(Cow::Owned(other.to_string().into_bytes()))),
         _ => Err(format!("{name}: expected text, or {encoded}, not both")),
@@ -204,13 +204,13 @@ mod tests {
     #[test]
     fn what_is_no_record_is_said_with_its_line() {
         for (text, expect) in [
-            ("x", "line 3: no JSON: expected value at line 1 column 1"),
+            ("x", "line 3: invalid JSON: expected value at line 1 column 1"),
             ("[]", "line 3: expected an object such as {\"value\":\"…\"}"),
             ("{\"user\":1}", "line 3: there is no field `value`, and a record has no field `user`"),
             ("{\"key\":\"k\",\"vaule\":1}", "line 3: there is no field `value`, and a record has no field `vaule`"),
             ("{\"key\":\"k\"}", "line 3: there is no field `value`"),
             ("{\"value\":1,\"timestamp\":\"now\"}", "line 3: timestamp: expected milliseconds since 1970"),
-            ("{\"value_base64\":\"!\"}", "line 3: value_base64: no base64"),
+            ("{\"value_base64\":\"!\"}", "line 3: value_base64: invalid base64"),
             ("{\"value\":1,\"headers\":[{}]}", "line 3: headers: expected {\"key\":\"…\",\"value\":\"…\"}"),
             (
                 "{\"value\":1,\"headers\":[{\"key\":\"h\",\"vaule\":\"v\"}]}",

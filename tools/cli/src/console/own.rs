@@ -53,13 +53,13 @@ pub struct ProduceArgs {
     /// Marker for a null key or value.
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
-    /// text for lines; json for what `ringlog consume --output json` prints: {"key":"k","value":"v"}; csv for tables.
+    /// text for lines; json for what `ringlog consume --output json` prints: {"key":"k","value":"v"}; csv for CSV with a header row.
     #[arg(long, value_enum, default_value_t)]
     input: InputForm,
     /// Input encoding, such as windows-1252 [default: UTF-8, or UTF-16 by byte order mark].
     #[arg(long, value_name = "NAME", conflicts_with = "whole")]
     encoding: Option<String>,
-    /// Target partition; if omitted, chosen by key, or freely without one.
+    /// Target partition; if omitted, chosen by key, or any partition without a key.
     #[arg(short, long, value_name = "N")]
     partition: Option<i32>,
     /// none, gzip, snappy, lz4 or zstd.
@@ -86,7 +86,7 @@ pub struct ProduceArgs {
 const TABLES: &str = "With --input csv or json";
 /// What rows become.
 const OF_TABLES: &str =
-    "Tables: the first row names the columns. Each row below it is a record, and its value an object of
+    "CSV: the first row names the columns. Each row below it is a record, and its value an object of
 its cells as text: {\"id\":\"7\",\"name\":\"Ann\"}. Two columns called key and value are the record's own.";
 
 /// What is to be written.
@@ -249,7 +249,7 @@ fn readable(path: &Path) -> Result<(), Failure> {
 /// `ringlog consume`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = concat!(
-    "Offsets: start, end, an offset, +N after the start, -N before the end, @MOMENT or @-DURATION (@-PT1H);\n",
+    "Offsets: start, end, an offset, +N after the start, -N before the end, @TIMESTAMP or @-DURATION (@-PT1H);\n",
     "FROM:TO reads up to TO, :end up to where the topic ends now.",
 ))]
 pub struct ConsumeArgs {
@@ -388,7 +388,7 @@ fn range(text: &str) -> Result<(Option<Bound>, Option<Bound>), Failure> {
 }
 
 fn wrong_bound(text: &str) -> Failure {
-    Failure::usage(format!("--offset {text}: expected start, end, an offset, +N, -N, @MOMENT or @-DURATION"))
+    Failure::usage(format!("--offset {text}: expected start, end, an offset, +N, -N, @TIMESTAMP or @-DURATION"))
 }
 
 fn bound(text: &str) -> Result<Bound, Failure> {

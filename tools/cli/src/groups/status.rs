@@ -36,7 +36,7 @@ pub(super) struct StatusArgs {
     #[arg(long, value_name = "RECORDS", default_value_t = 0)]
     allowed_lag: u64,
     /// The fraction of the window, from 0 to 1, below which a partition is not evaluated.
-    #[arg(long, value_name = "SHARE", default_value_t = 0.0)]
+    #[arg(long, value_name = "FRACTION", default_value_t = 0.0)]
     minimum_complete: f32,
     /// Exit like a Nagios check: 0 all OK, 1 a group is WARN, 2 a group is ERR, 3 unknown.
     #[arg(long, conflicts_with = "watch")]

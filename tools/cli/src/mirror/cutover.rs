@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 pub(super) struct CutoverArgs {
     #[command(flatten)]
     sides: SidesArgs,
-    /// How long the source must have received no records.
+    /// How long the source must be idle before cutover.
     #[arg(long, value_name = "SECONDS", default_value_t = 5)]
     quiet: u32,
     /// How long to wait before giving up.

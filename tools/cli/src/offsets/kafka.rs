@@ -16,7 +16,7 @@ use clap::Args;
 pub struct GetOffsetsArgs {
     #[command(flatten)]
     cluster: KafkaArgs,
-    /// What --bootstrap-server was called before Kafka 3.0.
+    /// The name of --bootstrap-server before Kafka 3.0.
     #[arg(long, value_name = "HOST:PORT,…", hide = true, allow_hyphen_values = true)]
     broker_list: Option<String>,
     /// The topic, as a regular expression; all topics if omitted.

@@ -49,8 +49,7 @@ enum Partitions {
 impl Rule {
     /// `--topic` and `--partitions`, either of which may be missing.
     pub(super) fn of(topic: Option<&str>, partitions: Option<&str>) -> Result<Rule, Failure> {
-        let wrong =
-            |text: &str| Failure::usage(format!("--partitions {text}: expected numbers with commas between them"));
+        let wrong = |text: &str| Failure::usage(format!("--partitions {text}: expected comma-separated numbers"));
         let listed = match partitions.filter(|text| !text.is_empty()) {
             None => Vec::new(),
             Some(text) => {

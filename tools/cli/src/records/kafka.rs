@@ -11,6 +11,7 @@ use crate::java;
 use crate::options::KafkaArgs;
 use clap::Args;
 use client::admin::records::purge;
+use protocol::ErrorCode;
 use std::path::PathBuf;
 
 /// The options of `kafka-delete-records`.
@@ -52,6 +53,10 @@ pub fn run(args: &DeleteRecordsArgs, io: &mut Io<'_>) -> Outcome {
 /// The error as Java shows an exception.
 fn exception(error: &Error) -> String {
     match error {
+        // Standard output keeps the wording of earlier releases.
+        Error::Refused { code: code @ ErrorCode::OffsetOutOfRange, message: None, .. } => {
+            format!("{}: the offset lies outside what the partition holds", java::exception_class(*code))
+        }
         Error::Refused { code, message, .. } => {
             format!("{}: {}", java::exception_class(*code), message.as_deref().unwrap_or(code.message()))
         }

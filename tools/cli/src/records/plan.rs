@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 pub(super) enum PlanError {
     #[error("{}: {cause}", .path.display())]
     File { path: PathBuf, cause: std::io::Error },
-    #[error("no JSON: {0}")]
+    #[error("invalid JSON: {0}")]
     Json(#[from] serde_json::Error),
-    #[error("version {got}: only 1 is known")]
+    #[error("version {got}: only 1 is supported")]
     Version { got: Value },
     #[error("{place}: expected {expected}{}", .got.as_ref().map_or_else(String::new, |got| format!(", got {got}")))]
     Field { place: String, expected: &'static str, got: Option<Value> },
@@ -86,9 +86,9 @@ mod tests {
     #[test]
     fn files_that_are_no_plans() {
         for (text, expect) in [
-            ("{", "no JSON: "),
+            ("{", "invalid JSON: "),
             ("{}", "partitions: expected an array"),
-            (r#"{"version": 2, "partitions": []}"#, "version 2: only 1 is known"),
+            (r#"{"version": 2, "partitions": []}"#, "version 2: only 1 is supported"),
             (r#"{"partitions": [{"partition": 0, "offset": 1}]}"#, "partitions[0].topic: expected a topic's name"),
             (
                 r#"{"partitions": [{"topic": "a", "partition": "0", "offset": 1}]}"#,

@@ -78,7 +78,7 @@ enum RegionCommand {
         cluster: ClusterArgs,
         #[command(flatten)]
         primary: PrimaryArgs,
-        /// Skip all checks. A live primary keeps taking records until this region reaches it, and they are lost too.
+        /// Skip all checks. A live primary keeps accepting writes until this region reaches it, and they are lost too.
         #[arg(long)]
         force: bool,
         /// Do not wait for a consistent cut, and abort no committed transaction. Recent transactions may be torn.

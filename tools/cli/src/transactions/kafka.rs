@@ -42,7 +42,7 @@ enum Action {
         #[arg(long, value_name = "REGEX")]
         transactional_id_pattern: Option<String>,
     },
-    /// Print what the coordinator knows of a transactional id.
+    /// Print the transaction state of a transactional id.
     Describe {
         /// The id.
         #[arg(long, value_name = "ID")]

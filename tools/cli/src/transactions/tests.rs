@@ -177,7 +177,7 @@ fn a_coordinator_that_does_not_answer_decides_nothing() {
     ] {
         let ran = run(model, line);
         assert!(ran.code == 1 && ran.out.is_empty() && ran.model.markers.is_empty(), "{ran:?}");
-        assert!(ran.err.contains("error: cannot tell whether a transaction hangs: "), "{ran:?}");
+        assert!(ran.err.contains("error: cannot determine whether a transaction is hanging: "), "{ran:?}");
     }
 }
 

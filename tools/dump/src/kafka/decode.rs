@@ -50,7 +50,7 @@ impl std::str::FromStr for Plain {
             Some("IntegerDecoder") => Ok(Self::Integer),
             Some("LongDecoder") => Ok(Self::Long),
             _ => Err("expected StringDecoder, IntegerDecoder or LongDecoder; Kafka's own kafka-dump-log reads the same files with \
-                      classes of yours"
+                      custom decoder classes"
                 .to_owned()),
         }
     }

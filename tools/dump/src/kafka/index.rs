@@ -175,7 +175,7 @@ fn beside(path: &Path, kind: &str) -> io::Result<PathBuf> {
     let other = path.with_extension(kind);
     match other.try_exists()? {
         true => Ok(other),
-        false => Err(io::Error::other(format!("{} is missing, which it is held against", other.display()))),
+        false => Err(io::Error::other(format!("{} is missing, so the index cannot be verified", other.display()))),
     }
 }
 
@@ -195,7 +195,7 @@ fn used<T>(entries: &[T], is_first: impl Fn(&T) -> bool) -> &[T] {
 }
 
 fn uneven(len: usize, entry: usize) -> String {
-    format!("its {len} bytes are no whole number of entries of {entry}")
+    format!("its {len} bytes are not a multiple of the entry size, {entry}")
 }
 
 fn sound_or(wrong: Option<String>, path: &Path, out: &mut impl Write) -> io::Result<Option<String>> {

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 #[command(after_help = "Exits with 0 if all files are valid, 1 if a file is corrupt, 2 if a file cannot be read.")]
 #[allow(dead_code, reason = "what has no effect is taken so that scripts go on")]
 pub struct DumpLogArgs {
-    /// The files, with commas between them.
+    /// Comma-separated list of files.
     #[arg(long, value_name = "FILE,…", value_delimiter = ',', required_unless_present = "version")]
     files: Vec<PathBuf>,
     /// Print keys and values; so does each decoder.
@@ -44,7 +44,7 @@ pub struct DumpLogArgs {
     /// Print records of __share_group_state as JSON.
     #[arg(long)]
     share_group_state_decoder: bool,
-    /// Refused: there are no remote logs.
+    /// Not supported: there is no tiered storage.
     #[arg(long, hide = true)]
     remote_log_metadata_decoder: bool,
     /// How keys are printed: StringDecoder, IntegerDecoder or LongDecoder.

@@ -217,7 +217,7 @@ fn check_metadata(job: &Job, known: &Known) -> Result<(), Trouble> {
     if !decides_alone || voters.iter().any(|voter| *voter != (node, job.metadata.id)) {
         return Err(Trouble::InTheWay(format!(
             "Kafka's metadata log in {} has other voters than this node, so it does not decide alone which topics \
-             there are: topics created here since would be put aside. Move that directory away, and hand back with a \
+             there are: topics created here since would be treated as stray. Move that directory away, and hand back with a \
              file that names this node alone",
             job.metadata.path.display()
         )));

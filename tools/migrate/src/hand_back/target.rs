@@ -93,7 +93,7 @@ impl Target {
         }
         if let Some(missing) = dirs.iter().find(|dir| !dir.is_dir()) {
             let (path, missing) = (path.display(), missing.display());
-            return Err(format!("{path}: log.dirs leads Kafka to {missing}, which is not a directory"));
+            return Err(format!("{path}: log.dirs points to {missing}, which is not a directory"));
         }
         let node_id = file.node_id();
         let voters = file.voters(node_id.unwrap_or(1)).map_err(|why| format!("{}: {why}", path.display()))?;
@@ -131,7 +131,7 @@ impl<'a> File<'a> {
         } else if roles == ["broker"] {
             return Ok(Voters::Others(
                 "process.roles=broker has its controllers elsewhere, and they decide which topics there are: topics \
-                 created here since would be put aside. Start the directory as a single-node cluster \
+                 created here since would be treated as stray. Start the directory as a single-node cluster \
                  (process.roles=broker,controller), and copy its topics into the cluster, with MirrorMaker for \
                  example"
                     .to_owned(),
@@ -146,7 +146,7 @@ impl<'a> File<'a> {
                 if voters.is_empty() { "controller.quorum.bootstrap.servers" } else { "controller.quorum.voters" };
             return Ok(Voters::Others(format!(
                 "{key} names other controllers, and they decide which topics there are: topics created here since \
-                 would be put aside. Name this node alone, hand back again, and copy its topics into the cluster, \
+                 would be treated as stray. Name this node alone, hand back again, and copy its topics into the cluster, \
                  with MirrorMaker for example"
             )));
         }

@@ -58,7 +58,7 @@ fn refuse_all<'a>(keys: impl Iterator<Item = &'a BrokerKey>, why: &str) -> Resul
         None => Ok(()),
         Some(first) => {
             let message = format!("{why}: [{}]", names.join(", "));
-            Err(InvalidValue::saying(first, "", message, "it changes with a restart only"))
+            Err(InvalidValue::saying(first, "", message, "changing it requires a restart"))
         }
     }
 }

@@ -218,7 +218,7 @@ fn judge_others(name: &str) -> Standing {
     } else if name.starts_with("config.providers.") {
         Standing::Used
     } else if !of_listener.is_empty() {
-        Standing::Notice("settings of a single listener have no effect yet")
+        Standing::Notice("per-listener settings have no effect yet")
     } else if name.starts_with("rsm.config.") || name.starts_with("rlmm.config.") {
         Standing::Notice(why::TIERED)
     } else if let Some(replaced) = history::find(name) {

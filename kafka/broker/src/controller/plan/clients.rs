@@ -85,7 +85,7 @@ impl Plan {
 
     fn push_all(&mut self, records: Vec<Record>) -> Result<(), Rejection> {
         if self.records.len() + records.len() > CHANGES_PER_REQUEST_MAX {
-            let message = format!("One request makes at most {CHANGES_PER_REQUEST_MAX} changes; send several");
+            let message = format!("A request may have at most {CHANGES_PER_REQUEST_MAX} changes; split it");
             return Err(Rejection::new(ErrorCode::InvalidRequest, message));
         } else if records.iter().any(|it| record::encode(it, 0).len() > CLIENT_RECORD_BYTES_MAX) {
             let message = format!("Its names have more than {CLIENT_RECORD_BYTES_MAX} bytes together");

@@ -135,7 +135,7 @@ impl Plan {
         } else if name == RINGLOG_VERSION && direction == Direction::SafeDowngrade && self.may_have_new_formats() {
             "Replication between regions may have stored data that the previous release misreads."
         } else if name == KRAFT_VERSION {
-            "It rises by itself once all voters are Ringlogs that have reached the leader, and never falls."
+            "It is upgraded automatically once all voters run Ringlog and have reached the leader, and cannot be downgraded."
         } else if name == ELR_VERSION && self.image.metadata_version() < ELR_SINCE {
             &format!("{name} could not be set to {level} because it depends on metadata.version level {ELR_SINCE}")
         } else {

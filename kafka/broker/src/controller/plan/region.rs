@@ -99,7 +99,7 @@ impl Plan {
     /// Whether clients may make this topic, or add partitions to it.
     pub(super) fn check_region_writes(&self, name: &str) -> Result<(), Rejection> {
         if self.image.region_role().is_read_only() && !INTERNAL_TOPICS.contains(&name) {
-            let message = "This region follows another, and has that one's topics: make the change there";
+            let message = "This region follows another, and replicates its topics: make the change in the primary";
             return Err(Rejection::new(ErrorCode::PolicyViolation, message));
         }
         Ok(())
@@ -123,11 +123,11 @@ impl Plan {
             if RegionRole::of(value(ROLE)) != RegionRole::First && !self.image.settings().has_inter_broker_listener() {
                 "A standalone broker cannot be a region; restart it with --controller or --join".to_owned()
             } else if value(ROLE).is_some() && value(PEER).and_then(region::parse_peers).is_none() {
-                format!("{ROLE} needs {PEER} beside it, a list of HOST:PORT")
+                format!("{ROLE} also requires {PEER}, a list of HOST:PORT")
             } else if value(PEER_ID).is_some() && value(PEER_ID) == self.image.cluster_id() {
                 "A region cannot follow itself, or another cluster with its id".to_owned()
             } else if value(GENERATION) != self.image.region_value(GENERATION) {
-                format!("{GENERATION} is the controller's to change")
+                format!("{GENERATION} can be changed only by the controller")
             } else {
                 return Ok(());
             };

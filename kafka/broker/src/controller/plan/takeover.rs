@@ -255,7 +255,7 @@ impl Report {
         differences::report(&self.differences);
         if !self.of_brokers.is_empty() {
             tracing::warn!(
-                "settings that Kafka's brokers had and this one has not; to apply them: {}",
+                "settings that Kafka's brokers had and this broker lacks; to apply them: {}",
                 self.of_brokers.join(" && ")
             );
         }

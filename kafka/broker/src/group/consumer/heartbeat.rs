@@ -352,8 +352,7 @@ impl ConsumerGroup {
     fn check_pattern(&self, request: &ConsumerHeartbeat) -> Result<(), Refused> {
         let is_new = request.regex.as_ref().is_some_and(|text| !text.is_empty() && !self.patterns.contains_key(text));
         if is_new && self.patterns.len() >= PATTERNS_MAX {
-            let message =
-                format!("the group has {PATTERNS_MAX} different regular expressions, as many as one may have");
+            let message = format!("the group has {PATTERNS_MAX} different regular expressions, which is the maximum");
             return Err(Refused::new(ErrorCode::InvalidRegularExpression, message));
         }
         Ok(())

@@ -212,7 +212,7 @@ impl Group {
         }
         self.store(fx, records, held);
         if let Some(classic) = self.classic_mut() {
-            classic.prepare_rebalance(fx, "the last member of the consumer protocol is gone");
+            classic.prepare_rebalance(fx, "the last member that uses the consumer protocol has left");
         }
     }
 

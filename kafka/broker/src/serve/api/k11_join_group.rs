@@ -28,7 +28,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     }
     let version = request.header.version;
     if let Some(reason) = &body.reason {
-        tracing::info!(group = &*body.group_id, member = &*body.member_id, %reason, "client joins");
+        tracing::debug!(group = &*body.group_id, member = &*body.member_id, %reason, "JoinGroup request");
     }
     let protocols =
         body.protocols.iter().map(|p| Protocol { name: (&*p.name).into(), metadata: (&*p.metadata).into() });

@@ -23,7 +23,7 @@ pub enum PlanError {
     #[error("line {line} of the plan, '{text}': expected {expected}")]
     Row { line: usize, text: String, expected: &'static str },
     /// The file names groups that were not asked for.
-    #[error("the plan's lines name no group, but several were asked for: expected group,topic,partition,offset")]
+    #[error("the plan's lines name no group, but several were specified: expected group,topic,partition,offset")]
     GroupMissing,
 }
 

@@ -66,11 +66,13 @@ impl From<ResetError> for Failure {
 }
 
 fn wrong_place(text: &str) -> Failure {
-    Failure::usage(format!("--to {text}: expected earliest, latest, current, an offset, +N, -N, @MOMENT or @-DURATION"))
+    Failure::usage(format!(
+        "--to {text}: expected earliest, latest, current, an offset, +N, -N, @TIMESTAMP or @-DURATION"
+    ))
 }
 
 impl Scenario {
-    /// Parses `earliest`, `latest`, `current`, an offset, `+N`, `-N`, `@MOMENT` or `@-DURATION`.
+    /// Parses `earliest`, `latest`, `current`, an offset, `+N`, `-N`, `@TIMESTAMP` or `@-DURATION`.
     pub fn parse(text: &str) -> Result<Scenario, Failure> {
         let number = |text: &str| text.parse::<i64>().map_err(|_| wrong_place(text));
         Ok(match text {

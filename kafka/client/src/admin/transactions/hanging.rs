@@ -123,7 +123,7 @@ fn known(client: &mut Client, open: &[Open]) -> Result<Vec<Transaction>, Failure
     let filters = ListTransactionsRequest { producer_id_filters: Vec::from_iter(ids), ..Default::default() };
     let undecided = |error: Error| {
         let failure = Failure::from(error);
-        Failure { message: format!("cannot tell whether a transaction hangs: {failure}"), ..failure }
+        Failure { message: format!("cannot determine whether a transaction is hanging: {failure}"), ..failure }
             .hint("every coordinator must respond; try again when `ringlog cluster status` reports a healthy cluster")
     };
     let listed = client.retrying(|client| {

@@ -48,7 +48,7 @@ pub struct DecommissionArgs {
     /// The nodes to remove, running or not.
     #[arg(value_name = "NODE_ID", required = true, value_delimiter = ',')]
     nodes: Vec<i32>,
-    /// Go ahead even if partitions end up in fewer racks.
+    /// Proceed even if partitions end up in fewer racks.
     #[arg(long)]
     allow_shared_racks: bool,
     #[command(flatten)]
@@ -73,7 +73,7 @@ pub(crate) struct ReplicationFactorArgs {
     /// The new replication factor.
     #[arg(value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     factor: u16,
-    /// Go ahead even if there are fewer racks than replicas.
+    /// Proceed even if there are fewer racks than replicas.
     #[arg(long)]
     allow_shared_racks: bool,
     #[command(flatten)]

@@ -216,7 +216,7 @@ fn move_to_folders(client: &mut Client, mut waiting: Folders, within: Duration, 
         }
         if begun.elapsed() >= within {
             let text = format!("their brokers do not have these replicas yet: {}", joined(waiting.keys(), ", "));
-            return Err(Failure::new(Exit::TimedOut, text).hint("--timeout gives them longer"));
+            return Err(Failure::new(Exit::TimedOut, text).hint("increase --timeout to wait longer"));
         }
         std::thread::sleep(PAUSE);
     }

@@ -119,6 +119,6 @@ mod tests {
             let got = Plan::parse(&json!({"partitions": [good, row]})).unwrap_err();
             assert!(got.starts_with(expect), "{got}");
         }
-        assert_eq!(Plan::parse(&json!({"version": 2})).unwrap_err(), "version 2: only 1 is known");
+        assert_eq!(Plan::parse(&json!({"version": 2})).unwrap_err(), "version 2: only 1 is supported");
     }
 }

@@ -36,7 +36,7 @@ pub struct ConfigsArgs {
     /// With --alter: settings to remove.
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', allow_hyphen_values = true)]
     pub(super) delete_config: Vec<String>,
-    /// topics, brokers, broker-loggers, client-metrics, groups, users, clients or ips; users and clients may stand together.
+    /// topics, brokers, broker-loggers, client-metrics, groups, users, clients or ips; users and clients can be combined.
     #[arg(long, value_name = "TYPE", help_heading = "Entities", allow_hyphen_values = true)]
     pub(super) entity_type: Vec<String>,
     #[command(flatten)]
@@ -91,10 +91,8 @@ pub(super) struct EntityNames(Vec<String>);
 impl Args for EntityNames {
     fn augment_args(command: Command) -> Command {
         let arg = |name| Arg::new(name).long(name).action(ArgAction::Append).help_heading("Entities");
-        let name = arg("entity-name")
-            .value_name("NAME")
-            .allow_hyphen_values(true)
-            .help("The name that goes with --entity-type");
+        let name =
+            arg("entity-name").value_name("NAME").allow_hyphen_values(true).help("The entity name for --entity-type");
         let default = arg("entity-default")
             .num_args(0)
             .default_missing_value("")
@@ -204,14 +202,14 @@ impl ConfigsArgs {
         let name = match self.names.0.as_slice() {
             [] => None,
             [name] => Some(name.clone()),
-            _ => return Err(Failure::usage("one of --entity-name and --entity-default goes with an --entity-type")),
+            _ => return Err(Failure::usage("each --entity-type takes either --entity-name or --entity-default")),
         };
         Ok(Entity { kind, name })
     }
 
     pub(super) fn check_describe(&self, entity: &Entity) -> Outcome {
         if self.add_config.is_some() || self.add_config_file.is_some() || !self.delete_config.is_empty() {
-            return Err(Failure::usage("--add-config, --add-config-file and --delete-config go with --alter"));
+            return Err(Failure::usage("--add-config, --add-config-file and --delete-config require --alter"));
         }
         check_name(entity)?;
         let is_named = entity.name.as_ref().is_some_and(|name| !name.is_empty());
@@ -229,7 +227,7 @@ impl ConfigsArgs {
 
     pub(super) fn changes(&self, entity: Entity) -> Result<(Resource, Vec<Change>), Failure> {
         if self.all {
-            return Err(Failure::usage("--all goes with --describe"));
+            return Err(Failure::usage("--all requires --describe"));
         }
         check_name(&entity)?;
         let name = entity.name.filter(|name| !name.is_empty() || entity.kind == Kind::Brokers);

@@ -40,7 +40,7 @@ pub struct ConsumerPerfArgs {
     /// Start at the end of partitions that have no committed offset.
     #[arg(long)]
     from_latest: bool,
-    /// Most bytes per partition in a fetch response.
+    /// Maximum bytes per partition in a fetch response.
     #[arg(long, value_name = "BYTES", default_value = "1048576", value_parser = non_negative)]
     fetch_size: u64,
     /// Stop if no record arrives for this many milliseconds.

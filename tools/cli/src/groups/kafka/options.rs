@@ -60,7 +60,7 @@ pub(super) struct CommonArgs {
 
 /// Where a reset goes.
 #[derive(Clone, Debug, Default, Args)]
-#[command(next_help_heading = "Scenarios of a reset (exactly one)")]
+#[command(next_help_heading = "Offset reset options (exactly one)")]
 pub(super) struct ScenarioArgs {
     /// To this offset.
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
@@ -69,7 +69,7 @@ pub(super) struct ScenarioArgs {
     #[arg(long, value_name = "FILE", allow_hyphen_values = true)]
     pub(super) from_file: Option<PathBuf>,
     /// To the first record at or after a timestamp: YYYY-MM-DDThh:mm:ss.sss, UTC unless a zone follows.
-    #[arg(long, value_name = "MOMENT", allow_hyphen_values = true)]
+    #[arg(long, value_name = "TIMESTAMP", allow_hyphen_values = true)]
     pub(super) to_datetime: Option<String>,
     /// To the first record that is no older than PnDTnHnMnS.
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true)]

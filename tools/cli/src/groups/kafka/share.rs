@@ -31,7 +31,7 @@ pub struct ShareGroupsArgs {
     #[arg(long)]
     all_topics: bool,
     /// Reset to the first record at or after a timestamp: YYYY-MM-DDThh:mm:ss.sss, UTC unless a zone follows.
-    #[arg(long, value_name = "MOMENT", allow_hyphen_values = true)]
+    #[arg(long, value_name = "TIMESTAMP", allow_hyphen_values = true)]
     to_datetime: Option<String>,
     /// Reset to the earliest offset.
     #[arg(long)]

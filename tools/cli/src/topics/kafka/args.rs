@@ -163,7 +163,7 @@ impl TopicsArgs {
         }
         if self.topics_with_overrides && !self.troubles().is_empty() {
             return Err(Failure::usage(
-                "--topics-with-overrides shows no partitions and cannot go with a filter of partitions",
+                "--topics-with-overrides shows no partitions and cannot be combined with a partition filter",
             ));
         }
         Ok(())

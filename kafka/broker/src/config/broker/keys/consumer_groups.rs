@@ -40,7 +40,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("group.consumer.min.session.timeout.ms", Some("45000"), Min(1), Fixed)
         .used("Minimum session timeout that a group may configure."),
     int("group.consumer.reconciliation.heartbeat.interval.ms", Some("500"), Min(1), Fixed).used(
-        "Ours: upper bound on the heartbeat interval of a member that waits for others to revoke its partitions, which shortens \
+        "Ringlog only: upper bound on the heartbeat interval of a member that waits for others to revoke its partitions, which shortens \
          rebalances. With 2147483647 it keeps the group's interval, as in Kafka.",
     ),
     int("group.consumer.regex.refresh.interval.ms", Some("600000"), Min(10000), Fixed)

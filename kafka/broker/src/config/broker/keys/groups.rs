@@ -21,7 +21,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     .used("Enabled rebalance protocols. \"consumer\" and \"streams\" are refused unless listed; \"classic\" is always served."),
     int("group.coordinator.threads", Some("4"), Min(1), Fixed).unused(THREADS, "Threads that run the coordinator."),
     int("group.heartbeat.hold.ms", Some("0"), Range(0, 20_000), Cluster).used(
-        "Ours: how long an empty heartbeat response to a Java consumer is held, so that the consumer learns of a \
+        "Ringlog only: how long an empty heartbeat response to a Java consumer is held, so that the consumer learns of a \
          rebalance immediately. Its request.timeout.ms must be longer. 0 responds immediately, as Kafka does.",
     ),
     int("group.initial.rebalance.delay.ms", Some("3000"), Any, Fixed)
@@ -30,7 +30,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Maximum session timeout that a group member may request."),
     int("group.max.size", Some("2147483647"), Min(1), Fixed).used("Maximum number of members of a group."),
     long("group.members.bytes.max", Some("268435456"), Min(1_048_576), Fixed).used(
-        "Ours: memory limit for the member metadata of all groups, in bytes; further members are rejected.",
+        "Ringlog only: memory limit for the member metadata of all groups, in bytes; further members are rejected.",
     ),
     int("group.min.session.timeout.ms", Some("6000"), Any, Fixed)
         .used("Minimum session timeout that a group member may request."),
@@ -47,7 +47,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("offsets.topic.compression.codec", Some("0"), Any, Fixed)
         .unused(OFFSETS, "Compression codec id for __consumer_offsets."),
     boolean("offsets.topic.delete.enable", Some("false"), Any, Cluster).used(
-        "Ours: whether __consumer_offsets can be deleted, as in Kafka. That erases all groups and committed offsets; the topic is \
+        "Ringlog only: whether __consumer_offsets can be deleted, as in Kafka. That erases all groups and committed offsets; the topic is \
          created again on demand. The controller reads it, so set it for all brokers.",
     ),
     int("offsets.topic.num.partitions", Some("50"), Min(1), Fixed)

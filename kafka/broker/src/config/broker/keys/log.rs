@@ -23,7 +23,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     list("cordoned.log.dirs", Some(""), Any, Broker)
         .used("Entries of log.dirs that get no new replicas, or *. A broker with all of them cordoned gets none."),
     string("durability", Some("fsync"), OneOf(DurabilityClass::WORDS), Fixed).used(
-        "Ours: when a write is acknowledged, for topics without an override: \"fsync\", \"interval\" or \"none\".",
+        "Ringlog only: when a write is acknowledged, for topics without an override: \"fsync\", \"interval\" or \"none\".",
     ),
     list("log.cleanup.policy", Some("delete"), AnyOf(&["compact", "delete"]), Cluster)
         .used("Whether old data is deleted, compacted or both, for topics without a cleanup.policy."),
@@ -83,10 +83,10 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Maximum random jitter subtracted from the segment roll time, for topics without a segment.jitter.ms."),
     long("log.roll.ms", None, Any, Cluster).used("Age at which a segment is rolled, for topics without a segment.ms."),
     long("log.scrub.bytes.per.second", Some("16777216"), Min(1), Fixed).used(
-        "Ours: throttle for scrubbing (background verification of stored records), in bytes per second per node.",
+        "Ringlog only: throttle for scrubbing (background verification of stored records), in bytes per second per node.",
     ),
     long("log.scrub.interval.ms", Some("604800000"), Min(0), Fixed).used(
-        "Ours: interval between the starts of scrub passes, which verify all stored records to detect bit rot early; \
+        "Ringlog only: interval between the starts of scrub passes, which verify all stored records to detect bit rot early; \
          0 disables scrubbing.",
     ),
     int("log.segment.bytes", Some("1073741824"), Min(1_048_576), Cluster)

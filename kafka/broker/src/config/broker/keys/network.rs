@@ -13,11 +13,11 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .unused(THREADS, "Number of threads for background tasks."),
     long("connections.max.idle.ms", Some("600000"), Any, Fixed).used("Idle time after which a connection is closed."),
     boolean("core.connection.moves", Some("false"), Any, Fixed)
-        .used("Ours: whether a connection moves to the core that owns nearly all of what it produces or fetches."),
+        .used("Ringlog only: whether a connection moves to the core that owns nearly all of what it produces or fetches."),
     long("core.connection.moves.bytes", Some("4194304"), Min(1), Fixed)
-        .used("Ours: bytes of traffic after which a connection is considered for a move; a request counts 1 KiB more."),
+        .used("Ringlog only: bytes of traffic after which a connection is considered for a move; a request counts 1 KiB more."),
     boolean("core.endpoints", Some("false"), Any, Fixed).used(
-        "Ours: whether each core has a port and a broker id of its own, so that clients connect to the core \
+        "Ringlog only: whether each core has a port and a broker id of its own, so that clients connect to the core \
          that owns a partition: core c listens c ports above the listener's, as broker c x 1000000 + node.id.",
     ),
     int("delete.records.purgatory.purge.interval.requests", Some("1"), Any, Fixed)
@@ -29,7 +29,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("fetch.purgatory.purge.interval.requests", Some("1000"), Any, Fixed)
         .unused(PURGATORY, "Purge interval of the Fetch purgatory, in requests."),
     string("legacy.clients", Some("unadvertised"), OneOf(LegacyClients::WORDS), Fixed).used(
-        "Ours: whether to support old clients that Kafka 4.0 dropped: unadvertised (those that do not negotiate), \
+        "Ringlog only: whether to support old clients that Kafka 4.0 dropped: unadvertised (those that do not negotiate), \
          advertised (all) or off.",
     ),
     string(
@@ -72,5 +72,5 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("socket.send.buffer.bytes", Some("102400"), Any, Fixed)
         .unused(SYSTEM, "Send buffer of a client's connection; -1 uses the system default."),
     string("zookeeper.listener", None, Any, Fixed)
-        .used("Ours: HOST:PORT or HOST:PORT/PATH where ZooKeeper's clients can read brokers, topics and settings."),
+        .used("Ringlog only: HOST:PORT or HOST:PORT/PATH where ZooKeeper's clients can read brokers, topics and settings."),
 ];

@@ -26,7 +26,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("num.replica.fetchers", Some("1"), Min(1), Cluster).used(
         "Connections or streams on which a shard fetches from each leader. Up to 24; over QUIC 16 unless set. \
                After a change a partition keeps its fetcher until its leader changes. \
-               Between regions it counts those for busy partitions, over QUIC 4 unless set.",
+               Between regions it is the number of fetchers for busy partitions, over QUIC 4 unless set.",
     ),
     list("process.roles", None, AnyOf(&["broker", "controller"]), Fixed)
         .used("Roles of the node, broker or controller; both unless set."),

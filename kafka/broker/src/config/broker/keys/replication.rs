@@ -17,27 +17,27 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .unused(CONTROLLED, "Whether a broker transfers leadership before it shuts down."),
     string("inter.broker.listener.name", None, Any, Fixed).used("Listener for inter-broker traffic."),
     string("inter.broker.transport", Some("tcp"), OneOf(&["tcp", "quic"]), Fixed)
-        .used("Ours: transport between the nodes of a cluster, tcp or quic."),
+        .used("Ringlog only: transport between the nodes of a cluster, tcp or quic."),
     long("leader.imbalance.check.interval.seconds", Some("300"), Min(1), Fixed)
         .used("Interval between checks for partitions that have lost their preferred leader."),
     string(CUT, None, Any, Cluster)
-        .used("Ours: the progress or outcome of a region failover's consistent cut. The controller and `ringlog region` set it."),
+        .used("Ringlog only: the progress or outcome of a region failover's consistent cut. The controller and `ringlog region` set it."),
     int(GENERATION, Some("0"), Min(0), Cluster)
-        .used("Ours: rises when a region begins to follow another. The controller sets it for all brokers."),
+        .used("Ringlog only: incremented when a region starts to follow another. The controller sets it for all brokers."),
     string(PEER, None, Any, Cluster)
-        .used("Ours: brokers of the other region. `ringlog region` sets it for all brokers."),
+        .used("Ringlog only: brokers of the other region. `ringlog region` sets it for all brokers."),
     string(PEER_BROKERS, None, Any, Cluster)
-        .used("Ours: the other region's brokers, as discovered through region.peer. The controller sets it."),
+        .used("Ringlog only: the other region's brokers, as discovered through region.peer. The controller sets it."),
     string(PEER_ID, None, Any, Cluster)
-        .used("Ours: the cluster id of the other region. `ringlog region` sets it for all brokers."),
+        .used("Ringlog only: the cluster id of the other region. `ringlog region` sets it for all brokers."),
     string(ROLE, None, OneOf(&RegionRole::WORDS), Cluster)
-        .used("Ours: this cluster's role in cross-region replication. `ringlog region` sets it for all brokers."),
+        .used("Ringlog only: this cluster's role in cross-region replication. `ringlog region` sets it for all brokers."),
     password("region.sasl.jaas.config", None, Any, Fixed)
-        .used("Ours: JAAS configuration with which this node authenticates to the other region. Default: its inter-broker credentials."),
+        .used("Ringlog only: JAAS configuration with which this node authenticates to the other region. Default: its inter-broker credentials."),
     string("region.sasl.mechanism", None, Any, Fixed)
-        .used("Ours: SASL mechanism for region.sasl.jaas.config. Default: sasl.mechanism.inter.broker.protocol."),
+        .used("Ringlog only: SASL mechanism for region.sasl.jaas.config. Default: sasl.mechanism.inter.broker.protocol."),
     string(TROUBLE, None, Any, Cluster).used(
-        "Ours: the current cross-region replication error. The controller sets it, and `ringlog region status` prints it.",
+        "Ringlog only: the current cross-region replication error. The controller sets it, and `ringlog region status` prints it.",
     ),
     int("replica.fetch.backoff.ms", Some("1000"), Min(0), Fixed)
         .used("Maximum backoff of a follower after a fetch that failed."),

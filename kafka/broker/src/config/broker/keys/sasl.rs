@@ -14,16 +14,16 @@ pub(super) const KEYS: &[BrokerKey] = &[
     list("sasl.enabled.mechanisms", Some("GSSAPI"), Any, Broker).used("SASL mechanisms that clients may use."),
     password("sasl.jaas.config", None, Any, Broker).used("JAAS configuration for SASL authentication."),
     string("sasl.kerberos.kinit.cmd", Some("/usr/bin/kinit"), Any, Broker)
-        .unused(KERBEROS, "Path of the program kinit."),
+        .unused(KERBEROS, "Path of the Kerberos kinit command."),
     long("sasl.kerberos.min.time.before.relogin", Some("60000"), Any, Broker)
-        .unused(KERBEROS, "Minimum time between logins with Kerberos."),
+        .unused(KERBEROS, "Minimum time between Kerberos login attempts."),
     list("sasl.kerberos.principal.to.local.rules", Some("DEFAULT"), Any, Broker)
         .unused(KERBEROS, "Rules that map Kerberos principals to short names."),
     string("sasl.kerberos.service.name", None, Any, Broker).unused(KERBEROS, "Kerberos service name of the broker."),
     double("sasl.kerberos.ticket.renew.jitter", Some("0.05"), Any, Broker)
         .unused(KERBEROS, "Random jitter of Kerberos ticket renewal."),
     double("sasl.kerberos.ticket.renew.window.factor", Some("0.8"), Any, Broker)
-        .unused(KERBEROS, "Part of a Kerberos ticket's life after which it is renewed."),
+        .unused(KERBEROS, "Fraction of a Kerberos ticket's lifetime after which it is renewed."),
     class("sasl.login.callback.handler.class", None, Any, Fixed).built_in(
         &["org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler"],
         "SASL login callback handler class.",
@@ -37,7 +37,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     short("sasl.login.refresh.min.period.seconds", Some("60"), Any, Broker)
         .unused(OWN_LOGINS, "Minimum time between refreshes of a SASL token."),
     double("sasl.login.refresh.window.factor", Some("0.8"), Any, Broker)
-        .unused(OWN_LOGINS, "Part of a SASL token's life after which it is refreshed."),
+        .unused(OWN_LOGINS, "Fraction of a SASL token's lifetime after which it is refreshed."),
     double("sasl.login.refresh.window.jitter", Some("0.05"), Any, Broker)
         .unused(OWN_LOGINS, "Random jitter of SASL token refresh."),
     long("sasl.login.retry.backoff.max.ms", Some("10000"), Any, Fixed)
@@ -53,27 +53,27 @@ pub(super) const KEYS: &[BrokerKey] = &[
     boolean("sasl.oauthbearer.allow.unverified.issuer", Some("false"), Any, Fixed)
         .used("Without an expected issuer: true accepts any, false stops the start, and unset logs a warning."),
     string("sasl.oauthbearer.assertion.algorithm", Some("RS256"), Any, Fixed)
-        .refused(NO_ASSERTIONS, "Algorithm that assertions to a provider of tokens are signed with."),
+        .refused(NO_ASSERTIONS, "Signing algorithm of OAuth JWT assertions."),
     string("sasl.oauthbearer.assertion.claim.aud", None, Any, Fixed)
-        .refused(NO_ASSERTIONS, "Audience that an assertion names."),
+        .refused(NO_ASSERTIONS, "Audience (aud) claim of an assertion."),
     int("sasl.oauthbearer.assertion.claim.exp.seconds", Some("300"), Range(0, 86400), Fixed)
         .refused(NO_ASSERTIONS, "Seconds after which an assertion expires."),
     string("sasl.oauthbearer.assertion.claim.iss", None, Any, Fixed)
-        .refused(NO_ASSERTIONS, "Issuer that an assertion names."),
+        .refused(NO_ASSERTIONS, "Issuer (iss) claim of an assertion."),
     boolean("sasl.oauthbearer.assertion.claim.jti.include", Some("false"), Any, Fixed)
-        .refused(NO_ASSERTIONS, "Whether an assertion has an id of its own."),
+        .refused(NO_ASSERTIONS, "Whether an assertion has a JWT ID (jti) claim."),
     int("sasl.oauthbearer.assertion.claim.nbf.seconds", Some("60"), Range(0, 3600), Fixed)
-        .refused(NO_ASSERTIONS, "Seconds that an assertion is valid before it was made."),
+        .refused(NO_ASSERTIONS, "Seconds before its creation from which an assertion is valid (nbf)."),
     string("sasl.oauthbearer.assertion.claim.sub", None, Any, Fixed)
-        .refused(NO_ASSERTIONS, "Subject that an assertion names."),
+        .refused(NO_ASSERTIONS, "Subject (sub) claim of an assertion."),
     string("sasl.oauthbearer.assertion.file", None, Any, Fixed)
-        .refused(NO_ASSERTIONS, "File with an assertion that is ready to be sent."),
+        .refused(NO_ASSERTIONS, "File with a pre-generated JWT assertion."),
     string("sasl.oauthbearer.assertion.private.key.file", None, Any, Fixed)
-        .refused(NO_ASSERTIONS, "File with the key that assertions are signed with."),
+        .refused(NO_ASSERTIONS, "Private key file for signing assertions."),
     password("sasl.oauthbearer.assertion.private.key.passphrase", None, Any, Fixed)
-        .refused(NO_ASSERTIONS, "Password for the key of assertions."),
+        .refused(NO_ASSERTIONS, "Passphrase of the assertion signing key."),
     string("sasl.oauthbearer.assertion.template.file", None, Any, Fixed)
-        .refused(NO_ASSERTIONS, "File with what every assertion claims."),
+        .refused(NO_ASSERTIONS, "Template file with the headers and claims of assertions."),
     string("sasl.oauthbearer.client.credentials.client.id", None, Any, Fixed).used("The broker's OAuth client id."),
     password("sasl.oauthbearer.client.credentials.client.secret", None, Any, Fixed)
         .used("The broker's OAuth client secret."),
@@ -113,7 +113,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
             "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
             "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
         ],
-        "Class that checks OAuth tokens.",
+        "Class that validates OAuth tokens.",
     ),
     string("sasl.oauthbearer.scope", None, Any, Fixed).used("Scope requested for an OAuth token."),
     string("sasl.oauthbearer.scope.claim.name", Some("scope"), Any, Fixed)

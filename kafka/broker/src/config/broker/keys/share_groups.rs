@@ -33,8 +33,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Maximum record lock duration that a share group may configure."),
     int("group.share.max.session.timeout.ms", Some("60000"), Min(1), Fixed)
         .used("Maximum session timeout that a share group may configure."),
-    int("group.share.max.share.sessions", Some("2000"), Min(1), Fixed)
-        .used("Maximum number of fetch sessions of share groups."),
+    int("group.share.max.share.sessions", Some("2000"), Min(1), Fixed).used("Maximum number of share sessions."),
     int("group.share.max.size", Some("200"), Range(1, 1000), Fixed).used("Maximum number of members of a share group."),
     int("group.share.min.assignment.interval.ms", Some("0"), Min(0), Fixed)
         .used("Minimum assignment interval that a share group may configure."),
@@ -54,18 +53,16 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Record lock duration in share groups."),
     int("group.share.session.timeout.ms", Some("45000"), Min(1), Fixed)
         .used("Time without a heartbeat after which a member of a share group is removed."),
-    int("share.coordinator.append.linger.ms", Some("-1"), Min(-1), Fixed).unused(
-        SHARE_APPENDS,
-        "How long the coordinator of share groups collects records before it writes them; -1 decides by load.",
-    ),
+    int("share.coordinator.append.linger.ms", Some("-1"), Min(-1), Fixed)
+        .unused(SHARE_APPENDS, "Linger time of the share coordinator's writes; -1 is adaptive."),
     int("share.coordinator.cached.buffer.max.bytes", Some("1048588"), Min(524_288), Cluster)
-        .unused(BUFFERS, "Largest buffer that the coordinator of share groups keeps for its next write."),
+        .unused(BUFFERS, "Largest buffer that the share coordinator keeps for its next write."),
     int("share.coordinator.load.buffer.size", Some("5242880"), Min(1), Fixed)
-        .unused(BUFFERS, "Bytes that are read at a time when a coordinator takes over share groups."),
+        .unused(BUFFERS, "Read buffer size for loading __share_group_state."),
     int("share.coordinator.snapshot.update.records.per.snapshot", Some("500"), Range(0, 500), Fixed)
         .used("Update records of a share partition between two snapshots."),
     int("share.coordinator.state.topic.compression.codec", Some("0"), Any, Fixed)
-        .unused(SHARE_APPENDS, "Id of the codec that states of share groups are stored with."),
+        .unused(SHARE_APPENDS, "Compression codec id for __share_group_state."),
     short("share.coordinator.state.topic.min.isr", Some("2"), Min(1), Fixed)
         .used("Minimum ISR of __share_group_state."),
     int("share.coordinator.state.topic.num.partitions", Some("50"), Min(1), Fixed)
@@ -76,8 +73,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Replication factor of __share_group_state. If unset, at most that of __consumer_offsets."),
     int("share.coordinator.state.topic.segment.bytes", Some("104857600"), Min(1), Fixed)
         .used("Segment size of __share_group_state."),
-    int("share.coordinator.threads", Some("1"), Min(1), Fixed)
-        .unused(THREADS, "Threads that run the coordinator of share groups."),
+    int("share.coordinator.threads", Some("1"), Min(1), Fixed).unused(THREADS, "Number of share coordinator threads."),
     int("share.coordinator.write.timeout.ms", Some("5000"), Min(1), Fixed)
         .used("How long a write to __share_group_state waits for its commit."),
     int("share.fetch.purgatory.purge.interval.requests", Some("1000"), Any, Fixed)

@@ -21,19 +21,19 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("remote.log.manager.copier.thread.pool.size", Some("10"), Min(1), Cluster)
         .unused(TIERED, "Threads that copy segments to tiered storage."),
     long("remote.log.manager.copy.max.bytes.per.second", Some("9223372036854775807"), Min(1), Cluster)
-        .unused(TIERED, "Bytes per second that go to tiered storage at most."),
+        .unused(TIERED, "Maximum bytes per second copied to tiered storage."),
     int("remote.log.manager.copy.quota.window.num", Some("11"), Min(1), Fixed)
-        .unused(TIERED, "Samples over which copying to tiered storage is measured."),
+        .unused(TIERED, "Number of samples for the remote copy quota."),
     int("remote.log.manager.copy.quota.window.size.seconds", Some("1"), Min(1), Fixed)
-        .unused(TIERED, "Length of a sample of copying to tiered storage."),
+        .unused(TIERED, "Sample window of the remote copy quota."),
     int("remote.log.manager.expiration.thread.pool.size", Some("10"), Min(1), Cluster)
         .unused(TIERED, "Threads that delete old segments from tiered storage."),
     long("remote.log.manager.fetch.max.bytes.per.second", Some("9223372036854775807"), Min(1), Cluster)
-        .unused(TIERED, "Bytes per second that come from tiered storage at most."),
+        .unused(TIERED, "Maximum bytes per second fetched from tiered storage."),
     int("remote.log.manager.fetch.quota.window.num", Some("11"), Min(1), Fixed)
-        .unused(TIERED, "Samples over which reading from tiered storage is measured."),
+        .unused(TIERED, "Number of samples for the remote fetch quota."),
     int("remote.log.manager.fetch.quota.window.size.seconds", Some("1"), Min(1), Fixed)
-        .unused(TIERED, "Length of a sample of reading from tiered storage."),
+        .unused(TIERED, "Sample window of the remote fetch quota."),
     int("remote.log.manager.follower.thread.pool.size", Some("2"), Min(1), Cluster)
         .unused(TIERED, "Threads that keep followers informed of tiered storage."),
     long("remote.log.manager.task.interval.ms", Some("30000"), Min(1), Fixed)
@@ -50,19 +50,19 @@ pub(super) const KEYS: &[BrokerKey] = &[
     )
     .unused(TIERED, "Class that manages remote log metadata."),
     string("remote.log.metadata.manager.class.path", None, Any, Fixed)
-        .unused(TIERED, "Where the class that manages remote log metadata is found."),
+        .unused(TIERED, "Class path of the remote log metadata manager."),
     string("remote.log.metadata.manager.impl.prefix", Some("rlmm.config."), Any, Fixed)
         .unused(TIERED, "Config prefix for the class that manages remote log metadata."),
     string("remote.log.metadata.manager.listener.name", None, Any, Fixed)
         .unused(TIERED, "Listener that remote log metadata is reached at."),
     short("remote.log.metadata.topic.min.isr", Some("2"), Min(1), Fixed)
-        .unused(TIERED, "In-sync replicas that remote log metadata needs."),
+        .unused(TIERED, "Minimum ISR of the remote log metadata topic."),
     int("remote.log.metadata.topic.num.partitions", Some("50"), Min(1), Fixed)
         .unused(TIERED, "Partitions of the topic with remote log metadata."),
     short("remote.log.metadata.topic.replication.factor", Some("3"), Min(1), Fixed)
         .unused(TIERED, "Replication factor of the topic with remote log metadata."),
     int("remote.log.reader.max.pending.tasks", Some("100"), Min(1), Fixed)
-        .unused(TIERED, "Reads of tiered storage that may wait."),
+        .unused(TIERED, "Maximum number of queued remote reads."),
     int("remote.log.reader.threads", Some("10"), Min(1), Cluster).unused(TIERED, "Threads that read tiered storage."),
     string("remote.log.storage.manager.class.name", None, Any, Fixed).unused(TIERED, "Remote storage manager class."),
     string("remote.log.storage.manager.class.path", None, Any, Fixed)

@@ -35,8 +35,8 @@ pub(super) const KEYS: &[BrokerKey] = &[
     string("ssl.keystore.type", Some("JKS"), Any, Broker).used("Keystore format: JKS, PKCS12 or PEM."),
     string("ssl.principal.mapping.rules", Some("DEFAULT"), Any, Fixed)
         .used("Rules that map a certificate's distinguished name to a principal."),
-    string("ssl.protocol", Some("TLSv1.3"), Any, Broker).unused(JAVA_TLS, "Version of TLS that is preferred."),
-    string("ssl.provider", None, Any, Broker).unused(JAVA_TLS, "Provider of TLS in Java."),
+    string("ssl.protocol", Some("TLSv1.3"), Any, Broker).unused(JAVA_TLS, "Preferred TLS version."),
+    string("ssl.provider", None, Any, Broker).unused(JAVA_TLS, "Java security provider for TLS."),
     string("ssl.secure.random.implementation", None, Any, Broker).unused(JAVA_TLS, "Source of random numbers for TLS."),
     string("ssl.trustmanager.algorithm", Some("PKIX"), Any, Broker).unused(JAVA_TLS, "Trust manager algorithm."),
     password("ssl.truststore.certificates", None, Any, Broker).used("Trusted CA certificates, in PEM."),

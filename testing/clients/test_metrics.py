@@ -80,6 +80,8 @@ def test_counts_are_those_of_what_was_done(watched):
     assert (produces, followers) == (3, 0) and consumers > 0
     assert series(text, "kafka_network_requestmetrics_totaltimems", request="Produce", quantile="0.50")[0] > 0
     assert series(text, "ringlog_unhealthy_replicas") == series(text, "ringlog_ailing_replicas") == [0]
+    for name, alias in [("authentications_total", "logins_total"), ("failed_authentications_total", "failed_logins_total"), ("node_unhealthy", "node_sick")]:
+        assert series(text, f"ringlog_{name}") == series(text, f"ringlog_{alias}") != []
     assert series(text, "kafka_consumergroup_lag", consumergroup="billing") == series(text, "ringlog_group_lag_records", group="billing") == [6]
     wait_for(lambda: series(watched.scrape("groups"), "ringlog_group_lag_seconds", group="billing")[0] >= 1)
     ours("topics", "delete", "counted", "-b", watched.address)

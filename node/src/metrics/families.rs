@@ -79,7 +79,7 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
         }
     }
     type OfShard = fn(&ShardReading) -> f64;
-    let each: [Family<OfShard>; 18] = [
+    let each: [Family<OfShard>; 20] = [
         ("shard_cpu_seconds_total", Counter, "CPU time of the shard's thread.", |it| it.cpu_seconds),
         ("connections", Gauge, "Open connections of clients and of other brokers.", |it| it.connections as f64),
         ("received_bytes_total", Counter, "Bytes received from clients and brokers.", |it| {
@@ -101,8 +101,14 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
             it.disk.journal_blocks as f64
         }),
         ("journal_written_bytes_total", Counter, "Bytes written to the journal.", |it| it.disk.journal_bytes as f64),
-        ("logins_total", Counter, "Successful SASL authentications.", |it| it.counters.logins as f64),
-        ("failed_logins_total", Counter, "Failed SASL authentications.", |it| it.counters.failed_logins as f64),
+        ("authentications_total", Counter, "Successful SASL authentications.", |it| it.counters.logins as f64),
+        ("logins_total", Counter, "Alias of ringlog_authentications_total.", |it| it.counters.logins as f64),
+        ("failed_authentications_total", Counter, "Failed SASL authentications.", |it| {
+            it.counters.failed_logins as f64
+        }),
+        ("failed_logins_total", Counter, "Alias of ringlog_failed_authentications_total.", |it| {
+            it.counters.failed_logins as f64
+        }),
         ("denials_total", Counter, "Operations denied by ACLs.", |it| it.counters.denials as f64),
         ("throttled_seconds_total", Counter, "Time that clients were throttled by quotas.", |it| {
             it.counters.throttled_ms as f64 / 1e3
@@ -160,8 +166,13 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
     ] {
         out.family(&format!("ringlog_{name}"), Gauge, help).series(&[], value);
     }
-    out.family("ringlog_node_sick", Gauge, "1 while this node is sick for this cause.");
-    readings.sickness().iter().for_each(|(cause, holds, _)| _ = out.series(&[("cause", cause)], u64::from(*holds)));
+    for (name, help) in [
+        ("ringlog_node_unhealthy", "1 while this node is unhealthy for this cause."),
+        ("ringlog_node_sick", "Alias of ringlog_node_unhealthy."),
+    ] {
+        out.family(name, Gauge, help);
+        readings.sickness().iter().for_each(|(cause, holds, _)| _ = out.series(&[("cause", cause)], u64::from(*holds)));
+    }
     type OfFolder = fn(&console::Folder) -> u64;
     let each: [Family<OfFolder>; 3] = [
         ("ringlog_disk_size_bytes", Gauge, "Size of the log directory's file system.", |it| it.total_bytes),

@@ -30,8 +30,7 @@ const PAUSE: Duration = Duration::from_millis(20);
     after_help = "Exits with 0 once all brokers have stopped, 1 if none is running, 6 if one takes longer than 90 s."
 )]
 pub struct ServerStopArgs {
-    /// Only brokers, or only controllers: each of ours is both.
-    #[allow(dead_code, reason = "whatever it says, it is true of all")]
+    /// Only nodes with this role; a combined node has both.
     #[arg(long, value_name = "ROLE")]
     process_role: Option<Role>,
     /// Only the one with this id.
@@ -61,14 +60,14 @@ struct Broker {
 
 pub(super) fn run(args: &ServerStopArgs, io: &mut Io<'_>) -> Outcome {
     let mut brokers = Vec::from_iter(processes()?.into_iter().filter_map(|(pid, uid)| broker(pid, uid)));
-    let is_asked = |broker: &Broker| args.node_id.is_none_or(|id| node_id(broker) == Some(id));
-    brokers.retain(is_asked);
+    brokers.retain(|broker| is_selected(args, broker));
     if brokers.is_empty() {
         // Kafka's words, and its exit code.
         writeln!(io.out, "No kafka server to stop")?;
         let which = args.node_id.map_or_else(String::new, |id| format!(" with node.id {id}"));
-        let whose = if me()? == 0 { "no user runs a broker" } else { "this user runs no broker" };
-        return Err(Failure::new(Exit::Failed, format!("{whose}{which} with this program")));
+        let whose = if me()? == 0 { "no user runs a" } else { "this user runs no" };
+        let role = if matches!(args.process_role, Some(Role::Controller)) { "controller" } else { "broker" };
+        return Err(Failure::new(Exit::Failed, format!("{whose} {role}{which} with this program")));
     }
     brokers.iter().try_for_each(|broker| terminate(broker.pid))?;
     for broker in &brokers {
@@ -173,6 +172,21 @@ fn words(line: &[u8]) -> Vec<OsString> {
     line.split(|byte| *byte == 0).map(|word| OsString::from_vec(word.to_vec())).collect()
 }
 
+/// Whether the node passes both `--node-id` and `--process-role`.
+fn is_selected(args: &ServerStopArgs, broker: &Broker) -> bool {
+    args.node_id.is_none_or(|id| node_id(broker) == Some(id))
+        && args.process_role.is_none_or(|role| has_role(broker, role))
+}
+
+/// A standalone broker has both roles. A node whose settings cannot be read has neither, so that it is not stopped by mistake.
+fn has_role(broker: &Broker, role: Role) -> bool {
+    let Ok(config) = Config::load(&broker.args) else { return false };
+    config.cluster.is_none_or(|cluster| match role {
+        Role::Broker => cluster.is_broker,
+        Role::Controller => cluster.controller.is_some(),
+    })
+}
+
 /// What its settings say, or else its first data folder.
 fn node_id(broker: &Broker) -> Option<i32> {
     let config = Config::load(&broker.args).ok()?;
@@ -190,6 +204,33 @@ mod tests {
         let broker = Broker { pid: 7, uid: 0, line, args: StartArgs::default(), folder: PathBuf::new() };
         assert_eq!(broker.to_string(), "process 7 of root (ringlog a.properties)");
         assert_eq!(name_of(4_000_000_000), "user 4000000000");
+    }
+
+    #[test]
+    fn process_role_selects_only_nodes_with_that_role() {
+        const BOTH: &str = "listeners=PLAINTEXT://127.0.0.1:1,C://127.0.0.1:2\ncontroller.listener.names=C";
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("server.properties");
+        let args = StartArgs { properties: Some(path.clone()), ..StartArgs::default() };
+        let node = Broker { pid: 7, uid: 0, line: String::new(), args, folder: dir.path().to_owned() };
+        let selects = |process_role, node_id| is_selected(&ServerStopArgs { process_role, node_id }, &node);
+        let roles = |node_id| [Role::Broker, Role::Controller].map(|role| selects(Some(role), node_id));
+
+        assert_eq!(roles(None), [false, false], "the settings cannot be read");
+        assert!(selects(None, None));
+
+        for (settings, expected) in [
+            (String::new(), [true, true]),
+            (format!("{BOTH}\ncontroller.quorum.voters=1@a:2,2@b:2"), [true, true]),
+            (format!("{BOTH}\ncontroller.quorum.voters=2@a:2\nprocess.roles=broker"), [true, false]),
+            (format!("{BOTH}\ncontroller.quorum.voters=1@a:2\nprocess.roles=controller"), [false, true]),
+        ] {
+            let text = format!("node.id=1\nlog.dirs={}\n{settings}\n", dir.path().join("data").display());
+            fs::write(&path, text).expect("the directory is writable");
+            assert_eq!(roles(None), expected, "{settings}");
+            assert_eq!(roles(Some(1)), expected, "{settings}");
+            assert_eq!(roles(Some(2)), [false, false], "{settings}");
+        }
     }
 
     #[test]

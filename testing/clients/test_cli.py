@@ -109,6 +109,19 @@ def test_offsets_and_deleted_records(broker, topic, tmp_path):
     run("delete-records", f"{topic}:1", *at, code=2)
 
 
+def test_deleting_records_of_a_compacted_topic_names_cause_and_remedy(broker, topic_name, tmp_path):
+    at = ("-b", broker.address)
+    run("topics", "create", topic_name, "-p", 1, "-c", "cleanup.policy=compact", *at)
+    plan = tmp_path / "plan.json"
+    plan.write_text(json.dumps({"partitions": [{"topic": topic_name, "partition": 0, "offset": -1}]}))
+    remedy = f"configs set topic {topic_name} cleanup.policy=compact,delete"
+    for command in (("delete-records", "--file", plan, *at), ("kafka-delete-records", "--offset-json-file", plan, "--bootstrap-server", broker.address)):
+        error = run(*command, code=1)[1]
+        assert "POLICY_VIOLATION" in error and remedy in error
+    run(*remedy.split(), *at)
+    run("delete-records", "--file", plan, *at)
+
+
 def test_folders(broker, topic):
     at = ("-b", broker.address)
     fill(broker, topic)

@@ -21,8 +21,8 @@ pub(crate) const LONG: Shape = Shape {
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/design/congestion.md");
 const MARKERS: [&str; 2] = ["<!-- table: begin -->\n", "<!-- table: end -->"];
-const HEAD: &str = "| loss | goal | produce, 1 wire | produce, 8 wires | fetch, 1 wire | fetch, 8 wires | CUBIC, fetch |\n\
-                    |---|---|---|---|---|---|---|\n";
+const HEAD: &str = "| loss | produce, 1 stream | produce, 8 streams | fetch, 1 stream | fetch, 8 streams | CUBIC, fetch |\n\
+                    |---|---|---|---|---|---|\n";
 
 #[test]
 fn random_loss_leaves_the_line_full() {
@@ -33,7 +33,7 @@ fn random_loss_leaves_the_line_full() {
     for (row, percent) in [0.0, 0.1, 1.0, 2.0].into_iter().enumerate() {
         let shape = Shape { loss: percent / 100.0, ..LONG };
         let goal = 0.9 * (1.0 - shape.loss) * shape.mbit;
-        table += &format!("| {percent} % | {goal:.1} |");
+        table += &format!("| {percent} % |");
         for (column, (congestion, load)) in columns.into_iter().enumerate() {
             if !writes && (row + column).is_multiple_of(2) {
                 table += " |";

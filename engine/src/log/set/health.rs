@@ -76,7 +76,7 @@ impl LogSet {
         let is_first = self.short.is_empty();
         self.short.insert(id);
         if !is_first {
-            return tracing::debug!(log = %dir.display(), %error, "{shortage}: this log also rejects appends");
+            return tracing::debug!(log = %dir.display(), %error, "{shortage}: appends are refused here, too");
         }
         let (what, until) = match shortage {
             Shortage::Room => ("disk full", "space is available"),

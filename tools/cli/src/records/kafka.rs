@@ -11,6 +11,7 @@ use crate::java;
 use crate::options::KafkaArgs;
 use clap::Args;
 use client::admin::records::purge;
+use protocol::ErrorCode;
 use std::path::PathBuf;
 
 /// The options of `kafka-delete-records`.
@@ -42,7 +43,7 @@ pub fn run(args: &DeleteRecordsArgs, io: &mut Io<'_>) -> Outcome {
             Ok(first) => writeln!(io.out, "partition: {}-{}\tlow_watermark: {first}", row.topic, row.partition)?,
             Err(error) => {
                 writeln!(io.out, "partition: {}-{}\terror: {}", row.topic, row.partition, exception(&error))?;
-                failures.push(Failure::from(error));
+                failures.push(super::partition_failure(&row.topic, error));
             }
         }
     }
@@ -51,5 +52,12 @@ pub fn run(args: &DeleteRecordsArgs, io: &mut Io<'_>) -> Outcome {
 
 /// The error as Java shows an exception.
 fn exception(error: &Error) -> String {
-    error.code().map_or_else(|| error.words(), |code| format!("{}: {}", java::exception_class(code), error.words()))
+    let reason = match error {
+        // Standard output keeps the wording of earlier releases.
+        Error::Refused { code: ErrorCode::OffsetOutOfRange, message: None, .. } => {
+            "the offset lies outside what the partition holds".to_owned()
+        }
+        _ => error.words(),
+    };
+    error.code().map_or_else(|| error.words(), |code| format!("{}: {reason}", java::exception_class(code)))
 }

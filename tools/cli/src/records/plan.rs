@@ -16,7 +16,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<Until>, String> {
 }
 
 fn parse(bytes: &[u8]) -> Result<Vec<Until>, String> {
-    let document: Value = serde_json::from_slice(bytes).map_err(|error| format!("no JSON: {error}"))?;
+    let document: Value = serde_json::from_slice(bytes).map_err(|error| format!("invalid JSON: {error}"))?;
     let rows = file::array(&document, "partitions")?.iter().enumerate();
     let plan = rows.map(|(at, row)| until(row).map_err(|why| format!("partitions[{at}].{why}")));
     let plan = plan.collect::<Result<Vec<_>, _>>()?;
@@ -55,9 +55,9 @@ mod tests {
     #[test]
     fn files_that_are_no_plans() {
         for (text, expect) in [
-            ("{", "no JSON: "),
+            ("{", "invalid JSON: "),
             ("{}", "partitions: expected an array"),
-            (r#"{"version": 2, "partitions": []}"#, "version 2: only 1 is known"),
+            (r#"{"version": 2, "partitions": []}"#, "version 2: only 1 is supported"),
             (r#"{"partitions": [{"partition": 0, "offset": 1}]}"#, "partitions[0].topic: expected a topic's name"),
             (
                 r#"{"partitions": [{"topic": "a", "partition": "0", "offset": 1}]}"#,

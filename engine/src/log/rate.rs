@@ -1,7 +1,8 @@
 //! How fast a log is appended to, and whether that makes it hot.
 //!
 //! A hot log bypasses the journal, which saves flushes but writes every byte twice. With few busy logs there are few flushes to save,
-//! and with very busy ones group commit makes each write large enough to pay for its flush.
+//! and with very busy ones group commit makes each write large enough to pay for its flush. Small batches are the exception: a log
+//! that is hot by a narrow margin would flush a few blocks at a time, and each such flush also writes the file's metadata.
 
 use crate::time::Mono;
 
@@ -10,6 +11,9 @@ const HOT_BYTES_PER_S: std::ops::Range<u64> = 8 << 20..32 << 20;
 
 /// In between, a log is hot if it has this part of its shard's traffic.
 const HOT_SHARE_DIVISOR: u64 = 5;
+
+/// In between, a hot log whose batches average less than this still uses the journal.
+const SMALL_BATCH_BYTES: u64 = 4 << 10;
 
 const WINDOW_MS: u64 = 500;
 
@@ -27,11 +31,15 @@ pub(super) struct Rate {
     pub(super) bytes_per_s: u64,
     /// Extrapolates a surge, so it must not size anything.
     recent_bytes_per_s: u64,
+    /// A moving average.
+    batch_bytes: u64,
 }
 
 impl Rate {
+    /// Counts one batch.
     pub(super) fn add(&mut self, bytes: u64) {
         self.bytes += bytes;
+        self.batch_bytes = (self.batch_bytes * 15 + bytes) / 16;
     }
 
     /// Brings `bytes_per_s` up to date.
@@ -49,6 +57,10 @@ impl Rate {
     pub(super) fn is_hot(&self, shard: &Rate) -> bool {
         self.recent_bytes_per_s
             >= (shard.recent_bytes_per_s / HOT_SHARE_DIVISOR).clamp(HOT_BYTES_PER_S.start, HOT_BYTES_PER_S.end)
+    }
+
+    pub(super) fn bypasses_journal(&self, shard: &Rate) -> bool {
+        self.is_hot(shard) && (self.batch_bytes >= SMALL_BATCH_BYTES || self.recent_bytes_per_s >= HOT_BYTES_PER_S.end)
     }
 }
 
@@ -75,6 +87,17 @@ mod tests {
         rate.add(600_000);
         rate.update(Mono(0).plus_millis(5));
         assert_eq!(rate.bytes_per_s, 1_200_000);
+    }
+
+    #[test]
+    fn small_batches_bypass_the_journal_only_at_a_high_rate() {
+        let bypasses = |batch_bytes: u64, mb_per_s: u64| {
+            let mut rate = Rate::default();
+            (0..mb_per_s * 1_000_000 / batch_bytes).for_each(|_| rate.add(batch_bytes));
+            rate.update(Mono(0).plus_millis(1000));
+            rate.bypasses_journal(&rate)
+        };
+        assert_eq!([bypasses(1_000, 16), bypasses(1_000, 40), bypasses(16_000, 16)], [false, true, true]);
     }
 
     #[test]

@@ -84,6 +84,27 @@ fn evenly_loaded_logs_do_not_write_back_all_at_once() {
 }
 
 #[test]
+fn a_hot_log_of_small_batches_commits_in_the_journal() {
+    let limits = LogLimits { journal_bytes: 32 << 20, journal_flushes_min: 2, ..quiet() };
+    let (mut rig, _) = boot(&world(), &config(), limits);
+    let id = create(&mut rig, 1)[0];
+    // 16 MB/s. Returns how many writes went to the segment.
+    let mut produce_for = |ms: u64| {
+        let before = rig.set().disk_work().writes;
+        for _ in 0..2 * ms {
+            let next = rig.io.now() + Duration::from_micros(500);
+            (0..8).for_each(|_| _ = rig.append(id, 1, 1_000).unwrap());
+            rig.until("the next round", |rig| rig.io.now() >= next);
+        }
+        rig.set().disk_work().writes - before
+    };
+    produce_for(600);
+    // Commits of its own would be at least 130.
+    let writes = produce_for(200);
+    assert!(writes < 40, "{writes} writes");
+}
+
+#[test]
 fn maintenance_reads_are_small_only_while_producers_wait() {
     let (mut rig, recording) = boot(&world(), &config(), LogLimits { journal_bytes: 0, ..quiet() });
     let ids = create(&mut rig, 1);

@@ -137,7 +137,7 @@ impl LogSet {
     /// Decides how what was appended to the active segment becomes durable.
     pub(super) fn route(&mut self, id: LogId, log: &mut Log) {
         let all_directly = self.closing.get() || !matches!(log.health, Health::Good);
-        let flushes = log.flushes() && log.config.may_journal && !log.rate.is_hot(&self.rate);
+        let flushes = log.flushes() && log.config.may_journal && !log.rate.bypasses_journal(&self.rate);
         let Some((writer, older)) = log.writers.make_contiguous().split_last_mut() else { return };
         older.iter_mut().for_each(Writer::take_directly);
         let pending = writer.unrouted();

@@ -2,7 +2,7 @@
 //! so that a machine's good and bad seconds meet both: that tells a few percent apart where whole runs scatter by a fifth.
 
 use crate::estimate::Estimate;
-use crate::load::{self, Pace, Plan, Sends, Window, Writers};
+use crate::load::{self, Goes, Pace, Plan, Readers, Sends, Window, Writers};
 use crate::measure::Context;
 use crate::peers::contender::RINGLOG;
 use crate::peers::{Broker, Setup, Tools};
@@ -23,6 +23,8 @@ const WARM_UP: Duration = Duration::from_millis(50);
 const TURN: Duration = Duration::from_millis(250);
 /// Turns of each broker that do not count.
 const FIRST_TURNS: usize = 4;
+/// What the fetch load reads repeatedly. It fits the logs' in-memory tails.
+const FETCHED_BYTES: u64 = 16 << 20;
 
 /// A load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -39,6 +41,9 @@ pub enum Load {
     /// Transactions of 64.
     #[value(name = "txn-64-light")]
     Producers,
+    /// Fetches of one 16 KB batch from memory, on 64 connections.
+    #[value(name = "fetch-16k")]
+    Fetches,
 }
 
 impl Load {
@@ -48,35 +53,53 @@ impl Load {
             Load::Batches => "requests of 16 KB, 64 connections",
             Load::OneProducer => "transactions of one producer",
             Load::Producers => "transactions of 64 producers",
+            Load::Fetches => "fetches of 16 KB, 64 connections",
         }
     }
 
-    /// One turn; how many a second.
+    /// Writes the records that the load reads, if any.
+    fn prepare(self, address: SocketAddr) -> Result<(), Failure> {
+        if self == Load::Fetches {
+            let window = Window { warm_up: Duration::ZERO, bytes_max: FETCHED_BYTES, ..Window::default() };
+            load::run(&Plan { address, writers: Some(writers(16_000, 1)), readers: None, window }, || {})?;
+        }
+        Ok(())
+    }
+
+    /// Runs one turn, and returns its requests or transactions per second.
     fn turn(self, address: SocketAddr) -> Result<f64, Failure> {
-        let (batch_bytes, depth) = match self {
-            Load::Records => (1, 16),
-            Load::Batches => (16_000, 1),
+        let topic = TOPIC.to_owned();
+        let (writers, readers) = match self {
+            Load::Records => (Some(writers(1, 16)), None),
+            Load::Batches => (Some(writers(16_000, 1)), None),
+            Load::Fetches => {
+                let (partitions, goes) = (PARTITIONS, Goes::Round);
+                (None, Some(Readers { topic, partitions, connections: 64, max_bytes: 16 << 10, goes }))
+            }
             Load::OneProducer | Load::Producers => {
                 let producers = if self == Load::Producers { 64 } else { 1 };
-                let plan =
-                    transactors::Plan { address, topic: TOPIC.to_owned(), producers, warm_up: WARM_UP, duration: TURN };
+                let plan = transactors::Plan { address, topic, producers, warm_up: WARM_UP, duration: TURN };
                 return Ok(transactors::run(&plan, || {})?["transactions_per_s"].as_f64().unwrap_or(0.0));
             }
         };
-        let writers = Writers {
-            topic: TOPIC.to_owned(),
-            partitions: PARTITIONS,
-            leaders: Vec::new(),
-            connections: 64,
-            pace: Pace::Closed { depth },
-            batch_bytes,
-            record_bytes: 100,
-            acks: -1,
-            sends: Sends::Batches,
-        };
+
         let window = Window { warm_up: WARM_UP, duration: TURN, ..Window::default() };
-        let stats = load::run(&Plan { address, writers: Some(writers), readers: None, window }, || {})?;
-        Ok(stats.writes.requests as f64 / stats.elapsed.as_secs_f64())
+        let stats = load::run(&Plan { address, writers, readers, window }, || {})?;
+        Ok((stats.writes.requests + stats.reads.requests) as f64 / stats.elapsed.as_secs_f64())
+    }
+}
+
+fn writers(batch_bytes: usize, depth: usize) -> Writers {
+    Writers {
+        topic: TOPIC.to_owned(),
+        partitions: PARTITIONS,
+        leaders: Vec::new(),
+        connections: 64,
+        pace: Pace::Closed { depth },
+        batch_bytes,
+        record_bytes: 100,
+        acks: -1,
+        sends: Sends::Batches,
     }
 }
 
@@ -91,6 +114,7 @@ pub fn compare(context: &Context, earlier: &Path, name: &str, loads: &[Load], tu
     cpu.set(context.load_cpu).and_then(|()| sched_setaffinity(Pid::from_raw(0), &cpu))?;
     for load in loads {
         let brokers = [start(context, &context.tools.ringlog)?, start(context, earlier)?];
+        brokers.iter().try_for_each(|broker| load.prepare(broker.address))?;
         let mut rates = [Vec::new(), Vec::new()];
         for turn in 0..FIRST_TURNS + turns {
             for side in [turn % 2, 1 - turn % 2] {

@@ -278,6 +278,11 @@ impl World {
         self.publish();
     }
 
+    /// The broker has another incarnation id after the next restart, as a new process has.
+    pub fn change_incarnation(&mut self) {
+        Arc::make_mut(&mut self.settings).incarnation += 1;
+    }
+
     /// As [`World::restart`], with the metadata that the controller wrote into its log.
     pub fn restart_from_metadata(&mut self, shards: u16) {
         self.reboot(shards);

@@ -17,6 +17,7 @@ fn consume_and_lose(q: &mut Queue<'_>, acks: &[i8; 6], end: i64) {
 fn lose(q: &mut Queue<'_>, end: i64) {
     let (store, log) = q.rig.log(0);
     store.truncate_by_epoch(log, i32::MAX, end).unwrap();
+    q.rig.world.change_incarnation();
     q.rig.restart();
 }
 

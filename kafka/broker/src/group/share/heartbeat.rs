@@ -14,6 +14,7 @@ use crate::group::modern::{
     Held, JOINS, LEAVES, ModernGroup, Refused, Turn, check_epoch, check_id_lengths, check_size, newer,
 };
 use crate::group::state::GroupKind;
+use crate::io::PartitionKey;
 use protocol::ErrorCode;
 use std::sync::Arc;
 
@@ -125,7 +126,10 @@ impl Coordinator {
         if *epoch != LEAVES {
             self.fx.check_memory(group, metadata.bytes(), member.map(|member| &member.charge))?;
             if member.is_none_or(|member| member.metadata.topics != metadata.topics) {
-                check_room(&self.fx, group, state, partitions_of(&self.fx.image, metadata.topics.iter()))?;
+                // A topic that the group already reads must not lock out its members by growing.
+                let is_new = |key: &PartitionKey| state.is_none_or(|state| !state.topics.contains_key(&key.topic));
+                let partitions = partitions_of(&self.fx.image, metadata.topics.iter());
+                check_room(&self.fx, group, state, partitions.filter(is_new))?;
             }
         }
         Ok(metadata)

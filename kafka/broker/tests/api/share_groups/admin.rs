@@ -163,6 +163,14 @@ fn empty_groups_have_a_memory_limit() {
         };
         let count = (0..100).find(|number| create(rig, *number).is_err()).unwrap();
 
+        let topics = vec![create_partitions::CreatePartitionsTopic { name: "t".into(), count: 500, assignments: None }];
+        assert_eq!(
+            rig.ask(3, &CreatePartitionsRequest { topics, timeout_ms: 1_000, validate_only: false }).results[0]
+                .error_code,
+            0
+        );
+        assert_eq!(heartbeat(rig, "a", 0).err(), None, "a topic that has grown locks out no member");
+
         // With more shards after a restart, the groups exceed their shard's budget.
         for _ in 0..2 {
             let join = ShareGroupHeartbeatRequest { group_id: id(count).into(), ..heartbeat_request("a", 0) };

@@ -53,6 +53,9 @@ pub(crate) const SHARE_PARTITION_BYTES: usize = 16;
 /// Milliseconds between a failed initialization of share state and the next attempt.
 pub(crate) const SHARE_INITIALIZE_BACKOFF_MS: u64 = 5_000;
 
+/// Attempts of one share offset reset. Each catches up with one rewind of the state; a repeated request continues from there.
+pub(crate) const SHARE_RESET_ATTEMPTS_MAX: u32 = 64;
+
 /// Bytes of a subscription's regular expression.
 pub(crate) const PATTERN_BYTES_MAX: usize = 4_096;
 

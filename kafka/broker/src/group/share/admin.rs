@@ -77,11 +77,7 @@ impl Coordinator {
         match self.find_idle_share_group(id).and_then(has_room) {
             Err(refused) => self.fx.reply(to, Reply::ShareOffsets(Err(refused))),
             Ok(()) if starts.is_empty() => self.fx.reply(to, Reply::ShareOffsets(Ok(topics))),
-            Ok(()) => self.begin_change(id, Cause::Offsets(to, topics), |state, turn| {
-                // The new state epoch fences leaders that have cached the old state.
-                state.bump_epoch(turn);
-                state.plan_initialization(turn, starts)
-            }),
+            Ok(()) => self.begin_reset(id, Cause::Offsets(to, topics), starts, 1),
         }
     }
 
@@ -105,7 +101,7 @@ impl Coordinator {
                 Some(Refused::new(ErrorCode::UnknownTopicOrPartition, "There is no offset information to delete."));
         }
         let wanted = topics.iter().filter(|it| it.error.is_none()).map(|it| it.id).collect_set();
-        self.begin_change(id, Cause::Offsets(to, topics), |state, turn| {
+        self.begin_change(id, Cause::Offsets(to, topics), None, |state, turn| {
             state.plan_deletion(turn, &|id| wanted.contains(&id))
         });
     }
@@ -113,7 +109,9 @@ impl Coordinator {
     /// Deletes the state of an existing share group, and then the group.
     pub(in crate::group) fn delete_share_group(&mut self, to: RequestTicket, id: &GroupId) {
         match self.find_idle_share_group(id) {
-            Ok(_) => self.begin_change(id, Cause::DeleteGroup(to), |state, turn| state.plan_deletion(turn, &|_| true)),
+            Ok(_) => {
+                self.begin_change(id, Cause::DeleteGroup(to), None, |state, turn| state.plan_deletion(turn, &|_| true))
+            }
             Err(refused) => self.fx.reply(to, Reply::Deleted(refused.error)),
         }
     }

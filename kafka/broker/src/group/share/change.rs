@@ -13,7 +13,7 @@ use super::state::{ShareGroup, StateTopic};
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
 use crate::group::ids::{GroupId, RequestTicket};
-use crate::group::limits::SHARE_INITIALIZE_BACKOFF_MS;
+use crate::group::limits::{SHARE_INITIALIZE_BACKOFF_MS, SHARE_RESET_ATTEMPTS_MAX};
 use crate::group::modern::{Held, Turn, partition_count};
 use crate::group::state::Group;
 use crate::io::{Now, PartitionKey};
@@ -39,9 +39,20 @@ struct Change {
     operations: Operations,
     open: usize,
     errors: BTreeMap<PartitionKey, ErrorCode>,
+    /// Of an offset reset, from 1.
+    attempt: Option<u32>,
 }
 
 impl Change {
+    /// The start offsets that it stores.
+    fn starts(&self) -> Vec<(PartitionKey, i64)> {
+        let start = |(key, operation): &(PartitionKey, Operation)| match operation {
+            Operation::Initialize { start_offset, .. } => Some((*key, *start_offset)),
+            _ => None,
+        };
+        self.operations.iter().filter_map(start).collect()
+    }
+
     /// For a subscription a topic fails as a whole, so that the retry does not take its other partitions for added ones.
     fn has_initialized(&self, key: &PartitionKey) -> bool {
         match self.cause {
@@ -95,14 +106,27 @@ impl Coordinator {
                 );
             }
         } else {
-            self.begin_change(id, Cause::Subscription, |state, turn| state.plan_initialization(turn, starts));
+            self.begin_change(id, Cause::Subscription, None, |state, turn| state.plan_initialization(turn, starts));
         }
+    }
+
+    /// Resets start offsets in a new state epoch, which fences leaders that have cached the old state.
+    pub(super) fn begin_reset(&mut self, id: &GroupId, cause: Cause, starts: Vec<(PartitionKey, i64)>, attempt: u32) {
+        self.begin_change(id, cause, Some(attempt), |state, turn| {
+            // Leaders rewind state in odd epochs. In the same epoch, the share coordinator could take the reset for a duplicate.
+            if state.epoch % 2 == 0 {
+                state.bump_epoch(turn);
+            }
+            state.bump_epoch(turn);
+            state.plan_initialization(turn, starts)
+        });
     }
 
     pub(super) fn begin_change(
         &mut self,
         id: &GroupId,
         cause: Cause,
+        attempt: Option<u32>,
         plan: impl FnOnce(&mut ShareGroup, &mut Turn<'_>) -> Operations,
     ) {
         self.share_changes.next_token += 1;
@@ -115,7 +139,8 @@ impl Coordinator {
             Some(Held { to: RequestTicket(token), reply: Reply::ShareIntent(Ok(())) })
         });
 
-        let change = Change { group: id.clone(), cause, open: operations.len(), operations, errors: BTreeMap::new() };
+        let change =
+            Change { group: id.clone(), cause, open: operations.len(), operations, errors: BTreeMap::new(), attempt };
         self.share_changes.by_token.insert(token, change);
     }
 
@@ -166,6 +191,14 @@ impl Coordinator {
             self.modern_mut::<ShareGroup>(id).and_then(|state| state.change.take_if(|it| *it == token)).is_some();
         let failure = if is_ours { intent.err() } else { Some(ErrorCode::NotCoordinator) };
         let partial_failure = change.errors.values().next().copied();
+
+        // Rewinds have raised a state epoch beyond the group's. A new intent proves that this coordinator has not been replaced.
+        if let Some(attempt) = change.attempt.filter(|attempt| failure.is_none() && *attempt < SHARE_RESET_ATTEMPTS_MAX)
+            && change.errors.values().any(|error| *error == ErrorCode::FencedStateEpoch)
+        {
+            let starts = change.starts();
+            return self.begin_reset(id, change.cause, starts, attempt + 1);
+        }
 
         match (&change.cause, failure) {
             (Cause::Subscription, Some(_)) => {}

@@ -76,14 +76,14 @@ impl Load {
     }
 }
 
-/// Forgets the offsets from `end` on. The new state epoch fences writes that still have them.
+/// Forgets the offsets from `end` on. The new state epoch fences writes that still have them. It is odd, since resets use even ones.
 fn rewind(key: &ShareKey, state: ShareState, end: i64) -> Step {
     tracing::warn!(
         "share partition {key} has state up to offset {}, but the log has lost the records from {end} on; \
          new records at those offsets will be delivered",
         state.end_offset()
     );
-    let (state_epoch, start_offset) = (state.state_epoch.saturating_add(1), state.start_offset.min(end));
+    let (state_epoch, start_offset) = (state.state_epoch.saturating_add(1) | 1, state.start_offset.min(end));
     let kept = state.batches.iter().filter(|batch| batch.first_offset < end);
     let batches = kept.map(|batch| StateBatch { last_offset: batch.last_offset.min(end - 1), ..*batch }).collect();
 

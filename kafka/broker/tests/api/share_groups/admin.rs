@@ -37,6 +37,24 @@ fn lag_excludes_completed_records_until_a_reset() {
 }
 
 #[test]
+fn a_reset_takes_effect_after_rewinds() {
+    for state_epoch in [3, 11] {
+        each_group(&[], |rig| {
+            use initialize_share_group_state::*;
+            let partitions = vec![PartitionData { partition: 0, state_epoch, start_offset: 0 }];
+            let topics = vec![InitializeStateData { topic_id: topic_id(rig, "t"), partitions }];
+            rig.ask(0, &InitializeShareGroupStateRequest { group_id: GROUP.into(), topics });
+            read(rig, 0).unwrap();
+            write(rig, (state_epoch, 0), 4, &[]).unwrap();
+
+            let seq = rig.send(0, &alter_request(0, 0));
+            settle(rig);
+            assert_eq!((altered(rig, seq), read(rig, 0)), (Some(Ok(())), Ok((0, vec![]))));
+        });
+    }
+}
+
+#[test]
 fn describe_requests_cannot_amplify_without_bound() {
     each_group(&[], |rig| {
         use describe_share_group_offsets::*;

@@ -124,11 +124,11 @@ def test_topics_settings_and_groups_follow_and_writes_are_refused(tmp_path):
 
         assert [error.code() for error in second.write("t", [b"x"], **{"enable.idempotence": False})] == [KafkaError.POLICY_VIOLATION]
         admin = AdminClient(second.client)
-        with pytest.raises(KafkaException, match="make the change in the primary"):
+        with pytest.raises(KafkaException, match="make the change there"):
             admin.create_topics([NewTopic("own", 1, 1)])["own"].result(30)
         with pytest.raises(KafkaException, match="POLICY_VIOLATION"):
             next(iter(admin.delete_records([TopicPartition("t", 0, 100)]).values())).result(30)
-        assert "make the change in the primary" in ours("configs", "set", "topic", "t", "retention.ms=1", "-b", second.all, code=1).err
+        assert "make the change there" in ours("configs", "set", "topic", "t", "retention.ms=1", "-b", second.all, code=1).err
         assert "followed region's quorum still responds" in second.region("promote", code=1).err
 
         admin = AdminClient(first.client)

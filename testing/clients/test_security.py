@@ -102,7 +102,7 @@ def test_who_comes_the_wrong_way_is_told_and_so_is_the_operator(secured):
         (secured.way("SASLOLD", "PLAIN", password="wrong"), "Invalid username or password", "PLAIN: the password of alice is wrong"),
         (secured.way("SASLOLD", protocol="SSL"), "requires authentication", "give the client security.protocol=SASL_SSL"),
         (secured.way("OPEN", "PLAIN", protocol="SASL_SSL"), "the listener does not use SASL", ""),
-        (secured.way("OPEN", protocol="PLAINTEXT", ca=None), "may require TLS", "this listener speaks TLS, and the peer does not"),
+        (secured.way("OPEN", protocol="PLAINTEXT", ca=None), "may want TLS", "this listener speaks TLS, and the peer does not"),
         (secured.way("CLEAR", protocol="SSL", ca=str(secured.home / "ca.pem")), "it speaks no TLS", "the peer speaks TLS"),
         (secured.way("NEW", certificate=None), "it requires a client certificate", "it presented no certificate"),
         (secured.way("OLD", certificate=str(stranger)), "refuses the handshake", "ssl.truststore.location"),

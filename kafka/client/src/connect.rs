@@ -53,7 +53,7 @@ pub(super) fn one(address: &Address, client_id: &str, way: &Way, within: Duratio
 
 /// Tries every address that the name stands for.
 fn open(address: &Address, end: Instant, within: Duration) -> Result<TcpStream, Cause> {
-    let mut last = Cause::Name("it resolves to no address".to_owned());
+    let mut last = Cause::Name("it stands for no address".to_owned());
     for socket in resolve(address, within)? {
         let left = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
         match TcpStream::connect_timeout(&socket, left) {
@@ -127,7 +127,7 @@ fn stranger(error: Error, within: Duration) -> Cause {
     match error {
         Error::Late { .. } => Cause::Timeout(within),
         Error::Lost { cause, .. } if cause.kind() == io::ErrorKind::UnexpectedEof => {
-            Cause::NotKafka("it closed the connection; it may require TLS or SASL (see --command-config)".to_owned())
+            Cause::NotKafka("it closed the connection; it may want TLS or SASL, by --command-config".to_owned())
         }
         Error::Lost { cause, .. } if cause.kind() == io::ErrorKind::InvalidData => {
             let text = cause.to_string();

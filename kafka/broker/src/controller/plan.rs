@@ -221,7 +221,7 @@ impl Plan {
                 return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
             }
         } else if topic.internal {
-            let message = format!("The topic '{}' is internal and cannot be deleted", topic.name);
+            let message = format!("The topic '{}' belongs to the broker itself and cannot be deleted", topic.name);
             return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
         }
         self.drop_job_of(&topic.name);

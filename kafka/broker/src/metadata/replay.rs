@@ -39,7 +39,7 @@ pub enum ReplayError {
         error: DecodeError,
     },
     /// A record contradicts those before it.
-    #[error("the metadata record at offset {offset} is inconsistent with earlier records: {error}")]
+    #[error("the metadata record at offset {offset} does not fit those before it: {error}")]
     Apply {
         /// Its offset.
         offset: i64,

@@ -129,7 +129,7 @@ impl Plan {
             "Replication between regions may have stored data that the previous release misreads."
         } else if name == KRAFT_VERSION && (level == 0 || self.image.settings().cluster().has_quorum_address()) {
             // Without a quorum address there is no voter to wait for. The voter record follows when the log is shared.
-            "It is upgraded automatically once all voters run Ringlog and have reached the leader, and cannot be downgraded."
+            "It rises by itself once all voters are Ringlogs that have reached the leader, and never falls."
         } else if name == ELR_VERSION && self.image.metadata_version() < ELR_SINCE {
             &format!("{name} could not be set to {level} because it depends on metadata.version level {ELR_SINCE}")
         } else {

@@ -477,7 +477,10 @@ def test_a_secure_cluster_in_one_command(tmp_path):
             bob.write_text(re.sub(r'username=.*;', 'username="bob" password="b";', admin.read_text()))
             if words == b"first\n":
                 ours("kafka-configs", *brokers, "--command-config", admin, "--alter", "--user", "bob", "--add-config", "SCRAM-SHA-512=[password=b]")
+                ours("topics", "create", "read-only", *brokers, "--command-config", admin)
+                ours("acls", "allow", "bob", "consumer", "--topic", "read-only", *brokers, "--command-config", admin)
                 wait_for_metadata(brokers[1], admin, 86_400_001)
+                assert "needs WRITE" in ours("produce", "read-only", *brokers, "--command-config", bob, stdin=words, code=None).err
                 assert "TOPIC_AUTHORIZATION_FAILED" in ours("topics", "create", "t", *brokers, "--command-config", bob, code=None).err
                 ours("acls", "allow", "bob", "producer,consumer", "--topic", "t", *brokers, "--command-config", admin)
                 wait_for_metadata(brokers[1], admin, 86_400_002)

@@ -376,7 +376,10 @@ fn identify(client: &mut Client) -> Result<Identity, Error> {
     client.retrying(|client| {
         let answer = client.any(&request)?;
         let response = answer.read();
-        Error::check(response.error_code, None, || "a producer id".to_owned())?;
+        // Kafka's error names the cluster, although WRITE on any topic is enough.
+        let is_denied = response.error_code == ErrorCode::ClusterAuthorizationFailed.code();
+        let message = is_denied.then_some("the user needs WRITE on the topic");
+        Error::check(response.error_code, message, || "a producer id".to_owned())?;
         Ok(Identity { id: response.producer_id, epoch: response.producer_epoch })
     })
 }

@@ -67,11 +67,10 @@ pub fn find(name: &str) -> Option<&'static TopicKey> {
     KEYS.iter().chain(SINCE_4_4).chain([&INTERNAL_SEGMENT_BYTES]).find(|key| key.name == name)
 }
 
-/// The keys that describe a topic with these overrides: an internal key is listed only where it is set.
+/// The keys that describe a topic with these overrides: internal keys and those of 4.4 are listed only where they are set.
 pub(crate) fn described(overrides: &Values) -> impl Iterator<Item = &'static TopicKey> {
-    KEYS.iter()
-        .chain(SINCE_4_4)
-        .chain(overrides.contains_key(INTERNAL_SEGMENT_BYTES.name).then_some(&INTERNAL_SEGMENT_BYTES))
+    let optional = SINCE_4_4.iter().chain([&INTERNAL_SEGMENT_BYTES]);
+    KEYS.iter().chain(optional.filter(|key| overrides.contains_key(key.name)))
 }
 
 /// Checks one override. Unknown keys are refused, as Kafka does for topics.

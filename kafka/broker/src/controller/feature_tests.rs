@@ -3,16 +3,18 @@
 use super::plan::{Direction, How, Plan, Target};
 use crate::BrokerSettings;
 use crate::config::Values;
+use crate::log_dirs::LogDir;
 use crate::metadata::MetadataImage;
 use crate::metadata::features::{
     self, BOOTSTRAP_PREFIX, GROUP_VERSION, KRAFT_VERSION, RINGLOG_REPORTS, RINGLOG_VERSION, SHARE_VERSION,
     STREAMS_VERSION,
 };
-use crate::metadata::record::METADATA_VERSION;
+use crate::metadata::quorum::QuorumState;
+use crate::metadata::record::{self, METADATA_VERSION};
 use crate::settings::ClusterSettings;
-use protocol::ErrorCode;
 use protocol::messages::RegisterControllerRecord;
 use protocol::messages::metadata_records::ControllerFeature;
+use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 
 /// A new cluster whose controller was formatted with these levels.
@@ -128,6 +130,23 @@ fn cordons_need_their_metadata_version() {
     assert_eq!(plan.alter_configs(&Target::Broker(1), &cordon).unwrap_err().code, ErrorCode::InvalidConfig);
     plan.update_feature(METADATA_VERSION, 30).unwrap();
     assert_eq!(plan.alter_configs(&Target::Broker(1), &cordon), Ok(()));
+}
+
+#[test]
+fn a_single_node_cluster_ignores_cordons_below_their_metadata_version() {
+    let statics = Values::from([("cordoned.log.dirs".to_owned(), "*".to_owned())]);
+    let log_dirs = vec![LogDir { path: "/a".to_owned(), is_offline: false }];
+    let cluster = Some(ClusterSettings::new(&Values::new()));
+    let settings = BrokerSettings { cluster, statics, log_dirs, ..BrokerSettings::default() };
+    let quorum = QuorumState::alone(settings.node_id, Uuid([7; 16]), "CONTROLLER", "localhost", 9093);
+    let (node_id, mut plan) = (settings.node_id, Plan::new(MetadataImage::new(Arc::new(settings)).with_quorum(quorum)));
+    assert!(!plan.image().has_peers());
+
+    for (level, is_cordoned) in [(29, false), (30, true)] {
+        plan.push(record::feature(METADATA_VERSION, level));
+        assert_eq!(plan.image().supports_cordons(), is_cordoned);
+        assert_eq!(plan.image().is_fully_cordoned(node_id), is_cordoned);
+    }
 }
 
 #[test]

@@ -132,9 +132,10 @@ impl MetadataImage {
         })
     }
 
-    /// Whether the controller can learn of cordoned log directories.
+    /// Whether cordoned log directories count. As in Kafka that depends on `metadata.version`, except on a node that shares its
+    /// metadata with no other.
     pub(crate) fn supports_cordons(&self) -> bool {
-        !self.has_peers() || self.metadata_version() >= features::CORDONS_SINCE
+        self.metadata_version() >= features::CORDONS_SINCE || !self.settings.has_inter_broker_listener()
     }
 
     /// Whether all log directories of a broker are cordoned.
@@ -144,7 +145,7 @@ impl MetadataImage {
             let dirs = &self.settings.log_dirs;
             let is_closed =
                 |at| !self.settings.is_for_partitions(at) || cordon::is_cordoned(self.layers(), &dirs[at].path);
-            return !dirs.is_empty() && (0..dirs.len()).all(is_closed);
+            return self.supports_cordons() && !dirs.is_empty() && (0..dirs.len()).all(is_closed);
         }
         self.broker(id).is_some_and(|broker| {
             let cordoned = broker.cordoned_log_dirs.as_deref().unwrap_or_default();

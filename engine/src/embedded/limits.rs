@@ -43,6 +43,9 @@ pub(super) const BURST_BYTES_MAX: usize = 1 << 20;
 pub(super) const BURST_GAP_MAX: Duration = Duration::from_micros(75);
 pub(super) const BURST_DURATION_MAX: Duration = Duration::from_micros(400);
 
+/// A smaller batch is checksummed in less time than it takes to agree on who does it.
+pub(super) const SHARED_CHECKSUM_BYTES_MIN: usize = 8 << 10;
+
 /// Segments that a shard keeps open for reading. The application's limit is often 1,024 descriptors.
 pub(super) const READ_FILES_MAX: usize = 16;
 

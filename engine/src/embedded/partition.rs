@@ -70,7 +70,8 @@ impl Partition {
         for value in values {
             builder.append(timestamp_ms, None, Some(value.as_ref()), &[]);
         }
-        let batch = Batch { records: builder.record_count(), bytes: builder.build(), timestamp_ms, permit };
+        let (records, encoded) = (builder.record_count(), self.shard.checksum.encode(builder));
+        let batch = Batch { encoded, records, timestamp_ms, permit };
         self.shard.send(|reply| Request::Append { log: self.log, batch, reply }).map(Ack)
     }
 

@@ -1,6 +1,7 @@
 //! A shard thread: its requests, its handle and its event loop. What each request does is in `partitions`.
 
 mod burst;
+mod checksum;
 mod partitions;
 
 use super::budget::{Budget, Permit};
@@ -13,6 +14,7 @@ use crate::io::uring::{Ring, UringDriver};
 use crate::io::{Driver, Waker};
 use crate::log::{LogId, LogSet, ShardDir, ShutdownError};
 use crate::shard::Io;
+use checksum::{ChecksumSlot, Encoded};
 use partitions::Partitions;
 use std::fs::File;
 use std::ops::Range;
@@ -49,7 +51,7 @@ pub(super) enum Request {
 
 /// An encoded record batch that has no offsets yet.
 pub(super) struct Batch {
-    pub(super) bytes: Vec<u8>,
+    pub(super) encoded: Encoded,
     pub(super) records: i32,
     pub(super) timestamp_ms: i64,
     pub(super) permit: Permit,
@@ -64,6 +66,7 @@ enum Message {
 pub(super) struct ShardHandle {
     /// Bounds the appends in the inbox and in the logs.
     pub(super) budget: Arc<Budget>,
+    pub(super) checksum: Arc<ChecksumSlot>,
     inbox: Sender<Message>,
     waker: Arc<dyn Waker>,
 }
@@ -132,8 +135,10 @@ fn run(setup: ShardSetup, started: Reply<ShardHandle>) -> Result<()> {
     driver.hold(&[running]).map_err(failed)?;
 
     let (sender, inbox) = mpsc::channel();
+    let checksum = Arc::default();
     started.send(Ok(ShardHandle {
         budget: Budget::new(options.write_buffer_bytes),
+        checksum: Arc::clone(&checksum),
         inbox: sender,
         waker: driver.waker(),
     }));
@@ -141,7 +146,7 @@ fn run(setup: ShardSetup, started: Reply<ShardHandle>) -> Result<()> {
     let io = Io::new(driver);
     let _tasks = AbandonTasks(&io);
     let logs = LogSet::new(io.clone(), options.log_limits(), index, vec![dir.clone()]);
-    let mut partitions = Partitions::new(io.clone(), logs);
+    let mut partitions = Partitions::new(io.clone(), logs, checksum);
     serve(&io, &mut partitions, inbox);
     partitions.close().map_err(|error| match error {
         ShutdownError::Io(error) => failed(error),

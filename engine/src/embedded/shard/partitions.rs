@@ -1,6 +1,7 @@
 //! One shard's partitions: assigns offsets, and holds appends and fetches until their records are durable.
 
 use super::burst::Burst;
+use super::checksum::ChecksumSlot;
 use super::{Batch, Request};
 use crate::embedded::budget::Permit;
 use crate::embedded::limits::{CLOSE_TIMEOUT, FETCH_BYTES, RECOVERIES_AT_ONCE};
@@ -17,6 +18,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// Calling order, once per turn: the `handle_*` methods, [`Partitions::pump`], then park until [`Partitions::next_deadline`].
 pub(super) struct Partitions {
@@ -25,6 +27,7 @@ pub(super) struct Partitions {
     /// By [`LogId`].
     states: Vec<PartitionState>,
     burst: Burst,
+    checksum: Arc<ChecksumSlot>,
     recoveries: Class,
     recoveries_running: usize,
     recovered: Rc<RefCell<Vec<Recovery>>>,
@@ -54,13 +57,14 @@ struct Recovery {
 }
 
 impl Partitions {
-    pub(super) fn new(io: Io, logs: LogSet) -> Partitions {
+    pub(super) fn new(io: Io, logs: LogSet, checksum: Arc<ChecksumSlot>) -> Partitions {
         let recoveries = Class::new(&io, RECOVERIES_AT_ONCE);
         Partitions {
             io,
             logs,
             states: Vec::new(),
             burst: Burst::default(),
+            checksum,
             recoveries,
             recoveries_running: 0,
             recovered: Rc::default(),
@@ -171,10 +175,11 @@ impl Partitions {
     }
 
     fn append(&mut self, log: LogId, batch: Batch, reply: Reply<Range<u64>>) {
+        let bytes = self.checksum.finish(batch.encoded);
         let base_offset = self.logs.offsets(log).end;
         let end = base_offset + i64::from(batch.records);
         let append = Append {
-            bytes: &batch.bytes,
+            bytes: &bytes,
             base_offset,
             last_offset: end - 1,
             leader_epoch: 0,
@@ -185,7 +190,7 @@ impl Partitions {
             return reply.send(Err(self.state(log).append_error(error)));
         }
 
-        self.burst.handle_append(batch.bytes.len());
+        self.burst.handle_append(bytes.len());
         let offsets = base_offset as u64..end as u64;
         let appends = &mut self.state(log).appends;
         assert!(appends.back().is_none_or(|last| last.offsets.end == offsets.start), "pending appends are consecutive");

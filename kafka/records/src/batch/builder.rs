@@ -147,7 +147,15 @@ impl BatchBuilder {
 
     /// The finished batch, checksum included. Without records it is an empty batch with one offset, as compaction leaves it.
     #[must_use]
-    pub fn build(mut self) -> Vec<u8> {
+    pub fn build(self) -> Vec<u8> {
+        let mut batch = self.build_unsealed();
+        seal(&mut batch);
+        batch
+    }
+
+    /// As [`build`](Self::build), for a caller that computes the checksum later, with [`seal`].
+    #[must_use]
+    pub fn build_unsealed(mut self) -> Vec<u8> {
         let mut batch = if self.codec == Codec::None || self.header.record_count == 0 {
             self.bytes
         } else {
@@ -161,7 +169,6 @@ impl BatchBuilder {
         self.header.last_offset_delta = self.header.last_offset_delta.max(0);
         self.header.batch_length = len_i32(batch.len() - layout::LENGTH_PREFIX_LEN);
         batch[..HEADER_LEN].copy_from_slice(&self.header.encode());
-        seal(&mut batch);
         batch
     }
 

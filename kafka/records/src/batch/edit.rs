@@ -52,7 +52,7 @@ pub fn set_producer_id(batch: &mut [u8], producer_id: i64) {
 }
 
 /// Writes the checksum of the bytes as they are now.
-pub(super) fn seal(batch: &mut [u8]) {
+pub fn seal(batch: &mut [u8]) {
     let crc = crc32c(&batch[layout::ATTRIBUTES..]);
     put(batch, layout::CRC, crc.to_be_bytes());
 }

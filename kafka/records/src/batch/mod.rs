@@ -37,7 +37,7 @@ mod view;
 
 pub use builder::BatchBuilder;
 pub use control::{ControlError, ControlRecord, EndTxnMarker};
-pub use edit::{patch, set_log_append_time, set_max_timestamp, set_producer_id};
+pub use edit::{patch, seal, set_log_append_time, set_max_timestamp, set_producer_id};
 pub use error::BatchError;
 pub use header::{Attributes, BatchHeader, TimestampType};
 pub use layout::HEADER_LEN;

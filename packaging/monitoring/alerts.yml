@@ -30,7 +30,7 @@ groups:
           summary: "{{ $labels.instance }} has no active controller."
           action: "Start a majority of the voters and let them reach each other. `ringlog cluster status` says which are missing."
       - alert: RinglogNodeSick
-        expr: ringlog_node_sick == 1
+        expr: ringlog_node_unhealthy == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -71,7 +71,7 @@ groups:
           summary: "An unclean leader election chose a replica outside the ISR."
           action: "Acknowledged records may be lost; tell the owners of the topic. unclean.leader.election.enable=false prevents it."
       - alert: RinglogAilingReplicas
-        expr: ringlog_ailing_replicas > 0
+        expr: ringlog_unhealthy_replicas > 0
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -138,7 +138,7 @@ groups:
           summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within two weeks."
           action: "Replace the key store file. No restart is needed."
       - alert: RinglogFailedLogins
-        expr: sum by (instance) (rate(ringlog_failed_logins_total[5m])) > 1
+        expr: sum by (instance) (rate(ringlog_failed_authentications_total[5m])) > 1
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -4,7 +4,6 @@
 use super::compact::mark::{self, Mark};
 use super::files::{OpenFile, read_mode};
 use super::index::SegmentIndex;
-use super::limits::INDEX_BYTES_MAX;
 use super::names::{self, FileKind};
 use super::scan::{ScanLimits, Stop, scan_segment};
 use super::verify::Promises;
@@ -72,8 +71,7 @@ async fn missing(io: &Io, dir: &Path, hints: &RecoverHints) -> io::Result<(Vec<R
 async fn walk(io: &Io, dir: &Path, base: i64, hints: &RecoverHints) -> io::Result<SegmentIndex> {
     let path = names::segment(dir, base);
     let file = OpenFile::open(io, &path, read_mode(io)).await?;
-    let sealed = tasks::read_whole(io, &names::index(dir, base), INDEX_BYTES_MAX).await;
-    let sealed = sealed.ok().and_then(|file| SegmentIndex::from_file(&file).ok());
+    let sealed = tasks::read_index(io, &names::index(dir, base)).await;
     if let Some(index) = sealed.filter(|index| index.base_offset == base && index.bytes == file.len) {
         return Ok(index);
     }

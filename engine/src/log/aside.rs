@@ -38,10 +38,7 @@ pub(super) async fn copy(io: &Io, source: &OpenFile, bytes: Range<u64>, to: &Pat
     let copy = OpenFile::open(io, to, OpenMode::Write).await?;
     for block in (bytes.start - bytes.start % BLOCK_BYTES..bytes.end).step_by(READ_BYTES) {
         // Not `read_at`, which stops at the length that the file had when it was opened.
-        let done = io.call(Op::Read { file: source.id, at: block, buf: Buf::with_capacity(READ_BYTES) }).await;
-        done.result?;
-        let Op::Read { buf, .. } = done.op else { unreachable!("a completion returns its op") };
-        let read = buf.freeze();
+        let read = source.read(block, Buf::with_capacity(READ_BYTES)).await?.freeze();
         let part = bytes.start.saturating_sub(block) as usize..read.len().min((bytes.end - block) as usize);
         if !part.is_empty() {
             let at = block.saturating_sub(bytes.start);

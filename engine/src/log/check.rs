@@ -245,7 +245,7 @@ pub(super) async fn check_segment(
         let most = (skip as u64 + check.left()).next_multiple_of(BLOCK_BYTES);
         let len = least.max(READ_BYTES).min(usize::try_from(most).unwrap_or(usize::MAX));
         let Some(len) = pace.turn(io, least.min(len), len).await else { return Ok(None) };
-        let buf = read_at(io, file, at, len).await?;
+        let buf = read_at(file, at, len).await?;
         let bytes = buf.as_slice().get(skip..).unwrap_or_default();
         let before = check.position();
         match check.feed(bytes) {

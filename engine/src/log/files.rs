@@ -2,6 +2,7 @@
 
 use super::config::LogId;
 use crate::io::{FileId, Op, OpenMode};
+use crate::mem::Buf;
 use crate::shard::Io;
 use std::collections::BTreeMap;
 use std::io;
@@ -28,6 +29,14 @@ impl OpenFile {
         let id = FileId(done.result?);
         let Op::Open { len, .. } = done.op else { unreachable!("a completion returns its op") };
         Ok(Rc::new(OpenFile { io: io.clone(), id, len }))
+    }
+
+    /// Fills the spare room of `buf` from byte `at`. It is short only at the end of the file.
+    pub(super) async fn read(&self, at: u64, buf: Buf) -> io::Result<Buf> {
+        let done = self.io.call(Op::Read { file: self.id, at, buf }).await;
+        done.result?;
+        let Op::Read { buf, .. } = done.op else { unreachable!("a completion returns its op") };
+        Ok(buf)
     }
 }
 

@@ -38,7 +38,7 @@ impl Landmarks {
         for start in &self.batches {
             let skipped = (start.position % BLOCK_BYTES) as usize;
             let len = (skipped + HEADER_LEN).next_multiple_of(BLOCK_BYTES as usize);
-            let read = read_at(io, &file, start.position - skipped as u64, len).await?.freeze();
+            let read = read_at(&file, start.position - skipped as u64, len).await?.freeze();
             let header = read.get(skipped..).and_then(<[u8]>::first_chunk).map(BatchHeader::decode);
             if !header.is_some_and(|header| header.magic == 2 && header.base_offset >= start.offset) {
                 return Ok(false);

@@ -12,7 +12,6 @@ use super::read_cache::{Extent, Location, ReadCache, Use};
 use super::reader::{PlanSegment, Reader};
 use super::scan::{Next, judge};
 use super::scheduler::Background;
-use crate::io::Op;
 use crate::mem::Buf;
 use crate::shard::{Class, Permit};
 use records::batch::layout::HEADER_LEN;
@@ -179,9 +178,7 @@ impl Reader {
         len: usize,
     ) -> io::Result<(Extent, bool)> {
         let at = position - position % BLOCK_BYTES;
-        let done = self.io.call(Op::Read { file: file.id, at, buf: Buf::counted(len, &self.held) }).await;
-        done.result?;
-        let Op::Read { mut buf, .. } = done.op else { unreachable!("a completion returns its op") };
+        let mut buf = file.read(at, Buf::counted(len, &self.held)).await?;
         buf.truncate((segment.limit - at) as usize);
 
         let mut extent = Extent {

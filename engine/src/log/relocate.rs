@@ -48,9 +48,7 @@ async fn copy_small(io: &Io, from: &Path, to: &Path, max: u64) -> io::Result<()>
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         read => read?,
     };
-    let file = OpenFile::open(io, to, OpenMode::Write).await?;
-    tasks::set_len(io, &file, 0).await?;
-    io.call(Op::WriteV { file: file.id, at: 0, bufs: vec![Slice::from(bytes)] }).await.result?;
+    let file = tasks::write_new(io, to, bytes).await?;
     tasks::sync_data(io, &file).await
 }
 
@@ -74,7 +72,7 @@ impl CopyJob {
         let buf = loop {
             let left = usize::try_from(check.left()).unwrap_or(usize::MAX);
             let len = (skip + wanted.max(bytes).min(left)).next_multiple_of(BLOCK_BYTES as usize);
-            let buf = read_at(io, &source, at, len).await?;
+            let buf = read_at(&source, at, len).await?;
             let fed = check.feed(buf.as_slice().get(skip..).unwrap_or_default());
             if let Some(damage) = check.damage() {
                 return Err(invalid(format!("{}: {damage}", from.display())));

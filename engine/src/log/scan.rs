@@ -4,7 +4,6 @@
 use super::files::OpenFile;
 use super::index::{Indexed, SegmentIndex};
 use super::limits::{BLOCK_BYTES, READ_BYTES};
-use crate::io::Op;
 use crate::mem::Buf;
 use crate::shard::Io;
 use records::batch::layout::HEADER_LEN;
@@ -207,7 +206,7 @@ pub(super) async fn scan_segment(
     let mut wanted = READ_BYTES;
     loop {
         let at = scan.index.bytes - scan.index.bytes % BLOCK_BYTES;
-        let buf = read_at(io, file, at, wanted).await?;
+        let buf = read_at(file, at, wanted).await?;
         let skip = (scan.index.bytes - at) as usize;
         match scan.walk(buf.as_slice().get(skip..).unwrap_or(&[]), &mut each) {
             Walked::More(needed) => wanted = (skip + needed).next_multiple_of(BLOCK_BYTES as usize).max(READ_BYTES),
@@ -215,7 +214,7 @@ pub(super) async fn scan_segment(
                 scan.doubt_unproven_gaps();
                 let end = scan.index.bytes;
                 let (begun, behind) = split_at_end(buf.as_slice(), at, end);
-                let carry = if begun.is_empty() { read_begun(io, file, end).await? } else { begun.to_vec() };
+                let carry = if begun.is_empty() { read_begun(file, end).await? } else { begun.to_vec() };
                 let is_all_seen = at + buf.len() as u64 >= file.len && file.len.is_multiple_of(BLOCK_BYTES);
                 // Without an early end, many bytes are looked at in one step.
                 let is_clear_behind = is_all_seen && behind.iter().fold(0, |any, byte| any | byte) == 0;
@@ -429,25 +428,23 @@ impl Scan<'_> {
 }
 
 /// Up to `len` bytes from `at`, which is a block boundary; fewer only at the end of the file.
-pub(super) async fn read_at(io: &Io, file: &OpenFile, at: u64, len: usize) -> io::Result<Buf> {
+pub(super) async fn read_at(file: &OpenFile, at: u64, len: usize) -> io::Result<Buf> {
     let left = file.len.saturating_sub(at).next_multiple_of(BLOCK_BYTES);
     let len = left.min(len as u64) as usize;
     if len == 0 {
         return Ok(Buf::with_capacity(0));
     }
-    let done = io.call(Op::Read { file: file.id, at, buf: Buf::with_capacity(len) }).await;
-    done.result?;
-    let Op::Read { mut buf, .. } = done.op else { unreachable!("a completion returns its op") };
+    let mut buf = file.read(at, Buf::with_capacity(len)).await?;
     buf.truncate(file.len.saturating_sub(at).min(usize::MAX as u64) as usize);
     Ok(buf)
 }
 
 /// The bytes of the block that a file of `end` valid bytes has begun.
-pub(super) async fn read_begun(io: &Io, file: &OpenFile, end: u64) -> io::Result<Vec<u8>> {
+pub(super) async fn read_begun(file: &OpenFile, end: u64) -> io::Result<Vec<u8>> {
     let begun = (end % BLOCK_BYTES) as usize;
     if begun == 0 {
         return Ok(Vec::new());
     }
-    let buf = read_at(io, file, end - begun as u64, BLOCK_BYTES as usize).await?;
+    let buf = read_at(file, end - begun as u64, BLOCK_BYTES as usize).await?;
     buf.as_slice().get(..begun).map(<[u8]>::to_vec).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }

@@ -3,12 +3,13 @@
 
 use super::copies::TopicSeal;
 use super::files::{OpenFile, write_mode};
-use super::limits::OPEN_PAUSE_MS;
+use super::index::SegmentIndex;
+use super::limits::{INDEX_BYTES_MAX, OPEN_PAUSE_MS};
 use super::scheduler::{Background, DiskScheduler};
 use super::shortage::Shortage;
 use super::{names, place};
 use crate::io::{DirEntry, Op, OpenMode};
-use crate::mem::Slice;
+use crate::mem::{Buf, Slice};
 use crate::shard::{Class, Io, OpFuture};
 use std::cell::Cell;
 use std::io;
@@ -62,6 +63,14 @@ pub(super) async fn list(io: &Io, path: &Path) -> io::Result<Vec<DirEntry>> {
     done.result?;
     let Op::List { entries, .. } = done.op else { unreachable!("a completion returns its op") };
     Ok(entries)
+}
+
+/// The usable bytes of the file system that holds `path`.
+pub(super) async fn free_bytes(io: &Io, path: &Path) -> io::Result<u64> {
+    let done = io.call(Op::FreeSpace { path: path.to_owned(), free: 0, total: 0 }).await;
+    done.result?;
+    let Op::FreeSpace { free, .. } = done.op else { unreachable!("a completion returns its op") };
+    Ok(free)
 }
 
 pub(super) async fn rename(io: &Io, from: &Path, to: &Path) -> io::Result<()> {
@@ -147,16 +156,18 @@ pub async fn read_whole(io: &Io, path: &Path, max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     while (bytes.len() as u64) < file.len {
         let room = (file.len as usize - bytes.len()).min(super::limits::ZERO_BYTES);
-        let buf = crate::mem::Buf::with_capacity(room);
-        let done = io.call(Op::Read { file: file.id, at: bytes.len() as u64, buf }).await;
-        done.result?;
-        let Op::Read { buf, .. } = done.op else { unreachable!("a completion returns its op") };
+        let buf = file.read(bytes.len() as u64, Buf::with_capacity(room)).await?;
         if buf.is_empty() {
             break;
         }
         bytes.extend_from_slice(buf.as_slice());
     }
     Ok(bytes)
+}
+
+/// A sealed index; `None` if it is missing, unreadable or corrupt.
+pub(super) async fn read_index(io: &Io, path: &Path) -> Option<SegmentIndex> {
+    SegmentIndex::from_file(&read_whole(io, path, INDEX_BYTES_MAX).await.ok()?).ok()
 }
 
 /// Shows a file to `visit` from front to back, `piece` bytes at a time. It says how many bytes it is done with; what it leaves comes
@@ -170,10 +181,8 @@ pub async fn read_through(
     let file = OpenFile::open(io, path, OpenMode::Read).await?;
     let (mut at, mut bytes) = (0, Vec::new());
     loop {
-        let buf = crate::mem::Buf::with_capacity((piece - bytes.len()).min(super::limits::ZERO_BYTES));
-        let done = io.call(Op::Read { file: file.id, at, buf }).await;
-        done.result?;
-        let Op::Read { buf, .. } = done.op else { unreachable!("a completion returns its op") };
+        let room = (piece - bytes.len()).min(super::limits::ZERO_BYTES);
+        let buf = file.read(at, Buf::with_capacity(room)).await?;
         at += buf.len() as u64;
         bytes.extend_from_slice(buf.as_slice());
         if bytes.len() < piece && !buf.is_empty() {
@@ -284,7 +293,7 @@ async fn name_all<const N: usize>(io: &Io, dir: &Path, begun: [&Begun; N]) -> io
 }
 
 /// Writes a small file from its beginning, without a flush.
-async fn write_new(io: &Io, path: &Path, bytes: Vec<u8>) -> io::Result<Rc<OpenFile>> {
+pub(super) async fn write_new(io: &Io, path: &Path, bytes: Vec<u8>) -> io::Result<Rc<OpenFile>> {
     let file = OpenFile::open(io, path, OpenMode::Write).await?;
     set_len(io, &file, 0).await?;
     io.call(Op::WriteV { file: file.id, at: 0, bufs: vec![Slice::from(bytes)] }).await.result?;
@@ -412,7 +421,7 @@ pub(super) async fn write_zeros(
 ) -> io::Result<()> {
     let file = OpenFile::open(io, path, write_mode(io)).await?;
     allocate(io, &file, len).await?;
-    let mut zeros = crate::mem::Buf::with_capacity(super::limits::ZERO_BYTES);
+    let mut zeros = Buf::with_capacity(super::limits::ZERO_BYTES);
     zeros.fill_zero(super::limits::ZERO_BYTES);
     let zeros = zeros.freeze();
     let mut at = 0;

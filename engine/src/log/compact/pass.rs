@@ -10,7 +10,7 @@ use super::throttle::Throttle;
 use crate::log::config::LogConfig;
 use crate::log::files::{OpenFile, read_mode};
 use crate::log::index::SegmentIndex;
-use crate::log::limits::{CLEAN_SEGMENTS_MAX, INDEX_BYTES_MAX};
+use crate::log::limits::CLEAN_SEGMENTS_MAX;
 use crate::log::{names, tasks};
 use crate::shard::Io;
 use crate::time::{Mono, Wall};
@@ -227,11 +227,9 @@ fn failed(source: &Source, base_offset: i64, stuck: Stuck) -> CleanError {
 /// Adds the leader epochs that a segment's index knows.
 async fn add_epochs(epochs: &mut Vec<(i32, i64)>, io: &Io, source: &Source) {
     let dir = source.path.parent().unwrap_or(Path::new("."));
-    let file = tasks::read_whole(io, &names::index(dir, source.base), INDEX_BYTES_MAX).await;
-    let index = file.ok().and_then(|file| SegmentIndex::from_file(&file).ok());
-    for (epoch, offset) in
-        index.filter(|index| index.base_offset == source.base).into_iter().flat_map(|index| index.epochs)
-    {
+    let index = tasks::read_index(io, &names::index(dir, source.base)).await;
+    let Some(index) = index.filter(|index| index.base_offset == source.base) else { return };
+    for (epoch, offset) in index.epochs {
         if epochs.last().is_none_or(|&(last, _)| epoch > last) {
             epochs.push((epoch, offset));
         }

@@ -4,10 +4,10 @@ use super::pass::{CleanError, Source};
 use super::throttle::Throttle;
 use crate::log::files::{OpenFile, read_mode};
 use crate::log::index::{SegmentIndex, chain};
-use crate::log::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, READ_BYTES};
+use crate::log::limits::{BLOCK_BYTES, READ_BYTES};
 use crate::log::names;
 use crate::log::scan::{Next, judge, read_at};
-use crate::log::tasks::read_whole;
+use crate::log::tasks::read_index;
 use crate::mem::Buf;
 use crate::shard::Io;
 use records::batch::BatchView;
@@ -42,8 +42,7 @@ impl SourceReader {
         let failed = |error| CleanError::Io { file: source.path.clone(), error };
         let file = OpenFile::open(io, &source.path, read_mode(io)).await.map_err(failed)?;
         let index = names::index(source.path.parent().unwrap_or(Path::new(".")), source.base);
-        let index = read_whole(io, &index, INDEX_BYTES_MAX).await.ok();
-        let index = index.and_then(|file| SegmentIndex::from_file(&file).ok());
+        let index = read_index(io, &index).await;
         let is_its =
             |it: &SegmentIndex| (it.base_offset, it.end_offset, it.bytes) == (source.base, source.end, source.bytes);
         Ok(SourceReader {
@@ -82,7 +81,7 @@ impl SourceReader {
         self.read_end = at + len as u64;
         self.buf = None;
         let failed = |error| CleanError::Io { file: self.path.clone(), error };
-        self.buf = Some(read_at(io, &self.file, at, len).await.map_err(failed)?);
+        self.buf = Some(read_at(&self.file, at, len).await.map_err(failed)?);
         drop(turn);
         throttle.rested(io);
         self.buf_at = at;

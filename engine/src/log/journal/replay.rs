@@ -5,8 +5,7 @@ use super::read::{JournalDamage, Journaled, read_journal};
 use crate::io::{Op, OpenMode};
 use crate::log::compact::mark;
 use crate::log::files::OpenFile;
-use crate::log::index::SegmentIndex;
-use crate::log::limits::{INDEX_BYTES_MAX, STATE_BYTES_MAX, ZERO_BYTES};
+use crate::log::limits::{STATE_BYTES_MAX, ZERO_BYTES};
 use crate::log::{names, tasks};
 use crate::mem::Slice;
 use crate::shard::{Io, side_by_side};
@@ -141,9 +140,7 @@ fn is_below(batches: &[u8], offset: i64) -> bool {
 }
 
 async fn sealed_bytes(io: &Io, index: &Path) -> u64 {
-    let file = tasks::read_whole(io, index, INDEX_BYTES_MAX).await;
-    let index = file.ok().and_then(|file| SegmentIndex::from_file(&file).ok());
-    index.map_or(0, |index| index.bytes)
+    tasks::read_index(io, index).await.map_or(0, |index| index.bytes)
 }
 
 /// Neighbours as one write each.

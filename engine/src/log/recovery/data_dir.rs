@@ -1,7 +1,7 @@
 //! What a data folder holds, and what its checkpoints promise.
 
 use super::{RecoverHints, Repair, topic_file};
-use crate::io::{DirEntry, Op};
+use crate::io::DirEntry;
 use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::config::LogName;
 use crate::log::copies::TopicSeal;
@@ -137,7 +137,7 @@ impl From<ReplayError> for DataDirError {
 /// Lists a data folder, removes what was abandoned, and takes the clean mark: a crash from here on is one.
 pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError> {
     let failed = |error| DataDirError::Io { path: path.to_owned(), error };
-    let entries = list(io, path).await.map_err(failed)?;
+    let entries = tasks::list(io, path).await.map_err(failed)?;
     let journals = journals(io, path).await?;
     tasks::make_private(io, path).await.map_err(failed)?;
     let checkpoints = Checkpoints::take(io, path).await.map_err(failed)?;
@@ -147,7 +147,7 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
         tasks::unlink(io, &path.join(names::KAFKA_CLEAN)).await.map_err(failed)?;
         tasks::sync_dir(io, path).await.map_err(failed)?;
     }
-    for spare in list(io, &names::spares(path)).await.map_err(failed)? {
+    for spare in tasks::list(io, &names::spares(path)).await.map_err(failed)? {
         tasks::unlink(io, &names::spares(path).join(spare.name)).await.map_err(failed)?;
     }
     let starts = kafka_offsets(io, &path.join(names::KAFKA_STARTS)).await;
@@ -212,7 +212,7 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
     for log in found.logs.iter().filter(|log| log.uid.is_none()).filter(may_be_journaled) {
         // What a crash has left of a folder that was being made has no segment.
         let is_segment = |entry: &DirEntry| matches!(names::FileKind::of(&entry.name), names::FileKind::Segment(_));
-        if list(io, &log.name.dir).await.map_or(true, |entries| entries.iter().any(is_segment)) {
+        if tasks::list(io, &log.name.dir).await.map_or(true, |entries| entries.iter().any(is_segment)) {
             unknown.insert(log.partition, log.name.dir.clone());
         }
     }
@@ -229,18 +229,11 @@ async fn look_at_all(io: &Io, logs: &[FoundLog]) -> Vec<Looked> {
     side_by_side(LOOKS_AT_ONCE, logs.iter().map(|log| topic_file::look(io, &log.name.dir, log.partition))).await
 }
 
-pub(super) async fn list(io: &Io, path: &Path) -> io::Result<Vec<DirEntry>> {
-    let done = io.call(Op::List { path: path.to_owned(), entries: Vec::new() }).await;
-    done.result?;
-    let Op::List { entries, .. } = done.op else { unreachable!("a completion returns its op") };
-    Ok(entries)
-}
-
 /// The journals of all shards that wrote here, whole.
 async fn journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>, DataDirError> {
     let private = names::private(data);
     let mut journals = Vec::new();
-    let entries = match list(io, &private).await {
+    let entries = match tasks::list(io, &private).await {
         // There is no such folder before the first start.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         listed => listed.map_err(|error| DataDirError::Io { path: private.clone(), error })?,
@@ -256,7 +249,7 @@ async fn journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>, DataD
 /// Removes journals that were never complete.
 async fn unfinished_journals(io: &Io, data: &Path) -> io::Result<()> {
     let private = names::private(data);
-    for entry in list(io, &private).await?.into_iter().filter(|entry| entry.name.contains(names::JOURNAL)) {
+    for entry in tasks::list(io, &private).await?.into_iter().filter(|entry| entry.name.contains(names::JOURNAL)) {
         tasks::unlink(io, &private.join(entry.name)).await?;
     }
     Ok(())
@@ -282,7 +275,7 @@ impl Checkpoints {
         let dir = names::private(data);
         let mut checkpoints = Checkpoints { incarnation: 0, entries: BTreeMap::new(), report: Vec::new() };
         let mut merged = Vec::new();
-        for entry in list(io, &dir).await?.into_iter().filter(|entry| entry.name.ends_with(names::CHECKPOINT)) {
+        for entry in tasks::list(io, &dir).await?.into_iter().filter(|entry| entry.name.ends_with(names::CHECKPOINT)) {
             let path = dir.join(&entry.name);
             let file = tasks::read_whole(io, &path, STATE_BYTES_MAX).await?;
             match CheckpointFile::from_file(&file) {

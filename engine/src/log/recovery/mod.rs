@@ -314,10 +314,10 @@ impl Listing {
             refused: false,
             report: Vec::new(),
         };
-        let mut entries = data_dir::list(io, &name.dir).await?;
+        let mut entries = tasks::list(io, &name.dir).await?;
         match swaps::settle(io, &name.dir, &entries, &mut listing.report).await? {
             Settled::Same => {}
-            Settled::Changed => entries = data_dir::list(io, &name.dir).await?,
+            Settled::Changed => entries = tasks::list(io, &name.dir).await?,
             Settled::Refused => listing.refused = true,
         }
         let is_marked = entries.iter().any(|entry| FileKind::of(&entry.name) == FileKind::Compacted);

@@ -265,7 +265,7 @@ impl Walk<'_> {
     async fn believe(&self, opened: &mut Opened, path: PathBuf, index: SegmentIndex) -> std::io::Result<Action> {
         if self.next.is_none() {
             let file = OpenFile::open(self.io, &path, read_mode(self.io)).await?;
-            opened.carry = read_begun(self.io, &file, index.bytes).await?;
+            opened.carry = read_begun(&file, index.bytes).await?;
             // The end is where new batches go; the rest is read by the scrub.
             let found = check_segment(self.io, &file, Check::tail(&index), &mut AtOnce).await?;
             opened.note_damage(&path, found.unwrap_or_default());

@@ -115,7 +115,7 @@ impl Window {
         let (end, mut step) = (file.len.min(position + READ_BYTES as u64), READ_BYTES);
         let _turn = self.throttle.turn(&self.io, READ_BYTES, READ_BYTES).await?;
         while position < end {
-            match read_at(&self.io, file, position, step).await {
+            match read_at(file, position, step).await {
                 Ok(read) => self.buffer.extend_from_slice(read.as_slice()),
                 Err(error) if Shortage::of(&error).is_some() || self.bad_blocks == REPAIR_BAD_BLOCKS_MAX => {
                     return Err(RepairError::of_io(&self.path, &error));

@@ -7,7 +7,7 @@
 
 use super::LogSet;
 use super::outcome::Result;
-use crate::io::{Op, OpenMode};
+use crate::io::OpenMode;
 use crate::log::config::LogId;
 use crate::log::event::LogEvent;
 use crate::log::files::OpenFile;
@@ -187,9 +187,7 @@ impl LogSet {
 
 /// Whether what was missing is there. Free bytes say nothing of inodes and descriptors, so a file is made.
 async fn has_enough(io: &Io, home: PathBuf, data: &Path, file: &Path, lack: Lack) -> io::Result<bool> {
-    let done = io.call(Op::FreeSpace { path: home, free: 0, total: 0 }).await;
-    done.result?;
-    let Op::FreeSpace { free, .. } = done.op else { unreachable!("a completion returns its op") };
+    let free = tasks::free_bytes(io, &home).await?;
     if lack.shortage == Shortage::Room && free < lack.needed + FULL_RESERVE_BYTES {
         return Ok(false);
     }

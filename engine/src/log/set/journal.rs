@@ -514,9 +514,7 @@ async fn make(
     bytes: u64,
     closing: &Cell<bool>,
 ) -> io::Result<Made> {
-    let done = io.call(Op::FreeSpace { path: data.to_owned(), free: 0, total: 0 }).await;
-    done.result?;
-    let Op::FreeSpace { free, .. } = done.op else { unreachable!("a completion returns its op") };
+    let free = tasks::free_bytes(io, data).await?;
     let bytes = fitting(bytes, free).ok_or(io::ErrorKind::StorageFull)?;
     tasks::make_private(io, data).await?;
     let temporary = names::temporary(&path);

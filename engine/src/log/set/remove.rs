@@ -168,12 +168,10 @@ async fn rename_folder(io: &Io, (from, to): (&Path, &Path), uid: &[u8; 16], part
 pub(in crate::log) async fn remove_folder(io: &Io, folder: &Path) -> io::Result<()> {
     let mut folders = vec![folder.to_owned()];
     while let Some(inner) = folders.last().cloned() {
-        let done = io.call(Op::List { path: inner.clone(), entries: Vec::new() }).await;
-        match done.result {
+        let entries = match tasks::list(io, &inner).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             listed => listed?,
         };
-        let Op::List { entries, .. } = done.op else { unreachable!("a completion returns its op") };
         for entry in entries {
             let path = inner.join(entry.name);
             // A link goes, and what it leads to stays: that may be anybody's.

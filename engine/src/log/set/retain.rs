@@ -2,7 +2,6 @@
 
 use super::LogSet;
 use super::outcome::Result;
-use crate::io::Op;
 use crate::log::config::LogId;
 use crate::log::limits::{CHUNK_MIN, SHORT_RETRY_MS};
 use crate::log::rate::Rate;
@@ -366,8 +365,7 @@ impl RemoveJob {
         if self.recycled.is_empty() {
             return false;
         }
-        let done = io.call(Op::FreeSpace { path: self.data.clone(), free: 0, total: 0 }).await;
-        matches!(done.op, Op::FreeSpace { free, .. } if done.result.is_ok() && free / SPARE_SHARE >= largest)
+        tasks::free_bytes(io, &self.data).await.is_ok_and(|free| free / SPARE_SHARE >= largest)
     }
 
     /// The files of `segments` are still there: for the moment, or until a start removes them.

@@ -1,7 +1,6 @@
 //! The files of a data folder itself, then its logs, then the private folder that holds the metadata's log.
 
 use super::{Advice, Verified, log_folder};
-use crate::io::{DirEntry, Op};
 use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::copies::{first_difference, open_copy};
 use crate::log::journal::{JournalDamage, read_journal};
@@ -34,7 +33,7 @@ impl Promises {
     /// Those of a data folder.
     pub(in crate::log) async fn load(io: &Io, data: &Path) -> io::Result<Promises> {
         let (mut promises, mut verified) = (Promises::default(), Verified::default());
-        for entry in list(io, &names::private(data)).await? {
+        for entry in tasks::list(io, &names::private(data)).await? {
             let path = names::private(data).join(&entry.name);
             if entry.name.ends_with(names::CHECKPOINT) {
                 checkpoint(io, &path, &mut promises, &mut verified).await;
@@ -67,8 +66,8 @@ impl Promises {
 }
 
 pub(super) async fn verify(io: &Io, data: &Path, verified: &mut Verified) -> io::Result<()> {
-    let entries = list(io, data).await?;
-    let private = list(io, &names::private(data)).await.unwrap_or_default();
+    let entries = tasks::list(io, data).await?;
+    let private = tasks::list(io, &names::private(data)).await.unwrap_or_default();
     let mut promises = Promises::default();
     for entry in &private {
         let path = names::private(data).join(&entry.name);
@@ -110,8 +109,8 @@ async fn checkpoint(io: &Io, path: &Path, promises: &mut Promises, verified: &mu
         Ok((file, wrong)) => {
             promises.add(&file);
             if let Some((at, reason)) = wrong {
-                verified.note(path, format!("one of the two copies of a checkpoint: {reason}"), Advice::NextStart);
-                verified.findings.last_mut().into_iter().for_each(|finding| finding.position = at as u64);
+                let what = format!("one of the two copies of a checkpoint: {reason}");
+                verified.note_at(path, at as u64, what, Advice::NextStart);
             }
         }
         Err(error) => verified.note(path, format!("durable-offset checkpoint: {error}"), Advice::NextStart),
@@ -124,8 +123,8 @@ async fn journal(io: &Io, path: &Path, promises: &mut Promises, verified: &mut V
     match read_journal(&file) {
         Ok(live) => promises.in_journal.extend(live.iter().map(|one| (one.place.uid, one.place.partition))),
         Err(JournalDamage { position, sequence }) => {
-            verified.note(path, format!("block {sequence} of the journal is missing"), Advice::RestoreFile);
-            verified.findings.last_mut().into_iter().for_each(|finding| finding.position = position);
+            let what = format!("block {sequence} of the journal is missing");
+            verified.note_at(path, position, what, Advice::RestoreFile);
         }
     }
 }
@@ -154,8 +153,8 @@ async fn copy(io: &Io, path: &Path, original: &Path, verified: &mut Verified) {
     };
     verified.note_read(found.len() as u64);
     if let Some(at) = first_difference(kept, &found) {
-        verified.note(original, format!("differs from its copy {}", path.display()), Advice::PutBackCopy);
-        verified.findings.last_mut().into_iter().for_each(|finding| finding.position = at as u64);
+        let what = format!("differs from its copy {}", path.display());
+        verified.note_at(original, at as u64, what, Advice::PutBackCopy);
     }
 }
 
@@ -171,11 +170,4 @@ pub(super) async fn whole(io: &Io, path: &Path, max: u64, verified: &mut Verifie
             None
         }
     }
-}
-
-pub(super) async fn list(io: &Io, path: &Path) -> io::Result<Vec<DirEntry>> {
-    let done = io.call(Op::List { path: path.to_owned(), entries: Vec::new() }).await;
-    done.result?;
-    let Op::List { entries, .. } = done.op else { unreachable!("a completion returns its op") };
-    Ok(entries)
 }

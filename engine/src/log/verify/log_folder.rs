@@ -1,7 +1,7 @@
 //! One log: whose it is, its segments against their indexes and against each other, its snapshots. Where a log ends, and
 //! whether that is a torn tail or rot, is decided by recovery's own table, so that both say the same.
 
-use super::data_dir::{Promises, list, whole};
+use super::data_dir::{Promises, whole};
 use super::{Advice, Finding, Verified};
 use crate::log::check::{AtOnce, Check, check_segment};
 use crate::log::compact::mark::Mark;
@@ -14,7 +14,7 @@ use crate::log::names::{self, FileKind};
 use crate::log::old_messages::{self, Unconverted};
 use crate::log::recovery::{Action, Observed, decide, reason_of};
 use crate::log::scan::{Damage, ScanLimits, Stop, scan_segment};
-use crate::log::{RecoverHints, first_difference, kafka_files};
+use crate::log::{RecoverHints, first_difference, kafka_files, tasks};
 use crate::shard::Io;
 use std::io;
 use std::path::Path;
@@ -40,7 +40,7 @@ pub(super) async fn verify(
     verified: &mut Verified,
 ) -> io::Result<Option<[u8; 16]>> {
     verified.logs += 1;
-    let entries = list(io, dir).await?;
+    let entries = tasks::list(io, dir).await?;
     let kinds: Vec<_> = entries.iter().map(|entry| FileKind::of(&entry.name)).collect();
     let ours = kinds.contains(&FileKind::Origin);
     let sealed = ours || kinds.contains(&FileKind::Adopted);
@@ -104,10 +104,9 @@ async fn topic(io: &Io, dir: &Path, partition: i32, sealed: Option<bool>, verifi
         return said;
     };
     if !seal.matches(&text) {
-        verified.note(&path, "not what was written", Advice::NextStart);
         let meant = kafka_files::partition_metadata(&seal.uid);
         let at = first_difference(meant.as_bytes(), &text).unwrap_or_default();
-        verified.findings.last_mut().into_iter().for_each(|finding| finding.position = at as u64);
+        verified.note_at(&path, at as u64, "not what was written", Advice::NextStart);
     }
     Some(seal.uid)
 }
@@ -122,8 +121,7 @@ async fn mark(io: &Io, dir: &Path, exists: bool, verified: &mut Verified) -> i64
     match Mark::from_file(&file) {
         Ok(found) => {
             if let Some((at, reason)) = found.wrong {
-                verified.note(&path, reason, Advice::NextStart);
-                verified.findings.last_mut().into_iter().for_each(|finding| finding.position = at as u64);
+                verified.note_at(&path, at as u64, reason, Advice::NextStart);
             }
             found.mark.gaps_below
         }

@@ -101,8 +101,11 @@ pub struct Verified {
 
 impl Verified {
     fn note(&mut self, file: &Path, what: impl Into<String>, advice: Advice) {
-        let finding = Finding { file: file.to_owned(), position: 0, offsets: None, what: what.into(), advice };
-        self.findings.push(finding);
+        self.note_at(file, 0, what, advice);
+    }
+
+    fn note_at(&mut self, file: &Path, position: u64, what: impl Into<String>, advice: Advice) {
+        self.findings.push(Finding { file: file.to_owned(), position, offsets: None, what: what.into(), advice });
     }
 
     fn note_damage(&mut self, file: &Path, damage: &Damage) {

@@ -7,11 +7,12 @@ use crate::io::kernel::socket;
 use crate::io::{ConnId, Done, FileId, ListenerId, Op, OpenMode, Token, UdpId};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
+use std::future::poll_fn;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 
 /// Something that only the executor can begin.
 pub(super) enum Start {
@@ -37,6 +38,12 @@ impl Cut {
             *waits = Some(cx.waker().clone());
         }
         self.asked.get()
+    }
+
+    /// Polls an op until it is ready. It fails with `Interrupted` once it is cut short.
+    pub(super) async fn run<T>(&self, mut poll: impl FnMut(&mut Context<'_>) -> Poll<io::Result<T>>) -> io::Result<T> {
+        poll_fn(|cx| if self.is_asked(cx) { Poll::Ready(Err(io::ErrorKind::Interrupted.into())) } else { poll(cx) })
+            .await
     }
 
     fn ask(&self) {

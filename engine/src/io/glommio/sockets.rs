@@ -4,7 +4,7 @@
 
 use super::shared::Cut;
 use crate::io::kernel::datagrams::{self, Envelope};
-use crate::io::kernel::{count, socket, vectors};
+use crate::io::kernel::{count, socket, uninterrupted, unless_blocked, vectors};
 use crate::io::limits::ANY_BYTES;
 use crate::io::{Datagrams, RecvInto};
 use crate::mem::{BLOCK, Buf, Slice};
@@ -16,7 +16,7 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::{AsRawFd, FromRawFd, IntoRawFd, OwnedFd, RawFd};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 /// A connected socket and whether an op is under way in each direction.
@@ -60,13 +60,7 @@ impl Conn {
 
     pub(super) async fn recv(&self, into: &mut RecvInto, cut: &Cut, scratch: &RefCell<Scratch>) -> io::Result<u32> {
         let mut got = 0;
-        poll_fn(|cx| {
-            if cut.is_asked(cx) {
-                return Poll::Ready(Err(io::ErrorKind::Interrupted.into()));
-            }
-            self.poll_recv(cx, into, &mut got, &mut scratch.borrow_mut().first)
-        })
-        .await
+        cut.run(|cx| self.poll_recv(cx, into, &mut got, &mut scratch.borrow_mut().first)).await
     }
 
     fn poll_recv(
@@ -82,21 +76,12 @@ impl Conn {
                 RecvInto::Fill(buf) | RecvInto::Buf(buf) => buf.spare_len(),
             };
             let first = &mut first[..room.min(BLOCK)];
-            let read = if room == 0 {
-                Poll::Ready(Ok(0))
-            } else {
-                Pin::new(&mut *self.stream.borrow_mut()).poll_read(cx, first)
-            };
-            let bytes = match read {
-                Poll::Pending => return Poll::Pending,
-                Poll::Ready(Ok(0)) => return Poll::Ready(Ok(count(*got))),
-                Poll::Ready(Ok(bytes)) => &first[..bytes],
-                Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
-            };
-            match place(self.fd(), into, bytes) {
-                Ok(bytes) => *got += bytes,
-                Err(error) => return Poll::Ready(Err(error)),
+            let read =
+                if room == 0 { 0 } else { ready!(Pin::new(&mut *self.stream.borrow_mut()).poll_read(cx, first))? };
+            if read == 0 {
+                return Poll::Ready(Ok(count(*got)));
             }
+            *got += place(self.fd(), into, &first[..read])?;
             if !matches!(into, RecvInto::Fill(_)) {
                 return Poll::Ready(Ok(count(*got)));
             }
@@ -105,13 +90,7 @@ impl Conn {
 
     pub(super) async fn send(&self, bufs: &[Slice], cut: &Cut, scratch: &RefCell<Scratch>) -> io::Result<u32> {
         let mut sent = 0;
-        poll_fn(|cx| {
-            if cut.is_asked(cx) {
-                return Poll::Ready(Err(io::ErrorKind::Interrupted.into()));
-            }
-            self.poll_send(cx, bufs, &mut sent, &mut scratch.borrow_mut().iovecs)
-        })
-        .await
+        cut.run(|cx| self.poll_send(cx, bufs, &mut sent, &mut scratch.borrow_mut().iovecs)).await
     }
 
     fn poll_send(
@@ -122,19 +101,12 @@ impl Conn {
         iovecs: &mut Vec<libc::iovec>,
     ) -> Poll<io::Result<u32>> {
         while *sent < vectors::total(bufs) {
-            match socket::send(self.fd(), bufs, *sent, iovecs) {
-                Ok(bytes) => *sent += bytes,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    // Waits for room, or makes use of it if it is there by now.
-                    match Pin::new(&mut *self.stream.borrow_mut()).poll_write(cx, next_piece(bufs, *sent)) {
-                        Poll::Pending => return Poll::Pending,
-                        Poll::Ready(Ok(bytes)) => *sent += bytes,
-                        Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
-                    }
-                }
-                Err(error) => return Poll::Ready(Err(error)),
-            }
+            let bytes = match unless_blocked(uninterrupted(|| socket::send(self.fd(), bufs, *sent, iovecs))) {
+                Some(result) => result?,
+                // Waits for room, or makes use of it if it is there by now.
+                None => ready!(Pin::new(&mut *self.stream.borrow_mut()).poll_write(cx, next_piece(bufs, *sent)))?,
+            };
+            *sent += bytes;
         }
         Poll::Ready(Ok(count(*sent)))
     }
@@ -204,20 +176,13 @@ impl Udp {
     ) -> io::Result<u32> {
         // A stream over the same socket waits from the start until there is something, and is gone before it would read that.
         let mut waits = None;
-        poll_fn(|cx| {
-            if cut.is_asked(cx) {
-                return Poll::Ready(Err(io::ErrorKind::Interrupted.into()));
-            }
-            loop {
-                match datagrams::recv(self.socket.as_raw_fd(), buf, &mut scratch.borrow_mut().envelope) {
-                    Ok((got, datagrams)) => {
-                        *what = datagrams.map(Box::new);
-                        return Poll::Ready(Ok(count(got)));
-                    }
-                    Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                    Err(error) => return Poll::Ready(Err(error)),
-                }
+        cut.run(|cx| {
+            let fd = self.socket.as_raw_fd();
+            let received = uninterrupted(|| datagrams::recv(fd, buf, &mut scratch.borrow_mut().envelope));
+            if let Some(received) = unless_blocked(received) {
+                let (got, datagrams) = received?;
+                *what = datagrams.map(Box::new);
+                return Poll::Ready(Ok(count(got)));
             }
             let waits = waits.insert(stream(self.socket.try_clone()?));
             if Pin::new(waits).poll_read(cx, &mut [0]).is_ready() {
@@ -264,13 +229,7 @@ impl Udp {
 /// not safe where several shards share it.
 pub(super) async fn accept(listener: &TcpListener, cut: &Cut) -> io::Result<Conn> {
     let mut waits = None;
-    let socket = poll_fn(|cx| {
-        if cut.is_asked(cx) {
-            return Poll::Ready(Err(io::ErrorKind::Interrupted.into()));
-        }
-        poll_accept(cx, listener, &mut waits)
-    });
-    let socket = socket.await?;
+    let socket = cut.run(|cx| poll_accept(cx, listener, &mut waits)).await?;
     socket::welcome(&socket);
     Ok(Conn::new(socket))
 }
@@ -279,20 +238,13 @@ pub(super) async fn accept(listener: &TcpListener, cut: &Cut) -> io::Result<Conn
 pub(super) async fn connect(to: SocketAddr, cut: &Cut) -> io::Result<Conn> {
     let socket = socket::connect(to)?;
     let mut waits = stream(socket.try_clone()?);
-    poll_fn(|cx| {
-        if cut.is_asked(cx) {
-            return Poll::Ready(Err(io::ErrorKind::Interrupted.into()));
-        }
+    cut.run(|cx| {
         loop {
             if let Some(outcome) = socket::connected(&socket) {
                 return Poll::Ready(outcome);
             }
             // A send of nothing waits until the socket is connected.
-            match Pin::new(&mut waits).poll_write(cx, &[]) {
-                Poll::Pending => return Poll::Pending,
-                Poll::Ready(Ok(_)) => {}
-                Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
-            }
+            ready!(Pin::new(&mut waits).poll_write(cx, &[]))?;
         }
     })
     .await?;
@@ -314,17 +266,11 @@ fn poll_accept(
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
             result => return Poll::Ready(result),
         }
-        if waits.is_none() {
-            match listener.try_clone() {
-                Ok(same) => *waits = Some(stream(same.into())),
-                Err(error) => return Poll::Ready(Err(error)),
-            }
-        }
-        if let Some(stream) = waits {
-            match Pin::new(stream).poll_read(cx, &mut [0]) {
-                Poll::Pending => return Poll::Pending,
-                Poll::Ready(_) => *waits = None,
-            }
-        }
+        let stream = match waits {
+            Some(stream) => stream,
+            None => waits.insert(stream(listener.try_clone()?.into())),
+        };
+        let _ = ready!(Pin::new(stream).poll_read(cx, &mut [0]));
+        *waits = None;
     }
 }

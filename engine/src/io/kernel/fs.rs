@@ -1,6 +1,6 @@
 //! Disk ops as blocking system calls: what the helper thread runs.
 
-use super::{check, count, reclaim, vectors};
+use super::{check, count, reclaim, uninterrupted, vectors};
 use crate::io::{DirEntry, Op, OpenMode, flush_failed};
 use crate::mem::{Buf, Slice};
 use std::ffi::CString;
@@ -128,13 +128,8 @@ fn open(path: &Path, mode: OpenMode, lost_direct: &mut bool) -> io::Result<Owned
 
 fn open_with(path: &Path, flags: i32) -> io::Result<OwnedFd> {
     let path = c_path(path)?;
-    let fd = loop {
-        // SAFETY: the path is a C string that lives across the call.
-        match check(unsafe { libc::open(path.as_ptr(), flags | libc::O_CLOEXEC, 0o644) }) {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            opened => break opened?,
-        }
-    };
+    // SAFETY: the path is a C string that lives across the call.
+    let fd = uninterrupted(|| check(unsafe { libc::open(path.as_ptr(), flags | libc::O_CLOEXEC, 0o644) }))?;
     // SAFETY: the kernel just gave us this descriptor.
     Ok(unsafe { OwnedFd::from_raw_fd(fd as RawFd) })
 }
@@ -204,12 +199,7 @@ fn sync_data(fd: RawFd) -> io::Result<u32> {
 
 /// Makes a call until no signal interrupts it.
 fn again(mut call: impl FnMut() -> i32) -> io::Result<u32> {
-    loop {
-        match done(call()) {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            result => return result,
-        }
-    }
+    uninterrupted(|| done(call()))
 }
 
 fn write(fd: RawFd, at: u64, bufs: &[Slice], flags: i32, lost_direct: &mut bool) -> io::Result<u32> {

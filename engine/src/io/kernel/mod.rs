@@ -27,6 +27,24 @@ pub(super) fn check(rc: impl Into<i64>) -> io::Result<usize> {
     if rc < 0 { Err(io::Error::last_os_error()) } else { Ok(rc as usize) }
 }
 
+/// Repeats a call that a signal interrupted.
+pub(super) fn uninterrupted<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    loop {
+        match call() {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            result => return result,
+        }
+    }
+}
+
+/// The result of a non-blocking call; `None` if it has to wait for its socket.
+pub(super) fn unless_blocked<T>(result: io::Result<T>) -> Option<io::Result<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
+        result => Some(result),
+    }
+}
+
 /// A byte count as completions carry it. Ops are bounded far below 4 GiB by what a shard may hold in flight.
 pub(super) fn count(bytes: usize) -> u32 {
     #[expect(clippy::expect_used, reason = "no shard holds 4 GiB in one op")]

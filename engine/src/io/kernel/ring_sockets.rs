@@ -53,10 +53,13 @@ impl RingSockets {
         self.conns.insert(Conn { socket, receiving: false, sending: false, zero_copy: None })
     }
 
-    /// Whether the kernel cuts the datagrams of a send out of one. Where it does not, sends are for [`RingSockets::perform`]: in the
-    /// ring the datagrams of several would take turns, and the peer would take so much disorder for loss.
-    pub(in crate::io) fn is_joined(&mut self, socket: UdpId) -> bool {
-        self.udp(socket).is_joined
+    /// Whether `op` is for [`RingSockets::perform`]. So are sends whose datagrams the kernel does not cut out of one: in the ring the
+    /// datagrams of several would take turns, and the peer would take so much disorder for loss.
+    pub(in crate::io) fn is_immediate(&mut self, op: &Op) -> bool {
+        match op {
+            Op::UdpSend { socket, .. } => !self.udp(*socket).is_joined,
+            _ => matches!(op, Op::Shutdown { .. } | Op::CloseConn { .. } | Op::UdpBind { .. } | Op::UdpClose { .. }),
+        }
     }
 
     /// Whether large sends on `conn` go from where the bytes lie, once that is known.

@@ -3,7 +3,7 @@
 use super::epoll::{Epoll, Source};
 use crate::io::kernel::datagrams::{self, Envelope};
 use crate::io::kernel::slots::Slots;
-use crate::io::kernel::{count, vectors};
+use crate::io::kernel::{count, uninterrupted, unless_blocked, vectors};
 use crate::io::{Done, Op, Token, UdpId};
 use std::collections::VecDeque;
 use std::io;
@@ -69,13 +69,13 @@ impl DatagramSockets {
         let Some(udp) = self.sockets.get_mut(socket.0) else { return };
         let fd = udp.socket.as_raw_fd();
         while let Some((_, op)) = udp.receives.front_mut()
-            && let Some(result) = recv(fd, op, &mut self.envelope)
+            && let Some(result) = unless_blocked(recv(fd, op, &mut self.envelope))
             && let Some((token, op)) = udp.receives.pop_front()
         {
             out.push(Done { token, result, op });
         }
         while let Some((_, op, sent)) = udp.sends.front_mut()
-            && let Some(result) = send(fd, op, sent, &mut udp.is_joined, &mut self.envelope)
+            && let Some(result) = unless_blocked(send(fd, op, sent, &mut udp.is_joined, &mut self.envelope))
             && let Some((token, op, _)) = udp.sends.pop_front()
         {
             out.push(Done { token, result, op });
@@ -97,41 +97,23 @@ impl DatagramSockets {
     }
 }
 
-/// What came of a receive; `None` while nothing is there.
-fn recv(fd: RawFd, op: &mut Op, envelope: &mut Envelope) -> Option<io::Result<u32>> {
+/// What came of a receive; `WouldBlock` while nothing is there.
+fn recv(fd: RawFd, op: &mut Op, envelope: &mut Envelope) -> io::Result<u32> {
     let Op::UdpRecv { buf, datagrams, .. } = op else { unreachable!("only receives wait there") };
-    loop {
-        return match datagrams::recv(fd, buf, envelope) {
-            Ok((got, what)) => {
-                *datagrams = what.map(Box::new);
-                Some(Ok(count(got)))
-            }
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
-            Err(error) => Some(Err(error)),
-        };
-    }
+    let (got, what) = uninterrupted(|| datagrams::recv(fd, buf, envelope))?;
+    *datagrams = what.map(Box::new);
+    Ok(count(got))
 }
 
-/// What came of a send; `None` while there is no room.
-fn send(
-    fd: RawFd,
-    op: &Op,
-    sent: &mut usize,
-    is_joined: &mut bool,
-    envelope: &mut Envelope,
-) -> Option<io::Result<u32>> {
+/// What came of a send; `WouldBlock` while there is no room.
+fn send(fd: RawFd, op: &Op, sent: &mut usize, is_joined: &mut bool, envelope: &mut Envelope) -> io::Result<u32> {
     let Op::UdpSend { datagrams, bufs, .. } = op else { unreachable!("only sends wait there") };
     let total = vectors::total(bufs);
     loop {
-        match datagrams::send(fd, datagrams, bufs, *sent, is_joined, envelope) {
-            Ok(bytes) => *sent += bytes,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return None,
-            Err(error) => return Some(Err(error)),
-        }
+        let bytes = uninterrupted(|| datagrams::send(fd, datagrams, bufs, *sent, is_joined, envelope))?;
+        *sent += bytes;
         if *sent == total {
-            return Some(Ok(count(total)));
+            return Ok(count(total));
         }
     }
 }

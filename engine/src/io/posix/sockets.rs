@@ -2,7 +2,7 @@
 
 use super::epoll::{Epoll, Source};
 use crate::io::kernel::slots::Slots;
-use crate::io::kernel::{count, socket, vectors};
+use crate::io::kernel::{count, socket, uninterrupted, unless_blocked, vectors};
 use crate::io::limits::{ANY_BYTES, CROWD, CROWD_COPIED_MAX};
 use crate::io::{ConnId, Done, ListenerId, Op, RecvInto, Token};
 use crate::mem::{Buf, Slice};
@@ -47,21 +47,6 @@ pub(super) struct Sockets {
     /// Bytes that were copied out of buffers, ever.
     copied: u64,
     iovecs: Vec<libc::iovec>,
-}
-
-/// What an attempt came to: finished with a count or an error, or must wait for the socket.
-enum Attempt {
-    Finished(io::Result<u32>),
-    Waits,
-}
-
-impl Attempt {
-    fn failed(error: io::Error) -> Attempt {
-        match error.kind() {
-            io::ErrorKind::WouldBlock => Attempt::Waits,
-            _ => Attempt::Finished(Err(error)),
-        }
-    }
 }
 
 impl Sockets {
@@ -161,7 +146,7 @@ impl Sockets {
         }
         let fd = state.socket.as_raw_fd();
         if let Some(receiving) = &mut state.recv
-            && let Attempt::Finished(result) = try_recv(fd, receiving, &mut self.spare)
+            && let Some(result) = unless_blocked(try_recv(fd, receiving, &mut self.spare))
             && let Some(Receiving { token, mut into, .. }) = state.recv.take()
         {
             if out.len() >= CROWD {
@@ -170,7 +155,7 @@ impl Sockets {
             out.push(Done { token, result, op: Op::Recv { conn, into } });
         }
         if let Some(sending) = &mut state.send
-            && let Attempt::Finished(result) = try_send(fd, sending, &mut self.iovecs)
+            && let Some(result) = unless_blocked(try_send(fd, sending, &mut self.iovecs))
             && let Some(Sending { token, bufs, .. }) = state.send.take()
         {
             out.push(Done { token, result, op: Op::Send { conn, bufs } });
@@ -238,36 +223,28 @@ fn watched(conns: &mut Slots<Conn>, socket: OwnedFd, epoll: &Epoll) -> io::Resul
     watching.map(|()| id)
 }
 
-fn try_recv(fd: RawFd, receiving: &mut Receiving, spare: &mut Option<Buf>) -> Attempt {
+/// Continues a receive; `WouldBlock` while it must wait for the socket.
+fn try_recv(fd: RawFd, receiving: &mut Receiving, spare: &mut Option<Buf>) -> io::Result<u32> {
     match &mut receiving.into {
         RecvInto::Any => {
             let mut buf = spare.take().unwrap_or_else(|| Buf::with_capacity(ANY_BYTES));
-            match again(|| socket::recv(fd, &mut buf)) {
-                Ok(0) => {
-                    *spare = Some(buf);
-                    Attempt::Finished(Ok(0))
-                }
-                Ok(got) => {
-                    receiving.into = RecvInto::Buf(buf);
-                    Attempt::Finished(Ok(count(got)))
-                }
-                Err(error) => {
-                    *spare = Some(buf);
-                    Attempt::failed(error)
-                }
+            let got = uninterrupted(|| socket::recv(fd, &mut buf));
+            match got {
+                Ok(0) | Err(_) => *spare = Some(buf),
+                Ok(_) => receiving.into = RecvInto::Buf(buf),
             }
+            got.map(count)
         }
-        RecvInto::Buf(buf) => match again(|| socket::recv(fd, buf)) {
-            Ok(got) => Attempt::Finished(Ok(count(got))),
-            Err(error) => Attempt::failed(error),
-        },
-        RecvInto::Fill(buf) => loop {
-            match again(|| if buf.spare_len() == 0 { Ok(0) } else { socket::recv(fd, buf) }) {
-                Ok(0) => return Attempt::Finished(Ok(count(receiving.got))),
-                Ok(got) => receiving.got += got,
-                Err(error) => return Attempt::failed(error),
+        RecvInto::Buf(buf) => uninterrupted(|| socket::recv(fd, buf)).map(count),
+        RecvInto::Fill(buf) => {
+            while buf.spare_len() > 0 {
+                match uninterrupted(|| socket::recv(fd, buf))? {
+                    0 => break,
+                    got => receiving.got += got,
+                }
             }
-        },
+            Ok(count(receiving.got))
+        }
     }
 }
 
@@ -286,23 +263,12 @@ fn copy_few(into: &mut RecvInto, spare: &mut Option<Buf>) -> usize {
     few
 }
 
-fn try_send(fd: RawFd, sending: &mut Sending, iovecs: &mut Vec<libc::iovec>) -> Attempt {
+/// Continues a send; `WouldBlock` while it must wait for the socket.
+fn try_send(fd: RawFd, sending: &mut Sending, iovecs: &mut Vec<libc::iovec>) -> io::Result<u32> {
     let total = vectors::total(&sending.bufs);
     while sending.sent < total {
-        match again(|| socket::send(fd, &sending.bufs, sending.sent, iovecs)) {
-            Ok(sent) => sending.sent += sent,
-            Err(error) => return Attempt::failed(error),
-        }
+        let sent = uninterrupted(|| socket::send(fd, &sending.bufs, sending.sent, iovecs))?;
+        sending.sent += sent;
     }
-    Attempt::Finished(Ok(count(total)))
-}
-
-/// Repeats a call that a signal interrupted.
-fn again(mut call: impl FnMut() -> io::Result<usize>) -> io::Result<usize> {
-    loop {
-        match call() {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            result => return result,
-        }
-    }
+    Ok(count(total))
 }

@@ -442,9 +442,7 @@ impl World {
         if self.is_manual || !self.drivers.iter().all(DriverState::is_idle) {
             return;
         }
-        let limits = self.drivers.iter().filter(|state| state.alive).filter_map(|state| state.parked.flatten());
-        let next = self.events.first_key_value().map(|(key, _)| key.0);
-        if let Some(target) = limits.chain(next).min() {
+        if let Some(target) = self.next_time() {
             self.advance_to(target);
         }
     }

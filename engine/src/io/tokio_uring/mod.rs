@@ -205,7 +205,7 @@ impl KernelDriver for TokioUringDriver {
     fn start(&mut self, token: Token, mut op: Op) {
         self.went_round = false;
         match op {
-            Op::UdpSend { socket, .. } if !self.sockets.is_joined(socket) => {
+            _ if self.sockets.is_immediate(&op) => {
                 let result = self.sockets.perform(&mut op);
                 self.common.complete(token, result, op);
             }
@@ -214,10 +214,6 @@ impl KernelDriver for TokioUringDriver {
                 self.fly(token, op, fd);
             }
             Op::Connect { to, .. } => self.start_connect(token, op, to),
-            mut op @ (Op::Shutdown { .. } | Op::CloseConn { .. } | Op::UdpBind { .. } | Op::UdpClose { .. }) => {
-                let result = self.sockets.perform(&mut op);
-                self.common.complete(token, result, op);
-            }
             disk => self.start_disk(token, disk),
         }
     }

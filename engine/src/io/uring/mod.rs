@@ -327,7 +327,7 @@ impl KernelDriver for UringDriver {
                 let into = RecvInto::Buf(Buf::with_capacity(ANY_BYTES));
                 self.start(token, Op::Recv { conn, into });
             }
-            Op::UdpSend { socket, .. } if !self.sockets.is_joined(socket) => {
+            _ if self.sockets.is_immediate(&op) => {
                 let result = self.sockets.perform(&mut op);
                 self.common.complete(token, result, op);
             }
@@ -337,10 +337,6 @@ impl KernelDriver for UringDriver {
             }
             Op::Connect { to, .. } => self.start_connect(token, op, to),
             Op::Send { .. } => self.start_send(token, op),
-            mut op @ (Op::Shutdown { .. } | Op::CloseConn { .. } | Op::UdpBind { .. } | Op::UdpClose { .. }) => {
-                let result = self.sockets.perform(&mut op);
-                self.common.complete(token, result, op);
-            }
             disk => self.start_disk(token, disk),
         }
     }

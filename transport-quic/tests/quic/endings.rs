@@ -10,10 +10,7 @@ use transport::{Admission, Limits, Transport};
 use transport_quic::CloseCode;
 
 fn connected(limits: Limits) -> (World, usize, StreamId) {
-    let mut world = World::new(limits);
-    let client = world.connect();
-    let wire = world.clients[client].open();
-    (world, client, wire)
+    World::new(limits).connected()
 }
 
 fn code(code: CloseCode) -> Option<u64> {
@@ -69,8 +66,7 @@ fn what_is_no_whole_frame_is_no_request() {
         assert_eq!(answers(&world, client, wire).reset, code(told), "{said}");
         // Other wires are not touched.
         let other = world.clients[client].open();
-        world.clients[client].send(other, &framed(b"fine"));
-        world.run_until(|world| world.frames().len() == 2);
+        world.request(client, other, b"fine");
         assert_eq!(world.shards[0].transport.connection_count(), 1);
     }
 }
@@ -97,8 +93,7 @@ fn a_refused_request_ends_its_wire_behind_the_answers_before_it() {
 #[test]
 fn a_client_may_want_no_answer_any_more() {
     let (mut world, client, wire) = connected(Limits::default());
-    world.clients[client].send(wire, &framed(b"question"));
-    world.run_until(|world| !world.frames().is_empty());
+    world.request(client, wire, b"question");
     world.clients[client].connection.recv_stream(wire).stop(VarInt::from_u32(0)).expect("it is open");
     world.run_ms(100);
     assert_eq!(last(&world), "closed 40000: the peer closed the connection");
@@ -125,8 +120,7 @@ fn a_connection_ends_with_all_its_wires() {
 #[test]
 fn a_client_that_vanished_is_let_go() {
     let (mut world, client, wire) = connected(Limits::default());
-    world.clients[client].send(wire, &framed(b"question"));
-    world.run_until(|world| !world.frames().is_empty());
+    world.request(client, wire, b"question");
     world.clients.clear();
     world.run_ms(29_000);
     assert_eq!(world.log().len(), 1);
@@ -186,8 +180,7 @@ fn a_server_that_stops_answers_what_it_was_asked() {
     assert_eq!((early.is_finished, early.stopped), (true, code(CloseCode::GoingAway)));
     let refused = world.clients[client].open();
     world.clients[client].send(refused, &framed(b"too late"));
-    let config = world.client_config();
-    let newcomer = world.add(config);
+    let newcomer = world.add(world.client_config());
     world.run_ms(100);
     assert_eq!(answers(&world, client, refused).reset, code(CloseCode::GoingAway));
     assert!(world.clients[newcomer].lost.as_ref().is_some_and(|why| why.contains("CONNECTION_REFUSED")));
@@ -204,8 +197,7 @@ fn a_server_that_stops_answers_what_it_was_asked() {
 #[test]
 fn a_server_can_end_everything_now() {
     let (mut world, client, wire) = connected(Limits::default());
-    world.clients[client].send(wire, &framed(b"question"));
-    world.run_until(|world| !world.frames().is_empty());
+    world.request(client, wire, b"question");
     world.shards[0].transport.stop();
     world.shards[0].transport.close_all();
     world.run_ms(100);

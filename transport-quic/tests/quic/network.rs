@@ -11,9 +11,7 @@ use transport::{Admission, Limits, Transport};
 
 #[test]
 fn a_client_may_move_in_the_middle_of_a_request() {
-    let mut world = World::with(3, Limits::default(), Admission::unlimited());
-    let client = world.connect();
-    let wire = world.clients[client].open();
+    let (mut world, client, wire) = World::with(3, Limits::default(), Admission::unlimited()).connected();
     let frame = framed(&[7; 100_000]);
     world.clients[client].send(wire, &frame[..50_000]);
     world.run_ms(50);
@@ -31,11 +29,9 @@ fn a_client_may_move_in_the_middle_of_a_request() {
 #[test]
 fn limits_of_addresses_follow_a_client() {
     let other = [192, 168, 3, 4];
-    let mut world = World::with(1, Limits::default(), Admission::new(9, 9, [(other.into(), 0)].into()));
-    let client = world.connect();
-    let wire = world.clients[client].open();
-    world.clients[client].send(wire, &framed(b"question"));
-    world.run_until(|world| !world.frames().is_empty());
+    let (mut world, client, wire) =
+        World::with(1, Limits::default(), Admission::new(9, 9, [(other.into(), 0)].into())).connected();
+    world.request(client, wire, b"question");
     world.clients[client].address = SocketAddr::from((other, 555));
     world.clients[client].send(wire, &framed(b"question"));
     world.run_ms(1000);
@@ -131,8 +127,7 @@ fn noise_costs_nothing_that_lasts() {
     let mut world = World::new(Limits::default());
     let mut rng = Rng::new(1);
     // What a real client sends first, to be spoilt.
-    let config = world.client_config();
-    let client = world.add(config);
+    let client = world.add(world.client_config());
     let now = world.instant();
     let first = world.clients[client].turn(now).remove(0);
     world.clients.clear();

@@ -56,9 +56,7 @@ fn short_memory_ends_those_who_take_nothing() {
 
 #[test]
 fn what_is_not_answered_is_not_followed_by_more() {
-    let mut world = World::new(Limits { requests_in_flight_max: 10, ..Limits::default() });
-    let client = world.connect();
-    let wire = world.clients[client].open();
+    let (mut world, client, wire) = World::new(Limits { requests_in_flight_max: 10, ..Limits::default() }).connected();
     let frames: Vec<u8> = (0..100).flat_map(|_| framed(&[1; 100_000])).collect();
     world.clients[client].send(wire, &frames);
     world.run_ms(5000);
@@ -101,9 +99,7 @@ fn frames_that_only_begin_cost_little() {
 
 #[test]
 fn large_frames_go_where_they_are_placed() {
-    let mut world = World::new(Limits::default());
-    let client = world.connect();
-    let wire = world.clients[client].open();
+    let (mut world, client, wire) = World::new(Limits::default()).connected();
     let body: Vec<u8> = (0..500_000).map(|at: usize| (at * 7 + at / 251) as u8).collect();
     world.clients[client].send(wire, &framed(&body));
     world.place_at = Some(100);
@@ -132,8 +128,7 @@ fn a_flood_of_first_datagrams_keeps_nobody_out() {
         vec![packet]
     });
     for number in 0..600u16 {
-        let config = world.client_config();
-        let client = world.add(config);
+        let client = world.add(world.client_config());
         let now = world.instant();
         let bytes = world.clients[client].turn(now).remove(0);
         let from = SocketAddr::from(([10, 7, (number >> 8) as u8, number as u8], 1000));
@@ -148,8 +143,7 @@ fn a_flood_of_first_datagrams_keeps_nobody_out() {
     let client = world.connect();
     assert!(world.now.since(begin).as_millis() < 1000);
     let wire = world.clients[client].open();
-    world.clients[client].send(wire, &framed(b"question"));
-    world.run_until(|world| world.frames().len() == 1);
+    world.request(client, wire, b"question");
 }
 
 #[test]

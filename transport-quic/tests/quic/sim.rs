@@ -3,7 +3,7 @@
 #![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 use crate::world::client::{self, Client};
-use crate::world::framed;
+use crate::world::{framed, server};
 use engine::io::sim::{SimDriver, SimWorld};
 use engine::io::{DATAGRAM_ROOM, Datagrams, Driver, Ecn, Op, Owner, Token, UdpId};
 use engine::mem::{Buf, Slice};
@@ -12,8 +12,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use transport::{Admission, Event, Limits, Transport};
-use transport_quic::tls::{self, ClientAuth, Identity};
-use transport_quic::{ALPN_CLIENT, QuicTransport, Server};
+use transport_quic::{ALPN_CLIENT, QuicTransport};
 
 fn bind(driver: &mut SimDriver, address: SocketAddr) -> (UdpId, SocketAddr) {
     driver.submit(Token::new(Owner::Node, 0), Op::UdpBind { address });
@@ -56,14 +55,7 @@ fn a_conversation_over_simulated_sockets() {
     let (socket, address) = bind(&mut near, SocketAddr::new(here.address(), 9092));
     let (client_socket, client_address) = bind(&mut far, SocketAddr::new(there.address(), 0));
 
-    let certificate = tls::self_signed(&["localhost".to_owned()]).expect("a fine name");
-    let identity = Identity::from_pem(certificate.as_bytes(), certificate.as_bytes()).expect("both are there");
-    let server = Server::new(
-        &[tls::server_config(identity, ClientAuth::None).expect("a pair")],
-        1,
-        Default::default(),
-        b"secret",
-    );
+    let (server, certificate) = server(1);
     let mut transport = QuicTransport::new(Limits::default(), Arc::new(Admission::unlimited()), &server, 0, None);
     transport.listen(socket, address);
 

@@ -23,8 +23,7 @@ fn foreign_bytes_are_named() {
             "2147483647 is not in 1..=104857600: the peer does not speak the Kafka protocol",
         ),
     ] {
-        let mut world = World::new(Limits::default());
-        let a = world.connect();
+        let (mut world, a) = World::connected(Limits::default());
         world.send(a, bytes);
         assert_eq!(world.log[1], format!("closed 0: frame length {said}"));
         assert!(world.peer(a).was_given_back);
@@ -51,8 +50,7 @@ fn idle_connections_end_and_busy_ones_stay() {
 
 #[test]
 fn a_reader_that_takes_nothing_is_idle() {
-    let mut world = World::new(Limits { idle_ms: Some(1000), ..Limits::default() });
-    let a = world.connect();
+    let (mut world, a) = World::connected(Limits { idle_ms: Some(1000), ..Limits::default() });
     world.peer(a).is_stalled = true;
     world.send(a, &framed(b"r"));
     world.reply(a, 0, &[0; 100]);
@@ -89,8 +87,7 @@ fn a_frame_that_crawls_ends_its_connection_and_one_that_walks_does_not() {
 
 #[test]
 fn a_room_that_is_not_filled_ends_its_connection() {
-    let mut world = World::new(Limits::default());
-    let a = world.connect();
+    let (mut world, a) = World::connected(Limits::default());
     world.send(a, &framed(&[7; 2 << 20])[..60_000]);
     for _ in 0..180 {
         world.advance_ms(1000);
@@ -105,8 +102,7 @@ fn a_room_that_is_not_filled_ends_its_connection() {
 
 #[test]
 fn a_frame_that_we_do_not_read_has_time() {
-    let mut world = World::new(Limits { requests_in_flight_max: 1, ..Limits::default() });
-    let a = world.connect();
+    let (mut world, a) = World::connected(Limits { requests_in_flight_max: 1, ..Limits::default() });
     world.send(a, &[framed(b"asked"), framed(&[7; 100])[..50].to_vec()].concat());
     world.send(a, &framed(&[7; 100])[50..]);
     for _ in 0..100 {
@@ -137,8 +133,7 @@ fn too_many_connections_are_refused_with_the_limit() {
             "refused 5: 2 connections are open already (max.connections)",
         ]
     );
-    world.peer(0).is_closed = true;
-    world.run();
+    world.hang_up(0);
     world.connect();
     assert_eq!(world.log[6..], ["closed 0: the peer closed the connection", "opened 6"]);
 }
@@ -158,26 +153,14 @@ fn stopping_serves_what_was_asked_and_takes_nothing_more() {
     assert_eq!(world.log[2..], ["closed 0: the server is stopping", "closed 1: the server is stopping"]);
 }
 
-#[test]
-fn stopping_at_once_drops_what_waits() {
-    let mut world = World::new(Limits::default());
-    let a = world.connect();
-    world.send(a, &framed(b"r0"));
-    world.transport.close_all();
-    world.run();
-    assert_eq!((world.transport.connection_count(), world.transport.spent_bytes()), (0, 0));
-}
-
 /// Each connection has a time at which it is idle, ten minutes from now: a flood must not leave millions of them.
 #[test]
 fn connections_that_come_and_go_leave_no_times() {
-    let mut world = World::new(Limits::default());
-    let stays = world.connect();
+    let (mut world, stays) = World::connected(Limits::default());
     for _ in 0..3000 {
         let a = world.connect();
         world.send(a, &[0, 0]);
-        world.peer(a).is_closed = true;
-        world.run();
+        world.hang_up(a);
         assert!(world.transport.time_count() <= 2200, "{} times", world.transport.time_count());
     }
     world.advance_ms(600_000);
@@ -191,8 +174,7 @@ fn ids_are_never_reused() {
     for _ in 0..50 {
         let a = world.connect();
         seen.push(world.conn(a));
-        world.peer(a).is_closed = true;
-        world.run();
+        world.hang_up(a);
     }
     seen.sort_unstable();
     seen.dedup();

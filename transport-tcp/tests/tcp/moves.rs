@@ -4,7 +4,6 @@
 #![allow(clippy::expect_used, reason = "a broken script should fail its test")]
 
 use crate::world::{World, framed};
-use engine::mem::Slice;
 use std::sync::Arc;
 use transport::{Admission, Limits, Transport};
 use transport_tcp::{Leaving, TcpTransport};
@@ -18,6 +17,11 @@ fn shards() -> (World, TcpTransport, Arc<Admission>) {
     world.transport.share(0);
     other.share(1);
     (world, other, admission)
+}
+
+fn start_move(world: &mut World, socket: u32) {
+    world.transport.move_to(world.conn(socket), 1);
+    world.run();
 }
 
 /// Lets what is leaving shard 0 arrive at shard 1, around which the world is from then on.
@@ -40,14 +44,12 @@ fn every_cut_of_a_frame_goes_on_elsewhere() {
         let (mut world, other, admission) = shards();
         let a = world.connect();
         world.send(a, &frame[..cut]);
-        world.transport.move_to(world.conn(a), 1);
-        world.run();
+        start_move(&mut world, a);
         cross(&mut world, other, a);
         world.send(a, &[&frame[cut..], &framed(b"next")[..]].concat());
         let got: Vec<_> = world.frames.iter().map(|(_, seq, frame)| (*seq, frame.to_vec())).collect();
         assert!(got == [(0, body.clone()), (1, b"next".to_vec())], "cut at {cut}");
-        world.peer(a).is_closed = true;
-        world.run();
+        world.hang_up(a);
         assert_eq!((admission.open(), world.transport.spent_bytes()), (0, 0), "cut at {cut}");
     }
 }
@@ -57,8 +59,7 @@ fn it_leaves_only_when_all_is_answered() {
     let (mut world, other, _) = shards();
     let a = world.connect();
     world.send(a, &[framed(b"r0"), framed(b"r1")].concat());
-    world.transport.move_to(world.conn(a), 1);
-    world.run();
+    start_move(&mut world, a);
     // What comes now waits in the socket.
     world.send(a, &framed(b"r2"));
     world.reply(a, 1, b"a1");
@@ -74,8 +75,7 @@ fn it_leaves_only_when_all_is_answered() {
     assert_eq!(world.peer(a).incoming, [framed(b"a0"), framed(b"a1")].concat());
     let (_, seq, frame) = world.frames.last().expect("it was waiting").clone();
     assert_eq!((seq, &*frame), (0, &b"r2"[..]), "counted anew");
-    let conn = world.conn(a);
-    world.transport.reply(conn, 0, vec![Slice::from(framed(b"a2"))]);
+    world.reply(a, 0, b"a2");
     world.run();
     assert_eq!(world.peer(a).incoming, [framed(b"a0"), framed(b"a1"), framed(b"a2")].concat());
 }
@@ -87,8 +87,7 @@ fn a_frame_in_a_place_of_this_shard_ends_here_first() {
     let a = world.connect();
     let frame = framed(&vec![7; 100_000]);
     world.send(a, &frame[..60_000]);
-    world.transport.move_to(world.conn(a), 1);
-    world.run();
+    start_move(&mut world, a);
     assert!(world.transport.poll_leaving().is_none());
     world.send(a, &frame[60_000..]);
     assert_eq!(world.placed.len(), 1);
@@ -108,8 +107,7 @@ fn who_stops_moves_nothing_and_takes_nothing() {
     other.stop();
     assert!(other.adopt(socket, moving, world.now).is_none());
     world.transport.stop();
-    world.transport.move_to(world.conn(a), 1);
-    world.run();
+    start_move(&mut world, a);
     assert!(world.transport.poll_leaving().is_none());
     assert_eq!((admission.open(), world.log.last().map(String::as_str)), (0, Some("closed 0: the server is stopping")));
 }
@@ -120,8 +118,7 @@ fn frames_and_silence_are_timed_on_where_it_goes() {
         let (mut world, other, admission) = shards();
         let a = world.connect();
         world.send(a, &framed(b"a frame")[..if begun { 6 } else { 0 }]);
-        world.transport.move_to(world.conn(a), 1);
-        world.run();
+        start_move(&mut world, a);
         cross(&mut world, other, a);
         world.advance_ms(30_001);
         assert_eq!(admission.open(), usize::from(!begun), "a frame that has begun must come on");

@@ -7,8 +7,7 @@ use transport::{Limits, Transport};
 
 #[test]
 fn answers_leave_in_the_order_of_requests() {
-    let mut world = World::new(Limits::default());
-    let a = world.connect();
+    let (mut world, a) = World::connected(Limits::default());
     world.send(a, &[framed(b"r0"), framed(b"r1"), framed(b"r2")].concat());
     assert_eq!(
         world.frames.iter().map(|(_, seq, frame)| (*seq, frame.to_vec())).collect::<Vec<_>>(),
@@ -26,8 +25,7 @@ fn answers_leave_in_the_order_of_requests() {
 
 #[test]
 fn a_silent_answer_holds_nothing_up() {
-    let mut world = World::new(Limits::default());
-    let a = world.connect();
+    let (mut world, a) = World::connected(Limits::default());
     world.send(a, &[framed(b"acks=0"), framed(b"r1")].concat());
     world.reply(a, 1, b"a1");
     let conn = world.conn(a);
@@ -38,8 +36,7 @@ fn a_silent_answer_holds_nothing_up() {
 
 #[test]
 fn closing_comes_after_the_answers_before_it() {
-    let mut world = World::new(Limits::default());
-    let a = world.connect();
+    let (mut world, a) = World::connected(Limits::default());
     world.send(a, &[framed(b"good"), framed(b"bad"), framed(b"late")].concat());
     let conn = world.conn(a);
     world.transport.close(conn, 1, "unknown API key 9999".into());
@@ -56,8 +53,7 @@ fn closing_comes_after_the_answers_before_it() {
 
 #[test]
 fn more_pieces_than_the_kernel_takes_leave_in_several_sends() {
-    let mut world = World::new(Limits::default());
-    let a = world.connect();
+    let (mut world, a) = World::connected(Limits::default());
     world.send(a, &framed(b"r"));
     let parts = (0..2500).map(|i| Slice::from(vec![i as u8])).collect();
     let conn = world.conn(a);
@@ -71,8 +67,7 @@ fn more_pieces_than_the_kernel_takes_leave_in_several_sends() {
 fn copied_responses_keep_their_place_among_the_others() {
     let orders = (0..256).map(|n| [n & 3, n >> 2 & 3, n >> 4 & 3, n >> 6]);
     for order in orders.filter(|order| (0..4).all(|step| order.contains(&step))) {
-        let mut world = World::new(Limits::default());
-        let a = world.connect();
+        let (mut world, a) = World::connected(Limits::default());
         world.send(a, &framed(b"request").repeat(6));
         let (conn, responses) = (world.conn(a), [b"a0", b"a1", b"a2", b"a3", b"a4"].map(|it| framed(it)));
         for step in order {

@@ -2,16 +2,23 @@
 //! another writer believes to be free, or take room from connections for ever.
 
 use crate::world::{World, framed};
-use transport::{Admission, Limits, Transport};
+use transport::{Limits, Transport};
 
 fn body(len: usize) -> Vec<u8> {
     (0..len).map(|i| (i % 251) as u8).collect()
 }
 
-fn world() -> World {
-    let mut world = World::new(Limits::default());
+/// A world that places large frames from byte 70 on, with one connected peer.
+fn placing(limits: Limits) -> (World, u32) {
+    let (mut world, socket) = World::connected(limits);
     world.place_at = Some(70);
-    world
+    (world, socket)
+}
+
+/// Sends a frame in two parts, so that it can be placed between them.
+fn send_in_two(world: &mut World, socket: u32, frame: &[u8]) {
+    world.send(socket, &frame[..40_000]);
+    world.send(socket, &frame[40_000..]);
 }
 
 #[test]
@@ -20,8 +27,7 @@ fn every_cut_gives_the_same_frame() {
     let frame = framed(&body(LEN));
     let near = |at: usize| at.saturating_sub(6)..(at + 6).min(LEN + 4);
     for cut in [0, 4, 74, 16 << 10, 32 << 10, (32 << 10) + 4, 64 << 10, LEN + 4].into_iter().flat_map(near) {
-        let mut world = world();
-        let a = world.connect();
+        let (mut world, a) = placing(Limits::default());
         world.send(a, &frame[..cut]);
         world.send(a, &frame[cut..]);
         world.send(a, &framed(b"next"));
@@ -35,8 +41,7 @@ fn every_cut_gives_the_same_frame() {
 
 #[test]
 fn the_rest_is_received_straight_into_its_place() {
-    let mut world = world();
-    let a = world.connect();
+    let (mut world, a) = placing(Limits::default());
     world.send(a, &framed(&body(1 << 20)));
     assert_eq!(world.room_max, (1 << 20) - 70, "no room was made for the whole frame");
     assert_eq!(world.placed.len(), 1);
@@ -45,8 +50,7 @@ fn the_rest_is_received_straight_into_its_place() {
 #[test]
 fn small_and_very_large_frames_are_not_offered() {
     for len in [30_000, (2 << 20) + 1] {
-        let mut world = world();
-        let a = world.connect();
+        let (mut world, a) = placing(Limits::default());
         world.send(a, &framed(&body(len)));
         assert_eq!((world.placed.len(), world.frames.len()), (0, 1), "{len} bytes");
     }
@@ -55,13 +59,10 @@ fn small_and_very_large_frames_are_not_offered() {
 #[test]
 fn death_and_idleness_inside_a_place_give_it_back() {
     for dies in [true, false] {
-        let mut world = World::new(Limits { idle_ms: Some(1000), ..Limits::default() });
-        world.place_at = Some(70);
-        let a = world.connect();
+        let (mut world, a) = placing(Limits { idle_ms: Some(1000), ..Limits::default() });
         world.send(a, &framed(&body(100_000))[..60_004]);
         if dies {
-            world.peer(a).is_closed = true;
-            world.run();
+            world.hang_up(a);
             assert_eq!(
                 world.log[1],
                 "closed 0: the peer closed the connection after 60000 bytes of a frame of 100000 bytes"
@@ -78,7 +79,8 @@ fn death_and_idleness_inside_a_place_give_it_back() {
 
 #[test]
 fn places_are_few_and_come_free_again() {
-    let mut world = world();
+    let mut world = World::new(Limits::default());
+    world.place_at = Some(70);
     let peers: Vec<u32> = (0..20).map(|_| world.connect()).collect();
     let frame = framed(&body(50_000));
     peers.iter().for_each(|peer| world.send(*peer, &frame[..40_000]));
@@ -89,16 +91,13 @@ fn places_are_few_and_come_free_again() {
         world.peer(*peer).is_closed = true;
     }
     world.run();
-    world.send(peers[9], &frame[..40_000]);
-    world.send(peers[9], &frame[40_000..]);
+    send_in_two(&mut world, peers[9], &frame);
     assert_eq!(world.placed.len(), 17);
 }
 
 #[test]
 fn a_spent_budget_places_nothing() {
-    let mut world = World::admitting(Limits { budget_bytes: 90_000, ..Limits::default() }, Admission::unlimited());
-    world.place_at = Some(70);
-    let a = world.connect();
+    let (mut world, a) = placing(Limits { budget_bytes: 90_000, ..Limits::default() });
     world.send(a, &framed(&body(80_000)));
     assert_eq!((world.placed.len(), world.frames.len()), (0, 1));
 }
@@ -106,18 +105,14 @@ fn a_spent_budget_places_nothing() {
 #[test]
 fn a_placed_frame_waits_behind_a_large_answer() {
     for dies in [true, false] {
-        let mut world = World::new(Limits { is_large_ask: |frame| frame == b"fetch", ..Limits::default() });
-        world.place_at = Some(70);
-        let a = world.connect();
+        let (mut world, a) = placing(Limits { is_large_ask: |frame| frame == b"fetch", ..Limits::default() });
         world.send(a, &framed(b"fetch"));
         world.send(a, &framed(b"fetch"));
         let frame = framed(&body(50_000));
-        world.send(a, &frame[..40_000]);
-        world.send(a, &frame[40_000..]);
+        send_in_two(&mut world, a, &frame);
         assert_eq!((world.frames.len(), world.placed.len()), (1, 0));
         if dies {
-            world.peer(a).is_closed = true;
-            world.run();
+            world.hang_up(a);
             assert_eq!((world.transport.connection_count(), world.transport.spent_bytes()), (0, 0));
         } else {
             world.reply(a, 0, b"records");
@@ -126,16 +121,14 @@ fn a_placed_frame_waits_behind_a_large_answer() {
         }
         let b = world.connect();
         let before = world.placed.len();
-        world.send(b, &frame[..40_000]);
-        world.send(b, &frame[40_000..]);
+        send_in_two(&mut world, b, &frame);
         assert_eq!(world.placed.len(), before + 1);
     }
 }
 
 #[test]
 fn behind_a_large_frame_only_a_head_is_received_before_the_place() {
-    let mut world = world();
-    let a = world.connect();
+    let (mut world, a) = placing(Limits::default());
     let frame = framed(&body(100_000));
     (0..9).for_each(|_| world.send(a, &frame));
     let before = world.transport.tally();
@@ -148,8 +141,8 @@ fn behind_a_large_frame_only_a_head_is_received_before_the_place() {
 
 #[test]
 fn a_claim_is_believed_only_up_to_what_came_before() {
-    let mut world = world();
-    let [a, b] = [(); 2].map(|()| world.connect());
+    let (mut world, a) = placing(Limits::default());
+    let b = world.connect();
     world.send(a, &framed(&body(50_000)));
     world.room_max = 0;
     world.send(a, &framed(&body(1 << 20))[..600]);
@@ -162,8 +155,7 @@ fn a_claim_is_believed_only_up_to_what_came_before() {
 
 #[test]
 fn small_frames_end_the_waiting_for_heads() {
-    let mut world = world();
-    let a = world.connect();
+    let (mut world, a) = placing(Limits::default());
     world.send(a, &framed(&body(50_000)));
     world.send(a, &framed(b"small"));
     let before = world.transport.tally();

@@ -6,8 +6,7 @@ use transport::{Limits, Transport};
 
 #[test]
 fn a_connection_with_enough_requests_in_flight_is_not_read() {
-    let mut world = World::new(Limits { requests_in_flight_max: 2, ..Limits::default() });
-    let a = world.connect();
+    let (mut world, a) = World::connected(Limits { requests_in_flight_max: 2, ..Limits::default() });
     for i in 0..4 {
         world.send(a, &framed(&[i; 10]));
     }
@@ -34,8 +33,7 @@ fn a_spent_budget_stops_new_frames_of_everybody_until_answers_leave() {
 
 #[test]
 fn what_a_slow_reader_leaves_counts() {
-    let mut world = World::new(Limits { unsent_bytes_max: 5000, ..Limits::default() });
-    let a = world.connect();
+    let (mut world, a) = World::connected(Limits { unsent_bytes_max: 5000, ..Limits::default() });
     world.peer(a).is_stalled = true;
     world.send(a, &framed(b"r0"));
     world.reply(a, 0, &[7; 6000]);
@@ -138,8 +136,7 @@ fn pressure_from_outside_stops_new_frames_and_lets_halves_finish() {
 
 #[test]
 fn a_claimed_length_costs_what_arrives() {
-    let mut world = World::new(Limits::default());
-    let a = world.connect();
+    let (mut world, a) = World::connected(Limits::default());
     world.send(a, &(100i32 << 20).to_be_bytes());
     for _ in 0..1000 {
         world.send(a, b"x");
@@ -150,8 +147,7 @@ fn a_claimed_length_costs_what_arrives() {
         );
     }
     assert_eq!(world.room_max, ANY_BYTES, "the driver's own buffer, for as long as it has bytes");
-    world.peer(a).is_closed = true;
-    world.run();
+    world.hang_up(a);
     assert_eq!(world.log[1], "closed 0: the peer closed the connection after 1000 bytes of a frame of 104857600 bytes");
     assert_eq!((world.transport.connection_count(), world.transport.spent_bytes()), (0, 0));
 }
@@ -194,8 +190,7 @@ fn a_budget_spent_on_frames_that_stop_is_taken_back() {
 /// Requests that wait behind a large one keep no more than their bytes of the buffers they came in.
 #[test]
 fn frames_that_wait_let_their_buffers_go() {
-    let mut world = World::new(Limits { is_large_ask: |frame| frame[0] == b'L', ..Limits::default() });
-    let a = world.connect();
+    let (mut world, a) = World::connected(Limits { is_large_ask: |frame| frame[0] == b'L', ..Limits::default() });
     trim();
     for _ in 0..3 {
         world.send(a, &framed(b"L"));

@@ -9,7 +9,7 @@ use client::Client;
 use engine::io::{Datagrams, Done, Ecn, Op, Token, UdpId};
 use engine::mem::{Buf, Slice};
 use engine::time::Mono;
-use quinn_proto::ClientConfig;
+use quinn_proto::{ClientConfig, StreamId};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -71,16 +71,21 @@ pub fn framed(body: &[u8]) -> Vec<u8> {
     [&(body.len() as i32).to_be_bytes()[..], body].concat()
 }
 
+/// A server of so many shards, and its self-signed certificate.
+pub fn server(shards: usize) -> (Server, String) {
+    let certificate = tls::self_signed(&["localhost".to_owned()]).expect("a fine name");
+    let identity = Identity::from_pem(certificate.as_bytes(), certificate.as_bytes()).expect("both are there");
+    let tls = tls::server_config(identity, ClientAuth::None).expect("a pair");
+    (Server::new(&[tls], shards, Default::default(), b"secret"), certificate)
+}
+
 impl World {
     pub fn new(limits: Limits) -> World {
         World::with(1, limits, Admission::unlimited())
     }
 
     pub fn with(shards: usize, limits: Limits, admission: Admission) -> World {
-        let certificate = tls::self_signed(&["localhost".to_owned()]).expect("a fine name");
-        let identity = Identity::from_pem(certificate.as_bytes(), certificate.as_bytes()).expect("both are there");
-        let tls = tls::server_config(identity, ClientAuth::None).expect("a pair");
-        let server = Server::new(&[tls], shards, Default::default(), b"secret");
+        let (server, certificate) = server(shards);
         let admission = Arc::new(admission);
         let shard = |me: usize| {
             let seed = Some([me as u8; 32]);
@@ -127,6 +132,20 @@ impl World {
         let number = self.add(self.client_config());
         self.run_until(|world| world.clients[number].is_connected);
         number
+    }
+
+    /// This world with a new client that is connected and has opened a wire.
+    pub fn connected(mut self) -> (World, usize, StreamId) {
+        let client = self.connect();
+        let wire = self.clients[client].open();
+        (self, client, wire)
+    }
+
+    /// Sends a request, and waits until a shard has handed it out.
+    pub fn request(&mut self, client: usize, wire: StreamId, body: &[u8]) {
+        let before = self.frames().len();
+        self.clients[client].send(wire, &framed(body));
+        self.run_until(|world| world.frames().len() == before + 1);
     }
 
     /// All frames that any shard has handed out.

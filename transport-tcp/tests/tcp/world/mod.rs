@@ -63,6 +63,13 @@ impl World {
         World::admitting(limits, Admission::unlimited())
     }
 
+    /// A world with one connected peer, and that peer's socket number.
+    pub fn connected(limits: Limits) -> (World, u32) {
+        let mut world = World::new(limits);
+        let socket = world.connect();
+        (world, socket)
+    }
+
     pub fn admitting(limits: Limits, admission: impl Into<Arc<Admission>>) -> World {
         let mut transport = TcpTransport::new(limits, admission.into());
         transport.listen(ListenerId(0));
@@ -108,6 +115,12 @@ impl World {
     /// The peer sends bytes and the transport takes what it wants of them.
     pub fn send(&mut self, socket: u32, bytes: &[u8]) {
         self.peer(socket).outgoing.extend(bytes);
+        self.run();
+    }
+
+    /// The peer closes its side and the transport notices.
+    pub fn hang_up(&mut self, socket: u32) {
+        self.peer(socket).is_closed = true;
         self.run();
     }
 

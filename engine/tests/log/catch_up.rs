@@ -1,6 +1,6 @@
 //! Consumers that lag behind memory: they get everything, and producers do not wait for them.
 
-use crate::rig::{Rig, limits, small, world};
+use crate::rig::{limits, new_log, small};
 use engine::log::{LogConfig, LogLimits, Read};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -9,10 +9,8 @@ use std::rc::Rc;
 /// more than these.
 #[test]
 fn reads_of_lagging_consumers_take_turns() {
-    let world = world(1);
     let little = LogLimits { tail_cache_bytes: 16 << 10, scrub_interval_ms: 0, ..limits() };
-    let mut rig = Rig::simulated(&world, &small(), little);
-    let id = rig.create("t-0", LogConfig { segment_bytes: 1 << 20, ..small() });
+    let (world, mut rig, id) = new_log(1, LogConfig { segment_bytes: 1 << 20, ..small() }, little);
     for _ in 0..200 {
         rig.write(id, 1, 2000);
     }

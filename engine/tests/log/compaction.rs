@@ -1,7 +1,7 @@
 //! Compaction against a map of what was appended: the newest record of each key stays, where it was; nothing else comes
 //! back, whatever crashes when. Without it a key's last value could be lost, or a deleted one return.
 
-use crate::rig::{Rig, limits, small, world};
+use crate::rig::{Rig, limits, new_log, small, world};
 use engine::io::sim::{Rng, SimWorld};
 use engine::log::{CompactionPace, LogConfig, LogId, LogLimits, ReadError};
 use engine::mem::Slice;
@@ -276,16 +276,9 @@ pub(crate) fn boot(world: &SimWorld, limits: LogLimits) -> Rig {
     Rig::simulated(world, &config(), limits)
 }
 
-fn new_log(seed: u64, config: LogConfig) -> (SimWorld, Rig, LogId) {
-    let world = world(seed);
-    let mut rig = boot(&world, often());
-    let id = rig.create("t-0", config);
-    (world, rig, id)
-}
-
 #[test]
 fn below_the_active_segment_each_key_is_there_once_and_segments_are_few() {
-    let (world, mut rig, id) = new_log(1, config());
+    let (world, mut rig, id) = new_log(1, config(), often());
     let mut model = Model::default();
     settled(&mut rig, id, &mut model, 600, 20);
     model.check(&mut rig, id, "settled");
@@ -327,7 +320,7 @@ fn below_the_active_segment_each_key_is_there_once_and_segments_are_few() {
 #[test]
 fn a_policy_that_changes_takes_effect_and_a_switched_off_cleaner_cleans_nothing() {
     let plain = LogConfig { compact_policy: false, ..config() };
-    let (_world, mut rig, id) = new_log(2, plain);
+    let (_world, mut rig, id) = new_log(2, plain, often());
     let mut model = Model::default();
     settled(&mut rig, id, &mut model, 300, 5);
     model.check(&mut rig, id, "not compacted");
@@ -340,7 +333,7 @@ fn a_policy_that_changes_takes_effect_and_a_switched_off_cleaner_cleans_nothing(
 
 #[test]
 fn a_tombstone_stays_for_its_retention_after_the_pass_that_met_it() {
-    let (_world, mut rig, id) = new_log(4, LogConfig { delete_retention_ms: 2_000, ..config() });
+    let (_world, mut rig, id) = new_log(4, LogConfig { delete_retention_ms: 2_000, ..config() }, often());
     let append = |rig: &mut Rig, key: &str, value: Option<&[u8]>| {
         let base = append_key(rig, id, key, value);
         rig.until_durable(id);
@@ -366,7 +359,7 @@ fn a_tombstone_stays_for_its_retention_after_the_pass_that_met_it() {
 #[test]
 fn a_log_that_is_compacted_and_deleted_is_both() {
     let both = LogConfig { delete_policy: true, retention_bytes: 20 << 10, ..config() };
-    let (_world, mut rig, id) = new_log(5, both);
+    let (_world, mut rig, id) = new_log(5, both, often());
     let mut model = Model::default();
     // Few keys at first: they are compacted, and what is left of them goes with its segment once there is too much.
     settled(&mut rig, id, &mut model, 100, 3);
@@ -381,7 +374,7 @@ fn a_log_that_is_compacted_and_deleted_is_both() {
 #[test]
 fn what_is_younger_than_the_lag_stays() {
     let lag = LogConfig { min_compaction_lag_ms: 3_000, ..config() };
-    let (_world, mut rig, id) = new_log(3, lag);
+    let (_world, mut rig, id) = new_log(3, lag, often());
     let mut model = Model::default();
     settled(&mut rig, id, &mut model, 300, 5);
     model.check(&mut rig, id, "young");
@@ -394,11 +387,9 @@ fn what_is_younger_than_the_lag_stays() {
 
 #[test]
 fn its_pace_changes_at_run_time_also_of_a_pass_that_is_under_way() {
-    let world = world(5);
     // Nothing happens in an hour, and a byte takes a second.
     let limits = LogLimits { clean_backoff_ms: Some(3_600_000), clean_bytes_per_s: 1, ..often() };
-    let mut rig = boot(&world, limits);
-    let id = rig.create("t-0", config());
+    let (_world, mut rig, id) = new_log(5, config(), limits);
     let mut model = Model::default();
     settled(&mut rig, id, &mut model, 300, 5);
     model.check(&mut rig, id, "nobody looked");
@@ -417,10 +408,8 @@ fn its_pace_changes_at_run_time_also_of_a_pass_that_is_under_way() {
 #[test]
 fn a_truncation_and_a_deletion_end_a_pass() {
     for turns in 0..40 {
-        let world = world(turns);
         let slow = LogLimits { clean_bytes_per_s: 200_000, ..often() };
-        let mut rig = boot(&world, slow);
-        let id = rig.create("t-0", config());
+        let (world, mut rig, id) = new_log(turns, config(), slow);
         let mut model = Model::default();
         let mut rng = Rng::new(turns);
         for _ in 0..120 {
@@ -468,7 +457,7 @@ fn overwrite(rig: &mut Rig, id: LogId, count: usize) {
 
 #[test]
 fn a_replicated_log_keeps_the_batch_that_an_epoch_began_with_and_what_is_not_committed() {
-    let (_world, mut rig, id) = new_log(6, LogConfig { delete_policy: true, retention_bytes: 1, ..config() });
+    let (_world, mut rig, id) = new_log(6, LogConfig { delete_policy: true, retention_bytes: 1, ..config() }, often());
     rig.set().retain_from(id, 0);
     overwrite(&mut rig, id, 100);
     let seen = read_all(&mut rig, id);
@@ -480,7 +469,7 @@ fn a_replicated_log_keeps_the_batch_that_an_epoch_began_with_and_what_is_not_com
 
 #[test]
 fn tombstones_stay_beyond_their_retention_while_a_replica_is_away() {
-    let (_world, mut rig, id) = new_log(7, LogConfig { delete_retention_ms: 1, ..config() });
+    let (_world, mut rig, id) = new_log(7, LogConfig { delete_retention_ms: 1, ..config() }, often());
     let tombstone = append_key(&mut rig, id, "deleted", None);
     for is_away in [true, true, false] {
         rig.set().keep_tombstones(id, is_away);
@@ -491,7 +480,7 @@ fn tombstones_stay_beyond_their_retention_while_a_replica_is_away() {
 
 #[test]
 fn a_tombstone_stays_until_the_other_replicas_have_compacted_past_it() {
-    let (_world, mut rig, id) = new_log(7, LogConfig { delete_retention_ms: 1, ..config() });
+    let (_world, mut rig, id) = new_log(7, LogConfig { delete_retention_ms: 1, ..config() }, often());
     let tombstone = append_key(&mut rig, id, "deleted", None);
     for peers_first_dirty in [tombstone, tombstone, tombstone + 1] {
         rig.set().set_peers_first_dirty(id, peers_first_dirty);

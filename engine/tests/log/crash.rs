@@ -2,10 +2,9 @@
 //! log is opened again and must hold a prefix of what was appended that covers everything durable, with nothing that was
 //! taken back. Then it goes on and fails again, because recovery's own leftovers are where phantoms come from.
 
-use crate::rig::{Rig, limits, small, verify, world};
+use crate::rig::{DATA, Rig, block_on, limits, new_log, recover_all, small, verify, world};
 use engine::io::sim::Rng;
 use engine::log::{LogConfig, LogEvent, LogId, LogLimits, ReadError};
-use std::path::Path;
 
 /// What the log must be, as the workload knows it.
 #[derive(Default)]
@@ -196,26 +195,16 @@ fn a_kill_at_any_moment_likewise() {
 #[test]
 fn a_crash_while_recovering_is_one_crash_more() {
     for seed in 0..20 {
-        let world = world(seed);
         let mut rng = Rng::new(seed);
         let config = config(&mut rng);
         let mut model = Model::default();
-        let mut rig = Rig::simulated(&world, &config, hot());
-        let id = rig.create("t-0", config.clone());
+        let (world, mut rig, id) = new_log(seed, config.clone(), hot());
         work(&mut rig, id, &mut model, &mut rng, 150);
         world.crash();
         drop(rig);
         for turns in (1..60).step_by(4) {
             let io = engine::shard::Io::new(Box::new(world.restart()));
-            let task_io = io.clone();
-            let _ = crate::rig::block_on(&io, turns, async move {
-                let found =
-                    engine::log::scan_data_dir(&task_io, Path::new("/data")).await.map_err(|e| e.to_string())?;
-                for log in found.logs {
-                    engine::log::recover(&task_io, log.name, log.hints).await.map_err(|e| e.to_string())?;
-                }
-                Ok(())
-            });
+            let _ = block_on(&io, turns, recover_all(io.clone(), DATA.into()));
             world.crash();
             io.abandon_tasks();
         }
@@ -228,10 +217,8 @@ fn a_crash_while_recovering_is_one_crash_more() {
 #[test]
 fn a_power_cut_after_a_kill_takes_no_segment_back() {
     for seed in 0..80 {
-        let world = world(seed);
+        let (world, mut rig, id) = new_log(seed, small(), limits());
         let boot = || Rig::simulated(&world, &small(), limits());
-        let mut rig = boot();
-        let id = rig.create("t-0", small());
         rig.append(id, 1, 100).unwrap();
         (0..seed / 2).for_each(|_| rig.turn());
         world.kill();

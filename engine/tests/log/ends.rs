@@ -1,44 +1,32 @@
 //! Where a log starts and ends when cuts, raised starts, full disks and crashes meet. What would break without it: a
 //! record that was acknowledged lies below the start of the log that a crash leaves, or behind a hole.
 
-use crate::rig::{Rig, limits, small, stored_batch, world};
+use crate::rig::{Rig, limits, new_log, small, stored_batch, world};
 use engine::io::sim::SimWorld;
-use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, LogOffsets};
+use engine::log::{Durability, LogConfig, LogEvent, LogLimits, LogOffsets};
 use std::path::Path;
 
+/// Removed segments are written again, and no checkpoint comes just in time.
+fn recycling() -> LogLimits {
+    LogLimits { spare_rate_min: 0, checkpoint_ms: 60_000, ..limits() }
+}
+
 fn boot(world: &SimWorld, config: &LogConfig) -> Rig {
-    // Removed segments are written again, and no checkpoint comes just in time.
-    let limits = LogLimits { spare_rate_min: 0, checkpoint_ms: 60_000, ..limits() };
-    Rig::simulated(world, config, limits)
-}
-
-fn new_log(seed: u64, config: &LogConfig) -> (SimWorld, Rig, LogId) {
-    let world = world(seed);
-    let mut rig = boot(&world, config);
-    let id = rig.create("t-0", config.clone());
-    (world, rig, id)
-}
-
-fn append(rig: &mut Rig, id: LogId, batches: usize, records: i32, bytes: usize) {
-    (0..batches).for_each(|_| _ = rig.append(id, records, bytes).unwrap());
+    Rig::simulated(world, config, recycling())
 }
 
 fn at(start: i64, end: i64) -> LogOffsets {
     LogOffsets { start, durable: end, end }
 }
 
-fn is_cut(event: &LogEvent) -> bool {
-    matches!(event, LogEvent::Truncated { .. })
-}
-
 #[test]
 fn the_start_does_not_rise_into_a_suffix_that_waits_to_be_cut() {
-    let (world, mut rig, id) = new_log(1, &small());
+    let (world, mut rig, id) = new_log(1, small(), recycling());
     rig.write_many(id, 20, 1, 4000);
-    append(&mut rig, id, 1, 1, 4000);
+    rig.append_many(id, 1, 1, 4000);
     rig.set().truncate_suffix(id, 9);
     rig.set().advance_start(id, 12);
-    rig.until_event("the cut", is_cut);
+    rig.until_truncated();
     assert_eq!(rig.set().offsets(id), at(9, 9));
     rig.write_many(id, 2, 1, 100);
     assert_eq!(rig.read_all(id), [(9, 9), (10, 10)]);
@@ -50,13 +38,13 @@ fn the_start_does_not_rise_into_a_suffix_that_waits_to_be_cut() {
 #[test]
 fn a_start_inside_the_batch_that_is_cut_comes_down_for_good() {
     for seed in 0..8 {
-        let (world, mut rig, id) = new_log(seed, &small());
+        let (world, mut rig, id) = new_log(seed, small(), recycling());
         rig.write_many(id, 20, 3, 1000);
         rig.set().advance_start(id, 58);
         // The raised start reaches the disk.
         rig.pass(50);
         rig.set().truncate_suffix(id, 59);
-        rig.until_event("the cut", is_cut);
+        rig.until_truncated();
         assert_eq!(rig.set().offsets(id), at(57, 57));
         rig.write_many(id, 2, 1, 100);
         world.kill();
@@ -70,7 +58,7 @@ fn a_start_inside_the_batch_that_is_cut_comes_down_for_good() {
 #[test]
 fn a_cut_that_a_crash_interrupts_leaves_a_log_that_starts_before_it_ends() {
     for turns in 0..40 {
-        let (world, mut rig, id) = new_log(turns, &small());
+        let (world, mut rig, id) = new_log(turns, small(), recycling());
         rig.write_many(id, 20, 3, 1000);
         rig.set().advance_start(id, 58);
         rig.pass(50);
@@ -91,7 +79,7 @@ fn a_cut_that_a_crash_interrupts_leaves_a_log_that_starts_before_it_ends() {
 
 #[test]
 fn what_follows_a_lost_end_is_dropped_though_an_old_index_fits_the_file() {
-    let (world, mut rig, id) = new_log(1, &small());
+    let (world, mut rig, id) = new_log(1, small(), recycling());
     rig.write_many(id, 10, 1, 1000);
     // The clean stop writes an index of the active segment.
     rig.shutdown();
@@ -110,14 +98,14 @@ fn what_follows_a_lost_end_is_dropped_though_an_old_index_fits_the_file() {
 fn segments_get_their_names_in_order() {
     let config = LogConfig { segment_bytes: 16 << 10, ..small() };
     for turns in 0..60 {
-        let (world, mut rig, id) = new_log(turns, &config);
+        let (world, mut rig, id) = new_log(turns, config.clone(), recycling());
         rig.write_many(id, 12, 1, 4000);
         rig.pass(50);
         rig.set().set_config(id, LogConfig { retention_bytes: 0, ..config.clone() });
         rig.until("retention", |rig| rig.set().offsets(id).start == 12);
         rig.set().set_config(id, config.clone());
         rig.pass(200);
-        append(&mut rig, id, 16, 1, 4000);
+        rig.append_many(id, 16, 1, 4000);
         (0..turns).for_each(|_| rig.turn());
         let durable = rig.set().offsets(id).durable;
         world.crash();
@@ -132,7 +120,7 @@ fn segments_get_their_names_in_order() {
 #[test]
 fn what_a_full_disk_leaves_counts_as_durable_only_once_it_is_flushed() {
     for seed in 0..12 {
-        let (world, mut rig, id) = new_log(seed, &small());
+        let (world, mut rig, id) = new_log(seed, small(), recycling());
         rig.write(id, 1, 100);
         world.faults(|faults| faults.capacity = (200 << 10) + seed * 4096);
         while rig.append(id, 1, 3000).is_ok() {
@@ -152,10 +140,10 @@ fn what_a_full_disk_leaves_counts_as_durable_only_once_it_is_flushed() {
 #[test]
 fn a_cut_leaves_older_segments_to_be_sealed() {
     for seed in 0..12 {
-        let (_world, mut rig, id) = new_log(seed, &small());
-        append(&mut rig, id, 20, 1, 4000);
+        let (_world, mut rig, id) = new_log(seed, small(), recycling());
+        rig.append_many(id, 20, 1, 4000);
         rig.set().truncate_suffix(id, 18);
-        rig.until_event("the cut", is_cut);
+        rig.until_truncated();
         rig.until_durable(id);
         rig.set().advance_start(id, 18);
         rig.pass(50);
@@ -167,7 +155,7 @@ fn a_cut_leaves_older_segments_to_be_sealed() {
 fn a_start_that_was_never_flushed_is_not_promised() {
     let config = LogConfig { durability: Durability::None, ..small() };
     for seed in 0..12 {
-        let (world, mut rig, id) = new_log(seed, &config);
+        let (world, mut rig, id) = new_log(seed, config.clone(), recycling());
         rig.write_many(id, 10, 1, 1000);
         rig.set().advance_start(id, 9);
         rig.pass(50);
@@ -207,11 +195,9 @@ fn nothing_is_retained_beside_the_last_checkpoint_of_a_clean_stop() {
 #[test]
 fn a_log_that_was_idle_keeps_its_space_at_a_start_unless_something_lies_in_it() {
     let segment = Path::new("/data/t-0/00000000000000000000.log");
-    let world = world(3);
+    let (world, mut rig, id) = new_log(3, small(), limits());
     let len = || world.fs_list().into_iter().find(|(path, _)| path == segment).map(|(_, len)| len);
     let start = || Rig::simulated(&world, &small(), limits());
-    let mut rig = start();
-    let id = rig.create("t-0", small());
     rig.write_many(id, 3, 1, 100);
     rig.pass(100);
     let reserved = len().unwrap();

@@ -1,17 +1,18 @@
 //! Ops that fail. A failed write or flush must never be followed by a success that hides it, and a full disk must cost
 //! nothing that was acknowledged, touch no other log, and pass.
 
-use crate::rig::{Rig, limits, small, world};
+use crate::rig::{Rig, limits, new_log, small, world};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
 use engine::log::{AppendError, Durability, LogConfig, LogEvent, LogId, LogLimits, Shortage};
-
-const EIO: i32 = 5;
-const ENOSPC: i32 = 28;
+use libc::{EIO, ENOSPC};
 
 /// Without the scrub, which would take faults that are meant for others.
+fn unscrubbed() -> LogLimits {
+    LogLimits { scrub_interval_ms: 0, ..limits() }
+}
+
 fn boot(world: &SimWorld) -> Rig {
-    let limits = LogLimits { scrub_interval_ms: 0, ..limits() };
-    Rig::simulated(world, &small(), limits)
+    Rig::simulated(world, &small(), unscrubbed())
 }
 
 /// Appends and turns until the log refuses or `appends` are in.
@@ -59,10 +60,7 @@ fn the_nth_op_fails_and_nothing_durable_is_lost() {
 #[test]
 fn after_a_failed_flush_reads_stop_at_what_is_durable() {
     for (synced_writes, kind) in [(false, OpKind::SyncData), (true, OpKind::WriteV)] {
-        let world = world(1);
-        let limits = LogLimits { synced_writes, scrub_interval_ms: 0, ..limits() };
-        let mut rig = Rig::simulated(&world, &small(), limits);
-        let id = rig.create("t-0", small());
+        let (world, mut rig, id) = new_log(1, small(), LogLimits { synced_writes, ..unscrubbed() });
         fill(&mut rig, id, 20);
         rig.until_durable(id);
         let durable = rig.set().offsets(id).durable;
@@ -112,9 +110,7 @@ fn a_full_disk_passes_without_a_restart() {
 #[test]
 fn a_log_that_filled_the_disk_can_be_emptied() {
     for seed in 0..16 {
-        let world = world(seed);
-        let mut rig = boot(&world);
-        let id = rig.create("t-0", small());
+        let (world, mut rig, id) = new_log(seed, small(), unscrubbed());
         world.faults(|faults| faults.capacity = (2 << 20) + seed * 4096);
         assert_eq!(fill(&mut rig, id, 4000), Some(AppendError::Short(Shortage::Room)));
         rig.until_event("rejection", |event| matches!(event, LogEvent::Rejected { .. }));
@@ -129,9 +125,7 @@ fn a_log_that_filled_the_disk_can_be_emptied() {
 
 #[test]
 fn a_log_can_be_emptied_on_a_disk_that_others_have_filled() {
-    let world = world(1);
-    let mut rig = boot(&world);
-    let id = rig.create("t-0", small());
+    let (world, mut rig, id) = new_log(1, small(), unscrubbed());
     assert_eq!(fill(&mut rig, id, 400), None);
     rig.pass_and_finish(300);
     let used = world.used_bytes();
@@ -146,10 +140,8 @@ fn a_log_can_be_emptied_on_a_disk_that_others_have_filled() {
 
 #[test]
 fn one_retention_check_frees_an_expired_active_segment() {
-    let world = world(1);
-    let limits = LogLimits { scrub_interval_ms: 0, retention_check_ms: 10_000, ..limits() };
-    let mut rig = Rig::simulated(&world, &small(), limits);
-    let id = rig.create("t-0", LogConfig { retention_ms: 1000, ..small() });
+    let limits = LogLimits { retention_check_ms: 10_000, ..unscrubbed() };
+    let (_world, mut rig, id) = new_log(1, LogConfig { retention_ms: 1000, ..small() }, limits);
     rig.append_at(id, 1, 2000, 5).unwrap();
     rig.until_durable(id);
 
@@ -161,10 +153,7 @@ fn one_retention_check_frees_an_expired_active_segment() {
 
 #[test]
 fn a_write_that_finds_no_space_is_a_full_disk_too() {
-    let world = world(3);
-    let mut rig = boot(&world);
-    let config = LogConfig { durability: Durability::None, ..small() };
-    let id = rig.create("t-0", config);
+    let (world, mut rig, id) = new_log(3, LogConfig { durability: Durability::None, ..small() }, unscrubbed());
     fill(&mut rig, id, 30);
     rig.until_durable(id);
     let durable = rig.set().offsets(id).durable;

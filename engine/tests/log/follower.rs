@@ -3,7 +3,7 @@
 
 use crate::rig::{Rig, UID, limits, on_every_driver, small, world, write_topic_id};
 use engine::io::sim::{OpKind, SimWorld};
-use engine::log::{AppendError, LogConfig, LogEvent, LogId, LogLimits, ReadError, VerbatimError};
+use engine::log::{AppendError, LogConfig, LogId, LogLimits, ReadError, VerbatimError};
 use records::batch::{BatchBuilder, BatchView, iter_batches};
 
 /// Offset and leader epoch of a batch of one record.
@@ -68,10 +68,6 @@ fn after_power_cut(world: &SimWorld, rig: Rig) -> (Rig, LogId) {
     boot(world)
 }
 
-fn is_cut(rig: &mut Rig) -> bool {
-    rig.events.iter().any(|event| matches!(event, LogEvent::Truncated { .. }))
-}
-
 fn findings(rig: &mut Rig) -> usize {
     let (io, data) = (rig.io.clone(), rig.data.clone());
     rig.run(async move { engine::log::verify(&io, &data).await }).unwrap().findings.len()
@@ -90,7 +86,7 @@ fn at_every_step(
         let (start, before) = (rig.set().offsets(id).start, held(&mut rig, id));
         cut(&mut rig, id);
         (0..seed / 2).for_each(|_| rig.turn());
-        let was_told = is_cut(&mut rig);
+        let was_told = rig.has_truncated();
         if seed % 2 == 0 {
             world.crash()
         } else {
@@ -247,7 +243,7 @@ fn an_epoch_ends_where_either_log_says() {
         let (world, mut rig, id) = log_of(1, &PLACES[..6]);
         rig.set().advance_start(id, start);
         rig.set().truncate_by_epoch(id, epoch, told_end).unwrap();
-        rig.until("the cut", is_cut);
+        rig.until_truncated();
         let (mut rig, id) = after_power_cut(&world, rig);
         let (offsets, last) =
             (rig.set().offsets(id), rig.set().epochs(id).unwrap().entries().last().map(|last| last.0));
@@ -320,7 +316,7 @@ fn a_power_cut_leaves_no_hole_in_a_log_that_was_kafkas() {
 fn a_cut_may_fall_between_two_of_kafkas_segments() {
     let (world, mut rig, id) = kafkas_log(1);
     rig.set().truncate_suffix(id, 30);
-    rig.until("the cut", is_cut);
+    rig.until_truncated();
     follow(&mut rig, id, &[(50, 2)]);
     let (mut rig, id) = after_power_cut(&world, rig);
     assert_eq!(held(&mut rig, id), [(0, 1), (50, 2)]);
@@ -332,7 +328,7 @@ fn emptying_outlasts_a_shortage_at_any_step() {
         let (world, mut rig, id) = log_of(1, places);
         world.faults(|faults| faults.fail_nth(OpKind::Open, nth, libc::EMFILE));
         rig.set().empty_at(id, 77).unwrap();
-        rig.until("the cut", is_cut);
+        rig.until_truncated();
         world.faults(|faults| faults.end_all());
         let (mut rig, id) = after_power_cut(&world, rig);
         let offsets = rig.set().offsets(id);

@@ -14,6 +14,11 @@ fn journaling(limits: LogLimits) -> LogLimits {
     LogLimits { journal_flushes_min: 2, journal_bytes: 128 << 10, ..limits }
 }
 
+/// As [`journaling`], with room for everything that a test writes.
+fn roomy(limits: LogLimits) -> LogLimits {
+    LogLimits { journal_bytes: 4 << 20, ..journaling(limits) }
+}
+
 fn has_journal(world: &SimWorld) -> bool {
     world.fs_list().iter().any(|(path, _)| path.ends_with("journal-0.rjnl"))
 }
@@ -36,15 +41,20 @@ fn warm_up(rig: &mut Rig, ids: &[LogId]) {
     }
 }
 
+/// A process on a new simulated disk whose logs have had `rounds` of [`warm_up`].
+fn warmed_up(seed: u64, config: &LogConfig, limits: LogLimits, rounds: usize) -> (SimWorld, Rig, Vec<LogId>) {
+    let world = world(seed);
+    let mut rig = Rig::simulated(&world, config, limits);
+    let ids = logs(&mut rig, config);
+    (0..rounds).for_each(|_| warm_up(&mut rig, &ids));
+    (world, rig, ids)
+}
+
 #[test]
 fn small_batches_of_many_logs_share_a_write() {
-    let world = world(1);
     let config = LogConfig { preallocate: true, ..small() };
-    let quiet =
-        LogLimits { journal_bytes: 4 << 20, checkpoint_ms: 60_000, scrub_interval_ms: 0, idle_ms: 60_000, ..limits() };
-    let mut rig = Rig::simulated(&world, &config, LogLimits { journal_flushes_min: 2, ..quiet });
-    let ids = logs(&mut rig, &config);
-    warm_up(&mut rig, &ids);
+    let quiet = LogLimits { checkpoint_ms: 60_000, scrub_interval_ms: 0, idle_ms: 60_000, ..limits() };
+    let (world, mut rig, ids) = warmed_up(1, &config, roomy(quiet), 1);
     assert!(has_journal(&world));
     let before = world.completions();
     for &id in &ids {
@@ -65,11 +75,7 @@ fn small_batches_of_many_logs_share_a_write() {
 
 #[test]
 fn what_the_journal_holds_is_read_from_memory_and_filled_when_the_log_falls_idle() {
-    let world = world(2);
-    let config = small();
-    let mut rig = Rig::simulated(&world, &config, journaling(limits()));
-    let ids = logs(&mut rig, &config);
-    warm_up(&mut rig, &ids);
+    let (_world, mut rig, ids) = warmed_up(2, &small(), journaling(limits()), 1);
     ids.iter().for_each(|&id| rig.check_whole(id));
     rig.pass(200);
     assert_eq!(rig.set().held_bytes(), 0, "idle logs give their memory back");
@@ -79,10 +85,8 @@ fn what_the_journal_holds_is_read_from_memory_and_filled_when_the_log_falls_idle
 #[test]
 fn a_log_that_is_made_again_gets_nothing_of_the_earlier_one() {
     for seed in 1..=8 {
-        let (world, config) = (world(seed), LogConfig { preallocate: true, ..small() });
-        let mut rig = Rig::simulated(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
-        let ids = logs(&mut rig, &config);
-        warm_up(&mut rig, &ids);
+        let config = LogConfig { preallocate: true, ..small() };
+        let (world, mut rig, ids) = warmed_up(seed, &config, roomy(limits()), 1);
         rig.set().delete(ids[0]);
         let id = rig.create("t-0", config.clone());
         rig.set().supersede(id);
@@ -97,23 +101,19 @@ fn a_log_that_is_made_again_gets_nothing_of_the_earlier_one() {
 
 #[test]
 fn a_log_that_gives_up_fsync_is_cut_while_the_journal_has_its_records() {
-    let (world, config) = (world(1), LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() });
-    let mut rig = Rig::simulated(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
-    let ids = logs(&mut rig, &config);
-    (0..3).for_each(|_| warm_up(&mut rig, &ids));
+    let config = LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() };
+    let (_world, mut rig, ids) = warmed_up(1, &config, roomy(limits()), 3);
     rig.set().set_config(ids[0], LogConfig { durability: Durability::None, ..config });
     rig.set().truncate_suffix(ids[0], 119);
     rig.pass(500);
-    assert!(rig.events.iter().any(|event| matches!(event, LogEvent::Truncated { .. })));
+    assert!(rig.has_truncated());
 }
 
 /// Cuts the power while the journal has records, and lets `spoil` make a start go wrong. What it returns mends that, and then a
 /// second start must find all records.
 fn check_spoilt_start<Mend: FnOnce(&SimWorld)>(seed: u64, spoil: impl FnOnce(&SimWorld) -> Mend) {
-    let (world, config) = (world(seed), LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() });
-    let mut rig = Rig::simulated(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
-    let ids = logs(&mut rig, &config);
-    (0..3).for_each(|_| warm_up(&mut rig, &ids));
+    let config = LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() };
+    let (world, _rig, _) = warmed_up(seed, &config, roomy(limits()), 3);
     world.crash();
     assert!(has_journal(&world));
     let mend = spoil(&world);
@@ -153,11 +153,9 @@ fn so_does_one_that_finds_a_folder_without_its_name() {
 
 #[test]
 fn a_log_is_cut_after_its_journal_has_failed() {
-    let (world, config) = (world(1), LogConfig { preallocate: true, ..small() });
+    let config = LogConfig { preallocate: true, ..small() };
     let quiet = LogLimits { checkpoint_ms: 60_000, scrub_interval_ms: 0, idle_ms: 60_000, ..limits() };
-    let mut rig = Rig::simulated(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(quiet) });
-    let ids = logs(&mut rig, &config);
-    warm_up(&mut rig, &ids);
+    let (world, mut rig, ids) = warmed_up(1, &config, roomy(quiet), 1);
     assert!(has_journal(&world));
     world.faults(|faults| faults.fail_nth(OpKind::WriteV, 1, libc::EIO));
     rig.append(ids[0], 1, 300).unwrap();
@@ -173,10 +171,8 @@ fn a_log_is_cut_after_its_journal_has_failed() {
 
 #[test]
 fn a_log_whose_deletion_a_clean_stop_cuts_short_is_found_whole() {
-    let (world, config) = (world(1), LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() });
-    let mut rig = Rig::simulated(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
-    let ids = logs(&mut rig, &config);
-    (0..3).for_each(|_| warm_up(&mut rig, &ids));
+    let config = LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() };
+    let (world, mut rig, ids) = warmed_up(1, &config, roomy(limits()), 3);
     world.faults(|faults| faults.fail_nth(OpKind::List, 1, libc::EMFILE));
     rig.set().delete(ids[0]);
     rig.shutdown();

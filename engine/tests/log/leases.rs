@@ -139,10 +139,7 @@ fn a_truncated_log_forgets_what_it_lent() {
         rig.write(id, 1, 5000);
         let room = lease(rig, id).unwrap();
         rig.set().truncate_suffix(id, 1);
-        rig.until("truncated", |rig| {
-            rig.set().offsets(id).end == 1
-                && rig.events.iter().any(|event| format!("{event:?}").starts_with("Truncated"))
-        });
+        rig.until("truncated", |rig| rig.set().offsets(id).end == 1 && rig.has_truncated());
         arrive(rig, id, room);
     });
 }

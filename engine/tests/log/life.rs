@@ -1,6 +1,6 @@
 //! A log's ordinary life over every driver: what fails here would lose or invent records without any crash.
 
-use crate::rig::{Rig, UID, limits, on_every_driver, small, stored_batch, verify, world, write_topic_id};
+use crate::rig::{Rig, UID, limits, new_log, on_every_driver, small, stored_batch, verify, write_topic_id};
 use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, Read};
 
 /// Runs a test on an empty log over every driver. The third argument boots again on the same directory.
@@ -152,7 +152,7 @@ fn a_suffix_is_removed_and_written_anew() {
                 rig.append(id, 3, 2500).unwrap();
             }
             rig.set().truncate_suffix(id, to);
-            rig.until_event("truncation", |event| matches!(event, LogEvent::Truncated { .. }));
+            rig.until_truncated();
             let end = rig.set().offsets(id).end;
             assert!(end <= to && to < end + 3, "cut to {to}, ends at {end}");
             rig.events.clear();
@@ -381,9 +381,7 @@ fn files_are_what_kafka_reads() {
 
 #[test]
 fn a_segment_that_somebody_put_back_is_not_replaced() {
-    let world = world(3);
-    let mut rig = Rig::simulated(&world, &small(), limits());
-    let id = rig.create("t-0", small());
+    let (world, mut rig, id) = new_log(3, small(), limits());
     let (segment, yesterday) = (format!("/data/t-0/{:020}.log", 0), b"records of yesterday");
     write_topic_id(&world, UID);
     world.write_file(&segment, yesterday).unwrap();

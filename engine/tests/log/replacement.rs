@@ -2,7 +2,7 @@
 //! index, behind an older checkpoint. Without it a start could undo a replacement whose originals are gone, or serve half of one.
 
 use crate::compaction::{Model, append_key, boot, config, often, read_all, settled};
-use crate::rig::{Rig, UID, world, write_topic_id};
+use crate::rig::{Rig, UID, new_log, world, write_topic_id};
 use engine::io::sim::SimWorld;
 use engine::log::{LogConfig, LogId, LogLimits};
 use records::batch::{BatchBuilder, iter_batches};
@@ -103,11 +103,9 @@ fn append_pair(rig: &mut Rig, id: LogId, leader_epoch: i32) -> i64 {
 
 #[test]
 fn epochs_are_known_after_a_pass_whatever_has_become_of_indexes() {
-    let world = world(8);
     // No scrub, which would make the lost index again.
     let limits = LogLimits { scrub_interval_ms: 1 << 40, ..often() };
-    let mut rig = boot(&world, limits.clone());
-    let id = rig.create("t-0", LogConfig { compact_policy: false, ..config() });
+    let (_world, mut rig, id) = new_log(8, LogConfig { compact_policy: false, ..config() }, limits);
     for batch in 0..12 {
         append_pair(&mut rig, id, 7 + batch / 3);
     }
@@ -137,9 +135,7 @@ fn epochs_are_known_after_a_pass_whatever_has_become_of_indexes() {
 #[test]
 fn what_an_earlier_pass_left_behind_does_not_undo_a_later_one() {
     for turns in 0..30 {
-        let world = world(9);
-        let mut rig = boot(&world, often());
-        let id = rig.create("t-0", LogConfig { compact_policy: false, ..config() });
+        let (world, mut rig, id) = new_log(9, LogConfig { compact_policy: false, ..config() }, often());
         let mut model = Model::default();
         settled(&mut rig, id, &mut model, 120, 200);
         // Its removal failed; only Kafka, when it splits a segment, leaves one below a replacement that is to be undone.
@@ -159,9 +155,7 @@ fn what_an_earlier_pass_left_behind_does_not_undo_a_later_one() {
 fn a_checkpoint_that_is_older_than_a_pass_finds_no_fault_with_what_that_left() {
     let mut finished = 0;
     for turns in 30..90 {
-        let world = world(10);
-        let mut rig = boot(&world, LogLimits { checkpoint_ms: 1_000, ..often() });
-        let id = rig.create("t-0", config());
+        let (world, mut rig, id) = new_log(10, config(), LogLimits { checkpoint_ms: 1_000, ..often() });
         for key in ["old", "stays"] {
             append_key(&mut rig, id, key, Some(&[1; 10]));
         }

@@ -75,6 +75,14 @@ pub(crate) fn world(seed: u64) -> SimWorld {
     world
 }
 
+/// A process on a new simulated disk, with the empty log `t-0`.
+pub(crate) fn new_log(seed: u64, config: LogConfig, limits: LogLimits) -> (SimWorld, Rig, LogId) {
+    let world = world(seed);
+    let mut rig = Rig::simulated(&world, &config, limits);
+    let id = rig.create("t-0", config);
+    (world, rig, id)
+}
+
 /// Writes the `partition.metadata` of `t-0`, as Kafka does.
 pub(crate) fn write_topic_id(world: &SimWorld, uid: [u8; 16]) {
     let text = format!("version: 0\ntopic_id: {}\n", engine::log::base64_url(&uid));
@@ -99,17 +107,7 @@ impl Rig {
         limits: LogLimits,
     ) -> Result<Rig, String> {
         let io = Io::new(driver);
-        let (task_io, path) = (io.clone(), data.to_owned());
-        let task = async move {
-            let found = scan_data_dir(&task_io, &path).await.map_err(|error| error.to_string())?;
-            let mut logs = Vec::new();
-            for log in found.logs {
-                logs.push(recover(&task_io, log.name, log.hints).await.map_err(|error| error.to_string())?);
-            }
-            Ok((found.incarnation, logs))
-        };
-        let limit = TURNS_MAX;
-        let (incarnation, logs) = block_on(&io, limit, task)?;
+        let (incarnation, logs) = block_on(&io, TURNS_MAX, recover_all(io.clone(), data.to_owned()))?;
         let dirs = vec![ShardDir { path: data.to_owned(), incarnation }];
         let set = LogSet::new(io.clone(), limits, 0, dirs);
         let mut rig = Rig {
@@ -209,12 +207,20 @@ impl Rig {
         self.until(what, |rig| rig.events.iter().any(&wanted));
     }
 
+    /// Whether a truncation has completed.
+    pub(crate) fn has_truncated(&self) -> bool {
+        self.events.iter().any(|event| matches!(event, LogEvent::Truncated { .. }))
+    }
+
+    pub(crate) fn until_truncated(&mut self) {
+        self.until("the truncation", |rig| rig.has_truncated());
+    }
+
     /// Lets `ms` of the shard's time pass.
     pub(crate) fn pass(&mut self, ms: u64) {
         let end = self.io.now().plus_millis(ms);
-        let io = self.io.clone();
-        let timer = io.clone();
-        io.spawn(async move { timer.sleep_until(end).await });
+        let timer = self.io.clone();
+        self.io.spawn(async move { timer.sleep_until(end).await });
         self.until("time", |rig| rig.io.now() >= end);
         self.turn();
     }
@@ -256,6 +262,11 @@ impl Rig {
         self.set().append(id, append)
     }
 
+    /// Appends `batches` batches within one turn.
+    pub(crate) fn append_many(&mut self, id: LogId, batches: usize, records: i32, bytes: usize) {
+        (0..batches).for_each(|_| _ = self.append(id, records, bytes).unwrap());
+    }
+
     /// Appends one batch and waits until it is durable.
     pub(crate) fn write(&mut self, id: LogId, records: i32, bytes: usize) {
         self.write_many(id, 1, records, bytes);
@@ -263,18 +274,13 @@ impl Rig {
 
     /// Appends `batches` batches within one turn and waits until they are durable.
     pub(crate) fn write_many(&mut self, id: LogId, batches: usize, records: i32, bytes: usize) {
-        (0..batches).for_each(|_| _ = self.append(id, records, bytes).unwrap());
+        self.append_many(id, batches, records, bytes);
         self.until_durable(id);
     }
 
     /// Runs a task to its end, turning the whole loop.
     pub(crate) fn run<T: 'static>(&mut self, task: impl Future<Output = T> + 'static) -> T {
-        let slot = Rc::new(RefCell::new(None));
-        let result = Rc::clone(&slot);
-        self.io.spawn(async move {
-            let value = task.await;
-            result.replace(Some(value));
-        });
+        let slot = spawn(&self.io, task);
         self.until("a task", |_| slot.borrow().is_some());
         slot.take().unwrap()
     }
@@ -329,18 +335,34 @@ impl Rig {
     }
 }
 
-/// Turns an `Io` without a set until `task` has ended, or so many turns went by.
-pub(crate) fn block_on<T: 'static>(
-    io: &Io,
-    turns: usize,
-    task: impl Future<Output = Result<T, String>> + 'static,
-) -> Result<T, String> {
+/// Scans a log directory and recovers its logs; returns its incarnation with them.
+pub(crate) async fn recover_all(io: Io, data: PathBuf) -> Result<(u64, Vec<RecoveredLog>), String> {
+    let found = scan_data_dir(&io, &data).await.map_err(|error| error.to_string())?;
+    let mut logs = Vec::new();
+    for log in found.logs {
+        logs.push(recover(&io, log.name, log.hints).await.map_err(|error| error.to_string())?);
+    }
+    Ok((found.incarnation, logs))
+}
+
+/// Starts a task, and returns where its result will be.
+fn spawn<T: 'static>(io: &Io, task: impl Future<Output = T> + 'static) -> Rc<RefCell<Option<T>>> {
     let slot = Rc::new(RefCell::new(None));
     let result = Rc::clone(&slot);
     io.spawn(async move {
         let value = task.await;
         result.replace(Some(value));
     });
+    slot
+}
+
+/// Turns an `Io` without a set until `task` has ended, or so many turns went by.
+pub(crate) fn block_on<T: 'static>(
+    io: &Io,
+    turns: usize,
+    task: impl Future<Output = Result<T, String>> + 'static,
+) -> Result<T, String> {
+    let slot = spawn(io, task);
     let mut dones = Vec::new();
     for _ in 0..turns {
         io.turn(&mut dones);

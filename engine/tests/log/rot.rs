@@ -46,9 +46,8 @@ fn a_flipped_bit_below_the_recovery_point_is_reported_and_never_served() {
     let world = written(false);
     world.flip_bit("/data/t-0/00000000000000000065.log", 10_500, 3).unwrap();
     check_rot(&world, 75);
-    let mut rig = boot(&world);
+    let (mut rig, id) = boot(&world).with_log("t-0");
     assert_eq!(rig.reports, ["ReadOnly byte 10000, offset 75: the checksum does not match"]);
-    let id = rig.logs["t-0"];
     assert_eq!(rig.append(id, 1, 100), Err(AppendError::Fenced));
 }
 
@@ -144,10 +143,9 @@ fn a_flipped_last_batch_is_found_at_a_clean_start() {
     {
         let world = written(true);
         world.flip_bit("/data/t-0/00000000000000000065.log", at, 0).unwrap();
-        let mut rig = boot(&world);
+        let (mut rig, id) = boot(&world).with_log("t-0");
         let [report] = &rig.reports[..] else { panic!("{:?}", rig.reports) };
         assert!(report.starts_with("ReadOnly byte 34000, offset 99: ") && report.contains(said), "{report}");
-        let id = rig.logs["t-0"];
         assert_eq!(rig.set().offsets(id).end, 100);
         assert_eq!(rig.append(id, 1, 100), Err(AppendError::Fenced));
         assert!(matches!(rig.fetch(id, 99, 500), Err(ReadError::Corrupt { .. })));
@@ -186,10 +184,9 @@ fn a_leader_epoch_that_rots_after_a_crash_is_found() {
     assert!(finding.file.ends_with("00000000000000000065.log") && finding.offsets == Some(65..100), "{finding}");
     io.abandon_tasks();
     drop(io);
-    let mut rig = boot(&world);
+    let (mut rig, id) = boot(&world).with_log("t-0");
     let [report] = &rig.reports[..] else { panic!("{:?}", rig.reports) };
     assert!(report.starts_with("ReadOnly byte 0, offset 65: a leader epoch is not what"), "{report}");
-    let id = rig.logs["t-0"];
     assert!(matches!(rig.fetch(id, 85, 500), Err(ReadError::Corrupt { .. })));
     assert_eq!(verify(&rig.fetch(id, 64, 500).unwrap()), [(64, 64)]);
 }
@@ -253,9 +250,8 @@ fn an_index_without_its_segment_is_removed() {
     let world = written(false);
     let index = world.read_file("/data/t-0/00000000000000000000.ridx").unwrap();
     world.write_file("/data/t-0/00000000000000099999.ridx", &index).unwrap();
-    let mut rig = boot(&world);
+    let (mut rig, id) = boot(&world).with_log("t-0");
     assert!(world.read_file("/data/t-0/00000000000000099999.ridx").is_err());
-    let id = rig.logs["t-0"];
     rig.check_whole(id);
 }
 
@@ -282,9 +278,8 @@ fn a_folder_that_kafka_wrote_opens_and_serves() {
     world.write_file("/data/log-start-offset-checkpoint", b"0\n1\nk 0 4\n").unwrap();
     world.write_file("/data/lost+found/x", b"").unwrap();
     world.write_file("/data/other-0.abc-stray/x", b"").unwrap();
-    let mut rig = boot(&world);
+    let (mut rig, id) = boot(&world).with_log("k-0");
     assert_eq!(rig.logs.len(), 1);
-    let id = rig.logs["k-0"];
     let offsets = rig.set().offsets(id);
     assert_eq!((offsets.start, offsets.end), (4, 21), "a gap that compaction left is no damage");
     let seen = rig.read_all(id);
@@ -328,11 +323,10 @@ fn an_old_message_that_cannot_be_converted_is_named() {
     old[16] = 1;
     old[11] = 88;
     world.write_file("/data/k-0/00000000000000000000.log", &old).unwrap();
-    let mut rig = boot(&world);
+    let (mut rig, id) = boot(&world).with_log("k-0");
     let [report] = &rig.reports[..] else { panic!("{:?}", rig.reports) };
     assert!(report.starts_with("ReadOnly byte 0: message 0: CRC-32 "), "{report}");
     assert!(report.ends_with("; messages of format 0 or 1 stay as they are, and are not served"), "{report}");
-    let id = rig.logs["k-0"];
     assert_eq!(rig.append(id, 1, 100), Err(AppendError::Fenced));
 }
 

@@ -2,7 +2,7 @@
 //! on. What is merely busy (appended, rolled, recycled, cut, removed meanwhile) is never called bad; every test of this
 //! folder checks that, because the rig scrubs without pause.
 
-use crate::rig::{Rig, limits, small, verify, world};
+use crate::rig::{Rig, limits, new_log, small, verify};
 use engine::io::sim::SimWorld;
 use engine::log::{LogEvent, LogId, LogLimits, ReadError};
 
@@ -11,10 +11,8 @@ const ACTIVE: &str = "/data/t-0/00000000000000000065.log";
 
 /// A log of 100 batches of 1,000 bytes with a snapshot, whose memory was given back.
 fn written(limits: LogLimits) -> (SimWorld, Rig, LogId) {
-    let world = world(11);
-    let mut rig = Rig::simulated(&world, &small(), limits);
+    let (world, mut rig, id) = new_log(11, small(), limits);
     rig.tolerates_damage = true;
-    let id = rig.create("t-0", small());
     rig.write_many(id, 100, 1, 1000);
     rig.set().put_snapshot(id, 50, b"state".to_vec());
     rig.pass(200);

@@ -1,6 +1,6 @@
 //! What single settings of a topic do to the files of its log: what fails here is taken from an operator and not acted on.
 
-use crate::rig::{Rig, limits, on_every_driver, small, world};
+use crate::rig::{Rig, limits, new_log, on_every_driver, small};
 use engine::io::Op;
 use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, Shortage};
 
@@ -90,10 +90,9 @@ fn preallocate_gives_a_segment_its_space_with_its_first_batch_and_takes_the_rest
 
 #[test]
 fn preallocate_on_a_disk_without_the_room_refuses_once_and_goes_on_with_less() {
-    let world = world(3);
-    let mut rig = Rig::simulated(&world, &small(), LogLimits { journal_bytes: 0, ..limits() });
+    let config = LogConfig { segment_bytes: 64 << 20, preallocate: true, ..small() };
+    let (world, mut rig, id) = new_log(3, config, LogLimits { journal_bytes: 0, ..limits() });
     world.faults(|faults| faults.capacity = 8 << 20);
-    let id = rig.create("t-0", LogConfig { segment_bytes: 64 << 20, preallocate: true, ..small() });
     rig.append(id, 1, 1000).unwrap();
     rig.until_event("rejection", |event| *event == LogEvent::Rejected { id, from: 0, shortage: Shortage::Room });
     rig.until_event("healing", |event| *event == LogEvent::Healed { id });

@@ -4,12 +4,8 @@
 use crate::rig::{Rig, limits, small, world};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
 use engine::log::{AppendError, LogConfig, LogEvent, LogId, LogLimits, Shortage};
+use libc::{EDQUOT, EMFILE, ENFILE, ENOMEM, ENOSPC};
 
-const ENOMEM: i32 = 12;
-const ENFILE: i32 = 23;
-const EMFILE: i32 = 24;
-const ENOSPC: i32 = 28;
-const EDQUOT: i32 = 122;
 const PASSING: [i32; 5] = [ENOMEM, ENFILE, EMFILE, ENOSPC, EDQUOT];
 
 /// Without the scrub, which would take faults that are meant for others.
@@ -21,7 +17,9 @@ fn boot(world: &SimWorld, limits: LogLimits) -> Rig {
 /// A log of the partition that its name says: what the journal holds is told apart by that.
 fn create(rig: &mut Rig, name: &str, config: LogConfig) -> LogId {
     let partition = name.rsplit('-').next().and_then(|number| number.parse().ok());
-    rig.create_partition(name, partition.unwrap(), config)
+    let id = rig.create_partition(name, partition.unwrap(), config);
+    rig.logs.insert(name.to_owned(), id);
+    id
 }
 
 /// Appends here and there, also past the ends of segments; refusals are fine.
@@ -56,13 +54,8 @@ fn everything_works(rig: &mut Rig, ids: &[LogId], case: &str) {
 
 /// What was promised is there after a power cut.
 fn survives_a_crash(world: &SimWorld, mut rig: Rig, names: &[&str], case: &str) {
-    let ends: Vec<i64> = names
-        .iter()
-        .map(|name| {
-            let id = rig.logs[*name];
-            rig.set().offsets(id).durable
-        })
-        .collect();
+    let ids: Vec<LogId> = names.iter().map(|name| rig.logs[*name]).collect();
+    let ends: Vec<i64> = ids.iter().map(|&id| rig.set().offsets(id).durable).collect();
     world.crash();
     drop(rig);
     let mut rig = boot(world, limits());
@@ -81,19 +74,17 @@ fn a_shortage_of_anything_passes_without_a_restart() {
             let case = format!("errno {code}, journal from {journal_flushes_min} flushes on");
             let world = world(code as u64);
             let mut rig = boot(&world, LogLimits { journal_flushes_min, journal_bytes: 128 << 10, ..limits() });
-            let old = ["a-1", "b-2"].map(|name| (name, create(&mut rig, name, small())));
-            let old_ids = old.map(|(_, id)| id);
-            try_all(&mut rig, &old_ids, 150);
-            old_ids.iter().for_each(|id| rig.until_durable(*id));
+            let old = ["a-1", "b-2"].map(|name| create(&mut rig, name, small()));
+            try_all(&mut rig, &old, 150);
+            old.iter().for_each(|id| rig.until_durable(*id));
             world.faults(|faults| faults.short_of = code);
-            let new = ["c-3", "d-4"].map(|name| (name, create(&mut rig, name, small())));
-            let all: Vec<LogId> = old.iter().chain(&new).map(|(_, id)| *id).collect();
+            let new = ["c-3", "d-4"].map(|name| create(&mut rig, name, small()));
+            let all = [old, new].concat();
             try_all(&mut rig, &all, 100);
             rig.pass(3_000);
-            assert!(matches!(rig.append(new[0].1, 1, 100), Err(AppendError::Short(_))), "{case}");
+            assert!(matches!(rig.append(new[0], 1, 100), Err(AppendError::Short(_))), "{case}");
             world.faults(|faults| faults.short_of = 0);
             everything_works(&mut rig, &all, &case);
-            rig.logs.extend(old.iter().chain(&new).map(|(name, id)| ((*name).to_owned(), *id)));
             survives_a_crash(&world, rig, &["a-1", "b-2", "c-3", "d-4"], &case);
         }
     }
@@ -184,7 +175,6 @@ fn a_file_system_that_reserves_no_space_serves() {
     world.faults(|faults| faults.fail_nth(OpKind::WriteV, 1, ENOSPC));
     try_all(&mut rig, &ids, 20);
     everything_works(&mut rig, &ids, "no allocate");
-    rig.logs.extend([("a-1".to_owned(), ids[0]), ("b-2".to_owned(), ids[1])]);
     survives_a_crash(&world, rig, &["a-1", "b-2"], "no allocate");
 }
 
@@ -247,6 +237,5 @@ fn retention_makes_room_on_a_full_disk() {
     rig.set().set_config(old, LogConfig { retention_bytes: 64 << 10, ..small() });
     rig.until_event("healing", |event| *event == LogEvent::Healed { id: new });
     everything_works(&mut rig, &[new], "after retention");
-    rig.logs.extend([("old-1".to_owned(), old), ("new-2".to_owned(), new)]);
     survives_a_crash(&world, rig, &["old-1", "new-2"], "full disk");
 }

@@ -2,14 +2,12 @@
 //! breaks, every simulation above it proves less than it says.
 #![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
-use engine::io::sim::{OpKind, SimDriver, SimWorld};
+use engine::io::sim::{OpKind, SimDriver, SimPeer, SimWorld};
 use engine::io::{ConnId, Done, Driver, FileId, Op, OpenMode, Owner, RecvInto, Token};
 use engine::mem::{BLOCK, Slice};
+use libc::{EIO, ENOSPC};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-
-const EIO: i32 = 5;
-const ENOSPC: i32 = 28;
 
 fn run(driver: &mut SimDriver, op: Op) -> Done {
     let mut out = Vec::new();
@@ -38,6 +36,22 @@ fn open(driver: &mut SimDriver, path: &str, mode: OpenMode) -> FileId {
 
 fn write(file: FileId, at: u64, byte: u8, blocks: usize) -> Op {
     Op::WriteV { file, at, bufs: vec![Slice::copy_of(&vec![byte; blocks * BLOCK])] }
+}
+
+/// Waits for `count` completions.
+fn complete(driver: &mut SimDriver, count: usize) {
+    let mut done = Vec::new();
+    while done.len() < count {
+        driver.park(None);
+        driver.reap(&mut done);
+    }
+}
+
+/// Both ends of a connection to a new listener.
+fn connect(world: &SimWorld, driver: &mut SimDriver) -> (ConnId, SimPeer) {
+    let listener = driver.listen(SocketAddr::from(([127, 0, 0, 1], 9092)));
+    let peer = world.connect(listener).expect("it listens");
+    (ConnId(ok(driver, Op::Accept { listener, peer: None, local: None })), peer)
 }
 
 /// A durable file of one block of `o`, open.
@@ -186,9 +200,7 @@ fn time_stands_still_until_all_shards_park() {
 fn a_broken_connection_fails_its_receive() {
     let world = SimWorld::new(3);
     let mut driver = world.driver();
-    let listener = driver.listen(SocketAddr::from(([127, 0, 0, 1], 9092)));
-    let peer = world.connect(listener).expect("it listens");
-    let conn = ConnId(ok(&mut driver, Op::Accept { listener, peer: None, local: None }));
+    let (conn, peer) = connect(&world, &mut driver);
     peer.reset();
     assert_eq!(err(&mut driver, Op::Recv { conn, into: RecvInto::Any }), 104);
 }
@@ -197,9 +209,7 @@ fn a_broken_connection_fails_its_receive() {
 fn a_shutdown_ends_a_receive_during_a_network_partition() {
     let world = SimWorld::new(3);
     let mut driver = world.driver();
-    let listener = driver.listen(SocketAddr::from(([127, 0, 0, 1], 9092)));
-    let peer = world.connect(listener).expect("it listens");
-    let conn = ConnId(ok(&mut driver, Op::Accept { listener, peer: None, local: None }));
+    let (conn, peer) = connect(&world, &mut driver);
 
     let healed = world.now().plus_millis(20_000);
     driver.submit(Token::new(Owner::Node, 1), Op::Recv { conn, into: RecvInto::Any });
@@ -208,20 +218,14 @@ fn a_shutdown_ends_a_receive_during_a_network_partition() {
     world.advance_to(world.now().plus_millis(1_000));
 
     driver.submit(Token::new(Owner::Node, 2), Op::Shutdown { conn });
-    let mut done = Vec::new();
-    while done.len() < 2 {
-        driver.park(None);
-        driver.reap(&mut done);
-    }
+    complete(&mut driver, 2);
     assert!(world.now() < healed);
 }
 
 /// A bit of everything, and the world's trace of it.
 fn trace(seed: u64) -> u64 {
     let (world, mut driver, file) = with_file(seed);
-    let listener = driver.listen(SocketAddr::from(([127, 0, 0, 1], 9092)));
-    let peer = world.connect(listener).expect("it listens");
-    let conn = ConnId(ok(&mut driver, Op::Accept { listener, peer: None, local: None }));
+    let (conn, peer) = connect(&world, &mut driver);
     peer.write(&[7; 50_000]);
     let mut received = 0;
     while received < 50_000 {
@@ -230,11 +234,7 @@ fn trace(seed: u64) -> u64 {
     for block in 0..10 {
         driver.submit(Token::new(Owner::Log, block), write(file, block * BLOCK as u64, b'x', 1));
     }
-    let mut done = Vec::new();
-    while done.len() < 10 {
-        driver.park(None);
-        driver.reap(&mut done);
-    }
+    complete(&mut driver, 10);
     ok(&mut driver, Op::SyncData { file });
     world.trace()
 }

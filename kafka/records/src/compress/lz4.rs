@@ -15,8 +15,8 @@ use std::io::{self, Read, Write};
 
 use lz4_flex::block::{CompressTable, compress_into_with_table, get_maximum_output_size};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
+use twox_hash::XxHash32;
 
-use super::xxh32::Xxh32;
 use super::{Codec, CompressError};
 
 const MAGIC: u32 = 0x184D_2204;
@@ -99,7 +99,7 @@ pub(super) fn compress(level: Option<i32>, input: &[u8]) -> Vec<u8> {
 /// hashed the magic number as well, and clients of that time insist on it (KAFKA-3160).
 pub(crate) fn break_header_checksum(frame: &mut [u8]) {
     if let Some((head, [checksum, ..])) = frame.split_at_mut_checked(PLAIN_HEADER_LEN) {
-        *checksum = (Xxh32::of(head) >> 8) as u8;
+        *checksum = (XxHash32::oneshot(0, head) >> 8) as u8;
     }
 }
 
@@ -185,7 +185,7 @@ impl<'a> Reader<'a> {
         if flags & CONTENT_SIZE != 0 {
             self.take(8)?;
         }
-        let expected = (Xxh32::of(&descriptor[..descriptor.len() - self.rest.len()]) >> 8) as u8;
+        let expected = (XxHash32::oneshot(0, &descriptor[..descriptor.len() - self.rest.len()]) >> 8) as u8;
         let [found] = self.array()?;
         if found != expected && self.is_header_checked {
             return Err(corrupt(format!("header checksum {found:#04x}, expected {expected:#04x}")));
@@ -242,7 +242,7 @@ impl<'a> Reader<'a> {
         }
         let bytes = self.take(len)?;
         if frame.block_hashes {
-            self.expect_hash(Xxh32::of(bytes))?;
+            self.expect_hash(XxHash32::oneshot(0, bytes))?;
         }
         Ok(Block { bytes, stored: word & STORED_BIT != 0 })
     }
@@ -411,6 +411,14 @@ fn corrupt(reason: impl Into<String>) -> CompressError {
 mod tests {
     use super::super::{compress, decompress_capped};
     use super::*;
+
+    #[test]
+    fn the_checksum_matches_the_published_vectors() {
+        assert_eq!(XxHash32::oneshot(0, b""), 0x02CC_5D05);
+        assert_eq!(XxHash32::oneshot(0, b"a"), 0x550D_7456);
+        assert_eq!(XxHash32::oneshot(0, b"abc"), 0x32D1_53FF);
+        assert_eq!(XxHash32::oneshot(0, b"Nobody inspects the spammish repetition"), 0xE229_3B2F);
+    }
 
     /// Words in no order, so that looking longer finds more.
     fn text() -> Vec<u8> {

@@ -18,7 +18,6 @@ mod lz4;
 mod snappy;
 mod snappy_block;
 mod transcode;
-mod xxh32;
 mod zstd;
 
 pub use codecs::Codecs;

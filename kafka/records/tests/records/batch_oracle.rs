@@ -49,10 +49,8 @@ fn samples(rng: &mut Rng) -> Vec<Sample> {
 fn build(samples: &[Sample], codec: Codec) -> Vec<u8> {
     let mut builder = BatchBuilder::new().producer(9, 1, 0).compression(codec, None);
     for sample in samples {
-        let header = |(key, value): &'_ (String, Option<Vec<u8>>)| (key.clone(), value.clone());
-        let owned: Vec<_> = sample.headers.iter().map(header).collect();
         let headers: Vec<_> =
-            owned.iter().map(|(key, value)| Header { key: key.as_bytes(), value: value.as_deref() }).collect();
+            sample.headers.iter().map(|(key, value)| Header { key: key.as_bytes(), value: value.as_deref() }).collect();
         builder.append(sample.timestamp, sample.key.as_deref(), sample.value.as_deref(), &headers);
     }
     builder.build()

@@ -3,6 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
+use crate::batch_support::hex;
 use records::batch::message_set::{Down, DownRules, First, Magic, Message, UpRules, down, messages, up};
 use records::batch::{BatchBuilder, BatchError, BatchView, Header, Limits, set_log_append_time};
 use records::compress::{Codec, Decoder, compress};
@@ -56,12 +57,8 @@ const GOLDEN: [(u8, Codec, &str); 8] = [
 type Row = (i64, Option<&'static [u8]>, Option<&'static [u8]>);
 const ROWS: [Row; 3] = [(1000, Some(b"a"), Some(b"one")), (999, None, Some(b"two")), (1002, Some(b"c"), None)];
 
-fn unhex(text: &str) -> Vec<u8> {
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
-}
-
 fn golden(magic: u8, codec: Codec) -> Vec<u8> {
-    unhex(GOLDEN.iter().find(|row| (row.0, row.1) == (magic, codec)).unwrap().2)
+    hex(GOLDEN.iter().find(|row| (row.0, row.1) == (magic, codec)).unwrap().2)
 }
 
 fn up_rules() -> UpRules {
@@ -116,8 +113,8 @@ fn unwrapped(set: &[u8], codec: Codec) -> (i64, i64, Vec<u8>) {
 
 #[test]
 fn kafka_pythons_sets_become_batches() {
-    for (magic, codec, hex) in GOLDEN {
-        let batch = up(&unhex(hex), &up_rules()).unwrap();
+    for (magic, codec, digits) in GOLDEN {
+        let batch = up(&hex(digits), &up_rules()).unwrap();
         let (view, _) = BatchView::parse(&batch).unwrap();
         assert_eq!((view.codec(), view.base_offset(), view.has_producer_id()), (codec, 0, false), "{magic} {codec:?}");
         let expect = (0..).zip(ROWS).map(|(offset, (timestamp, key, value))| {

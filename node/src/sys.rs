@@ -1,6 +1,10 @@
 //! The few system calls that boot needs and std has no name for: affinity, descriptors, backlogs, record locks, signals, what a
 //! file system is. Shards never come here; their calls are the drivers'.
 
+use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit, setrlimit};
+use nix::sys::signal::{self, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGTERM, SIGUSR1, SigSet, SigmaskHow};
+use nix::unistd::{Pid, setsid};
 use std::io;
 use std::mem::MaybeUninit;
 use std::net::TcpListener;
@@ -11,43 +15,27 @@ use std::process::{Child, Command};
 pub use engine::io::is_fuse;
 pub use node_storage::sys::{HeldBy, free_bytes, held_by, lock_holder, lock_whole};
 
+const THIS_THREAD: Pid = Pid::from_raw(0);
+
 /// The cores that this thread may run on, in rising order.
 pub fn allowed_cores() -> io::Result<Vec<usize>> {
-    let mut set = MaybeUninit::<libc::cpu_set_t>::zeroed();
-    // SAFETY: the kernel writes at most the given size into `set`, which lives across the call.
-    let result = unsafe { libc::sched_getaffinity(0, size_of::<libc::cpu_set_t>(), set.as_mut_ptr()) };
-    check(result)?;
-    // SAFETY: zeroed is a valid cpu_set_t, a plain array of words; the kernel only set bits in it.
-    let set = unsafe { set.assume_init() };
-    // SAFETY: CPU_ISSET only reads `set`, and every index is below its size in bits.
-    let is_allowed = |core: &usize| unsafe { libc::CPU_ISSET(*core, &set) };
-    Ok((0..libc::CPU_SETSIZE as usize).filter(is_allowed).collect())
+    let set = sched_getaffinity(THIS_THREAD)?;
+    Ok((0..CpuSet::count()).filter(|core| set.is_set(*core) == Ok(true)).collect())
 }
 
 /// Keeps this thread on one core.
 pub fn pin_to(core: usize) -> io::Result<()> {
-    assert!(core < libc::CPU_SETSIZE as usize, "core {core} came from allowed_cores");
-    let mut set = MaybeUninit::<libc::cpu_set_t>::zeroed();
-    // SAFETY: zeroed is a valid, empty cpu_set_t, and `core` is below its size in bits.
-    let set = unsafe {
-        libc::CPU_SET(core, set.assume_init_mut());
-        set.assume_init()
-    };
-    // SAFETY: the kernel only reads `set`, which lives across the call.
-    check(unsafe { libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &raw const set) })
+    assert!(core < CpuSet::count(), "core {core} came from allowed_cores");
+    let mut set = CpuSet::new();
+    set.set(core)?;
+    Ok(sched_setaffinity(THIS_THREAD, &set)?)
 }
 
 /// Lets this process have as many descriptors as it may, as a JVM does by itself; how many that are.
 pub fn raise_descriptors() -> io::Result<usize> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the kernel writes the limit we own.
-    check(unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) })?;
-    let raised = libc::rlimit { rlim_cur: limit.rlim_max, rlim_max: limit.rlim_max };
-    // SAFETY: the kernel reads the limit we own.
-    if check(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const raised) }).is_ok() {
-        limit = raised;
-    }
-    Ok(usize::try_from(limit.rlim_cur).unwrap_or(usize::MAX))
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    let limit = if setrlimit(Resource::RLIMIT_NOFILE, hard, hard).is_ok() { hard } else { soft };
+    Ok(usize::try_from(limit).unwrap_or(usize::MAX))
 }
 
 /// Makes the kernel's table of descriptors large enough for a crowd of clients, for half a megabyte. Before any thread starts: with several,
@@ -66,10 +54,8 @@ pub fn give_way(niceness: i32) {
 
 /// How many bytes this user may lock in memory; `None` without a limit.
 pub fn locked_memory() -> Option<u64> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the kernel fills the struct we own.
-    check(unsafe { libc::getrlimit(libc::RLIMIT_MEMLOCK, &raw mut limit) }).ok()?;
-    Some(limit.rlim_cur).filter(|bytes| *bytes != libc::RLIM_INFINITY)
+    let (soft, _) = getrlimit(Resource::RLIMIT_MEMLOCK).ok()?;
+    (soft != RLIM_INFINITY).then_some(soft)
 }
 
 /// Lets up to `connections` wait on a listening socket to be accepted; the system may allow fewer.
@@ -92,41 +78,27 @@ pub const HANGUP: &str = "SIGHUP";
 
 /// The signals that the broker answers to, blocked in every thread that starts after this; to be waited for.
 #[derive(Clone, Copy)]
-pub struct Signals(libc::sigset_t);
+pub struct Signals(SigSet);
 
 impl Signals {
     /// Blocks them in this thread and those it starts. SIGHUP stays ignored where it is: `nohup` asked for that.
     pub fn block() -> io::Result<Signals> {
-        let mut wanted = vec![libc::SIGINT, libc::SIGTERM, libc::SIGUSR1, libc::SIGQUIT];
+        let mut set = SigSet::from_iter([SIGINT, SIGTERM, SIGUSR1, SIGQUIT]);
         if !is_ignored(libc::SIGHUP)? {
-            wanted.push(libc::SIGHUP);
+            set.add(SIGHUP);
         }
-        let mut set = MaybeUninit::<libc::sigset_t>::zeroed();
-        // SAFETY: sigemptyset initialises the set, sigaddset and pthread_sigmask use it afterwards; it lives across all.
-        let result = unsafe {
-            libc::sigemptyset(set.as_mut_ptr());
-            for signal in wanted {
-                libc::sigaddset(set.as_mut_ptr(), signal);
-            }
-            libc::pthread_sigmask(libc::SIG_BLOCK, set.as_ptr(), std::ptr::null_mut())
-        };
-        if result != 0 {
-            return Err(io::Error::from_raw_os_error(result));
-        }
-        // SAFETY: sigemptyset has initialised it.
-        Ok(Signals(unsafe { set.assume_init() }))
+        set.thread_block()?;
+        Ok(Signals(set))
     }
 
     /// Waits for the next one.
     pub fn wait(&self) -> Signal {
-        let mut signal = 0;
-        // SAFETY: both pointers are to live values of the right type.
-        while unsafe { libc::sigwait(&raw const self.0, &raw mut signal) } != 0 {}
-        match signal {
-            libc::SIGUSR1 | libc::SIGQUIT => Signal::Counts,
-            libc::SIGINT => Signal::Stop("SIGINT"),
-            libc::SIGHUP => Signal::Stop(HANGUP),
-            _ => Signal::Stop("SIGTERM"),
+        loop {
+            match self.0.wait() {
+                Ok(SIGUSR1 | SIGQUIT) => return Signal::Counts,
+                Ok(signal) => return Signal::Stop(signal.as_str()),
+                Err(_) => {}
+            }
         }
     }
 }
@@ -142,42 +114,32 @@ fn is_ignored(signal: libc::c_int) -> io::Result<bool> {
 
 /// Starts a thread that gets no signals: others wait for them, or are ended by them.
 pub fn spawn_undisturbed(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
-    let (mut all, mut before) = (MaybeUninit::<libc::sigset_t>::zeroed(), MaybeUninit::<libc::sigset_t>::zeroed());
-    // SAFETY: sigfillset initialises `all`, and pthread_sigmask `before`; both live across the calls.
-    unsafe {
-        libc::sigfillset(all.as_mut_ptr());
-        libc::pthread_sigmask(libc::SIG_SETMASK, all.as_ptr(), before.as_mut_ptr());
-    }
+    let before = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
     let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(work);
-    // SAFETY: the first call has initialised `before`.
-    unsafe { libc::pthread_sigmask(libc::SIG_SETMASK, before.as_ptr(), std::ptr::null_mut()) };
+    before.thread_set_mask()?;
     spawned.map(drop)
 }
 
 /// Starts a program in a session of its own: no terminal that closes takes it along.
 pub fn spawn_in_session(command: &mut Command) -> io::Result<Child> {
-    let leave = || {
-        // SAFETY: a call without pointers.
-        check(unsafe { libc::setsid() })
-    };
+    let leave = || setsid().map(drop).map_err(io::Error::from);
     // SAFETY: between fork and exec only what is safe in a signal handler may be called: setsid is, and nothing else is.
     unsafe { command.pre_exec(leave) }.spawn()
 }
 
 /// Asks a process to end.
 pub fn terminate(pid: i32) -> io::Result<()> {
-    signal(pid, libc::SIGTERM)
+    send(pid, SIGTERM)
 }
 
 /// Ends a process without asking.
 pub fn kill(pid: i32) -> io::Result<()> {
-    signal(pid, libc::SIGKILL)
+    send(pid, SIGKILL)
 }
 
-fn signal(pid: i32, signal: libc::c_int) -> io::Result<()> {
+fn send(pid: i32, signal: signal::Signal) -> io::Result<()> {
     assert!(pid > 0, "{pid} would be a group of processes");
-    // SAFETY: a call without pointers.
-    check(unsafe { libc::kill(pid, signal) })
+    Ok(signal::kill(Pid::from_raw(pid), signal)?)
 }
 
 fn check(result: libc::c_int) -> io::Result<()> {

@@ -1,5 +1,6 @@
 //! Data folders before any log in them is touched: made, proven writable, and taken for this process alone.
 
+use crate::checkpoints::PRIVATE;
 use crate::sys;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
@@ -10,8 +11,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Our private state inside a data folder.
-const PRIVATE: &str = ".ringlog";
 /// Whose folder it is, as Kafka calls it.
 const LOCK: &str = ".lock";
 /// What a log's folder has if we wrote all of it.
@@ -169,12 +168,9 @@ impl DataDir {
             .write(true)
             .open(path.join(LOCK))
             .map_err(|error| unusable("write its .lock file", error))?;
-        match sys::lock_whole(&lock).map_err(|error| unusable("lock its .lock file", error))? {
-            Ok(()) => {}
-            Err(held) => {
-                let holder = held.pid.map_or("another process".to_owned(), |pid| format!("process {pid}"));
-                return Err(DataDirError::InUse { path, holder });
-            }
+        if let Err(held) = sys::lock_whole(&lock).map_err(|error| unusable("lock its .lock file", error))? {
+            let holder = held.pid.map_or("another process".to_owned(), |pid| format!("process {pid}"));
+            return Err(DataDirError::InUse { path, holder });
         }
         if !is_at(&lock, &path.join(LOCK)).map_err(|error| unusable("inspect its .lock file", error))? {
             return Err(DataDirError::InUse { path, holder: "another start".to_owned() });

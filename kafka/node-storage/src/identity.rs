@@ -171,11 +171,7 @@ fn copy_of(dir: &Path) -> PathBuf {
 /// Compares the file with its copy: Kafka's format has no checksum, so a flipped bit would make this another broker.
 fn check_copy(dir: &Path, bytes: &[u8]) -> Result<(), IdentityError> {
     let (path, copy) = (dir.join(FILE), copy_of(dir));
-    let file = match fs::read(&copy) {
-        Ok(file) => file,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(IdentityError::Io { path: copy, error }),
-    };
+    let Some(file) = read(&copy)? else { return Ok(()) };
     let kept = match log::open_copy(&file) {
         Ok(kept) => kept,
         Err(error) => {

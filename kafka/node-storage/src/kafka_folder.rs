@@ -2,7 +2,7 @@
 //! Nothing that it wrote is changed. What becomes of them is the controller's business (`broker::controller::plan`).
 
 use crate::RecoverError;
-use crate::metadata_log::{FILE_BYTES_MAX, FOLDER, MetadataLog, PIECE_BYTES, TOPIC, read_at_rest, segments};
+use crate::metadata_log::{FILE_BYTES_MAX, FOLDER, MetadataLog, PIECE_BYTES, TOPIC, list, read_at_rest, segments};
 use broker::controller::plan::listed;
 use broker::metadata::MetadataImage;
 use broker::metadata::replay::Replay;
@@ -117,17 +117,9 @@ pub async fn told(io: &Io, data_dir: &Path, kafka: &Kafka) {
     }
 }
 
-async fn list(io: &Io, path: &Path) -> Vec<DirEntry> {
-    let done = io.call(Op::List { path: path.to_owned(), entries: Vec::new() }).await;
-    match done.op {
-        Op::List { entries, .. } if done.result.is_ok() => entries,
-        _ => Vec::new(),
-    }
-}
-
 /// Kafka's segments and checkpoints, by name. An empty segment says nothing, and our first one may take its name.
 async fn metadata_files(io: &Io, folder: &Path, ours: Option<&MetadataLog>) -> Vec<DirEntry> {
-    let mut files = list(io, folder).await;
+    let mut files = list(io, folder).await.unwrap_or_default();
     files.retain(|file| file.len > 0 && MetadataLog::is_kafkas(ours, folder, &file.name));
     files
 }
@@ -199,7 +191,7 @@ async fn give_ids(io: &Io, dirs: &mut [DataDir], kafka: Option<&MetadataImage>) 
         if log.uid.is_some() || log.unreadable.is_some() || !is_strange(log) {
             continue;
         }
-        let entries = list(io, &log.name.dir).await;
+        let entries = list(io, &log.name.dir).await.unwrap_or_default();
         if segments(&log.name.dir, &entries).is_empty() {
             tracing::info!("{} has a partition's name and no segment: it is ignored", log.name.dir.display());
             continue;

@@ -362,23 +362,23 @@ mod tests {
         Ok(places.log_dirs().iter().map(|dir| dir.is_offline).collect())
     }
 
-    struct Folders(tempfile::TempDir);
+    /// Paths in a temporary directory, which do not exist yet.
+    fn paths<const N: usize>(names: [&str; N]) -> (tempfile::TempDir, [PathBuf; N]) {
+        let temp = tempfile::tempdir().expect("a temporary folder");
+        let root = fs::canonicalize(temp.path()).expect("it exists");
+        (temp, names.map(|name| root.join(name)))
+    }
 
-    impl Folders {
-        fn new() -> Folders {
-            Folders(tempfile::tempdir().expect("a temporary folder"))
-        }
-
-        fn at(&self, name: &str) -> PathBuf {
-            fs::canonicalize(self.0.path()).expect("it exists").join(name)
-        }
+    /// Two log directories after their first start, and an unused path.
+    fn started() -> (tempfile::TempDir, [PathBuf; 3]) {
+        let (temp, dirs) = paths(["a", "b", "elsewhere"]);
+        start(&[&dirs[0], &dirs[1]]).expect("a first start");
+        (temp, dirs)
     }
 
     #[test]
     fn the_order_of_the_list_does_not_matter() {
-        let folders = Folders::new();
-        let (a, b) = (folders.at("a"), folders.at("b"));
-        start(&[&a, &b]).expect("a first start");
+        let (_temp, [a, b, _]) = started();
         let places = Places::open(&[b.clone(), a.clone()]).expect("the same two");
         assert_eq!(places.usable()[0].path, a, "the metadata stay where they are");
         assert_eq!(places.paths(), [b, a]);
@@ -386,9 +386,7 @@ mod tests {
 
     #[test]
     fn one_that_is_listed_no_more_is_missed_unless_it_is_empty() {
-        let folders = Folders::new();
-        let (a, b) = (folders.at("a"), folders.at("b"));
-        start(&[&a, &b]).expect("a first start");
+        let (_temp, [a, b, _]) = started();
         let error = start(&[&b]).expect_err("the metadata are in a");
         assert!(error.contains(&a.display().to_string()) && error.contains("metadata"), "{error}");
         fs::create_dir(b.join("t-0")).expect("writable");
@@ -401,10 +399,8 @@ mod tests {
 
     #[test]
     fn one_that_is_empty_all_of_a_sudden_is_not_served() {
-        let folders = Folders::new();
-        let (a, b) = (folders.at("a"), folders.at("b"));
-        start(&[&a, &b]).expect("a first start");
-        fs::rename(&b, folders.at("elsewhere")).expect("as unmounting does");
+        let (_temp, [a, b, elsewhere]) = started();
+        fs::rename(&b, &elsewhere).expect("as unmounting does");
         let error = start(&[&a, &b]).expect_err("b is another folder");
         assert!(error.contains("Is its disk mounted") && error.contains("has none"), "{error}");
         assert!(!b.join("meta.properties").exists(), "nothing was made of it");
@@ -414,10 +410,8 @@ mod tests {
 
     #[test]
     fn one_that_cannot_be_used_is_offline_and_remembered() {
-        let folders = Folders::new();
-        let (a, b) = (folders.at("a"), folders.at("b"));
-        start(&[&a, &b]).expect("a first start");
-        fs::rename(&b, folders.at("elsewhere")).expect("it is there");
+        let (_temp, [a, b, elsewhere]) = started();
+        fs::rename(&b, &elsewhere).expect("it is there");
         fs::write(&b, "no folder").expect("writable");
         assert_eq!(start(&[&a, &b]), Ok(vec![false, true]));
         assert_eq!(start(&[&a, &b]), Ok(vec![false, true]), "again");
@@ -425,16 +419,14 @@ mod tests {
         let error = start(&[&a, &b]).expect_err("not yet the old one");
         assert!(error.contains("had directory.id"), "{error}");
         assert!(!b.exists(), "the check has left nothing");
-        fs::rename(folders.at("elsewhere"), &b).expect("repaired");
+        fs::rename(&elsewhere, &b).expect("repaired");
         assert_eq!(start(&[&a, &b]), Ok(vec![false, false]));
     }
 
     #[test]
     fn the_metadata_cannot_be_done_without() {
-        let folders = Folders::new();
-        let (a, b) = (folders.at("a"), folders.at("b"));
-        start(&[&a, &b]).expect("a first start");
-        fs::rename(&a, folders.at("elsewhere")).expect("it is there");
+        let (_temp, [a, b, elsewhere]) = started();
+        fs::rename(&a, &elsewhere).expect("it is there");
         fs::write(&a, "no folder").expect("writable");
         let error = start(&[&b, &a]).expect_err("the metadata are in a");
         assert!(error.contains(&a.display().to_string()), "{error}");
@@ -442,8 +434,7 @@ mod tests {
 
     #[test]
     fn copies_and_strangers_are_told() {
-        let folders = Folders::new();
-        let (a, b, c) = (folders.at("a"), folders.at("b"), folders.at("c"));
+        let (_temp, [a, b, c]) = paths(["a", "b", "c"]);
         start(&[&a]).expect("one cluster");
         start(&[&b]).expect("another");
         let error = start(&[&a, &b]).expect_err("two clusters");

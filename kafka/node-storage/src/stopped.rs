@@ -2,15 +2,15 @@
 //! promise of partitions whose folders are not there. For commands that work on files.
 
 use crate::log_dirs;
-use crate::metadata_log::{self, released};
+use crate::metadata_log::{self, read_at_rest, released};
 use crate::quorum_log::Inspected;
 use broker::metadata::MetadataImage;
 use engine::io::posix::PosixDriver;
 use engine::log::{Advice, Finding, Promised, base64_url};
 use engine::shard::Io;
 use protocol::Uuid;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// Where the first release may have left batches of its metadata log that no segment has yet.
 const METADATA_PRIVATE: &str = ".ringlog/cluster/.ringlog";
@@ -24,25 +24,18 @@ pub fn metadata(data: &Path) -> Option<MetadataImage> {
     if entries(&home.join(METADATA_PRIVATE)).iter().any(is_journal) {
         return None;
     }
-    let io = Io::new(Box::new(PosixDriver::new().ok()?));
-    let task_io = io.clone();
-    let image =
-        io.block_on(async move { metadata_log::read_at_rest(&task_io, &home, MetadataImage::default()).await }, |_| {});
-    io.abandon_tasks();
-    image.ok()
+    run(async move |io| read_at_rest(io, &home, MetadataImage::default()).await.map_err(io::Error::other)).ok()
 }
 
 /// What the metadata log of a cluster's node says, be it Kafka's or ours. Its end may not be committed, and the node may be running.
 pub fn metadata_of_member(data: &Path) -> Option<MetadataImage> {
-    let (io, folder) = (Io::new(Box::new(PosixDriver::new().ok()?)), data.join(metadata_log::FOLDER));
-    let task_io = io.clone();
-    let replay = io.block_on(async move { crate::kafka_folder::read_log(&task_io, &folder, None).await }, |_| {});
-    io.abandon_tasks();
+    let folder = data.join(metadata_log::FOLDER);
+    let replay = run(async move |io| crate::kafka_folder::read_log(io, &folder, None).await.map_err(io::Error::other));
     Some(replay.ok()??.image().clone())
 }
 
 /// Runs a task to its end, on a blocking driver of its own.
-pub fn run<T: 'static>(task: impl AsyncFnOnce(&Io) -> std::io::Result<T> + 'static) -> std::io::Result<T> {
+pub fn run<T: 'static>(task: impl AsyncFnOnce(&Io) -> io::Result<T> + 'static) -> io::Result<T> {
     let io = Io::new(Box::new(PosixDriver::new()?));
     let task_io = io.clone();
     let outcome = io.block_on(async move { task(&task_io).await }, |_| {});
@@ -51,7 +44,7 @@ pub fn run<T: 'static>(task: impl AsyncFnOnce(&Io) -> std::io::Result<T> + 'stat
 }
 
 /// Reads and checks the metadata log of a cluster's node.
-pub fn inspect_member(data: &Path) -> std::io::Result<Inspected> {
+pub fn inspect_member(data: &Path) -> io::Result<Inspected> {
     let data = data.to_owned();
     run(async move |io| Inspected::read(io, &data).await)
 }

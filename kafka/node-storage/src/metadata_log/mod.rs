@@ -7,6 +7,7 @@ pub mod released;
 pub mod share;
 pub mod snapshots;
 
+use crate::checkpoints::PRIVATE;
 use crate::quorum_log::private;
 use broker::metadata::MetadataImage;
 use broker::metadata::replay::{Replay, ReplayError};
@@ -29,8 +30,6 @@ pub const FILE_BYTES_MAX: u64 = 1 << 30;
 
 /// Inside the first data folder: a data folder of its own, for a log that cannot lie in Kafka's place.
 const APART: &str = ".ringlog/metadata";
-/// Our private folder in a data folder.
-const PRIVATE: &str = ".ringlog";
 /// An empty file there, with an offset behind this, says that the data folder's metadata log is ours from that offset on.
 const MARK: &str = "metadata-from-";
 

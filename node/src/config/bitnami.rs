@@ -186,8 +186,7 @@ impl Bitnami {
     fn add_jaas(&self, from: &mut Gathered, listener: &str, variable: &str) {
         let prefix = format!("listener.name.{}", listener.to_ascii_lowercase());
         let own_mechanisms = format!("{prefix}.{MECHANISMS}");
-        let is_named_by =
-            |key| words_of(from.value(key).unwrap_or_default()).any(|it| it.eq_ignore_ascii_case(listener));
+        let is_named_by = |key| from.words(key).iter().any(|it| it.eq_ignore_ascii_case(listener));
 
         let (node, clients) = if is_named_by("controller.listener.names") {
             let Some(login) = self.login(&CONTROLLER) else { return };
@@ -297,7 +296,7 @@ pub(super) fn tls_keys(name: &str) -> Vec<String> {
 
 fn fill(from: &mut Gathered, key: &str, value: &str, variable: &str) {
     if !from.is_set(key) {
-        from.settings.insert(key.to_owned(), (value.to_owned(), Place::Variable(variable.to_owned())));
+        from.set(key, value, Place::Variable(variable.to_owned()));
     }
 }
 

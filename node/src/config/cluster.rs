@@ -15,7 +15,6 @@ use crate::cluster::join::{self, Past};
 use crate::{identity, listen};
 use broker::config::value::words_of;
 use broker::settings::{ClusterSettings, ControllerListener};
-use protocol::btree::CollectBTree;
 use raft::Address;
 use security::Protocol;
 use std::collections::BTreeMap;
@@ -49,7 +48,7 @@ pub(super) fn plan(
             let text = "it names other controllers, but the log directory belongs to a single-node cluster, and this \
                         node remains one. To let new nodes join it, start it with --join. To join an existing cluster, start \
                         it with an empty directory in log.dirs";
-            notices.push(from.warning(key, text.to_owned()));
+            notices.push(from.warning(key, text));
         }
         (Past::Alone | Past::Unused, None) => {}
     }
@@ -59,12 +58,9 @@ pub(super) fn plan(
 
 /// Translates `--node-id`, `--controller` and `--join HOST:PORT` into Kafka's settings.
 pub(super) fn add_flags(from: &mut Gathered, args: &StartArgs, dirs: &[PathBuf]) -> Result<(), ConfigError> {
-    let set = |from: &mut Gathered, key: &str, value: &str| {
-        from.settings.insert(key.to_owned(), (value.to_owned(), Place::Flag));
-    };
     if let Some(id) = args.node_id {
         from.settings.remove("broker.id");
-        set(from, "node.id", &id.to_string());
+        from.set("node.id", id.to_string(), Place::Flag);
     }
 
     let (own, other) = (args.controller.as_deref(), args.join_address());
@@ -76,17 +72,17 @@ pub(super) fn add_flags(from: &mut Gathered, args: &StartArgs, dirs: &[PathBuf])
     }
     if other.is_some() || !(from.is_set(VOTERS) || from.is_set(BOOTSTRAP)) {
         from.settings.remove(VOTERS);
-        set(from, BOOTSTRAP, bootstrap);
+        from.set(BOOTSTRAP, bootstrap, Place::Flag);
     }
 
     // A new node has no default id, since the first node probably uses that one.
     let stored = join::stored(dirs).ok().flatten().map(|identity| identity.node_id);
     if let (None, Some(id)) = (node_id(from)?, stored.or(other.is_none().then_some(identity::NODE_ID_DEFAULT))) {
-        set(from, "node.id", &id.to_string());
+        from.set("node.id", id.to_string(), Place::Flag);
     }
 
     if !from.is_set(NAMES) {
-        set(from, NAMES, "CONTROLLER");
+        from.set(NAMES, "CONTROLLER", Place::Flag);
     }
     if let Some(own) = own {
         if listeners::of_controller(from)?.is_some() {
@@ -94,12 +90,12 @@ pub(super) fn add_flags(from: &mut Gathered, args: &StartArgs, dirs: &[PathBuf])
                 from.unfit("listeners", "it has a controller listener already: use --join instead of --controller")
             );
         }
-        let name = words(from, NAMES).first().copied().unwrap_or_default();
+        let name = from.words(NAMES).first().copied().unwrap_or_default();
         let all = format!("{},{name}://{own}", listeners::text(from)?);
-        set(from, "listeners", &all);
+        from.set("listeners", all, Place::Flag);
         check_protection(from)?;
     } else if !from.is_set(ROLES) && listeners::of_controller(from)?.is_none() {
-        set(from, ROLES, "broker");
+        from.set(ROLES, "broker", Place::Flag);
     }
     Ok(())
 }
@@ -107,13 +103,14 @@ pub(super) fn add_flags(from: &mut Gathered, args: &StartArgs, dirs: &[PathBuf])
 /// The controller listener gives full access, so a secured node does not get a plaintext one by default.
 fn check_protection(from: &Gathered) -> Result<(), ConfigError> {
     const MAP: &str = "listener.security.protocol.map";
-    let Some(&name) = words(from, NAMES).first() else { return Ok(()) };
-    let is_mapped = words(from, MAP)
+    let Some(&name) = from.words(NAMES).first() else { return Ok(()) };
+    let is_mapped = from
+        .words(MAP)
         .iter()
         .filter_map(|pair| pair.split_once(':'))
         .any(|(it, _)| it.trim().eq_ignore_ascii_case(name));
     if is_mapped
-        || (listeners::are_plaintext(from) && words(from, "authorizer.class.name").iter().all(|it| it.is_empty()))
+        || (listeners::are_plaintext(from) && from.words("authorizer.class.name").iter().all(|it| it.is_empty()))
     {
         return Ok(());
     }
@@ -125,7 +122,7 @@ fn check_protection(from: &Gathered) -> Result<(), ConfigError> {
 
 /// A node with a private metadata log can only become the first node of a cluster.
 pub(super) fn check_growth(from: &Gathered, args: &StartArgs) -> Result<(), ConfigError> {
-    if args.join_address().is_none() && words(from, ROLES).len() != 1 {
+    if args.join_address().is_none() && from.words(ROLES).len() != 1 {
         return check_protection(from).and_then(|()| check_own_access(from));
     }
     let why = "it has the metadata of a single-node cluster, so this node stays broker and controller of that cluster, and others \
@@ -135,7 +132,7 @@ pub(super) fn check_growth(from: &Gathered, args: &StartArgs) -> Result<(), Conf
 
 /// Sharing the metadata log cannot be undone, so a broker that its own controller would refuse must not get that far.
 fn check_own_access(from: &Gathered) -> Result<(), ConfigError> {
-    let Some(name) = words(from, NAMES).first().map(|name| name.to_ascii_uppercase()) else { return Ok(()) };
+    let Some(name) = from.words(NAMES).first().map(|name| name.to_ascii_uppercase()) else { return Ok(()) };
     let value = |key| from.value(key).unwrap_or_default().trim();
     let is_allowed = value("authorizer.class.name").is_empty()
         || value("allow.everyone.if.no.acl.found").eq_ignore_ascii_case("true")
@@ -151,17 +148,13 @@ fn check_own_access(from: &Gathered) -> Result<(), ConfigError> {
     Err(from.unfit("authorizer.class.name", why))
 }
 
-fn words<'a>(from: &'a Gathered, key: &str) -> Vec<&'a str> {
-    words_of(from.value(key).unwrap_or_default()).collect()
-}
-
 /// The key by which there are nodes besides this one.
 pub(super) fn key_with_others(from: &Gathered) -> Option<&'static str> {
     let key = [VOTERS, BOOTSTRAP].into_iter().find(|key| from.is_set(key))?;
     let is_elsewhere =
         |at: &Address| listeners::of_controller(from).ok().flatten().is_some_and(|own| !is_own(at, &own));
-    let has_others = match words(from, key)[..] {
-        _ if words(from, ROLES).len() == 1 => true,
+    let has_others = match from.words(key)[..] {
+        _ if from.words(ROLES).len() == 1 => true,
         [only] if key == VOTERS => voter(only)
             .zip(node_id(from).ok().flatten())
             .is_some_and(|((id, at), own)| id != own && (!from.is_set(ROLES) || is_elsewhere(&at))),
@@ -187,7 +180,7 @@ fn settings(from: &Gathered, past: Past) -> Result<ClusterSettings, ConfigError>
         return Err(ConfigError::Missing { key: VOTERS, example: "1@HOST1:9093,2@HOST2:9093,3@HOST3:9093" });
     }
     let id = node_id(from)?.ok_or(ConfigError::Missing { key: "node.id", example: "1" })?;
-    let name = words(from, NAMES).first().map(|name| name.to_ascii_uppercase());
+    let name = from.words(NAMES).first().map(|name| name.to_ascii_uppercase());
     let name = name.ok_or(ConfigError::Missing { key: NAMES, example: "CONTROLLER" })?;
     if !from.transports.tcp {
         return Err(
@@ -197,11 +190,11 @@ fn settings(from: &Gathered, past: Past) -> Result<ClusterSettings, ConfigError>
     if super::core_endpoints(from)? {
         return Err(from.unfit("core.endpoints", "core endpoints need a single-node cluster; remove the setting"));
     }
-    let voters: Option<BTreeMap<i32, Address>> = words(from, VOTERS).into_iter().map(voter).collect();
-    let voters = voters.filter(|all| all.len() == words(from, VOTERS).len());
+    let voters: Option<BTreeMap<i32, Address>> = from.words(VOTERS).into_iter().map(voter).collect();
+    let voters = voters.filter(|all| all.len() == from.words(VOTERS).len());
     let voters = voters.ok_or_else(|| from.unexpected(VOTERS, "a list of ID@HOST:PORT, each id once"))?;
-    let bootstrap: Option<Vec<Address>> = words(from, BOOTSTRAP).into_iter().map(address).collect();
-    let has_role = |role| !from.is_set(ROLES) || words(from, ROLES).contains(&role);
+    let bootstrap: Option<Vec<Address>> = from.words(BOOTSTRAP).into_iter().map(address).collect();
+    let has_role = |role| !from.is_set(ROLES) || from.words(ROLES).contains(&role);
     if !voters.is_empty() && voters.contains_key(&id) != has_role("controller") {
         let roles = if has_role("controller") { "broker" } else { "broker,controller" };
         return Err(from.unfit(
@@ -225,8 +218,7 @@ fn settings(from: &Gathered, past: Past) -> Result<ClusterSettings, ConfigError>
             ));
         }
     };
-    let statics = from.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect_map();
-    let base = ClusterSettings::new(&statics);
+    let base = ClusterSettings::new(&from.values());
     let is_meant_to_vote = past == Past::Joined || voters.contains_key(&id);
     Ok(ClusterSettings {
         is_broker: has_role("broker"),
@@ -274,7 +266,7 @@ pub(super) fn place_metadata(
 
 /// The listeners for clients and other brokers; none on a node that is only a controller.
 pub(super) fn listeners(from: &Gathered, cluster: &mut ClusterSettings) -> Result<Vec<Listener>, ConfigError> {
-    if let Some(name) = words(from, INTER_BROKER).first().or(words(from, INTER_BROKER_PROTOCOL).first()) {
+    if let Some(name) = from.words(INTER_BROKER).first().or(from.words(INTER_BROKER_PROTOCOL).first()) {
         cluster.inter_broker_listener_name = name.to_ascii_uppercase();
     }
     if !cluster.is_broker {
@@ -339,7 +331,7 @@ fn address(word: &str) -> Option<Address> {
 /// Warns of settings that take several nodes for granted.
 fn warn_alone(from: &Gathered, notices: &mut Vec<Notice>) {
     let number = |key: &str| from.optional::<i32>(key).unwrap_or(1);
-    let zookeepers = words(from, ZOOKEEPER);
+    let zookeepers = from.words(ZOOKEEPER);
     let has_siblings = ["broker.id", "default.replication.factor", "offsets.topic.replication.factor"]
         .into_iter()
         .any(|key| number(key) > 1);
@@ -352,21 +344,17 @@ fn warn_alone(from: &Gathered, notices: &mut Vec<Notice>) {
                 .map_or_else(|| format!("PLAINTEXT://:{}", from.value("port").unwrap_or("9092")), str::to_owned)
         );
         notices.push(from.warning(ZOOKEEPER, text));
-    } else if words(from, ROLES) == ["broker"] && !from.is_set(VOTERS) && !from.is_set(BOOTSTRAP) {
-        notices.push(
-            from.warning(
-                ROLES,
-                format!("no controller is named in {BOOTSTRAP}, so this node is a single-node cluster"),
-            ),
-        );
+    } else if from.words(ROLES) == ["broker"] && !from.is_set(VOTERS) && !from.is_set(BOOTSTRAP) {
+        let text = format!("no controller is named in {BOOTSTRAP}, so this node is a single-node cluster");
+        notices.push(from.warning(ROLES, text));
     }
     if number("default.replication.factor") > 1 {
         let text =
             "there is one broker, so topics that use the default replication factor cannot be created; set it to 1";
-        notices.push(from.warning("default.replication.factor", text.to_owned()));
+        notices.push(from.warning("default.replication.factor", text));
     }
     if number("min.insync.replicas") > 1 {
         let text = "there is one broker, and acknowledged records are not replicated";
-        notices.push(from.warning("min.insync.replicas", text.to_owned()));
+        notices.push(from.warning("min.insync.replicas", text));
     }
 }

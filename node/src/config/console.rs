@@ -4,10 +4,8 @@ use super::listeners::Listener;
 use super::protection::{Certified, Security};
 use super::{ConfigError, Environment, Gathered, Notice};
 use crate::listen;
-use broker::config::Values;
 use broker::config::broker as table;
 use cli::client::{Settings, read_file};
-use protocol::btree::CollectBTree;
 use security::listener::Certificates;
 use security::sasl::Mechanism;
 use security::tls::Stores;
@@ -72,7 +70,7 @@ pub(super) fn plan(
         if metrics.as_ref().is_some_and(|it| it.is_default) && security.listeners.values().any(|it| it.has_login()) {
             let text = "not set, so the container serves topic names, group names and offsets on port 9404 without \
                         authentication; set it to 127.0.0.1:9404 to close the port, or to :9404 to accept this";
-            notices.push(from.warning("metrics.listener", text.to_owned()));
+            notices.push(from.warning("metrics.listener", text));
         }
     }
 
@@ -81,7 +79,7 @@ pub(super) fn plan(
         Some(Port { tls: None, .. }) => {
             let text = "the console has no TLS, so the token is exposed to eavesdropping; outside a trusted network, \
                         set admin.listener=https://HOST:PORT";
-            notices.push(from.warning(TOKEN, text.to_owned()));
+            notices.push(from.warning(TOKEN, text));
         }
         _ => {}
     }
@@ -89,7 +87,7 @@ pub(super) fn plan(
     let text = |key: &str| from.value(key).map(|it| it.trim().to_owned()).filter(|it| !it.is_empty());
     let cluster_name = text("burrow.cluster.name").unwrap_or_else(|| table::default("burrow.cluster.name"));
     let mut others: Vec<(String, Settings)> = Vec::new();
-    for pair in text(CLUSTERS).unwrap_or_default().split(',').map(str::trim).filter(|it| !it.is_empty()) {
+    for pair in from.words(CLUSTERS) {
         let (name, file) = pair.split_once('=').ok_or_else(|| from.unexpected(CLUSTERS, "NAME=FILE,NAME=FILE"))?;
         if name == cluster_name || others.iter().any(|(known, _)| known == name) {
             return Err(from.unfit(CLUSTERS, format!("two clusters are called {name}")));
@@ -140,7 +138,7 @@ fn has_token(
     let has_logins =
         from.transports.tcp && served.any(|it| takes_passwords(it) && it.certificates != Certificates::Required);
     if has_logins {
-        notices.push(from.warning(TOKEN, "no effect: the console's users log in with SCRAM or PLAIN".to_owned()));
+        notices.push(from.warning(TOKEN, "no effect: the console's users log in with SCRAM or PLAIN"));
     }
     Ok(!has_logins)
 }
@@ -173,7 +171,7 @@ fn port(from: &Gathered, key: &'static str, name: &str, security: &mut Security)
         ("", port) => listen::everywhere(port),
         (host, port) => listen::resolve(host, port).map_err(|error| from.unfit(key, error.to_string()))?,
     };
-    let values: Values = from.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect_map();
+    let values = from.values();
     let keys = Keys::of_listener(&values, name);
     let own_auth = keys.own("ssl.client.auth");
     if secure.is_none() && from.value(&own_auth).is_some_and(|word| word.trim().eq_ignore_ascii_case("required")) {

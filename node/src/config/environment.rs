@@ -251,7 +251,7 @@ impl Gathered {
     /// Takes the variables in the place of a file.
     pub(super) fn add_environment(&mut self, environment: &Environment, notices: &mut Vec<Notice>) {
         if !environment.is_a_brokers() {
-            self.add_defaults(WITHOUT_A_FILE);
+            WITHOUT_A_FILE.iter().for_each(|&(key, value)| self.set(key, value, Place::Default));
         }
         self.add_variables(environment, notices);
     }

@@ -17,8 +17,8 @@ pub(super) fn data_dirs(from: &Gathered, notices: &mut Vec<Notice>) -> Result<Ve
     let Some(key) = ["log.dirs", "log.dir"].into_iter().find(|key| from.is_set(key)) else {
         return Ok(vec![unnamed(from, Path::new(KAFKAS), Path::new(DEFAULT), notices)]);
     };
-    let words = from.value(key).unwrap_or_default().split(',').map(str::trim).filter(|word| !word.is_empty());
-    let dirs: Vec<PathBuf> = words.map(|word| as_kafka_named_it(from, key, word, notices)).collect();
+    let dirs: Vec<PathBuf> =
+        from.words(key).into_iter().map(|word| as_kafka_named_it(from, key, word, notices)).collect();
     let twice = dirs.iter().enumerate().any(|(index, dir)| dirs[..index].contains(dir));
     if dirs.is_empty() || twice {
         return Err(from.unexpected(key, "a list of directories, each once"));
@@ -79,7 +79,7 @@ mod tests {
         let mut from = Gathered::default();
         let used = |from: &Gathered| unnamed(from, &kafkas, &ours, &mut Vec::new());
         let file = Place::File { path: PathBuf::from("server.properties"), line: 1 };
-        from.settings.insert("num.partitions".to_owned(), ("1".to_owned(), file));
+        from.set("num.partitions", "1", file);
         assert_eq!(used(&from), ours, "there is none");
         fs::create_dir(&kafkas).expect("new");
         fs::write(kafkas.join("meta.properties"), "version=1").expect("new");

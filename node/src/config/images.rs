@@ -1,14 +1,11 @@
 //! Environments as compose files give them to Kafka's images: each starts the broker that its author meant.
 
+use super::tests::args;
 use super::*;
 
 fn environment(text: &str) -> Environment {
     let pair = |line: &str| line.trim().split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
     Environment::new(text.lines().filter_map(pair))
-}
-
-fn args(overrides: &[&str]) -> StartArgs {
-    StartArgs { overrides: overrides.iter().map(|text| (*text).to_owned()).collect(), ..StartArgs::default() }
 }
 
 fn start(text: &str) -> Result<Config, ConfigError> {

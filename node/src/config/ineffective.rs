@@ -116,9 +116,7 @@ impl Node<'_> {
                 let notice = self.from.warning(key, format!("accepted, without effect: {why}"));
                 notices.push(Notice { level: Level::WithoutEffect, ..notice });
             } else if broker::config::balancer::STATE_KEYS.contains(&key.as_str()) {
-                notices.push(
-                    self.from.warning(key, "no effect: it is read only as a cluster-wide dynamic config".to_owned()),
-                );
+                notices.push(self.from.warning(key, "no effect: it is read only as a cluster-wide dynamic config"));
             } else if let Some(why) = self.by_prefix(key).or_else(|| self.ignored(key, value)) {
                 notices.push(self.from.warning(key, format!("no effect: {why}")));
             } else if ["${dir:", "${env:", "${file:"].iter().any(|start| value.contains(start)) {

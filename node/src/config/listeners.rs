@@ -4,6 +4,7 @@
 use super::protection::Security;
 use super::{ConfigError, Gathered, Notice, Place};
 use crate::listen;
+use broker::config::value::words_of;
 use protocol::btree::CollectBTree;
 use security::Protocol;
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ impl Listener {
 
 const LISTENERS: &str = "listeners";
 const ADVERTISED: &str = "advertised.listeners";
+const CONTROLLERS: &str = "controller.listener.names";
 /// Kafka's port, where no key names one.
 const PORT: u16 = 9092;
 const PROTOCOLS: [&str; 4] = Protocol::NAMES;
@@ -55,10 +57,10 @@ pub(super) fn is_followed(from: &Gathered, key: &str) -> bool {
 
 /// The default protocol map plus the controller listener's configured entry, if it has one. `--listen` must not downgrade it.
 pub(super) fn map_for_controllers(from: &Gathered) -> Result<Option<String>, ConfigError> {
-    let names = words(from.value("controller.listener.names").unwrap_or("CONTROLLER"));
+    let name = words_of(from.value(CONTROLLERS).unwrap_or("CONTROLLER")).next().map(str::to_ascii_uppercase);
     let configured = protocol_map(from)?;
     let defaults = PROTOCOLS.map(|name| format!("{name}:{name}")).join(",");
-    Ok(names.first().and_then(|name| Some(format!("{defaults},{name}:{}", configured.get(name)?))))
+    Ok(name.and_then(|name| Some(format!("{defaults},{name}:{}", configured.get(&name)?))))
 }
 
 /// Removes everything that a listener on the command line replaces.
@@ -81,7 +83,7 @@ pub(super) fn derive(from: &mut Gathered) {
         _ => word.to_owned(),
     };
     let listeners: Vec<String> = from.value(ADVERTISED).unwrap_or_default().split(',').map(everywhere).collect();
-    from.settings.insert(LISTENERS.to_owned(), (listeners.join(","), place));
+    from.set(LISTENERS, listeners.join(","), place);
 }
 
 /// The listener that `--listen` asks for, as `listeners` has it. Its name may be there or not.
@@ -93,7 +95,7 @@ pub(super) fn from_flag(address: &str) -> Option<String> {
 
 /// Whether nobody can come through TLS or SASL.
 pub(super) fn are_plaintext(from: &Gathered) -> bool {
-    let controllers = words(from.value("controller.listener.names").unwrap_or_default());
+    let controllers = controller_names(from);
     let Ok((_, served)) = served(from) else { return false };
     let mut names = served.iter().map(|endpoint| &endpoint.name).chain(&controllers);
     names.all(|name| matches!(protocol(from, name), Ok(Protocol::Plaintext)))
@@ -101,7 +103,7 @@ pub(super) fn are_plaintext(from: &Gathered) -> bool {
 
 /// The name and protocol of each valid listener, including the controllers'.
 pub(super) fn protocols(from: &Gathered) -> Vec<(String, Protocol)> {
-    let controllers = words(from.value("controller.listener.names").unwrap_or_default());
+    let controllers = controller_names(from);
     let served = served(from).into_iter().flat_map(|(_, endpoints)| endpoints).map(|endpoint| endpoint.name);
     let names = served.chain(controllers).collect_set();
     names.into_iter().filter_map(|name| protocol(from, &name).ok().map(|protocol| (name, protocol))).collect()
@@ -109,8 +111,7 @@ pub(super) fn protocols(from: &Gathered) -> Vec<(String, Protocol)> {
 
 /// What the listener of that name speaks. One of the controllers that the map leaves out is plaintext.
 pub(super) fn protocol(from: &Gathered, name: &str) -> Result<Protocol, ConfigError> {
-    let is_of_controllers =
-        words(from.value("controller.listener.names").unwrap_or_default()).iter().any(|it| it == name);
+    let is_of_controllers = controller_names(from).iter().any(|it| it == name);
     let known = protocol_map(from)?
         .get(name)
         .and_then(|it| Protocol::named(it))
@@ -129,7 +130,7 @@ struct Endpoint {
 /// Decides which listeners to open.
 pub(super) fn plan(from: &Gathered) -> Result<Vec<Listener>, ConfigError> {
     protocol_map(from)?;
-    let controllers: Vec<String> = words(from.value("controller.listener.names").unwrap_or_default());
+    let controllers = controller_names(from);
     let (key, endpoints) = served(from)?;
     let advertised = advertised(from, &endpoints)?;
     let mut listeners: Vec<Listener> = Vec::new();
@@ -159,7 +160,7 @@ pub(super) fn plan(from: &Gathered) -> Result<Vec<Listener>, ConfigError> {
 
 /// The listener of the first of `controller.listener.names`, if there is one.
 pub(super) fn of_controller(from: &Gathered) -> Result<Option<Listener>, ConfigError> {
-    let names = words(from.value("controller.listener.names").unwrap_or_default());
+    let names = controller_names(from);
     let (key, endpoints) = served(from)?;
     let Some(endpoint) = endpoints.iter().find(|endpoint| Some(&endpoint.name) == names.first()) else {
         return Ok(None);
@@ -289,7 +290,7 @@ fn protocol_map(from: &Gathered) -> Result<BTreeMap<String, String>, ConfigError
     let default = || PROTOCOLS.iter().map(|name| ((*name).to_owned(), (*name).to_owned())).collect_map();
     let Some(text) = from.value(KEY) else { return Ok(default()) };
     let mut map = BTreeMap::new();
-    for word in text.split(',').map(str::trim).filter(|word| !word.is_empty()) {
+    for word in words_of(text) {
         let pair = word.split_once(':').map(|(name, protocol)| (name.trim(), protocol.trim().to_ascii_uppercase()));
         match pair {
             Some((name, protocol)) if PROTOCOLS.contains(&protocol.as_str()) && !name.is_empty() => {
@@ -302,8 +303,7 @@ fn protocol_map(from: &Gathered) -> Result<BTreeMap<String, String>, ConfigError
 }
 
 fn endpoints(from: &Gathered, key: &str) -> Result<Vec<Endpoint>, ConfigError> {
-    let words = from.value(key).unwrap_or_default().split(',').map(str::trim).filter(|word| !word.is_empty());
-    let parsed: Option<Vec<Endpoint>> = words.map(endpoint).collect();
+    let parsed: Option<Vec<Endpoint>> = from.words(key).into_iter().map(endpoint).collect();
     let parsed =
         parsed.ok_or_else(|| from.unexpected(key, "a list of NAME://HOST:PORT, e.g. PLAINTEXT://127.0.0.1:9092"))?;
     let twice = parsed.iter().enumerate().find(|(at, endpoint)| parsed[..*at].iter().any(|o| o.name == endpoint.name));
@@ -334,6 +334,6 @@ fn port(from: &Gathered, key: &str) -> Result<Option<u16>, ConfigError> {
     text.parse().map(Some).map_err(|_| from.unexpected(key, "a port from 0 to 65535"))
 }
 
-fn words(list: &str) -> Vec<String> {
-    list.split(',').map(|word| word.trim().to_ascii_uppercase()).filter(|word| !word.is_empty()).collect()
+fn controller_names(from: &Gathered) -> Vec<String> {
+    from.words(CONTROLLERS).into_iter().map(str::to_ascii_uppercase).collect()
 }

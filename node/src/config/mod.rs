@@ -35,7 +35,7 @@ use crate::listen;
 use broker::config::Values;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
 use broker::config::broker::{self as table, Standing};
-use broker::config::value::decimal;
+use broker::config::value::{decimal, words_of};
 use broker::settings::{ClusterSettings, ControllerListener};
 use listeners::Listener;
 use protocol::btree::CollectBTree;
@@ -292,7 +292,7 @@ impl Config {
 
         if from.value("log.cleaner.enable").is_some_and(|word| word.eq_ignore_ascii_case("false")) {
             let text = "compacted topics keep every record and grow without limit; only internal topics are compacted";
-            notices.push(from.warning("log.cleaner.enable", text.to_owned()));
+            notices.push(from.warning("log.cleaner.enable", text));
         }
         from.add_flags(args, &mut notices)?;
         let mut data_dirs = folders::data_dirs(&from, &mut notices)?;
@@ -362,7 +362,7 @@ impl Config {
                 .value(CLEAN_BYTES)
                 .and_then(decimal)
                 .unwrap_or_else(|| table::default::<f64>(CLEAN_BYTES)) as u64,
-            statics: from.settings.into_iter().map(|(key, (value, _))| (key, value)).collect_map(),
+            statics: from.values(),
             notices,
         })
     }
@@ -412,10 +412,8 @@ impl Gathered {
         Ok(())
     }
 
-    fn add_defaults(&mut self, defaults: &[(&str, &str)]) {
-        for (key, value) in defaults {
-            self.settings.insert((*key).to_owned(), ((*value).to_owned(), Place::Default));
-        }
+    fn set(&mut self, key: impl Into<String>, value: impl Into<String>, place: Place) {
+        self.settings.insert(key.into(), (value.into(), place));
     }
 
     fn add_overrides(&mut self, overrides: &[String]) -> Result<(), ConfigError> {
@@ -431,7 +429,7 @@ impl Gathered {
                     self.settings.remove(*other);
                 }
             }
-            self.settings.insert(key.to_owned(), (value.to_owned(), Place::Override));
+            self.set(key, value, Place::Override);
         }
         Ok(())
     }
@@ -441,7 +439,7 @@ impl Gathered {
         if let Some(listen) = &args.listen {
             if self.place("advertised.listeners") == Place::Override {
                 let text = "--listen replaces it; use --override listeners=PLAINTEXT://HOST:PORT instead to keep both";
-                notices.push(self.warning("advertised.listeners", text.to_owned()));
+                notices.push(self.warning("advertised.listeners", text));
             }
             let kept = if args.controller.is_some() || args.join.is_some() {
                 listeners::map_for_controllers(self)?
@@ -451,10 +449,10 @@ impl Gathered {
             listeners::forget(self);
             self.settings.extend(kept.map(|map| ("listener.security.protocol.map".to_owned(), (map, Place::Flag))));
             let listener = listeners::from_flag(listen).ok_or_else(|| ConfigError::Listen(listen.clone()))?;
-            self.settings.insert("listeners".to_owned(), (listener, Place::Flag));
+            self.set("listeners", listener, Place::Flag);
         }
         if let Some(dir) = &args.data_dir {
-            self.settings.insert("log.dirs".to_owned(), (dir.display().to_string(), Place::Flag));
+            self.set("log.dirs", dir.display().to_string(), Place::Flag);
         }
         Ok(())
     }
@@ -520,6 +518,15 @@ impl Gathered {
         self.settings.get(key).map(|(value, _)| value.as_str())
     }
 
+    /// The items of a comma-separated list.
+    fn words(&self, key: &str) -> Vec<&str> {
+        words_of(self.value(key).unwrap_or_default()).collect()
+    }
+
+    fn values(&self) -> Values {
+        self.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect_map()
+    }
+
     fn has_quic_links(&self) -> bool {
         self.value(tls::LINKS).is_some_and(|word| word.trim() == "quic")
     }
@@ -560,8 +567,8 @@ impl Gathered {
         ConfigError::Refused { place: self.place(key), key: key.to_owned(), value, why: why.into() }
     }
 
-    fn warning(&self, key: &str, text: String) -> Notice {
-        Notice { level: Level::Warning, place: self.place(key), key: key.to_owned(), text }
+    fn warning(&self, key: &str, text: impl Into<String>) -> Notice {
+        Notice { level: Level::Warning, place: self.place(key), key: key.to_owned(), text: text.into() }
     }
 }
 

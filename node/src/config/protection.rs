@@ -5,7 +5,6 @@ use super::listeners::{self, Listener};
 use super::{ConfigError, Environment, Gathered, Notice};
 use broker::config::Values;
 use broker::settings::{ClusterSettings, SecuritySettings};
-use protocol::btree::CollectBTree;
 use security::acl::ANONYMOUS;
 use security::client::Protection;
 use security::listener::Certificates;
@@ -89,7 +88,7 @@ pub(super) fn plan(
     if from.transports.quic || !listeners::are_plaintext(from) {
         check_names(from, served)?;
     }
-    let values: Values = from.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect_map();
+    let values = from.values();
     let (mut security, mut warnings) = (Security::default(), Vec::new());
     let controllers = cluster.map(|it| (it.controller_listener_name.as_str(), it.controller.is_some()));
     for (name, listens) in served.iter().map(|it| (it.name.as_str(), true)).chain(controllers) {

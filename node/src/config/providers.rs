@@ -103,13 +103,13 @@ fn look_up(setting: &dyn Fn(&str) -> Option<String>, provider: &str, what: &str)
 pub(super) fn of_images(from: &mut Gathered) -> Result<(), ConfigError> {
     for store in ["ssl.keystore", "ssl.truststore", "ssl.key"] {
         if let Some((name, place)) = from.settings.remove(&format!("{store}.filename")) {
-            from.settings.insert(format!("{store}.location"), (format!("{SECRETS}/{name}"), place));
+            from.set(format!("{store}.location"), format!("{SECRETS}/{name}"), place);
         }
         let key = format!("{store}.credentials");
         if let Some(path) = from.value(&key).map(|name| Path::new(SECRETS).join(name)) {
             let password =
                 fs::read_to_string(&path).map_err(|error| from.unfit(&key, format!("{}: {error}", path.display())))?;
-            from.settings.insert(format!("{store}.password"), (password.trim_end().to_owned(), from.place(&key)));
+            from.set(format!("{store}.password"), password.trim_end(), from.place(&key));
             from.settings.remove(&key);
         }
     }

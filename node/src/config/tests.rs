@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn args(overrides: &[&str]) -> StartArgs {
+pub(super) fn args(overrides: &[&str]) -> StartArgs {
     StartArgs { overrides: overrides.iter().map(|text| (*text).to_owned()).collect(), ..StartArgs::default() }
 }
 

@@ -3,7 +3,6 @@
 use super::listeners::Listener;
 use super::{ConfigError, Gathered, Notice};
 use broker::settings::ClusterSettings;
-use protocol::btree::CollectBTree;
 use security::Keys;
 use transport_quic::tls::{ClientAuth, Identity, NodeTls, Policy, StoreError, Stores};
 
@@ -37,10 +36,10 @@ pub(super) fn of_links(
 ) -> Result<Option<LinkTls>, ConfigError> {
     let Some(cluster) = cluster.filter(|cluster| cluster.has_quic_links) else {
         let text = "a single-node cluster has no inter-broker links; use --transport to serve clients over QUIC";
-        notices.extend(from.has_quic_links().then(|| from.warning(LINKS, text.to_owned())));
+        notices.extend(from.has_quic_links().then(|| from.warning(LINKS, text)));
         return Ok(None);
     };
-    let values = from.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect_map();
+    let values = from.values();
     let of = |name: &str, host: Option<&str>| {
         let Stores { identity: Some(identity), trusted: Some(trusted) } = stores(from, name)? else {
             let why = "nodes authenticate each other with mTLS, which needs ssl.keystore.location and \

@@ -38,7 +38,7 @@ pub(super) fn add_membership(
 
     let id = ("node.id", super::node_id(from)?.unwrap_or(membership.node_id).to_string());
     for (key, value) in membership.settings().into_iter().chain([id]) {
-        from.settings.insert(key.to_owned(), (value, Place::Default));
+        from.set(key, value, Place::Default);
     }
     notices.retain(|notice| ![CONNECT, TIMEOUT].contains(&notice.key.as_str()));
     Ok(())

@@ -75,8 +75,7 @@ impl Found {
             let (known, foreign): (Vec<_>, Vec<_>) =
                 dir.logs.into_iter().filter(|log| log.topic != metadata_log::TOPIC).partition(|log| log.uid.is_some());
             foreign.iter().for_each(note_foreign);
-            let nameless = foreign.into_iter().filter(|log| log.uid.is_none());
-            found.nameless.extend(nameless.map(|log| (log.name.dir, log.unreadable.is_some())));
+            found.nameless.extend(foreign.into_iter().map(|log| (log.name.dir, log.unreadable.is_some())));
             found.logs.extend(known);
         }
         found

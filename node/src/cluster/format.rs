@@ -2,6 +2,7 @@
 
 use super::join::{self, Past};
 use crate::args::StartArgs;
+use crate::commands::failed;
 use crate::config::{self, Config};
 use crate::first_users;
 use crate::identity::{self, Identity};
@@ -165,8 +166,4 @@ pub fn check_id(id: &str) -> Result<(), Failure> {
     }
     let text = format!("--cluster-id {id:?}: expected letters, digits, - and _");
     Err(Failure::usage(text).hint("kafka-storage random-uuid prints one"))
-}
-
-fn failed(error: impl std::fmt::Display) -> Failure {
-    Failure::failed(error.to_string())
 }

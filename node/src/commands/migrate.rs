@@ -3,6 +3,7 @@
 pub use migrate::{StepArgs, Whose};
 
 use crate::args::{Cli, StartArgs};
+use crate::commands::failed;
 use crate::config::{Config, ConfigError};
 use crate::identity::{self, Identity};
 use crate::sys;
@@ -81,7 +82,7 @@ fn load(file: &Path, options: &[OsString]) -> Result<Box<dyn Server>, Failure> {
     }
     let config = Config::load(&StartArgs { is_member: true, ..args.clone() }).map_err(refused)?;
     let first = &config.data_dirs[0];
-    let stored = identity::stored(first).map_err(|error| Failure::failed(error.to_string()))?;
+    let stored = identity::stored(first).map_err(failed)?;
     let identity = stored.ok_or_else(|| {
         Failure::failed(format!("{} has no meta.properties, so it belongs to no node", first.display()))
             .hint("run this on the node's machine, and in its working directory if log.dirs is relative")

@@ -4,3 +4,10 @@ pub mod cluster;
 pub mod gateway;
 pub mod migrate;
 pub mod principal;
+
+use cli::failure::Failure;
+
+/// An error as the failure of a command.
+pub(crate) fn failed(error: impl std::fmt::Display) -> Failure {
+    Failure::failed(error.to_string())
+}

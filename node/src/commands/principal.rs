@@ -1,6 +1,7 @@
 //! `ringlog principal`: what the mapping rules of a file make of a certificate, before anybody is locked out by them.
 
 use crate::args::StartArgs;
+use crate::commands::failed;
 use crate::config::Config;
 use clap::Args;
 use cli::failure::{Failure, Outcome};
@@ -23,7 +24,7 @@ impl PrincipalArgs {
     /// Prints a line for each listener that asks for certificates. Fails if one of them has no rule for it.
     pub fn run(&self, io: &mut Io<'_>) -> Outcome {
         let args = StartArgs { properties: Some(self.file.clone()), ..StartArgs::default() };
-        let config = Config::load(&args).map_err(|error| Failure::failed(error.to_string()))?;
+        let config = Config::load(&args).map_err(failed)?;
         let unread = |why: String| Failure::failed(format!("{}: {why}", self.certificate.display()));
         let chain = read_store(&self.certificate).and_then(|text| Trusted::from_pem(&text));
         let subject = chain.map_err(|why| unread(why.to_string()))?.first_subject();

@@ -3,6 +3,7 @@
 
 use crate::args::StartArgs;
 use crate::cluster::format::{Founding, check_id};
+use crate::commands::failed;
 use crate::config::Config;
 use crate::identity::{self, Identity};
 use clap::{Args, Subcommand};
@@ -67,10 +68,6 @@ pub(super) fn run(args: &StorageArgs, io: &mut Io<'_>) -> Outcome {
             Ok(())
         }
     }
-}
-
-fn failed(error: impl std::fmt::Display) -> Failure {
-    Failure::failed(error.to_string())
 }
 
 /// The same checks as those of a start.

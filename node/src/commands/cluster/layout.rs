@@ -11,6 +11,7 @@
 
 use super::{ClusterStartArgs, at, process, secure};
 use crate::args::StartArgs;
+use crate::commands::failed;
 use crate::config::Config;
 use crate::config::tls::LINKS;
 use crate::{data_dir, first_users, identity};
@@ -18,10 +19,9 @@ use cli::client::address::DEFAULT_PORT;
 use cli::client::{Address, read_file};
 use cli::failure::{Failure, Outcome};
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Write};
+use std::io;
 use std::net::{IpAddr, TcpListener};
 use std::ops::{Range, RangeInclusive};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use transport_quic::tls;
 
@@ -117,8 +117,7 @@ impl Layout {
             if args.secure && is_new {
                 checked = ["admin.listener", "metrics.listener"].iter().fold(checked, |text, key| with(&text, key, ""));
             }
-            Config::from_parts(&StartArgs::default(), Some((&node.properties, checked.as_bytes())))
-                .map_err(|error| Failure::failed(error.to_string()))?;
+            Config::from_parts(&StartArgs::default(), Some((&node.properties, checked.as_bytes()))).map_err(failed)?;
             if has_no_key && !args.secure {
                 let keys = ["ssl.keystore.location", "ssl.truststore.location"];
                 (text, needs_pem) =
@@ -323,19 +322,9 @@ fn with(text: &str, key: &str, value: &str) -> String {
 
 /// Writes a file so that a power cut leaves the old one or the new one.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let (folder, new) = (path.with_file_name(""), path.with_extension("new"));
-    fs::create_dir_all(&folder)?;
+    fs::create_dir_all(path.with_file_name(""))?;
     // It may have passwords.
-    let mut file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(if text.contains("password") { 0o600 } else { 0o666 })
-        .open(&new)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(new, path)?;
-    File::open(folder)?.sync_all()
+    identity::replace_with_mode(path, text.as_bytes(), if text.contains("password") { 0o600 } else { 0o666 })
 }
 
 #[cfg(test)]

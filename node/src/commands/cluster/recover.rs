@@ -5,6 +5,7 @@ use crate::args::StartArgs;
 use crate::cluster::join::{self, Past};
 use crate::cluster::lost_quorum::Survivor;
 use crate::cluster::quorum_log::Merged;
+use crate::commands::failed;
 use crate::config::Config;
 use crate::log_dirs::Places;
 use crate::{identity, stopped};
@@ -279,8 +280,4 @@ fn check_owner(dir: &Path) -> Outcome {
             .hint(format!("run this as that user: sudo -u '#{user}' ringlog cluster recover …")));
     }
     Ok(())
-}
-
-fn failed(error: impl std::fmt::Display) -> Failure {
-    Failure::failed(error.to_string())
 }

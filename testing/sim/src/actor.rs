@@ -1,6 +1,7 @@
 //! A script's means: virtual time, random numbers of its own, and one connection at a time.
 
 use crate::checks::{Checked, Violation, ensure, name_of};
+use crate::cluster::process::NEVER;
 use crate::net::peer::Peer;
 use crate::net::wire::{Answer, Link};
 use crate::plan::pick;
@@ -176,6 +177,38 @@ impl Actor {
             self.sleep(100).await;
         }
         Ok(())
+    }
+
+    /// The same for a condition. `missing` says what is wrong if it does not come true.
+    pub(crate) async fn wait_for(&self, ms: u64, missing: &str, holds: impl Fn(&Scene) -> bool) -> Checked {
+        self.until(ms, |scene| if holds(scene) { Ok(()) } else { Err(missing.into()) }).await
+    }
+
+    /// Stops nodes cleanly. They stay down until `start`.
+    pub(crate) async fn stop(&self, ids: &[i32]) -> Checked {
+        for id in ids {
+            self.scene.node(*id).down_until = NEVER;
+            self.scene.node(*id).request_stop();
+        }
+        self.await_stop(ids).await
+    }
+
+    pub(crate) async fn await_stop(&self, ids: &[i32]) -> Checked {
+        for &id in ids {
+            let missing = format!("node {id} does not stop");
+            self.wait_for(PATIENCE_MS, &missing, |scene| scene.node(id).process.is_none()).await?;
+        }
+        Ok(())
+    }
+
+    /// Cuts a node's power. It stays down until `start`.
+    pub(crate) fn crash(&self, id: i32) {
+        self.scene.node(id).down_until = NEVER;
+        self.scene.node(id).machine.crash();
+    }
+
+    pub(crate) fn start(&self, ids: &[i32]) {
+        ids.iter().for_each(|id| self.scene.node(*id).down_until = self.now());
     }
 
     /// Sends a request to a node, over the connection that it has there or a new one.

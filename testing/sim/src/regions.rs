@@ -166,11 +166,8 @@ async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
     }
     let before = image(&scene, second).map(|image| image.version());
     set(me, second, &[(ROLE, "promoting")], |_| true).await?;
-    me.until(PATIENCE_MS, |scene| {
-        let is_decided = image(scene, second)
-            .is_some_and(|it| Some(it.version()) > before && it.region_role() != RegionRole::Promoting);
-        ensure!(is_decided, "the promotion is not decided");
-        Ok(())
+    me.wait_for(PATIENCE_MS, "the promotion is not decided", |scene| {
+        image(scene, second).is_some_and(|it| Some(it.version()) > before && it.region_role() != RegionRole::Promoting)
     })
     .await?;
     ensure!(

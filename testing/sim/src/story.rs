@@ -169,12 +169,9 @@ async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
         Feature::Wipe => scene.node(id).wipe(),
         _ => scene.node(id).restore(&backup),
     }
-    scene.node(id).down_until = me.now();
-    me.until(PATIENCE_MS, |scene| {
-        ensure!(scene.image().broker_epoch(id) != epoch, "node {id} does not register");
-        Ok(())
-    })
-    .await?;
+    me.start(&[id]);
+    let missing = format!("node {id} does not register");
+    me.wait_for(PATIENCE_MS, &missing, |scene| scene.image().broker_epoch(id) != epoch).await?;
     if loss == Feature::Rot {
         // It is found when it is read.
         audit_quietly(me).await?;
@@ -224,12 +221,8 @@ async fn strike_healthy_cluster(me: &mut Actor, fault: Feature, after_ms: u64) -
     // The metadata shows a whole cluster until the stopped nodes have registered again.
     let has_stopped = |id: &i32| fault == Feature::LostDisks || me.scene.node(*id).process.is_none();
     let stopped: Vec<i32> = me.scene.ids().into_iter().filter(has_stopped).collect();
-    me.until(PATIENCE_MS, |scene| {
-        let is_new = |id: &i32| scene.image().broker_epoch(*id) != before.broker_epoch(*id);
-        ensure!(stopped.iter().all(is_new), "not all of {stopped:?} register");
-        Ok(())
-    })
-    .await?;
+    let is_new = |id: &i32| me.scene.image().broker_epoch(*id) != before.broker_epoch(*id);
+    me.wait_for(PATIENCE_MS, &format!("not all of {stopped:?} register"), |_| stopped.iter().all(is_new)).await?;
     audit_quietly(me).await?;
     heal(me).await?;
     me.scene.nodes.borrow_mut().iter_mut().for_each(|node| node.has_lost_data = false);

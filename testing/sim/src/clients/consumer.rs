@@ -7,7 +7,7 @@ use crate::plan::Feature;
 use broker::PartitionKey;
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
-use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use protocol::messages::fetch::FetchRequest;
 use protocol::messages::list_offsets::ListOffsetsRequest;
 
 const LATEST: i64 = -1;
@@ -153,21 +153,11 @@ impl Fetcher {
     /// Fetches partitions of one topic, checks the records, and advances the positions. False after any error.
     pub(super) async fn fetch(self, me: &mut Actor, from: i32, positions: &mut [(PartitionKey, i64)]) -> Checked<bool> {
         let known = Vec::from_iter(positions.iter().map(|(key, _)| me.scene.log(*key).bounds()));
-        let partitions = Vec::from_iter(positions.iter().map(|&(key, fetch_offset)| FetchPartition {
-            partition: key.index,
-            fetch_offset,
-            partition_max_bytes: self.max_bytes,
-            ..Default::default()
-        }));
-        let (topic, topic_id) = (me.scene.log(positions[0].0).topic.clone().into(), positions[0].0.topic);
-        let topics = vec![FetchTopic { topic, topic_id, partitions }];
-        let request = FetchRequest {
-            max_wait_ms: self.max_wait_ms,
-            min_bytes: 1,
-            max_bytes: 1 << 20,
-            topics,
-            ..Default::default()
-        };
+        let topic = me.scene.log(positions[0].0).topic.clone();
+        let mut request =
+            requests::fetch_many(positions.iter().map(|(key, at)| (&*topic, key.index, *at)), self.max_bytes);
+        request.topics[0].topic_id = positions[0].0.topic;
+        (request.max_wait_ms, request.min_bytes, request.max_bytes) = (self.max_wait_ms, 1, 1 << 20);
         let Some(answer) = me.ask(from, self.version, &request).await? else { return Ok(false) };
         let response = answer.read::<FetchRequest<'_>>(&me.name)?;
 

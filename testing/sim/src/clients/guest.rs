@@ -56,11 +56,8 @@ pub(crate) async fn host(mut me: Actor) -> Checked {
         if answer.read::<CreateAclsRequest<'_>>(WHO)?.results[0].error_code != 0 {
             continue;
         }
-        let is_there = |is_wanted: bool, scene: &Scene| {
-            ensure!(scene.image().clients().acls.iter().any(|(_, acl)| acl.name == topic) == is_wanted, "not yet");
-            Ok(())
-        };
-        if me.until(CHANGE_MS, |scene| is_there(true, scene)).await.is_err() {
+        let is_there = |scene: &Scene| scene.image().clients().acls.iter().any(|(_, acl)| acl.name == topic);
+        if me.wait_for(CHANGE_MS, "not yet", is_there).await.is_err() {
             continue;
         }
         me.sleep_about(300).await;
@@ -77,7 +74,7 @@ pub(crate) async fn host(mut me: Actor) -> Checked {
         let Some(answer) = me.ask(by, 3, &DeleteAclsRequest { filters: vec![filter] }).await? else { continue };
         if answer.read::<DeleteAclsRequest<'_>>(WHO)?.filter_results[0].error_code == 0 {
             let starts = scene.nodes.borrow().iter().map(|node| node.starts).collect();
-            let is_gone = me.until(CHANGE_MS, |scene| is_there(false, scene)).await.is_ok();
+            let is_gone = me.wait_for(CHANGE_MS, "not yet", |scene| !is_there(scene)).await.is_ok();
             let version = if is_gone { scene.image().version() } else { i64::MAX };
             all.borrow_mut().push(Withdrawn { topic: topic.clone(), by, version, starts });
         }

@@ -12,13 +12,10 @@ use crate::checks::{Checked, SharePartition, ensure, key_of};
 use crate::scene::Scene;
 use broker::PartitionKey;
 use protocol::ErrorCode;
-use protocol::messages::ShareGroupHeartbeatRequest;
 use protocol::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
 };
-use protocol::messages::incremental_alter_configs::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
+use protocol::messages::{IncrementalAlterConfigsRequest, ShareGroupHeartbeatRequest};
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -33,11 +30,8 @@ struct Member {
 
 /// Configures the group on every node, and starts its scripts. No fault has begun.
 pub(crate) async fn start(me: &mut Actor) -> Checked {
-    let configs = [("share.auto.offset.reset", "earliest"), ("share.isolation.level", "read_committed")]
-        .map(|(name, value)| AlterableConfig { name: name.into(), config_operation: 0, value: Some(value.into()) });
-    let resource =
-        AlterConfigsResource { resource_type: configs::GROUP, resource_name: GROUP.into(), configs: configs.into() };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+    let configs = [("share.auto.offset.reset", "earliest"), ("share.isolation.level", "read_committed")];
+    let request = requests::set_configs(configs::GROUP, GROUP, &configs);
     me.until(PATIENCE_MS, Scene::check_whole).await?;
     let answer = me.ask(1, 1, &request).await?.ok_or("stuck: the share group cannot be configured")?;
     let response = answer.read::<IncrementalAlterConfigsRequest<'_>>(&me.name)?;

@@ -4,7 +4,8 @@
 
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
-use crate::cluster::process::NEVER;
+use crate::faults::unlinking::files_of;
+use crate::scene::Scene;
 use engine::io::sim::SimWorld;
 use engine::log::is_log_folder;
 use protocol::batch::iter_batches;
@@ -22,11 +23,7 @@ pub(crate) async fn corrupt_tails(me: &mut Actor) -> Checked {
 
     let machine = me.scene.node(victim).machine.clone();
     for last in segments(&machine).values().filter_map(|segments| segments.last()) {
-        let bytes = machine.read_file(last)?;
-        let (mut batches, mut ends) = (iter_batches(&bytes), Vec::new());
-        while let Some(Ok(_)) = batches.next() {
-            ends.push(batches.position() as u64);
-        }
+        let ends = batch_ends(&machine.read_file(last)?);
         if !ends.is_empty() {
             let position = me.pick(&ends[ends.len().saturating_sub(3)..]) - 1;
             tracing::info!("byte {position} of {} is corrupt on node {victim}", last.display());
@@ -66,16 +63,14 @@ pub(crate) async fn leave_one_down(me: &mut Actor) -> Checked {
     .await?;
     // New records make any committed ones that the leaders lack a conflict.
     crate::faults::sickness::write_where(me, (absent, 2), PATIENCE_MS, 1_000, "the absence").await?;
-    me.scene.node(absent).down_until = me.now();
+    me.start(&[absent]);
     Ok(())
 }
 
 /// An operator stops a node and deletes its oldest segment files.
 pub(crate) async fn delete_oldest_segments(me: &mut Actor) -> Checked {
     let victim = me.any_node();
-    me.scene.node(victim).down_until = NEVER;
-    me.scene.node(victim).request_stop();
-    await_stop(me, victim).await?;
+    me.stop(&[victim]).await?;
 
     let machine = me.scene.node(victim).machine.clone();
     for segments in segments(&machine).values() {
@@ -85,7 +80,7 @@ pub(crate) async fn delete_oldest_segments(me: &mut Actor) -> Checked {
         }
     }
     me.scene.node(victim).note_data_loss();
-    me.scene.node(victim).down_until = me.now();
+    me.start(&[victim]);
     Ok(())
 }
 
@@ -99,28 +94,19 @@ pub(crate) async fn damage_all_replicas(me: &mut Actor) -> Checked {
     }
     me.sleep(CHECKPOINTED_MS).await;
     if me.rng.coin() {
-        for node in me.scene.nodes.borrow_mut().iter_mut() {
-            node.down_until = NEVER;
-            node.request_stop();
-        }
-        for id in me.scene.ids() {
-            await_stop(me, id).await?;
-        }
+        me.stop(&me.scene.ids()).await?;
     }
     blackout(me).await?;
 
     for (key, end) in checkpointed {
-        let (name, start) = {
-            let mut truth = me.scene.truth.borrow_mut();
-            (truth.log(key).name.clone(), truth.log(key).start)
-        };
+        let name = me.scene.log(key).name.clone();
+        let start = me.scene.log(key).start;
         let mut avoided = vec![i64::MIN..start, end..i64::MAX];
         for id in [me.scene.ids(), me.scene.ids()].concat() {
-            let machine = me.scene.node(id).machine.clone();
-            let Some((_, files)) = segments(&machine).into_iter().find(|(directory, _)| directory.ends_with(&name))
-            else {
+            let files = files_of(&me.scene.node(id).machine, &name);
+            if files.is_empty() {
                 continue;
-            };
+            }
             let path = me.pick(&files);
             let may_delete = Some(&path) != files.last();
             avoided.extend(damage_segment(me, id, &path, may_delete, &avoided)?);
@@ -202,33 +188,25 @@ pub(crate) async fn lose_disks(me: &mut Actor) -> Checked {
 
     // Simulated nodes are always formatted, so two empty ones could elect each other. A real one waits until it has joined.
     if let [first, second] = victims[..] {
-        me.until(PATIENCE_MS, |scene| {
-            ensure!(scene.image().broker_epoch(first) != image.broker_epoch(first), "node {first} does not register");
-            Ok(())
-        })
-        .await?;
-        me.scene.node(second).down_until = me.now();
+        let is_back = |scene: &Scene| scene.image().broker_epoch(first) != image.broker_epoch(first);
+        me.wait_for(PATIENCE_MS, &format!("node {first} does not register"), is_back).await?;
+        me.start(&[second]);
     }
     Ok(())
 }
 
 pub(crate) async fn blackout(me: &Actor) -> Checked {
-    for node in me.scene.nodes.borrow_mut().iter_mut() {
-        node.machine.crash();
-        node.down_until = NEVER;
-    }
-    for id in me.scene.ids() {
-        await_stop(me, id).await?;
-    }
-    Ok(())
+    me.scene.ids().into_iter().for_each(|id| me.crash(id));
+    me.await_stop(&me.scene.ids()).await
 }
 
-pub(crate) async fn await_stop(me: &Actor, id: i32) -> Checked {
-    me.until(PATIENCE_MS, |scene| {
-        ensure!(scene.node(id).process.is_none(), "node {id} does not stop");
-        Ok(())
-    })
-    .await
+/// The end position of each batch, up to the first that is invalid.
+pub(crate) fn batch_ends(bytes: &[u8]) -> Vec<u64> {
+    let (mut batches, mut ends) = (iter_batches(bytes), Vec::new());
+    while let Some(Ok(_)) = batches.next() {
+        ends.push(batches.position() as u64);
+    }
+    ends
 }
 
 /// The segment files of the clients' plain topics by partition directory, oldest first.

@@ -6,8 +6,8 @@ use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use crate::clients::consumer;
 use crate::clients::router::Router;
-use crate::cluster::process::NEVER;
-use crate::faults::disasters::{await_stop, blackout, segments};
+use crate::faults::disasters::blackout;
+use crate::faults::unlinking::files_of;
 use crate::scene::Scene;
 use broker::PartitionKey;
 use broker::metadata::{MetadataImage, PartitionImage};
@@ -18,7 +18,7 @@ use protocol::messages::alter_partition_reassignments::{
 };
 use protocol::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// More batches than fill the largest segment.
 const WRITES_MAX: usize = 400;
@@ -32,7 +32,7 @@ pub(crate) async fn move_to_damaged_replica(me: &mut Actor) -> Checked {
     roll(me, key, victim).await?;
     // A running node may still have the batch in memory.
     let stopped = if me.rng.coin() { vec![victim] } else { Vec::new() };
-    stop(me, &stopped).await?;
+    me.stop(&stopped).await?;
 
     let (machine, start) = (me.scene.node(victim).machine.clone(), me.scene.log(key).start);
     let committed = me.scene.log(key).committed;
@@ -48,7 +48,7 @@ pub(crate) async fn move_to_damaged_replica(me: &mut Actor) -> Checked {
     me.until(PATIENCE_MS, Scene::check_whole).await?;
 
     reassign(me, key, &[victim]).await?;
-    stop(me, &[victim]).await?;
+    me.stop(&[victim]).await?;
     restart(me, &[victim]).await?;
     consumer::audit(me).await?;
     reassign(me, key, &replicas).await
@@ -58,7 +58,7 @@ pub(crate) async fn move_to_damaged_replica(me: &mut Actor) -> Checked {
 pub(crate) async fn lose_newest_segment(me: &mut Actor) -> Checked {
     let Some((key, mut stale)) = plain_partition(&me.scene) else { return Ok(()) };
     let [victim, witness] = [(); 2].map(|()| stale.remove(me.rng.below(stale.len() as u64) as usize));
-    stop(me, &stale).await?;
+    me.stop(&stale).await?;
     let has_rolled = roll(me, key, victim).await?;
     blackout(me).await?;
 
@@ -93,7 +93,7 @@ pub(crate) async fn damage_last_copy(me: &mut Actor) -> Checked {
     }
     let committed = me.scene.log(key).committed;
     let survivor = me.rng.coin().then(|| me.pick(&replicas));
-    stop(me, &me.scene.ids()).await?;
+    me.stop(&me.scene.ids()).await?;
 
     // No idempotent producer depends on a batch of the router's.
     let is_routers =
@@ -176,31 +176,16 @@ async fn roll(me: &mut Actor, key: PartitionKey, id: i32) -> Checked<bool> {
     Ok(false)
 }
 
-async fn stop(me: &Actor, ids: &[i32]) -> Checked {
-    for id in ids {
-        me.scene.node(*id).down_until = NEVER;
-        me.scene.node(*id).request_stop();
-    }
-    for id in ids {
-        await_stop(me, *id).await?;
-    }
-    Ok(())
-}
-
 async fn restart(me: &Actor, ids: &[i32]) -> Checked {
     let before = me.scene.image();
-    ids.iter().for_each(|id| me.scene.node(*id).down_until = me.now());
+    me.start(ids);
     await_registration(me, ids, &before).await
 }
 
 async fn await_registration(me: &Actor, ids: &[i32], before: &MetadataImage) -> Checked {
-    me.until(PATIENCE_MS, |scene| {
-        let image = scene.image();
-        let is_back = |id: &i32| image.broker_epoch(*id) != before.broker_epoch(*id) && image.is_active(*id);
-        ensure!(ids.iter().all(is_back), "not all of {ids:?} register");
-        Ok(())
-    })
-    .await
+    let is_back = |image: &MetadataImage, id| image.broker_epoch(id) != before.broker_epoch(id) && image.is_active(id);
+    let missing = format!("not all of {ids:?} register");
+    me.wait_for(PATIENCE_MS, &missing, |scene| ids.iter().all(|id| is_back(&scene.image(), *id))).await
 }
 
 fn check_led(scene: &Scene, key: PartitionKey) -> Checked {
@@ -240,10 +225,7 @@ async fn reassign(me: &mut Actor, key: PartitionKey, target: &[i32]) -> Checked 
 
 /// A replica's segment files, oldest first.
 fn files(scene: &Scene, id: i32, key: PartitionKey) -> Vec<PathBuf> {
-    let name = scene.log(key).name.clone();
-    let found =
-        segments(&scene.node(id).machine).into_iter().find(|(directory, _)| directory.ends_with(Path::new(&name)));
-    found.map(|(_, files)| files).unwrap_or_default()
+    files_of(&scene.node(id).machine, &scene.log(key).name)
 }
 
 /// The file, bytes and base offset of each wanted batch of a replica, oldest first.

@@ -5,8 +5,8 @@
 
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
-use crate::cluster::process::{DATA, NEVER};
-use crate::faults::disasters::blackout;
+use crate::cluster::process::DATA;
+use crate::faults::disasters::{batch_ends, blackout};
 use engine::io::sim::{End, SimWorld};
 use engine::shard::Io;
 use node::cluster::lost_quorum::Survivor;
@@ -33,26 +33,19 @@ enum Damage {
 pub(crate) async fn damage_log(me: &mut Actor) -> Checked {
     let victim = me.any_node();
     let behind = pick_voters(me, me.scene.plan.voters / 2, victim);
-    for id in &behind {
-        me.scene.node(*id).machine.crash();
-        me.scene.node(*id).down_until = NEVER;
-    }
-    me.until(PATIENCE_MS, |scene| {
-        ensure!(behind.iter().all(|id| !scene.image().is_alive(*id)), "not all of {behind:?} are fenced");
-        Ok(())
-    })
-    .await?;
+    behind.iter().for_each(|id| me.crash(*id));
+    let missing = format!("not all of {behind:?} are fenced");
+    me.wait_for(PATIENCE_MS, &missing, |scene| behind.iter().all(|id| !scene.image().is_alive(*id))).await?;
     blackout(me).await?;
 
     let machine = me.scene.node(victim).machine.clone();
     damage(me, &machine)?;
-    for id in behind.iter().chain([&victim]) {
-        me.scene.node(*id).down_until = me.now();
-    }
+    me.start(&behind);
+    me.start(&[victim]);
     interrupt(me, &machine, 4).await;
     me.sleep(3_000).await;
 
-    me.scene.nodes.borrow_mut().iter_mut().for_each(|node| node.down_until = me.now());
+    me.start(&me.scene.ids());
     interrupt(me, &machine, 8).await;
     await_registrations(me).await
 }
@@ -73,7 +66,7 @@ pub(crate) async fn damage_all_logs(me: &mut Actor) -> Checked {
         }
     }
     if me.rng.coin() {
-        me.scene.nodes.borrow_mut().iter_mut().for_each(|node| node.down_until = me.now());
+        me.start(&me.scene.ids());
         me.sleep(3_000).await;
         blackout(me).await?;
     }
@@ -103,7 +96,7 @@ pub(crate) async fn damage_all_logs(me: &mut Actor) -> Checked {
         machine.end_not();
         machine.crash();
     }
-    me.scene.nodes.borrow_mut().iter_mut().for_each(|node| node.down_until = me.now());
+    me.start(&me.scene.ids());
     await_registrations(me).await
 }
 
@@ -124,7 +117,7 @@ pub(crate) async fn delete_while_running(me: &mut Actor) -> Checked {
     }
 
     blackout(me).await?;
-    me.scene.nodes.borrow_mut().iter_mut().for_each(|node| node.down_until = me.now());
+    me.start(&me.scene.ids());
     await_registrations(me).await
 }
 
@@ -237,11 +230,7 @@ fn damage(me: &mut Actor, machine: &SimWorld) -> Checked {
         CorruptTail => {
             let last = files.iter().rfind(|(path, _)| path.extension().is_some_and(|kind| kind == "log"));
             let path = last.map_or(&path, |(path, _)| path);
-            let bytes = machine.read_file(path)?;
-            let (mut batches, mut ends) = (iter_batches(&bytes), vec![1]);
-            while let Some(Ok(_)) = batches.next() {
-                ends.push(batches.position() as u64);
-            }
+            let ends = [vec![1], batch_ends(&machine.read_file(path)?)].concat();
             machine.flip_bit(path, me.pick(&ends[ends.len().saturating_sub(3)..]) - 1, 0)?;
         }
         CorruptFile => machine.flip_bit(path, me.rng.below(size_bytes), me.rng.below(8) as u8)?,

@@ -5,6 +5,7 @@
 use crate::actor::Actor;
 use crate::checks::{Checked, ensure, key_of};
 use crate::clients::router::Router;
+use crate::scene::Scene;
 use engine::io::sim::{Chance, SimWorld};
 use protocol::sickness::Sickness as Cause;
 
@@ -67,12 +68,9 @@ pub(crate) async fn check_progress(me: &mut Actor) -> Checked {
     }
     if sickness == HangingDisk {
         // Other timeouts can move the leaders too, so progress alone does not show that the node knows.
-        me.until(sickness.deadline_ms().saturating_sub(me.now().since(began).as_millis() as u64), |scene| {
-            let knows = scene.node(id).image().is_some_and(|image| image.health().suffers(Cause::DiskHanging));
-            ensure!(knows, "node {id} does not say that its disk hangs");
-            Ok(())
-        })
-        .await?;
+        let left_ms = sickness.deadline_ms().saturating_sub(me.now().since(began).as_millis() as u64);
+        let knows = |scene: &Scene| scene.node(id).image().is_some_and(|it| it.health().suffers(Cause::DiskHanging));
+        me.wait_for(left_ms, &format!("node {id} does not say that its disk hangs"), knows).await?;
         me.sleep(HANG_MS.saturating_sub(me.now().since(began).as_millis() as u64)).await;
     }
     switch(me, id, sickness, false);

@@ -2,7 +2,7 @@
 
 use super::disasters::{blackout, segments};
 use crate::actor::Actor;
-use crate::checks::{Checked, Truth, ensure};
+use crate::checks::{Checked, Truth};
 use crate::clients::ledger::LEDGER_TOPIC;
 use crate::cluster::process::{DATA, NEVER};
 use crate::node::Ended;
@@ -59,10 +59,9 @@ pub(crate) async fn end_faults(me: &Actor) -> Checked {
 
 /// Waits until the node serves, so that no later fault hides a start that hangs.
 pub(crate) async fn await_start(me: &Actor) -> Checked {
-    me.until(START_MS, |scene| {
+    me.wait_for(START_MS, "the node does not start", |scene| {
         let node = scene.node(1);
-        ensure!(node.is_serving() || (node.disk_faults > 0 && scene.is_ending.get()), "the node does not start");
-        Ok(())
+        node.is_serving() || (node.disk_faults > 0 && scene.is_ending.get())
     })
     .await
 }
@@ -115,14 +114,11 @@ pub(crate) async fn restart_cleanly(me: &mut Actor) -> Checked {
     me.hang_up();
     me.scene.node(1).down_until = NEVER;
     me.scene.node(1).request_stop();
-    me.until(if is_slow { 600_000 } else { 10_000 }, |scene| {
-        ensure!(scene.node(1).process.is_none(), "the node does not stop");
-        Ok(())
-    })
-    .await?;
+    let within_ms = if is_slow { 600_000 } else { 10_000 };
+    me.wait_for(within_ms, "the node does not stop", |scene| scene.node(1).process.is_none()).await?;
 
     me.scene.world.crash();
-    me.scene.node(1).down_until = me.now();
+    me.start(&[1]);
     await_start(me).await?;
     me.scene.calm_since.set(Some(me.now()));
     Ok(())
@@ -134,7 +130,7 @@ pub(crate) async fn wipe(me: &mut Actor) -> Checked {
     let scene = &me.scene;
     scene.count_fault("Wipe".to_owned());
     scene.node(1).wipe();
-    scene.node(1).down_until = me.now();
+    me.start(&[1]);
 
     scene.truth.replace(Truth::new(&scene.plan));
     scene.attempts.take();

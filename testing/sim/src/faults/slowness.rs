@@ -52,7 +52,7 @@ pub(crate) async fn check_progress(me: &mut Actor, fault: Feature) -> Checked {
         node.dns.latency_ms.update(|ms| ms.min(5_000));
         node.dns.is_down.set(false);
     }
-    me.scene.node(victim).down_until = me.now();
+    me.start(&[victim]);
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! Jobs that change the set of nodes, which seeds do not draw.
 
-use super::steps::{create, play, produce, stop};
+use super::steps::{create, play, produce};
 use crate::actor::PATIENCE_MS;
 use crate::checks::{Checked, ensure};
 use crate::clients::balancing::{JOB, check_done, insist};
@@ -11,7 +11,7 @@ fn a_decommission_keeps_the_vote_while_the_quorum_needs_it() {
     play(async |mut me| {
         create(&mut me, &[1], &[]).await?;
         produce(&mut me, 0, 0, Some(b"moved")).await?;
-        stop(&me, 3).await?;
+        me.stop(&[3]).await?;
         me.sleep(3_000).await;
 
         insist(&mut me, &[(JOB, Some("decommission 1"))]).await?;
@@ -21,7 +21,7 @@ fn a_decommission_keeps_the_vote_while_the_quorum_needs_it() {
         insist(&mut me, &[("balancer.interval.ms", Some("5000"))]).await?;
         ensure!(check_done(&me.scene).is_err(), "the job has ended early");
 
-        me.scene.node(3).down_until = me.now();
+        me.start(&[3]);
         me.until(PATIENCE_MS, check_done).await?;
         let voters = Vec::from_iter(me.scene.image().quorum().voters().into_iter().map(|(id, _)| id));
         ensure!(voters == [2, 3], "the voters are {voters:?}");
@@ -36,7 +36,7 @@ fn the_balancer_replaces_the_replica_of_a_node_that_stays_down() {
         produce(&mut me, 0, 0, Some(b"copied")).await?;
         insist(&mut me, &[("balancer.enable", Some("true")), ("balancer.dead.broker.timeout.ms", Some("2000"))])
             .await?;
-        stop(&me, 2).await?;
+        me.stop(&[2]).await?;
         me.until(PATIENCE_MS, |scene| check_replicas(scene, &[1, 3])).await?;
         me.until(PATIENCE_MS, check_done).await
     });

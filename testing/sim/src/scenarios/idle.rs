@@ -1,6 +1,6 @@
 //! Partitions without traffic, which fetches and reviews skip, and the shards that own partitions. Seeds keep their few partitions busy.
 
-use super::steps::{create, play, produce, start, state, stop, until_exactly};
+use super::steps::{create, play, produce, state, until_exactly};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use crate::scene::Scene;
@@ -36,11 +36,7 @@ fn the_leader_of_an_idle_partition_hands_over_when_its_follower_cannot_reach_it(
 
         let [from, to] = [follower, leader].map(|id| me.scene.node(id).machine.clone());
         from.link(&to, |link| link.blocks_calls = true);
-        me.until(6_000, |scene| {
-            ensure!(state(scene).leader == follower, "node {leader} still leads");
-            Ok(())
-        })
-        .await
+        me.wait_for(6_000, &format!("node {leader} still leads"), |scene| state(scene).leader == follower).await
     });
 }
 
@@ -77,11 +73,11 @@ fn a_high_watermark_is_in_its_new_owners_file_before_any_shard_runs() {
         // A directory in the place of the temporary file makes the write fail.
         let obstacle = format!("/data/.ringlog/high-watermarks-{owner}.rtmp");
         machine.write_file(format!("{obstacle}/file"), b"")?;
-        stop(&me, 1).await?;
+        me.stop(&[1]).await?;
         me.scene.node(1).setup.shards = shards.into();
         me.scene.node(1).disk_faults += 1;
         let starts = me.scene.node(1).starts;
-        start(&me, 1);
+        me.start(&[1]);
         until_exactly(&me, |scene| has_recovered(scene) || scene.node(1).starts > starts + 1).await?;
         ensure!(!has_recovered(&me.scene), "a shard runs although the hand-over has failed");
 
@@ -102,7 +98,7 @@ fn a_high_watermark_is_in_its_new_owners_file_before_any_shard_runs() {
 fn a_lost_log_that_only_a_marker_names_is_opened_by_the_shard_that_recovered_it() {
     play(async |mut me| {
         me.until(PATIENCE_MS, Scene::check_whole).await?;
-        stop(&me, 1).await?;
+        me.stop(&[1]).await?;
         me.sleep(5_000).await;
         let request = requests::create_assigned_topic("t0", (0..4).map(|index| vec![2 + index % 2, 1]), &[]);
         me.ask(2, 7, &CreateTopicsRequest { timeout_ms: 2_000, ..request }).await?;
@@ -111,7 +107,7 @@ fn a_lost_log_that_only_a_marker_names_is_opened_by_the_shard_that_recovered_it(
         let marker = format!("/data/.ringlog/new-segment-{:032x}-1-0", u128::from_be_bytes(topic.0));
         me.scene.node(1).machine.write_file(marker, b"")?;
         me.scene.node(1).setup.shards = 2;
-        start(&me, 1);
+        me.start(&[1]);
         me.until(PATIENCE_MS, Scene::check_whole).await?;
 
         let owner = me.scene.node(1).image().ok_or("no image")?.owner(topic, 1, 2);
@@ -122,9 +118,9 @@ fn a_lost_log_that_only_a_marker_names_is_opened_by_the_shard_that_recovered_it(
 
 /// Restarts node 1, and returns as soon as one of its shards has recovered.
 async fn restart_with(me: &Actor, shards: usize) -> Checked {
-    stop(me, 1).await?;
+    me.stop(&[1]).await?;
     me.scene.node(1).setup.shards = shards;
-    start(me, 1);
+    me.start(&[1]);
     until_exactly(me, has_recovered).await
 }
 

@@ -1,7 +1,7 @@
 //! Scripted repairs of a compacted partition whose replicas have compacted differently: node 1 leads and compacts, node 2 never
 //! compacts. Without these rules a deleted key would come back, or the only intact copy of a record would leave service.
 
-use super::steps::{create, play, produce, stop};
+use super::steps::{create, play, produce};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use crate::faults::unlinking::{base_of, delete_active_segments, files_of};
@@ -22,7 +22,7 @@ fn a_repair_from_another_compaction_does_not_bring_a_deleted_key_back() {
     play(async |mut me| {
         fill(&mut me, &[1, 2, 3]).await?;
         // With a single replica in sync, node 2 is not copied again.
-        stop(&me, 3).await?;
+        me.stop(&[3]).await?;
         damage_tombstone(&me, |machine, path| {
             let bytes = machine.read_file(path)?;
             let batches = iter_batches(&bytes).map_while(Result::ok).take_while(|it| it.base_offset() <= TOMBSTONE);
@@ -72,12 +72,12 @@ async fn fill(me: &mut Actor, replicas: &[i32]) -> Checked {
 
 /// Restarts node 2, with `damage` done to the segment that has the tombstone.
 async fn damage_tombstone(me: &Actor, damage: fn(&SimWorld, &Path) -> io::Result<()>) -> Checked {
-    stop(me, 2).await?;
+    me.stop(&[2]).await?;
     let machine = me.scene.node(2).machine.clone();
     let files = files_of(&machine, "t0-0");
     damage(&machine, files.iter().rfind(|path| base_of(path) <= TOMBSTONE).ok_or("no segment")?)?;
     me.scene.node(2).note_data_loss();
-    me.scene.node(2).down_until = me.now();
+    me.start(&[2]);
     Ok(())
 }
 

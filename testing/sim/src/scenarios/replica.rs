@@ -1,6 +1,6 @@
 //! Scripted faults that need exact timing or an operator's steps, which seeds seldom draw. Node 1 leads partition `t0-0`.
 
-use super::steps::{crash, create, play, play_with, produce, replica, start, state, stop, until_exactly};
+use super::steps::{create, play, play_with, produce, replica, state, until_exactly};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use crate::faults::disasters::blackout;
@@ -26,10 +26,7 @@ fn a_forwarded_change_is_applied_before_the_response_although_the_controller_die
         me.until(PATIENCE_MS, Scene::check_whole).await?;
         let controller = me.scene.image().controller_id().ok_or("no controller")?;
         let broker = controller % 3 + 1;
-        let [near, far] = [controller, broker].map(|id| me.scene.node(id).machine.clone());
-        for (from, to) in [(&near, &far), (&far, &near)] {
-            from.link(to, |link| link.latency_ns = 100_000_000..100_000_001);
-        }
+        me.scene.change_link([controller, broker], |link| link.latency_ns = 100_000_000..100_000_001);
 
         me.request_ms = PATIENCE_MS;
         me.send(broker, 7, &CreateTopicsRequest { timeout_ms: 30_000, ..requests::create_topic("t0", 1, 1, &[]) });
@@ -38,7 +35,7 @@ fn a_forwarded_change_is_applied_before_the_response_although_the_controller_die
         me.sleep(130).await;
         let has_topic = |me: &Actor| me.scene.node(broker).image().is_some_and(|image| image.topic("t0").is_some());
         ensure!(!has_topic(&me), "the commit arrives too early for this test");
-        crash(&me, controller);
+        me.crash(controller);
 
         let response = me.receive().await?.ok_or("no response")?;
         let code = response.read::<CreateTopicsRequest<'_>>("a test")?.topics[0].error_code;
@@ -64,7 +61,7 @@ fn a_batch_behind_one_that_came_before_the_election_gets_a_retriable_error() {
         fill(&mut me, &[1, 2, 3], &[]).await?;
         check(&mut me, 1, 0, ErrorCode::None).await?;
         check(&mut me, 2, 1, ErrorCode::NotLeaderOrFollower).await?;
-        stop(&me, 1).await?;
+        me.stop(&[1]).await?;
         me.sleep(2_000).await;
 
         for _ in 0..5 {
@@ -82,7 +79,7 @@ fn repairs_do_not_use_up_the_replication_throttle() {
     play(async |mut me| {
         fill(&mut me, &[1, 2], &[("leader.replication.throttled.replicas", "*")]).await?;
         me.ask(1, 1, &requests::set_configs(4, "1", &[("leader.replication.throttled.rate", "1000")])).await?;
-        stop(&me, 2).await?;
+        me.stop(&[2]).await?;
         produce(&mut me, END, 0, Some(b"missed")).await?;
 
         let topic_id = me.scene.partitions()[0].topic;
@@ -93,7 +90,7 @@ fn repairs_do_not_use_up_the_replication_throttle() {
             let records = &response.read::<FetchRequest<'_>>("a test")?.responses[0].partitions[0].records;
             ensure!(records.bytes().is_some_and(|bytes| !bytes.is_empty()), "a repair gets no records");
         }
-        start(&me, 2);
+        me.start(&[2]);
         me.until(PATIENCE_MS, Scene::check_whole).await
     });
 }
@@ -106,7 +103,7 @@ fn a_salvage_waits_until_its_epoch_is_durable() {
         let machine = me.scene.node(1).machine.clone();
         let obstacles = [0, 1, 2].map(|shard| format!("/data/.ringlog/high-watermarks-{shard}.rtmp"));
         obstacles.iter().try_for_each(|path| machine.write_file(format!("{path}/file"), b""))?;
-        start(&me, 1);
+        me.start(&[1]);
         until_exactly(&me, |scene| replica(scene, 1).is_some_and(|it| it.leads)).await?;
         me.sleep(20_000).await;
         ensure!(replica(&me.scene, 1).is_some_and(|it| it.leads && !it.is_well), "the salvage has not waited");
@@ -123,20 +120,20 @@ fn a_salvage_waits_until_its_epoch_is_durable() {
 fn a_partial_copy_does_not_lead_while_its_source_is_down() {
     play(async |mut me| {
         damage_last_replica_in_sync(&mut me).await?;
-        start(&me, 1);
+        me.start(&[1]);
         until_exactly(&me, |scene| replica(scene, 1).is_some_and(|it| it.leads && it.is_well)).await?;
         me.scene.node(2).cluster_settings()?.replica_fetch_max_bytes = 1;
-        start(&me, 2);
+        me.start(&[2]);
         until_exactly(&me, |scene| replica(scene, 2).is_some_and(|it| (10..END).contains(&it.offsets.end))).await?;
-        crash(&me, 1);
+        me.crash(1);
 
         for _ in ["before a restart", "after it"] {
             me.sleep(15_000).await;
             ensure!(state(&me.scene).leader < 0, "a partial copy leads");
-            stop(&me, 2).await?;
-            start(&me, 2);
+            me.stop(&[2]).await?;
+            me.start(&[2]);
         }
-        start(&me, 1);
+        me.start(&[1]);
         me.until(PATIENCE_MS, Scene::check_whole).await?;
         ensure!(replica(&me.scene, 2).is_some_and(|it| it.offsets.end == END), "records are lost");
         Ok(())
@@ -149,7 +146,7 @@ fn only_a_verified_reassignment_deletes_a_replica() {
     for plans in [&[None][..], &[Some(vec![1])], &[Some(vec![1, 2]), Some(vec![1])]].map(<[_]>::to_vec) {
         play(async |mut me| {
             fill(&mut me, &[1], &[]).await?;
-            stop(&me, 3).await?;
+            me.stop(&[3]).await?;
             reassign(&mut me, Some(vec![1, 2, 3])).await?;
             until_exactly(&me, |scene| state(scene).isr.contains(&2)).await?;
 
@@ -172,14 +169,14 @@ fn a_restart_removes_the_markers_of_deleted_logs_but_not_of_lost_ones() {
     play(async |mut me| {
         // A log has no directory before its first record.
         create(&mut me, &[1, 2], &[]).await?;
-        stop(&me, 2).await?;
+        me.stop(&[2]).await?;
         let [deleted, lost] = [[9; 16], me.scene.partitions()[0].topic.0]
             .map(|topic| format!("/data/.ringlog/new-segment-{:032x}-0-0", u128::from_be_bytes(topic)));
         for marker in [&deleted, &lost] {
             me.scene.node(2).machine.write_file(marker, b"")?;
         }
 
-        start(&me, 2);
+        me.start(&[2]);
         me.until(PATIENCE_MS, Scene::check_whole).await?;
         ensure!(!has_file(&me.scene, 2, &deleted), "the marker of a deleted log stays");
         ensure!(has_file(&me.scene, 2, &lost), "a second restart would not know of the loss");
@@ -213,7 +210,7 @@ fn an_unreachable_node_that_is_elected_after_a_power_cut_steps_aside() {
         fill(&mut me, &[1, 2, 3], &[("min.insync.replicas", "2")]).await?;
         blackout(&me).await?;
         switch(&me, 1, Sickness::Unreachable, true);
-        (1..=3).for_each(|id| start(&me, id));
+        me.start(&[1, 2, 3]);
         write_everywhere(&mut me, 1, 15_000, 1_000, "a power cut and a firewall").await
     });
 }
@@ -241,19 +238,15 @@ fn the_active_controller_gives_up_its_partitions_when_it_cannot_connect_to_its_p
         let mute = me.scene.image().controller_id().ok_or("no controller")?;
         create(&mut me, &[mute, mute % 3 + 1], &[]).await?;
         switch(&me, mute, Sickness::Mute, true);
-        me.until(10_000, |scene| {
-            ensure!(state(scene).leader == mute % 3 + 1, "node {mute} still leads");
-            Ok(())
-        })
-        .await
+        me.wait_for(10_000, &format!("node {mute} still leads"), |scene| state(scene).leader == mute % 3 + 1).await
     });
 }
 
 /// Stops both replicas of a topic with unclean elections. Node 2 is intact and out of sync, and startup will find node 1 damaged.
 async fn damage_last_replica_in_sync(me: &mut Actor) -> Checked {
     fill(me, &[1, 2], &[("unclean.leader.election.enable", "true")]).await?;
-    stop(me, 2).await?;
-    stop(me, 1).await?;
+    me.stop(&[2]).await?;
+    me.stop(&[1]).await?;
     let machine = me.scene.node(1).machine.clone();
     let oldest = &files_of(&machine, "t0-0")[0];
     machine.flip_bit(oldest, 2_500, 0)?;
@@ -263,7 +256,7 @@ async fn damage_last_replica_in_sync(me: &mut Actor) -> Checked {
 }
 
 async fn restart_all(me: &Actor) -> Checked {
-    (1..=3).for_each(|id| start(me, id));
+    me.start(&[1, 2, 3]);
     me.sleep(1_000).await;
     me.until(PATIENCE_MS, Scene::check_whole).await
 }

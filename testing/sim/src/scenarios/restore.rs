@@ -1,6 +1,6 @@
 //! A follower's disk is restored from a copy that predates a tombstone, which the leader has compacted away since.
 
-use super::steps::{crash, create, produce, run, start, until_exactly};
+use super::steps::{create, produce, run, until_exactly};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use crate::scene::Scene;
@@ -38,12 +38,12 @@ pub(crate) fn deleted_key_stays_deleted() -> Checked {
 }
 
 async fn fence(me: &Actor) -> Checked {
-    crash(me, FOLLOWER);
+    me.crash(FOLLOWER);
     until_exactly(me, |scene| !scene.image().is_alive(FOLLOWER)).await
 }
 
 async fn rejoin(me: &Actor) -> Checked {
-    start(me, FOLLOWER);
+    me.start(&[FOLLOWER]);
     me.until(PATIENCE_MS, Scene::check_whole).await
 }
 

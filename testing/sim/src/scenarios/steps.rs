@@ -2,16 +2,14 @@
 
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
-use crate::cluster::process::NEVER;
 use crate::plan::{Feature, Links, Plan};
 use crate::scene::Scene;
 use broker::metadata::PartitionImage;
 use broker::partition::ReplicaState;
 use engine::log::LogLimits;
-use protocol::Records;
 use protocol::batch::BatchBuilder;
 use protocol::messages::create_topics::CreateTopicsRequest;
-use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use protocol::messages::produce::ProduceRequest;
 use std::rc::Rc;
 
 #[cfg(test)]
@@ -62,30 +60,13 @@ pub(super) async fn produce(me: &mut Actor, offset: i64, key: u8, value: Option<
     let mut builder = BatchBuilder::new();
     builder.append(me.scene.world.wall_ms(), Some(&[key]), value, &[]);
     let (batch, topic_id) = (builder.build(), me.scene.partitions()[0].topic);
-    let partition_data = vec![PartitionProduceData { index: 0, records: Records::Bytes(&batch), mirror_at: -1 }];
-    let topic_data = vec![TopicProduceData { name: "".into(), topic_id, partition_data }];
-    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 2_000, topic_data };
+    let mut request = ProduceRequest { timeout_ms: 2_000, ..requests::produce("", 0, &batch) };
+    request.topic_data[0].topic_id = topic_id;
     let response = me.ask(1, 13, &request).await?.ok_or("no response")?;
     let base_offset = response.read::<ProduceRequest<'_>>("a test")?.responses[0].partition_responses[0].base_offset;
     ensure!(base_offset == offset, "offset {offset} is not written");
     me.sleep(50).await;
     Ok(())
-}
-
-#[cfg(test)]
-pub(super) async fn stop(me: &Actor, id: i32) -> Checked {
-    me.scene.node(id).down_until = NEVER;
-    me.scene.node(id).request_stop();
-    crate::faults::disasters::await_stop(me, id).await
-}
-
-pub(super) fn start(me: &Actor, id: i32) {
-    me.scene.node(id).down_until = me.now();
-}
-
-pub(super) fn crash(me: &Actor, id: i32) {
-    me.scene.node(id).down_until = NEVER;
-    me.scene.node(id).machine.crash();
 }
 
 /// Returns within a millisecond of the condition coming true.

@@ -4,14 +4,14 @@
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure, key_of};
 use crate::cluster::process::{PORT, Phase};
+use crate::node::Node;
 use crate::plan::{Links, Plan};
 use crate::scene::Scene;
 use broker::metadata::region::{PEER, ROLE};
 use engine::log::LogLimits;
-use protocol::Records;
 use protocol::batch::BatchBuilder;
 use protocol::messages::create_topics::CreateTopicsRequest;
-use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use protocol::messages::produce::ProduceRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
@@ -117,13 +117,8 @@ fn check(case: Case) {
 }
 
 async fn set_up(me: &mut Actor, case: Case) -> Checked {
-    me.until(PATIENCE_MS, |scene| {
-        let is_up =
-            scene.nodes.borrow().iter().all(|it| it.process.as_ref().is_some_and(|it| it.phase() == Phase::Serving));
-        ensure!(is_up, "a node has not started");
-        Ok(())
-    })
-    .await?;
+    let is_up = |node: &Node| node.process.as_ref().is_some_and(|it| it.phase() == Phase::Serving);
+    me.wait_for(PATIENCE_MS, "a node has not started", |scene| scene.nodes.borrow().iter().all(is_up)).await?;
     let topics = [("quiet", 1), ("busy", case.busy as i32)]
         .map(|(name, count)| requests::create_topic(name, count, 1, &[]).topics);
     me.ask(1, 5, &CreateTopicsRequest { topics: topics.concat(), timeout_ms: 2_000, validate_only: false }).await?;
@@ -214,13 +209,8 @@ async fn produce(me: &mut Actor, topic: &str, parts: &[(usize, &[u8])]) -> Check
     let partitions = &image.topic(topic).ok_or("no topic")?.partitions;
     for leader in BTreeSet::from_iter(parts.iter().map(|(index, _)| partitions[*index].leader)) {
         let led = parts.iter().filter(|(index, _)| partitions[*index].leader == leader);
-        let partition_data = Vec::from_iter(led.map(|(index, batch)| PartitionProduceData {
-            index: *index as i32,
-            records: Records::Bytes(batch),
-            mirror_at: -1,
-        }));
-        let topic_data = vec![TopicProduceData { name: topic.into(), partition_data, ..Default::default() }];
-        let request = ProduceRequest { transactional_id: None, acks: 1, timeout_ms: 2_000, topic_data };
+        let entries = led.map(|&(index, batch)| (topic, index as i32, batch));
+        let request = ProduceRequest { acks: 1, timeout_ms: 2_000, ..requests::produce_many(entries) };
         let response = me.ask(leader, 9, &request).await?.ok_or("a produce request has timed out")?;
         let results = &response.read::<ProduceRequest<'_>>("a producer")?.responses[0].partition_responses;
         ensure!(results.iter().all(|it| it.error_code == 0), "a produce request has failed: {results:?}");

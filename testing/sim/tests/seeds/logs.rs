@@ -5,6 +5,14 @@ use sim::logs::{run, run_adopted, run_following, run_moving, run_short};
 
 const STEPS: u64 = 150;
 
+/// Runs the first so many seeds, and fails with the findings of all of them.
+fn check_all<T, E: ToString>(seeds: u64, run_seed: impl Fn(u64) -> Result<T, E>) -> Vec<T> {
+    let outcomes: Vec<_> = (1..=seeds).map(run_seed).collect();
+    let lines: Vec<_> = outcomes.iter().filter_map(|outcome| outcome.as_ref().err()).map(E::to_string).collect();
+    assert!(lines.is_empty(), "{} of {seeds} seeds:\n{}", lines.len(), lines.join("\n"));
+    outcomes.into_iter().flatten().collect()
+}
+
 #[test]
 fn a_seed_runs_the_same_way_twice() {
     for seed in 1..=6 {
@@ -25,33 +33,25 @@ fn moves_with_more_seeds() {
 }
 
 fn check_moves(seeds: u64, moves_min: u64) {
-    let outcomes: Vec<_> = (1..=seeds).map(|seed| run_moving(seed, STEPS, |_| ())).collect();
-    let lines: Vec<_> = outcomes.iter().filter_map(|outcome| outcome.as_ref().err()).map(|f| f.to_string()).collect();
-    assert!(lines.is_empty(), "{} of {seeds} seeds:\n{}", lines.len(), lines.join("\n"));
-    let moves: u64 = outcomes.iter().flatten().map(|summary| summary.moves).sum();
+    let summaries = check_all(seeds, |seed| run_moving(seed, STEPS, |_| ()));
+    let moves: u64 = summaries.iter().map(|summary| summary.moves).sum();
     assert!(moves >= moves_min, "only {moves} logs arrived");
 }
 
 #[test]
 fn followers_keep_offsets_and_epochs_as_given() {
-    let findings: Vec<_> = (1..=4).filter_map(|seed| run_following(seed, STEPS, |_| ()).err()).collect();
-    let lines: Vec<_> = findings.iter().map(|finding| finding.to_string()).collect();
-    assert!(lines.is_empty(), "{} of 4 seeds:\n{}", lines.len(), lines.join("\n"));
+    check_all(4, |seed| run_following(seed, STEPS, |_| ()));
 }
 
 /// What passes must pass without a restart, and a failed flush must not.
 #[test]
 fn shortages_pass_and_failed_flushes_do_not() {
-    let findings: Vec<_> = (1..=15).filter_map(|seed| run_short(seed, |_| ()).err()).collect();
-    let lines: Vec<_> = findings.iter().map(|finding| finding.to_string()).collect();
-    assert!(lines.is_empty(), "{} of 15 seeds:\n{}", lines.len(), lines.join("\n"));
+    check_all(15, |seed| run_short(seed, |_| ()));
 }
 
 #[test]
 fn what_a_kafka_left_is_read_as_it_was_meant() {
-    let findings: Vec<_> = (1..=30).filter_map(|seed| run_adopted(seed).err()).collect();
-    let lines: Vec<_> = findings.iter().map(|finding| finding.to_string()).collect();
-    assert!(lines.is_empty(), "{} of 30 seeds:\n{}", lines.len(), lines.join("\n"));
+    check_all(30, run_adopted);
 }
 
 #[test]
@@ -72,9 +72,7 @@ fn fifty_seeds_break_no_promise() {
 }
 
 fn check_seeds(seeds: u64) {
-    let findings: Vec<_> = (1..=seeds).filter_map(|seed| run(seed, STEPS, |_| ()).err()).collect();
-    let lines: Vec<_> = findings.iter().map(|finding| finding.to_string()).collect();
-    assert!(lines.is_empty(), "{} of {seeds} seeds:\n{}", lines.len(), lines.join("\n"));
+    check_all(seeds, |seed| run(seed, STEPS, |_| ()));
 }
 
 /// Seeds that found something once: a torn tail that came back in a file of the right length (1134), a clean stop that met

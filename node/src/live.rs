@@ -159,16 +159,14 @@ mod tests {
     use std::collections::HashMap;
     use std::net::IpAddr;
 
+    fn live(admission: &Arc<Admission>, descriptors: usize) -> Live {
+        Live { admission: Arc::clone(admission), descriptors, zookeeper: None, renewal: None, data_dirs: Vec::new() }
+    }
+
     #[test]
     fn bounds_of_connections_follow_the_configuration() {
         let admission = Arc::new(Admission::new(10, 10, HashMap::new()));
-        let live = Live {
-            admission: Arc::clone(&admission),
-            descriptors: 1_000,
-            zookeeper: None,
-            renewal: None,
-            data_dirs: Vec::new(),
-        };
+        let live = live(&admission, 1_000);
         let config = |key: &str, value: &str| record::config(ResourceType::Broker, "", key, Some(value));
         let records = [
             config("max.connections", "100"),
@@ -189,13 +187,7 @@ mod tests {
         use broker::settings::{ClusterSettings, ListenerSettings};
         use std::net::SocketAddr;
         let admission = Arc::new(Admission::new(3, 2, HashMap::new()));
-        let live = Live {
-            admission: Arc::clone(&admission),
-            descriptors: 16,
-            zookeeper: None,
-            renewal: None,
-            data_dirs: Vec::new(),
-        };
+        let live = live(&admission, 16);
         let listener = |(name, port): (&str, u16)| {
             let bind = SocketAddr::from(([0, 0, 0, 0], port));
             admission.add_listener(name.to_owned(), vec![bind]);

@@ -15,7 +15,7 @@ use security::tls::Stores;
 use security::tls::config::{Acceptor, Connector};
 use security::{Keys, SettingError};
 use std::os::unix::fs::MetadataExt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
@@ -74,15 +74,17 @@ impl Renewal {
         };
         let renewal = Arc::new(Renewal(Mutex::new(watched)));
         let own = Arc::clone(&renewal);
-        sys::spawn_undisturbed("certificates", move || {
-            every_pause(|| own.0.lock().unwrap_or_else(PoisonError::into_inner).look())
-        })?;
+        sys::spawn_undisturbed("certificates", move || every_pause(|| own.watched().look()))?;
         Ok(Some(renewal))
+    }
+
+    fn watched(&self) -> MutexGuard<'_, Watched> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The broker's configuration is this now.
     pub fn follow(&self, layers: Layers<'_>) {
-        let watched = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let watched = &mut *self.watched();
         watched.dynamic.clone_from(layers.broker);
         watched.providers.clear();
         for (key, value) in layers.cluster.iter().chain(layers.broker).filter(|(key, _)| key.starts_with(PROVIDERS)) {
@@ -94,7 +96,7 @@ impl Renewal {
     /// Fails if a listener would trust more peers than the dynamic configuration allows. For the start, after [`Renewal::follow`]: the
     /// truststore of `server.properties` may hold a CA that was removed long ago.
     pub(crate) fn check_trust(&self) -> Result<(), String> {
-        let watched = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let watched = self.watched();
         let (values, unresolved) = watched.with(&watched.dynamic);
         let (wanted, of_file) = (truststore_keys(&values), truststore_keys(&watched.statics));
         for (listener, _) in &watched.listeners {
@@ -132,7 +134,7 @@ impl Renewal {
 
     /// Each listener with the days until its certificate expires.
     pub fn days_left(&self) -> Vec<(String, i64)> {
-        let watched = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let watched = self.watched();
         let left = watched
             .listeners
             .iter()
@@ -142,7 +144,7 @@ impl Renewal {
 
     /// Keeps these up to date too.
     pub fn add(&self, sides: &[Renewable]) {
-        for (listener, _) in &mut self.0.lock().unwrap_or_else(PoisonError::into_inner).listeners {
+        for (listener, _) in &mut self.watched().listeners {
             listener.over_quic.extend(sides.iter().filter(|side| side.listener == listener.name).cloned());
             // A node may have waited long for its cluster.
             listener.over_quic.iter().flat_map(|side| (side.remake)(&listener.stores)).for_each(|change| change());
@@ -151,7 +153,7 @@ impl Renewal {
 
     /// Whether the listeners that the `named` keys are about could change to what `dynamic` values say. Nothing changes.
     pub fn try_stores(&self, dynamic: &Values, named: &[String]) -> Result<(), String> {
-        let watched = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let watched = self.watched();
         let (values, unresolved) = watched.with(dynamic);
         for (listener, _) in &watched.listeners {
             let prefix = format!("listener.name.{}.", listener.name.to_ascii_lowercase());

@@ -201,12 +201,13 @@ pub fn step(data: &[u8]) {
     }
 }
 
+static FOLDER: LazyLock<tempfile::TempDir> = LazyLock::new(memory_dir);
+
 /// A folder in memory, gone with the process.
-static FOLDER: LazyLock<tempfile::TempDir> = LazyLock::new(|| {
-    let memory = PathBuf::from("/dev/shm");
-    let made = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
-    made.expect("a folder for files to be shown")
-});
+pub(crate) fn memory_dir() -> tempfile::TempDir {
+    let made = if Path::new("/dev/shm").is_dir() { tempfile::tempdir_in("/dev/shm") } else { tempfile::tempdir() };
+    made.expect("a temporary directory")
+}
 
 /// `dump-log`: the first byte says what the file is called. It is shown to its end or to its first bad byte.
 pub fn dumped(data: &[u8]) {

@@ -4,7 +4,7 @@ use node::args::StartArgs;
 use node::config::{Config, properties};
 use node::identity;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::LazyLock;
 
 use crate::meter::unmeasured;
@@ -62,12 +62,7 @@ fn names_nobody(data: &[u8]) -> bool {
     })
 }
 
-/// A folder in memory, gone with the process.
-static FOLDER: LazyLock<tempfile::TempDir> = LazyLock::new(|| {
-    let memory = PathBuf::from("/dev/shm");
-    let made = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
-    made.expect("a folder for meta.properties")
-});
+static FOLDER: LazyLock<tempfile::TempDir> = LazyLock::new(crate::disk::memory_dir);
 
 /// `meta.properties`: an identity that is found again, or a refusal that changes nothing.
 pub fn meta(data: &[u8]) {

@@ -7,6 +7,9 @@ pub(crate) const MEMBER_PROTOCOLS_BYTES_MAX: usize = 16 << 20;
 /// Bytes that a member costs besides what it says: its entries in tables, timers and records.
 pub(crate) const MEMBER_OVERHEAD_BYTES: usize = 1 << 10;
 
+/// Each heartbeat allocates its member id anew. The member table, the index of holders and the timers may each keep another copy.
+pub(crate) const MEMBER_ID_COPIES: usize = 4;
+
 /// Member ids handed out by MEMBER_ID_REQUIRED that have not joined yet, a group. Each lives one session timeout.
 pub(crate) const PENDING_MEMBERS_MAX: usize = 10_000;
 

@@ -92,6 +92,11 @@ impl ConsumerGroup {
         if is_more && self.members.len() >= fx.settings.consumer.members_max {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
+
+        let before = self.member_for(&id, request.instance.as_ref());
+        let (facts, _) = classic_facts(fx, before.map(|member| &member.facts), request);
+        let charge = before.map(|member| &member.charge);
+        fx.check_memory(&request.group, facts.bytes(&id), charge).map_err(|refused| refused.error)?;
         Ok((id, place))
     }
 

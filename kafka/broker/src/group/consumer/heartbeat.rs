@@ -210,14 +210,18 @@ impl Coordinator {
         }
     }
 
-    /// Whether there is memory for what a member says, if it says anything.
+    /// Whether there is memory for the member's metadata after this heartbeat.
     fn check_member_memory(&mut self, request: &ConsumerHeartbeat) -> Result<(), Refused> {
-        if request.epoch < JOINS || (request.names.is_none() && request.regex.is_none()) {
+        let (id, instance) = (&request.member, request.instance.as_ref());
+        let group = self.groups.get(&request.group);
+        let before = group.and_then(Group::consumer).and_then(|state| state.member_for(id, instance));
+
+        // A member that leaves needs no memory, and an unknown one must get the error that makes it rejoin.
+        if request.epoch < JOINS || (request.epoch > JOINS && before.is_none()) {
             return Ok(());
         }
-        let group = self.groups.get(&request.group);
-        let charge = group.and_then(|group| group.charge_of(&request.member, request.instance.as_ref()));
-        self.fx.check_memory(&request.group, request.facts(None).bytes(), charge)
+        let bytes = request.facts(before.map(|member| &member.facts)).bytes(id);
+        self.fx.check_memory(&request.group, bytes, group.and_then(|group| group.charge_of(id, instance)))
     }
 
     fn consumer_beat(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
@@ -256,7 +260,10 @@ impl Coordinator {
             }
         };
         let mut records = std::mem::take(&mut entry.records);
-        let mut turn = Turn::new(&mut self.fx, &request.group);
+
+        // The members' timers share the group's own copy of its id.
+        let id = self.groups.get(&request.group).map_or(&request.group, |group| &group.id);
+        let mut turn = Turn::new(&mut self.fx, id);
         match place {
             Place::Of(old) => entry.state.replace(&mut turn, &old, &request.member),
             Place::Own => entry.state.come_back(&request.member),

@@ -2,7 +2,8 @@
 
 use super::partitions::{self, PartitionSet};
 use crate::group::classic::member::{Protocol, bytes_of};
-use crate::group::ids::InstanceId;
+use crate::group::ids::{InstanceId, MemberId};
+use crate::group::limits::MEMBER_ID_COPIES;
 use crate::group::memory::{Charge, MemberMemory};
 use crate::group::modern::Progress;
 use protocol::Uuid;
@@ -59,11 +60,14 @@ impl Facts {
         }
     }
 
-    /// Bytes of what it says.
-    pub(crate) fn bytes(&self) -> usize {
+    /// Estimated bytes in memory of the member `id` with this metadata.
+    pub(crate) fn bytes(&self, id: &MemberId) -> usize {
+        let instance = self.instance.as_ref().map(InstanceId::as_str);
+        let strings = [instance, self.rack.as_deref(), Some(&*self.client_id), self.regex.as_deref()];
+        let strings: usize = strings.into_iter().flatten().map(str::len).sum();
         let names: usize = self.names.iter().map(|name| name.len() + NAME_OVERHEAD_BYTES).sum();
         let classic = self.classic.as_ref().map_or(0, |classic| bytes_of(&classic.protocols));
-        names + self.regex.as_ref().map_or(0, |regex| regex.len()) + classic
+        id.as_str().len() * MEMBER_ID_COPIES + strings + names + classic
     }
 
     /// Whether the other one subscribes to something else.
@@ -119,8 +123,8 @@ impl ConsumerMember {
     }
 
     /// It costs what it says now.
-    pub(crate) fn charge_to(&mut self, memory: &MemberMemory) {
-        self.charge = memory.charge(self.facts.bytes());
+    pub(crate) fn charge_to(&mut self, id: &MemberId, memory: &MemberMemory) {
+        self.charge = memory.charge(self.facts.bytes(id));
     }
 
     /// Whether it has all of the target of that epoch.

@@ -58,6 +58,7 @@ impl ConsumerGroup {
         turn.records.extend(records::member_tombstones(turn.group, old));
         member.epoch = 0;
         member.previous_epoch = 0;
+        member.charge_to(new, &turn.fx.memory);
         let facts = member.facts.clone();
         self.members.insert(new.clone(), ConsumerMember { facts: Facts::unknown(), ..member });
         self.put_facts(new, facts.clone());
@@ -90,7 +91,7 @@ impl ConsumerGroup {
         let come = facts.pattern().cloned();
         turn.records.push(records::member(turn.group, id, &facts));
         self.put_facts(id, facts);
-        self.members.get_mut(id).into_iter().for_each(|member| member.charge_to(&turn.fx.memory));
+        self.members.get_mut(id).into_iter().for_each(|member| member.charge_to(id, &turn.fx.memory));
         self.follow_patterns(turn, gone, come.clone());
 
         // A new member without any topic changes no assignment, so it joins in the current epoch.

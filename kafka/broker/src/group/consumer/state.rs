@@ -133,6 +133,11 @@ impl ConsumerGroup {
         !self.members.is_empty() && self.members.values().all(ConsumerMember::is_classic)
     }
 
+    /// The member with this instance id, or else this member id: the one whose metadata a request would replace.
+    pub(super) fn member_for(&self, id: &MemberId, instance: Option<&InstanceId>) -> Option<&ConsumerMember> {
+        self.members.get(instance.and_then(|i| self.statics.get(i)).unwrap_or(id))
+    }
+
     /// The member that a request names, by instance where it names one.
     pub(crate) fn find(
         &self,
@@ -162,7 +167,7 @@ impl ModernGroup for ConsumerGroup {
     }
 
     fn charge_of(&self, id: &MemberId, instance: Option<&InstanceId>) -> Option<&Charge> {
-        self.members.get(instance.and_then(|i| self.statics.get(i)).unwrap_or(id)).map(|member| &member.charge)
+        self.member_for(id, instance).map(|member| &member.charge)
     }
 
     fn reads(&self, topic: &str) -> bool {
@@ -174,7 +179,7 @@ impl ModernGroup for ConsumerGroup {
     }
 
     fn charge_all_to(&mut self, memory: &MemberMemory) {
-        self.members.values_mut().for_each(|member| member.charge_to(memory));
+        self.members.iter_mut().for_each(|(id, member)| member.charge_to(id, memory));
     }
 
     fn fence(&mut self, turn: &mut Turn<'_>, id: &MemberId) {

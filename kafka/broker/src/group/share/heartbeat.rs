@@ -154,7 +154,8 @@ impl Coordinator {
         }
         let Some(state) = group.kind.of_mut() else { unreachable!("the caller has checked the group's type") };
 
-        let mut turn = Turn::new(&mut self.fx, id);
+        // The members' timers share the group's own copy of its id.
+        let mut turn = Turn::new(&mut self.fx, &group.id);
         let held = step(state, &mut turn);
         let records = turn.records;
         if !records.is_empty() {

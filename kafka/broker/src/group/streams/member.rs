@@ -2,14 +2,11 @@
 
 use super::tasks::{Role, Task, Tasks};
 use crate::group::ids::{InstanceId, MemberId};
-use crate::group::limits::STREAMS_TASK_BYTES;
+use crate::group::limits::{MEMBER_ID_COPIES, STREAMS_TASK_BYTES};
 use crate::group::memory::{Charge, MemberMemory};
 use crate::group::modern::Progress;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// Each heartbeat allocates its member id anew. The member table, the index of holders and the timers may each keep another copy.
-const MEMBER_ID_COPIES: usize = 4;
 
 /// Changelog offsets, summed per task.
 pub(crate) type TaskOffsets = Arc<[(Task, i64)]>;

@@ -3,6 +3,7 @@
 
 use super::consumers::Beat;
 use super::*;
+use crate::group::consumer::heartbeat::ConsumerHeartbeat;
 use crate::group::limits::MEMBER_OVERHEAD_BYTES;
 
 const MAX: usize = 1 << 20;
@@ -96,4 +97,61 @@ fn members_of_the_consumer_protocol_are_charged_for_their_subscriptions() {
         drop(s.beaten(ticket));
     }
     assert_eq!(used(&s), 0);
+}
+
+/// A different string of 30,000 bytes for each number.
+fn long(number: usize) -> String {
+    format!("{number:x<30000}")
+}
+
+#[test]
+fn members_of_the_consumer_protocol_are_charged_for_their_ids() {
+    let setters: [fn(&mut ConsumerHeartbeat, String); 4] = [
+        |request, id| request.member = id.into(),
+        |request, id| request.instance = Some(id.into()),
+        |request, id| request.rack = Some(id.into()),
+        |request, id| request.client_id = id.into(),
+    ];
+    for (row, set) in setters.into_iter().enumerate() {
+        let mut s = small();
+        let refused = (0..100).find_map(|n| {
+            let mut beat = Beat::join(&format!("m{n}"));
+            set(&mut beat.0, long(n));
+            s.ask(beat).err()
+        });
+        assert_eq!(refused, Some(ErrorCode::GroupMaxSizeReached), "row {row}");
+
+        let before = used(&s);
+        assert!(before <= MAX, "row {row}");
+        s.restart();
+        assert_eq!(used(&s), before, "row {row}");
+    }
+}
+
+#[test]
+fn classic_members_of_a_consumer_group_are_charged_for_their_ids() {
+    let mut s = small();
+    s.ask(Beat::join("a")).unwrap();
+
+    // A version 0 subscription to no topics.
+    let join = |n| Join::new().protocols(&[("range", &[0; 10])]).member(&long(n));
+    let refused = (0..100).map(|n| s.join_now(join(n)).error).find(|error| *error != ErrorCode::None);
+    assert_eq!(refused, Some(ErrorCode::GroupMaxSizeReached));
+    assert!(used(&s) <= MAX);
+}
+
+#[test]
+fn a_consumer_is_charged_for_ids_that_it_sends_after_joining() {
+    let mut s = small();
+    s.ask(Beat::join("a").instance("i")).unwrap();
+    s.ask(Beat::at("a", -2).instance("i")).unwrap();
+    let epoch = s.ask(Beat::join(&long(0)).instance("i")).unwrap().epoch;
+    assert!(used(&s) > 30_000, "the static member has a new id");
+
+    let filler = s.join(talker(1, MAX - used(&s) - 2 * MEMBER_OVERHEAD_BYTES));
+    assert!(s.is_waiting(filler));
+    let with_rack = |member: &str| Beat(ConsumerHeartbeat { rack: Some(long(1).into()), ..Beat::at(member, epoch).0 });
+    assert_eq!(s.ask(with_rack(&long(0))), Err(ErrorCode::GroupMaxSizeReached));
+    assert_eq!(s.ask(with_rack("stranger")), Err(ErrorCode::UnknownMemberId));
+    assert!(s.ask(Beat::at(&long(0), epoch)).is_ok());
 }

@@ -55,6 +55,7 @@ impl JoinRequest {
         let names = [Some(&*self.client_id), self.instance.as_ref().map(InstanceId::as_str)];
         let mut texts = self.protocols.iter().map(|protocol| &*protocol.name).chain([&*self.protocol_type]);
         names.into_iter().flatten().all(|name| name.len() <= name_max)
+            && self.member.as_str().len() <= RECORD_TEXT_BYTES_MAX
             && texts.all(|text| text.len() <= RECORD_TEXT_BYTES_MAX)
     }
 }

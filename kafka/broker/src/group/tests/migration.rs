@@ -274,3 +274,13 @@ fn replacing_the_last_consumer_member_downgrades_and_rebalances() {
     let ticket = s.sync_as(&joined.member, Some("i"), joined.generation, &[]);
     assert_eq!((s.synced(ticket).error, s.state()), (ErrorCode::RebalanceInProgress, "PreparingRebalance"));
 }
+
+/// Unlike a classic group, a consumer group accepts a member id that it has not handed out.
+#[test]
+fn a_member_id_that_fits_no_record_is_refused() {
+    let mut s = Scene::with_topics(&[("t", 4)]);
+    s.ask(Beat::join("n")).unwrap();
+    for (bytes, error) in [(32_768, ErrorCode::InvalidRequest), (32_767, ErrorCode::None)] {
+        assert_eq!(s.join_now(join(&[]).member(&"x".repeat(bytes))).error, error);
+    }
+}

@@ -257,16 +257,16 @@ impl Effects {
         })
     }
 
-    /// The effective value of a numeric group config such as `streams.session.timeout.ms`: the group's override within the
-    /// broker's bounds, or else the broker's value.
+    /// The effective value of a numeric group config such as `streams.session.timeout.ms`: the group's override or the broker's
+    /// dynamic default, within the broker's bounds, or else the broker's static value.
     pub(crate) fn group_number(&self, group: &GroupId, name: &str) -> u64 {
         let Some(key) = config::group::find(name) else { unreachable!("{name} is not a group config") };
         let layers = self.image.layers();
         let bound = |bound: config::group::Bound| layers.broker_parsed::<u64>(bound?.0);
 
         let own = self.image.group_configs(group.as_str()).and_then(|own| own.get(name)?.trim().parse::<u64>().ok());
-        match own {
-            Some(own) => own.max(bound(key.least).unwrap_or(0)).min(bound(key.most).unwrap_or(u64::MAX)),
+        match own.or_else(|| layers.dynamic(key.synonym?)?.parse::<u64>().ok()) {
+            Some(value) => value.max(bound(key.least).unwrap_or(0)).min(bound(key.most).unwrap_or(u64::MAX)),
             None => key.value(layers, None).0.trim().parse().unwrap_or(0),
         }
     }

@@ -468,3 +468,13 @@ fn the_brokers_assignment_interval_is_dynamic() {
     s.wait(1);
     assert_eq!(s.consumer_state(), "Reconciling");
 }
+
+#[test]
+fn a_dynamic_assignment_interval_is_bounded_for_every_group_type() {
+    let mut s = Scene::new();
+    for group_type in ["consumer", "share", "streams"] {
+        let key = format!("{group_type}.assignment.interval.ms");
+        s.change_topics(&[record::config(ResourceType::Broker, "", &format!("group.{key}"), Some("99999"))]);
+        assert_eq!(s.coordinator.fx.group_number(&"g".into(), &key), 15_000, "{key}");
+    }
+}

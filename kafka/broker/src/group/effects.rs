@@ -5,7 +5,6 @@ use super::classic::join::{JoinReply, Replaced};
 use super::classic::sync::SyncReply;
 use super::commit::{CommitReply, Written};
 use super::consumer::heartbeat::HeartbeatReply;
-use super::consumer::settings::GroupConfig;
 use super::delete::OffsetDeleteReply;
 use super::ids::{AppendToken, GroupId, Incarnation, MemberId, MemberIds, RequestTicket};
 use super::memory::{Charge, MemberMemory};
@@ -242,19 +241,6 @@ impl Effects {
             Some(Then::Modern { held }) => Some(held),
             Some(_) | None => None,
         }
-    }
-
-    /// What a group has of its own, over what the broker says.
-    pub(crate) fn group_config(&self, group: &GroupId) -> GroupConfig {
-        let own = self.image.group_configs(group.as_str());
-        // Of the broker's defaults only the assignment interval is dynamic.
-        let dynamic = |key: &str| {
-            let name = (key == "consumer.assignment.interval.ms").then_some("group.consumer.assignment.interval.ms")?;
-            self.image.layers().dynamic(name)
-        };
-        self.settings.consumer.group_config(|key| {
-            own.and_then(|own| own.get(key)).map(String::as_str).or_else(|| dynamic(key))?.trim().parse().ok()
-        })
     }
 
     /// The effective value of a numeric group config such as `streams.session.timeout.ms`: the group's override or the broker's

@@ -155,12 +155,12 @@ impl Coordinator {
     pub(super) fn consumer_hold_ms(&mut self, request: &ConsumerHeartbeat) -> Option<u64> {
         let limit_ms =
             self.hold_limit_ms(request.heartbeat_wait).filter(|_| request.heartbeat_wait == HeartbeatWait::Both)?;
-        let config = self.fx.group_config(&request.group);
+        let session_ms = self.fx.group_number(&request.group, "consumer.session.timeout.ms");
         let state = self.groups.get(&request.group)?.consumer()?;
         state.members.get(&request.member).filter(|member| member.progress != Progress::Unrevoked)?;
         let known = self.holds.known(&request.group, &request.member);
         let interval_ms = state.interval_ms(&self.fx, &request.group, &request.member);
-        let ms = sooner_than(interval_ms).min(limit_ms).min(config.session_timeout_ms / 3);
+        let ms = sooner_than(interval_ms).min(limit_ms).min(session_ms / 3);
         Some(ms).filter(|ms| !known.is_hasty && *ms >= HOLD_MS_MIN)
     }
 

@@ -42,26 +42,15 @@ impl GroupSettings {
             retention_check_interval_ms: u64::try_from(settings.offsets_retention_check_interval_ms)
                 .unwrap_or(0)
                 .max(1),
+            batch_bytes_max: 1_048_588,
             member_bytes_max: settings.group_members_bytes_max / usize::from(shards.max(1)),
             consumer: ConsumerSettings::from(settings),
-            ..Self::default()
         }
     }
 }
 
 impl Default for GroupSettings {
     fn default() -> Self {
-        Self {
-            session_timeout_ms_min: 6_000,
-            session_timeout_ms_max: 1_800_000,
-            initial_rebalance_delay_ms: 3_000,
-            members_max: i32::MAX as usize,
-            offset_metadata_units_max: 4_096,
-            offsets_retention_ms: 10_080 * 60 * 1_000,
-            retention_check_interval_ms: 600_000,
-            batch_bytes_max: 1_048_588,
-            member_bytes_max: 256 << 20,
-            consumer: ConsumerSettings::from(&BrokerSettings::default()),
-        }
+        Self::of_shard(&BrokerSettings::default(), 1)
     }
 }

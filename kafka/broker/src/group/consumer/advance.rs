@@ -44,7 +44,7 @@ impl ConsumerGroup {
         if self.epoch == self.assignment_epoch || self.members.is_empty() {
             return;
         }
-        let interval_ms = turn.fx.group_config(turn.group).assignment_interval_ms;
+        let interval_ms = turn.fx.group_number(turn.group, "consumer.assignment.interval.ms");
         if turn.is_assignment_due(self.assigned_wall_ms, interval_ms) {
             self.assign(turn);
         }

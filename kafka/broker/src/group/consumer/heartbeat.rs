@@ -383,7 +383,7 @@ impl ConsumerGroup {
 
     /// When a member is to be heard of again: soon while others have partitions of its to give up.
     pub(crate) fn interval_ms(&self, fx: &Effects, group: &GroupId, id: &MemberId) -> u64 {
-        let interval_ms = fx.group_config(group).heartbeat_interval_ms;
+        let interval_ms = fx.group_number(group, "consumer.heartbeat.interval.ms");
         let awaits_others = self.members.get(id).is_some_and(|member| member.progress == Progress::Unreleased);
         if awaits_others { interval_ms.min(fx.settings.consumer.reconciliation_interval_ms) } else { interval_ms }
     }

@@ -127,7 +127,7 @@ impl ConsumerGroup {
         let Some(member) = self.members.get(id) else { return };
         let session_ms = match &member.facts.classic {
             Some(classic) => timeout_ms(classic.session_timeout_ms),
-            None => fx.group_config(group).session_timeout_ms,
+            None => fx.group_number(group, "consumer.session.timeout.ms"),
         };
         fx.set_timer(Timer::Session(group.clone(), id.clone()), session_ms);
     }

@@ -1,4 +1,5 @@
-//! What an operator can set about groups of the new protocol: `group.consumer.*` of the broker, and what a group has of its own.
+//! What an operator can set about groups of the new protocol: `group.consumer.*` of the broker. Keys that a group may override
+//! are in `config::group`.
 
 use super::assignor::Assignor;
 use crate::settings::BrokerSettings;
@@ -29,14 +30,6 @@ impl MigrationPolicy {
 /// `group.consumer.*`.
 #[derive(Clone, Debug)]
 pub(crate) struct ConsumerSettings {
-    /// For a group without a configuration of its own.
-    pub(crate) group: GroupConfig,
-    /// `group.consumer.min.session.timeout.ms` and `…max…`, which bound a group's own.
-    pub(crate) session_timeout_ms: (u64, u64),
-    /// `group.consumer.min.heartbeat.interval.ms` and `…max…`.
-    pub(crate) heartbeat_interval_ms: (u64, u64),
-    /// `group.consumer.min.assignment.interval.ms` and `…max…`.
-    pub(crate) assignment_interval_ms: (u64, u64),
     /// `group.consumer.reconciliation.heartbeat.interval.ms`.
     pub(crate) reconciliation_interval_ms: u64,
     /// `group.consumer.max.size`.
@@ -49,17 +42,6 @@ pub(crate) struct ConsumerSettings {
     pub(crate) regex_refresh_interval_ms: u64,
 }
 
-/// What a group may have of its own (KIP-848, GROUP resources).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct GroupConfig {
-    /// `consumer.session.timeout.ms`.
-    pub(crate) session_timeout_ms: u64,
-    /// `consumer.heartbeat.interval.ms`.
-    pub(crate) heartbeat_interval_ms: u64,
-    /// `consumer.assignment.interval.ms`.
-    pub(crate) assignment_interval_ms: u64,
-}
-
 impl ConsumerSettings {
     /// The first of the list.
     pub(crate) fn default_assignor(&self) -> Assignor {
@@ -69,26 +51,6 @@ impl ConsumerSettings {
     /// Their names, for a client that asked for another.
     pub(crate) fn assignor_names(&self) -> String {
         self.assignors.iter().map(|assignor| assignor.name()).collect::<Vec<_>>().join(", ")
-    }
-
-    /// What a group's own configuration comes to within the broker's bounds. `find` looks one key up.
-    pub(crate) fn group_config(&self, find: impl Fn(&str) -> Option<u64>) -> GroupConfig {
-        let value =
-            |key: &str, default: u64, (min, max): (u64, u64)| find(key).map_or(default, |own| own.max(min).min(max));
-        let GroupConfig { session_timeout_ms, heartbeat_interval_ms, assignment_interval_ms } = self.group;
-        GroupConfig {
-            session_timeout_ms: value("consumer.session.timeout.ms", session_timeout_ms, self.session_timeout_ms),
-            heartbeat_interval_ms: value(
-                "consumer.heartbeat.interval.ms",
-                heartbeat_interval_ms,
-                self.heartbeat_interval_ms,
-            ),
-            assignment_interval_ms: value(
-                "consumer.assignment.interval.ms",
-                assignment_interval_ms,
-                self.assignment_interval_ms,
-            ),
-        }
     }
 }
 
@@ -102,23 +64,6 @@ impl From<&BrokerSettings> for ConsumerSettings {
             .map(|list| list.split(',').filter_map(|name| Assignor::configured(name.trim())).collect::<Vec<_>>());
         let policy = settings.statics.get("group.consumer.migration.policy");
         ConsumerSettings {
-            group: GroupConfig {
-                session_timeout_ms: ms("group.consumer.session.timeout.ms", 45_000),
-                heartbeat_interval_ms: ms("group.consumer.heartbeat.interval.ms", 5_000),
-                assignment_interval_ms: ms("group.consumer.assignment.interval.ms", 1_000),
-            },
-            session_timeout_ms: (
-                ms("group.consumer.min.session.timeout.ms", 45_000),
-                ms("group.consumer.max.session.timeout.ms", 60_000),
-            ),
-            heartbeat_interval_ms: (
-                ms("group.consumer.min.heartbeat.interval.ms", 5_000),
-                ms("group.consumer.max.heartbeat.interval.ms", 15_000),
-            ),
-            assignment_interval_ms: (
-                ms("group.consumer.min.assignment.interval.ms", 0),
-                ms("group.consumer.max.assignment.interval.ms", 15_000),
-            ),
             reconciliation_interval_ms: ms("group.consumer.reconciliation.heartbeat.interval.ms", 500),
             members_max: usize::try_from(ms("group.consumer.max.size", i32::MAX as u64)).unwrap_or(usize::MAX),
             assignors: assignors.filter(|list| !list.is_empty()).unwrap_or(vec![Assignor::Uniform, Assignor::Range]),

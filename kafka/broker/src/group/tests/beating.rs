@@ -5,7 +5,6 @@ use super::*;
 use crate::config::resource::ResourceType;
 use crate::group::consumer::heartbeat::ConsumerHeartbeat;
 use crate::group::consumer::partitions::PartitionSet;
-use crate::group::consumer::settings::GroupConfig;
 use crate::metadata::record;
 use std::collections::BTreeSet;
 
@@ -372,7 +371,7 @@ fn a_group_has_room_for_so_many() {
 #[test]
 fn changes_are_collected_for_the_assignment_interval() {
     let mut s = Scene::with_topics(&[("t", 3)]);
-    s.coordinator.fx.settings.consumer.group.assignment_interval_ms = 1_000;
+    s.set_assignment_interval(1_000);
     assert_eq!(s.ask(Beat::join("a")).unwrap().assignment.unwrap().len(), 1);
     assert_eq!(s.ask(Beat::join("b")).unwrap().epoch, 2, "there is no newer target yet");
     assert_eq!(s.ask(Beat::join("c")).unwrap().epoch, 2);
@@ -384,15 +383,12 @@ fn changes_are_collected_for_the_assignment_interval() {
 
 #[test]
 fn a_groups_own_configuration_counts_within_bounds() {
-    let settings = GroupSettings::default().consumer;
-    let own = settings.group_config(|key| match key {
-        "consumer.session.timeout.ms" => Some(50_000),
-        "consumer.heartbeat.interval.ms" => Some(1),
-        _ => None,
-    });
-    let expect =
-        GroupConfig { session_timeout_ms: 50_000, heartbeat_interval_ms: 5_000, assignment_interval_ms: 1_000 };
-    assert_eq!(own, expect);
+    let mut s = Scene::new();
+    let keys = ["consumer.session.timeout.ms", "consumer.heartbeat.interval.ms", "consumer.assignment.interval.ms"];
+    for (key, value) in keys.into_iter().zip(["50000", "1"]) {
+        s.change_topics(&[record::config(ResourceType::Group, "g", key, Some(value))]);
+    }
+    assert_eq!(keys.map(|key| s.coordinator.fx.group_number(&"g".into(), key)), [50_000, 5_000, 1_000]);
 }
 
 #[test]
@@ -460,7 +456,7 @@ fn a_pattern_gets_its_share_of_a_topic_that_another_member_saw_first() {
 #[test]
 fn the_brokers_assignment_interval_is_dynamic() {
     let mut s = Scene::with_topics(&[("t", 2)]);
-    s.change_topics(&[record::config(ResourceType::Broker, "", "group.consumer.assignment.interval.ms", Some("3000"))]);
+    s.set_assignment_interval(3_000);
     s.ask(Beat::join("a")).unwrap();
     s.ask(Beat::join("b")).unwrap();
     s.wait(2_999);

@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::client::HeartbeatWait;
+use crate::config::resource::ResourceType;
 use crate::group::consumer::heartbeat::{ConsumerHeartbeat, HeartbeatReply};
 use crate::group::consumer::partitions::{self, PartitionSet};
 use crate::metadata::MetadataImage;
@@ -153,9 +154,15 @@ pub(super) fn check_disjoint<'a>(clients: impl Iterator<Item = &'a Client>) {
 impl Scene {
     /// A broker with these topics, which assigns at every change.
     pub(super) fn with_topics(topics: &[(&str, i32)]) -> Self {
-        let mut scene = Scene::with(|settings| settings.consumer.group.assignment_interval_ms = 0);
+        let mut scene = Scene::new();
+        scene.set_assignment_interval(0);
         topics.iter().for_each(|(name, count)| scene.add_topic(name, *count));
         scene
+    }
+
+    pub(super) fn set_assignment_interval(&mut self, ms: u64) {
+        let key = "group.consumer.assignment.interval.ms";
+        self.change_topics(&[record::config(ResourceType::Broker, "", key, Some(&ms.to_string()))]);
     }
 
     pub(super) fn add_topic(&mut self, name: &str, count: i32) {

@@ -225,7 +225,7 @@ fn with_migration_disabled_no_classic_member_joins() {
 #[test]
 fn a_classic_member_syncs_while_the_next_assignment_is_pending() {
     let mut s = Scene::with_topics(&[("t", 4)]);
-    s.coordinator.fx.settings.consumer.group.assignment_interval_ms = 1_000;
+    s.set_assignment_interval(1_000);
     s.ask(Beat::join("n")).unwrap();
     let (id, ticket) = s.enter(join(&[]));
     assert_eq!((s.joined(ticket).generation, s.consumer_state()), (2, "Assigning"));
@@ -235,7 +235,7 @@ fn a_classic_member_syncs_while_the_next_assignment_is_pending() {
 #[test]
 fn a_classic_member_rejoins_only_after_a_deferred_assignment() {
     let mut s = Scene::with_topics(&[("t", 4)]);
-    s.coordinator.fx.settings.consumer.group.assignment_interval_ms = 1_000;
+    s.set_assignment_interval(1_000);
     s.ask(Beat::join("n")).unwrap();
     let (id, _) = s.enter(join(&[]));
     s.sync(&id, 2, &[]);
@@ -249,7 +249,6 @@ fn a_classic_member_rejoins_only_after_a_deferred_assignment() {
 #[test]
 fn a_consumer_group_of_only_classic_members_rebalances_after_a_member_leaves() {
     let mut s = Scene::with_topics(&[("t", 4)]);
-    s.coordinator.fx.settings.consumer.group.assignment_interval_ms = 0;
     s.coordinator.fx.settings.consumer.migration.downgrades = false;
     let id = classic(&mut s);
     s.ask(Beat::join("n")).unwrap();

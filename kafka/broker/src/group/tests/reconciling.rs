@@ -23,7 +23,7 @@ impl Model {
     fn new(seed: u64) -> Self {
         let mut scene = Scene::with_topics(&[("t", 3), ("u", 2)]);
         let mut dice = Dice::of(seed);
-        scene.coordinator.fx.settings.consumer.group.assignment_interval_ms = dice.below(2) * 1_000;
+        scene.set_assignment_interval(dice.below(2) * 1_000);
         Model { scene, dice, clients: Vec::new(), next: 0, partitions: [3, 2] }
     }
 

@@ -200,14 +200,9 @@ pub(crate) fn decode<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Result<Fact<
         }
         GroupMetadataKey::RECORD_TYPE => {
             let group = GroupId::from(&*GroupMetadataKey::decode(&mut r, KEY_VERSION)?.group);
-            let decode = |value| {
-                let mut r = Reader::new(value);
-                let version = r.i16()?;
-                let value = GroupMetadataValue::decode(&mut r, version)?;
-                texts(&value).try_for_each(check_text)?;
-                Ok(value)
-            };
-            Ok(Fact::Group { group, value: value.map(decode).transpose()? })
+            let value = versioned(value, GroupMetadataValue::decode)?;
+            value.iter().flat_map(texts).try_for_each(check_text)?;
+            Ok(Fact::Group { group, value })
         }
         kind if streams::is_kind(kind) => {
             streams::decode(kind, &mut r, value).map(|(group, fact)| Fact::Streams(group, fact))
@@ -232,14 +227,12 @@ pub(crate) fn versioned<'a, T>(
 
 fn decode_offset(group: &str, topic: &str, partition: i32, value: Option<&[u8]>) -> Result<Fact<'static>, DecodeError> {
     let at = TopicPartition { topic: topic.into(), partition };
-    let committed = value.map(decode_offset_value).transpose()?;
+    let committed = versioned(value, decode_offset_value)?;
     Ok(Fact::Offset { group: group.into(), at, committed })
 }
 
-fn decode_offset_value(value: &[u8]) -> Result<Committed, DecodeError> {
-    let mut r = Reader::new(value);
-    let version = r.i16()?;
-    let value = OffsetCommitValue::decode(&mut r, version)?;
+fn decode_offset_value(reader: &mut Reader<'_>, version: i16) -> Result<Committed, DecodeError> {
+    let value = OffsetCommitValue::decode(reader, version)?;
     check_text(&value.metadata)?;
     Ok(Committed {
         offset: value.offset,

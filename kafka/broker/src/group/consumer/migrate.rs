@@ -127,11 +127,7 @@ impl ClassicGroup {
         let mut state = ConsumerGroup { epoch, assignment_epoch: epoch, ..ConsumerGroup::default() };
         for (id, member) in &self.members {
             let (facts, assigned) = self.upgraded_member(member, &fx.image)?;
-            let free = partitions::iter(&assigned).filter(|at| !state.owners.contains_key(at));
-            let assigned = free.fold(PartitionSet::new(), |mut all, (topic, partition)| {
-                partitions::insert(&mut all, topic, partition);
-                all
-            });
+            let assigned = partitions::collect(partitions::iter(&assigned).filter(|at| !state.owners.contains_key(at)));
             state.put_facts(id, facts);
             if let Some(member) = state.members.get_mut(id) {
                 member.epoch = epoch;

@@ -11,6 +11,13 @@ pub(crate) fn insert(partitions: &mut PartitionSet, topic: Uuid, partition: i32)
     partitions.entry(topic).or_default().insert(partition);
 }
 
+/// The set of these partitions.
+pub(crate) fn collect(partitions: impl Iterator<Item = (Uuid, i32)>) -> PartitionSet {
+    let mut all = PartitionSet::new();
+    partitions.for_each(|(topic, partition)| insert(&mut all, topic, partition));
+    all
+}
+
 /// Whether a partition is in it.
 pub(crate) fn contains(partitions: &PartitionSet, topic: Uuid, partition: i32) -> bool {
     partitions.get(&topic).is_some_and(|of| of.contains(&partition))

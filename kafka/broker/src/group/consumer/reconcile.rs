@@ -98,10 +98,7 @@ mod tests {
     const TOPIC: Uuid = Uuid([1; 16]);
 
     fn set(partitions: &[i32]) -> PartitionSet {
-        partitions.iter().fold(PartitionSet::new(), |mut all, p| {
-            partitions::insert(&mut all, TOPIC, *p);
-            all
-        })
+        partitions::collect(partitions.iter().map(|partition| (TOPIC, *partition)))
     }
 
     fn member(epoch: i32, progress: Progress, assigned: &[i32], revoking: &[i32]) -> ConsumerMember {

@@ -8,28 +8,28 @@
 //! Key type 4, which Kafka wrote before 4.1, is read over. Values are in version 0, the only one.
 
 use super::member::{Classic, Facts, sorted_names};
-use super::partitions::PartitionSet;
+use super::partitions::{self, PartitionSet};
 use super::state::{ConsumerGroup, Owner};
 use super::subscriptions::Resolved;
 use crate::group::classic::member::Protocol;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::modern::Progress;
+use crate::group::modern::records::{VERSION, group_key, member_key, record};
 use crate::group::records::{GroupRecord, check_text, prefixed, versioned};
 use protocol::btree::CollectBTree;
-use protocol::messages::consumer_group_records::{
-    ClassicMemberMetadata, ClassicProtocol, ConsumerGroupCurrentMemberAssignmentKey,
-    ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue,
-    ConsumerGroupMetadataKey, ConsumerGroupMetadataValue, ConsumerGroupPartitionMetadataKey,
-    ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue, ConsumerGroupTargetAssignmentMemberKey,
-    ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataKey,
-    ConsumerGroupTargetAssignmentMetadataValue, TopicPartition, TopicPartitions,
-};
+use protocol::messages::consumer_group_records::*;
 use protocol::{Bytes, DecodeError, Reader, Uuid};
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-const VERSION: i16 = 0;
+const EPOCH: i16 = ConsumerGroupMetadataKey::RECORD_TYPE;
+const TOPIC_METADATA: i16 = ConsumerGroupPartitionMetadataKey::RECORD_TYPE;
+const MEMBER: i16 = ConsumerGroupMemberMetadataKey::RECORD_TYPE;
+const ASSIGNMENT_EPOCH: i16 = ConsumerGroupTargetAssignmentMetadataKey::RECORD_TYPE;
+const TARGET: i16 = ConsumerGroupTargetAssignmentMemberKey::RECORD_TYPE;
+const CURRENT: i16 = ConsumerGroupCurrentMemberAssignmentKey::RECORD_TYPE;
+const PATTERN: i16 = ConsumerGroupRegularExpressionKey::RECORD_TYPE;
 
 /// What a record of a consumer group says. `None` in a value's place is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ pub(crate) struct Current {
 /// The group's epoch.
 pub(super) fn group_epoch(group: &GroupId, state: &ConsumerGroup) -> GroupRecord {
     let value = ConsumerGroupMetadataValue { epoch: state.epoch, metadata_hash: state.topics_hash };
-    GroupRecord { key: group_key(group), value: Some(prefixed(VERSION, |w| value.encode(w, VERSION))) }
+    record(group_key(EPOCH, group), |w| value.encode(w, VERSION))
 }
 
 /// What a member said.
@@ -88,7 +88,7 @@ pub(super) fn member(group: &GroupId, id: &MemberId, facts: &Facts) -> GroupReco
         server_assignor: facts.assignor.as_deref().map(Cow::Borrowed),
         classic_member_metadata: classic,
     };
-    GroupRecord { key: member_key(group, id), value: Some(prefixed(VERSION, |w| value.encode(w, VERSION))) }
+    record(member_key(MEMBER, group, id), |w| value.encode(w, VERSION))
 }
 
 fn encode_protocol(protocol: &Protocol) -> ClassicProtocol<'_> {
@@ -101,7 +101,7 @@ pub(super) fn assignment_epoch(group: &GroupId, state: &ConsumerGroup) -> GroupR
         assignment_epoch: state.assignment_epoch,
         assignment_timestamp: state.assigned_wall_ms,
     };
-    GroupRecord { key: assignment_key(group), value: Some(prefixed(VERSION, |w| value.encode(w, VERSION))) }
+    record(group_key(ASSIGNMENT_EPOCH, group), |w| value.encode(w, VERSION))
 }
 
 /// What a member is to have.
@@ -111,7 +111,7 @@ pub(super) fn target(group: &GroupId, id: &MemberId, partitions: &PartitionSet) 
         partitions: set.iter().copied().collect(),
     };
     let value = ConsumerGroupTargetAssignmentMemberValue { topic_partitions: partitions.iter().map(of).collect() };
-    GroupRecord { key: target_key(group, id), value: Some(prefixed(VERSION, |w| value.encode(w, VERSION))) }
+    record(member_key(TARGET, group, id), |w| value.encode(w, VERSION))
 }
 
 /// What a member has; none for one that is not there.
@@ -124,7 +124,7 @@ pub(super) fn current(group: &GroupId, id: &MemberId, state: &ConsumerGroup) -> 
         assigned_partitions: with_epochs(&member.assigned, &state.owners),
         partitions_pending_revocation: with_epochs(&member.revoking, &state.owners),
     };
-    Some(GroupRecord { key: current_key(group, id), value: Some(prefixed(VERSION, |w| value.encode(w, VERSION))) })
+    Some(record(member_key(CURRENT, group, id), |w| value.encode(w, VERSION)))
 }
 
 fn with_epochs(partitions: &PartitionSet, owners: &HashMap<(Uuid, i32), Owner>) -> Vec<TopicPartitions> {
@@ -143,7 +143,7 @@ pub(super) fn pattern(group: &GroupId, text: &str, resolved: &Resolved) -> Group
         version_: resolved.version,
         timestamp: resolved.matched_wall_ms,
     };
-    GroupRecord { key: pattern_key(group, text), value: Some(prefixed(VERSION, |w| value.encode(w, VERSION))) }
+    record(pattern_key(group, text), |w| value.encode(w, VERSION))
 }
 
 /// No member has the pattern any more.
@@ -153,15 +153,15 @@ pub(super) fn pattern_tombstone(group: &GroupId, text: &str) -> GroupRecord {
 
 /// A member is gone. In Kafka's order: what it has, what it was to have, what it said.
 pub(super) fn member_tombstones(group: &GroupId, id: &MemberId) -> [GroupRecord; 3] {
-    [current_key(group, id), target_key(group, id), member_key(group, id)].map(|key| GroupRecord { key, value: None })
+    [CURRENT, TARGET, MEMBER].map(|kind| GroupRecord { key: member_key(kind, group, id), value: None })
 }
 
 /// The whole group is gone.
 pub(crate) fn group_tombstones(group: &GroupId, state: &ConsumerGroup) -> Vec<GroupRecord> {
     let mut records: Vec<GroupRecord> = state.members.keys().flat_map(|id| member_tombstones(group, id)).collect();
-    records.push(GroupRecord { key: assignment_key(group), value: None });
+    records.push(GroupRecord { key: group_key(ASSIGNMENT_EPOCH, group), value: None });
     records.extend(state.patterns.keys().map(|text| pattern_tombstone(group, text)));
-    records.push(GroupRecord { key: group_key(group), value: None });
+    records.push(GroupRecord { key: group_key(EPOCH, group), value: None });
     records
 }
 
@@ -183,48 +183,43 @@ pub(crate) fn decode(
     value: Option<&[u8]>,
 ) -> Result<Option<(GroupId, ConsumerFact)>, DecodeError> {
     Ok(Some(match kind {
-        ConsumerGroupMetadataKey::RECORD_TYPE => {
+        EPOCH => {
             let key = ConsumerGroupMetadataKey::decode(key, VERSION)?;
             let value = versioned(value, ConsumerGroupMetadataValue::decode)?;
             (GroupId::from(&*key.group_id), ConsumerFact::Epoch(value.map(|v| (v.epoch, v.metadata_hash))))
         }
-        ConsumerGroupPartitionMetadataKey::RECORD_TYPE => {
+        TOPIC_METADATA => {
             let key = ConsumerGroupPartitionMetadataKey::decode(key, VERSION)?;
             (GroupId::from(&*key.group_id), ConsumerFact::TopicMetadata)
         }
-        ConsumerGroupMemberMetadataKey::RECORD_TYPE => {
+        MEMBER => {
             let key = ConsumerGroupMemberMetadataKey::decode(key, VERSION)?;
             let facts =
                 versioned(value, ConsumerGroupMemberMetadataValue::decode)?.map(|v| decode_facts(&v)).transpose()?;
             (GroupId::from(&*key.group_id), ConsumerFact::Member(MemberId::from(&*key.member_id), facts))
         }
-        ConsumerGroupTargetAssignmentMetadataKey::RECORD_TYPE => {
+        ASSIGNMENT_EPOCH => {
             let key = ConsumerGroupTargetAssignmentMetadataKey::decode(key, VERSION)?;
             let value = versioned(value, ConsumerGroupTargetAssignmentMetadataValue::decode)?;
             let value = value.map(|v| (v.assignment_epoch, v.assignment_timestamp));
             (GroupId::from(&*key.group_id), ConsumerFact::AssignmentEpoch(value))
         }
-        ConsumerGroupTargetAssignmentMemberKey::RECORD_TYPE => {
+        TARGET => {
             let key = ConsumerGroupTargetAssignmentMemberKey::decode(key, VERSION)?;
             let value = versioned(value, ConsumerGroupTargetAssignmentMemberValue::decode)?;
             let target = value.map(|v| {
-                v.topic_partitions
-                    .into_iter()
-                    .flat_map(|t| t.partitions.into_iter().map(move |p| (t.topic_id, p)))
-                    .fold(PartitionSet::new(), |mut all, (topic, p)| {
-                        super::partitions::insert(&mut all, topic, p);
-                        all
-                    })
+                let topics = v.topic_partitions.iter();
+                partitions::collect(topics.flat_map(|t| t.partitions.iter().map(move |p| (t.topic_id, *p))))
             });
             (GroupId::from(&*key.group_id), ConsumerFact::Target(MemberId::from(&*key.member_id), target))
         }
-        ConsumerGroupCurrentMemberAssignmentKey::RECORD_TYPE => {
+        CURRENT => {
             let key = ConsumerGroupCurrentMemberAssignmentKey::decode(key, VERSION)?;
             let value =
                 versioned(value, ConsumerGroupCurrentMemberAssignmentValue::decode)?.map(|v| decode_current(&v));
             (GroupId::from(&*key.group_id), ConsumerFact::Current(MemberId::from(&*key.member_id), value))
         }
-        ConsumerGroupRegularExpressionKey::RECORD_TYPE => {
+        PATTERN => {
             let key = ConsumerGroupRegularExpressionKey::decode(key, VERSION)?;
             let value = versioned(value, ConsumerGroupRegularExpressionValue::decode)?.map(|v| Resolved {
                 topics: Arc::new(v.topics.iter().map(|name| Arc::from(&**name)).collect_set()),
@@ -284,35 +279,9 @@ fn decode_current(value: &ConsumerGroupCurrentMemberAssignmentValue) -> Current 
     }
 }
 
-fn group_key(group: &GroupId) -> Vec<u8> {
-    let key = ConsumerGroupMetadataKey { group_id: group.as_str().into() };
-    prefixed(ConsumerGroupMetadataKey::RECORD_TYPE, |w| key.encode(w, VERSION))
-}
-
-fn assignment_key(group: &GroupId) -> Vec<u8> {
-    let key = ConsumerGroupTargetAssignmentMetadataKey { group_id: group.as_str().into() };
-    prefixed(ConsumerGroupTargetAssignmentMetadataKey::RECORD_TYPE, |w| key.encode(w, VERSION))
-}
-
-fn member_key(group: &GroupId, id: &MemberId) -> Vec<u8> {
-    let key = ConsumerGroupMemberMetadataKey { group_id: group.as_str().into(), member_id: id.as_str().into() };
-    prefixed(ConsumerGroupMemberMetadataKey::RECORD_TYPE, |w| key.encode(w, VERSION))
-}
-
-fn target_key(group: &GroupId, id: &MemberId) -> Vec<u8> {
-    let key = ConsumerGroupTargetAssignmentMemberKey { group_id: group.as_str().into(), member_id: id.as_str().into() };
-    prefixed(ConsumerGroupTargetAssignmentMemberKey::RECORD_TYPE, |w| key.encode(w, VERSION))
-}
-
-fn current_key(group: &GroupId, id: &MemberId) -> Vec<u8> {
-    let key =
-        ConsumerGroupCurrentMemberAssignmentKey { group_id: group.as_str().into(), member_id: id.as_str().into() };
-    prefixed(ConsumerGroupCurrentMemberAssignmentKey::RECORD_TYPE, |w| key.encode(w, VERSION))
-}
-
 fn pattern_key(group: &GroupId, text: &str) -> Vec<u8> {
     let key = ConsumerGroupRegularExpressionKey { group_id: group.as_str().into(), regular_expression: text.into() };
-    prefixed(ConsumerGroupRegularExpressionKey::RECORD_TYPE, |w| key.encode(w, VERSION))
+    prefixed(PATTERN, |w| key.encode(w, VERSION))
 }
 
 #[cfg(test)]

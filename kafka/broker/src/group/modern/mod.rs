@@ -6,6 +6,7 @@
 
 mod lookup;
 mod membership;
+pub(super) mod records;
 mod store;
 mod turn;
 

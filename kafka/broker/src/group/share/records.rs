@@ -12,14 +12,13 @@ use crate::group::consumer::member::sorted_names;
 use crate::group::consumer::partitions::PartitionSet;
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::modern::Progress;
-use crate::group::records::{GroupRecord, check_text, prefixed};
+use crate::group::modern::records::{VERSION, group_key, member_key, record};
+use crate::group::records::{GroupRecord, check_text};
 use protocol::btree::CollectBTree;
 use protocol::messages::share_group_records::*;
-use protocol::{DecodeError, EncodeError, Reader, Uuid, Writer};
+use protocol::{DecodeError, Reader, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-
-const VERSION: i16 = 0;
 
 const MEMBER: i16 = ShareGroupMemberMetadataKey::RECORD_TYPE;
 const EPOCH: i16 = ShareGroupMetadataKey::RECORD_TYPE;
@@ -51,7 +50,7 @@ pub(crate) enum ShareFact {
 
 pub(super) fn group_epoch(group: &GroupId, state: &ShareGroup) -> GroupRecord {
     let value = ShareGroupMetadataValue { epoch: state.epoch, metadata_hash: state.topics_hash };
-    record(group_key(EPOCH, group), &|w| value.encode(w, VERSION))
+    record(group_key(EPOCH, group), |w| value.encode(w, VERSION))
 }
 
 pub(super) fn assignment_epoch(group: &GroupId, state: &ShareGroup) -> GroupRecord {
@@ -59,7 +58,7 @@ pub(super) fn assignment_epoch(group: &GroupId, state: &ShareGroup) -> GroupReco
         assignment_epoch: state.assignment_epoch,
         assignment_timestamp: state.assigned_wall_ms,
     };
-    record(group_key(ASSIGNMENT_EPOCH, group), &|w| value.encode(w, VERSION))
+    record(group_key(ASSIGNMENT_EPOCH, group), |w| value.encode(w, VERSION))
 }
 
 pub(super) fn state_topics(group: &GroupId, state: &ShareGroup) -> GroupRecord {
@@ -73,7 +72,7 @@ pub(super) fn state_topics(group: &GroupId, state: &ShareGroup) -> GroupRecord {
         value.initialized_topics.extend(info(&topic.initialized));
         value.deleting_topics.extend(topic.is_deleting.then(|| TopicInfo { topic_id, topic_name: name.into() }));
     }
-    record(group_key(TOPICS, group), &|w| value.encode(w, VERSION))
+    record(group_key(TOPICS, group), |w| value.encode(w, VERSION))
 }
 
 pub(super) fn member(group: &GroupId, id: &MemberId, metadata: &MemberMetadata) -> GroupRecord {
@@ -83,13 +82,13 @@ pub(super) fn member(group: &GroupId, id: &MemberId, metadata: &MemberMetadata) 
         client_host: (&*metadata.client_host).into(),
         subscribed_topic_names: metadata.topics.iter().map(|name| (&**name).into()).collect(),
     };
-    record(member_key(MEMBER, group, id), &|w| value.encode(w, VERSION))
+    record(member_key(MEMBER, group, id), |w| value.encode(w, VERSION))
 }
 
 pub(super) fn target(group: &GroupId, id: &MemberId, target: &PartitionSet) -> GroupRecord {
     let topics = target.iter().map(|(&topic_id, of)| TopicPartition { topic_id, partitions: list(of) });
     let value = ShareGroupTargetAssignmentMemberValue { topic_partitions: topics.collect() };
-    record(member_key(TARGET, group, id), &|w| value.encode(w, VERSION))
+    record(member_key(TARGET, group, id), |w| value.encode(w, VERSION))
 }
 
 pub(super) fn current(group: &GroupId, id: &MemberId, current: &Assignment) -> GroupRecord {
@@ -100,7 +99,7 @@ pub(super) fn current(group: &GroupId, id: &MemberId, current: &Assignment) -> G
         state: Progress::Stable as i8,
         assigned_partitions: topics.collect(),
     };
-    record(member_key(CURRENT, group, id), &|w| value.encode(w, VERSION))
+    record(member_key(CURRENT, group, id), |w| value.encode(w, VERSION))
 }
 
 /// Kafka fails to load them in any other order.
@@ -206,18 +205,4 @@ fn list(partitions: &BTreeSet<i32>) -> Vec<i32> {
 
 fn set(topics: impl Iterator<Item = (Uuid, Vec<i32>)>) -> PartitionSet {
     topics.filter(|(_, of)| !of.is_empty()).map(|(id, of)| (id, of.into_iter().collect_set())).collect_map()
-}
-
-fn record(key: Vec<u8>, encode: &dyn Fn(&mut Writer) -> Result<(), EncodeError>) -> GroupRecord {
-    GroupRecord { key, value: Some(prefixed(VERSION, encode)) }
-}
-
-/// The three keys by group have the same fields, and so do the three by member.
-fn group_key(kind: i16, group: &GroupId) -> Vec<u8> {
-    prefixed(kind, |w| ShareGroupMetadataKey { group_id: group.as_str().into() }.encode(w, VERSION))
-}
-
-fn member_key(kind: i16, group: &GroupId, id: &MemberId) -> Vec<u8> {
-    let key = ShareGroupMemberMetadataKey { group_id: group.as_str().into(), member_id: id.as_str().into() };
-    prefixed(kind, |w| key.encode(w, VERSION))
 }

@@ -13,7 +13,8 @@ use super::tasks::{self, Task, Tasks};
 use super::topology::Topology;
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::modern::Progress;
-use crate::group::records::{GroupRecord, prefixed, versioned};
+use crate::group::modern::records::{VERSION, group_key, member_key, record};
+use crate::group::records::{GroupRecord, versioned};
 use protocol::btree::CollectBTree;
 use protocol::messages::streams_group_records::{
     self as wire, AssignedTaskIds, KeyValue, LastAssignmentConfig,
@@ -22,11 +23,8 @@ use protocol::messages::streams_group_records::{
     StreamsGroupMetadataValue as GroupValue, StreamsGroupTargetAssignmentMemberValue as TargetValue,
     StreamsGroupTargetAssignmentMetadataValue as AssignmentValue, StreamsGroupTopologyValue as TopologyValue, TaskIds,
 };
-use protocol::{DecodeError, EncodeError, Reader, Writer};
+use protocol::{DecodeError, Reader};
 use std::sync::Arc;
-
-/// The only version of keys and values.
-pub(super) const VERSION: i16 = 0;
 
 const GROUP: i16 = GroupKey::RECORD_TYPE;
 const MEMBER: i16 = MemberKey::RECORD_TYPE;
@@ -166,18 +164,6 @@ pub(super) fn member_tombstones(group: &GroupId, id: &MemberId) -> [GroupRecord;
 pub(super) fn group_tombstones(group: &GroupId, state: &StreamsGroup) -> Vec<GroupRecord> {
     let own = [ASSIGNMENT, GROUP, TOPOLOGY].map(|kind| GroupRecord { key: group_key(kind, group), value: None });
     state.members.keys().flat_map(|id| member_tombstones(group, id)).chain(own).collect()
-}
-
-fn record(key: Vec<u8>, encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> GroupRecord {
-    GroupRecord { key, value: Some(prefixed(VERSION, encode)) }
-}
-
-fn group_key(kind: i16, group: &GroupId) -> Vec<u8> {
-    prefixed(kind, |w| GroupKey { group_id: group.as_str().into() }.encode(w, VERSION))
-}
-
-fn member_key(kind: i16, group: &GroupId, id: &MemberId) -> Vec<u8> {
-    prefixed(kind, |w| MemberKey { group_id: group.as_str().into(), member_id: id.as_str().into() }.encode(w, VERSION))
 }
 
 /// Whether a key type belongs to streams groups.

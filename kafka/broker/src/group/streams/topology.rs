@@ -1,6 +1,7 @@
 //! The topology that an application declares. What it amounts to with the topics that exist is in `layout`.
 
 use crate::group::limits::TOPOLOGY_ENTRY_BYTES;
+use crate::group::modern::records::VERSION;
 use crate::group::records::prefixed;
 use crate::metadata::hash::java_hash;
 use protocol::btree::CollectBTree;
@@ -67,7 +68,7 @@ impl Topology {
         }
 
         let by_id = subtopologies.iter().map(|it| it.id.clone()).zip(0..).collect_map();
-        let encoded = prefixed(super::records::VERSION, |w| value.encode(w, super::records::VERSION));
+        let encoded = prefixed(VERSION, |w| value.encode(w, VERSION));
         let bytes = 2 * encoded.len() + entry_count(value) * TOPOLOGY_ENTRY_BYTES;
         Topology { epoch: value.epoch, subtopologies, by_id, readers, topics, encoded, bytes }
     }

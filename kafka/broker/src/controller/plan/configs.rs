@@ -14,9 +14,8 @@ use crate::config::value::Kind;
 use crate::config::{InvalidValue, TopicSettings, Values, broker, cordon, group, topic};
 use crate::controller::elect::Election;
 use crate::metadata::record::{self, config_changes};
-use crate::metadata::{MetadataImage, TopicImage, region};
+use crate::metadata::{MetadataImage, region};
 use protocol::ErrorCode;
-use std::sync::Arc;
 
 /// Whose configuration is to be altered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +32,19 @@ pub enum Target {
     ClientMetrics(String),
 }
 
+impl Target {
+    /// The type and name under which the metadata has its configs.
+    fn resource(&self) -> (ResourceType, String) {
+        match self {
+            Target::Topic(name) => (ResourceType::Topic, name.clone()),
+            Target::Broker(id) => (ResourceType::Broker, id.to_string()),
+            Target::AllBrokers => (ResourceType::Broker, String::new()),
+            Target::Group(name) => (ResourceType::Group, name.clone()),
+            Target::ClientMetrics(name) => (ResourceType::ClientMetrics, name.clone()),
+        }
+    }
+}
+
 /// How.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum How {
@@ -46,7 +58,8 @@ impl Plan {
     /// Plans the alteration of one resource.
     pub fn alter_configs(&mut self, target: &Target, how: &How) -> Result<(), Rejection> {
         check_name(target)?;
-        let before = self.values_of(target);
+        let (kind, name) = target.resource();
+        let before = self.image.configs(kind, &name).cloned().unwrap_or_default();
         let after = match how {
             How::Replace(values) if *target == Target::AllBrokers => {
                 let mut after = before.clone();
@@ -59,11 +72,13 @@ impl Plan {
                 .map_err(|error| not_a_list(target, &error))?,
         };
         let checked = self.check_configs(target, &before, &after);
-        let resource = self.resource_of(target);
         if !marks::planted!("broker: record an alteration that is refused") {
             checked.clone()?;
         }
-        let (kind, name) = resource?;
+        if kind == ResourceType::Topic && self.image.topic(&name).is_none() {
+            let message = format!("The topic '{name}' does not exist.");
+            return Err(Rejection::new(ErrorCode::UnknownTopicOrPartition, message));
+        }
         self.push_configs(kind, &name, &before, &after);
         let is_about_elections = |key: &str| key == MIN_ISR || key == "unclean.leader.election.enable";
         if config_changes(&before, &after).any(|(key, _)| is_about_elections(key)) {
@@ -72,40 +87,6 @@ impl Plan {
             });
         }
         checked
-    }
-
-    fn topic_of(&self, target: &Target) -> Option<&Arc<TopicImage>> {
-        match target {
-            Target::Topic(name) => self.image.topic(name),
-            _ => None,
-        }
-    }
-
-    fn values_of(&self, target: &Target) -> Values {
-        let layers = self.image.layers();
-        match target {
-            Target::Topic(_) => self.topic_of(target).map(|topic| Values::clone(&topic.overrides)).unwrap_or_default(),
-            Target::Broker(id) => {
-                self.image.configs(ResourceType::Broker, &id.to_string()).cloned().unwrap_or_default()
-            }
-            Target::AllBrokers => layers.cluster.clone(),
-            Target::Group(name) => self.image.group_configs(name).cloned().unwrap_or_default(),
-            Target::ClientMetrics(name) => self.image.client_metrics(name).cloned().unwrap_or_default(),
-        }
-    }
-
-    fn resource_of(&self, target: &Target) -> Result<(ResourceType, String), Rejection> {
-        Ok(match target {
-            Target::Topic(name) if self.topic_of(target).is_none() => {
-                let message = format!("The topic '{name}' does not exist.");
-                return Err(Rejection::new(ErrorCode::UnknownTopicOrPartition, message));
-            }
-            Target::Topic(name) => (ResourceType::Topic, name.clone()),
-            Target::Broker(id) => (ResourceType::Broker, id.to_string()),
-            Target::AllBrokers => (ResourceType::Broker, String::new()),
-            Target::Group(name) => (ResourceType::Group, name.clone()),
-            Target::ClientMetrics(name) => (ResourceType::ClientMetrics, name.clone()),
-        })
     }
 
     fn check_configs(&self, target: &Target, before: &Values, values: &Values) -> Result<(), Rejection> {

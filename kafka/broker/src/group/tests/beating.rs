@@ -43,8 +43,7 @@ fn a_second_member_waits_until_the_first_gave_up() {
 #[test]
 fn who_leaves_gives_all_to_the_others() {
     let mut s = Scene::with_topics(&[("t", 5)]);
-    let mut clients = vec![Client::new("a"), Client::new("b"), Client::new("c")];
-    s.settle(&mut clients);
+    let mut clients = s.settled(&["a", "b", "c"]);
     let gone = clients.remove(1);
     assert_eq!(s.ask(Beat::at(&gone.id, -1)).unwrap().epoch, -1);
     assert_eq!(s.ask(Beat::at(&gone.id, gone.epoch)), Err(ErrorCode::UnknownMemberId));
@@ -59,8 +58,7 @@ fn who_leaves_gives_all_to_the_others() {
 #[test]
 fn who_is_silent_is_fenced_after_its_session() {
     let mut s = Scene::with_topics(&[("t", 2)]);
-    let mut clients = vec![Client::new("a"), Client::new("b")];
-    s.settle(&mut clients);
+    let mut clients = s.settled(&["a", "b"]);
     s.wait(SESSION - 1);
     clients[0].cycle(&mut s);
     s.wait(1);
@@ -135,8 +133,7 @@ fn requests_that_make_no_sense() {
 #[test]
 pub(super) fn epochs_are_fenced() {
     let mut s = Scene::with_topics(&[("t", 2)]);
-    let mut clients = [Client::new("a"), Client::new("b")];
-    s.settle(&mut clients);
+    let clients = s.settled(&["a", "b"]);
     let current = clients[0].epoch;
     assert_eq!(s.ask(Beat::at("a", current + 1)), Err(ErrorCode::FencedMemberEpoch));
     assert_eq!(s.ask(Beat::at("a", current - 1)), Err(ErrorCode::FencedMemberEpoch));
@@ -243,8 +240,7 @@ fn patterns_follow_the_topics() {
 #[test]
 fn a_topic_that_grows_or_goes_is_noticed() {
     let mut s = Scene::with_topics(&[("t", 1)]);
-    let mut clients = [Client::new("a")];
-    s.settle(&mut clients);
+    let mut clients = s.settled(&["a"]);
     s.change_topics(&[partition_record("t", 1)]);
     s.settle(&mut clients);
     assert_eq!(clients[0].count(), 2);
@@ -272,8 +268,7 @@ fn the_assignor_is_voted_for() {
 #[test]
 pub(super) fn commits_need_the_epoch_in_which_the_partition_was_assigned() {
     let mut s = Scene::with_topics(&[("t", 2)]);
-    let mut clients = [Client::new("a")];
-    s.settle(&mut clients);
+    s.settled(&["a"]);
     let mut commit = commit_request("a", 2, &[("t", 0, 5)]);
     commit.version = 9;
     let ask = |s: &mut Scene, commit: &CommitRequest| s.commit_with_now(commit.clone());
@@ -313,8 +308,7 @@ fn answers_wait_for_the_disk() {
 #[test]
 fn what_the_disk_refused_is_written_again() {
     let mut s = Scene::with_topics(&[("t", 2)]);
-    let mut clients = [Client::new("a")];
-    s.settle(&mut clients);
+    let mut clients = s.settled(&["a"]);
     s.disk(Disk::Failing(ErrorCode::KafkaStorageError));
     assert_eq!(s.ask(Beat::join("b")), Err(ErrorCode::NotCoordinator));
     s.disk(Disk::Fine);
@@ -346,15 +340,9 @@ fn a_restart_keeps_members_and_their_shares() {
 fn an_empty_group_can_be_deleted_and_one_with_members_not() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     s.ask(Beat::join("a")).unwrap();
-    let delete = |s: &mut Scene| {
-        let ticket = s.ticket();
-        s.coordinator.delete_group(s.now, ticket, &"g".into());
-        s.pump();
-        s.replies.remove(&ticket)
-    };
-    assert_eq!(delete(&mut s), Some(Reply::Deleted(ErrorCode::NonEmptyGroup)));
+    assert_eq!(s.delete_now(), ErrorCode::NonEmptyGroup);
     s.ask(Beat::at("a", -1)).unwrap();
-    assert_eq!(delete(&mut s), Some(Reply::Deleted(ErrorCode::None)));
+    assert_eq!(s.delete_now(), ErrorCode::None);
     s.restart();
     assert_eq!((s.consumer_state(), s.state()), ("none", "Dead"));
 }
@@ -394,8 +382,7 @@ fn a_groups_own_configuration_counts_within_bounds() {
 #[test]
 fn who_left_while_the_disk_refused_is_gone_after_a_restart_too() {
     let mut s = Scene::with_topics(&[("t", 2)]);
-    let mut clients = [Client::new("a"), Client::new("b")];
-    s.settle(&mut clients);
+    let mut clients = s.settled(&["a", "b"]);
     s.disk(Disk::Failing(ErrorCode::KafkaStorageError));
     assert_eq!(s.ask(Beat::at("b", -1)), Err(ErrorCode::NotCoordinator));
     s.disk(Disk::Fine);

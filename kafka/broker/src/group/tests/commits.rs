@@ -66,8 +66,7 @@ fn in_a_rebalance_commits_are_taken_until_the_next_generation_is_formed() {
     let mut s = Scene::new();
     let ids = s.stable(2);
     let leader = s.join(Join::new().member(&ids[0]));
-    let ticket = s.commit(&ids[1], 1, 5);
-    assert_eq!(s.committed_as(ticket), ErrorCode::None);
+    assert_eq!(s.commit_now(&ids[1], 1, 5), ErrorCode::None);
     s.join(Join::new().member(&ids[1]));
     assert_eq!(s.joined(leader).generation, 2);
     assert_eq!(s.commit_now(&ids[1], 2, 6), ErrorCode::RebalanceInProgress);

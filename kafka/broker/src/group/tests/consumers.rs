@@ -119,8 +119,7 @@ impl Client {
     }
 
     pub(super) fn cycle(&mut self, scene: &mut Scene) -> bool {
-        let ticket = scene.beat(self.beat());
-        let reply = scene.beaten(ticket).expect("a member is welcome");
+        let reply = scene.ask(self.beat()).expect("a member is welcome");
         self.hear(&reply)
     }
 
@@ -178,10 +177,7 @@ impl Scene {
     }
 
     pub(super) fn beat(&mut self, beat: Beat) -> RequestTicket {
-        let ticket = self.ticket();
-        self.coordinator.consumer_heartbeat(self.now, ticket, beat.0);
-        self.pump();
-        ticket
+        self.submit(|coordinator, now, ticket| coordinator.consumer_heartbeat(now, ticket, beat.0))
     }
 
     #[track_caller]
@@ -212,6 +208,14 @@ impl Scene {
             }
         }
         panic!("the group does not settle: {clients:?}");
+    }
+
+    /// Members with these ids, once they have joined and nothing changes any more.
+    #[track_caller]
+    pub(super) fn settled(&mut self, ids: &[&str]) -> Vec<Client> {
+        let mut clients: Vec<Client> = ids.iter().map(|id| Client::new(id)).collect();
+        self.settle(&mut clients);
+        clients
     }
 
     pub(super) fn consumer_state(&self) -> &'static str {

@@ -8,10 +8,7 @@ const WEEK_MS: u64 = 7 * DAY_MS;
 
 impl Scene {
     fn delete(&mut self) -> RequestTicket {
-        let ticket = self.ticket();
-        self.coordinator.delete_group(self.now, ticket, &"g".into());
-        self.pump();
-        ticket
+        self.submit(|coordinator, now, ticket| coordinator.delete_group(now, ticket, &"g".into()))
     }
 
     #[track_caller]
@@ -23,17 +20,16 @@ impl Scene {
     }
 
     #[track_caller]
-    fn delete_now(&mut self) -> ErrorCode {
+    pub(super) fn delete_now(&mut self) -> ErrorCode {
         let ticket = self.delete();
         self.deleted(ticket)
     }
 
     #[track_caller]
     fn delete_offset(&mut self, topic: &str, partition: i32) -> OffsetDeleteReply {
-        let ticket = self.ticket();
         let topics = vec![OffsetDeleteTopic { name: topic.into(), partitions: vec![(partition, ErrorCode::None)] }];
-        self.coordinator.delete_offsets(self.now, ticket, &"g".into(), topics);
-        self.pump();
+        let ticket =
+            self.submit(|coordinator, now, ticket| coordinator.delete_offsets(now, ticket, &"g".into(), topics));
         match self.replies.remove(&ticket) {
             Some(Reply::OffsetsDeleted(reply)) => reply,
             other => panic!("no answer to OffsetDelete but {other:?}"),
@@ -48,8 +44,7 @@ fn an_empty_group_is_deleted_with_its_offsets_for_good() {
     assert_eq!((s.delete_now(), s.state()), (ErrorCode::None, "Dead"));
     s.restart();
     assert_eq!((s.state(), s.committed(0)), ("Dead", None));
-    let again = s.delete();
-    assert_eq!(s.deleted(again), ErrorCode::GroupIdNotFound);
+    assert_eq!(s.delete_now(), ErrorCode::GroupIdNotFound);
 }
 
 #[test]
@@ -216,8 +211,7 @@ fn what_a_half_stored_deletion_left_is_there_again() {
     assert_eq!(left.len(), records.len());
     s.restart();
     assert_eq!(s.coordinator.committed_offsets(&"g".into()), left);
-    let again = s.delete();
-    assert_eq!(s.deleted(again), ErrorCode::None);
+    assert_eq!(s.delete_now(), ErrorCode::None);
 }
 
 #[test]

@@ -46,8 +46,7 @@ fn patient(beat: Beat) -> Beat {
 
 /// Members of the consumer protocol that have everything, each with a heartbeat that waits.
 fn waiting_clients(s: &mut Scene, ids: &[&str]) -> (Vec<Client>, Vec<RequestTicket>) {
-    let mut clients: Vec<Client> = ids.iter().map(|id| Client::new(id)).collect();
-    s.settle(&mut clients);
+    let clients = s.settled(ids);
     let tickets: Vec<RequestTicket> = clients.iter().map(|client| s.beat(patient(client.beat()))).collect();
     assert!(tickets.iter().all(|ticket| s.is_waiting(*ticket)));
     (clients, tickets)

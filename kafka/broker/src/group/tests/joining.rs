@@ -136,9 +136,7 @@ fn a_member_that_does_not_fit_the_group_is_refused() {
 fn any_protocol_type_is_served() {
     for name in ["connect", "sr", "mine"] {
         let mut s = Scene::new();
-        let (_, ticket) = s.enter(Join::new().protocol_type(name).protocols(&[("v0", b"opaque")]));
-        s.wait(DELAY_MS);
-        let reply = s.joined(ticket);
+        let reply = s.join_alone(Join::new().protocol_type(name).protocols(&[("v0", b"opaque")]));
         assert_eq!(reply.protocol_type.as_deref(), Some(name));
         assert_eq!(&*reply.members[0].metadata, b"opaque");
     }
@@ -205,8 +203,7 @@ fn a_leader_that_does_not_rejoin_is_replaced() {
 fn a_follower_that_rejoins_unchanged_disturbs_nobody_and_the_leader_does() {
     let mut s = Scene::new();
     let ids = s.stable(2);
-    let follower = s.join(Join::new().member(&ids[1]));
-    let reply = s.joined(follower);
+    let reply = s.join_now(Join::new().member(&ids[1]));
     assert_eq!((reply.generation, reply.members.len()), (1, 0));
     assert_eq!(s.state(), "Stable");
     let leader = s.join(Join::new().member(&ids[0]));
@@ -220,10 +217,8 @@ fn in_completing_rebalance_an_unchanged_member_gets_the_same_answer_again() {
     let (id, ticket) = s.enter(Join::new());
     s.wait(DELAY_MS);
     let first = s.joined(ticket);
-    let again = s.join(Join::new().member(&id));
-    assert_eq!(s.joined(again), first);
-    let changed = s.join(Join::new().member(&id).protocols(&[("range", b"new")]));
-    assert_eq!(s.joined(changed).generation, 2);
+    assert_eq!(s.join_now(Join::new().member(&id)), first);
+    assert_eq!(s.join_now(Join::new().member(&id).protocols(&[("range", b"new")])).generation, 2);
 }
 
 #[test]
@@ -254,8 +249,7 @@ fn an_id_that_was_handed_out_expires() {
     let mut s = Scene::new();
     let told = s.join_now(Join::new()).member;
     s.wait(SESSION_MS as u64);
-    let late = s.join(Join::new().member(&told));
-    assert_eq!(s.joined(late).error, ErrorCode::UnknownMemberId);
+    assert_eq!(s.join_now(Join::new().member(&told)).error, ErrorCode::UnknownMemberId);
 }
 
 #[test]
@@ -276,8 +270,6 @@ fn a_new_members_join_does_not_wait_forever() {
     let mut join = Join::new().version(0);
     join.0.rebalance_timeout_ms = 1_800_000;
     let ids = s.stable(1);
-    let mut keeper = Join::new().member(&ids[0]).protocols(&[("range", b"x")]);
-    keeper.0.rebalance_timeout_ms = 1_800_000;
     let newcomer = s.join(join);
     assert!(s.is_waiting(newcomer));
     for _ in 0..40 {

@@ -9,8 +9,7 @@ fn a_stable_group_survives_a_restart() {
     s.restart();
     assert_eq!(s.state(), "Stable");
     assert_eq!(s.heartbeat(&ids[0], 1), Ok(()));
-    let sync = s.sync(&ids[1], 1, &[]);
-    assert_eq!(&*s.synced(sync).assignment, [1]);
+    assert_eq!(&*s.sync_now(&ids[1], 1, &[]).assignment, [1]);
     s.wait(SESSION_MS as u64);
     assert_eq!(s.heartbeat(&ids[1], 1), Err(ErrorCode::UnknownMemberId));
 }
@@ -23,9 +22,7 @@ fn an_emptied_group_survives_a_restart_with_its_generation() {
     s.leave(&[(&ids[0], None)]).unwrap().remove(0).unwrap();
     s.restart();
     assert_eq!((s.state(), s.committed(0)), ("Empty", Some(9)));
-    let (_, ticket) = s.enter(Join::new());
-    s.wait(DELAY_MS);
-    assert_eq!(s.joined(ticket).generation, 3);
+    assert_eq!(s.join_alone(Join::new()).generation, 3);
 }
 
 /// A log may say any generation: the next one counts on from it, and is never one that stands for none.
@@ -40,9 +37,7 @@ fn a_generation_past_the_largest_is_the_first() {
         value.extend(b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\0\0\0\0");
         s.coordinator.replay(0, b"\0\x02\0\x01g", Some(&value)).unwrap();
         s.coordinator.finish_load(s.now, 0);
-        let (_, ticket) = s.enter(Join::new());
-        s.wait(DELAY_MS);
-        assert_eq!(s.joined(ticket).generation, next, "after {stored}");
+        assert_eq!(s.join_alone(Join::new()).generation, next, "after {stored}");
     }
 }
 
@@ -69,13 +64,10 @@ fn while_records_are_read_clients_are_told_to_wait() {
     let mut s = Scene::new();
     let ids = s.stable(1);
     s.coordinator.begin_load(0);
-    let join = s.join(Join::new());
-    assert_eq!(s.joined(join).error, ErrorCode::CoordinatorLoadInProgress);
-    let sync = s.sync(&ids[0], 1, &[]);
-    assert_eq!(s.synced(sync).error, ErrorCode::RebalanceInProgress);
+    assert_eq!(s.join_now(Join::new()).error, ErrorCode::CoordinatorLoadInProgress);
+    assert_eq!(s.sync_now(&ids[0], 1, &[]).error, ErrorCode::RebalanceInProgress);
     assert_eq!(s.heartbeat(&ids[0], 1), Ok(()));
-    let commit = s.commit(&ids[0], 1, 1);
-    assert_eq!(s.committed_as(commit), ErrorCode::CoordinatorLoadInProgress);
+    assert_eq!(s.commit_now(&ids[0], 1, 1), ErrorCode::CoordinatorLoadInProgress);
     assert_eq!(s.leave(&[(&ids[0], None)]), Err(ErrorCode::CoordinatorLoadInProgress));
     assert_eq!(s.coordinator.list(&[], &[]), Err(ErrorCode::CoordinatorLoadInProgress));
     assert_eq!(s.coordinator.describe(&"g".into()), Err(ErrorCode::CoordinatorLoadInProgress));
@@ -88,8 +80,7 @@ fn a_partition_that_is_elsewhere() {
     s.coordinator.unload(s.now, 0);
     s.pump();
     assert_eq!(s.joined(waiting).error, ErrorCode::NotCoordinator);
-    let join = s.join(Join::new());
-    assert_eq!(s.joined(join).error, ErrorCode::NotCoordinator);
+    assert_eq!(s.join_now(Join::new()).error, ErrorCode::NotCoordinator);
     assert_eq!(s.heartbeat("a", 1), Err(ErrorCode::NotCoordinator));
     s.coordinator.set_partition_count(0);
     assert_eq!(s.coordinator.check_active(&"g".into()), Err(ErrorCode::NotCoordinator));

@@ -50,8 +50,10 @@ fn members_that_are_in_stay_and_may_not_grow() {
     let ids = s.stable(2);
     let filler = s.join(talker(1, MAX - 10 * MEMBER_OVERHEAD_BYTES));
     assert!(s.is_waiting(filler));
-    let ticket = s.join(Join::new().member(&ids[1]).protocols(&[("range", &[b'x'; 20_000])]));
-    assert_eq!(s.joined(ticket).error, ErrorCode::GroupMaxSizeReached);
+    assert_eq!(
+        s.join_now(Join::new().member(&ids[1]).protocols(&[("range", &[b'x'; 20_000])])).error,
+        ErrorCode::GroupMaxSizeReached
+    );
     assert_eq!(s.heartbeat(&ids[1], 1), Ok(()), "what it says next is as before");
     let ticket = s.join(Join::new().member(&ids[0]));
     assert!(s.is_waiting(ticket), "who says no more than before may always join again");
@@ -78,8 +80,7 @@ fn members_of_the_consumer_protocol_are_charged_for_their_subscriptions() {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut admitted = 0;
     for n in 0..20 {
-        let ticket = s.beat(Beat::join(&format!("m{n}")).names(&names));
-        match s.beaten(ticket) {
+        match s.ask(Beat::join(&format!("m{n}")).names(&names)) {
             Ok(_) => admitted += 1,
             Err(error) => assert_eq!(error, ErrorCode::GroupMaxSizeReached),
         }
@@ -90,11 +91,9 @@ fn members_of_the_consumer_protocol_are_charged_for_their_subscriptions() {
     s.restart();
     assert_eq!(used(&s), before);
     // Heartbeats that say nothing new are not held up.
-    let ticket = s.beat(Beat::at("m0", 2));
-    assert_ne!(s.beaten(ticket), Err(ErrorCode::GroupMaxSizeReached));
+    assert_ne!(s.ask(Beat::at("m0", 2)), Err(ErrorCode::GroupMaxSizeReached));
     for n in 0..7 {
-        let ticket = s.beat(Beat::at(&format!("m{n}"), -1));
-        drop(s.beaten(ticket));
+        drop(s.ask(Beat::at(&format!("m{n}"), -1)));
     }
     assert_eq!(used(&s), 0);
 }

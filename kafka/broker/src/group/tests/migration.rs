@@ -41,11 +41,9 @@ fn join(owned: &[i32]) -> Join {
 
 /// A Stable classic group of one member that has all four partitions of `t`.
 pub(super) fn classic(s: &mut Scene) -> String {
-    let (id, ticket) = s.enter(join(&[]));
-    s.wait(2 * DELAY_MS);
-    assert_eq!(s.joined(ticket).generation, 1);
-    let sync = s.sync(&id, 1, &[(&id, &assignment(&[0, 1, 2, 3]))]);
-    assert_eq!(read(&s.synced(sync).assignment), [0, 1, 2, 3]);
+    let JoinReply { member: id, generation, .. } = s.join_alone(join(&[]));
+    assert_eq!(generation, 1);
+    assert_eq!(read(&s.sync_now(&id, 1, &[(&id, &assignment(&[0, 1, 2, 3]))]).assignment), [0, 1, 2, 3]);
     id
 }
 
@@ -100,8 +98,7 @@ fn a_classic_member_joins_a_group_of_the_new_protocol() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     let mut new = Client::new("n");
     new.cycle(&mut s);
-    let told = s.join(join(&[]));
-    let told = s.joined(told);
+    let told = s.join_now(join(&[]));
     assert_eq!(told.error, ErrorCode::MemberIdRequired);
     let joined = s.join_now(join(&[]).member(&told.member));
     assert_eq!(joined.error, ErrorCode::None);
@@ -152,15 +149,11 @@ fn policies_and_foreign_groups_keep_a_group_as_it_is() {
     assert_eq!(s.state(), "Stable");
 
     let mut s = Scene::with_topics(&[("t", 4)]);
-    let (_, ticket) = s.enter(Join::new().protocol_type("connect"));
-    s.wait(2 * DELAY_MS);
-    assert_eq!(s.joined(ticket).error, ErrorCode::None);
+    assert_eq!(s.join_alone(Join::new().protocol_type("connect")).error, ErrorCode::None);
     assert_eq!(s.ask(Beat::join("n")), Err(ErrorCode::GroupIdNotFound), "not a group of consumers");
 
     let mut s = Scene::with_topics(&[("t", 4)]);
-    let (_, ticket) = s.enter(Join::new().protocols(&[("range", b"\0\x01\x7f")]));
-    s.wait(2 * DELAY_MS);
-    assert_eq!(s.joined(ticket).error, ErrorCode::None);
+    assert_eq!(s.join_alone(Join::new().protocols(&[("range", b"\0\x01\x7f")])).error, ErrorCode::None);
     assert_eq!(s.ask(Beat::join("n")), Err(ErrorCode::GroupIdNotFound), "its subscriptions cannot be read");
 
     let mut s = Scene::with_topics(&[("t", 4)]);
@@ -175,14 +168,11 @@ fn policies_and_foreign_groups_keep_a_group_as_it_is() {
 #[test]
 fn an_empty_group_takes_the_protocol_of_who_comes() {
     let mut s = Scene::with_topics(&[("t", 4)]);
-    let ticket = s.commit("", -1, 5);
-    assert_eq!(s.committed_as(ticket), ErrorCode::None);
+    assert_eq!(s.commit_now("", -1, 5), ErrorCode::None);
     s.ask(Beat::join("n")).unwrap();
     assert_eq!((s.consumer_state(), s.committed(0)), ("Stable", Some(5)));
     s.ask(Beat::at("n", -1)).unwrap();
-    let (_, ticket) = s.enter(join(&[]));
-    s.wait(2 * DELAY_MS);
-    assert_eq!(s.joined(ticket).error, ErrorCode::None);
+    assert_eq!(s.join_alone(join(&[])).error, ErrorCode::None);
     assert_eq!((s.consumer_state(), s.committed(0)), ("none", Some(5)));
     s.restart();
     assert_eq!((s.consumer_state(), s.committed(0)), ("none", Some(5)));

@@ -173,6 +173,14 @@ impl Scene {
         RequestTicket(self.next_ticket)
     }
 
+    /// Hands a request to the coordinator under a new ticket, and carries out what follows from it.
+    fn submit(&mut self, request: impl FnOnce(&mut Coordinator, Now, RequestTicket)) -> RequestTicket {
+        let ticket = self.ticket();
+        request(&mut self.coordinator, self.now, ticket);
+        self.pump();
+        ticket
+    }
+
     /// Carries outputs out until there is none.
     fn pump(&mut self) {
         while let Some(output) = self.coordinator.poll_output() {
@@ -227,10 +235,7 @@ impl Scene {
     }
 
     fn join(&mut self, join: Join) -> RequestTicket {
-        let ticket = self.ticket();
-        self.coordinator.join(self.now, ticket, join.0);
-        self.pump();
-        ticket
+        self.submit(|coordinator, now, ticket| coordinator.join(now, ticket, join.0))
     }
 
     fn sync(&mut self, member: &str, generation: i32, assignments: &[(&str, &[u8])]) -> RequestTicket {
@@ -258,10 +263,7 @@ impl Scene {
     }
 
     fn sync_with(&mut self, request: SyncRequest) -> RequestTicket {
-        let ticket = self.ticket();
-        self.coordinator.sync(self.now, ticket, request);
-        self.pump();
-        ticket
+        self.submit(|coordinator, now, ticket| coordinator.sync(now, ticket, request))
     }
 
     fn heartbeat(&mut self, member: &str, generation: i32) -> Result<(), ErrorCode> {
@@ -297,10 +299,7 @@ impl Scene {
     }
 
     fn commit_with(&mut self, request: CommitRequest) -> RequestTicket {
-        let ticket = self.ticket();
-        self.coordinator.commit(self.now, ticket, &request);
-        self.pump();
-        ticket
+        self.submit(|coordinator, now, ticket| coordinator.commit(now, ticket, &request))
     }
 
     fn committed(&self, partition: i32) -> Option<i64> {
@@ -379,8 +378,16 @@ impl Scene {
         (told.member, ticket)
     }
 
-    /// A Stable group of so many members, the leader first, in generation 1. Each has its index as assignment.
-    fn stable(&mut self, count: usize) -> Vec<String> {
+    /// Joins a group that nobody else is joining, and waits out the initial delay.
+    #[track_caller]
+    fn join_alone(&mut self, join: Join) -> JoinReply {
+        let (_, ticket) = self.enter(join);
+        self.wait(DELAY_MS);
+        self.joined(ticket)
+    }
+
+    /// Members of generation 1, the leader first, none of which sent SyncGroup.
+    fn formed(&mut self, count: usize) -> Vec<String> {
         let entered: Vec<_> = (0..count).map(|_| self.enter(Join::new())).collect();
         self.wait(2 * DELAY_MS);
         let leader = self.joined(entered[0].1).leader;
@@ -389,6 +396,12 @@ impl Scene {
         }
         let mut ids: Vec<String> = entered.into_iter().map(|(id, _)| id).collect();
         ids.sort_by_key(|id| *id != leader);
+        ids
+    }
+
+    /// A Stable group of so many members, the leader first, in generation 1. Each has its index as assignment.
+    fn stable(&mut self, count: usize) -> Vec<String> {
+        let ids = self.formed(count);
         self.assign(&ids, 1);
         ids
     }

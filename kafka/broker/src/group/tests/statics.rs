@@ -137,14 +137,12 @@ fn a_fenced_member_is_told_so_by_every_request() {
     let ids = stable(&mut s);
     let (old, instance) = ids[1].clone();
     s.join_now(Join::new().instance(instance));
-    let join = s.join(Join::new().member(&old).instance(instance));
-    assert_eq!(s.joined(join).error, ErrorCode::FencedInstanceId);
+    assert_eq!(s.join_now(Join::new().member(&old).instance(instance)).error, ErrorCode::FencedInstanceId);
     let sync = s.sync_as(&old, Some(instance), 1, &[]);
     assert_eq!(s.synced(sync).error, ErrorCode::FencedInstanceId);
     let mut request = commit_request(&old, 1, &[("t", 0, 1)]);
     request.instance = Some(instance.into());
-    let commit = s.commit_with(request);
-    assert_eq!(s.committed_as(commit), ErrorCode::FencedInstanceId);
+    assert_eq!(s.commit_with_now(request), ErrorCode::FencedInstanceId);
     assert_eq!(s.leave(&[(&old, Some(instance))]), Ok(vec![Err(ErrorCode::FencedInstanceId)]));
 }
 

@@ -5,20 +5,10 @@ use super::*;
 use crate::config::resource::ResourceType;
 use crate::metadata::record;
 
-/// Members of generation 1, the leader first, none of which sent SyncGroup.
-fn formed(s: &mut Scene, count: usize) -> Vec<String> {
-    let entered: Vec<_> = (0..count).map(|_| s.enter(Join::new())).collect();
-    s.wait(2 * DELAY_MS);
-    let leader = entered.iter().map(|(_, t)| s.joined(*t).leader).next_back().unwrap();
-    let mut ids: Vec<String> = entered.into_iter().map(|(id, _)| id).collect();
-    ids.sort_by_key(|id| *id != leader);
-    ids
-}
-
 #[test]
 fn nobody_is_told_an_assignment_that_is_not_durable() {
     let mut s = Scene::new();
-    let ids = formed(&mut s, 2);
+    let ids = s.formed(2);
     s.disk(Disk::Stalled);
     let follower = s.sync(&ids[1], 1, &[]);
     let leader = s.sync(&ids[0], 1, &[(&ids[0], b"one"), (&ids[1], b"two"), ("stranger", b"three")]);
@@ -36,14 +26,13 @@ fn nobody_is_told_an_assignment_that_is_not_durable() {
 fn a_stable_group_tells_the_assignment_again() {
     let mut s = Scene::new();
     let ids = s.stable(2);
-    let again = s.sync(&ids[1], 1, &[]);
-    assert_eq!(&*s.synced(again).assignment, [1]);
+    assert_eq!(&*s.sync_now(&ids[1], 1, &[]).assignment, [1]);
 }
 
 #[test]
 fn a_member_that_the_leader_left_out_gets_nothing() {
     let mut s = Scene::new();
-    let ids = formed(&mut s, 2);
+    let ids = s.formed(2);
     let follower = s.sync(&ids[1], 1, &[]);
     s.sync(&ids[0], 1, &[(&ids[0], b"all")]);
     let reply = s.synced(follower);
@@ -54,7 +43,7 @@ fn a_member_that_the_leader_left_out_gets_nothing() {
 fn what_a_sync_is_refused_for() {
     let mut s = Scene::new();
     assert_eq!(s.sync_now("a", 1, &[]).error, ErrorCode::UnknownMemberId);
-    let ids = formed(&mut s, 1);
+    let ids = s.formed(1);
     let base = SyncRequest {
         group: "g".into(),
         generation: 1,
@@ -82,18 +71,17 @@ fn what_a_sync_is_refused_for() {
 #[test]
 fn a_rebalance_sends_waiting_syncs_back_to_joining() {
     let mut s = Scene::new();
-    let ids = formed(&mut s, 2);
+    let ids = s.formed(2);
     let follower = s.sync(&ids[1], 1, &[]);
     s.enter(Join::new());
     assert_eq!(s.synced(follower).error, ErrorCode::RebalanceInProgress);
-    let late = s.sync(&ids[0], 1, &[]);
-    assert_eq!(s.synced(late).error, ErrorCode::RebalanceInProgress);
+    assert_eq!(s.sync_now(&ids[0], 1, &[]).error, ErrorCode::RebalanceInProgress);
 }
 
 #[test]
 fn an_assignment_that_becomes_durable_after_the_next_rebalance_began_is_dropped() {
     let mut s = Scene::new();
-    let ids = formed(&mut s, 1);
+    let ids = s.formed(1);
     s.disk(Disk::Stalled);
     let sync = s.sync(&ids[0], 1, &[(&ids[0], b"old")]);
     let rejoin = s.join(Join::new().member(&ids[0]).protocols(&[("range", b"new")]));
@@ -110,11 +98,10 @@ fn an_assignment_that_cannot_be_stored_starts_over() {
         (ErrorCode::NotEnoughReplicas, ErrorCode::CoordinatorNotAvailable),
     ] {
         let mut s = Scene::new();
-        let ids = formed(&mut s, 2);
+        let ids = s.formed(2);
         let follower = s.sync(&ids[1], 1, &[]);
         s.disk(Disk::Failing(disk));
-        let leader = s.sync(&ids[0], 1, &[(&ids[0], b"x")]);
-        assert_eq!(s.synced(leader).error, told);
+        assert_eq!(s.sync_now(&ids[0], 1, &[(&ids[0], b"x")]).error, told);
         assert_eq!(s.synced(follower).error, told);
         assert_eq!(s.state(), "PreparingRebalance");
     }
@@ -123,9 +110,8 @@ fn an_assignment_that_cannot_be_stored_starts_over() {
 #[test]
 fn an_assignment_larger_than_a_batch_may_be_is_refused() {
     let mut s = Scene::with(|settings| settings.batch_bytes_max = 1_000);
-    let ids = formed(&mut s, 1);
-    let sync = s.sync(&ids[0], 1, &[(&ids[0], &[0; 2_000])]);
-    assert_eq!(s.synced(sync).error, ErrorCode::UnknownServerError);
+    let ids = s.formed(1);
+    assert_eq!(s.sync_now(&ids[0], 1, &[(&ids[0], &[0; 2_000])]).error, ErrorCode::UnknownServerError);
 }
 
 #[test]
@@ -134,25 +120,21 @@ fn the_topics_own_bound_of_a_batch_counts() {
         |max: Option<&str>| record::config(ResourceType::Topic, "__consumer_offsets", "max.message.bytes", max);
     let mut s = Scene::new();
     s.change_topics(&[record::topic("__consumer_offsets", id_of("offsets"))]);
-    let ids = formed(&mut s, 1);
+    let ids = s.formed(1);
     // More than a batch may have by default, as groups of Connect with many tasks need it.
     let large = vec![7; 2 << 20];
-    let sync = s.sync(&ids[0], 1, &[(&ids[0], &large)]);
-    assert_eq!(s.synced(sync).error, ErrorCode::UnknownServerError);
+    assert_eq!(s.sync_now(&ids[0], 1, &[(&ids[0], &large)]).error, ErrorCode::UnknownServerError);
     s.change_topics(&[offsets(Some("4000000"))]);
-    let rejoin = s.join(Join::new().member(&ids[0]));
-    assert_eq!(s.joined(rejoin).generation, 2);
-    let sync = s.sync(&ids[0], 2, &[(&ids[0], &large)]);
-    assert_eq!(s.synced(sync).assignment.len(), large.len());
+    assert_eq!(s.join_now(Join::new().member(&ids[0])).generation, 2);
+    assert_eq!(s.sync_now(&ids[0], 2, &[(&ids[0], &large)]).assignment.len(), large.len());
     s.change_topics(&[offsets(Some("100"))]);
-    let commit = s.commit(&ids[0], 2, 1);
-    assert_eq!(s.committed_as(commit), ErrorCode::InvalidCommitOffsetSize);
+    assert_eq!(s.commit_now(&ids[0], 2, 1), ErrorCode::InvalidCommitOffsetSize);
 }
 
 #[test]
 fn a_leader_that_sends_its_assignment_twice_is_answered_twice_and_the_first_counts() {
     let mut s = Scene::new();
-    let ids = formed(&mut s, 1);
+    let ids = s.formed(1);
     s.disk(Disk::Stalled);
     let first = s.sync(&ids[0], 1, &[(&ids[0], b"first")]);
     let second = s.sync(&ids[0], 1, &[(&ids[0], b"second")]);
@@ -164,7 +146,7 @@ fn a_leader_that_sends_its_assignment_twice_is_answered_twice_and_the_first_coun
 #[test]
 fn members_that_never_sync_are_taken_out_after_the_rebalance_timeout() {
     let mut s = Scene::new();
-    let ids = formed(&mut s, 2);
+    let ids = s.formed(2);
     let follower = s.sync(&ids[1], 1, &[]);
     for _ in 0..6 {
         s.wait(9_000);
@@ -179,7 +161,7 @@ fn members_that_never_sync_are_taken_out_after_the_rebalance_timeout() {
 #[test]
 fn waiting_for_the_leader_is_no_silence() {
     let mut s = Scene::new();
-    let ids = formed(&mut s, 2);
+    let ids = s.formed(2);
     let follower = s.sync(&ids[1], 1, &[]);
     for _ in 0..3 {
         s.wait(9_000);

@@ -139,8 +139,7 @@ fn an_answer_waits_for_the_disk_and_gives_up_in_time() {
     let (mut world, conn) = started(1, 1, BrokerSettings::default());
     world.flushes = false;
     let request = CreateTopicsRequest { timeout_ms: 500, ..create("late", 1) };
-    let seq = world.send(conn, encoded(7, &request));
-    world.run();
+    let seq = world.submit(conn, encoded(7, &request));
     assert_eq!(world.outcome(conn, seq), None, "nothing is durable yet");
     world.advance(499);
     assert_eq!(world.outcome(conn, seq), None);
@@ -155,8 +154,7 @@ fn a_refusal_waits_for_the_change_that_is_its_reason() {
     world.flushes = false;
     let ask = |world: &mut World, conn| {
         let request = CreateTopicsRequest { timeout_ms: 60_000, ..create("twice", 1) };
-        let frame = encoded(7, &request);
-        (conn, world.send(conn, frame))
+        (conn, world.send(conn, encoded(7, &request)))
     };
     let other = world.connect(0);
     let asked = [ask(&mut world, conn), ask(&mut world, other)];

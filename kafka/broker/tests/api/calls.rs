@@ -3,8 +3,13 @@
 
 use broker::ConnId;
 use broker::testing::{Call, World, body_of};
-use protocol::Reader;
 use protocol::client::Api;
+use protocol::messages::{AlterClientQuotasRequest, CreateAclsRequest, alter_client_quotas, create_acls};
+use protocol::{ErrorCode, Reader, Uuid};
+use security::acl::{Operation, Pattern, Permission, Resource};
+
+/// The wall clock of a new [`World`].
+pub(crate) const NOW_MS: i64 = 1_700_000_000_000;
 
 /// The request's frame without its length.
 pub(crate) fn encoded<Q: Api>(version: i16, request: &Q) -> Vec<u8> {
@@ -16,9 +21,61 @@ pub(crate) fn worlds() -> impl Iterator<Item = World> {
     [(1, 1), (3, 2), (3, 3)].into_iter().map(|(shards, seed)| World::new(shards, seed))
 }
 
+/// Adds the topic `t`, and connects to the first shard.
+pub(crate) fn with_topic(mut world: World, partitions: i32) -> (World, ConnId, Uuid) {
+    let id = world.topic("t", partitions, &[]);
+    let conn = world.connect(0);
+    (world, conn, id)
+}
+
+/// Each of [`worlds`], [`with_topic`].
+pub(crate) fn worlds_with_topic(partitions: i32) -> impl Iterator<Item = (World, ConnId, Uuid)> {
+    worlds().map(move |world| with_topic(world, partitions))
+}
+
+pub(crate) fn code(number: i16) -> ErrorCode {
+    ErrorCode::try_from(number).unwrap()
+}
+
+/// Creates one ACL on a literal resource name, for all hosts.
+pub(crate) fn create_acl<'a>(
+    permission: Permission,
+    principal: &'a str,
+    operation: Operation,
+    resource: Resource,
+    name: &'a str,
+) -> CreateAclsRequest<'a> {
+    let acl = create_acls::AclCreation {
+        resource_type: resource as i8,
+        resource_name: name.into(),
+        resource_pattern_type: Pattern::Literal as i8,
+        principal: principal.into(),
+        host: "*".into(),
+        operation: operation as i8,
+        permission_type: permission as i8,
+    };
+    CreateAclsRequest { creations: vec![acl] }
+}
+
+/// Sets one quota. The entity is a list of types and names, where `None` names the default.
+pub(crate) fn alter_quota<'a>(
+    entity: &[(&'a str, Option<&'a str>)],
+    key: &'a str,
+    value: f64,
+) -> AlterClientQuotasRequest<'a> {
+    use alter_client_quotas::{EntityData, EntryData, OpData};
+    let entity =
+        entity.iter().map(|&(kind, name)| EntityData { entity_type: kind.into(), entity_name: name.map(Into::into) });
+    let ops = vec![OpData { key: key.into(), value, remove: false }];
+    AlterClientQuotasRequest { entries: vec![EntryData { entity: entity.collect(), ops }], validate_only: false }
+}
+
 pub(crate) trait Calls {
     /// Starts every shard and runs until all are idle.
     fn started(self) -> Self;
+
+    /// Sends a request frame and runs. Returns its sequence number, since it may still wait.
+    fn submit(&mut self, conn: ConnId, frame: Vec<u8>) -> u64;
 
     /// Sends a request, runs, and decodes the response.
     fn call<Q: Api>(&mut self, conn: ConnId, version: i16, request: &Q) -> Q::Response<'static>;
@@ -34,10 +91,15 @@ impl Calls for World {
         self
     }
 
+    fn submit(&mut self, conn: ConnId, frame: Vec<u8>) -> u64 {
+        let seq = self.send(conn, frame);
+        self.run();
+        seq
+    }
+
     #[track_caller]
     fn call<Q: Api>(&mut self, conn: ConnId, version: i16, request: &Q) -> Q::Response<'static> {
-        let seq = self.send(conn, encoded(version, request));
-        self.run();
+        let seq = self.submit(conn, encoded(version, request));
         self.response::<Q>(conn, version, seq).unwrap()
     }
 

@@ -31,9 +31,6 @@ const OK: (ErrorCode, &str) = (ErrorCode::None, "");
 
 type Step<'a> = (&'a str, i8, Option<&'a str>);
 
-/// A resource, what is asked, and the answer.
-type Case<'a> = (i8, &'a str, &'a [Step<'a>], (ErrorCode, &'a str));
-
 /// A started broker and a connection at its last shard.
 struct Cluster {
     world: World,
@@ -70,14 +67,18 @@ impl Cluster {
         self.alter_all(&[(kind, name, steps)], false).remove(0)
     }
 
+    #[track_caller]
+    fn check(&mut self, kind: i8, name: &str, steps: &[Step<'_>], answer: (ErrorCode, &str)) {
+        assert_eq!(self.alter(kind, name, steps), expect(answer), "{name} {steps:?}");
+    }
+
     fn replace(&mut self, kind: i8, name: &str, values: &[(&str, Option<&str>)]) -> (ErrorCode, String) {
-        let configs = values.iter().map(|(key, value)| legacy::AlterableConfig {
-            name: (*key).to_owned().into(),
-            value: value.map(|value| value.to_owned().into()),
-        });
+        let configs = values
+            .iter()
+            .map(|(key, value)| legacy::AlterableConfig { name: (*key).into(), value: value.map(Into::into) });
         let resource = legacy::AlterConfigsResource {
             resource_type: kind,
-            resource_name: name.to_owned().into(),
+            resource_name: name.into(),
             configs: configs.collect(),
         };
         let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
@@ -188,8 +189,7 @@ fn a_change_is_answered_once_it_is_durable() {
     cluster.topic("t", 1);
     cluster.world.flushes = false;
     let steps = [("retention.ms", SET, Some("1"))];
-    let seq = cluster.world.send(cluster.conn, alter_t(&steps));
-    cluster.world.run();
+    let seq = cluster.world.submit(cluster.conn, alter_t(&steps));
     assert_eq!(cluster.world.outcome(cluster.conn, seq), None, "nothing is durable yet");
     assert_eq!(cluster.overrides("t"), pairs([]), "and nobody acts on it");
     cluster.world.flushes = true;
@@ -213,8 +213,7 @@ fn two_alterations_at_once_both_count() {
         // Right by itself, and not beside what the first one is about to set.
         (other, [("min.compaction.lag.ms", SET, Some("11")), ("segment.ms", SET, Some("1000"))]),
     ] {
-        sent.push((conn, cluster.world.send(conn, alter_t(&steps))));
-        cluster.world.run();
+        sent.push((conn, cluster.world.submit(conn, alter_t(&steps))));
     }
     cluster.world.flushes = true;
     cluster.world.run();
@@ -250,103 +249,53 @@ fn refusals_are_kafkas_and_change_nothing() {
     let config = |message| (ErrorCode::InvalidConfig, message);
     let request = |message| (ErrorCode::InvalidRequest, message);
     let good: Step<'_> = ("retention.ms", SET, Some("1"));
-    let table: [Case<'_>; 22] = [
-        (
-            TOPIC,
-            "t",
-            &[good, ("segment.bytes", SET, Some("2"))],
-            config("Invalid value 2 for configuration segment.bytes: Value must be at least 1048576"),
-        ),
-        (TOPIC, "t", &[("no.such.key", SET, Some("1"))], config("Unknown topic config name: no.such.key")),
-        (TOPIC, "t", &[("no.such.key", DELETE, None)], OK),
-        (
-            TOPIC,
-            "t",
-            &[("retention.ms", APPEND, Some("5"))],
-            config("Can't APPEND to key retention.ms because its type is not LIST."),
-        ),
-        (
-            TOPIC,
-            "t",
-            &[("retention.ms", SET, None), ("segment.ms", SET, None)],
-            request("Null value not supported for : retention.ms, segment.ms"),
-        ),
-        (TOPIC, "t", &[good, good], request("Error due to duplicate config keys")),
-        (TOPIC, "t", &[("retention.ms", 9, Some("1"))], request("Unknown operation 9 for configuration retention.ms")),
-        (
-            TOPIC,
-            "t",
-            &[("retention.ms", SET, Some("-2"))],
-            config("Invalid value -2 for configuration retention.ms: Value must be at least -1"),
-        ),
-        (
-            TOPIC,
-            "t",
-            &[("retention.ms", SET, Some(""))],
-            config("Invalid value  for configuration retention.ms: Not a number of type LONG"),
-        ),
-        (
-            TOPIC,
-            "t",
-            &[("cleanup.policy", SET, Some("shred"))],
-            config("Invalid value shred for configuration cleanup.policy: String must be one of: compact, delete"),
-        ),
-        (
-            TOPIC,
-            "t",
-            &[("cleanup.policy", SET, Some("compact,"))],
-            config("Configuration 'cleanup.policy' values must not be empty."),
-        ),
-        (
-            TOPIC,
-            "t",
-            &[("min.compaction.lag.ms", SET, Some("2")), ("max.compaction.lag.ms", SET, Some("1"))],
-            config("conflict topic config setting min.compaction.lag.ms (2) > max.compaction.lag.ms (1)"),
-        ),
-        (
-            TOPIC,
-            "t",
-            &[("remote.storage.enable", SET, Some("true"))],
-            config(
-                "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.",
-            ),
-        ),
-        (
-            TOPIC,
-            "t",
-            &[("preallocate", SET, Some("yes"))],
-            config("Invalid value yes for configuration preallocate: Expected value to be either true or false"),
-        ),
-        (
-            TOPIC,
-            "t",
-            &[("min.cleanable.dirty.ratio", SET, Some("2"))],
-            config("Invalid value 2.0 for configuration min.cleanable.dirty.ratio: Value must be no more than 1"),
-        ),
-        (TOPIC, "nope", &[good], (ErrorCode::UnknownTopicOrPartition, "The topic 'nope' does not exist.")),
-        (TOPIC, "nope", &[], (ErrorCode::UnknownTopicOrPartition, "The topic 'nope' does not exist.")),
-        (
-            TOPIC,
-            "nope",
-            &[("retention.ms", SET, Some("x"))],
-            config("Invalid value x for configuration retention.ms: Not a number of type LONG"),
-        ),
-        (TOPIC, "", &[good], request("Default topic resources are not allowed.")),
-        (3, "t", &[good], request("Unknown resource type 3")),
-        (TOPIC, "t", &[], OK),
-        (
-            TOPIC,
-            "t",
-            &[("leader.replication.throttled.replicas", SET, Some("foo"))],
-            config(
-                "Invalid value [foo] for configuration leader.replication.throttled.replicas: leader.replication.throttled.replicas must be the literal '*' or a list of replicas in the following format: [partitionId]:[brokerId],[partitionId]:[brokerId],...",
-            ),
-        ),
-    ];
     let version = cluster.world.brokers[0].image().version();
-    for (kind, name, steps, answer) in table {
-        assert_eq!(cluster.alter(kind, name, steps), expect(answer), "{name} {steps:?}");
+    let replicas = "leader.replication.throttled.replicas";
+    let replicas_format = format!(
+        "{replicas} must be the literal '*' or a list of replicas in the following format: \
+         [partitionId]:[brokerId],[partitionId]:[brokerId],..."
+    );
+    for (key, value, shown, reason) in [
+        ("retention.ms", "-2", "-2", "Value must be at least -1"),
+        ("retention.ms", "", "", "Not a number of type LONG"),
+        ("cleanup.policy", "shred", "shred", "String must be one of: compact, delete"),
+        ("preallocate", "yes", "yes", "Expected value to be either true or false"),
+        ("min.cleanable.dirty.ratio", "2", "2.0", "Value must be no more than 1"),
+        (replicas, "foo", "[foo]", replicas_format.as_str()),
+    ] {
+        let message = format!("Invalid value {shown} for configuration {key}: {reason}");
+        cluster.check(TOPIC, "t", &[(key, SET, Some(value))], (ErrorCode::InvalidConfig, message.as_str()));
     }
+
+    let small = config("Invalid value 2 for configuration segment.bytes: Value must be at least 1048576");
+    cluster.check(TOPIC, "t", &[good, ("segment.bytes", SET, Some("2"))], small);
+    cluster.check(TOPIC, "t", &[("no.such.key", SET, Some("1"))], config("Unknown topic config name: no.such.key"));
+    cluster.check(TOPIC, "t", &[("no.such.key", DELETE, None)], OK);
+    let no_list = config("Can't APPEND to key retention.ms because its type is not LIST.");
+    cluster.check(TOPIC, "t", &[("retention.ms", APPEND, Some("5"))], no_list);
+    let null = request("Null value not supported for : retention.ms, segment.ms");
+    cluster.check(TOPIC, "t", &[("retention.ms", SET, None), ("segment.ms", SET, None)], null);
+    cluster.check(TOPIC, "t", &[good, good], request("Error due to duplicate config keys"));
+    let operation = request("Unknown operation 9 for configuration retention.ms");
+    cluster.check(TOPIC, "t", &[("retention.ms", 9, Some("1"))], operation);
+    let empty = config("Configuration 'cleanup.policy' values must not be empty.");
+    cluster.check(TOPIC, "t", &[("cleanup.policy", SET, Some("compact,"))], empty);
+    let lags = [("min.compaction.lag.ms", SET, Some("2")), ("max.compaction.lag.ms", SET, Some("1"))];
+    let conflict = config("conflict topic config setting min.compaction.lag.ms (2) > max.compaction.lag.ms (1)");
+    cluster.check(TOPIC, "t", &lags, conflict);
+    let tiered =
+        "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.";
+    cluster.check(TOPIC, "t", &[("remote.storage.enable", SET, Some("true"))], config(tiered));
+    cluster.check(TOPIC, "t", &[], OK);
+
+    let missing = (ErrorCode::UnknownTopicOrPartition, "The topic 'nope' does not exist.");
+    cluster.check(TOPIC, "nope", &[good], missing);
+    cluster.check(TOPIC, "nope", &[], missing);
+    let no_number = config("Invalid value x for configuration retention.ms: Not a number of type LONG");
+    cluster.check(TOPIC, "nope", &[("retention.ms", SET, Some("x"))], no_number);
+    cluster.check(TOPIC, "", &[good], request("Default topic resources are not allowed."));
+    cluster.check(3, "t", &[good], request("Unknown resource type 3"));
+
     let large = "x".repeat(40_000);
     let too_large = cluster.alter(TOPIC, "t", &[("cleanup.policy", SET, Some(&large))]);
     assert_eq!(too_large.0, ErrorCode::InvalidConfig);
@@ -455,47 +404,24 @@ fn what_brokers_refuse() {
     let request = |message| (ErrorCode::InvalidRequest, message);
     let config = |message| (ErrorCode::InvalidConfig, message);
     let good: Step<'_> = ("log.retention.ms", SET, Some("2"));
-    let table: [Case<'_>; 9] = [
-        (
-            BROKER,
-            "1",
-            &[good, ("num.partitions", SET, Some("2"))],
-            request("Cannot update these configs dynamically: [num.partitions]"),
-        ),
-        (BROKER, "1", &[("num.partitions", DELETE, None)], OK),
-        (
-            BROKER,
-            "",
-            &[("listeners", SET, Some("PLAINTEXT://:9"))],
-            request("Cannot update these configs at default cluster level, broker id must be specified: [listeners]"),
-        ),
-        (
-            BROKER,
-            "1",
-            &[("log.retention.ms", SET, Some("x"))],
-            request("Invalid value x for configuration log.retention.ms: Not a number of type LONG"),
-        ),
-        (
-            BROKER,
-            "1",
-            &[("log.retention.ms", APPEND, Some("1"))],
-            config("Config value append is not allowed for config key: log.retention.ms"),
-        ),
-        (BROKER, "2", &[good], request("Unexpected broker id, expected 1, but received 2")),
-        (BROKER, "x", &[good], request("Node id must be an integer, but it is: x")),
-        (BROKER, "1", &[("log.retention.mss", APPEND, Some("1"))], config("Unknown config name: log.retention.mss")),
-        (
-            BROKER,
-            "1",
-            &[("ssl.keystore.location", SET, Some("/k"))],
-            request(
-                "These security configs can be dynamically updated only per-listener using the listener prefix: [ssl.keystore.location]",
-            ),
-        ),
-    ];
-    for (kind, name, steps, answer) in table {
-        assert_eq!(cluster.alter(kind, name, steps), expect(answer), "{name} {steps:?}");
-    }
+    let fixed = request("Cannot update these configs dynamically: [num.partitions]");
+    cluster.check(BROKER, "1", &[good, ("num.partitions", SET, Some("2"))], fixed);
+    cluster.check(BROKER, "1", &[("num.partitions", DELETE, None)], OK);
+    let of_one =
+        request("Cannot update these configs at default cluster level, broker id must be specified: [listeners]");
+    cluster.check(BROKER, "", &[("listeners", SET, Some("PLAINTEXT://:9"))], of_one);
+    let no_number = request("Invalid value x for configuration log.retention.ms: Not a number of type LONG");
+    cluster.check(BROKER, "1", &[("log.retention.ms", SET, Some("x"))], no_number);
+    let no_list = config("Config value append is not allowed for config key: log.retention.ms");
+    cluster.check(BROKER, "1", &[("log.retention.ms", APPEND, Some("1"))], no_list);
+    cluster.check(BROKER, "2", &[good], request("Unexpected broker id, expected 1, but received 2"));
+    cluster.check(BROKER, "x", &[good], request("Node id must be an integer, but it is: x"));
+    let unknown = config("Unknown config name: log.retention.mss");
+    cluster.check(BROKER, "1", &[("log.retention.mss", APPEND, Some("1"))], unknown);
+    let of_listeners = "These security configs can be dynamically updated only per-listener using the listener prefix: \
+                        [ssl.keystore.location]";
+    cluster.check(BROKER, "1", &[("ssl.keystore.location", SET, Some("/k"))], request(of_listeners));
+
     assert_eq!(cluster.value(BROKER, "1", "log.retention.ms"), ("null".to_owned(), 5), "never half of it");
     let secrets: Vec<_> = cluster.described(BROKER, "1").into_iter().filter(|config| config.is_sensitive).collect();
     assert!(!secrets.is_empty() && secrets.iter().all(|config| config.value.is_none()));
@@ -670,28 +596,17 @@ fn loggers_have_levels_until_the_process_ends() {
     let config = |message| (ErrorCode::InvalidConfig, message);
     let level = "Cannot set the log level of root to OFF as it is not a supported log level. Valid log levels are DEBUG, \
                  ERROR, FATAL, INFO, TRACE, WARN";
-    let table: [Case<'_>; 7] = [
-        (
-            LOGGER,
-            "1",
-            &[("broker", SET, Some("TRACE")), ("nologger", SET, Some("INFO"))],
-            config("Logger nologger does not exist!"),
-        ),
-        (LOGGER, "1", &[("root", SET, Some("OFF"))], config(level)),
-        (LOGGER, "1", &[("root", DELETE, None)], request("Removing the log level of the root logger is not allowed")),
-        (
-            LOGGER,
-            "1",
-            &[("root", APPEND, Some("INFO"))],
-            request("APPEND operation is not allowed for the BROKER_LOGGER resource"),
-        ),
-        (LOGGER, "2", &[("root", SET, Some("INFO"))], request("Unexpected node id. Expected 1, but received 2")),
-        (LOGGER, "", &[("root", SET, Some("INFO"))], request("Node id must be an integer, but it is: ")),
-        (LOGGER, "1", &[("engine::log", DELETE, None)], OK),
-    ];
-    for (kind, name, steps, answer) in table {
-        assert_eq!(cluster.alter(kind, name, steps), expect(answer), "{name} {steps:?}");
-    }
+    cluster.check(LOGGER, "1", &[("root", SET, Some("OFF"))], config(level));
+    let steps = [("broker", SET, Some("TRACE")), ("nologger", SET, Some("INFO"))];
+    cluster.check(LOGGER, "1", &steps, config("Logger nologger does not exist!"));
+    let removal = request("Removing the log level of the root logger is not allowed");
+    cluster.check(LOGGER, "1", &[("root", DELETE, None)], removal);
+    let no_list = request("APPEND operation is not allowed for the BROKER_LOGGER resource");
+    cluster.check(LOGGER, "1", &[("root", APPEND, Some("INFO"))], no_list);
+    let info = [("root", SET, Some("INFO"))];
+    cluster.check(LOGGER, "2", &info, request("Unexpected node id. Expected 1, but received 2"));
+    cluster.check(LOGGER, "", &info, request("Node id must be an integer, but it is: "));
+    cluster.check(LOGGER, "1", &[("engine::log", DELETE, None)], OK);
     assert_eq!(cluster.value(LOGGER, "1", "broker").0, "WARN", "never half of it");
     assert_eq!(cluster.replace(LOGGER, "1", &[("root", Some("INFO"))]), expect(request("Unknown resource type 8")));
 }

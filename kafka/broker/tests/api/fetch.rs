@@ -1,14 +1,13 @@
 //! Fetching: limits, long polls, reads from disk. If this breaks, consumers stall, spin or lose their place.
 
-use crate::calls::Calls;
+use crate::calls::{Calls, NOW_MS, with_topic, worlds};
+use broker::ConnId;
 use broker::testing::{FetchCall, FetchedPart, Outcome, Spoiled, World, fetch, produce, produce_frame, records};
-use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic, ReplicaState};
+use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::{ErrorCode, Uuid};
 
-const NOW_MS: i64 = 1_700_000_000_000;
-
-fn worlds() -> impl Iterator<Item = World> {
-    [(1, 1), (3, 2), (3, 3), (3, 4)].into_iter().map(|(shards, seed)| World::new(shards, seed))
+fn worlds_with_topic(partitions: i32) -> impl Iterator<Item = (World, ConnId, Uuid)> {
+    worlds().chain([World::new(3, 4)]).map(move |world| with_topic(world, partitions))
 }
 
 fn part(partition: i32, high_watermark: i64, batches: &[i64]) -> FetchedPart {
@@ -26,9 +25,7 @@ fn kilobyte() -> Vec<u8> {
 
 #[test]
 fn every_version_by_name_and_by_id() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(1) {
         produce(&mut world, conn, &[("t", 0, &records(NOW_MS, &["a", "b"]))]);
         for version in 4..=18 {
             let call = FetchCall { version, ..FetchCall::default() };
@@ -41,10 +38,8 @@ fn every_version_by_name_and_by_id() {
 
 #[test]
 fn errors_are_of_their_partition() {
-    for mut world in worlds() {
-        let id = world.topic("t", 2, &[]);
+    for (mut world, conn, id) in worlds_with_topic(2) {
         world.new_epoch(id, 1, 3);
-        let conn = world.connect(0);
         produce(&mut world, conn, &[("t", 0, &records(NOW_MS, &["a"])), ("t", 1, &records(NOW_MS, &["a"]))]);
         let got = fetch(&mut world, conn, &[("t", 0, 2), ("t", 0, -1), ("t", 5, 0), ("u", 0, 0), ("t", 1, 0)]);
         let out = ErrorCode::OffsetOutOfRange;
@@ -64,9 +59,7 @@ fn errors_are_of_their_partition() {
 
 #[test]
 fn limits_hold_but_for_the_first_batch() {
-    for mut world in worlds() {
-        world.topic("t", 3, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, _) in worlds_with_topic(3) {
         for _ in 0..3 {
             let set = kilobyte();
             produce(&mut world, conn, &[("t", 0, &set), ("t", 1, &set), ("t", 2, &set)]);
@@ -85,21 +78,18 @@ fn limits_hold_but_for_the_first_batch() {
 
 #[test]
 fn a_long_poll_ends_with_enough_bytes_or_with_time() {
-    for mut world in worlds() {
-        world.topic("t", 3, &[]);
-        let (conn, producer) = (world.connect(0), world.connect(0));
+    for (mut world, conn, _) in worlds_with_topic(3) {
+        let producer = world.connect(0);
         let all = [("t", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 1, 0), ("t", Uuid::ZERO, 2, 0)];
         let call = FetchCall { max_wait_ms: 500, min_bytes: 1500, ..FetchCall::default() };
-        let seq = world.send(conn, call.frame(&all));
-        world.run();
+        let seq = world.submit(conn, call.frame(&all));
         assert_eq!(world.outcome(conn, seq), None);
         produce(&mut world, producer, &[("t", 2, &kilobyte())]);
         assert_eq!(world.outcome(conn, seq), None, "half of it");
         produce(&mut world, producer, &[("t", 1, &kilobyte())]);
         let (_, _, parts) = call.read(world.outcome(conn, seq).unwrap());
         assert_eq!(parts, [part(0, 0, &[]), part(1, 1, &[0]), part(2, 1, &[0])]);
-        let seq = world.send(conn, FetchCall { min_bytes: 1 << 20, ..call }.frame(&all));
-        world.run();
+        let seq = world.submit(conn, FetchCall { min_bytes: 1 << 20, ..call }.frame(&all));
         world.advance(499);
         assert_eq!(world.outcome(conn, seq), None);
         world.advance(1);
@@ -111,14 +101,12 @@ fn a_long_poll_ends_with_enough_bytes_or_with_time() {
 
 #[test]
 fn a_long_poll_sees_nothing_that_is_not_durable() {
-    for mut world in worlds() {
-        world.topic("t", 1, &[]);
-        let (conn, producer) = (world.connect(0), world.connect(0));
+    for (mut world, conn, _) in worlds_with_topic(1) {
+        let producer = world.connect(0);
         let call = FetchCall { max_wait_ms: 500, ..FetchCall::default() };
         let seq = world.send(conn, call.frame(&[("t", Uuid::ZERO, 0, 0)]));
         world.flushes = false;
-        world.send(producer, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &kilobyte())]));
-        world.run();
+        world.submit(producer, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &kilobyte())]));
         assert_eq!(world.outcome(conn, seq), None);
         world.flush();
         world.run();
@@ -128,14 +116,11 @@ fn a_long_poll_sees_nothing_that_is_not_durable() {
 
 #[test]
 fn an_error_ends_the_wait_and_so_does_the_end_of_the_topic() {
-    for mut world in worlds() {
-        let id = world.topic("t", 2, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(2) {
         let call = FetchCall { max_wait_ms: 500, ..FetchCall::default() };
         let outcome = world.ask(conn, call.frame(&[("t", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 1, 9)]));
         assert_eq!(call.read(&outcome).2[1], failed(1, ErrorCode::OffsetOutOfRange));
-        let seq = world.send(conn, call.frame(&[("t", Uuid::ZERO, 0, 0)]));
-        world.run();
+        let seq = world.submit(conn, call.frame(&[("t", Uuid::ZERO, 0, 0)]));
         world.change(&[broker::metadata::record::remove_topic(id)]);
         let parts = call.read(world.outcome(conn, seq).unwrap()).2;
         assert_eq!(parts, [failed(0, ErrorCode::UnknownTopicOrPartition)]);
@@ -144,12 +129,10 @@ fn an_error_ends_the_wait_and_so_does_the_end_of_the_topic() {
 
 #[test]
 fn polls_of_a_closed_connection_are_forgotten() {
-    for mut world in worlds() {
-        world.topic("t", 2, &[]);
-        let (conn, producer) = (world.connect(0), world.connect(0));
+    for (mut world, conn, _) in worlds_with_topic(2) {
+        let producer = world.connect(0);
         let call = FetchCall { max_wait_ms: 500, ..FetchCall::default() };
-        let seq = world.send(conn, call.frame(&[("t", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 1, 0)]));
-        world.run();
+        let seq = world.submit(conn, call.frame(&[("t", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 1, 0)]));
         world.disconnect(conn);
         world.run();
         produce(&mut world, producer, &[("t", 0, &kilobyte()), ("t", 1, &kilobyte())]);
@@ -160,9 +143,7 @@ fn polls_of_a_closed_connection_are_forgotten() {
 
 #[test]
 fn cold_data_comes_from_disk_and_damage_stays_where_it_is() {
-    for mut world in worlds() {
-        let id = world.topic("t", 3, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(3) {
         for _ in 0..2 {
             let set = kilobyte();
             produce(&mut world, conn, &[("t", 0, &set), ("t", 1, &set), ("t", 2, &set)]);
@@ -186,9 +167,7 @@ fn cold_data_comes_from_disk_and_damage_stays_where_it_is() {
 
 #[test]
 fn a_partition_that_the_disk_refuses_does_not_starve_those_behind_it() {
-    let mut world = World::new(1, 1);
-    let id = world.topic("t", 2, &[]);
-    let conn = world.connect(0);
+    let (mut world, conn, id) = with_topic(World::new(1, 1), 2);
     produce(&mut world, conn, &[("t", 0, &kilobyte()), ("t", 1, &kilobyte())]);
     world.brokers[0].store_mut().cool();
     let (_, log) = world.log_of(id, 0);
@@ -204,23 +183,17 @@ fn a_partition_that_the_disk_refuses_does_not_starve_those_behind_it() {
 
 #[test]
 fn followers_are_refused_and_records_are_never_null() {
-    let mut world = World::new(1, 1);
-    let id = world.topic("t", 1, &[]);
-    let conn = world.connect(0);
+    let (mut world, conn, id) = with_topic(World::new(1, 1), 1);
     for version in [12, 15] {
         let partition = FetchPartition { partition: 0, partition_max_bytes: 100, ..FetchPartition::default() };
-        let replica_id = if version < 15 { 2 } else { -1 };
-        let request = FetchRequest {
-            replica_id,
-            replica_state: ReplicaState { replica_id: 2, ..ReplicaState::default() },
-            topics: vec![FetchTopic { topic: "t".into(), topic_id: id, partitions: vec![partition] }],
-            ..FetchRequest::default()
-        };
-        let mut encoded = request.clone();
+        let topics = vec![FetchTopic { topic: "t".into(), topic_id: id, partitions: vec![partition] }];
+        let mut request = FetchRequest { replica_id: -1, topics, ..FetchRequest::default() };
         if version < 15 {
-            encoded.replica_state = ReplicaState::default();
+            request.replica_id = 2;
+        } else {
+            request.replica_state.replica_id = 2;
         }
-        let response = world.call(conn, version, &encoded);
+        let response = world.call(conn, version, &request);
         let part = &response.responses[0].partitions[0];
         assert_eq!(part.error_code, ErrorCode::TopicAuthorizationFailed.code());
         assert_eq!(part.records.bytes(), Some(&[][..]));

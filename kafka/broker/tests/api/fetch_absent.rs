@@ -1,10 +1,10 @@
 //! A fetch that names what is not there beside what is. If this breaks, consumers with assigned partitions ask thousands of times a
 //! second from the moment that one of their topics is deleted.
 
+use crate::calls::{Calls, NOW_MS};
 use broker::testing::{FetchCall, World, produce, records};
 use protocol::{ErrorCode, Uuid};
 
-const NOW_MS: i64 = 1_700_000_000_000;
 const GONE: Uuid = Uuid([9; 16]);
 
 /// By name and by id, without a session, in a new one and in one that goes on.
@@ -41,8 +41,7 @@ fn codes(call: &FetchCall, world: &World, conn: broker::ConnId, seq: u64) -> Opt
 fn it_waits_for_the_others() {
     each_way(|world, call, parts| {
         let (conn, producer) = (world.connect(0), world.connect(0));
-        let seq = world.send(conn, call.frame(&parts));
-        world.run();
+        let seq = world.submit(conn, call.frame(&parts));
         world.advance(499);
         assert_eq!(codes(&call, world, conn, seq), None, "{call:?}");
         world.advance(1);
@@ -50,8 +49,7 @@ fn it_waits_for_the_others() {
         let unknown = if call.version < 13 { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::UnknownTopicId };
         assert!(told.contains(&(unknown, 0)) && told.contains(&(ErrorCode::UnknownTopicOrPartition, 0)), "{told:?}");
         let call = FetchCall { session: (0, -1), ..call };
-        let seq = world.send(conn, call.frame(&parts));
-        world.run();
+        let seq = world.submit(conn, call.frame(&parts));
         produce(world, producer, &[("t", 0, &records(NOW_MS, &["a"]))]);
         let told = codes(&call, world, conn, seq).expect("a record ends the wait");
         assert_eq!(told[0], (ErrorCode::None, 1));
@@ -63,8 +61,7 @@ fn with_nothing_there_it_is_answered_at_once() {
     each_way(|world, call, parts| {
         let conn = world.connect(0);
         let call = FetchCall { session: (0, -1), ..call };
-        let seq = world.send(conn, call.frame(&parts[1..]));
-        world.run();
+        let seq = world.submit(conn, call.frame(&parts[1..]));
         assert_eq!(codes(&call, world, conn, seq).map(|told| told.len()), Some(2), "{call:?}");
     });
 }

@@ -1,13 +1,11 @@
 //! Fetch sessions (KIP-227): requests and answers carry what changed. If this breaks, consumers miss partitions.
 
-use crate::calls::{encoded, worlds};
+use crate::calls::{NOW_MS, encoded, with_topic, worlds, worlds_with_topic};
 use broker::BrokerSettings;
 use broker::testing::{FetchCall, World, body_of, produce, records};
 use protocol::messages::fetch::{FetchRequest, ForgottenTopic};
 use protocol::messages::keys::ApiKey;
 use protocol::{ErrorCode, Uuid};
-
-const NOW_MS: i64 = 1_700_000_000_000;
 
 const ALL: [(&str, Uuid, i32, i64); 3] = [("t", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 1, 0), ("t", Uuid::ZERO, 2, 0)];
 
@@ -65,9 +63,7 @@ fn another_shard_does_not_know_the_session() {
 
 #[test]
 fn topics_are_forgotten_by_id() {
-    for mut world in worlds() {
-        let id = world.topic("t", 2, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(2) {
         let call = FetchCall { version: 15, session: (0, 0), ..FetchCall::default() };
         let session_id = call.run(&mut world, conn, &[("", id, 0, 0), ("", id, 1, 0)]).1;
         produce(&mut world, conn, &[("t", 0, &records(NOW_MS, &["a"])), ("t", 1, &records(NOW_MS, &["a"]))]);
@@ -77,8 +73,7 @@ fn topics_are_forgotten_by_id() {
             forgotten_topics_data: vec![ForgottenTopic { topic: "".into(), topic_id: id, partitions: vec![0] }],
             ..FetchRequest::default()
         };
-        let frame = encoded(15, &request);
-        let outcome = world.ask(conn, frame);
+        let outcome = world.ask(conn, encoded(15, &request));
         let told: Vec<_> = call.read(&outcome).2.iter().map(|part| part.partition).collect();
         assert_eq!(told, [1]);
         assert!(!body_of(&outcome, ApiKey::Fetch, 15).is_empty());
@@ -106,9 +101,7 @@ fn without_slots_there_are_no_sessions() {
 
 #[test]
 fn partitions_take_turns_when_the_answer_is_full() {
-    let mut world = World::new(1, 1);
-    world.topic("t", 3, &[]);
-    let conn = world.connect(0);
+    let (mut world, conn, _) = with_topic(World::new(1, 1), 3);
     let set = records(NOW_MS, &["x".repeat(900).as_str()]);
     produce(&mut world, conn, &[("t", 0, &set), ("t", 1, &set), ("t", 2, &set)]);
     let call = |session| FetchCall { session, max_bytes: 500, ..FetchCall::default() };
@@ -130,8 +123,7 @@ fn a_partition_may_be_added_to_a_session() {
         let request = FetchRequest { session_id: id, session_epoch: 1, ..requests::fetch_many([("t", 2, 0)], 1000) };
         let conn = world.connect(0);
         let call = FetchCall { session: (id, 1), ..FetchCall::default() };
-        let frame = encoded(12, &request);
-        let outcome = world.ask(conn, frame);
+        let outcome = world.ask(conn, encoded(12, &request));
         let told: Vec<_> = call.read(&outcome).2.iter().map(|part| part.partition).collect();
         assert_eq!(told, [2]);
     }

@@ -1,9 +1,9 @@
 //! Groups over the wire, with one shard and with several: every version of every API, answers put together from all shards,
 //! and what a power cut leaves. If this breaks, consumers cannot join, or start again from the wrong place.
 
-use crate::calls::{Calls, encoded};
-use broker::testing::{World, fetch};
-use broker::{BrokerSettings, ConnId};
+use crate::calls::{Calls, encoded, with_topic};
+use broker::ConnId;
+use broker::testing::{World, fetch, settings_with};
 use protocol::messages::api_versions::ApiVersionsRequest;
 use protocol::messages::delete_groups::DeleteGroupsRequest;
 use protocol::messages::describe_groups::DescribeGroupsRequest;
@@ -23,11 +23,14 @@ const NONE: i16 = ErrorCode::None as i16;
 /// With one shard and with three, and `__consumer_offsets` there. Heartbeats wait where clients bear it.
 fn worlds() -> impl Iterator<Item = World> {
     [(1, 1), (3, 2), (3, 3)].into_iter().map(|(shards, seed)| {
-        let statics = [("group.heartbeat.hold.ms".to_owned(), "5000".to_owned())].into();
-        let mut world = World::with(shards, seed, BrokerSettings { statics, ..BrokerSettings::default() });
+        let mut world = World::with(shards, seed, settings_with(&[("group.heartbeat.hold.ms", "5000")]));
         world.topic("__consumer_offsets", 7, &[]);
         world
     })
+}
+
+fn worlds_with_topic(partitions: i32) -> impl Iterator<Item = (World, ConnId, Uuid)> {
+    worlds().map(move |world| with_topic(world, partitions))
 }
 
 fn join_request(group: &str, member: &str) -> JoinGroupRequest<'static> {
@@ -51,8 +54,7 @@ fn enter(world: &mut World, conn: ConnId, group: &str, version: i16) -> String {
         assert_eq!(told.error_code, ErrorCode::MemberIdRequired.code());
         member = told.member_id.into_owned();
     }
-    let seq = world.send(conn, encoded(version, &join_request(group, &member)));
-    world.run();
+    let seq = world.submit(conn, encoded(version, &join_request(group, &member)));
     assert_eq!(world.outcome(conn, seq), None, "the join waits for company");
     world.advance(3_000);
     let joined = world.response::<JoinGroupRequest>(conn, version, seq).unwrap();
@@ -63,17 +65,21 @@ fn enter(world: &mut World, conn: ConnId, group: &str, version: i16) -> String {
 
 fn assign(world: &mut World, conn: ConnId, group: &str, member: &str, version: i16) {
     let request = SyncGroupRequest {
-        group_id: group.to_owned().into(),
+        group_id: group.into(),
         generation_id: 1,
-        member_id: member.to_owned().into(),
-        assignments: vec![SyncGroupRequestAssignment {
-            member_id: member.to_owned().into(),
-            assignment: b"mine"[..].into(),
-        }],
+        member_id: member.into(),
+        assignments: vec![SyncGroupRequestAssignment { member_id: member.into(), assignment: b"mine"[..].into() }],
         ..SyncGroupRequest::default()
     };
     let synced = world.call(conn, version, &request);
     assert_eq!((synced.error_code, &*synced.assignment), (NONE, &b"mine"[..]));
+}
+
+/// As [`enter`], and completes the rebalance.
+fn stable_member(world: &mut World, conn: ConnId, group: &str) -> String {
+    let member = enter(world, conn, group, 9);
+    assign(world, conn, group, &member, 5);
+    member
 }
 
 fn commit_request<'a>(group: &'a str, topic: (&'a str, Uuid), partition: i32, offset: i64) -> OffsetCommitRequest<'a> {
@@ -95,16 +101,9 @@ fn committed(world: &mut World, conn: ConnId, group: &str, topic: (&str, Uuid), 
     let request = if version < 8 {
         requests::offset_fetch(group, topic.0, 0)
     } else {
-        let topics = vec![OffsetFetchRequestTopics {
-            name: topic.0.to_owned().into(),
-            topic_id: topic.1,
-            partition_indexes: vec![0],
-        }];
-        let group = OffsetFetchRequestGroup {
-            group_id: group.to_owned().into(),
-            topics: Some(topics),
-            ..OffsetFetchRequestGroup::default()
-        };
+        let topics =
+            vec![OffsetFetchRequestTopics { name: topic.0.into(), topic_id: topic.1, partition_indexes: vec![0] }];
+        let group = OffsetFetchRequestGroup { group_id: group.into(), topics: Some(topics), ..Default::default() };
         OffsetFetchRequest { groups: vec![group], ..Default::default() }
     };
     let response = world.call(conn, version, &request);
@@ -121,9 +120,7 @@ fn committed(world: &mut World, conn: ConnId, group: &str, topic: (&str, Uuid), 
 
 #[test]
 fn a_members_life_in_every_version() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(1) {
         for version in 0..=10 {
             let group = format!("group-{version}");
             let member = enter(&mut world, conn, &group, version.min(9));
@@ -159,12 +156,10 @@ fn two_members_on_two_connections_share_a_group() {
     for mut world in worlds() {
         let shards = world.brokers.len();
         let (one, two) = (world.connect(0), world.connect(shards - 1));
-        let first = enter(&mut world, one, "g", 9);
-        assign(&mut world, one, "g", &first, 5);
+        let first = stable_member(&mut world, one, "g");
         let told = world.call(two, 9, &join_request("g", ""));
         let second = world.send(two, encoded(9, &join_request("g", &told.member_id)));
-        let rejoin = world.send(one, encoded(9, &join_request("g", &first)));
-        world.run();
+        let rejoin = world.submit(one, encoded(9, &join_request("g", &first)));
         let leader = world.response::<JoinGroupRequest>(one, 9, rejoin).unwrap();
         let follower = world.response::<JoinGroupRequest>(two, 9, second).unwrap();
         assert_eq!((leader.generation_id, follower.generation_id), (2, 2));
@@ -174,9 +169,7 @@ fn two_members_on_two_connections_share_a_group() {
 
 #[test]
 fn offsets_survive_a_power_cut_and_another_number_of_shards() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(1) {
         for group in 0..20 {
             let name = format!("g{group}");
             for offset in [1, 2, 10 + group] {
@@ -193,20 +186,16 @@ fn offsets_survive_a_power_cut_and_another_number_of_shards() {
 
 #[test]
 fn a_commit_waits_for_the_disk() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(1) {
         world.flushes = false;
-        let seq = world.send(conn, encoded(8, &commit_request("g", ("t", id), 0, 5)));
-        world.run();
+        let seq = world.submit(conn, encoded(8, &commit_request("g", ("t", id), 0, 5)));
         assert_eq!(world.outcome(conn, seq), None);
         let other = world.connect(0);
         assert_eq!(committed(&mut world, other, "g", ("t", id), 8), -1);
 
         // On the committing connection, the read waits for the commit.
         let request = OffsetFetchRequest { group_id: "g".into(), topics: None, ..Default::default() };
-        let read = world.send(conn, encoded(7, &request));
-        world.run();
+        let read = world.submit(conn, encoded(7, &request));
         assert_eq!(world.outcome(conn, read), None);
         world.flush();
         world.run();
@@ -220,9 +209,7 @@ fn a_commit_waits_for_the_disk() {
 
 #[test]
 fn topics_that_do_not_exist_cannot_be_committed() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(1) {
         let (unknown, unknown_id) = (ErrorCode::UnknownTopicOrPartition.code(), ErrorCode::UnknownTopicId.code());
         let table = [
             (8, ("nope", Uuid::ZERO), 0, unknown),
@@ -240,9 +227,7 @@ fn topics_that_do_not_exist_cannot_be_committed() {
 
 #[test]
 fn several_groups_are_fetched_at_once_with_all_their_offsets() {
-    for mut world in worlds() {
-        let id = world.topic("t", 2, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(2) {
         for group in ["a", "b", "c"] {
             commit(&mut world, conn, 8, commit_request(group, ("t", id), 0, 1));
             commit(&mut world, conn, 8, commit_request(group, ("t", id), 1, 2));
@@ -272,11 +257,8 @@ fn several_groups_are_fetched_at_once_with_all_their_offsets() {
 
 #[test]
 fn lists_and_descriptions_cover_all_shards() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
-        let conn = world.connect(0);
-        let member = enter(&mut world, conn, "live", 9);
-        assign(&mut world, conn, "live", &member, 5);
+    for (mut world, conn, id) in worlds_with_topic(1) {
+        stable_member(&mut world, conn, "live");
         for group in 0..10 {
             commit(&mut world, conn, 8, commit_request(&format!("simple{group}"), ("t", id), 0, 1));
         }
@@ -308,9 +290,7 @@ fn lists_and_descriptions_cover_all_shards() {
 
 #[test]
 fn groups_and_offsets_are_deleted() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(1) {
         for group in ["a", "b"] {
             commit(&mut world, conn, 8, commit_request(group, ("t", id), 0, 1));
         }
@@ -383,9 +363,7 @@ fn without_the_offsets_topic_there_is_no_coordinator() {
 
 #[test]
 fn anybody_can_read_the_offsets_topic() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(1) {
         for offset in 0..3 {
             commit(&mut world, conn, 8, commit_request("group", ("t", id), 0, offset));
         }
@@ -397,9 +375,7 @@ fn anybody_can_read_the_offsets_topic() {
 
 #[test]
 fn a_deleted_topic_takes_its_offsets_along() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(1) {
         commit(&mut world, conn, 8, commit_request("g", ("t", id), 0, 5));
         world.change(&[broker::metadata::record::remove_topic(id)]);
         world.topic("t", 1, &[]);
@@ -414,13 +390,8 @@ fn introduce(world: &mut World, conn: ConnId, software: &str) {
     world.call(conn, 3, &request);
 }
 
-fn heartbeat(group: &str, member: &str) -> HeartbeatRequest<'static> {
-    HeartbeatRequest {
-        group_id: group.to_owned().into(),
-        generation_id: 1,
-        member_id: member.to_owned().into(),
-        ..HeartbeatRequest::default()
-    }
+fn heartbeat<'a>(group: &'a str, member: &'a str) -> HeartbeatRequest<'a> {
+    HeartbeatRequest { group_id: group.into(), generation_id: 1, member_id: member.into(), ..Default::default() }
 }
 
 #[test]
@@ -430,10 +401,8 @@ fn a_heartbeat_waits_for_news_on_whatever_shard_its_connection_is() {
             let group = format!("g{shard}");
             let (conn, other) = (world.connect(shard), world.connect(0));
             introduce(&mut world, conn, "apache-kafka-java");
-            let member = enter(&mut world, conn, &group, 9);
-            assign(&mut world, conn, &group, &member, 5);
-            let beat = world.send(conn, encoded(4, &heartbeat(&group, &member)));
-            world.run();
+            let member = stable_member(&mut world, conn, &group);
+            let beat = world.submit(conn, encoded(4, &heartbeat(&group, &member)));
             world.advance(3_000);
             assert_eq!(world.outcome(conn, beat), None, "there is nothing to tell");
             // Whatever comes behind it ends the wait: its own answer could not overtake.
@@ -443,14 +412,12 @@ fn a_heartbeat_waits_for_news_on_whatever_shard_its_connection_is() {
             assert_eq!(beaten.error_code, NONE);
             // In one go with the next request, so that the second is there before the first was taken for one that waits.
             let beat = world.send(conn, encoded(4, &heartbeat(&group, &member)));
-            let next = world.send(conn, encoded(4, &heartbeat(&group, &member)));
-            world.run();
+            let next = world.submit(conn, encoded(4, &heartbeat(&group, &member)));
             assert_eq!(world.response::<HeartbeatRequest>(conn, 4, beat).unwrap().error_code, NONE);
             assert_eq!(world.outcome(conn, next), None);
             // A rebalance is told when it begins.
             let told = world.call(other, 9, &join_request(&group, ""));
-            world.send(other, encoded(9, &join_request(&group, &told.member_id)));
-            world.run();
+            world.submit(other, encoded(9, &join_request(&group, &told.member_id)));
             let beaten = world.response::<HeartbeatRequest>(conn, 4, next).unwrap();
             assert_eq!(beaten.error_code, ErrorCode::RebalanceInProgress.code());
         }
@@ -466,8 +433,7 @@ fn heartbeats_are_answered_at_once_to_clients_that_might_not_bear_it() {
             if let Some(name) = software {
                 introduce(&mut world, conn, name);
             }
-            let member = enter(&mut world, conn, &group, 9);
-            assign(&mut world, conn, &group, &member, 5);
+            let member = stable_member(&mut world, conn, &group);
             let beaten = world.call(conn, 4, &heartbeat(&group, &member));
             assert_eq!(beaten.error_code, NONE, "{software:?}");
         }
@@ -480,20 +446,16 @@ fn a_client_that_lost_its_connection_while_it_waited_waits_no_more_and_no_stop_w
         let shards = world.brokers.len();
         let conn = world.connect(shards - 1);
         introduce(&mut world, conn, "apache-kafka-java");
-        let member = enter(&mut world, conn, "g", 9);
-        assign(&mut world, conn, "g", &member, 5);
-        world.send(conn, encoded(4, &heartbeat("g", &member)));
-        world.run();
+        let member = stable_member(&mut world, conn, "g");
+        world.submit(conn, encoded(4, &heartbeat("g", &member)));
         world.disconnect(conn);
         world.run();
         let conn = world.connect(0);
         introduce(&mut world, conn, "apache-kafka-java");
         let beaten = world.call(conn, 4, &heartbeat("g", &member));
         assert_eq!(beaten.error_code, NONE, "it may be one that waits for a shorter time only");
-        let member = enter(&mut world, conn, "h", 9);
-        assign(&mut world, conn, "h", &member, 5);
-        let beat = world.send(conn, encoded(4, &heartbeat("h", &member)));
-        world.run();
+        let member = stable_member(&mut world, conn, "h");
+        let beat = world.submit(conn, encoded(4, &heartbeat("h", &member)));
         assert_eq!(world.outcome(conn, beat), None);
         world.stop();
         assert_eq!(world.response::<HeartbeatRequest>(conn, 4, beat).unwrap().error_code, NONE);

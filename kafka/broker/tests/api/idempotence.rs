@@ -1,12 +1,11 @@
 //! Idempotent producers: a batch that is sent again is in the log once, also across restarts and lost writes. If this breaks,
 //! retries duplicate or lose records.
 
-use crate::calls::worlds;
+use crate::calls::{Calls, NOW_MS, worlds_with_topic};
 use broker::testing::{Produced, World, fetch, produce, produce_frame, produced};
 use protocol::batch::BatchBuilder;
 use protocol::{ErrorCode, Uuid};
 
-const NOW_MS: i64 = 1_700_000_000_000;
 const DAY_MS: u64 = 86_400_000;
 
 /// A batch of producer 7: records with sequences `first ..= last`, counted on the ring.
@@ -31,8 +30,7 @@ fn end_of(world: &mut World) -> i64 {
 
 #[test]
 fn a_repeated_batch_is_answered_with_its_first_offset() {
-    for mut world in worlds() {
-        world.topic("t", 1, &[]);
+    for (mut world, ..) in worlds_with_topic(1) {
         for (offset, sequence) in (0..7).map(|i| (10 * i64::from(i), 10 * i)) {
             assert_eq!(send(&mut world, &batch(0, sequence, sequence + 9)), Ok(offset));
         }
@@ -46,8 +44,7 @@ fn a_repeated_batch_is_answered_with_its_first_offset() {
 
 #[test]
 fn epochs_and_unknown_producers() {
-    for mut world in worlds() {
-        world.topic("t", 1, &[]);
+    for (mut world, ..) in worlds_with_topic(1) {
         assert_eq!(send(&mut world, &batch(3, 500, 501)), Ok(0), "its state may have expired");
         assert_eq!(send(&mut world, &batch(2, 0, 0)), Err(ErrorCode::InvalidProducerEpoch));
         assert_eq!(send(&mut world, &batch(4, 502, 503)), Err(ErrorCode::OutOfOrderSequenceNumber));
@@ -57,8 +54,7 @@ fn epochs_and_unknown_producers() {
 
 #[test]
 fn sequences_wrap() {
-    for mut world in worlds() {
-        world.topic("t", 1, &[]);
+    for (mut world, ..) in worlds_with_topic(1) {
         assert_eq!(send(&mut world, &batch(0, i32::MAX - 1, i32::MAX)), Ok(0));
         assert_eq!(send(&mut world, &batch(0, 0, 2)), Ok(2));
         assert_eq!(send(&mut world, &batch(0, i32::MAX - 1, i32::MAX)), Ok(0));
@@ -68,9 +64,7 @@ fn sequences_wrap() {
 
 #[test]
 fn a_repeat_of_what_is_not_durable_waits_with_it() {
-    for mut world in worlds() {
-        world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, _) in worlds_with_topic(1) {
         world.flushes = false;
         let frame = produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &batch(0, 0, 4))]);
         let seqs = [world.send(conn, frame.clone()), world.send(conn, frame)];
@@ -87,8 +81,7 @@ fn a_repeat_of_what_is_not_durable_waits_with_it() {
 
 #[test]
 fn silence_is_forgotten_after_a_day() {
-    for mut world in worlds() {
-        world.topic("t", 1, &[]);
+    for (mut world, ..) in worlds_with_topic(1) {
         send(&mut world, &batch(0, 0, 4)).unwrap();
         world.advance(DAY_MS - 1);
         assert_eq!(send(&mut world, &batch(0, 0, 4)), Ok(0));
@@ -100,8 +93,7 @@ fn silence_is_forgotten_after_a_day() {
 #[test]
 fn state_survives_a_restart_from_headers_alone() {
     for shards in [1, 2, 3] {
-        for mut world in worlds() {
-            world.topic("t", 1, &[]);
+        for (mut world, ..) in worlds_with_topic(1) {
             for i in 0..6 {
                 send(&mut world, &batch(0, 10 * i, 10 * i + 9)).unwrap();
             }
@@ -116,8 +108,7 @@ fn state_survives_a_restart_from_headers_alone() {
 
 #[test]
 fn state_survives_a_restart_from_a_snapshot_and_headers() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
+    for (mut world, _, id) in worlds_with_topic(1) {
         send(&mut world, &batch(0, 0, 9)).unwrap();
         let (shard, log) = world.log_of(id, 0);
         world.brokers[shard].store_mut().seal(log);
@@ -134,13 +125,10 @@ fn state_survives_a_restart_from_a_snapshot_and_headers() {
 
 #[test]
 fn a_snapshot_waits_until_what_it_covers_is_durable() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
+    for (mut world, conn, id) in worlds_with_topic(1) {
         let (shard, log) = world.log_of(id, 0);
-        let conn = world.connect(0);
         world.flushes = false;
-        world.send(conn, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &batch(0, 0, 9))]));
-        world.run();
+        world.submit(conn, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &batch(0, 0, 9))]));
         world.brokers[shard].store_mut().seal(log);
         world.run();
         assert_eq!(world.brokers[shard].store().snapshot_of(log), None);
@@ -152,11 +140,9 @@ fn a_snapshot_waits_until_what_it_covers_is_durable() {
 
 #[test]
 fn what_was_rejected_may_be_sent_again() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
+    for (mut world, conn, id) in worlds_with_topic(1) {
         send(&mut world, &batch(0, 0, 9)).unwrap();
         let (shard, log) = world.log_of(id, 0);
-        let conn = world.connect(0);
         world.flushes = false;
         let seqs = [(10, 19), (20, 29)].map(|(first, last)| {
             world.send(conn, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &batch(0, first, last))]))
@@ -177,13 +163,10 @@ fn what_was_rejected_may_be_sent_again() {
 
 #[test]
 fn a_power_cut_takes_what_was_not_acknowledged_and_nothing_else() {
-    for mut world in worlds() {
-        world.topic("t", 1, &[]);
+    for (mut world, conn, _) in worlds_with_topic(1) {
         send(&mut world, &batch(0, 0, 9)).unwrap();
-        let conn = world.connect(0);
         world.flushes = false;
-        let seq = world.send(conn, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &batch(0, 10, 19))]));
-        world.run();
+        let seq = world.submit(conn, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &batch(0, 10, 19))]));
         assert_eq!(world.outcome(conn, seq), None);
         world.flushes = true;
         world.restart(3);

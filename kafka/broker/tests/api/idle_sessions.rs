@@ -1,11 +1,10 @@
 //! A consumer's fetch session skips idle partitions. If this breaks, consumers pay for them in every fetch, or miss their changes.
 
+use crate::calls::{Calls, NOW_MS};
 use broker::metadata::record;
 use broker::testing::{FetchCall, World, produce, records};
 use broker::{Broker, ConnId};
 use protocol::{ErrorCode, Uuid};
-
-const NOW_MS: i64 = 1_700_000_000_000;
 
 struct Consumer {
     world: World,
@@ -31,8 +30,7 @@ impl Consumer {
     /// Returns each partition of the response with its error code and batch count.
     fn fetch(&mut self, offsets: &[(i32, i64)], meanwhile: impl FnOnce(&mut World)) -> Vec<(i32, ErrorCode, usize)> {
         let parts = Vec::from_iter(offsets.iter().map(|(index, offset)| ("t", Uuid::ZERO, *index, *offset)));
-        let seq = self.world.send(self.conn, self.call.frame(&parts));
-        self.world.run();
+        let seq = self.world.submit(self.conn, self.call.frame(&parts));
         assert_eq!(self.world.outcome(self.conn, seq).is_none(), self.call.max_wait_ms > 0, "whether it waits");
         meanwhile(&mut self.world);
 
@@ -120,8 +118,7 @@ fn a_session_holds_no_oversized_name_and_few_unknown_partitions() {
         let parts = Vec::from_iter((0..count).map(|index| (name.as_str(), Uuid::ZERO, index, 0)));
         let mut fetch = |session, parts: &[_]| {
             call.session = session;
-            let seq = world.send(conn, call.frame(parts));
-            world.run();
+            let seq = world.submit(conn, call.frame(parts));
             call.read(world.outcome(conn, seq).unwrap())
         };
 

@@ -3,6 +3,7 @@
 
 #![expect(clippy::expect_used, reason = "the helpers of this test, too, end it")]
 
+use crate::calls::{NOW_MS, with_topic};
 use broker::testing::{FetchCall, World, body_of, produce, records};
 use protocol::batch::{BatchBuilder, BatchView, Depth, Limits, ProduceRules, iter_batches, layout, validate_produce};
 use protocol::batch::{patch, set_max_timestamp};
@@ -10,7 +11,6 @@ use protocol::messages::fetch::FetchResponse;
 use protocol::messages::keys::ApiKey;
 use protocol::{Reader, Uuid};
 
-const NOW_MS: i64 = 1_700_000_000_000;
 /// lz4's header without the flag of independent blocks.
 const LINKED: [u8; 7] = [0x04, 0x22, 0x4D, 0x18, 0x40, 0x40, 0xC0];
 
@@ -66,9 +66,7 @@ fn records_of(batch: &BatchView<'_>) -> Vec<(i64, String)> {
 #[test]
 fn lz4_that_java_cannot_read_is_restored_between_the_others() {
     for shards in [1, 3] {
-        let mut world = World::new(shards, 1);
-        let id = world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+        let (mut world, conn, id) = with_topic(World::new(shards, 1), 1);
         let mut all = Vec::new();
         for round in 0..6 {
             let values = values(all.len(), 20);

@@ -1,8 +1,6 @@
 //! Details of Kafka 4.3.1's responses that its tools and test suites rely on, and the deliberate differences from them.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
-
-use crate::calls::Calls;
+use crate::calls::{Calls, alter_quota, code};
 use broker::ConnId;
 use broker::log_dirs::LogDir;
 use broker::testing::{World, produce, records, settings_with};
@@ -42,8 +40,7 @@ impl Node {
     }
 
     fn delete(&mut self, name: &str) -> ErrorCode {
-        let request = DeleteTopicsRequest { topic_names: vec![name.into()], timeout_ms: 1_000, ..Default::default() };
-        code(self.world.call(self.conn, 5, &request).responses[0].error_code)
+        code(self.world.call(self.conn, 5, &requests::delete_topic(name)).responses[0].error_code)
     }
 
     /// Sets a dynamic key of the broker.
@@ -76,10 +73,6 @@ impl Node {
         let request = ConsumerGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
         self.world.call(self.conn, 1, &request).groups.remove(0)
     }
-}
-
-fn code(number: i16) -> ErrorCode {
-    ErrorCode::try_from(number).unwrap()
 }
 
 #[test]
@@ -204,13 +197,10 @@ fn internal_segment_bytes_applies_and_is_listed_only_where_set() {
 
 #[test]
 fn a_quota_for_an_empty_name_is_refused() {
-    use alter_client_quotas::{EntityData, EntryData, OpData};
     let mut node = Node::start(&[]);
     for kind in ["user", "client-id"] {
         for (name, expected) in [(Some(""), ErrorCode::InvalidRequest), (None, OK)] {
-            let entity = vec![EntityData { entity_type: kind.into(), entity_name: name.map(Into::into) }];
-            let ops = vec![OpData { key: "producer_byte_rate".into(), value: 1e6, remove: false }];
-            let request = AlterClientQuotasRequest { entries: vec![EntryData { entity, ops }], validate_only: false };
+            let request = alter_quota(&[(kind, name)], "producer_byte_rate", 1e6);
             assert_eq!(code(node.world.call(node.conn, 1, &request).entries[0].error_code), expected);
         }
     }

@@ -3,7 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
-use crate::calls::{Calls, worlds};
+use crate::calls::{Calls, NOW_MS, with_topic, worlds, worlds_with_topic};
 use broker::config::LegacyClients;
 use broker::testing::{
     Call, FetchCall, Outcome, Produced, World, body_of, fetch, produce, produce_frame, produced, records,
@@ -15,8 +15,6 @@ use protocol::compress::Codec;
 use protocol::messages::api_versions::ApiVersionsRequest;
 use protocol::messages::fetch::FetchResponse;
 use protocol::{ApiKey, ErrorCode, Reader, Uuid, legacy};
-
-const NOW_MS: i64 = 1_700_000_000_000;
 
 fn batch(codec: Codec, values: &[&str]) -> Vec<u8> {
     let mut builder = BatchBuilder::new().compression(codec, None);
@@ -59,9 +57,7 @@ fn offsets(set: &[u8]) -> Vec<i64> {
 
 #[test]
 fn every_old_version_produces_and_fetches() {
-    for mut world in worlds() {
-        world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, _) in worlds_with_topic(1) {
         let mut at = 0;
         for version in 0..3 {
             let magic = if version < 2 { Magic::V0 } else { Magic::V1 };
@@ -138,9 +134,7 @@ fn topics_keep_their_rules() {
 
 #[test]
 fn a_limit_cuts_the_first_message_for_the_oldest_and_gives_it_whole_from_version_3_on() {
-    for mut world in worlds() {
-        world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, _) in worlds_with_topic(1) {
         produce(&mut world, conn, &[("t", 0, &batch(Codec::None, &["x".repeat(500).as_str(), "y"]))]);
         produce(&mut world, conn, &[("t", 0, &batch(Codec::None, &["z"]))]);
         for (version, bytes) in [(0, 100), (1, 100), (2, 100), (3, 535)] {
@@ -155,9 +149,7 @@ fn a_limit_cuts_the_first_message_for_the_oldest_and_gives_it_whole_from_version
 /// Before version 3 there is no limit for all partitions, so that each has to move by itself.
 #[test]
 fn every_partition_of_an_old_fetch_has_its_first_message() {
-    for mut world in worlds() {
-        world.topic("t", 2, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, _) in worlds_with_topic(2) {
         let large = batch(Codec::None, &["x".repeat(5000).as_str()]);
         produce(&mut world, conn, &[("t", 0, &large), ("t", 1, &large)]);
         let call = FetchCall { partition_bytes: 100, ..old(1) };
@@ -173,9 +165,7 @@ fn every_partition_of_an_old_fetch_has_its_first_message() {
 /// A limit full of control batches must not stop a client that cannot have them.
 #[test]
 fn an_old_fetch_reads_on_behind_what_it_cannot_have() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(1) {
         for _ in 0..5 {
             let mut marker = BatchBuilder::new().producer(9, 0, -1).transactional().control();
             marker.append(NOW_MS, Some(&[0, 0, 0, 1]), Some(&[0; 6]), &[]);
@@ -190,9 +180,7 @@ fn an_old_fetch_reads_on_behind_what_it_cannot_have() {
 /// A partition that has records all the time must not hold up one whose next batch the client cannot have.
 #[test]
 fn reading_on_is_for_each_partition() {
-    for mut world in worlds() {
-        let id = world.topic("t", 2, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(2) {
         let mut marker = BatchBuilder::new().producer(9, 0, -1).transactional().control();
         marker.append(NOW_MS, Some(&[0, 0, 0, 1]), Some(&[0; 6]), &[]);
         world.append_own(id, 1, marker.build());
@@ -208,9 +196,7 @@ fn reading_on_is_for_each_partition() {
 
 #[test]
 fn who_wants_no_bytes_gets_none() {
-    let mut world = World::new(1, 1);
-    world.topic("t", 1, &[]);
-    let conn = world.connect(0);
+    let (mut world, conn, _) = with_topic(World::new(1, 1), 1);
     produce(&mut world, conn, &[("t", 0, &records(NOW_MS, &["a"]))]);
     for version in 0..3 {
         let call = FetchCall { partition_bytes: 0, ..old(version) };
@@ -221,15 +207,13 @@ fn who_wants_no_bytes_gets_none() {
 #[test]
 fn conversion_waits_for_its_memory() {
     let settings = BrokerSettings { legacy_bytes_max: 1 << 20, ..BrokerSettings::default() };
-    let mut world = World::with(1, 1, settings);
-    world.topic("t", 1, &[]);
-    let conn = world.connect(0);
+    let (mut world, conn, _) = with_topic(World::with(1, 1, settings), 1);
     produce(&mut world, conn, &[("t", 0, &batch(Codec::Gzip, &["a"]))]);
+    let one = set(Magic::V1, Codec::None, &["b"]);
     world.brokers[0].store_mut().rebuilt_elsewhere = 1 << 20;
     let (code, _, set) = ask_fetch(&mut world, conn, old(2), 0);
     assert_eq!((code, set.len()), (ErrorCode::None, 0), "nothing now, and no error: it asks again");
-    let seq = world.send(conn, produce_frame(2, -1, &[("t", Uuid::ZERO, 0, &set_of_one())]));
-    world.run();
+    let seq = world.submit(conn, produce_frame(2, -1, &[("t", Uuid::ZERO, 0, &one)]));
     assert_eq!(world.outcome(conn, seq), None, "an append waits");
     world.brokers[0].store_mut().rebuilt_elsewhere = 0;
     world.advance(10);
@@ -238,17 +222,11 @@ fn conversion_waits_for_its_memory() {
     assert_eq!(offsets(&ask_fetch(&mut world, conn, old(2), 0).2), [0, 1]);
 }
 
-fn set_of_one() -> Vec<u8> {
-    set(Magic::V1, Codec::None, &["b"])
-}
-
 /// A batch that can never be converted must not leave its reader asking for ever.
 #[test]
 fn what_is_larger_than_the_budget_is_an_error() {
     let settings = BrokerSettings { legacy_bytes_max: 4096, ..BrokerSettings::default() };
-    let mut world = World::with(1, 1, settings);
-    world.topic("t", 1, &[]);
-    let conn = world.connect(0);
+    let (mut world, conn, _) = with_topic(World::with(1, 1, settings), 1);
     let large = "x".repeat(3000);
     produce(&mut world, conn, &[("t", 0, &batch(Codec::Gzip, &[large.as_str()]))]);
     assert_eq!(ask_fetch(&mut world, conn, old(2), 0).0, ErrorCode::MessageTooLarge);
@@ -299,9 +277,7 @@ fn list_v0(world: &mut World, conn: ConnId, timestamp: i64, max_num_offsets: i32
 /// In the tests' storage every batch is a segment.
 #[test]
 fn list_offsets_0_lists_where_segments_begin() {
-    for mut world in worlds() {
-        world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, _) in worlds_with_topic(1) {
         assert_eq!(list_v0(&mut world, conn, -1, 5), [0]);
         assert_eq!(list_v0(&mut world, conn, -2, 5), [0]);
         for at in 0..3 {

@@ -32,12 +32,8 @@ fn worlds() -> impl Iterator<Item = World> {
 type Described = Vec<(String, i16, Vec<(String, i32, i64, i64, bool)>)>;
 
 fn describe(world: &mut World, conn: ConnId, version: i16, topics: Option<&[(&str, &[i32])]>) -> Described {
-    let topic = |(topic, partitions): &(&'static str, &[i32])| DescribableLogDirTopic {
-        topic: (*topic).into(),
-        partitions: partitions.to_vec(),
-    };
-    let topics: Option<Vec<(&'static str, &[i32])>> =
-        topics.map(|topics| topics.iter().map(|(name, at)| (&*name.to_string().leak(), *at)).collect());
+    let topic =
+        |&(name, at): &(&str, &[i32])| DescribableLogDirTopic { topic: name.to_owned().into(), partitions: at.into() };
     let request = DescribeLogDirsRequest { topics: topics.map(|topics| topics.iter().map(topic).collect()) };
     let response = world.call(conn, version, &request);
     let results = response.results.iter().map(|result| {

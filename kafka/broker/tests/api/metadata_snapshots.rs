@@ -20,13 +20,8 @@ fn started() -> (World, ConnId) {
 }
 
 fn make(world: &mut World, conn: ConnId, name: &str, partitions: i32) {
-    send_make(world, conn, name, partitions);
-    world.run();
-}
-
-fn send_make(world: &mut World, conn: ConnId, name: &str, partitions: i32) {
     let request = CreateTopicsRequest { timeout_ms: 1000, ..requests::create_topic(name, partitions, 1, &[]) };
-    world.send(conn, encoded(7, &request));
+    world.submit(conn, encoded(7, &request));
 }
 
 /// Removes the batches that the snapshot covers.
@@ -144,8 +139,7 @@ fn what_is_not_durable_is_in_no_snapshot() {
     make(&mut world, conn, "durable", 1);
     let before = contents(&world);
     world.flushes = false;
-    send_make(&mut world, conn, "lost", 1);
-    world.run();
+    make(&mut world, conn, "lost", 1);
     world.stop();
     assert_eq!(kept(&world), before.1);
     world.flushes = true;

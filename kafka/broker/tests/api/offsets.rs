@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
-use crate::calls::{Calls, worlds};
+use crate::calls::{Calls, NOW_MS, with_topic, worlds, worlds_with_topic};
 use broker::ConnId;
 use broker::testing::{World, ask_offsets, fetch, produce, records};
 use protocol::ErrorCode;
@@ -13,13 +13,11 @@ use protocol::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 
-const NOW_MS: i64 = 1_700_000_000_000;
 const OK: ErrorCode = ErrorCode::None;
 
 /// Two partitions. The first has batches at 0 (times +10, +5), 2 (+30, +20, +30) and 5 (+25), the second none.
-fn filled(mut world: World) -> (World, ConnId) {
-    world.topic("t", 2, &[]);
-    let conn = world.connect(0);
+fn filled(world: World) -> (World, ConnId) {
+    let (mut world, conn, _) = with_topic(world, 2);
     for (codec, times) in [(Codec::None, &[10, 5][..]), (Codec::Gzip, &[30, 20, 30]), (Codec::Zstd, &[25])] {
         let mut builder = BatchBuilder::new().compression(codec, None);
         for time in times {
@@ -33,8 +31,7 @@ fn filled(mut world: World) -> (World, ConnId) {
 #[test]
 fn sentinels_and_times() {
     for cold in [false, true] {
-        for world in worlds() {
-            let (mut world, conn) = filled(world);
+        for (mut world, conn) in worlds().map(filled) {
             if cold {
                 world.brokers.iter_mut().for_each(|broker| broker.store_mut().cool());
             }
@@ -64,8 +61,7 @@ fn sentinels_and_times() {
 
 #[test]
 fn every_version() {
-    for world in worlds() {
-        let (mut world, conn) = filled(world);
+    for (mut world, conn) in worlds().map(filled) {
         for version in 1..=11 {
             assert_eq!(ask_offsets(&mut world, conn, version, &[("t", 0, -1)]), [(OK, -1, 6)]);
             for (sentinel, since) in [(-3, 7), (-4, 8), (-5, 9), (-6, 11)] {
@@ -79,8 +75,7 @@ fn every_version() {
 
 #[test]
 fn duplicates_unknown_partitions_and_epochs() {
-    for world in worlds() {
-        let (mut world, conn) = filled(world);
+    for (mut world, conn) in worlds().map(filled) {
         let got =
             ask_offsets(&mut world, conn, 8, &[("t", 0, -1), ("t", 0, -2), ("t", 1, -1), ("t", 9, -1), ("u", 0, -1)]);
         let codes: Vec<_> = got.iter().map(|part| part.0).collect();
@@ -91,9 +86,7 @@ fn duplicates_unknown_partitions_and_epochs() {
 
 #[test]
 fn offsets_tell_the_epoch_of_the_record() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(1) {
         produce(&mut world, conn, &[("t", 0, &records(NOW_MS, &["a", "b"]))]);
         world.new_epoch(id, 0, 4);
         produce(&mut world, conn, &[("t", 0, &records(NOW_MS + 100, &["c"]))]);
@@ -138,8 +131,7 @@ fn delete(world: &mut World, conn: ConnId, topic: &str, partition_index: i32, of
 
 #[test]
 fn records_are_deleted_up_to_an_offset() {
-    for world in worlds() {
-        let (mut world, conn) = filled(world);
+    for (mut world, conn) in worlds().map(filled) {
         assert_eq!(delete(&mut world, conn, "t", 0, 1), (OK, 1));
         assert_eq!(delete(&mut world, conn, "t", 0, 0), (OK, 1), "it never goes back");
         assert_eq!(delete(&mut world, conn, "t", 0, 7), (ErrorCode::OffsetOutOfRange, -1));
@@ -174,10 +166,8 @@ fn some_topics_keep_their_records() {
 fn a_debugging_replica_is_told_of_what_is_not_committed_yet() {
     let (mut world, conn) = filled(World::new(1, 1));
     world.flushes = false;
-    let mut builder = BatchBuilder::new();
-    builder.append(NOW_MS, None, Some(b"v"), &[]);
     let topic = world.brokers[0].image().topic("t").unwrap().id;
-    world.append_own(topic, 0, builder.build());
+    world.append_own(topic, 0, records(NOW_MS, &["v"]));
     let ends = [-1, -2].map(|replica_id| {
         let request = ListOffsetsRequest { replica_id, ..requests::list_offsets("t", 0, -1) };
         world.call(conn, 5, &request).topics[0].partitions[0].offset

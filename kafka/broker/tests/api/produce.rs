@@ -1,6 +1,6 @@
 //! Producing: what is acknowledged, when, and with which error. If this breaks, clients lose records or retry for ever.
 
-use crate::calls::{encoded, worlds};
+use crate::calls::{Calls, NOW_MS, encoded, with_topic, worlds, worlds_with_topic};
 use broker::config::LegacyClients;
 use broker::io::ReplyPart;
 use broker::testing::{Call, Outcome, Produced, World, fetch, produce, produce_frame, produced, records};
@@ -9,13 +9,9 @@ use protocol::messages::keys::ApiKey;
 use protocol::messages::produce::ProduceRequest;
 use protocol::{ErrorCode, Uuid};
 
-const NOW_MS: i64 = 1_700_000_000_000;
-
 #[test]
 fn offsets_follow_each_other_in_every_partition() {
-    for mut world in worlds() {
-        world.topic("t", 3, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, _) in worlds_with_topic(3) {
         let (two, three) = (records(NOW_MS, &["a", "b"]), records(NOW_MS, &["c", "d", "e"]));
         let got = produce(&mut world, conn, &[("t", 0, &two), ("t", 2, &three)]);
         assert_eq!(got, [Produced::at(0), Produced::at(0)]);
@@ -29,9 +25,7 @@ fn offsets_follow_each_other_in_every_partition() {
 
 #[test]
 fn every_version_by_name_and_by_id() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(1) {
         let set = records(NOW_MS, &["a"]);
         for (offset, version) in (3..=13).enumerate() {
             let outcome = world.ask(conn, produce_frame(version, 1, &[("t", id, 0, &set)]));
@@ -95,9 +89,7 @@ fn one_bad_partition_leaves_the_others_alone() {
 
 #[test]
 fn unknown_ids_and_acks() {
-    for mut world in worlds() {
-        world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, _) in worlds_with_topic(1) {
         let set = records(NOW_MS, &["a"]);
         let outcome = world.ask(conn, produce_frame(13, -1, &[("", Uuid([9; 16]), 0, &set)]));
         assert_eq!(produced(&outcome, 13), [Produced::failed(ErrorCode::UnknownTopicId)]);
@@ -110,9 +102,7 @@ fn unknown_ids_and_acks() {
 
 #[test]
 fn a_transactional_id_does_not_make_a_batch_transactional() {
-    let mut world = World::new(1, 1);
-    world.topic("t", 1, &[]);
-    let conn = world.connect(0);
+    let (mut world, conn, _) = with_topic(World::new(1, 1), 1);
     let set = records(NOW_MS, &["a"]);
     let request = ProduceRequest { transactional_id: Some("tx".into()), ..requests::produce("t", 0, &set) };
     let frame = encoded(9, &request);
@@ -123,12 +113,9 @@ fn a_transactional_id_does_not_make_a_batch_transactional() {
 #[test]
 fn an_answer_waits_for_the_disk_and_readers_too() {
     for acks in [1, -1] {
-        for mut world in worlds() {
-            world.topic("t", 1, &[]);
-            let conn = world.connect(0);
+        for (mut world, conn, _) in worlds_with_topic(1) {
             world.flushes = false;
-            let seq = world.send(conn, produce_frame(9, acks, &[("t", Uuid::ZERO, 0, &records(NOW_MS, &["a"]))]));
-            world.run();
+            let seq = world.submit(conn, produce_frame(9, acks, &[("t", Uuid::ZERO, 0, &records(NOW_MS, &["a"]))]));
             assert_eq!(world.outcome(conn, seq), None);
             assert_eq!(fetch(&mut world, conn, &[("t", 0, 0)])[0].batches, [0; 0]);
             world.flush();
@@ -141,9 +128,7 @@ fn an_answer_waits_for_the_disk_and_readers_too() {
 
 #[test]
 fn without_acks_there_is_no_answer_and_failure_closes() {
-    for mut world in worlds() {
-        world.topic("t", 2, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, _) in worlds_with_topic(2) {
         let set = records(NOW_MS, &["a"]);
         let parts = [("t", Uuid::ZERO, 0, set.as_slice()), ("t", Uuid::ZERO, 1, set.as_slice())];
         world.flushes = false;
@@ -156,9 +141,7 @@ fn without_acks_there_is_no_answer_and_failure_closes() {
 
 #[test]
 fn pipelined_requests_keep_their_order_even_when_memory_is_short() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(1) {
         let (shard, _) = world.log_of(id, 0);
         world.brokers[shard].store_mut().busy = 3;
         let seqs: Vec<u64> = (0..8)
@@ -178,12 +161,9 @@ fn pipelined_requests_keep_their_order_even_when_memory_is_short() {
 
 #[test]
 fn an_append_that_is_not_durable_in_time_times_out() {
-    for mut world in worlds() {
-        world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, _) in worlds_with_topic(1) {
         world.flushes = false;
-        let seq = world.send(conn, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &records(NOW_MS, &["a"]))]));
-        world.run();
+        let seq = world.submit(conn, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &records(NOW_MS, &["a"]))]));
         world.advance(29_999);
         assert_eq!(world.outcome(conn, seq), None);
         world.advance(1);

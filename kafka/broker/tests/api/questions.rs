@@ -45,7 +45,7 @@ fn lists_are_empty() {
         assert_eq!((response.error_code, response.entries.map(|all| all.len())), (0, Some(0)));
     });
     let filter = ListTransactionsRequest { state_filters: vec!["Ongoing".into(), "Odd".into()], ..Default::default() };
-    each_version(&filter.clone(), |response, _| {
+    each_version(&filter, |response, _| {
         let unknown: Vec<&str> = response.unknown_state_filters.iter().map(|state| &**state).collect();
         assert_eq!((response.error_code, response.transaction_states.len(), unknown), (0, 0, vec!["Odd"]));
     });
@@ -63,37 +63,35 @@ fn nobody_is_known() {
         assert_eq!((response.error_code, results), (0, vec![("a", twice), ("b", nobody)]));
     });
     let request = DescribeTransactionsRequest { transactional_ids: vec!["x".into()] };
-    each_version(&request.clone(), |response, _| {
+    each_version(&request, |response, _| {
         let state = &response.transaction_states[0];
         let code = ErrorCode::NotCoordinator.code();
         assert_eq!((&*state.transactional_id, state.error_code), ("x", code));
     });
-    each_version(
-        &DescribeAclsRequest {
-            resource_type_filter: 1,
-            pattern_type_filter: 3,
-            operation: 1,
-            permission_type: 1,
-            ..Default::default()
-        },
-        |response, _| {
-            assert_eq!(response.error_code, ErrorCode::SecurityDisabled.code(), "MirrorMaker goes on without ACLs");
-        },
-    );
+    let any = DescribeAclsRequest {
+        resource_type_filter: 1,
+        pattern_type_filter: 3,
+        operation: 1,
+        permission_type: 1,
+        ..Default::default()
+    };
+    each_version(&any, |response, _| {
+        assert_eq!(response.error_code, ErrorCode::SecurityDisabled.code(), "MirrorMaker goes on without ACLs");
+    });
 }
 
 #[test]
 fn every_partition_has_its_leader() {
     let asked = TopicPartitions { topic: "t".into(), partitions: vec![1, 2] };
     let request = ElectLeadersRequest { topic_partitions: Some(vec![asked]), ..Default::default() };
-    each_version(&request.clone(), |response, _| {
+    each_version(&request, |response, _| {
         let results = &response.replica_election_results[0].partition_result;
         let codes: Vec<_> = results.iter().map(|result| (result.partition_id, result.error_code)).collect();
         let (fine, unknown) = (ErrorCode::ElectionNotNeeded.code(), ErrorCode::UnknownTopicOrPartition.code());
         assert_eq!((response.error_code, codes), (0, vec![(1, fine), (2, unknown)]));
     });
     let all = ElectLeadersRequest { topic_partitions: None, ..Default::default() };
-    each_version(&all.clone(), |response, _| {
+    each_version(&all, |response, _| {
         let results = response.replica_election_results;
         assert!(results.iter().all(|topic| topic.partition_result.is_empty()), "none needs an election");
     });
@@ -108,7 +106,7 @@ fn replicas_stay_where_they_are() {
     let partitions = vec![to(0, Some(&[1])), to(1, Some(&[9])), to(0, Some(&[])), to(0, None), to(7, Some(&[1]))];
     let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
     let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
-    each_version(&request.clone(), |response, _| {
+    each_version(&request, |response, _| {
         let codes: Vec<_> = response.responses[0].partitions.iter().map(|result| result.error_code).collect();
         let invalid = ErrorCode::InvalidReplicaAssignment;
         let (idle, unknown) = (ErrorCode::NoReassignmentInProgress, ErrorCode::UnknownTopicOrPartition);
@@ -123,12 +121,12 @@ fn the_quorum_is_one_voter_that_has_caught_up() {
         partitions: vec![PartitionData { partition_index: 0 }],
     };
     let request = DescribeQuorumRequest { topics: vec![asked("t")] };
-    each_version(&request.clone(), |response, _| {
+    each_version(&request, |response, _| {
         assert_eq!(response.error_code, ErrorCode::UnknownTopicOrPartition.code());
     });
 
     let request = DescribeQuorumRequest { topics: vec![asked("__cluster_metadata")] };
-    each_version(&request.clone(), |response, version| {
+    each_version(&request, |response, version| {
         let quorum = &response.topics[0].partitions[0];
         let [voter] = &quorum.current_voters[..] else { panic!("{quorum:?}") };
         assert_eq!((response.error_code, quorum.error_code, quorum.leader_id, voter.replica_id), (0, 0, 1, 1));

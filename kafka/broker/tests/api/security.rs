@@ -2,15 +2,13 @@
 //! testing/clients/test_rights.py.
 #![expect(clippy::unwrap_used, reason = "a mistake of a test ends the test")]
 
-use crate::calls::{Calls, encoded};
+use crate::calls::{Calls, alter_quota, code, create_acl, encoded};
 use broker::access::Rights;
 use broker::controller::random::Random;
 use broker::settings::SecuritySettings;
 use broker::testing::{self as calls, Call, Outcome, World, values};
 use broker::{BrokerSettings, ConnId, Control};
-use protocol::client::{Answer, Api, InFlight};
-use protocol::messages::alter_client_quotas::{EntityData, EntryData, OpData};
-use protocol::messages::create_acls::AclCreation;
+use protocol::client::Api;
 use protocol::messages::delete_acls::DeleteAclsFilter;
 use protocol::messages::keys::VERSIONS;
 use protocol::messages::*;
@@ -94,8 +92,6 @@ fn nothing_is_served_after_a_session_has_ended_or_a_rule_was_withdrawn() {
         create(&mut world, admin, "t", 3);
         let (mut is_allowed, mut sessions) = (false, Vec::new());
         for _ in 0..60 {
-            let (resource, pattern, operation) =
-                (Resource::Topic as i8, Pattern::Literal as i8, Operation::Write as i8);
             match draw(8) {
                 0 => sessions.push((session(&mut world, draw(3), "alice"), world.now.mono_ms)),
                 1 => world.advance(draw(3_000) as u64),
@@ -105,28 +101,19 @@ fn nothing_is_served_after_a_session_has_ended_or_a_rule_was_withdrawn() {
                     sessions.clear();
                 }
                 2 | 3 => {
-                    let (admin, permission_type) = (session(&mut world, draw(3), "admin"), Permission::Allow as i8);
-                    let rule = AclCreation {
-                        resource_type: resource,
-                        resource_name: "t".into(),
-                        resource_pattern_type: pattern,
-                        principal: "User:alice".into(),
-                        host: "*".into(),
-                        operation,
-                        permission_type,
-                    };
+                    let admin = session(&mut world, draw(3), "admin");
                     let all = DeleteAclsFilter {
-                        resource_type_filter: resource,
+                        resource_type_filter: Resource::Topic as i8,
                         resource_name_filter: None,
-                        pattern_type_filter: pattern,
+                        pattern_type_filter: Pattern::Literal as i8,
                         principal_filter: None,
                         host_filter: None,
-                        operation,
-                        permission_type,
+                        operation: Operation::Write as i8,
+                        permission_type: Permission::Allow as i8,
                     };
                     is_allowed = !is_allowed;
                     let request = if is_allowed {
-                        frame(&CreateAclsRequest { creations: vec![rule] })
+                        frame(&create_acl(Permission::Allow, "User:alice", Operation::Write, Resource::Topic, "t"))
                     } else {
                         frame(&DeleteAclsRequest { filters: vec![all] })
                     };
@@ -137,11 +124,9 @@ fn nothing_is_served_after_a_session_has_ended_or_a_rule_was_withdrawn() {
                 _ if sessions.is_empty() => {}
                 _ => {
                     let (conn, since_ms) = sessions[draw(sessions.len() as u128)];
-                    let seq = world.send(
-                        conn,
-                        calls::produce_frame(9, 1, &[("t", Uuid::ZERO, draw(3) as i32, &calls::records(1, &["v"]))]),
-                    );
-                    world.run();
+                    let batch = calls::records(1, &["v"]);
+                    let seq =
+                        world.submit(conn, calls::produce_frame(9, 1, &[("t", Uuid::ZERO, draw(3) as i32, &batch)]));
                     let code = (!is_cut(&world, conn, seq))
                         .then(|| world.outcome(conn, seq).map(|it| calls::produced(it, 9)[0].code).unwrap());
                     sessions.retain(|(other, _)| code.is_some() || *other != conn);
@@ -163,8 +148,7 @@ fn before_a_login_only_its_own_requests_are_answered_and_not_for_long() {
         .filter(|it| ![ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate].contains(&it.key))
     {
         let conn = world.connect(1);
-        let seq = world.send(conn, [Call::new(row.key, row.min).frame(|_, _| Ok(())), vec![0; 64]].concat());
-        world.run();
+        let seq = world.submit(conn, [Call::new(row.key, row.min).frame(|_, _| Ok(())), vec![0; 64]].concat());
         assert!(is_cut(&world, conn, seq), "{:?}", row.key);
     }
     let silent = world.connect(0);
@@ -194,11 +178,7 @@ fn a_second_login_is_the_same_users() {
 
 fn set_quota(world: &mut World, entity: &[(&str, Option<&str>)], key: &str, value: f64) {
     let admin = session(world, 0, "admin");
-    let entity =
-        entity.iter().map(|(kind, name)| EntityData { entity_type: (*kind).into(), entity_name: name.map(Into::into) });
-    let entries =
-        vec![EntryData { entity: entity.collect(), ops: vec![OpData { key: key.into(), value, remove: false }] }];
-    assert_eq!(ask(world, admin, &AlterClientQuotasRequest { entries, validate_only: false }).entries[0].error_code, 0);
+    assert_eq!(ask(world, admin, &alter_quota(entity, key, value)).entries[0].error_code, 0);
 }
 
 #[test]
@@ -213,14 +193,10 @@ fn the_most_specific_quota_counts_for_all_shards_together() {
         set_quota(&mut world, entity, "producer_byte_rate", f64::from(rate));
         for shard in 0..3 {
             let conn = session(&mut world, shard, "admin");
-            let Outcome::Reply(answer) = world.ask(conn, request.clone()) else { panic!("it is answered") };
-            let answer = Answer::<ProduceRequest<'_>>::new(
-                &InFlight { key: ApiKey::Produce, version: 13, correlation_id: 77 },
-                answer,
-            )
-            .unwrap();
+            let seq = world.submit(conn, request.clone());
+            let answer = world.response::<ProduceRequest<'_>>(conn, 13, seq).unwrap();
             let expect_ms = ((shard + 1) as i32 * request.len() as i32 * 1_000 / rate - 10_000).min(14_000);
-            assert!((answer.read().throttle_time_ms - expect_ms).abs() <= 1, "{entity:?}");
+            assert!((answer.throttle_time_ms - expect_ms).abs() <= 1, "{entity:?}");
             assert_eq!(world.controls.last(), Some(&(conn, Control::Mute(true))));
         }
     }
@@ -255,13 +231,8 @@ fn the_page_of_rights_is_the_table() {
         .to_owned();
     let mut world = World::new(1, 1);
     let conn = world.connect(0);
-    for served in ask(
-        &mut world,
-        conn,
-        &ApiVersionsRequest { client_software_name: "a".into(), client_software_version: "1".into() },
-    )
-    .api_keys
-    {
+    let request = ApiVersionsRequest { client_software_name: "a".into(), client_software_version: "1".into() };
+    for served in ask(&mut world, conn, &request).api_keys {
         let key = ApiKey::try_from(served.api_key).unwrap();
         let Rights { cluster, instead, topic, group, transactional_id, also } = Rights::of(key);
         let any = |all: &[Operation]| Vec::from_iter(all.iter().map(|it| it.name())).join(" or ");
@@ -300,16 +271,8 @@ fn region_settings_need_cluster_action() {
     let mut world = world(1);
     let (admin, alice) = (session(&mut world, 0, "admin"), session(&mut world, 1, "alice"));
     let allow = |world: &mut World, operation: Operation| {
-        let rule = AclCreation {
-            resource_type: Resource::Cluster as i8,
-            resource_name: security::acl::CLUSTER.into(),
-            resource_pattern_type: Pattern::Literal as i8,
-            principal: "User:alice".into(),
-            host: "*".into(),
-            operation: operation as i8,
-            permission_type: Permission::Allow as i8,
-        };
-        assert_eq!(ask(world, admin, &CreateAclsRequest { creations: vec![rule] }).results[0].error_code, 0);
+        let request = create_acl(Permission::Allow, "User:alice", operation, Resource::Cluster, security::acl::CLUSTER);
+        assert_eq!(ask(world, admin, &request).results[0].error_code, 0);
     };
     let set = |world: &mut World, conn, key: &'static str, value: Option<&'static str>| {
         use incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
@@ -320,8 +283,8 @@ fn region_settings_need_cluster_action() {
         };
         let resources =
             vec![AlterConfigsResource { resource_type: 4, resource_name: "".into(), configs: vec![config] }];
-        let answer = ask(world, conn, &IncrementalAlterConfigsRequest { resources, validate_only: false });
-        ErrorCode::try_from(answer.responses[0].error_code).unwrap()
+        let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+        code(ask(world, conn, &request).responses[0].error_code)
     };
     let replace_all = |world: &mut World| {
         let resources = vec![alter_configs::AlterConfigsResource {
@@ -329,8 +292,7 @@ fn region_settings_need_cluster_action() {
             resource_name: "".into(),
             configs: Vec::new(),
         }];
-        let answer = ask(world, alice, &AlterConfigsRequest { resources, validate_only: false });
-        ErrorCode::try_from(answer.responses[0].error_code).unwrap()
+        code(ask(world, alice, &AlterConfigsRequest { resources, validate_only: false }).responses[0].error_code)
     };
 
     allow(&mut world, Operation::AlterConfigs);
@@ -357,9 +319,7 @@ fn consumers_that_share_a_quota_keep_to_it_and_all_get_records() {
         for _ in 0..200_000 / batch_bytes {
             calls::produce(&mut world, admin, &[("t", 0, &records)]);
         }
-        let entity = vec![EntityData { entity_type: "client-id".into(), entity_name: None }];
-        let ops = vec![OpData { key: "consumer_byte_rate".into(), value: RATE as f64, remove: false }];
-        let quota = AlterClientQuotasRequest { entries: vec![EntryData { entity, ops }], validate_only: false };
+        let quota = alter_quota(&[("client-id", None)], "consumer_byte_rate", RATE as f64);
         assert_eq!(ask(&mut world, admin, &quota).entries[0].error_code, 0);
 
         // For each consumer: its connection, when its throttle time is over, and the bytes that it got.
@@ -405,16 +365,7 @@ fn an_idle_fetch_session_follows_acl_changes_and_its_principal() {
         first
     };
     let add_acl = |world: &mut World, permission: Permission| {
-        let acl = AclCreation {
-            resource_type: Resource::Topic as i8,
-            resource_name: "t".into(),
-            resource_pattern_type: Pattern::Literal as i8,
-            principal: "User:alice".into(),
-            host: "*".into(),
-            operation: Operation::Read as i8,
-            permission_type: permission as i8,
-        };
-        ask(world, admin, &CreateAclsRequest { creations: vec![acl] });
+        ask(world, admin, &create_acl(permission, "User:alice", Operation::Read, Resource::Topic, "t"));
     };
 
     assert_eq!(fetch(world, admin), [ErrorCode::None]);

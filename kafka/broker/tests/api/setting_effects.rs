@@ -3,18 +3,19 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
-use crate::calls::encoded;
+use crate::calls::{Calls, alter_quota, create_acl, encoded};
 use broker::config::broker::{Scope, find};
 use broker::config::resource::ResourceType;
 use broker::config::value::{Kind, Rule};
 use broker::config::{TopicSettings, topic};
-use broker::testing::{Outcome, World, fetch, produce, records, settings_with};
+use broker::testing::{World, fetch, produce, records, settings_with};
 use broker::{ConnId, Control};
 use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
-use protocol::client::{Answer, Api, InFlight};
+use protocol::client::Api;
 use protocol::compress::Codec;
 use protocol::messages::*;
+use security::acl::{Operation, Permission, Resource};
 use security::{Keys, ListenerSecurity, Protocol};
 use std::sync::Arc;
 
@@ -42,18 +43,18 @@ const EFFECTS: &[Effect] = &[
     ("controller.quota.window.size.seconds", "10", Node::may_create_a_burst),
     ("delete.topic.enable", "false", |node| {
         let request = DeleteTopicsRequest { topic_names: vec!["t".into()], ..Default::default() };
-        node.call(5, &request).read().responses[0].error_code == ErrorCode::TopicDeletionDisabled.code()
+        node.call(5, &request).responses[0].error_code == ErrorCode::TopicDeletionDisabled.code()
     }),
     ("fetch.max.bytes", "1024", |node| {
         (0..2).for_each(|_| node.produce(600));
         fetch(&mut node.world, node.conn, &[("t", 0, 0)])[0].batches == [0]
     }),
     ("max.request.partition.size.limit", "1", |node| {
-        node.call(0, &DescribeTopicPartitionsRequest::default()).read().next_cursor.is_some()
+        node.call(0, &DescribeTopicPartitionsRequest::default()).next_cursor.is_some()
     }),
     ("telemetry.max.bytes", "777", |node| {
         assert!(node.set(ResourceType::ClientMetrics, "all", "metrics", "*"));
-        node.call(0, &GetTelemetrySubscriptionsRequest::default()).read().telemetry_max_bytes == 777
+        node.call(0, &GetTelemetrySubscriptionsRequest::default()).telemetry_max_bytes == 777
     }),
     ("max.decompressed.message.bytes", "1000", |node| produce_sized(node, Codec::Gzip, 1000) != 0),
     ("producer.id.expiration.ms", "1000", |node| {
@@ -65,9 +66,9 @@ const EFFECTS: &[Effect] = &[
         produce(&mut node.world, node.conn, &[("t", 0, &batch)])[0].base_offset == 1
     }),
     ("transactional.id.expiration.ms", "1000", |node| {
-        assert_eq!(node.call(4, &requests::init_producer_id("x", 1)).read().error_code, 0);
+        assert_eq!(node.call(4, &requests::init_producer_id("x", 1)).error_code, 0);
         (0..2).for_each(|_| node.world.advance(3_600_000));
-        node.call(0, &ListTransactionsRequest::default()).read().transaction_states.is_empty()
+        node.call(0, &ListTransactionsRequest::default()).transaction_states.is_empty()
     }),
     ("offsets.topic.segment.bytes", "2000000", |node| node.topic(OFFSETS).segment_bytes == 2_000_000),
     ("transaction.state.log.segment.bytes", "2000000", |node| node.topic(TRANSACTIONS).segment_bytes == 2_000_000),
@@ -75,21 +76,12 @@ const EFFECTS: &[Effect] = &[
     ("offset.metadata.max.bytes", "3", |node| {
         let mut request = requests::offset_commit("g", "t", 0, 0);
         request.topics[0].partitions[0].committed_metadata = Some("four".into());
-        node.call(8, &request).read().topics[0].partitions[0].error_code == ErrorCode::OffsetMetadataTooLarge.code()
+        node.call(8, &request).topics[0].partitions[0].error_code == ErrorCode::OffsetMetadataTooLarge.code()
     }),
     ("group.members.bytes.max", "1048576", |node| {
-        let protocol = join_group::JoinGroupRequestProtocol { name: "p".into(), metadata: vec![0; 600_000].into() };
-        let request = JoinGroupRequest {
-            group_id: "g".into(),
-            session_timeout_ms: 30_000,
-            protocol_type: "connect".into(),
-            protocols: vec![protocol],
-            ..Default::default()
-        };
         // A shard's only member may exceed the limit, which leaves no room for the next.
         let first = node.log_in("secret");
-        node.world.send(first, encoded(3, &request));
-        node.world.run();
+        node.world.submit(first, encoded(3, &join_request("connect", "p", 600_000)));
         node.join("a") == ErrorCode::GroupMaxSizeReached
     }),
     ("group.consumer.assignors", "range", |node| node.join("a") == ErrorCode::UnsupportedAssignor),
@@ -97,15 +89,8 @@ const EFFECTS: &[Effect] = &[
     ("group.consumer.migration.policy", "disabled", |node| {
         node.join("a");
         // A version 0 subscription to no topics.
-        let metadata = vec![0; 10].into();
-        let request = JoinGroupRequest {
-            group_id: "g".into(),
-            session_timeout_ms: 30_000,
-            protocol_type: "consumer".into(),
-            protocols: vec![join_group::JoinGroupRequestProtocol { name: "range".into(), metadata }],
-            ..Default::default()
-        };
-        node.call(5, &request).read().error_code == ErrorCode::InconsistentGroupProtocol.code()
+        let request = join_request("consumer", "range", 10);
+        node.call(5, &request).error_code == ErrorCode::InconsistentGroupProtocol.code()
     }),
     ("group.consumer.max.heartbeat.interval.ms", "6000", |node| {
         !node.set(ResourceType::Group, "g", "consumer.heartbeat.interval.ms", "6001")
@@ -129,6 +114,18 @@ fn each_key_has_its_effect() {
         for (how, mut node) in nodes_with(key, value) {
             assert!(holds(&mut node), "{how} {key}={value} has no effect");
         }
+    }
+}
+
+/// Joins `g` with one protocol, whose metadata is so many zero bytes.
+fn join_request(protocol_type: &'static str, name: &'static str, metadata_bytes: usize) -> JoinGroupRequest<'static> {
+    let protocol = join_group::JoinGroupRequestProtocol { name: name.into(), metadata: vec![0; metadata_bytes].into() };
+    JoinGroupRequest {
+        group_id: "g".into(),
+        session_timeout_ms: 30_000,
+        protocol_type: protocol_type.into(),
+        protocols: vec![protocol],
+        ..Default::default()
     }
 }
 
@@ -196,23 +193,15 @@ fn a_regex_is_matched_again_after_the_refresh_interval() {
         let mut epoch_after_pause = |node: &mut Node| {
             node.world.advance(10_000);
             let response = node.call(1, &request);
-            assert_eq!(response.read().error_code, 0);
-            request.member_epoch = response.read().member_epoch;
+            assert_eq!(response.error_code, 0);
+            request.member_epoch = response.member_epoch;
             request.member_epoch
         };
         let [_, before] = [(); 2].map(|()| epoch_after_pause(&mut node));
 
         // Allowing bob to read the topic hides it from alice.
-        let acl = create_acls::AclCreation {
-            resource_type: 2,
-            resource_name: "t".into(),
-            resource_pattern_type: 3,
-            principal: "User:bob".into(),
-            host: "*".into(),
-            operation: 3,
-            permission_type: 3,
-        };
-        assert_eq!(node.call(3, &CreateAclsRequest { creations: vec![acl] }).read().results[0].error_code, 0);
+        let acl = create_acl(Permission::Allow, "User:bob", Operation::Read, Resource::Topic, "t");
+        assert_eq!(node.call(3, &acl).results[0].error_code, 0);
         let [_, after] = [(); 2].map(|()| epoch_after_pause(&mut node));
         assert_eq!(after > before, is_refreshed, "{interval_ms}");
     }
@@ -271,26 +260,22 @@ impl Node {
         let conn = self.world.connect(1);
         self.world.ask(conn, encoded(1, &SaslHandshakeRequest { mechanism: "PLAIN".into() }));
         let auth_bytes = format!("\0alice\0{password}").into_bytes().into();
-        self.world.send(conn, encoded(1, &SaslAuthenticateRequest { auth_bytes }));
-        self.world.run();
+        self.world.submit(conn, encoded(1, &SaslAuthenticateRequest { auth_bytes }));
         conn
     }
 
-    pub(crate) fn call<Q: Api>(&mut self, version: i16, request: &Q) -> Answer<Q> {
-        let Outcome::Reply(response) = self.world.ask(self.conn, encoded(version, request)) else {
-            panic!("no response to {:?}", Q::KEY)
-        };
-        Answer::new(&InFlight { key: Q::KEY, version, correlation_id: 77 }, response).unwrap()
+    pub(crate) fn call<Q: Api>(&mut self, version: i16, request: &Q) -> Q::Response<'static> {
+        self.world.call(self.conn, version, request)
     }
 
     fn create(&mut self, name: &str, num_partitions: i32) {
         let response = self.call(5, &requests::create_topic(name, num_partitions, 1, &[]));
-        assert_eq!(response.read().topics[0].error_code, 0, "{name}");
+        assert_eq!(response.topics[0].error_code, 0, "{name}");
     }
 
     /// Whether the change is accepted.
     fn set(&mut self, kind: ResourceType, name: &str, key: &str, value: &str) -> bool {
-        self.call(1, &requests::set_configs(kind as i8, name, &[(key, value)])).read().responses[0].error_code == 0
+        self.call(1, &requests::set_configs(kind as i8, name, &[(key, value)])).responses[0].error_code == 0
     }
 
     pub(crate) fn topic(&self, name: &str) -> TopicSettings {
@@ -312,35 +297,27 @@ impl Node {
             topic_partitions: Some(Vec::new()),
             ..Default::default()
         };
-        self.call(1, &request).read().error_code.try_into().unwrap()
+        self.call(1, &request).error_code.try_into().unwrap()
     }
 
     /// Of a new delegation token: without renewal, and at most.
     fn token_lifetimes_ms(&mut self) -> (i64, i64) {
-        let response = self.call(3, &CreateDelegationTokenRequest::default());
-        let token = response.read();
+        let token = self.call(3, &CreateDelegationTokenRequest::default());
         (token.expiry_timestamp_ms - token.issue_timestamp_ms, token.max_timestamp_ms - token.issue_timestamp_ms)
     }
 
     /// Whether 20 seconds' worth of the quota pass at once.
     fn may_produce_a_burst(&mut self) -> bool {
-        self.set_quota("producer_byte_rate", 100.0);
+        self.call(1, &alter_quota(&[("user", None)], "producer_byte_rate", 100.0));
         self.produce(2_000);
         !self.is_throttled()
     }
 
     /// The same for partitions.
     fn may_create_a_burst(&mut self) -> bool {
-        self.set_quota("controller_mutation_rate", 1.0);
+        self.call(1, &alter_quota(&[("user", None)], "controller_mutation_rate", 1.0));
         self.create("burst", 20);
         !self.is_throttled()
-    }
-
-    fn set_quota(&mut self, key: &str, value: f64) {
-        use alter_client_quotas::{EntityData, EntryData, OpData};
-        let entity = vec![EntityData { entity_type: "user".into(), entity_name: None }];
-        let entries = vec![EntryData { entity, ops: vec![OpData { key: key.into(), value, remove: false }] }];
-        self.call(1, &AlterClientQuotasRequest { entries, validate_only: false });
     }
 
     fn is_throttled(&self) -> bool {

@@ -3,6 +3,7 @@
 
 #![expect(clippy::expect_used, reason = "the helpers of this test, too, end it")]
 
+use crate::calls::NOW_MS;
 use broker::ConnId;
 use broker::testing::{FetchCall, Outcome, World, produce_frame, produced};
 use protocol::batch::{BatchBuilder, Limits, iter_batches};
@@ -11,7 +12,6 @@ use protocol::messages::keys::ApiKey;
 use protocol::{ErrorCode, Reader, Uuid};
 use std::collections::BTreeMap;
 
-const NOW_MS: i64 = 1_700_000_000_000;
 const PARTITIONS: i32 = 4;
 
 /// One idempotent producer that writes to one partition and sends a batch again until it is acknowledged.

@@ -1,16 +1,14 @@
 //! Disks that are full or broken: typed errors, other partitions unharmed, and no acknowledgement of what is not there.
 
-use crate::calls::worlds;
+use crate::calls::{Calls, NOW_MS, worlds, worlds_with_topic};
+use broker::config::resource::ResourceType;
+use broker::metadata::record;
 use broker::testing::{Produced, fetch, produce, produce_frame, produced, records};
 use protocol::{ErrorCode, Uuid};
 
-const NOW_MS: i64 = 1_700_000_000_000;
-
 #[test]
 fn a_full_disk_refuses_and_heals() {
-    for mut world in worlds() {
-        let id = world.topic("t", 2, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(2) {
         let set = records(NOW_MS, &["a"]);
         let (shard, _) = world.log_of(id, 0);
         world.brokers[shard].store_mut().full = true;
@@ -23,18 +21,14 @@ fn a_full_disk_refuses_and_heals() {
 
 #[test]
 fn a_fenced_log_fails_who_waits_and_who_comes_and_keeps_readers() {
-    for mut world in worlds() {
-        let id = world.topic("t", 2, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(2) {
         let set = records(NOW_MS, &["a"]);
         produce(&mut world, conn, &[("t", 0, &set), ("t", 1, &set)]);
         let (shard, log) = world.log_of(id, 0);
         world.flushes = false;
-        let seq = world.send(conn, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &set)]));
-        world.run();
+        let seq = world.submit(conn, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &set)]));
         world.brokers[shard].store_mut().busy = 1;
-        let parked = world.send(conn, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &set)]));
-        world.run();
+        let parked = world.submit(conn, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &set)]));
         world.brokers[shard].store_mut().fence(log);
         world.flushes = true;
         world.run();
@@ -50,14 +44,11 @@ fn a_fenced_log_fails_who_waits_and_who_comes_and_keeps_readers() {
 
 #[test]
 fn deleting_a_topic_ends_its_appends() {
-    for mut world in worlds() {
-        let id = world.topic("t", 1, &[]);
-        let conn = world.connect(0);
+    for (mut world, conn, id) in worlds_with_topic(1) {
         let (shard, log) = world.log_of(id, 0);
         world.flushes = false;
-        let seq = world.send(conn, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &records(NOW_MS, &["a"]))]));
-        world.run();
-        world.change(&[broker::metadata::record::remove_topic(id)]);
+        let seq = world.submit(conn, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &records(NOW_MS, &["a"]))]));
+        world.change(&[record::remove_topic(id)]);
         let outcome = world.outcome(conn, seq).unwrap();
         assert_eq!(produced(outcome, 9), [Produced::failed(ErrorCode::UnknownTopicOrPartition)]);
         assert!(world.brokers[shard].store().settings_of(log).1, "its log is deleted");
@@ -70,12 +61,7 @@ fn settings_reach_the_log() {
         let id = world.topic("t", 1, &[("retention.ms", "1234")]);
         let (shard, log) = world.log_of(id, 0);
         assert_eq!(world.brokers[shard].store().settings_of(log).0.retention_ms, 1234);
-        world.change(&[broker::metadata::record::config(
-            broker::config::resource::ResourceType::Topic,
-            "t",
-            "retention.ms",
-            Some("99"),
-        )]);
+        world.change(&[record::config(ResourceType::Topic, "t", "retention.ms", Some("99"))]);
         assert_eq!(world.brokers[shard].store().settings_of(log).0.retention_ms, 99);
         world.restart(2);
         let (shard, log) = world.log_of(id, 0);

@@ -3,12 +3,13 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
+use crate::calls::create_acl;
 use crate::setting_effects::Node;
 use protocol::ErrorCode;
+use protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest;
 use protocol::messages::streams_group_describe_v1::StreamsGroupDescribeRequest;
 use protocol::messages::streams_group_heartbeat_v1::*;
-use protocol::messages::{CreateAclsRequest, StreamsGroupTopologyDescriptionUpdateRequest, create_acls};
-use security::acl::{Operation, Resource};
+use security::acl::{Operation, Permission, Resource};
 
 const AUTHORIZER: [(&str, &str); 2] = [
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -42,30 +43,21 @@ fn describe() -> StreamsGroupDescribeRequest<'static> {
 
 /// The statuses that remain once the group has had time to create its topics.
 fn statuses(node: &mut Node, request: &StreamsGroupHeartbeatRequest<'static>) -> String {
-    assert_eq!(node.call(0, request).read().error_code, 0);
+    assert_eq!(node.call(0, request).error_code, 0);
     (0..5).for_each(|_| node.world.advance(1_000));
-    node.call(1, request).read().status.unwrap().iter().map(|it| &*it.status_detail).collect()
+    node.call(1, request).status.unwrap().iter().map(|it| &*it.status_detail).collect()
 }
 
 /// The errors of a heartbeat and of a describe request.
 fn errors(node: &mut Node) -> [ErrorCode; 2] {
-    let codes =
-        [node.call(1, &join("compact")).read().error_code, node.call(0, &describe()).read().groups[0].error_code];
+    let codes = [node.call(1, &join("compact")).error_code, node.call(0, &describe()).groups[0].error_code];
     codes.map(|code| code.try_into().unwrap())
 }
 
 /// The first ACL of a resource denies all other operations.
 fn allow(node: &mut Node, principal: &str, operation: Operation, resource: Resource, name: &str) {
-    let acl = create_acls::AclCreation {
-        resource_type: resource as i8,
-        resource_name: name.into(),
-        resource_pattern_type: 3,
-        principal: principal.into(),
-        host: "*".into(),
-        operation: operation as i8,
-        permission_type: 3,
-    };
-    assert_eq!(node.call(3, &CreateAclsRequest { creations: vec![acl] }).read().results[0].error_code, 0);
+    let acl = create_acl(Permission::Allow, principal, operation, resource, name);
+    assert_eq!(node.call(3, &acl).results[0].error_code, 0);
 }
 
 #[test]
@@ -76,7 +68,7 @@ fn internal_topics_are_created_and_described() {
     assert!(node.topic("log").cleanup_policy.compact);
 
     let response = node.call(1, &StreamsGroupDescribeRequest { include_topology_description: true, ..describe() });
-    let [group] = &response.read().groups[..] else { panic!("a group is described once") };
+    let [group] = &response.groups[..] else { panic!("a group is described once") };
     assert_eq!(
         (&*group.group_state, group.assignor_name.as_deref(), group.topology_description_status),
         ("Stable", Some("sticky"), 1)
@@ -86,7 +78,7 @@ fn internal_topics_are_created_and_described() {
     assert_eq!(group.members[0].task_offsets[0].offset, 7);
 
     let update = StreamsGroupTopologyDescriptionUpdateRequest { group_id: "g".into(), ..Default::default() };
-    assert_eq!(node.call(0, &update).read().error_code, ErrorCode::UnsupportedVersion.code());
+    assert_eq!(node.call(0, &update).error_code, ErrorCode::UnsupportedVersion.code());
 }
 
 #[test]
@@ -121,9 +113,8 @@ fn the_brokers_settings_apply() {
         ("group.streams.task.offset.interval.ms", "77000"),
         ("group.streams.acceptable.recovery.lag", "7"),
     ]);
-    let response = node.call(1, &join("compact"));
-    let it = response.read();
+    let it = node.call(1, &join("compact"));
     assert_eq!((it.heartbeat_interval_ms, it.task_offset_interval_ms, it.acceptable_recovery_lag), (7_000, 77_000, 7));
     let second = StreamsGroupHeartbeatRequest { member_id: "b".into(), ..join("compact") };
-    assert_eq!(node.call(1, &second).read().error_code, ErrorCode::GroupMaxSizeReached.code());
+    assert_eq!(node.call(1, &second).error_code, ErrorCode::GroupMaxSizeReached.code());
 }

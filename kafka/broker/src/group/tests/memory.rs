@@ -50,10 +50,8 @@ fn members_that_are_in_stay_and_may_not_grow() {
     let ids = s.stable(2);
     let filler = s.join(talker(1, MAX - 10 * MEMBER_OVERHEAD_BYTES));
     assert!(s.is_waiting(filler));
-    assert_eq!(
-        s.join_now(Join::new().member(&ids[1]).protocols(&[("range", &[b'x'; 20_000])])).error,
-        ErrorCode::GroupMaxSizeReached
-    );
+    let larger = Join::new().member(&ids[1]).protocols(&[("range", &[b'x'; 20_000])]);
+    assert_eq!(s.join_now(larger).error, ErrorCode::GroupMaxSizeReached);
     assert_eq!(s.heartbeat(&ids[1], 1), Ok(()), "what it says next is as before");
     let ticket = s.join(Join::new().member(&ids[0]));
     assert!(s.is_waiting(ticket), "who says no more than before may always join again");

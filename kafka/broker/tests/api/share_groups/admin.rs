@@ -174,19 +174,14 @@ fn empty_groups_have_a_memory_limit() {
     each_group(&limits, |rig| {
         let id = |number: usize| format!("{number:04000}");
         let create = |rig: &mut Rig, number| {
-            told(
-                rig.ask(0, &AlterShareGroupOffsetsRequest { group_id: id(number).into(), ..alter_request(0, 0) })
-                    .error_code,
-            )
+            let request = AlterShareGroupOffsetsRequest { group_id: id(number).into(), ..alter_request(0, 0) };
+            told(rig.ask(0, &request).error_code)
         };
         let count = (0..100).find(|number| create(rig, *number).is_err()).unwrap();
 
         let topics = vec![create_partitions::CreatePartitionsTopic { name: "t".into(), count: 500, assignments: None }];
-        assert_eq!(
-            rig.ask(3, &CreatePartitionsRequest { topics, timeout_ms: 1_000, validate_only: false }).results[0]
-                .error_code,
-            0
-        );
+        let request = CreatePartitionsRequest { topics, timeout_ms: 1_000, validate_only: false };
+        assert_eq!(rig.ask(3, &request).results[0].error_code, 0);
         assert_eq!(heartbeat(rig, "a", 0).err(), None, "a topic that has grown locks out no member");
 
         // With more shards after a restart, the groups exceed their shard's budget.

@@ -139,10 +139,7 @@ fn invalid_heartbeats_create_no_group() {
 #[test]
 fn a_group_of_another_type_is_not_converted() {
     each_rig(&[], |rig| {
-        use offset_commit::*;
-        let topic =
-            OffsetCommitRequestTopic { name: "t".into(), partitions: vec![Default::default()], ..Default::default() };
-        rig.ask(9, &OffsetCommitRequest { group_id: GROUP.into(), topics: vec![topic], ..Default::default() });
+        rig.ask(9, &requests::offset_commit(GROUP, "t", 0, 0));
         assert_eq!(heartbeat(rig, "a", 0), Err(ErrorCode::GroupIdNotFound));
         assert_eq!(alter(rig, 0, 0), Err(ErrorCode::GroupIdNotFound));
     });

@@ -2,7 +2,6 @@
 
 use super::queue::*;
 use broker::testing::{Memory, Spoiled};
-use protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 
 #[test]
 fn only_released_records_come_again() {
@@ -181,14 +180,7 @@ fn compacted_and_deleted_records_are_archived() {
         store.lose_below(log, 10);
         assert_eq!((q.fetch(a, 10), q.stored(0)), (vec![(10, 19, 2)], (10, 0)));
 
-        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 35 }];
-        q.rig.ask(
-            2,
-            &DeleteRecordsRequest {
-                topics: vec![DeleteRecordsTopic { name: "t".into(), partitions }],
-                timeout_ms: 1_000,
-            },
-        );
+        q.rig.ask(2, &requests::delete_records("t", 0, 35));
         q.ack(a, &[(10, 14, &[ACCEPT]), (15, 19, &[RELEASE])]).unwrap();
         assert_eq!((q.fetch(a, 500), q.stored(0)), (vec![(35, 39, 1)], (35, 0)));
     });

@@ -1,17 +1,18 @@
 //! Share group `g` on the two partitions of topic `t`, and its members' requests. Membership plays no part in the data path.
 
+use crate::calls::{Calls, encoded};
 use crate::transactions::rig::{Rig, each_rig_with};
 pub(super) use crate::transactions::rig::{Told, told};
 use broker::ConnId;
 use broker::config::resource::ResourceType;
 use broker::counters::ShareCounters;
 use broker::metadata::record;
-use broker::testing::{Call, body_of, records};
+use broker::testing::records;
 pub(super) use protocol::ErrorCode;
 use protocol::batch::iter_batches;
 use protocol::client::Api;
 use protocol::messages::*;
-use protocol::{Reader, Records, Uuid};
+use protocol::{Records, Uuid};
 
 pub(super) const GAP: i8 = 0;
 pub(super) const ACCEPT: i8 = 1;
@@ -195,14 +196,12 @@ impl Queue<'_> {
     /// `None` while the request waits.
     pub(super) fn response<Q: Api>(&mut self, (conn, seq): Sent) -> Option<Q::Response<'static>> {
         self.rig.world.run();
-        let body = body_of(self.rig.world.outcome(conn, seq)?, Q::KEY, 2).to_vec().leak();
-        Some(Q::decode_response(&mut Reader::new(body), 2).unwrap())
+        self.rig.world.response::<Q>(conn, 2, seq)
     }
 
     fn send<Q: Api>(&mut self, member: &mut Member, request: &Q) -> Sent {
         member.epoch += 1;
-        let frame = Call::new(Q::KEY, 2).frame(|writer, version| request.encode(writer, version));
-        (member.conn, self.rig.world.send(member.conn, frame))
+        (member.conn, self.rig.world.send(member.conn, encoded(2, request)))
     }
 }
 

@@ -1,12 +1,12 @@
 //! Share sessions, and what is refused before a share partition sees it.
 
 use super::queue::*;
+use crate::calls::{alter_quota, create_acl};
 use broker::Control;
 use broker::metadata::record;
-use protocol::messages::alter_client_quotas::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
-use protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
+use protocol::messages::create_acls::CreateAclsRequest;
 use protocol::messages::share_fetch::{FetchPartition, ForgottenTopic};
-use security::acl::{Operation, Pattern, Permission, Resource};
+use security::acl::{Operation, Permission, Resource};
 
 #[test]
 fn each_request_advances_the_epoch_by_one_on_any_connection() {
@@ -99,16 +99,9 @@ fn an_open_session_needs_read_on_its_topic_and_group() {
     let authorizer = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
     let deny = |q: &mut Queue<'_>, resource: Resource, name: &str| {
         let rules = [(Operation::All, Permission::Allow), (Operation::Read, Permission::Deny)];
-        let creations = rules.map(|(operation, permission)| AclCreation {
-            resource_type: resource as i8,
-            resource_name: name.into(),
-            resource_pattern_type: Pattern::Literal as i8,
-            principal: "User:*".into(),
-            host: "*".into(),
-            operation: operation as i8,
-            permission_type: permission as i8,
-        });
-        q.rig.ask(3, &CreateAclsRequest { creations: creations.into() });
+        let requests = rules.map(|(operation, permission)| create_acl(permission, "User:*", operation, resource, name));
+        let creations = requests.into_iter().flat_map(|request| request.creations).collect();
+        q.rig.ask(3, &CreateAclsRequest { creations });
     };
     each_queue_with(&[authorizer, ("allow.everyone.if.no.acl.found", "true")], |q| {
         let [a] = &mut q.members();
@@ -128,9 +121,7 @@ fn an_open_session_needs_read_on_its_topic_and_group() {
 #[test]
 fn fetched_bytes_count_against_the_consumer_quota() {
     each_queue(|q| {
-        let entity = vec![EntityData { entity_type: "user".into(), entity_name: None }];
-        let ops = vec![OpData { key: "consumer_byte_rate".into(), value: 50.0, remove: false }];
-        q.rig.ask(1, &AlterClientQuotasRequest { entries: vec![EntryData { entity, ops }], validate_only: false });
+        q.rig.ask(1, &alter_quota(&[("user", None)], "consumer_byte_rate", 50.0));
         q.produce(0, &[100, 100]);
 
         let [a] = &mut q.members();

@@ -196,10 +196,8 @@ fn what_is_no_request_of_a_right_client_gets_kafkas_code() {
         for (id, transaction_timeout_ms, code) in
             [("", 1, InvalidRequest), (ID, 0, InvalidTransactionTimeout), (ID, 60_001, InvalidTransactionTimeout)]
         {
-            assert_eq!(
-                told(rig.ask(5, &InitProducerIdRequest { transaction_timeout_ms, ..init_request(id) }).error_code),
-                Err(code)
-            );
+            let request = requests::init_producer_id(id, transaction_timeout_ms);
+            assert_eq!(told(rig.ask(5, &request).error_code), Err(code));
         }
         assert_eq!(rig.add(3, (5, 0), &[0]), [Err(InvalidProducerIdMapping)]);
         let (id, epoch) = rig.init();

@@ -15,10 +15,8 @@ impl Rig {
     }
 
     fn commit(&mut self, committed_offset: i64) {
-        assert_eq!(
-            self.ask(8, &requests::offset_commit("g", "t", 0, committed_offset)).topics[0].partitions[0].error_code,
-            0
-        );
+        let request = requests::offset_commit("g", "t", 0, committed_offset);
+        assert_eq!(self.ask(8, &request).topics[0].partitions[0].error_code, 0);
     }
 
     fn offset(&mut self, require_stable: bool) -> Told<i64> {
@@ -67,12 +65,7 @@ fn an_offset_is_never_the_old_one_once_its_commit_is_answered() {
             [3, 4].map(|version| rig.stage(version, producer, 2)),
             [Err(ErrorCode::InvalidTxnState), Err(ErrorCode::TransactionAbortable)]
         );
-        let add = AddOffsetsToTxnRequest {
-            transactional_id: ID.into(),
-            producer_id: producer.0,
-            producer_epoch: producer.1,
-            group_id: "g".into(),
-        };
+        let add = requests::Transactional(ID, producer).add_offsets("g");
         assert_eq!((rig.offset(true), rig.ask(4, &add).error_code, rig.stage(4, producer, 2)), (Ok(1), 0, Ok(())));
         rig.world.flushes = false;
         rig.send(4, &end_request(producer, true));
@@ -107,8 +100,7 @@ fn version_6_has_topic_ids_and_reports_a_missing_group() {
     use txn_offset_commit_v6::{TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
     each_rig(|rig| {
         let (producer_id, producer_epoch) = rig.init();
-        let topics = rig.ask(12, &MetadataRequest { topics: None, ..Default::default() }).topics;
-        let known = topics.iter().find(|topic| topic.name.as_deref() == Some("t")).unwrap().topic_id;
+        let known = rig.ask(12, &requests::metadata("t")).topics[0].topic_id;
 
         for (topic_id, generation_id_or_member_epoch, expected) in [
             (known, 3, Err(ErrorCode::GroupIdNotFound)),

@@ -107,13 +107,8 @@ fn the_level_of_the_protocol_is_in_the_metadata() {
                 upgrade_type,
                 ..Default::default()
             };
-            assert_eq!(
-                told(
-                    rig.ask(1, &UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() })
-                        .error_code
-                ),
-                outcome
-            );
+            let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
+            assert_eq!(told(rig.ask(1, &request).error_code), outcome);
         }
         rig.restart();
         let request = ApiVersionsRequest { client_software_name: "a".into(), client_software_version: "1".into() };

@@ -125,14 +125,9 @@ mod tests {
     }
 
     fn check(before: &[(&str, &str)], steps: &[(&str, Operation, &str)], expect: Result<&[(&str, &str)], &str>) {
-        let steps: Vec<Step> = steps
-            .iter()
-            .map(|(key, operation, value)| Step {
-                key: (*key).to_owned(),
-                operation: *operation,
-                value: (*value).to_owned(),
-            })
-            .collect();
+        let steps =
+            steps.iter().map(|&(key, operation, value)| Step { key: key.into(), operation, value: value.into() });
+        let steps = Vec::from_iter(steps);
         let altered = apply(&values(before), &steps, &Some2).map_err(|error| error.key);
         assert_eq!(altered, expect.map(values).map_err(str::to_owned), "{steps:?}");
     }

@@ -90,18 +90,16 @@ impl Cluster {
     fn compare(&mut self, condition: Condition, ends: &[(i32, i64)]) {
         for &(id, end) in ends {
             let last_epoch = if end == 0 { -1 } else { 0 };
-            self.report(
-                id,
-                Kind::Log(LogState {
-                    condition,
-                    last_epoch,
-                    end,
-                    high_watermark: 0,
-                    lacks_start: false,
-                    is_partial_copy: false,
-                    unreadable: 0,
-                }),
-            );
+            let log = LogState {
+                condition,
+                last_epoch,
+                end,
+                high_watermark: 0,
+                lacks_start: false,
+                is_partial_copy: false,
+                unreadable: 0,
+            };
+            self.report(id, Kind::Log(log));
         }
         self.plan.compare_logs(&mut self.logs, &self.sessions, COMPARE_WAIT_MS);
     }

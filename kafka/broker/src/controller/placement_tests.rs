@@ -11,15 +11,8 @@ use std::collections::BTreeSet;
 fn place(racks: &str, topics: usize, partitions: usize, factor: usize) -> Vec<Vec<i32>> {
     let mut plan = Plan::new(cluster_image(&[]));
     for (broker_id, rack) in (0..).zip(racks.chars()) {
-        plan.push(
-            RegisterBrokerRecord {
-                broker_id,
-                rack: Some(rack.to_string().into()),
-                fenced: false,
-                ..Default::default()
-            }
-            .into(),
-        );
+        let rack = Some(rack.to_string().into());
+        plan.push(RegisterBrokerRecord { broker_id, rack, fenced: false, ..Default::default() }.into());
     }
 
     let mut random = Random::new(1);

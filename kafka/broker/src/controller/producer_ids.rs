@@ -59,13 +59,11 @@ pub fn pass(plan: &mut Plan, used: i64) {
 mod tests {
     use super::*;
     use crate::metadata::MetadataImage;
-    use crate::settings::BrokerSettings;
-    use std::sync::Arc;
 
     #[test]
     fn blocks_of_another_broker_are_passed() {
         for (used, next) in [(-1, 0), (0, 1000), (999, 1000), (1000, 2000), (41_500, 42_000), (i64::MAX, 0)] {
-            let mut plan = Plan::new(MetadataImage::new(Arc::new(BrokerSettings::default())));
+            let mut plan = Plan::new(MetadataImage::default());
             pass(&mut plan, used);
             assert_eq!(plan.image().next_producer_id(), next, "{used}");
         }

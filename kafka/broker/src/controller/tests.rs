@@ -6,13 +6,8 @@ use super::plan::{Layout, NewTopic, auto_topic};
 use super::*;
 use crate::metadata::replay::{Replay, ReplayError};
 use crate::metadata::snapshot;
-use crate::settings::BrokerSettings;
 use crate::store::Durability;
 use protocol::batch::BatchView;
-
-fn empty() -> MetadataImage {
-    MetadataImage::new(Arc::new(BrokerSettings::default()))
-}
 
 fn image_of<'a>(
     image: MetadataImage,
@@ -26,7 +21,7 @@ fn image_of<'a>(
 }
 
 fn started(shards: u16) -> Controller {
-    let mut controller = Controller::new(Arc::new(empty()), shards, 7);
+    let mut controller = Controller::new(Arc::default(), shards, 7);
     controller.start();
     settle(&mut controller, shards);
     controller
@@ -74,13 +69,14 @@ fn code_of(new: &NewTopic) -> Option<ErrorCode> {
 
 #[test]
 fn the_first_start_names_the_cluster_and_later_ones_keep_it() {
-    let mut controller = Controller::new(Arc::new(empty()), 1, 7);
+    let mut controller = Controller::new(Arc::default(), 1, 7);
     controller.start();
     let (_, log) = settle(&mut controller, 1);
     let id = controller.newest().cluster_id().expect("named").to_owned();
     assert_eq!(id.len(), 22);
     let (batch, _) = BatchView::parse(&log[0]).expect("a batch");
-    let mut again = Controller::new(Arc::new(image_of(empty(), None, [batch]).expect("it fits")), 1, 8);
+    let mut again =
+        Controller::new(Arc::new(image_of(MetadataImage::default(), None, [batch]).expect("it fits")), 1, 8);
     again.start();
     assert_eq!(settle(&mut again, 1).1, Vec::<Vec<u8>>::new(), "nothing to write");
     assert_eq!(again.newest().cluster_id(), Some(&*id));
@@ -126,7 +122,7 @@ fn overlapping_changes_see_each_other_and_fail_together() {
 
 #[test]
 fn replay_makes_the_same_image_with_and_without_a_snapshot() {
-    let mut controller = Controller::new(Arc::new(empty()), 1, 7);
+    let mut controller = Controller::new(Arc::default(), 1, 7);
     controller.start();
     let mut log = settle(&mut controller, 1).1;
     stage(&mut controller, &counted("a", Some(2), None));
@@ -139,10 +135,10 @@ fn replay_makes_the_same_image_with_and_without_a_snapshot() {
     controller.stage(plan);
     log.extend(settle(&mut controller, 1).1);
     let views = || log.iter().map(|batch| BatchView::parse(batch).expect("a batch").0);
-    let whole = image_of(empty(), None, views()).expect("replays");
+    let whole = image_of(MetadataImage::default(), None, views()).expect("replays");
     assert_eq!(whole, **controller.newest());
-    assert_eq!(image_of(empty(), Some((middle.0, &middle.1)), views()), Ok(whole));
-    let gap = image_of(empty(), None, views().skip(1)).expect_err("the first batch is missing");
+    assert_eq!(image_of(MetadataImage::default(), Some((middle.0, &middle.1)), views()), Ok(whole));
+    let gap = image_of(MetadataImage::default(), None, views().skip(1)).expect_err("the first batch is missing");
     assert_eq!(gap, ReplayError::Gap { expected: 0, got: 2 });
     for cut in 0..middle.1.len() {
         assert!(snapshot::check(&middle.1[..cut]).is_err(), "cut at {cut}");
@@ -233,7 +229,7 @@ fn producer_ids_survive_a_restart_without_repeating() {
     controller.stage(plan);
     let (_, log) = settle(&mut controller, 1);
     let (batch, _) = BatchView::parse(&log[0]).expect("a batch");
-    let image = empty().with(&[], 2).expect("fits");
+    let image = MetadataImage::default().with(&[], 2).expect("fits");
     let again = image_of(image, None, [batch]).expect("replays");
     assert_eq!(producer_ids::reserve(&mut Plan::new(again)), 1000);
 }

@@ -316,15 +316,13 @@ pub fn listed<T: AsRef<str> + Ord>(names: &[T]) -> String {
 mod tests {
     use super::*;
     use crate::controller::plan::{How, Target};
-    use crate::settings::BrokerSettings;
-    use protocol::messages::{ConfigRecord, PartitionRecord as KafkaPartitionRecord, TopicRecord};
-    use protocol::metadata_record::MetadataRecord;
+    use crate::testing::values;
 
     const ID: Uuid = Uuid([7; 16]);
     const OFFSETS: &str = INTERNAL_TOPICS[0];
 
     fn empty() -> Plan {
-        Plan::new(MetadataImage::new(Arc::new(BrokerSettings::default())))
+        Plan::new(MetadataImage::default())
     }
 
     fn found(name: &str, id: Uuid, leader_epochs: &[Option<i32>]) -> FoundTopic {
@@ -337,36 +335,19 @@ mod tests {
     /// Topics with two partitions on this broker, and what was set for each.
     fn kafka(topics: &[Topic<'_>]) -> Option<Arc<MetadataImage>> {
         let mut image = MetadataImage::default();
-        let mut apply = |record: MetadataRecord<'_>| image.apply(&record).expect("it fits");
-        for &(name, topic_id, settings) in topics {
-            apply(TopicRecord { name: name.into(), topic_id }.into());
-            for partition_id in 0..2 {
-                let replicas = vec![1];
-                let isr = vec![1];
-                let record = KafkaPartitionRecord { partition_id, topic_id, replicas, isr, ..Default::default() };
-                apply(KafkaPartitionRecord { leader_epoch: 5, ..record }.into());
-            }
+        let mut apply = |record: record::Record| image.apply(&record).expect("it fits");
+        for &(name, id, settings) in topics {
+            apply(record::topic(name, id));
+            (0..2).for_each(|index| apply(record::partition(id, index, vec![1], 5)));
             for &(key, value) in settings {
-                let value = Some(value.into());
-                apply(ConfigRecord { resource_type: 2, resource_name: name.into(), name: key.into(), value }.into());
+                apply(record::config(ResourceType::Topic, name, key, Some(value)));
             }
         }
         Some(Arc::new(image))
     }
 
-    fn overrides(plan: &Plan, name: &str) -> Vec<(String, String)> {
-        plan.image()
-            .topic(name)
-            .expect("it was made")
-            .overrides
-            .clone()
-            .iter()
-            .map(|(k, v)| (k.clone(), v.clone()))
-            .collect()
-    }
-
-    fn pair(key: &str, value: &str) -> (String, String) {
-        (key.to_owned(), value.to_owned())
+    fn overrides(plan: &Plan, name: &str) -> Values {
+        Values::clone(&plan.image().topic(name).expect("it was made").overrides)
     }
 
     #[test]
@@ -376,7 +357,7 @@ mod tests {
         let kafka = kafka(&[("t", ID, &settings), ("never.written", never, &[])]);
         let mut plan = empty();
         let account = plan.take_over(&TakeOver { topics: vec![found("t", ID, &[Some(3)])], kafka, was_told: false });
-        assert_eq!(overrides(&plan, "t"), [pair("cleanup.policy", "compact")]);
+        assert_eq!(overrides(&plan, "t"), values(&[("cleanup.policy", "compact")]));
         assert_eq!(account.dropped.text().as_deref(), Some("remote.storage.enable=true"));
         let epochs = |name| -> Vec<i32> {
             plan.image().topic(name).expect("there").partitions.iter().map(|partition| partition.leader_epoch).collect()
@@ -390,7 +371,7 @@ mod tests {
         let topics = vec![found("t", ID, &[Some(0), Some(0)]), found(OFFSETS, Uuid([8; 16]), &[Some(0)])];
         let mut plan = empty();
         let account = plan.take_over(&TakeOver { topics, ..TakeOver::default() });
-        assert_eq!(overrides(&plan, "t"), [pair("retention.bytes", "-1"), pair("retention.ms", "-1")]);
+        assert_eq!(overrides(&plan, "t"), values(&[("retention.bytes", "-1"), ("retention.ms", "-1")]));
         assert!(plan.image().topic(OFFSETS).expect("there").settings.cleanup_policy.compact);
         assert_eq!(account.without_settings, (vec!["t".to_owned()], 2));
     }
@@ -436,15 +417,13 @@ mod tests {
         let mut plan = empty();
         plan.push(record::topic(OFFSETS, ID));
         // What a release that did not read Kafka's settings made of it.
-        let kept = KEEP.iter().map(|(key, value)| pair(key, value)).collect();
-        plan.push_configs(ResourceType::Topic, OFFSETS, &Values::new(), &kept);
+        plan.push_configs(ResourceType::Topic, OFFSETS, &Values::new(), &values(&KEEP[..]));
         assert_eq!(plan.mend_internal_topics(), [OFFSETS]);
         assert!(plan.image().topic(OFFSETS).expect("there").settings.cleanup_policy.compact);
         assert!(plan.mend_internal_topics().is_empty(), "once");
         let target = Target::Topic(OFFSETS.to_owned());
         let mut alter = |pairs: &[(&str, &str)]| {
-            let values = pairs.iter().map(|(key, value)| pair(key, value)).collect();
-            plan.alter_configs(&target, &How::Replace(values)).map_err(|rejection| rejection.message)
+            plan.alter_configs(&target, &How::Replace(values(pairs))).map_err(|rejection| rejection.message)
         };
         let refused = alter(&[("retention.ms", "1000")]).expect_err("it would delete offsets");
         assert!(refused.contains("cleanup.policy must have compact"), "{refused}");

@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::client::HeartbeatWait;
+use crate::config::resource::ResourceType;
 use crate::group::consumer::heartbeat::{ConsumerHeartbeat, HeartbeatReply};
 use crate::group::consumer::partitions::{self, PartitionSet};
 use crate::metadata::MetadataImage;
@@ -118,8 +119,7 @@ impl Client {
     }
 
     pub(super) fn cycle(&mut self, scene: &mut Scene) -> bool {
-        let ticket = scene.beat(self.beat());
-        let reply = scene.beaten(ticket).expect("a member is welcome");
+        let reply = scene.ask(self.beat()).expect("a member is welcome");
         self.hear(&reply)
     }
 
@@ -153,9 +153,15 @@ pub(super) fn check_disjoint<'a>(clients: impl Iterator<Item = &'a Client>) {
 impl Scene {
     /// A broker with these topics, which assigns at every change.
     pub(super) fn with_topics(topics: &[(&str, i32)]) -> Self {
-        let mut scene = Scene::with(|settings| settings.consumer.group.assignment_interval_ms = 0);
+        let mut scene = Scene::new();
+        scene.set_assignment_interval(0);
         topics.iter().for_each(|(name, count)| scene.add_topic(name, *count));
         scene
+    }
+
+    pub(super) fn set_assignment_interval(&mut self, ms: u64) {
+        let key = "group.consumer.assignment.interval.ms";
+        self.change_topics(&[record::config(ResourceType::Broker, "", key, Some(&ms.to_string()))]);
     }
 
     pub(super) fn add_topic(&mut self, name: &str, count: i32) {
@@ -171,10 +177,7 @@ impl Scene {
     }
 
     pub(super) fn beat(&mut self, beat: Beat) -> RequestTicket {
-        let ticket = self.ticket();
-        self.coordinator.consumer_heartbeat(self.now, ticket, beat.0);
-        self.pump();
-        ticket
+        self.submit(|coordinator, now, ticket| coordinator.consumer_heartbeat(now, ticket, beat.0))
     }
 
     #[track_caller]
@@ -205,6 +208,14 @@ impl Scene {
             }
         }
         panic!("the group does not settle: {clients:?}");
+    }
+
+    /// Members with these ids, once they have joined and nothing changes any more.
+    #[track_caller]
+    pub(super) fn settled(&mut self, ids: &[&str]) -> Vec<Client> {
+        let mut clients: Vec<Client> = ids.iter().map(|id| Client::new(id)).collect();
+        self.settle(&mut clients);
+        clients
     }
 
     pub(super) fn consumer_state(&self) -> &'static str {

@@ -4,7 +4,6 @@
 use crate::access::{Access, Audit, Granted};
 use crate::api::{self, Api};
 use crate::connections::heartbeat_wait::Ending;
-use crate::connections::login::Stage;
 use crate::connections::sessions::Sessions;
 use crate::connections::traffic::REQUEST_BYTES;
 use crate::connections::{Client, Conn, Connections, MovedState};
@@ -16,9 +15,10 @@ use crate::partition::Partitions;
 use crate::partition::ask::TellPart;
 use crate::request::{Disconnect, Request};
 use crate::serve::cluster::Cluster;
+use crate::serve::connections::connection_context;
 use crate::serve::controller_host::ControllerHost;
 use crate::serve::coordinators::Coordinators;
-use crate::serve::effects::{Control, Effect, Input};
+use crate::serve::effects::{Effect, Input};
 use crate::serve::gather::Gathers;
 use crate::serve::group_gather::GroupGather;
 use crate::serve::hanging::Suspects;
@@ -147,8 +147,13 @@ impl<S: Store> Broker<S> {
     pub fn handle(&mut self, input: Input<S::Chunk>, now: Now) {
         (self.now, self.partitions.now_ms) = (now, now.mono_ms);
         match input {
-            Input::Opened { conn, client } => self.open_connection(conn, client),
-            Input::Arrived { conn, state } => self.arrive(conn, state),
+            Input::Opened { conn, client } => {
+                let quorum_epoch = self.quorum().map(|quorum| quorum.leader().epoch);
+                self.connections.open(connection_context!(self), conn, client, quorum_epoch);
+            }
+            Input::Arrived { conn, state } => {
+                self.connections.arrive(connection_context!(self), &mut self.sessions, conn, state)
+            }
             Input::Closed { conn } => {
                 self.end_wait(conn, Ending::Closed);
                 if let Some(identity) = self.connections.by_id.get(&conn).and_then(|known| known.share_identity) {
@@ -178,7 +183,7 @@ impl<S: Store> Broker<S> {
             Input::StoresTried { ticket, result } => self.stores_tried(ticket, result),
             Input::Cluster(input) => self.cluster_input(input),
             Input::Stopping => {
-                self.unmute_all();
+                self.connections.unmute_all(connection_context!(self));
                 self.coordinators.groups.coordinator.end_all_holds(now);
                 self.drain_groups();
                 self.store_for_next_start();
@@ -201,24 +206,6 @@ impl<S: Store> Broker<S> {
         let session = known.session.and_then(|id| Some((id, Box::new(self.sessions.take(id)?))));
         let Conn { client, login, software, share_identity, .. } = known;
         Some(MovedState { client, session, login, software, share_identity })
-    }
-
-    fn arrive(&mut self, conn: ConnId, state: MovedState) {
-        let mut known = Conn {
-            login: state.login,
-            software: state.software,
-            share_identity: state.share_identity,
-            ..Conn::new(state.client)
-        };
-        if known.login.as_ref().is_some_and(|login| matches!(login.stage, Stage::Refused)) {
-            self.control(conn, Control::End("it was rejected while moving to another shard".to_owned()));
-        }
-        if let Some((id, session)) = state.session
-            && self.sessions.put(id, *session, self.now.mono_ms)
-        {
-            known.session = Some(id);
-        }
-        self.connections.add(conn, known);
     }
 
     /// Notes whose partitions a connection of ours works on, and lets it go there if that is nearly all it does.
@@ -266,7 +253,7 @@ impl<S: Store> Broker<S> {
         while let Some(id) = self.gathers.late(self.now.mono_ms) {
             self.late(id);
         }
-        self.connections_on_time();
+        self.connections.on_time(connection_context!(self));
         self.audit.on_time(self.now.mono_ms);
         self.retry_parked();
         self.expire_producers();
@@ -464,7 +451,7 @@ impl<S: Store> Broker<S> {
             #[expect(deprecated, reason = "released variants")]
             Message::AllLeft { .. } | Message::WantProducerIds | Message::ProducerIds { .. } => {}
             Message::Left => self.cluster.leave(),
-            Message::Stranded => self.send_clients_away(),
+            Message::Stranded => self.connections.send_clients_away(connection_context!(self), self.clock_us),
             Message::Damaged(is_damaged) => self.note_shard_damage(from, is_damaged),
             Message::LostVote(has_lost_vote) => self.cluster.has_lost_vote = has_lost_vote,
             Message::EnsureTopic { name } => self.ensure_topic(&name),

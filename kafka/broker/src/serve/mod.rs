@@ -3,13 +3,14 @@
 //!
 //! [`broker`] is the loop's side, [`message`] what shards say to each other, [`gather`] collects the parts of one request.
 //! Produce requests wait in [`pending_produces`], and their responses leave through [`response_buffer`].
-//! `login` and `users` find out who a connection is, `throttle` holds it to its quotas.
+//! `login` and `users` find out who a connection is, `throttle` holds it to its quotas, `connections` ends it.
 //! `partitions` drives the partitions, [`controller_host`] the controller; `coordinators` hosts what [`groups`] and
 //! `transactions` drive. `follow_image` does what newer metadata says. [`cluster`] drives all that speaks to other nodes.
 
 pub mod api;
 pub(crate) mod broker;
 pub(crate) mod cluster;
+mod connections;
 pub(crate) mod controller_host;
 mod coordinators;
 mod deadlines;

@@ -2,6 +2,7 @@
 //! and handing it back.
 
 use super::cluster::IN_PROCESS_CONN;
+use super::connections::connection_context;
 use super::effects::Effect;
 use super::message::Message;
 use crate::Broker;
@@ -73,7 +74,7 @@ impl<S: Store> Broker<S> {
         } else if let Some(conn) = self.connections.by_id.get_mut(&origin.conn) {
             conn.open_heartbeat.take_if(|open_heartbeat| open_heartbeat.seq == origin.seq);
             if conn.throttle.is_some() {
-                self.throttle_mutation(origin, &parts);
+                self.connections.throttle_mutation(connection_context!(self), origin, &parts);
             }
             self.effects.push_back(Effect::Reply { conn: origin.conn, seq: origin.seq, parts });
         }

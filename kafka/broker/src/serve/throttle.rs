@@ -1,14 +1,16 @@
 //! Holding connections to their [quotas](crate::quota). A request is served and told its delay at once; then the connection is not read for that
 //! long (KIP-219).
 
+use super::connections::{Context, connection_context};
 use super::effects::Control;
-use crate::connections::Due;
 use crate::connections::login::Stage;
 use crate::connections::throttle::Throttle;
+use crate::connections::{Connections, Due};
 use crate::io::ReplyPart;
+use crate::metadata::MetadataImage;
 use crate::quota::{Allowance, Kind};
 use crate::request::{Header, Request};
-use crate::{Broker, ConnId, Origin, Store};
+use crate::{Broker, Chunk, ConnId, Now, Origin, Store};
 use protocol::ApiKey;
 use std::sync::Arc;
 
@@ -17,14 +19,30 @@ impl<S: Store> Broker<S> {
     #[inline]
     pub(super) fn throttle(&mut self, request: &mut Request<S::Chunk>, bytes: usize) {
         if !self.image.clients().quotas.is_empty() && !request.client.is_at_controller {
-            self.charge_quotas(request, bytes);
+            self.connections.charge_quotas(connection_context!(self), request, bytes);
         }
     }
 
+    /// Whether the time for this connection's requests is counted, so that its host should tell of it by [`Broker::spent`].
+    pub fn counts_time(&self, conn: ConnId) -> bool {
+        self.connections.throttle_of(&self.image, conn).is_some_and(|it| it.request.is_some())
+    }
+
+    /// The connection's last request has taken so many nanoseconds of this shard.
+    pub fn spent(&mut self, conn: ConnId, nanos: u64) {
+        if let Some(Throttle { request: Some(allowance), is_exempt: false, .. }) =
+            self.connections.throttle_of(&self.image, conn)
+        {
+            allowance.charge(nanos as f64 / 1e7, self.now.mono_ms);
+        }
+    }
+}
+
+impl Connections {
     #[inline(never)]
-    fn charge_quotas(&mut self, request: &mut Request<S::Chunk>, bytes: usize) {
-        let (image, now_ms) = (&self.image, self.now.mono_ms);
-        let Some(conn) = self.connections.by_id.get_mut(&request.origin.conn) else { return };
+    fn charge_quotas<C: Chunk>(&mut self, cx: &mut Context<'_, C>, request: &mut Request<C>, bytes: usize) {
+        let (image, now_ms) = (cx.image, cx.now.mono_ms);
+        let Some(conn) = self.by_id.get_mut(&request.origin.conn) else { return };
         let (throttle, id) = (conn.throttle.get_or_insert_default(), &request.header.client_id);
         if !Arc::ptr_eq(&throttle.quotas, &image.clients().quotas) || throttle.client_id != *id {
             let of = |kind| Allowance::of_client(image, kind, &conn.client, id.as_deref(), now_ms);
@@ -43,133 +61,119 @@ impl<S: Store> Broker<S> {
             .filter(|_| request.header.key == ApiKey::Produce)
             .map(|it| it.charge(bytes as f64, now_ms));
         let for_time = throttle.request.as_ref().filter(|_| !throttle.is_exempt).map(|it| it.owed_ms(now_ms));
-        let delay_ms = for_bytes.max(for_time.map(|ms| ms.min(self.settings.security.meters.sample_ms()))).unwrap_or(0);
+        let delay_ms = for_bytes.max(for_time.map(|ms| ms.min(cx.settings.security.meters.sample_ms()))).unwrap_or(0);
         if delay_ms > 0 {
-            request.header.throttle_ms = self.mute(request.origin.conn, delay_ms);
+            request.header.throttle_ms = self.mute(cx, request.origin.conn, delay_ms);
             request.client.throttle_ms = request.header.throttle_ms;
         }
     }
 
     /// Holds a connection to the delay that the controller has written into an answer.
-    pub(super) fn throttle_mutation(&mut self, origin: Origin, parts: &[ReplyPart<S::Chunk>]) {
-        let throttle = self.connections.by_id.get_mut(&origin.conn).and_then(|conn| conn.throttle.as_mut());
+    pub(super) fn throttle_mutation<C: Chunk>(
+        &mut self,
+        cx: &mut Context<'_, C>,
+        origin: Origin,
+        parts: &[ReplyPart<C>],
+    ) {
+        let throttle = self.by_id.get_mut(&origin.conn).and_then(|conn| conn.throttle.as_mut());
         let Some(at) = throttle.and_then(|throttle| throttle.mutations.remove(&origin.seq)) else { return };
         let bytes = parts.iter().flat_map(|part| match part {
             ReplyPart::Bytes(bytes) => &bytes[..],
             ReplyPart::Chunk(chunk) => chunk,
         });
-        self.mute(origin.conn, bytes.skip(at).take(size_of::<i32>()).fold(0, |ms, byte| ms << 8 | u64::from(*byte)));
+        let delay_ms = bytes.skip(at).take(size_of::<i32>()).fold(0, |ms, byte| ms << 8 | u64::from(*byte));
+        self.mute(cx, origin.conn, delay_ms);
     }
 
-    fn throttle_of(&self, conn: ConnId) -> Option<&Throttle> {
-        Some(&self.image.clients().quotas).filter(|all| !all.is_empty())?;
-        self.connections.by_id.get(&conn)?.throttle.as_deref()
+    fn throttle_of(&self, image: &MetadataImage, conn: ConnId) -> Option<&Throttle> {
+        Some(&image.clients().quotas).filter(|all| !all.is_empty())?;
+        self.by_id.get(&conn)?.throttle.as_deref()
     }
 
     /// The most that one answer to a consumer should have, so that it is not followed by minutes of silence. At 0 it
     /// gets no records, not even the first batch.
-    pub(crate) fn fetch_bytes_max(&self, conn: ConnId) -> usize {
-        self.throttle_of(conn)
+    pub(super) fn fetch_bytes_max(&self, image: &MetadataImage, now: Now, conn: ConnId) -> usize {
+        self.throttle_of(image, conn)
             .and_then(|it| it.fetch.as_ref())
-            .map_or(usize::MAX, |it| it.available(self.now.mono_ms).ceil() as usize)
+            .map_or(usize::MAX, |it| it.available(now.mono_ms).ceil() as usize)
     }
 
     /// Counts records that a consumer gets; the delay that it is to be told, in milliseconds.
-    pub(crate) fn throttle_fetch(&mut self, conn: ConnId, bytes: impl FnOnce() -> usize) -> i32 {
-        let allowance = self.throttle_of(conn).and_then(|it| it.fetch.as_ref());
-        let delay_ms = allowance.map_or(0, |it| it.charge(bytes() as f64, self.now.mono_ms));
-        self.mute(conn, delay_ms)
-    }
-
-    /// Whether the time for this connection's requests is counted, so that its host should tell of it by [`Broker::spent`].
-    pub fn counts_time(&self, conn: ConnId) -> bool {
-        self.throttle_of(conn).is_some_and(|it| it.request.is_some())
-    }
-
-    /// The connection's last request has taken so many nanoseconds of this shard.
-    pub fn spent(&mut self, conn: ConnId, nanos: u64) {
-        if let Some(Throttle { request: Some(allowance), is_exempt: false, .. }) = self.throttle_of(conn) {
-            allowance.charge(nanos as f64 / 1e7, self.now.mono_ms);
-        }
+    pub(super) fn throttle_fetch(
+        &mut self,
+        cx: &mut Context<'_, impl Chunk>,
+        conn: ConnId,
+        bytes: impl FnOnce() -> usize,
+    ) -> i32 {
+        let allowance = self.throttle_of(cx.image, conn).and_then(|it| it.fetch.as_ref());
+        let delay_ms = allowance.map_or(0, |it| it.charge(bytes() as f64, cx.now.mono_ms));
+        self.mute(cx, conn, delay_ms)
     }
 
     /// Holds back a new connection, or turns it away, where there have been too many. Nodes pass the limit for all.
-    pub(super) fn limit_connection_rate(&mut self, conn: ConnId, is_of_nodes: bool) {
-        let Some(client) = self.connections.by_id.get(&conn).map(|it| &it.client).filter(|it| !it.is_at_controller)
-        else {
+    pub(super) fn limit_connection_rate(&mut self, cx: &mut Context<'_, impl Chunk>, conn: ConnId, is_of_nodes: bool) {
+        let Some(client) = self.by_id.get(&conn).map(|it| &it.client).filter(|it| !it.is_at_controller) else {
             return;
         };
-        let (now_ms, longest_ms) = (self.now.mono_ms, self.settings.security.meters.sample_ms());
+        let (now_ms, longest_ms) = (cx.now.mono_ms, cx.settings.security.meters.sample_ms());
         let mut delay_ms = 0;
-        if let Some(allowance) = Allowance::of_address(&self.image, client.peer.ip(), now_ms) {
+        if let Some(allowance) = Allowance::of_address(cx.image, client.peer.ip(), now_ms) {
             delay_ms = allowance.charge(1.0, now_ms);
             if delay_ms > longest_ms {
                 allowance.charge(-1.0, now_ms);
-                return self.turn_away(
-                    conn,
-                    longest_ms,
-                    "its address exceeds its connection_creation_rate".to_owned(),
-                    None,
-                );
+                let reason = "its address exceeds its connection_creation_rate".to_owned();
+                return self.turn_away(cx, conn, longest_ms, reason, None);
             }
         }
-        if let Some(allowance) = Allowance::of_node(&self.image, now_ms).filter(|_| !is_of_nodes) {
+        if let Some(allowance) = Allowance::of_node(cx.image, now_ms).filter(|_| !is_of_nodes) {
             delay_ms = delay_ms.max(allowance.charge(1.0, now_ms));
             if delay_ms > crate::limits::LOGIN_MS / 2 {
                 allowance.charge(-1.0, now_ms);
-                return self.turn_away(
-                    conn,
-                    longest_ms,
-                    "too many connections wait for max.connection.creation.rate".to_owned(),
-                    None,
-                );
+                let reason = "too many connections wait for max.connection.creation.rate".to_owned();
+                return self.turn_away(cx, conn, longest_ms, reason, None);
             }
         }
-        self.mute(conn, delay_ms);
+        self.mute(cx, conn, delay_ms);
     }
 
     /// Reads nothing of a connection for so long; the same as an answer says it.
-    fn mute(&mut self, conn: ConnId, delay_ms: u64) -> i32 {
-        let Some(known) = (delay_ms > 0).then(|| self.connections.by_id.get_mut(&conn)).flatten() else { return 0 };
+    fn mute(&mut self, cx: &mut Context<'_, impl Chunk>, conn: ConnId, delay_ms: u64) -> i32 {
+        let Some(known) = (delay_ms > 0).then(|| self.by_id.get_mut(&conn)).flatten() else { return 0 };
         let delay_ms = delay_ms.min(crate::limits::THROTTLE_MS_MAX) as i32;
         let (muted, until_ms) =
-            (&mut known.throttle.get_or_insert_default().muted_until_ms, self.now.mono_ms + delay_ms as u64);
-        self.counters.throttled_ms += delay_ms as u64;
+            (&mut known.throttle.get_or_insert_default().muted_until_ms, cx.now.mono_ms + delay_ms as u64);
+        cx.counters.throttled_ms += delay_ms as u64;
         let was_muted = muted.is_some();
         *muted = (*muted).max(Some(until_ms));
         if !was_muted {
-            self.connections.dues.entry((until_ms, conn)).or_insert(Due::Unmute);
-            self.control(conn, Control::Mute(true));
+            self.dues.entry((until_ms, conn)).or_insert(Due::Unmute);
+            cx.control(conn, Control::Mute(true));
         }
         delay_ms
     }
 
     /// Reads a connection again, unless its delay has grown meanwhile.
-    pub(super) fn unmute(&mut self, conn: ConnId) {
-        let Some(known) = self.connections.by_id.get_mut(&conn) else { return };
+    pub(super) fn unmute(&mut self, cx: &mut Context<'_, impl Chunk>, conn: ConnId) {
+        let Some(known) = self.by_id.get_mut(&conn) else { return };
         let Some(throttle) = &mut known.throttle else { return };
-        if let Some(ms) = throttle.muted_until_ms.filter(|ms| *ms > self.now.mono_ms) {
-            self.connections.dues.entry((ms, conn)).or_insert(Due::Unmute);
+        if let Some(ms) = throttle.muted_until_ms.filter(|ms| *ms > cx.now.mono_ms) {
+            self.dues.entry((ms, conn)).or_insert(Due::Unmute);
         } else if known.login.as_ref().is_none_or(|login| !matches!(login.stage, Stage::Refused)) {
             throttle.muted_until_ms = None;
-            self.control(conn, Control::Mute(false));
+            cx.control(conn, Control::Mute(false));
         }
     }
 
     /// A stop waits for no quota.
-    pub(super) fn unmute_all(&mut self) {
+    pub(super) fn unmute_all(&mut self, cx: &mut Context<'_, impl Chunk>) {
         let is_muted = |throttle: &mut Option<Box<Throttle>>| {
             throttle.as_mut().is_some_and(|it| it.muted_until_ms.take().is_some())
         };
-        let mut muted: Vec<ConnId> = self
-            .connections
-            .by_id
-            .iter_mut()
-            .filter_map(|(id, conn)| is_muted(&mut conn.throttle).then_some(*id))
-            .collect();
+        let mut muted: Vec<ConnId> =
+            self.by_id.iter_mut().filter_map(|(id, conn)| is_muted(&mut conn.throttle).then_some(*id)).collect();
         // The order of effects must not depend on the hash function.
         muted.sort_unstable();
-        muted.into_iter().for_each(|conn| self.unmute(conn));
+        muted.into_iter().for_each(|conn| self.unmute(cx, conn));
     }
 }
 
@@ -185,7 +189,7 @@ fn place_of_delay(header: &Header) -> Option<usize> {
 }
 
 /// What nodes ask each other is not held up. An authorizer keeps others from asking that.
-fn is_exempt<C: crate::Chunk>(request: &Request<C>) -> bool {
+fn is_exempt<C: Chunk>(request: &Request<C>) -> bool {
     use protocol::messages::FetchRequest;
     match request.header.key {
         ApiKey::WriteTxnMarkers | ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => true,

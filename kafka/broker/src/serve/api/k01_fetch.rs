@@ -40,6 +40,7 @@ use crate::partition::convert::{DownConverted, FETCH_BATCHES_SINCE, FETCH_WHOLE_
 use crate::partition::restore::restore;
 use crate::replication::session::end_of;
 use crate::request::{Disconnect, Header, Request};
+use crate::serve::connections::connection_context;
 use crate::serve::gather::{Gather, GatherKind, Parts};
 use crate::{Broker, Chunk, Client, Origin, Store};
 use protocol::messages::fetch::{
@@ -113,7 +114,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         }
     };
     let bytes_max = body.max_bytes.min(broker.settings.fetch_max_bytes).max(0).unsigned_abs() as usize;
-    let bytes_max = if is_replica { bytes_max } else { bytes_max.min(broker.fetch_bytes_max(request.origin.conn)) };
+    let quota = || broker.connections.fetch_bytes_max(&broker.image, broker.now, request.origin.conn);
+    let bytes_max = if is_replica { bytes_max } else { bytes_max.min(quota()) };
     let mut follower = broker.connections.by_id.get_mut(&request.origin.conn).filter(|_| is_replica);
     if let Some(conn) = &mut follower {
         conn.is_follower = true;
@@ -345,7 +347,8 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
     let mut fetched: SmallVec<[&Fetched<S::Chunk>; 8]> =
         gather.slots.iter().map(|slot| fetched_of(slot).unwrap_or(&lost)).collect();
     // Other connections may have used the quota up while this fetch waited.
-    let allowed = if wait.is_replica { usize::MAX } else { broker.fetch_bytes_max(gather.origin.conn) };
+    let quota = || broker.connections.fetch_bytes_max(&broker.image, broker.now, gather.origin.conn);
+    let allowed = if wait.is_replica { usize::MAX } else { quota() };
     let mut records = match wait.sender {
         Sender::QuietObserver => observer_fetch::select_quiet(&wait.places, &fetched, wait.bytes_max),
         _ => within(gather, wait.bytes_max.min(allowed)),
@@ -414,7 +417,11 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
         }
     }
     let bytes = || records.iter().flatten().map(|piece| piece.len()).sum();
-    let throttle_time_ms = if wait.is_replica { 0 } else { broker.throttle_fetch(gather.origin.conn, bytes) };
+    let throttle_time_ms = if wait.is_replica {
+        0
+    } else {
+        broker.connections.throttle_fetch(connection_context!(broker), gather.origin.conn, bytes)
+    };
     let response = FetchResponse { throttle_time_ms, session_id, responses, ..FetchResponse::default() };
     let version = gather.header.version;
     broker.respond_with(gather.origin, &gather.header, &records, |writer| response.encode(writer, version));

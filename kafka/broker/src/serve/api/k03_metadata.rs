@@ -20,6 +20,7 @@ use crate::controller::names;
 use crate::cores::Endpoint;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::request::{Disconnect, Request};
+use crate::serve::connections::connection_context;
 use crate::{Broker, Store};
 use protocol::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
@@ -38,7 +39,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         broker.keep_early(request);
         return Ok(());
     }
-    if broker.withholds_metadata(request.origin) {
+    if request.origin.shard == broker.me
+        && broker.connections.withholds_metadata(connection_context!(broker), request.origin)
+    {
         return Ok(());
     }
     let body = request.body(MetadataRequest::decode)?;

@@ -8,8 +8,20 @@
 
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
+use protocol::ErrorCode;
+use protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 
 /// Begins a login.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    broker.choose_mechanism(request)
+    let (body, version) = (request.body(SaslHandshakeRequest::decode)?, request.header.version);
+    let (mechanisms, (code, refusal)) = match broker.connections.login_of(request.origin.conn) {
+        Some(login) => (login.mechanisms(), login.choose_mechanism(&body.mechanism, version, broker.now.mono_ms)),
+        None => (Vec::new(), (ErrorCode::IllegalSaslState, None)),
+    };
+
+    let mechanisms = mechanisms.into_iter().map(Into::into).collect();
+    let response = SaslHandshakeResponse { error_code: code.code(), mechanisms };
+    let failure = refusal.zip(Some(broker.settings.security.refusal_delay_ms));
+    broker.answer_login(request.origin, &request.header, failure, |w| response.encode(w, version));
+    Ok(())
 }

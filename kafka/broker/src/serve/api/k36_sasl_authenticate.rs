@@ -6,10 +6,29 @@
 //! KIPs: 152, 368. Deviations: SCRAM refuses an unknown user at the second message, as a wrong password. Another request in the
 //! middle of a login ends the connection without an answer.
 
+use crate::connections::login::Stage;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
+use protocol::ErrorCode;
+use protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
 /// Goes on with a login.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    broker.authenticate(request)
+    let body = request.body(SaslAuthenticateRequest::decode)?;
+    let stage = broker.connections.login_of(request.origin.conn).map(|login| &login.stage);
+    let refusal = match stage {
+        Some(Stage::Messages { .. }) => {
+            broker.take_message(request.origin, Some(&request.header), &body.auth_bytes);
+            return Ok(());
+        }
+        Some(Stage::Handshake | Stage::Refused) => Some("it has not completed SaslHandshake".to_owned()),
+        Some(Stage::Done) | None => None,
+    };
+
+    let message = if stage.is_some() { "No authentication is in progress" } else { "This listener has no SASL" };
+    let (error_code, error_message) = (ErrorCode::IllegalSaslState.code(), Some(message.into()));
+    let response = SaslAuthenticateResponse { error_code, error_message, ..Default::default() };
+    let failure = refusal.zip(Some(broker.settings.security.refusal_delay_ms));
+    broker.answer_login(request.origin, &request.header, failure, |w| response.encode(w, request.header.version));
+    Ok(())
 }

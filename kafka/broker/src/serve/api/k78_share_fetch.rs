@@ -23,6 +23,7 @@
 
 use super::share_request::{LeaderHints, authorize, check_partition_count, submit};
 use crate::request::{Disconnect, Header, Request};
+use crate::serve::connections::connection_context;
 use crate::share::message::{Failure, PartitionResult, RequestBody, ShareResponse};
 use crate::share::{AckParser, Budget};
 use crate::{Broker, Origin, PartitionKey, Store};
@@ -33,7 +34,8 @@ use protocol::{ErrorCode, Records};
 
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ShareFetchRequest::decode)?;
-    let allowed = broker.fetch_bytes_max(request.origin.conn).min(broker.settings.fetch_max_bytes.max(0) as usize);
+    let quota = broker.connections.fetch_bytes_max(&broker.image, broker.now, request.origin.conn);
+    let allowed = quota.min(broker.settings.fetch_max_bytes.max(0) as usize);
     let session = authorize(broker, request, body.group_id.as_deref(), body.member_id.as_deref());
     match session.and_then(|session| Ok((session, parse(&body, allowed)?))) {
         Ok((session, body)) => submit(broker, request, session, body),
@@ -81,7 +83,7 @@ pub(crate) fn respond<S: Store>(
         NodeEndpoint { node_id: at.id, host: at.host.into(), port: at.port.into(), rack }
     }));
     let response = ShareFetchResponse {
-        throttle_time_ms: broker.throttle_fetch(origin.conn, || total),
+        throttle_time_ms: broker.connections.throttle_fetch(connection_context!(broker), origin.conn, || total),
         error_code: error.code.code(),
         error_message: error.message.map(Into::into),
         acquisition_lock_timeout_ms: lock_ms,

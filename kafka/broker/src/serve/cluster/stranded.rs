@@ -5,8 +5,10 @@
 //! connections stay, so that reads and tools keep working when this node is in fact the only survivor.
 
 use crate::cluster::health::DirHealth;
+use crate::connections::Connections;
+use crate::serve::connections::{Context, connection_context};
 use crate::settings::ClusterSettings;
-use crate::{Broker, Control, Effect, Message, Origin, Store};
+use crate::{Broker, Chunk, Control, Effect, Message, Origin, Store};
 
 /// A connection is closed so many microseconds after it first produced, fetched or acted in a group.
 const CONNECTION_AGE_US: u64 = 2_000_000;
@@ -34,37 +36,37 @@ impl<S: Store> Broker<S> {
         if self.cluster.is_stranded {
             marks::reached!("node: a stranded node sent its clients away");
             self.broadcast(|| Message::Stranded);
-            self.send_clients_away();
+            self.connections.send_clients_away(connection_context!(self), self.clock_us);
         }
     }
+}
 
+impl Connections {
     /// Closes the connection of a Metadata request if the controller has said that this broker is fenced, and its hanging metadata
     /// log has not. A response would send the client straight back here. Ringlog's tools are served, to diagnose the node.
-    pub(crate) fn withholds_metadata(&mut self, origin: Origin) -> bool {
-        let is_outdated = self.image.health().is_fenced_for_disk && self.image.is_alive(self.settings.node_id);
-        if !is_outdated || origin.shard != self.me {
+    pub(in crate::serve) fn withholds_metadata(&mut self, cx: &mut Context<'_, impl Chunk>, origin: Origin) -> bool {
+        if !(cx.image.health().is_fenced_for_disk && cx.image.is_alive(cx.settings.node_id)) {
             return false;
         }
-        let software = self.connections.by_id.get(&origin.conn).and_then(|conn| conn.software.as_ref());
+        let software = self.by_id.get(&origin.conn).and_then(|conn| conn.software.as_ref());
         if software.is_some_and(|it| it.0 == "ringlog-cli") {
             return false;
         }
 
         let reason =
             "this broker is fenced and its disk hangs, so the client has to get its metadata from another".to_owned();
-        self.effects.push_back(Effect::Close { conn: origin.conn, seq: origin.seq, reason });
+        cx.effects.push_back(Effect::Close { conn: origin.conn, seq: origin.seq, reason });
         true
     }
 
-    pub(in crate::serve) fn send_clients_away(&mut self) {
-        let now_us = self.clock_us;
-        let old = self.connections.by_id.iter_mut().filter_map(|(id, conn)| {
+    pub(in crate::serve) fn send_clients_away(&mut self, cx: &mut Context<'_, impl Chunk>, now_us: u64) {
+        let old = self.by_id.iter_mut().filter_map(|(id, conn)| {
             conn.routed_since_us.take_if(|since_us| now_us >= *since_us + CONNECTION_AGE_US)?;
             (!conn.client.is_at_controller).then_some(*id)
         });
         for conn in old.collect::<Vec<_>>() {
             let reason = "this node may have been replaced as a leader, so the client has to refresh its metadata";
-            self.control(conn, Control::End(reason.to_owned()));
+            cx.control(conn, Control::End(reason.to_owned()));
         }
     }
 }

@@ -1,0 +1,113 @@
+//! How a connection arrives from another shard, waits and ends. `login` authenticates it, and `throttle` applies its quotas.
+
+use super::effects::{Control, Effect};
+use super::users::Kept;
+use crate::connections::login::{Login, Stage};
+use crate::connections::sessions::Sessions;
+use crate::connections::{Conn, Connections, Due, MovedState};
+use crate::counters::Counters;
+use crate::io::{ConnId, Now, ReplyPart};
+use crate::metadata::MetadataImage;
+use crate::{BrokerSettings, Chunk};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// What [`Connections`] borrows from its shard for the duration of one call.
+pub(super) struct Context<'a, C: Chunk> {
+    pub(super) now: Now,
+    pub(super) image: &'a MetadataImage,
+    pub(super) settings: &'a BrokerSettings,
+    pub(super) users: &'a mut Kept,
+    pub(super) counters: &'a mut Counters,
+    pub(super) effects: &'a mut VecDeque<Effect<C>>,
+}
+
+/// Lends the connections their [`Context`]. A method would borrow the whole broker, including them.
+macro_rules! connection_context {
+    ($broker:ident) => {
+        &mut $crate::serve::connections::Context {
+            now: $broker.now,
+            image: &$broker.image,
+            settings: &$broker.settings,
+            users: &mut $broker.users,
+            counters: &mut $broker.counters,
+            effects: &mut $broker.effects,
+        }
+    };
+}
+pub(super) use connection_context;
+
+impl<C: Chunk> Context<'_, C> {
+    pub(super) fn control(&mut self, conn: ConnId, control: Control) {
+        self.effects.push_back(Effect::Control { conn, control });
+    }
+}
+
+impl Connections {
+    /// Takes over a connection, and its fetch session, from another shard.
+    pub(super) fn arrive(
+        &mut self,
+        cx: &mut Context<'_, impl Chunk>,
+        sessions: &mut Sessions,
+        conn: ConnId,
+        state: MovedState,
+    ) {
+        let mut known = Conn {
+            login: state.login,
+            software: state.software,
+            share_identity: state.share_identity,
+            ..Conn::new(state.client)
+        };
+        if known.login.as_ref().is_some_and(|login| matches!(login.stage, Stage::Refused)) {
+            cx.control(conn, Control::End("it was rejected while moving to another shard".to_owned()));
+        }
+        if let Some((id, session)) = state.session
+            && sessions.put(id, *session, cx.now.mono_ms)
+        {
+            known.session = Some(id);
+        }
+        self.add(conn, known);
+    }
+
+    /// Serves nothing more of a connection, and ends it after a delay, behind a last answer if there is one.
+    pub(super) fn turn_away(
+        &mut self,
+        cx: &mut Context<'_, impl Chunk>,
+        conn: ConnId,
+        delay_ms: u64,
+        reason: String,
+        answer: Option<(u64, Vec<u8>)>,
+    ) {
+        self.refuse_further(cx, conn);
+        self.dues.insert((cx.now.mono_ms + delay_ms, conn), Due::End(reason, answer));
+    }
+
+    pub(super) fn refuse_further(&mut self, cx: &mut Context<'_, impl Chunk>, conn: ConnId) {
+        let Some(known) = self.by_id.get_mut(&conn) else { return };
+        if let Some(ms) =
+            known.login.replace(Login::new(Arc::default(), Stage::Refused, None)).and_then(|it| it.deadline_ms)
+        {
+            self.dues.remove(&(ms, conn));
+        }
+        cx.control(conn, Control::Mute(true));
+    }
+
+    /// Does what connections have waited for.
+    pub(super) fn on_time(&mut self, cx: &mut Context<'_, impl Chunk>) {
+        while let Some(entry) = self.dues.first_entry().filter(|entry| entry.key().0 <= cx.now.mono_ms) {
+            match entry.remove_entry() {
+                ((_, conn), Due::Unmute) => self.unmute(cx, conn),
+                ((_, conn), Due::End(reason, answer)) => {
+                    let Some(known) = self.by_id.get_mut(&conn) else { continue };
+                    known.login = Some(Login::new(Arc::default(), Stage::Refused, None));
+                    cx.effects.extend(answer.map(|(seq, bytes)| Effect::Reply {
+                        conn,
+                        seq,
+                        parts: vec![ReplyPart::Bytes(bytes)],
+                    }));
+                    cx.control(conn, Control::End(reason));
+                }
+            }
+        }
+    }
+}

@@ -69,7 +69,7 @@ pub struct Broker<S: Store> {
     /// From the first use of a share group on.
     pub(super) shares: Option<Box<Shares<S::Chunk>>>,
     pub(crate) partitions: Partitions<S>,
-    /// What this turn has to tell other shards.
+    /// What this turn has to tell other shards, one message each.
     pub(crate) outbox: BTreeMap<ShardId, Vec<TellPart<S::Chunk>>>,
     pub(crate) coordinators: Coordinators,
     pub(super) group_gathers: BTreeMap<u64, GroupGather>,
@@ -251,7 +251,9 @@ impl<S: Store> Broker<S> {
     fn tick(&mut self) {
         api::k00_produce::expire(self);
         while let Some(id) = self.gathers.late(self.now.mono_ms) {
-            self.late(id);
+            if self.gathers.expire(id) {
+                self.finish(id);
+            }
         }
         self.connections.on_time(connection_context!(self));
         self.audit.on_time(self.now.mono_ms);
@@ -275,8 +277,12 @@ impl<S: Store> Broker<S> {
             self.call_back();
         }
         self.drive_idle_fetches();
-        self.answer_followers();
-        self.flush_outbox();
+        while let Some(id) = self.gathers.pop_ready() {
+            self.finish(id);
+        }
+        while let Some((to, parts)) = self.outbox.pop_first() {
+            self.effects.push_back(Effect::Send { to, msg: Message::Tell { parts } });
+        }
     }
 
     /// What the sender of a request may do.
@@ -314,8 +320,10 @@ impl<S: Store> Broker<S> {
         }
 
         let (decoded, size) = (known.header_cache.decode(bytes), bytes.len());
-        if let Some(gather) = known.follower_wait.hurry(seq) {
-            self.late(gather);
+        if let Some(gather) = known.follower_wait.hurry(seq)
+            && self.gathers.expire(gather)
+        {
+            self.finish(gather);
         }
         match decoded {
             Ok((mut header, body)) => {

@@ -32,7 +32,7 @@ impl<S: Store> Broker<S> {
             self.partitions.note_peers();
         }
         self.coordinators_follow_image(&old);
-        self.sessions_follow_image(&old);
+        self.sessions.follow_image(&old, &self.image);
         self.settle_strays();
         if !self.image.has_same_broker_configs(&old) {
             self.configure_log_dirs();

@@ -3,15 +3,16 @@
 
 use super::deadlines::Deadlines;
 use super::pending_produces::Part;
-use crate::io::{Origin, ShardId};
+use crate::connections::sessions::{Place, Told, Want};
+use crate::io::{ConnId, Origin, ShardId};
 use crate::metadata::TopicImage;
 use crate::partition::PartitionKey;
-use crate::partition::ask::{Ask, AskPart, PartTicket, Tell, is_trouble};
+use crate::partition::ask::{Ask, AskPart, Fetched, PartTicket, Tell, is_trouble};
 use crate::request::Header;
 use crate::serve::effects::Effect;
 use crate::settings::Endpoint;
 use crate::share::{dead_letters, leader};
-use crate::store::Store;
+use crate::store::{Chunk, Store};
 use crate::{Broker, Message, api};
 use protocol::{ErrorCode, Uuid};
 use rustc_hash::FxHashMap;
@@ -77,7 +78,7 @@ pub(crate) struct Gathers<C> {
     ready: BTreeSet<u64>,
 }
 
-impl<C> Gathers<C> {
+impl<C: Chunk> Gathers<C> {
     pub(crate) fn new() -> Self {
         Gathers { by_id: FxHashMap::default(), deadlines: Deadlines::default(), next: 0, ready: BTreeSet::new() }
     }
@@ -90,10 +91,6 @@ impl<C> Gathers<C> {
 
     pub(super) fn get(&self, id: u64) -> Option<&Gather<C>> {
         self.by_id.get(&id).map(|gather| &**gather)
-    }
-
-    pub(super) fn get_mut(&mut self, id: u64) -> Option<&mut Gather<C>> {
-        self.by_id.get_mut(&id).map(|gather| &mut **gather)
     }
 
     /// Keeps a gather until its last part or its deadline.
@@ -127,6 +124,83 @@ impl<C> Gathers<C> {
     /// The first gather whose deadline has come.
     pub(super) fn late(&self, mono_ms: u64) -> Option<u64> {
         self.deadlines.first().filter(|(deadline_ms, _)| *deadline_ms <= mono_ms).map(|(_, id)| id)
+    }
+
+    /// Takes the result of one part. Returns whether to respond now.
+    #[inline]
+    fn fill(&mut self, ticket: PartTicket, tell: Tell<C>) -> bool {
+        let Some(gather) = self.by_id.get_mut(&ticket.gather) else { return false };
+        let Some(slot) = gather.slots.get_mut(ticket.slot as usize) else { return false };
+        let has_news = !matches!(&tell, Tell::Fetched(fetched) if fetched.pieces.is_empty() && !is_trouble(fetched));
+        if slot.replace(tell).is_none() {
+            gather.open -= 1;
+        } else if !has_news {
+            // Only its high watermark has moved: that completes nothing, and to look at all parts each time would be quadratic.
+            return false;
+        }
+        gather.open == 0 && self.is_complete(ticket.gather)
+    }
+
+    /// All parts are there. Returns whether to respond now: a fetch may wait for more, and a follower's for [`Gathers::pop_ready`].
+    fn is_complete(&mut self, id: u64) -> bool {
+        let Some(gather) = self.by_id.get(&id) else { return false };
+        let GatherKind::Fetch(wait) = &gather.kind else { return true };
+        if self.ready.contains(&id) || !wait.is_enough(&gather.slots) {
+            return false;
+        }
+        if wait.is_replica {
+            self.ready.insert(id);
+        }
+        !wait.is_replica
+    }
+
+    /// The next fetch of a follower that has enough.
+    pub(super) fn pop_ready(&mut self) -> Option<u64> {
+        self.ready.pop_first()
+    }
+
+    /// Ends the wait of a gather. Returns whether to respond now, with what there is.
+    pub(super) fn expire(&mut self, id: u64) -> bool {
+        let Some(gather) = self.by_id.get_mut(&id) else { return false };
+        match &mut gather.kind {
+            // Batches are on their way from a disk or another shard: not a wait for data.
+            GatherKind::Fetch(wait) if gather.open > 0 => {
+                wait.expired = true;
+                if let Some(deadline_ms) = gather.deadline_ms.take() {
+                    self.deadlines.remove(deadline_ms, id);
+                }
+                false
+            }
+            _ => true,
+        }
+    }
+
+    /// The waiting fetches of a connection, oldest first.
+    fn fetches_of(&self, conn: ConnId) -> Vec<u64> {
+        let of_conn = self.by_id.iter().filter(|(_, gather)| gather.origin.conn == conn);
+        let fetches = of_conn.filter(|(_, gather)| matches!(gather.kind, GatherKind::Fetch(_)));
+        let mut ids: Vec<u64> = fetches.map(|(id, _)| *id).collect();
+        ids.sort_unstable();
+        ids
+    }
+
+    /// Adds a partition to a waiting fetch. The slot starts with what the client already has, so the response never waits for it.
+    pub(super) fn add_fetch_slot(&mut self, id: u64, (place, want): (Place, Want), told: Told, owner: Option<ShardId>) {
+        let Some(gather) = self.by_id.get_mut(&id) else { return };
+        let GatherKind::Fetch(wait) = &mut gather.kind else { return };
+        let (name, id) = place.0.name_and_id();
+        match gather.topics.last_mut().filter(|last| last.id == id && last.name == name) {
+            Some(last) => last.partitions.push(place.1),
+            None => gather.topics.push(AskedTopic { name, id, partitions: smallvec::smallvec![place.1] }),
+        }
+
+        let Told { high_watermark, last_stable_offset, log_start } = told;
+        let unchanged = Fetched { high_watermark, last_stable_offset, log_start, ..Fetched::failed(ErrorCode::None) };
+        gather.slots.push(Some(Tell::Fetched(unchanged)));
+        wait.places.push((place, want));
+        if let Some(owner) = owner.filter(|owner| !wait.watchers.contains(owner)) {
+            wait.watchers.push(owner);
+        }
     }
 }
 
@@ -175,7 +249,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// The endpoint and epoch of a partition's leader for a client of ours, if that is another broker.
-    pub(crate) fn other_leader(&self, conn: crate::ConnId, key: PartitionKey) -> Option<(Endpoint, i32)> {
+    pub(crate) fn other_leader(&self, conn: ConnId, key: PartitionKey) -> Option<(Endpoint, i32)> {
         let topic = self.image.topic_by_id(key.topic)?;
         let state = topic.partition(key.index).filter(|state| state.leader != self.settings.node_id)?;
         let listener = self.settings.listener_at(self.connections.by_id.get(&conn)?.client.local);
@@ -203,8 +277,8 @@ impl<S: Store> Broker<S> {
         };
         let id = self.gathers.open(gather);
         self.ask_owners(id, parts.asks);
-        if open == 0 {
-            self.gathered(id);
+        if open == 0 && self.gathers.is_complete(id) {
+            self.finish(id);
         }
         self.gathers.schedule(id);
         id
@@ -244,13 +318,6 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// Sends what this turn has to tell other shards, one message each.
-    pub(crate) fn flush_outbox(&mut self) {
-        while let Some((to, parts)) = self.outbox.pop_first() {
-            self.effects.push_back(Effect::Send { to, msg: Message::Tell { parts } });
-        }
-    }
-
     /// An answer arrived. It may be late, or come again for a fetch that waits.
     pub(crate) fn told(&mut self, from: ShardId, ticket: PartTicket, tell: Tell<S::Chunk>) {
         if let Tell::Produced(result) = tell {
@@ -270,59 +337,17 @@ impl<S: Store> Broker<S> {
             return;
         }
         if let Tell::Fetched(fetched) = &tell
-            && let Some(gather) = self.gathers.by_id.get(&ticket.gather)
+            && let Some(gather) = self.gathers.get(ticket.gather)
         {
             self.note_traffic(gather.origin, from, fetched.size_bytes());
         }
-        let Some(gather) = self.gathers.by_id.get_mut(&ticket.gather) else { return };
-        let Some(slot) = gather.slots.get_mut(ticket.slot as usize) else { return };
-        let has_news = !matches!(&tell, Tell::Fetched(fetched) if fetched.pieces.is_empty() && !is_trouble(fetched));
-        if slot.replace(tell).is_none() {
-            gather.open -= 1;
-        } else if !has_news {
-            // Only its high watermark has moved: that completes nothing, and to look at all parts each time would be quadratic.
-            return;
-        }
-        match gather.kind {
-            _ if gather.open > 0 => {}
-            GatherKind::Fetch(_) => self.gathered(ticket.gather),
-            _ => self.finish(ticket.gather),
+        if self.gathers.fill(ticket, tell) {
+            self.finish(ticket.gather);
         }
     }
 
-    /// All parts are there: answers, unless it is a fetch that may still wait for more.
-    fn gathered(&mut self, id: u64) {
-        let Some(gather) = self.gathers.by_id.get(&id) else { return };
-        match &gather.kind {
-            GatherKind::Fetch(wait) if self.gathers.ready.contains(&id) || !wait.is_enough(&gather.slots) => {}
-            GatherKind::Fetch(wait) if wait.is_replica => _ = self.gathers.ready.insert(id),
-            _ => self.finish(id),
-        }
-    }
-
-    /// Answers the followers that have enough.
-    pub(super) fn answer_followers(&mut self) {
-        while let Some(id) = self.gathers.ready.pop_first() {
-            self.finish(id);
-        }
-    }
-
-    /// The deadline of a gather has come: answers with what there is.
-    pub(crate) fn late(&mut self, id: u64) {
-        let Some(gather) = self.gathers.by_id.get_mut(&id) else { return };
-        match &mut gather.kind {
-            // Batches are on their way from a disk or another shard: not a wait for data.
-            GatherKind::Fetch(wait) if gather.open > 0 => {
-                wait.expired = true;
-                if let Some(deadline_ms) = gather.deadline_ms.take() {
-                    self.gathers.deadlines.remove(deadline_ms, id);
-                }
-            }
-            _ => self.finish(id),
-        }
-    }
-
-    fn finish(&mut self, id: u64) {
+    /// Responds with the parts that are there.
+    pub(super) fn finish(&mut self, id: u64) {
         let Some(gather) = self.gathers.close(id) else { return };
         match &gather.kind {
             GatherKind::Fetch(wait) => {
@@ -349,16 +374,8 @@ impl<S: Store> Broker<S> {
     }
 
     /// A connection is gone: its long polls wait for nothing any more.
-    pub(crate) fn drop_polls(&mut self, conn: crate::ConnId) {
-        let mut polls: Vec<u64> = self
-            .gathers
-            .by_id
-            .iter()
-            .filter(|(_, gather)| gather.origin.conn == conn && matches!(gather.kind, GatherKind::Fetch(_)))
-            .map(|(id, _)| *id)
-            .collect();
-        polls.sort_unstable();
-        for id in polls {
+    pub(crate) fn drop_polls(&mut self, conn: ConnId) {
+        for id in self.gathers.fetches_of(conn) {
             if let Some(gather) = self.gathers.close(id)
                 && let GatherKind::Fetch(wait) = &gather.kind
             {

@@ -7,9 +7,9 @@
 //!  a fetch is waiting ───────────── Join ─► reads and watches, as for the other parts of that fetch
 //! ```
 
-use super::gather::{AskedTopic, GatherKind};
+use super::gather::GatherKind;
 use crate::api::k01_fetch::FetchWait;
-use crate::connections::sessions::{Place, Told, TopicRef, Want};
+use crate::connections::sessions::{Sessions, Told, TopicRef, Want};
 use crate::io::{ConnId, ShardId};
 use crate::metadata::MetadataImage;
 use crate::partition::ask::{FetchAsk, Fetched, Fetcher, PartTicket, Tell};
@@ -28,6 +28,15 @@ enum Body {
     Commands(Vec<(i32, WatchCommand)>),
     Fired(Vec<(i32, WatchId)>),
     Join(Vec<(PartTicket, PartitionKey, FetchAsk)>),
+}
+
+impl Sessions {
+    /// Fetches depend on ACLs and broker registrations, whose changes fire no watch.
+    pub(super) fn follow_image(&mut self, old: &MetadataImage, new: &MetadataImage) {
+        if !new.has_same_members(old) || !Arc::ptr_eq(&new.clients().acls, &old.clients().acls) {
+            self.revalidate();
+        }
+    }
 }
 
 impl<S: Store> Broker<S> {
@@ -71,13 +80,6 @@ impl<S: Store> Broker<S> {
         self.flush_session_outbox();
     }
 
-    /// Fetches depend on ACLs and broker registrations, whose changes fire no watch.
-    pub(super) fn sessions_follow_image(&mut self, old: &MetadataImage) {
-        if !self.image.has_same_members(old) || !Arc::ptr_eq(&self.image.clients().acls, &old.clients().acls) {
-            self.sessions.revalidate();
-        }
-    }
-
     fn flush_session_outbox(&mut self) {
         while let Some((owner, commands)) = self.sessions.outbox.commands.pop_first() {
             self.send_idle(owner, Body::Commands(commands));
@@ -101,7 +103,7 @@ impl<S: Store> Broker<S> {
                 Ok(((owner, key), fetch)) => joins.entry(owner).or_default().push((ticket, key, fetch.ask)),
                 Err(code) => failures.push((ticket, code)),
             }
-            self.add_fetch_slot(id, (place, want), told, resolved.ok().map(|((owner, _), _)| owner));
+            self.gathers.add_fetch_slot(id, (place, want), told, resolved.ok().map(|((owner, _), _)| owner));
         }
 
         // What can complete a fetch comes last, so that no Join follows the Unwatch of its fetch.
@@ -111,25 +113,6 @@ impl<S: Store> Broker<S> {
         }
         for (ticket, code) in failures {
             self.tell(ticket, Tell::Fetched(Fetched::failed(code)));
-        }
-    }
-
-    /// The slot starts with what the client already has, so the response never waits for it.
-    fn add_fetch_slot(&mut self, id: u64, (place, want): (Place, Want), told: Told, owner: Option<ShardId>) {
-        let Some(gather) = self.gathers.get_mut(id) else { return };
-        let GatherKind::Fetch(wait) = &mut gather.kind else { return };
-        let (name, id) = place.0.name_and_id();
-        match gather.topics.last_mut().filter(|last| last.id == id && last.name == name) {
-            Some(last) => last.partitions.push(place.1),
-            None => gather.topics.push(AskedTopic { name, id, partitions: smallvec::smallvec![place.1] }),
-        }
-
-        let Told { high_watermark, last_stable_offset, log_start } = told;
-        let unchanged = Fetched { high_watermark, last_stable_offset, log_start, ..Fetched::failed(ErrorCode::None) };
-        gather.slots.push(Some(Tell::Fetched(unchanged)));
-        wait.places.push((place, want));
-        if let Some(owner) = owner.filter(|owner| !wait.watchers.contains(owner)) {
-            wait.watchers.push(owner);
         }
     }
 

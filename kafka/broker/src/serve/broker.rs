@@ -8,6 +8,7 @@ use crate::connections::sessions::Sessions;
 use crate::connections::traffic::REQUEST_BYTES;
 use crate::connections::{Client, Conn, Connections, MovedState};
 use crate::counters::{Counters, ReplicationCounters};
+use crate::group::ask::GroupAnswer;
 use crate::group::service::Groups;
 use crate::io::{ConnId, Now, Origin, ShardId};
 use crate::metadata::{Coordinated, MetadataImage};
@@ -25,14 +26,16 @@ use crate::serve::hanging::Suspects;
 use crate::serve::log_dirs::LogDirs;
 use crate::serve::message::Message;
 use crate::serve::pending_produces::PendingProduces;
+use crate::serve::queries::Queries;
 use crate::serve::response_buffer::ResponseBuffer;
-use crate::serve::transactions::TxnGather;
-use crate::serve::users;
+use crate::serve::transactions::Asker;
+use crate::serve::{group_answers, users};
 use crate::settings::BrokerSettings;
 use crate::share::Shares;
 use crate::share_state::Persister;
 use crate::share_state::coordinator::ShareCoordinator;
 use crate::store::{LogId, Store};
+use crate::txn::ask::TxnAnswer;
 use crate::txn::service::Transactions;
 use protocol::ApiKey;
 use protocol::large_produce::TopicRef;
@@ -72,11 +75,11 @@ pub struct Broker<S: Store> {
     /// What this turn has to tell other shards, one message each.
     pub(crate) outbox: BTreeMap<ShardId, Vec<TellPart<S::Chunk>>>,
     pub(crate) coordinators: Coordinators,
-    pub(super) group_gathers: BTreeMap<u64, GroupGather>,
+    pub(super) group_queries: Queries<GroupGather, GroupAnswer>,
     pub(crate) persister: Persister,
     pub(super) state_requests: BTreeMap<u64, api::k83_share_group_state::StateRequest>,
     pub(super) share_descriptions: BTreeMap<u64, api::k90_describe_share_group_offsets::Description>,
-    pub(super) txn_gathers: BTreeMap<u64, TxnGather<S::Chunk>>,
+    pub(super) txn_queries: Queries<Asker<S::Chunk>, TxnAnswer>,
     /// Transactions that were open at the start, until a coordinator is known to end them; and when that is checked.
     pub(super) suspects: (Suspects, u64),
     /// What is known and asked of log directories.
@@ -118,11 +121,11 @@ impl<S: Store> Broker<S> {
                 transactions: Transactions::new(&settings),
                 share_state: ShareCoordinator::new(&settings),
             },
-            group_gathers: BTreeMap::new(),
+            group_queries: Queries::new(),
             persister: Persister::new(me),
             state_requests: BTreeMap::new(),
             share_descriptions: BTreeMap::new(),
-            txn_gathers: BTreeMap::new(),
+            txn_queries: Queries::new(),
             suspects: (Vec::new(), 0),
             dirs: LogDirs::default(),
             controller_host: ControllerHost::new(settings.loggers.clone()),
@@ -436,13 +439,21 @@ impl<S: Store> Broker<S> {
                 Some(answer) => self.tell_group(ticket, answer),
                 None => self.drain_groups(),
             },
-            Message::GroupTell { ticket, tell } => self.group_told(ticket, tell),
+            Message::GroupTell { ticket, tell } => {
+                if let Some((gather, answers)) = self.group_queries.fill(ticket, tell.0) {
+                    group_answers::gathered(self, &gather, answers);
+                }
+            }
             Message::TxnAsk { ticket, ask } => {
                 if let Err(code) = self.coordinators.transactions.query(self.now, &self.image, ticket, ask.0) {
                     self.tell_transaction(ticket, Err(code));
                 }
             }
-            Message::TxnTell { ticket, tell } => self.transaction_told(ticket, tell),
+            Message::TxnTell { ticket, tell } => {
+                if let Some((asker, answers)) = self.txn_queries.fill(ticket, tell.0) {
+                    self.transactions_gathered(asker, &answers);
+                }
+            }
             Message::ShareState(message) => self.handle_state_message(message),
             Message::DirsAsk { gather, wanted } => {
                 let replicas = self.partitions.replicas(&wanted);

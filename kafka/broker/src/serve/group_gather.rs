@@ -16,24 +16,18 @@ pub(crate) struct GroupGather {
     /// Its header, which tells how the answer is put together.
     pub(crate) header: Header,
     pub(crate) client: crate::Client,
-    slots: Vec<Option<GroupAnswer>>,
 }
 
 impl<S: Store> Broker<S> {
     /// Asks the owner of every group that the client has the right to, and answers the request once all have told.
     pub(crate) fn gather_groups(&mut self, request: &Request<S::Chunk>, asks: Vec<(ShardId, GroupQuestion)>) {
         let gather = self.gathers.next_id();
-        let slots = asks.iter().map(|_| None).collect();
-        let waiting = GroupGather {
-            origin: request.origin,
-            header: request.header.clone(),
-            client: request.client.clone(),
-            slots,
-        };
+        let waiting =
+            GroupGather { origin: request.origin, header: request.header.clone(), client: request.client.clone() };
         if asks.is_empty() {
             return super::group_answers::gathered(self, &waiting, Vec::new());
         }
-        self.group_gathers.insert(gather, waiting);
+        self.group_queries.open(gather, waiting, asks.len());
         for (slot, (owner, ask)) in (0u32..).zip(asks) {
             let ticket = PartTicket { shard: self.me, gather, slot };
             if let Some(Err(code)) = ask.group().map(|group| self.access(request).group(group.as_str())) {
@@ -47,20 +41,5 @@ impl<S: Store> Broker<S> {
     /// Hands an answer to the shard that gathers.
     pub(crate) fn tell_group(&mut self, ticket: PartTicket, tell: GroupAnswer) {
         self.send(ticket.shard, Message::GroupTell { ticket, tell: GroupTell(tell) });
-    }
-
-    /// Takes an answer in; the last one answers the request.
-    pub(crate) fn group_told(&mut self, ticket: PartTicket, GroupTell(tell): GroupTell) {
-        let Some(gather) = self.group_gathers.get_mut(&ticket.gather) else { return };
-        if let Some(slot) = gather.slots.get_mut(ticket.slot as usize) {
-            *slot = Some(tell);
-        }
-        if gather.slots.iter().any(Option::is_none) {
-            return;
-        }
-        if let Some(mut gather) = self.group_gathers.remove(&ticket.gather) {
-            let tells = std::mem::take(&mut gather.slots).into_iter().flatten().collect();
-            super::group_answers::gathered(self, &gather, tells);
-        }
     }
 }

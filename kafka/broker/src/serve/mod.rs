@@ -28,6 +28,7 @@ mod login;
 pub mod message;
 mod partitions;
 pub(crate) mod pending_produces;
+mod queries;
 mod readings;
 mod respond;
 pub(crate) mod response_buffer;

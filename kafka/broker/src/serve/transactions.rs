@@ -32,14 +32,6 @@ pub(super) enum Asker<C> {
     Suspects(Suspects),
 }
 
-/// Questions that are out.
-#[derive(Debug)]
-pub(super) struct TxnGather<C> {
-    asker: Asker<C>,
-    slots: Vec<Option<TxnAnswer>>,
-    open: usize,
-}
-
 impl<S: Store> Broker<S> {
     /// How partitions come to be in the transaction `id`; in the second protocol the broker `adds` them.
     pub(crate) fn enlisting(&self, id: &str, adds: bool) -> Enlisting {
@@ -90,11 +82,11 @@ impl<S: Store> Broker<S> {
         };
         let denials: Vec<Option<ErrorCode>> = asks.iter().map(denial).collect();
         let gather = self.gathers.next_id();
-        self.txn_gathers.insert(gather, TxnGather { asker, slots: vec![None; asks.len()], open: asks.len() });
+        self.txn_queries.open(gather, asker, asks.len());
         for (slot, (to, question)) in (0..).zip(asks) {
             let (ticket, ask) = (PartTicket { shard: self.me, gather, slot }, TxnAsk(question));
             match denials[slot as usize] {
-                Some(code) => self.transaction_told(ticket, TxnTell(Err(code))),
+                Some(code) => self.tell_transaction(ticket, Err(code)),
                 None => self.send(to, Message::TxnAsk { ticket, ask }),
             }
         }
@@ -104,19 +96,8 @@ impl<S: Store> Broker<S> {
         self.send(ticket.shard, Message::TxnTell { ticket, tell: TxnTell(answer) });
     }
 
-    pub(super) fn transaction_told(&mut self, ticket: PartTicket, TxnTell(answer): TxnTell) {
-        let Some(gather) = self.txn_gathers.get_mut(&ticket.gather) else { return };
-        gather.slots[ticket.slot as usize] = Some(answer);
-        gather.open -= 1;
-        if gather.open == 0
-            && let Some(TxnGather { asker, slots, .. }) = self.txn_gathers.remove(&ticket.gather)
-        {
-            self.transactions_gathered(asker, &slots.into_iter().flatten().collect::<Vec<_>>());
-        }
-    }
-
     /// `answers` are in the order of the questions.
-    fn transactions_gathered(&mut self, asker: Asker<S::Chunk>, answers: &[TxnAnswer]) {
+    pub(super) fn transactions_gathered(&mut self, asker: Asker<S::Chunk>, answers: &[TxnAnswer]) {
         let request = match asker {
             Asker::Client(request) => request,
             Asker::Suspects(suspects) => return self.suspects_told(suspects, answers),

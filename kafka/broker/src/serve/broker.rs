@@ -22,7 +22,7 @@ use crate::serve::coordinators::Coordinators;
 use crate::serve::effects::{Effect, Input};
 use crate::serve::gather::Gathers;
 use crate::serve::group_gather::GroupGather;
-use crate::serve::hanging::Suspects;
+use crate::serve::hanging::Hanging;
 use crate::serve::log_dirs::LogDirs;
 use crate::serve::message::Message;
 use crate::serve::pending_produces::PendingProduces;
@@ -80,8 +80,7 @@ pub struct Broker<S: Store> {
     pub(super) state_requests: BTreeMap<u64, api::k83_share_group_state::StateRequest>,
     pub(super) share_descriptions: BTreeMap<u64, api::k90_describe_share_group_offsets::Description>,
     pub(super) txn_queries: Queries<Asker<S::Chunk>, TxnAnswer>,
-    /// Transactions that were open at the start, until a coordinator is known to end them; and when that is checked.
-    pub(super) suspects: (Suspects, u64),
+    pub(super) hanging: Hanging,
     /// What is known and asked of log directories.
     pub(crate) dirs: LogDirs,
     /// Administration.
@@ -126,7 +125,7 @@ impl<S: Store> Broker<S> {
             state_requests: BTreeMap::new(),
             share_descriptions: BTreeMap::new(),
             txn_queries: Queries::new(),
-            suspects: (Vec::new(), 0),
+            hanging: Hanging::default(),
             dirs: LogDirs::default(),
             controller_host: ControllerHost::new(settings.loggers.clone()),
             cluster: Cluster::new(&settings),
@@ -240,7 +239,7 @@ impl<S: Store> Broker<S> {
     pub fn next_deadline(&self) -> Option<u64> {
         let (produces, waits) = (self.produces.next_deadline(), self.gathers.next_deadline());
         let partitions = Some(self.partitions.next_deadline(self.now));
-        let suspects = (!self.suspects.0.is_empty()).then_some(self.suspects.1);
+        let suspects = self.hanging.next_deadline();
         let cluster = Some(self.cluster.wake_ms.min(self.persister.next_deadline().unwrap_or(u64::MAX)));
         let connections = self.connections.dues.first_key_value().map(|((ms, _), _)| *ms);
         let (coordinators, changes) = (self.coordinators.next_deadline(), self.controller_host.deadline());
@@ -267,7 +266,9 @@ impl<S: Store> Broker<S> {
             self.coordinators.of(kind).on_time(self.now);
             self.drain_coordinator(kind);
         }
-        self.look_for_hanging();
+        if let Some((suspects, query)) = self.hanging.poll_query(self.now, &self.image) {
+            self.gather_transactions(Asker::Suspects(suspects), [query]);
+        }
         self.drive_share_state();
         self.drive_cluster();
     }

@@ -133,7 +133,7 @@ impl<S: Store> Broker<S> {
         self.partitions.open(key, Arc::clone(&topic.name), &spec, AppendRules::of(&topic.settings), epoch);
         self.partitions.limit_record_size(&key, &self.image);
         self.assign_role(key, topic);
-        self.suspect_transactions(key);
+        self.hanging.suspect(&self.partitions, &self.image, key);
     }
 
     /// Whether this broker is to have a replica of the partition.

@@ -3,13 +3,14 @@
 //! once all of its coordinators have said that they know nothing of them. In a cluster no such word covers all coordinators at one
 //! moment, and an administrator decides.
 
-use super::transactions::Asker;
 use crate::group::offsets::TopicPartition;
+use crate::metadata::MetadataImage;
+use crate::partition::Partitions;
 use crate::partition::ask::{Ask, MarkAsk};
 use crate::partition::transactions::Open;
 use crate::txn::ask::{Filter, Told, TxnAnswer, TxnQuestion};
 use crate::txn::state::{State, Transaction};
-use crate::{Broker, PartitionKey, Store};
+use crate::{Broker, Now, PartitionKey, Store};
 use protocol::ErrorCode;
 use protocol::batch::Marker;
 use std::sync::Arc;
@@ -20,60 +21,82 @@ const ASK_AGAIN_MS: u64 = 100;
 /// Open transactions, each with its partition and producer id.
 pub(super) type Suspects = Vec<(PartitionKey, i64, Open)>;
 
-impl<S: Store> Broker<S> {
+/// The transactions that were open at the start, until a coordinator is known to end them.
+#[derive(Debug, Default)]
+pub(super) struct Hanging {
+    suspects: Suspects,
+    /// When the coordinators are asked next, in monotonic milliseconds.
+    due_ms: u64,
+}
+
+impl Hanging {
     /// A partition was opened.
-    pub(super) fn suspect_transactions(&mut self, key: PartitionKey) {
+    pub(super) fn suspect(&mut self, partitions: &Partitions<impl Store>, image: &MetadataImage, key: PartitionKey) {
         // The coordinators of a mirrored topic are in another cluster.
-        if !self.partitions.has_peers
-            && self.image.topic_by_id(key.topic).is_none_or(|topic| !topic.settings.is_mirrored)
-        {
-            self.suspects.0.extend(self.partitions.open_transactions(&key).map(|(id, open)| (key, id, open)));
+        if !partitions.has_peers && image.topic_by_id(key.topic).is_none_or(|topic| !topic.settings.is_mirrored) {
+            self.suspects.extend(partitions.open_transactions(&key).map(|(id, open)| (key, id, open)));
         }
     }
 
-    /// Asks all coordinators about the suspects, if that is due.
-    pub(super) fn look_for_hanging(&mut self) {
-        let (suspects, due_ms) = &mut self.suspects;
-        if suspects.is_empty() || *due_ms > self.now.mono_ms {
-            return;
-        }
-        let producer_ids = suspects.iter().map(|(_, producer_id, _)| *producer_id).collect();
-        let filter = Filter { producer_ids, metadata_version: self.image.version(), ..Filter::default() };
-        let asker = Asker::Suspects(std::mem::take(suspects));
-        self.gather_transactions(asker, [TxnQuestion::List(Arc::new(filter))]);
+    pub(super) fn next_deadline(&self) -> Option<u64> {
+        (!self.suspects.is_empty()).then_some(self.due_ms)
     }
 
-    pub(super) fn suspects_told(&mut self, mut suspects: Suspects, answers: &[TxnAnswer]) {
-        if self.partitions.has_peers || answers.contains(&Err(ErrorCode::CoordinatorNotAvailable)) {
-            return;
+    /// The suspects and the query about them for all coordinators, if that is due.
+    pub(super) fn poll_query(&mut self, now: Now, image: &MetadataImage) -> Option<(Suspects, TxnQuestion)> {
+        if self.next_deadline()? > now.mono_ms {
+            return None;
         }
-        suspects.retain(|(key, producer_id, open)| self.partitions.open_transaction(key, *producer_id) == Some(*open));
-        if answers.iter().all(Result::is_ok) {
+        let producer_ids = self.suspects.iter().map(|(_, producer_id, _)| *producer_id).collect();
+        let filter = Filter { producer_ids, metadata_version: image.version(), ..Filter::default() };
+        Some((std::mem::take(&mut self.suspects), TxnQuestion::List(Arc::new(filter))))
+    }
+
+    /// Returns the suspects to abort.
+    pub(super) fn handle_answers(
+        &mut self,
+        now: Now,
+        partitions: &Partitions<impl Store>,
+        image: &MetadataImage,
+        mut suspects: Suspects,
+        answers: &[TxnAnswer],
+    ) -> Suspects {
+        if partitions.has_peers || answers.contains(&Err(ErrorCode::CoordinatorNotAvailable)) {
+            return Vec::new();
+        }
+        suspects.retain(|(key, producer_id, open)| partitions.open_transaction(key, *producer_id) == Some(*open));
+        let is_certain = answers.iter().all(Result::is_ok);
+        if is_certain {
             let listed = answers
                 .iter()
                 .flatten()
                 .flat_map(|told| if let Told::Transactions(all) = told { &all[..] } else { &[] });
             let known: Vec<&Transaction> = listed.map(|(_, transaction)| transaction).collect();
-            suspects.retain(|suspect| !known.iter().any(|transaction| self.is_claimed(suspect, transaction)));
-            suspects.iter().for_each(|suspect| self.abort_hanging(suspect));
+            suspects.retain(|suspect| !known.iter().any(|transaction| is_claimed(image, suspect, transaction)));
         }
-        self.suspects.0.extend(suspects);
-        self.suspects.1 = self.now.mono_ms + ASK_AGAIN_MS;
+        self.suspects.extend_from_slice(&suspects);
+        self.due_ms = now.mono_ms + ASK_AGAIN_MS;
+        if is_certain { suspects } else { Vec::new() }
     }
+}
 
-    /// Whether the end of `transaction` brings the suspect its marker.
-    fn is_claimed(&self, (key, producer_id, open): &(PartitionKey, i64, Open), transaction: &Transaction) -> bool {
-        let bumps = i32::from(transaction.epoch) - i32::from(open.epoch);
-        let is_same = if transaction.state == State::Ongoing { bumps == 0 } else { (0..=1).contains(&bumps) };
-        let at = self
-            .image
-            .topic_by_id(key.topic)
-            .map(|topic| TopicPartition { topic: Arc::clone(&topic.name), partition: key.index });
-        transaction.producer_id == *producer_id && is_same && at.is_some_and(|at| transaction.partitions.contains(&at))
-    }
+/// Whether the end of `transaction` brings the suspect its marker.
+fn is_claimed(
+    image: &MetadataImage,
+    (key, producer_id, open): &(PartitionKey, i64, Open),
+    transaction: &Transaction,
+) -> bool {
+    let bumps = i32::from(transaction.epoch) - i32::from(open.epoch);
+    let is_same = if transaction.state == State::Ongoing { bumps == 0 } else { (0..=1).contains(&bumps) };
+    let at = image
+        .topic_by_id(key.topic)
+        .map(|topic| TopicPartition { topic: Arc::clone(&topic.name), partition: key.index });
+    transaction.producer_id == *producer_id && is_same && at.is_some_and(|at| transaction.partitions.contains(&at))
+}
 
+impl<S: Store> Broker<S> {
     /// Nobody waits for the answer: the suspect is looked at again.
-    fn abort_hanging(&mut self, &(key, producer_id, open): &(PartitionKey, i64, Open)) {
+    pub(super) fn abort_hanging(&mut self, (key, producer_id, open): (PartitionKey, i64, Open)) {
         let marker = Marker { is_commit: false, coordinator_epoch: 0 };
         let ask = MarkAsk { producer_id, epoch: open.epoch.max(0), marker, bumps_epoch: false, may_be_stale: false };
         let gather = self.gathers.next_id();

@@ -100,7 +100,10 @@ impl<S: Store> Broker<S> {
     pub(super) fn transactions_gathered(&mut self, asker: Asker<S::Chunk>, answers: &[TxnAnswer]) {
         let request = match asker {
             Asker::Client(request) => request,
-            Asker::Suspects(suspects) => return self.suspects_told(suspects, answers),
+            Asker::Suspects(suspects) => {
+                let hanging = self.hanging.handle_answers(self.now, &self.partitions, &self.image, suspects, answers);
+                return hanging.into_iter().for_each(|suspect| self.abort_hanging(suspect));
+            }
             Asker::Partitions(questions) => {
                 for (at, question) in questions {
                     self.partitions.verified(

@@ -181,7 +181,11 @@ impl<S: Store> Broker<S> {
                 self.partitions.time_found(ticket, result);
                 self.drain_partitions();
             }
-            Input::DirsMeasured { ticket, volumes } => self.dirs_measured(ticket, volumes),
+            Input::DirsMeasured { ticket, volumes } => {
+                if let Some(complete) = self.dirs.handle_volumes(ticket, volumes) {
+                    api::k35_describe_log_dirs::finish(self, complete);
+                }
+            }
             Input::StoresTried { ticket, result } => self.stores_tried(ticket, result),
             Input::Cluster(input) => self.cluster_input(input),
             Input::Stopping => {
@@ -458,9 +462,13 @@ impl<S: Store> Broker<S> {
             Message::ShareState(message) => self.handle_state_message(message),
             Message::DirsAsk { gather, wanted } => {
                 let replicas = self.partitions.replicas(&wanted);
-                self.effects.push_back(Effect::Send { to: from, msg: Message::DirsTell { gather, replicas } });
+                self.send(from, Message::DirsTell { gather, replicas });
             }
-            Message::DirsTell { gather, replicas } => self.dirs_told(gather, replicas),
+            Message::DirsTell { gather, replicas } => {
+                if let Some(complete) = self.dirs.handle_replicas(gather, replicas) {
+                    api::k35_describe_log_dirs::finish(self, complete);
+                }
+            }
             Message::DirWish(wish) => self.dirs.wish(wish),
             Message::Image(image) => {
                 let version = image.version();

@@ -1,6 +1,5 @@
 //! Following the metadata image: which partitions a shard opens, configures and removes.
 
-use crate::config::CleanerSettings;
 use crate::controller::CONTROLLER;
 use crate::controller::elect::is_dispensable;
 use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, diff_of_shard};
@@ -8,8 +7,9 @@ use crate::metadata::shadow::is_shadow_name;
 use crate::metadata::{Change, MetadataImage, PartitionChange, ShardMap, TopicImage};
 use crate::partition::PartitionKey;
 use crate::partition::accept::AppendRules;
+use crate::partition::from_image::log_settings;
 use crate::serve::effects::Effect;
-use crate::store::{Home, LogSettings, LogSpec, Store};
+use crate::store::{Home, LogSpec, Store};
 use crate::{Broker, Message};
 use protocol::Uuid;
 use std::sync::Arc;
@@ -33,17 +33,9 @@ impl<S: Store> Broker<S> {
         }
         self.coordinators_follow_image(&old);
         self.sessions.follow_image(&old, &self.image);
-        self.settle_strays();
+        self.partitions.settle_strays(&self.image);
         if !self.image.has_same_broker_configs(&old) {
-            self.configure_log_dirs();
-            self.partitions.take_region(&self.image);
-            let limit = crate::config::topic::MAX_DECOMPRESSED_MESSAGE_BYTES.name;
-            if self.image.layers().dynamic(limit) != old.layers().dynamic(limit) {
-                for key in Vec::from_iter(self.partitions.keys().copied()) {
-                    self.partitions.limit_record_size(&key, &self.image);
-                }
-            }
-            self.partitions.store_mut().set_cleaner(&CleanerSettings::resolve(self.image.layers()));
+            self.partitions.follow_broker_configs(&old, &self.image);
             if self.me == CONTROLLER {
                 self.effects.push_back(Effect::Reconfigured);
             }
@@ -51,13 +43,20 @@ impl<S: Store> Broker<S> {
         self.partitions.follow_baselines(&self.image);
         for PartitionChange { topic, partition, what } in changes {
             let key = PartitionKey { topic: topic.id, index: partition };
-            self.count_isr_change(&old, &topic, partition);
-            let (is_wanted, led) =
-                (what != Change::Removed && self.has_replica(&topic, partition), self.partitions.leads(&key));
+            if let Some(state) = topic.partition(partition).filter(|it| it.leader == self.settings.node_id)
+                && let Some(before) = old.topic_by_id(topic.id).and_then(|it| it.partition(partition))
+            {
+                self.replication_counters.count_isr_change(before, state);
+            }
+            let is_wanted = what != Change::Removed && self.partitions.is_assigned(&topic, partition);
+            let led = self.partitions.leads(&key);
             match (is_wanted, self.partitions.has(&key)) {
                 (true, false) => self.create_partition(key, &topic),
-                (true, true) => self.configure_partition(key, &topic),
-                (false, _) => self.remove_partition(key),
+                (true, true) => {
+                    self.partitions.follow_settings(&self.image, key, &topic);
+                    self.partitions.follow_topic(&self.image, key, &topic);
+                }
+                (false, _) => self.partitions.follow_removal(&self.image, key),
             }
             self.cluster.fetchers.reassign(key);
             if topic.internal && led != self.partitions.leads(&key) {
@@ -68,7 +67,7 @@ impl<S: Store> Broker<S> {
         if self.image.region_role().is_read_only() != old.region_role().is_read_only() {
             for key in Vec::from_iter(self.partitions.keys().copied()) {
                 if let Some(topic) = self.image.topic_by_id(key.topic) {
-                    self.partitions.configure(&key, &self.log_settings(topic), AppendRules::of(&topic.settings));
+                    self.partitions.follow_settings(&self.image, key, topic);
                 }
             }
         }
@@ -91,21 +90,12 @@ impl<S: Store> Broker<S> {
         self.broadcast(|| Message::Image(Arc::clone(image)));
     }
 
-    /// A read-only region applies no retention, since its settings may be stale. It follows the primary's log start offsets instead.
-    fn log_settings(&self, topic: &TopicImage) -> LogSettings {
-        let settings = topic.settings.log_settings();
-        if topic.internal || !self.image.region_role().is_read_only() {
-            return settings;
-        }
-        LogSettings { retention_ms: -1, retention_bytes: -1, ..settings }
-    }
-
     fn create_partition(&mut self, key: PartitionKey, topic: &TopicImage) {
         let spec = LogSpec {
             topic: topic.name.to_string(),
             topic_id: topic.id.0,
             partition: key.index,
-            settings: self.log_settings(topic),
+            settings: log_settings(&self.image, topic),
             home: self.home_of(key, &topic.name),
         };
         // A replica that was moved away and comes back has been deleted on purpose.
@@ -131,20 +121,8 @@ impl<S: Store> Broker<S> {
         }
         let epoch = topic.partition(key.index).map_or(0, |partition| partition.leader_epoch);
         self.partitions.open(key, Arc::clone(&topic.name), &spec, AppendRules::of(&topic.settings), epoch);
-        self.partitions.limit_record_size(&key, &self.image);
-        self.assign_role(key, topic);
+        self.partitions.follow_topic(&self.image, key, topic);
         self.hanging.suspect(&self.partitions, &self.image, key);
-    }
-
-    /// Whether this broker is to have a replica of the partition.
-    pub(super) fn has_replica(&self, topic: &TopicImage, index: i32) -> bool {
-        topic.partition(index).is_some_and(|state| state.replicas.contains(&self.settings.node_id))
-    }
-
-    fn assign_role(&mut self, key: PartitionKey, topic: &TopicImage) {
-        if let Some(state) = topic.partition(key.index) {
-            self.partitions.assign(key, topic, state);
-        }
     }
 
     /// Puts a replica that is not well, or too old, aside, and begins an empty one, which its leader fills.
@@ -169,20 +147,7 @@ impl<S: Store> Broker<S> {
         if (may_be_hidden || is_blocked) && !self.partitions.is_adopted(&key) {
             return Home::Offline;
         }
-        self.dirs.take_wish(topic, key.index).filter(|dir| !self.is_cordoned(*dir)).map_or(Home::Any, Home::Dir)
-    }
-
-    fn configure_partition(&mut self, key: PartitionKey, topic: &TopicImage) {
-        self.partitions.configure(&key, &self.log_settings(topic), AppendRules::of(&topic.settings));
-        self.partitions.limit_record_size(&key, &self.image);
-        self.assign_role(key, topic);
-    }
-
-    fn remove_partition(&mut self, key: PartitionKey) {
-        let state = self.image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index));
-        match state {
-            Some(state) => self.partitions.remove_reassigned(key, state.leader_epoch),
-            None => self.partitions.remove(&key),
-        };
+        let wish = self.dirs.take_wish(topic, key.index);
+        wish.filter(|dir| !self.partitions.is_cordoned(&self.image, *dir)).map_or(Home::Any, Home::Dir)
     }
 }

@@ -35,7 +35,6 @@ pub(crate) mod response_buffer;
 mod share_state;
 pub mod shares;
 mod stores;
-mod strays;
 pub(crate) mod throttle;
 mod transactions;
 mod users;

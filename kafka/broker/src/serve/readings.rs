@@ -1,7 +1,6 @@
 //! What a shard tells of itself when an operator asks, and the counting that is no other file's business.
 
 use crate::counters::{Counters, QuorumReading, ReplicaReading, ReplicationCounters};
-use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::ReplicaState;
 use crate::{Broker, ConnId, PartitionKey, Store};
 use protocol::ApiKey;
@@ -33,14 +32,6 @@ impl<S: Store> Broker<S> {
             if key == ApiKey::Fetch && (conn.is_follower || conn.client.is_at_controller) {
                 self.replication_counters.follower_fetches.record(took_us, seq - first);
             }
-        }
-    }
-
-    pub(super) fn count_isr_change(&mut self, old: &MetadataImage, topic: &TopicImage, index: i32) {
-        if let Some(new) = topic.partition(index).filter(|it| it.leader == self.settings.node_id)
-            && let Some(old) = old.topic_by_id(topic.id).and_then(|it| it.partition(index))
-        {
-            self.replication_counters.count_isr_change(old, new);
         }
     }
 

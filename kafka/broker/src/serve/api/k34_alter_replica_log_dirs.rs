@@ -10,11 +10,13 @@
 //! KIPs: 113, 1066. Deviations: at most 10,000 such wishes are remembered. Of two directories for one replica in one request the last
 //! one counts, and both are answered.
 
+use crate::config::cordon;
 use crate::log_dirs::{DirId, DirWish};
+use crate::metadata::MetadataImage;
 use crate::partition::ask::{Ask, Tell};
 use crate::request::{Disconnect, Request};
 use crate::serve::gather::{Gather, GatherKind, Parts};
-use crate::{Broker, Store};
+use crate::{Broker, BrokerSettings, Message, Store};
 use protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsRequest,
     AlterReplicaLogDirsResponse,
@@ -33,7 +35,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(AlterReplicaLogDirsRequest::decode)?;
     let mut parts = Parts::new();
     for asked in &body.dirs {
-        let dir = broker.dir_for_moves(&asked.path);
+        let dir = dir_for_moves(&broker.settings, &broker.image, &asked.path);
         for topic in &asked.topics {
             let name: Arc<str> = Arc::from(&*topic.name);
             parts.topic(Arc::clone(&name), Uuid::ZERO);
@@ -42,7 +44,10 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                 let place = check_name(&name, index).and(dir).and_then(|dir| {
                     let place = found.as_ref().map_err(|code| *code).and_then(|topic| broker.locate(topic, index));
                     if place == Err(ErrorCode::UnknownTopicOrPartition) {
-                        broker.spread_wish(&DirWish { topic: Arc::clone(&name), partition: index, dir });
+                        // Every shard remembers it, because the partition has no owner yet.
+                        let wish = DirWish { topic: Arc::clone(&name), partition: index, dir };
+                        broker.broadcast(|| Message::DirWish(wish.clone()));
+                        broker.dirs.wish(wish);
                     }
                     Ok((place?, dir))
                 });
@@ -62,15 +67,14 @@ fn check_name(topic: &str, partition: i32) -> Result<(), ErrorCode> {
     if folder + FUTURE_BYTES > FOLDER_BYTES_MAX { Err(ErrorCode::InvalidTopicException) } else { Ok(()) }
 }
 
-impl<S: Store> Broker<S> {
-    /// The directory at `path`, if replicas may be moved there.
-    fn dir_for_moves(&self, path: &str) -> Result<DirId, ErrorCode> {
-        let dir = self.dir_at(path).ok_or(ErrorCode::LogDirNotFound)?;
-        if self.settings.log_dirs[usize::from(dir.0)].is_offline {
-            return Err(ErrorCode::KafkaStorageError);
-        }
-        if self.is_cordoned(dir) { Err(ErrorCode::InvalidReplicaAssignment) } else { Ok(dir) }
+/// The directory at `path`, if replicas may be moved there. The path must be written as DescribeLogDirs writes it.
+fn dir_for_moves(settings: &BrokerSettings, image: &MetadataImage, path: &str) -> Result<DirId, ErrorCode> {
+    let at = settings.log_dirs.iter().position(|dir| dir.path == path).filter(|at| settings.is_for_partitions(*at));
+    let at = at.and_then(|at| u16::try_from(at).ok()).ok_or(ErrorCode::LogDirNotFound)?;
+    if settings.log_dirs[usize::from(at)].is_offline {
+        return Err(ErrorCode::KafkaStorageError);
     }
+    if cordon::is_cordoned(image.layers(), path) { Err(ErrorCode::InvalidReplicaAssignment) } else { Ok(DirId(at)) }
 }
 
 /// Answers once every part is in.

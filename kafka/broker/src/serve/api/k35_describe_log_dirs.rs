@@ -9,10 +9,11 @@
 //! KIPs: 113, 827, 1066. Deviations: topics and partitions come in order. With `core.endpoints` each core is a broker and lists
 //! what it has; clients ask them all.
 
-use crate::log_dirs::{DirId, LogDir, Replica, Volume, Wanted};
+use crate::config::cordon;
+use crate::log_dirs::{LogDir, Replica, Volume, Wanted};
 use crate::request::{Disconnect, Request};
 use crate::serve::log_dirs::DirGather;
-use crate::{Broker, Store};
+use crate::{Broker, Effect, Message, Store};
 use protocol::ErrorCode;
 use protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,
@@ -21,7 +22,7 @@ use protocol::messages::describe_log_dirs::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Asks all shards.
+/// Asks all shards what they have where, and the system how large the directories are.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DescribeLogDirsRequest::decode)?;
     let wanted: Wanted = body.topics.map(|topics| {
@@ -31,7 +32,16 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         }
         Arc::new(wanted)
     });
-    broker.gather_dirs(request.origin, &request.header, wanted);
+
+    // With ports of their own, each core speaks for itself, and clients ask them all.
+    let (me, has_others) = (broker.me, !broker.settings.has_core_endpoints());
+    let other_shards = if has_others { usize::from(broker.shards) - 1 } else { 0 };
+    let gather = broker.dirs.open(request.origin, request.header.clone(), other_shards);
+    broker.effects.push_back(Effect::MeasureDirs { ticket: gather });
+    if has_others {
+        broker.broadcast(|| Message::DirsAsk { gather, wanted: wanted.clone() });
+    }
+    broker.send(me, Message::DirsAsk { gather, wanted });
     Ok(())
 }
 
@@ -44,7 +54,7 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, mut gather: DirGather) {
     let dirs = settings.log_dirs.iter().zip(volumes).enumerate().filter(|(at, _)| settings.is_for_partitions(*at));
     let results = dirs.map(|(at, (dir, volume))| {
         let here = gather.replicas.iter().filter(|replica| usize::from(replica.dir.0) == at);
-        let is_cordoned = broker.image.supports_cordons() && broker.is_cordoned(DirId(at as u16));
+        let is_cordoned = broker.image.supports_cordons() && cordon::is_cordoned(broker.image.layers(), &dir.path);
         result(dir, is_cordoned, volume.filter(|_| !dir.is_offline), here)
     });
     let response = DescribeLogDirsResponse { results: results.collect(), ..DescribeLogDirsResponse::default() };

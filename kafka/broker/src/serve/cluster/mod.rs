@@ -313,7 +313,7 @@ impl<S: Store> Broker<S> {
             self.partitions.wants_review = true;
         }
         if self.image.health().dirs != old.health().dirs {
-            self.configure_log_dirs();
+            self.partitions.configure_log_dirs(&self.image);
             self.partitions.follow_health(&self.image);
         }
         if self.image.generation() != old.generation() {

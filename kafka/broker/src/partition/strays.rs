@@ -3,32 +3,31 @@
 //! A deletion is durable before any directory is touched, so a crash may leave the directories. The image remembers the ids of deleted
 //! topics for that, until the second snapshot after the deletion.
 
-use crate::partition::PartitionKey;
-use crate::{Broker, Store};
+use super::{PartitionKey, Partitions};
+use crate::metadata::MetadataImage;
+use crate::store::Store;
 
-impl<S: Store> Broker<S> {
+impl<S: Store> Partitions<S> {
     /// Removes the logs of deleted topics. Others are set aside, as in Kafka: one may be the only copy of its records.
-    pub(super) fn settle_strays(&mut self) {
-        let is_listed = |key: &PartitionKey| {
-            self.image.topic_by_id(key.topic).is_some_and(|topic| self.has_replica(topic, key.index))
-        };
-        let strays = self.partitions.adopted().filter(|(key, _)| !is_listed(key));
+    pub(crate) fn settle_strays(&mut self, image: &MetadataImage) {
+        let is_listed =
+            |key: &PartitionKey| image.topic_by_id(key.topic).is_some_and(|topic| self.is_assigned(topic, key.index));
+        let strays = self.adopted().filter(|(key, _)| !is_listed(key));
         let strays: Vec<(PartitionKey, String)> = strays.map(|(key, topic)| (key, topic.to_owned())).collect();
 
         for (key @ PartitionKey { topic: id, index }, name) in strays {
-            let was_deleted =
-                self.image.was_deleted(id) && !marks::planted!("broker: leave the logs of deleted topics");
-            let namesake = self.image.topic(&name).filter(|topic| topic.partition(index).is_some());
+            let was_deleted = image.was_deleted(id) && !marks::planted!("broker: leave the logs of deleted topics");
+            let namesake = image.topic(&name).filter(|topic| topic.partition(index).is_some());
             // A single node takes over the topics that another broker has left.
-            if !was_deleted && namesake.is_none() && !self.image.has_peers() {
+            if !was_deleted && namesake.is_none() && !image.has_peers() {
                 continue;
             }
 
-            let Some(log) = self.partitions.disown(&key) else { continue };
+            let Some(log) = self.disown(&key) else { continue };
             if was_deleted {
                 marks::reached!("broker: a start removed what a crash had left of a deleted topic");
                 tracing::info!("{name}-{index}: its topic was deleted, so what is left of it is removed");
-                self.partitions.store_mut().delete(log);
+                self.store.delete(log);
                 continue;
             }
 
@@ -40,7 +39,7 @@ impl<S: Store> Broker<S> {
                 None => format!(": the cluster has no topic of the id {id}"),
             };
             tracing::warn!("{name}-{index}{why}; the directory is kept, and ends in -stray");
-            self.partitions.store_mut().put_aside(log);
+            self.store.put_aside(log);
         }
     }
 }

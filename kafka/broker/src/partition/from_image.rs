@@ -1,0 +1,79 @@
+//! Applies the metadata image to open partitions and to storage. `serve::follow_image` decides which partitions are opened.
+
+use super::accept::AppendRules;
+use super::{PartitionKey, Partitions};
+use crate::config::topic::MAX_DECOMPRESSED_MESSAGE_BYTES;
+use crate::config::{CleanerSettings, cordon};
+use crate::log_dirs::DirId;
+use crate::metadata::health::DirHealth;
+use crate::metadata::{MetadataImage, TopicImage};
+use crate::store::{LogSettings, Store};
+
+impl<S: Store> Partitions<S> {
+    /// Whether this broker is to have a replica of the partition.
+    pub(crate) fn is_assigned(&self, topic: &TopicImage, index: i32) -> bool {
+        topic.partition(index).is_some_and(|state| state.replicas.contains(&self.settings.node_id))
+    }
+
+    /// Gives an open partition its record size limit and its role.
+    pub(crate) fn follow_topic(&mut self, image: &MetadataImage, key: PartitionKey, topic: &TopicImage) {
+        self.limit_record_size(&key, image);
+        if let Some(state) = topic.partition(key.index) {
+            self.assign(key, topic, state);
+        }
+    }
+
+    /// Gives an open partition the settings of its topic.
+    pub(crate) fn follow_settings(&mut self, image: &MetadataImage, key: PartitionKey, topic: &TopicImage) {
+        self.configure(&key, &log_settings(image, topic), AppendRules::of(&topic.settings));
+    }
+
+    /// Removes a partition that was deleted or reassigned.
+    pub(crate) fn follow_removal(&mut self, image: &MetadataImage, key: PartitionKey) {
+        match image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index)) {
+            Some(state) => self.remove_reassigned(key, state.leader_epoch),
+            None => self.remove(&key),
+        };
+    }
+
+    /// The broker configuration of `image` differs from that of `old`.
+    pub(crate) fn follow_broker_configs(&mut self, old: &MetadataImage, image: &MetadataImage) {
+        self.configure_log_dirs(image);
+        self.take_region(image);
+        let limit = MAX_DECOMPRESSED_MESSAGE_BYTES.name;
+        if image.layers().dynamic(limit) != old.layers().dynamic(limit) {
+            for key in Vec::from_iter(self.keys().copied()) {
+                self.limit_record_size(&key, image);
+            }
+        }
+        self.store.set_cleaner(&CleanerSettings::resolve(image.layers()));
+    }
+
+    /// Passes the dynamic settings and the health of log directories on to storage, which places and moves the logs.
+    pub(crate) fn configure_log_dirs(&mut self, image: &MetadataImage) {
+        let rate = image.layers().dynamic("replica.alter.log.dirs.io.max.bytes.per.second");
+        self.store.set_move_rate(rate.and_then(|rate| rate.parse().ok()));
+
+        let (dirs, health) = ((0..).map(DirId).take(self.settings.log_dirs.len()), image.health());
+        let cordoned: Vec<DirId> =
+            dirs.clone().filter(|dir| self.is_cordoned(image, *dir) || health.of(*dir) != DirHealth::Healthy).collect();
+        for dir in dirs.filter(|dir| health.of(*dir) == DirHealth::Failed) {
+            self.store.take_offline(dir);
+        }
+        self.store.set_cordoned(&cordoned);
+    }
+
+    /// Whether new partitions keep away from a directory (`cordoned.log.dirs`, a list of paths or `*`).
+    pub(crate) fn is_cordoned(&self, image: &MetadataImage, dir: DirId) -> bool {
+        self.settings.log_dirs.get(usize::from(dir.0)).is_some_and(|dir| cordon::is_cordoned(image.layers(), &dir.path))
+    }
+}
+
+/// A read-only region applies no retention, since its settings may be stale. It follows the primary's log start offsets instead.
+pub(crate) fn log_settings(image: &MetadataImage, topic: &TopicImage) -> LogSettings {
+    let settings = topic.settings.log_settings();
+    if topic.internal || !image.region_role().is_read_only() {
+        return settings;
+    }
+    LogSettings { retention_ms: -1, retention_bytes: -1, ..settings }
+}

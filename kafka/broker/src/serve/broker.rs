@@ -26,6 +26,7 @@ use crate::serve::hanging::Hanging;
 use crate::serve::log_dirs::LogDirs;
 use crate::serve::message::Message;
 use crate::serve::pending_produces::PendingProduces;
+use crate::serve::producer_ids::ProducerIds;
 use crate::serve::queries::Queries;
 use crate::serve::response_buffer::ResponseBuffer;
 use crate::serve::transactions::Asker;
@@ -81,6 +82,7 @@ pub struct Broker<S: Store> {
     pub(super) share_descriptions: BTreeMap<u64, api::k90_describe_share_group_offsets::Description>,
     pub(super) txn_queries: Queries<Asker<S::Chunk>, TxnAnswer>,
     pub(super) hanging: Hanging,
+    pub(super) producer_ids: ProducerIds,
     /// What is known and asked of log directories.
     pub(crate) dirs: LogDirs,
     /// Administration.
@@ -126,6 +128,7 @@ impl<S: Store> Broker<S> {
             share_descriptions: BTreeMap::new(),
             txn_queries: Queries::new(),
             hanging: Hanging::default(),
+            producer_ids: ProducerIds::default(),
             dirs: LogDirs::default(),
             controller_host: ControllerHost::new(settings.loggers.clone()),
             cluster: Cluster::new(&settings),

@@ -2,19 +2,19 @@
 //!
 //! Shard 0 has the controller while the node leads the quorum. Clients reach it through `cluster::forward`.
 
+use super::{local_configs, stores};
 use crate::access::Access;
 use crate::api::answer::{Answer, Change, Planner, Planning};
-use crate::api::{k22_init_producer_id, k44_incremental_alter_configs, k58_envelope};
+use crate::api::{k44_incremental_alter_configs, k58_envelope};
 use crate::controller::plan::{Rejection, TakeOver};
-use crate::controller::producer_ids::Block;
 use crate::controller::{CONTROLLER, ChangeTicket, Controller, ControllerOutput};
 use crate::loggers::Loggers;
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::effects::Effect;
-use crate::{Broker, Message, Origin, Store};
+use crate::{Broker, Chunk, Message, Origin, Store};
 use protocol::{ApiKey, ErrorCode, Uuid};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// A response that leaves when its change is done.
@@ -40,18 +40,14 @@ pub(crate) struct ControllerHost<C> {
     waiting: Vec<Waiting>,
     /// Requests that came before the first image did.
     early: Vec<Request<C>>,
-    pub(super) trials: super::stores::Trials<C>,
+    pub(super) trials: stores::Trials<C>,
     /// Why topics could not be made on demand, as far as the operator was told.
     refusals_told: Vec<ErrorCode>,
-    ids: Block,
-    /// A block of ids is on its way.
-    ids_asked: bool,
-    want_ids: Vec<(Origin, Header)>,
     /// The levels of our loggers. On shard 0.
     pub(crate) loggers: Loggers,
 }
 
-impl<C> ControllerHost<C> {
+impl<C: Chunk> ControllerHost<C> {
     pub(crate) fn new(loggers: Loggers) -> Self {
         Self {
             controller: None,
@@ -60,9 +56,6 @@ impl<C> ControllerHost<C> {
             waiting: Vec::new(),
             early: Vec::new(),
             trials: Default::default(),
-            ids: Block::default(),
-            ids_asked: false,
-            want_ids: Vec::new(),
             refusals_told: Vec::new(),
             loggers,
         }
@@ -91,6 +84,25 @@ impl<C> ControllerHost<C> {
             _ => "",
         };
         tracing::warn!("topic {topic} cannot be auto-created: {rejection}{advice}");
+    }
+
+    /// Keeps a request for when the first image is there.
+    pub(crate) fn keep_early(&mut self, request: &Request<C>) {
+        self.early.push(request.clone());
+    }
+
+    fn set_loggers(&mut self, loggers: Loggers, effects: &mut VecDeque<Effect<C>>) {
+        if loggers != self.loggers {
+            self.loggers = loggers.clone();
+            effects.push_back(Effect::Loggers(loggers));
+        }
+    }
+
+    /// The change that a response waits for. An answer that changed nothing was found in the newest metadata, so that it waits for
+    /// the changes before it, as in Kafka: a topic that exists already may not be durable yet.
+    fn awaited(&mut self, own: Option<ChangeTicket>) -> Option<ChangeTicket> {
+        let ticket = own.or_else(|| self.controller()?.last_unfinished());
+        ticket.filter(|_| !marks::planted!("broker: answer a change before it is durable"))
     }
 
     fn take(&mut self, wanted: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
@@ -149,11 +161,6 @@ impl<S: Store> Broker<S> {
         report.tell()
     }
 
-    /// Keeps a request for when the first image is there.
-    pub(crate) fn keep_early(&mut self, request: &Request<S::Chunk>) {
-        self.controller_host.early.push(request.clone());
-    }
-
     /// Sends a request on to the controller's shard, or keeps it until the controller serves. `true`: it is taken care of.
     pub(crate) fn forward_to_controller(&mut self, request: &Request<S::Chunk>) -> bool {
         if self.me != CONTROLLER {
@@ -161,7 +168,7 @@ impl<S: Store> Broker<S> {
             return true;
         }
         if !self.is_ready() {
-            self.keep_early(request);
+            self.controller_host.keep_early(request);
             return true;
         }
         false
@@ -173,10 +180,17 @@ impl<S: Store> Broker<S> {
         if is_at_broker && self.forward_to_controller(request) {
             return Ok(());
         }
-        if let Err(why) = self.check_local_configs(request) {
+        // The broker that forwarded a request has validated it.
+        if !self.controller_host.envelopes.contains_key(&request.origin)
+            && let Err(why) = local_configs::check(request, self.access(request), &self.settings, &self.image)
+        {
             return self.answer_without_controller(request, planner, Some(&why));
         }
-        if is_at_broker && self.try_stores(request, planner) {
+        if is_at_broker
+            && let Some((values, named)) = stores::to_try(request, self.access(request), &self.settings, &self.image)
+        {
+            let ticket = self.controller_host.trials.begin(request, planner);
+            self.effects.push_back(Effect::TryStores { ticket, values, named });
             return Ok(());
         }
         self.change_now(request, planner)
@@ -214,13 +228,21 @@ impl<S: Store> Broker<S> {
         {
             ticket = controller.confirm_leadership();
         }
-        self.set_loggers(loggers);
-        match timeout_ms {
-            Some(timeout_ms) => self.answer_after(ticket, timeout_ms, request, answer),
-            None => {
-                self.respond_admin(request.origin, &request.header, &answer);
-                self.drive_controller();
-            }
+        self.controller_host.set_loggers(loggers, &mut self.effects);
+
+        let (origin, header) = (request.origin, &request.header);
+        let Some(timeout_ms) = timeout_ms else {
+            self.respond(origin, header, |writer, version| answer.encode(writer, version));
+            self.drive_controller();
+            return Ok(());
+        };
+        if let Some(ticket) = self.controller_host.awaited(ticket) {
+            let deadline_ms = self.now.mono_ms.saturating_add(u64::try_from(timeout_ms).unwrap_or_default());
+            self.controller_host.waiting.push(Waiting { ticket, deadline_ms, origin, header: header.clone(), answer });
+            self.drive_controller();
+        } else {
+            self.drive_controller();
+            self.respond(origin, header, |writer, version| answer.encode(writer, version));
         }
         Ok(())
     }
@@ -244,17 +266,10 @@ impl<S: Store> Broker<S> {
         let mut answer = planner(planning, request)?.answer;
         match why {
             Some(why) => answer.fail(why),
-            None => self.set_loggers(loggers),
+            None => self.controller_host.set_loggers(loggers, &mut self.effects),
         }
-        self.respond_admin(request.origin, &request.header, &answer);
+        self.respond(request.origin, &request.header, |writer, version| answer.encode(writer, version));
         Ok(())
-    }
-
-    fn set_loggers(&mut self, loggers: Loggers) {
-        if loggers != self.controller_host.loggers {
-            self.controller_host.loggers = loggers.clone();
-            self.effects.push_back(Effect::Loggers(loggers));
-        }
     }
 
     /// This node is not the active controller any more. Whether its changes count, the next one decides.
@@ -263,75 +278,6 @@ impl<S: Store> Broker<S> {
         for waiter in self.controller_host.take(|_| true) {
             self.resolve(waiter, Err(ErrorCode::NotController));
         }
-    }
-
-    /// Answers when the change is done or `timeout_ms` have passed. An answer that changed nothing was found in the newest metadata, so
-    /// that it waits for the changes before it, as in Kafka: a topic that exists already may not be durable yet.
-    fn answer_after(
-        &mut self,
-        ticket: Option<ChangeTicket>,
-        timeout_ms: i32,
-        request: &Request<S::Chunk>,
-        answer: Answer,
-    ) {
-        let unfinished = || self.controller_host.controller().and_then(|controller| controller.last_unfinished());
-        let ticket =
-            ticket.or_else(unfinished).filter(|_| !marks::planted!("broker: answer a change before it is durable"));
-        let Some(ticket) = ticket else {
-            self.drive_controller();
-            return self.respond_admin(request.origin, &request.header, &answer);
-        };
-        let timeout_ms = u64::try_from(timeout_ms).unwrap_or_default();
-        let deadline_ms = self.now.mono_ms.saturating_add(timeout_ms);
-        let origin = request.origin;
-        let header = request.header.clone();
-        self.controller_host.waiting.push(Waiting { ticket, deadline_ms, origin, header, answer });
-        self.drive_controller();
-    }
-
-    fn respond_admin(&mut self, origin: Origin, header: &Header, answer: &Answer) {
-        self.respond(origin, header, |writer, version| answer.encode(writer, version));
-    }
-
-    /// A producer id for this request, now or when a block is there.
-    pub(crate) fn give_producer_id(&mut self, origin: Origin, header: Header) {
-        match self.controller_host.ids.take() {
-            Some(id) => k22_init_producer_id::give(self, origin, &header, Ok((id, 0))),
-            None => {
-                self.controller_host.want_ids.push((origin, header));
-                self.ask_for_ids();
-            }
-        }
-    }
-
-    pub(super) fn ask_for_ids(&mut self) {
-        if !std::mem::replace(&mut self.controller_host.ids_asked, true) {
-            self.allocate_producer_ids();
-        }
-    }
-
-    /// A block of producer ids is there, or there is none to be had now.
-    pub(crate) fn ids_granted(&mut self, first: Option<i64>) {
-        self.controller_host.ids_asked = false;
-        if let Some(block) =
-            self.coordinators.transactions.coordinator.ids_granted(self.now, first.map(Block::starting))
-        {
-            self.controller_host.ids = block;
-        }
-        for (origin, header) in std::mem::take(&mut self.controller_host.want_ids) {
-            match first {
-                Some(_) => self.give_producer_id(origin, header),
-                None => {
-                    k22_init_producer_id::give(self, origin, &header, Err(ErrorCode::CoordinatorLoadInProgress));
-                }
-            }
-        }
-    }
-
-    /// Gives up the producer ids that this shard has left: another region has handed out the same.
-    pub(crate) fn forget_producer_ids(&mut self) {
-        self.controller_host.ids = Block::default();
-        self.coordinators.transactions.coordinator.ids = Block::default();
     }
 
     /// Does what the controller wants until it wants nothing.
@@ -365,7 +311,7 @@ impl<S: Store> Broker<S> {
         if let Err(code) = result {
             answer.fail(&Rejection::new(code, "The change could not be recorded, or not in time"));
         }
-        self.respond_admin(origin, &header, &answer);
+        self.respond(origin, &header, |writer, version| answer.encode(writer, version));
     }
 
     /// Ends the waiting of requests whose time is over, and serves those that came too early. Once a turn.

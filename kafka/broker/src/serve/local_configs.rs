@@ -1,6 +1,8 @@
 //! Validation of broker configuration changes against what only the broker knows: its log directories and its static settings. It
 //! runs before the request is forwarded. Key stores are tried in `stores`, and everything else is validated by the controller.
 
+use crate::Chunk;
+use crate::access::Access;
 use crate::config::alter::{Operation, Step};
 use crate::config::cordon;
 use crate::config::resource::ResourceType;
@@ -9,7 +11,6 @@ use crate::controller::plan::Rejection;
 use crate::metadata::MetadataImage;
 use crate::request::Request;
 use crate::settings::BrokerSettings;
-use crate::{Broker, Chunk, Store};
 use protocol::messages::{AlterConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::{ApiKey, ErrorCode};
 
@@ -109,28 +110,26 @@ impl BrokerChange {
     }
 }
 
-impl<S: Store> Broker<S> {
-    /// Validates the broker configuration changes of a request. An error fails the whole request, and nothing is written.
-    pub(super) fn check_local_configs(&self, request: &Request<S::Chunk>) -> Result<(), Rejection> {
-        // The broker that forwarded the request has validated it.
-        if self.controller_host.envelopes.contains_key(&request.origin) {
-            return Ok(());
+/// Validates the broker configuration changes of a request. An error fails the whole request, and nothing is written.
+pub(super) fn check(
+    request: &Request<impl Chunk>,
+    access: Access<'_>,
+    settings: &BrokerSettings,
+    image: &MetadataImage,
+) -> Result<(), Rejection> {
+    for change in BrokerChange::all_in(request) {
+        // The handler rejects an unauthorized client, which must not learn the paths.
+        if access.quietly().configs(BROKER, &change.name).is_err() {
+            continue;
         }
-
-        for change in BrokerChange::all_in(request) {
-            // The handler rejects an unauthorized client, which must not learn the paths.
-            if self.access(request).quietly().configs(BROKER, &change.name).is_err() {
-                continue;
-            }
-            if change.is_local(&self.settings) {
-                change.check_local_cordons(&self.settings)?;
-            } else {
-                change.check_remote_cordons(&self.image)?;
-            }
-            change.check_cleaner_threads(&self.image)?;
+        if change.is_local(settings) {
+            change.check_local_cordons(settings)?;
+        } else {
+            change.check_remote_cordons(image)?;
         }
-        Ok(())
+        change.check_cleaner_threads(image)?;
     }
+    Ok(())
 }
 
 fn invalid(message: &str) -> Rejection {

@@ -28,6 +28,7 @@ mod login;
 pub mod message;
 mod partitions;
 pub(crate) mod pending_produces;
+mod producer_ids;
 mod queries;
 mod readings;
 mod respond;

@@ -36,7 +36,7 @@ const BY_ID_FROM: i16 = 12;
 /// Answers a Metadata request, or has missing topics made first.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     if !broker.is_ready() {
-        broker.keep_early(request);
+        broker.controller_host.keep_early(request);
         return Ok(());
     }
     if request.origin.shard == broker.me

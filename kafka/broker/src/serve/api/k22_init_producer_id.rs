@@ -46,7 +46,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     } else if broker.is_ready() {
         broker.give_producer_id(origin, request.header.clone());
     } else {
-        broker.keep_early(request);
+        broker.controller_host.keep_early(request);
     }
     Ok(())
 }

@@ -27,7 +27,7 @@ use protocol::{ErrorCode, Str};
 /// Describes configurations. Loggers are the controller's shard's to describe.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     if !broker.is_ready() {
-        broker.keep_early(request);
+        broker.controller_host.keep_early(request);
         return Ok(());
     }
     let body = request.body(DescribeConfigsRequest::decode)?;

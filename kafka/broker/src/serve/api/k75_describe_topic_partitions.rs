@@ -20,7 +20,7 @@ use protocol::{ErrorCode, Str, Uuid};
 /// Describes topics, page by page.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     if !broker.is_ready() {
-        broker.keep_early(request);
+        broker.controller_host.keep_early(request);
         return Ok(());
     }
     let body = request.body(DescribeTopicPartitionsRequest::decode)?;

@@ -12,27 +12,28 @@ mod stranded;
 pub(super) mod streams_topics;
 
 use crate::api::k90_describe_share_group_offsets::{EndsCall, remote_ends_read};
-use crate::cluster::context::Context;
 use crate::cluster::forward::{ForwardCall, Forwards};
-use crate::cluster::links::{Call, Lane, Links, Outcome};
+use crate::cluster::links::{Lane, Links, Outcome};
 use crate::cluster::review::{Review, ReviewCall};
 use crate::cluster::{ClusterInput, FoundMetadata};
 use crate::controller::balancer::Measurement;
+use crate::controller::producer_ids::Block;
 use crate::fetcher::{FetchCall, Fetchers};
 use crate::io::{ShardId, Timer};
 use crate::membership::{MemberCall, Membership};
 use crate::quota::Kind;
 use crate::region::{Region, RegionCall};
 use crate::replication::checkpoint::HighWatermarks;
+use crate::serve::producer_ids::granted_block;
 use crate::settings::ClusterSettings;
 use crate::share::dead_letters::DeadLetterCall;
 use crate::share_state::persister::StateCall;
 use crate::txn::remote::{self, TxnCall};
 use crate::{Broker, Chunk, Effect, Store};
-use protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, DescribeLogDirsResponse};
+use protocol::messages::DescribeLogDirsResponse;
 use std::sync::Arc;
 
-/// Lends a machine its [`Context`]. A method would borrow the whole broker, including the machine.
+/// Lends a machine its [`Context`](crate::cluster::context::Context). A method would borrow the whole broker, including the machine.
 macro_rules! context {
     ($broker:ident) => {
         &mut $crate::cluster::context::Context {
@@ -231,20 +232,7 @@ impl<S: Store> Broker<S> {
                 self.cluster.forwards.handle_response(context!(self), call, outcome);
                 self.drain_forwards();
             }
-            Purpose::ProducerIds => {
-                let is_block = |it: &AllocateProducerIdsResponse| {
-                    it.error_code == 0
-                        && (0..i64::MAX / 2).contains(&it.producer_id_start)
-                        && i64::from(it.producer_id_len) >= crate::controller::limits::PRODUCER_IDS_PER_BLOCK
-                };
-                self.ids_granted(
-                    outcome
-                        .read(AllocateProducerIdsResponse::decode)
-                        .ok()
-                        .filter(is_block)
-                        .map(|it| it.producer_id_start),
-                );
-            }
+            Purpose::ProducerIds => self.ids_granted(granted_block(outcome)),
             Purpose::Balancer(measurement) => {
                 if let Some(controller) = self.controller_host.controller() {
                     controller
@@ -273,15 +261,6 @@ impl<S: Store> Broker<S> {
             }
             Purpose::ShareLag(call) => remote_ends_read(self, call, outcome),
             Purpose::Region(call) => self.with_region(|region, cx| region.handle_response(cx, call, outcome)),
-        }
-    }
-
-    /// Asks the controller for a block of producer ids for this shard.
-    pub(super) fn allocate_producer_ids(&mut self) {
-        let broker_id = self.settings.node_id;
-        let request = AllocateProducerIdsRequest { broker_id, broker_epoch: self.image.broker_epoch(broker_id) };
-        if !Context::<Purpose>::call_controller(context!(self), Call::of(request), Purpose::ProducerIds) {
-            self.ids_granted(None);
         }
     }
 
@@ -317,7 +296,9 @@ impl<S: Store> Broker<S> {
             self.partitions.follow_health(&self.image);
         }
         if self.image.generation() != old.generation() {
-            self.forget_producer_ids();
+            // Another region has handed out the ids that this shard has left.
+            self.producer_ids.block = Block::default();
+            self.coordinators.transactions.coordinator.ids = Block::default();
         }
         self.with_region(|region, cx| region.follow_image(cx, old));
         self.cluster.wake_ms = 0;

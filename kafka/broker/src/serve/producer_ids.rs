@@ -1,0 +1,68 @@
+//! Hands out producer ids to idempotent producers, and requests blocks of them for this shard and its transaction coordinator.
+
+use super::cluster::{Purpose, context};
+use crate::api::k22_init_producer_id::give;
+use crate::cluster::context::Context;
+use crate::cluster::links::{Call, Outcome};
+use crate::controller::limits::PRODUCER_IDS_PER_BLOCK;
+use crate::controller::producer_ids::Block;
+use crate::{Broker, Chunk, Header, Origin, Store};
+use protocol::ErrorCode;
+use protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
+
+#[derive(Debug, Default)]
+pub(super) struct ProducerIds {
+    pub(super) block: Block,
+    /// A block is on its way.
+    is_requested: bool,
+    /// The InitProducerId requests that wait for it.
+    waiting: Vec<(Origin, Header)>,
+}
+
+impl<S: Store> Broker<S> {
+    /// A producer id for this request, now or when a block is there.
+    pub(super) fn give_producer_id(&mut self, origin: Origin, header: Header) {
+        match self.producer_ids.block.take() {
+            Some(id) => give(self, origin, &header, Ok((id, 0))),
+            None => {
+                self.producer_ids.waiting.push((origin, header));
+                self.ask_for_ids();
+            }
+        }
+    }
+
+    /// Asks the controller for a block, unless one is on its way.
+    pub(super) fn ask_for_ids(&mut self) {
+        if std::mem::replace(&mut self.producer_ids.is_requested, true) {
+            return;
+        }
+        let broker_id = self.settings.node_id;
+        let request = AllocateProducerIdsRequest { broker_id, broker_epoch: self.image.broker_epoch(broker_id) };
+        if !Context::<Purpose>::call_controller(context!(self), Call::of(request), Purpose::ProducerIds) {
+            self.ids_granted(None);
+        }
+    }
+
+    /// A block of producer ids is there, or there is none to be had now.
+    pub(super) fn ids_granted(&mut self, granted: Option<Block>) {
+        self.producer_ids.is_requested = false;
+        if let Some(block) = self.coordinators.transactions.coordinator.ids_granted(self.now, granted) {
+            self.producer_ids.block = block;
+        }
+        for (origin, header) in std::mem::take(&mut self.producer_ids.waiting) {
+            match granted {
+                Some(_) => self.give_producer_id(origin, header),
+                None => give(self, origin, &header, Err(ErrorCode::CoordinatorLoadInProgress)),
+            }
+        }
+    }
+}
+
+/// The block in an AllocateProducerIds response, if it is usable.
+pub(super) fn granted_block(outcome: &Outcome<impl Chunk>) -> Option<Block> {
+    let response = outcome.read(AllocateProducerIdsResponse::decode).ok()?;
+    let is_block = response.error_code == 0
+        && (0..i64::MAX / 2).contains(&response.producer_id_start)
+        && i64::from(response.producer_id_len) >= PRODUCER_IDS_PER_BLOCK;
+    is_block.then(|| Block::starting(response.producer_id_start))
+}

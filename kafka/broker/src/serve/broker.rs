@@ -365,13 +365,6 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    pub(super) fn serve(&mut self, origin: Origin, client: Client, frame: S::Chunk) {
-        match Request::decode(origin, client, frame) {
-            Ok(request) => self.serve_request(&request),
-            Err(refusal) => self.close(origin, &refusal),
-        }
-    }
-
     /// Serves a request whose header is known.
     pub(crate) fn serve_request(&mut self, request: &Request<S::Chunk>) {
         if let Err(refusal) = self.dispatch(request) {
@@ -425,7 +418,10 @@ impl<S: Store> Broker<S> {
 
     fn peer(&mut self, from: ShardId, msg: Message<S::Chunk>) {
         match msg {
-            Message::Forward { origin, client, frame } => self.serve(origin, client, frame),
+            Message::Forward { origin, client, frame } => match Request::decode(origin, client, frame) {
+                Ok(request) => self.serve_request(&request),
+                Err(refusal) => self.close(origin, &refusal),
+            },
             Message::EndHold { conn, ending } => {
                 self.coordinators.groups.end_hold(self.now, from, conn, ending);
                 self.drain_groups();
@@ -478,13 +474,13 @@ impl<S: Store> Broker<S> {
                 self.apply_image(image);
                 self.effects.push_back(Effect::Send { to: from, msg: Message::ImageApplied { version } });
             }
-            Message::ImageApplied { version } => self.shard_applied(from, version),
+            Message::ImageApplied { version } => self.cluster.shard_applied(from, version),
             #[expect(deprecated, reason = "released variants")]
             Message::AllLeft { .. } | Message::WantProducerIds | Message::ProducerIds { .. } => {}
             Message::Left => self.cluster.leave(),
             Message::Stranded => self.connections.send_clients_away(connection_context!(self), self.clock_us),
-            Message::Damaged(is_damaged) => self.note_shard_damage(from, is_damaged),
-            Message::LostVote(has_lost_vote) => self.cluster.has_lost_vote = has_lost_vote,
+            Message::Damaged(is_damaged) => _ = self.cluster.ailments.note_damage(from, is_damaged),
+            Message::LostVote(has_lost_vote) => self.cluster.ailments.has_lost_vote = has_lost_vote,
             Message::EnsureTopic { name } => self.ensure_topic(&name),
             Message::StreamsTopics(message) => self.handle_streams_topics(message),
         }

@@ -142,7 +142,7 @@ impl<S: Store> Broker<S> {
             self.effects.push_back(Effect::Send { to: CONTROLLER, msg });
             return;
         }
-        self.request_topics(&[name.to_owned()], None);
+        self.request_topics(&[name.to_owned()], &[], None);
     }
 
     /// Makes topics of `found` that the metadata does not know, with the settings that they had, and gives internal topics the

@@ -70,7 +70,7 @@ impl<S: Store> Broker<S> {
         } else if let Some(header) = self.controller_host.envelopes.remove(&origin) {
             k58_envelope::answer(self, origin, &header, Ok(&unframed(&parts)));
         } else if origin.conn == IN_PROCESS_CONN {
-            self.local_response(origin.seq, &parts);
+            self.cluster.local_response(origin.seq, &parts);
         } else if let Some(conn) = self.connections.by_id.get_mut(&origin.conn) {
             conn.open_heartbeat.take_if(|open_heartbeat| open_heartbeat.seq == origin.seq);
             if conn.throttle.is_some() {

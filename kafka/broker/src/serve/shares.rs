@@ -134,7 +134,9 @@ impl<S: Store> Broker<S> {
             ShareMessage::Acquire(visit) => self.with_share_leader(|it, cx| it.handle_acquire(cx, visit)),
             ShareMessage::Cancel(id) => self.with_share_leader(|it, cx| it.handle_cancel(cx, (from, id))),
 
-            ShareMessage::CreateDeadLetterTopic(name) => self.request_topic_with(name, dead_letters::TOPIC_CONFIGS),
+            ShareMessage::CreateDeadLetterTopic(name) => {
+                self.request_topics(&[name], dead_letters::TOPIC_CONFIGS, None)
+            }
         }
     }
 

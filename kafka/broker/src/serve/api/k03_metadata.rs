@@ -53,7 +53,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         broker.forward_to_controller(request);
         return Ok(());
     }
-    broker.request_topics(&missing, Some(request));
+    broker.request_topics(&missing, &[], Some(request));
     Ok(())
 }
 

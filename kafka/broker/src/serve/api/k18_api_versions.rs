@@ -86,7 +86,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                 .parse()
                 .is_ok_and(|id| broker.image.health().unreachable.contains(&id))
                 .into(),
-            sickness::CLIENT_SOFTWARE_NAME if is_authenticated => Sickness::encode(|cause| broker.suffers(cause)),
+            sickness::CLIENT_SOFTWARE_NAME if is_authenticated => {
+                Sickness::encode(|cause| broker.cluster.ailments.suffers(&broker.image, cause))
+            }
             _ => 0,
         };
         let mut response =
@@ -124,10 +126,11 @@ fn response<S: Store>(
     let known: BTreeMap<i16, &ApiVersionRow> =
         VERSIONS.iter().chain(TELEMETRY_VERSIONS).chain(of_controllers).map(|row| (row.key as i16, row)).collect_map();
     let served = known.into_values().filter(|known| super::of(broker, client, known.key).is_advertised());
+    let kraft_version = broker.cluster.kraft_version(broker.settings.cluster());
     let feature = |(name, min, max): (&'static str, i16, i16)| {
         // A single node can have inherited levels from Kafka that it does not serve.
         let finalized = broker.image.levels().find(|(known, _)| *known == name).map_or(0, |(_, level)| level.min(max));
-        let in_quorum = broker.kraft_version().filter(|_| name == features::KRAFT_VERSION).unwrap_or(0);
+        let in_quorum = kraft_version.filter(|_| name == features::KRAFT_VERSION).unwrap_or(0);
         Feature { name, min, max, finalized: finalized.max(in_quorum) }
     };
     let features = features::SUPPORTED.map(feature);

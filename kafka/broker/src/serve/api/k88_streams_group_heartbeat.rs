@@ -9,6 +9,7 @@
 
 use super::k03_metadata::may_create;
 use crate::access::Access;
+use crate::controller::CONTROLLER;
 use crate::group::limits::STREAMS_HEARTBEAT_BYTES_MAX;
 use crate::group::modern::Refused;
 use crate::group::streams::endpoints::{Directory, PartitionsByTopic};
@@ -17,8 +18,9 @@ use crate::group::streams::request::{Sender, StreamsHeartbeat, check_limit};
 use crate::group::streams::tasks;
 use crate::io::Origin;
 use crate::request::{Disconnect, Header, Request};
+use crate::serve::cluster::streams_topics::StreamsTopics;
 use crate::serve::groups::{Route, java_host};
-use crate::{Broker, Store};
+use crate::{Broker, Message, Store};
 use protocol::ErrorCode;
 use protocol::messages::streams_group_heartbeat_v1::{
     Endpoint, EndpointToPartitions, Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskIds,
@@ -65,7 +67,8 @@ fn serve<S: Store>(
     broker.drain_groups();
 
     if !topics.is_empty() {
-        broker.create_streams_topics(heartbeat.group, request.client.clone(), topics);
+        let create = StreamsTopics::create(heartbeat.group, request.client.clone(), topics);
+        broker.send(CONTROLLER, Message::StreamsTopics(create));
     }
     Ok(())
 }

@@ -17,15 +17,14 @@ impl<S: Store> Broker<S> {
         self.drain_forwards();
     }
 
-    /// Has the controller create topics with their defaults, and then responds to a Metadata request.
-    pub(in crate::serve) fn request_topics(&mut self, names: &[String], metadata: Option<&Request<S::Chunk>>) {
-        self.cluster.forwards.request_topics(context!(self), names, &[], metadata);
-        self.drain_forwards();
-    }
-
-    /// Has the controller create a topic with settings of its own.
-    pub(in crate::serve) fn request_topic_with(&mut self, name: String, configs: &[(&str, &str)]) {
-        self.cluster.forwards.request_topics(context!(self), &[name], configs, None);
+    /// Has the controller create topics with `configs` over their defaults, and then responds to a Metadata request.
+    pub(in crate::serve) fn request_topics(
+        &mut self,
+        names: &[String],
+        configs: &[(&str, &str)],
+        metadata: Option<&Request<S::Chunk>>,
+    ) {
+        self.cluster.forwards.request_topics(context!(self), names, configs, metadata);
         self.drain_forwards();
     }
 

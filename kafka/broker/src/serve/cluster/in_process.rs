@@ -1,10 +1,11 @@
 //! The link from a node to its own controller. It carries the same requests as a connection, between shards instead of sockets, so
 //! it needs no listener, credentials or reachable address.
 
+use super::Cluster;
 use crate::client::{Identity, door};
 use crate::controller::CONTROLLER;
 use crate::io::ReplyPart;
-use crate::{Broker, Client, ConnId, Effect, Message, Origin, Store};
+use crate::{Broker, Chunk, Client, ConnId, Message, Origin, Store};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -20,18 +21,15 @@ impl<S: Store> Broker<S> {
             let client = Client { identity, ..Client::at_controller(address, address) };
 
             let origin = Origin { shard: self.me, conn: IN_PROCESS_CONN, seq };
-            if self.me == CONTROLLER {
-                self.serve(origin, client, frame);
-            } else {
-                self.effects
-                    .push_back(Effect::Send { to: CONTROLLER, msg: Message::Forward { origin, client, frame } });
-            }
+            self.send(CONTROLLER, Message::Forward { origin, client, frame });
         }
     }
+}
 
+impl<C: Chunk> Cluster<C> {
     /// An empty response fails the call.
-    pub(in crate::serve) fn local_response(&mut self, seq: u64, parts: &[ReplyPart<S::Chunk>]) {
-        self.cluster.links.handle_local_response(seq, &crate::serve::respond::unframed(parts));
-        self.cluster.wake_ms = 0;
+    pub(in crate::serve) fn local_response(&mut self, seq: u64, parts: &[ReplyPart<C>]) {
+        self.links.handle_local_response(seq, &crate::serve::respond::unframed(parts));
+        self.wake_ms = 0;
     }
 }

@@ -1,15 +1,37 @@
 //! Drives the node's [`Membership`] on shard 0, and connects it with the controller and the other shards.
 
-use super::context;
+use super::{Cluster, context};
 use crate::cluster::ClusterEffect;
 use crate::controller::ChangeTicket;
 use crate::cores::Endpoint;
 use crate::io::Timer;
 use crate::membership::{MemberEvent, Membership};
+use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
 use crate::settings::ClusterSettings;
 use crate::{Broker, Effect, Message, ShardId, Store};
 use protocol::ErrorCode;
+
+impl<C> Cluster<C> {
+    /// On shard 0, the level of `kraft.version`.
+    pub(crate) fn kraft_version(&self, cluster: &ClusterSettings) -> Option<i16> {
+        Some(self.membership.as_ref()?.kraft_version(cluster))
+    }
+
+    /// See [`Membership::controllers`].
+    pub(crate) fn controllers(&self, image: &MetadataImage, cluster: &ClusterSettings) -> (i32, Vec<Endpoint>) {
+        let member = self.membership.as_ref();
+        member.map_or((-1, Vec::new()), |it| it.controllers(image, cluster))
+    }
+
+    /// A shard acts on the image of that version.
+    pub(in crate::serve) fn shard_applied(&mut self, shard: ShardId, version: i64) {
+        if let Some(membership) = &mut self.membership {
+            membership.shard_applied(shard, version);
+            self.wake_ms = 0;
+        }
+    }
+}
 
 impl<S: Store> Broker<S> {
     /// Takes this node's place in the quorum.
@@ -35,17 +57,6 @@ impl<S: Store> Broker<S> {
             self.drain_quorum();
         }
         Ok(())
-    }
-
-    /// On shard 0, the level of `kraft.version`.
-    pub(crate) fn kraft_version(&self) -> Option<i16> {
-        Some(self.cluster.membership.as_ref()?.kraft_version(self.settings.cluster()))
-    }
-
-    /// See [`Membership::controllers`].
-    pub(crate) fn controllers(&self) -> (i32, Vec<Endpoint>) {
-        let member = self.cluster.membership.as_ref();
-        member.map_or((-1, Vec::new()), |it| it.controllers(&self.image, self.settings.cluster()))
     }
 
     pub(in crate::serve) fn append_to_quorum(&mut self, ticket: ChangeTicket, batches: &[u8]) {
@@ -80,7 +91,7 @@ impl<S: Store> Broker<S> {
 
     /// The process stops.
     pub(in crate::serve) fn store_for_next_start(&mut self) {
-        self.store_high_watermarks();
+        self.effects.extend(self.cluster.review.checkpoint(&mut self.partitions).map(Effect::Cluster));
         if let Some(membership) = self.cluster.membership.as_ref().filter(|it| !it.is_leaving()) {
             self.effects.extend(membership.last_snapshot().map(Effect::Cluster));
         }
@@ -90,14 +101,6 @@ impl<S: Store> Broker<S> {
     pub fn note_flush(&mut self, mono_ms: u64) {
         if let Some(membership) = &mut self.cluster.membership {
             membership.note_flush(mono_ms);
-        }
-    }
-
-    /// A shard acts on the image of that version.
-    pub(in crate::serve) fn shard_applied(&mut self, shard: ShardId, version: i64) {
-        if let Some(membership) = &mut self.cluster.membership {
-            membership.shard_applied(shard, version);
-            self.cluster.wake_ms = 0;
         }
     }
 
@@ -137,7 +140,7 @@ impl<S: Store> Broker<S> {
         match membership.poll_image(context!(self), cluster, &health) {
             Ok(Some(image)) => {
                 self.publish_image(&image);
-                self.shard_applied(self.me, image.version());
+                self.cluster.shard_applied(self.me, image.version());
             }
             Ok(None) => {}
             Err(reason) => self.give_up(reason),

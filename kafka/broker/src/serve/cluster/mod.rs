@@ -19,7 +19,7 @@ use crate::cluster::{ClusterInput, FoundMetadata};
 use crate::controller::balancer::Measurement;
 use crate::controller::producer_ids::Block;
 use crate::fetcher::{FetchCall, Fetchers};
-use crate::io::{ShardId, Timer};
+use crate::io::Timer;
 use crate::membership::{MemberCall, Membership};
 use crate::quota::Kind;
 use crate::region::{Region, RegionCall};
@@ -29,7 +29,7 @@ use crate::settings::ClusterSettings;
 use crate::share::dead_letters::DeadLetterCall;
 use crate::share_state::persister::StateCall;
 use crate::txn::remote::{self, TxnCall};
-use crate::{Broker, Chunk, Effect, Store};
+use crate::{Broker, Chunk, Effect, Message, Store};
 use protocol::messages::DescribeLogDirsResponse;
 use std::sync::Arc;
 
@@ -83,10 +83,7 @@ pub(crate) struct Cluster<C> {
     /// The host has recovered its logs by a shard map. Otherwise it relies on `shard_of`.
     pub(super) has_shard_map: bool,
     is_stranded: bool,
-    /// The shards of this node that have a replica awaiting repair.
-    damaged_shards: Vec<ShardId>,
-    /// `cluster recover` on another node has left this controller an observer.
-    pub(super) has_lost_vote: bool,
+    pub(super) ailments: sickness::Ailments,
     /// When to drive again, in monotonic milliseconds; 0 when something has happened.
     pub(crate) wake_ms: u64,
     /// The node has handed over what it could.
@@ -106,8 +103,7 @@ impl<C: Chunk> Cluster<C> {
             review: Default::default(),
             has_shard_map: false,
             is_stranded: false,
-            damaged_shards: Vec::new(),
-            has_lost_vote: false,
+            ailments: Default::default(),
             wake_ms: 0,
             has_left: false,
         }
@@ -202,8 +198,16 @@ impl<S: Store> Broker<S> {
     fn drive_replication(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
         self.drive_repairs(timer);
         self.review(cluster, timer);
-        self.announce_damage();
-        self.announce_lost_vote();
+
+        let is_damaged = self.partitions.has_repairs();
+        if self.cluster.ailments.note_damage(self.me, is_damaged) {
+            self.broadcast(|| Message::Damaged(is_damaged));
+        }
+        if let Some(membership) = &self.cluster.membership
+            && let Some(has_lost_vote) = self.cluster.ailments.review_vote(membership.quorum(), &self.settings)
+        {
+            self.broadcast(|| Message::LostVote(has_lost_vote));
+        }
 
         let controller_epoch = self.controller_epoch();
         self.with_region(|region, cx| region.drive(cx, controller_epoch, timer));

@@ -7,7 +7,7 @@ use crate::io::Timer;
 use crate::region::context::Context;
 use crate::region::{Region, RegionEvent};
 use crate::settings::ClusterSettings;
-use crate::{Broker, Effect, PartitionKey, Store};
+use crate::{Broker, Effect, Message, PartitionKey, Store};
 
 impl<S: Store> Broker<S> {
     pub(super) fn review(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
@@ -23,7 +23,11 @@ impl<S: Store> Broker<S> {
             self.partitions.follow_health(&self.image);
         }
         self.partitions.review_idle_followers(cluster);
-        self.review_isolation(cluster);
+        if self.cluster.review_isolation(self.now, &self.image, &self.settings, &self.partitions) {
+            marks::reached!("node: a stranded node sent its clients away");
+            self.broadcast(|| Message::Stranded);
+            self.send(self.me, Message::Stranded);
+        }
         if self.image.generation() > 0 {
             self.partitions.abort_inherited(self.now.wall_ms);
         }
@@ -36,13 +40,9 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    pub(in crate::serve) fn store_high_watermarks(&mut self) {
-        self.effects.extend(self.cluster.review.checkpoint(&mut self.partitions).map(Effect::Cluster));
-    }
-
     pub(super) fn drive_repairs(&mut self, timer: &mut Timer) {
         if std::mem::take(&mut self.partitions.wants_checkpoint) {
-            self.store_high_watermarks();
+            self.effects.extend(self.cluster.review.checkpoint(&mut self.partitions).map(Effect::Cluster));
         }
 
         let mut fetches = self.partitions.drive_repairs(self.now, &self.image, timer);

@@ -2,44 +2,45 @@
 //! steps aside are found in [`health`](crate::cluster::health).
 
 use crate::io::ShardId;
-use crate::{Broker, Message, Store};
+use crate::metadata::MetadataImage;
+use crate::settings::BrokerSettings;
 use protocol::sickness::Sickness;
 
-impl<S: Store> Broker<S> {
+/// The causes that one shard finds, and announces to the others.
+#[derive(Debug, Default)]
+pub(in crate::serve) struct Ailments {
+    /// The shards of this node that have a replica awaiting repair.
+    damaged_shards: Vec<ShardId>,
+    /// `cluster recover` on another node has left this controller an observer.
+    pub(in crate::serve) has_lost_vote: bool,
+}
+
+impl Ailments {
     /// Whether this cause holds for the node.
-    pub(crate) fn suffers(&self, cause: Sickness) -> bool {
+    pub(in crate::serve) fn suffers(&self, image: &MetadataImage, cause: Sickness) -> bool {
         match cause {
-            Sickness::ReplicaDamaged => !self.cluster.damaged_shards.is_empty(),
-            Sickness::NotVoter => self.cluster.has_lost_vote,
-            _ => self.image.health().suffers(cause),
+            Sickness::ReplicaDamaged => !self.damaged_shards.is_empty(),
+            Sickness::NotVoter => self.has_lost_vote,
+            _ => image.health().suffers(cause),
         }
     }
 
-    /// Notifies the other shards when this one's first repair begins, and when its last one ends.
-    pub(super) fn announce_damage(&mut self) {
-        let (me, is_damaged) = (self.me, self.partitions.has_repairs());
-        if is_damaged != self.cluster.damaged_shards.contains(&me) {
-            self.note_shard_damage(me, is_damaged);
-            self.broadcast(|| Message::Damaged(is_damaged));
-        }
+    /// Returns whether that is news: the shard's first repair has begun, or its last one has ended.
+    pub(in crate::serve) fn note_damage(&mut self, shard: ShardId, is_damaged: bool) -> bool {
+        let was_damaged = self.damaged_shards.contains(&shard);
+        self.damaged_shards.retain(|known| *known != shard);
+        self.damaged_shards.extend(is_damaged.then_some(shard));
+        is_damaged != was_damaged
     }
 
-    /// Notifies the other shards when a recovery has left this controller an observer, and when it votes again. A controller that is
+    /// `Some(true)` when a recovery has left this controller an observer, and `Some(false)` when it votes again. A controller that is
     /// still joining, or that an operator removed, is healthy.
-    pub(super) fn announce_lost_vote(&mut self) {
-        let Some(quorum) = self.quorum() else { return };
+    pub(super) fn review_vote(&mut self, quorum: &raft::Quorum, settings: &BrokerSettings) -> Option<bool> {
         // The finding outlasts the snapshot that removes the recovery from the log.
-        let has_lost_vote = self.settings.cluster().controller.is_some()
-            && self.settings.cluster().auto_join
-            && quorum.voters().iter().all(|voter| voter.key.id != self.settings.node_id)
-            && (self.cluster.has_lost_vote || quorum.is_dropped_by_recovery());
-        if std::mem::replace(&mut self.cluster.has_lost_vote, has_lost_vote) != has_lost_vote {
-            self.broadcast(|| Message::LostVote(has_lost_vote));
-        }
-    }
-
-    pub(in crate::serve) fn note_shard_damage(&mut self, shard: ShardId, is_damaged: bool) {
-        self.cluster.damaged_shards.retain(|known| *known != shard);
-        self.cluster.damaged_shards.extend(is_damaged.then_some(shard));
+        let has_lost_vote = settings.cluster().controller.is_some()
+            && settings.cluster().auto_join
+            && quorum.voters().iter().all(|voter| voter.key.id != settings.node_id)
+            && (self.has_lost_vote || quorum.is_dropped_by_recovery());
+        (std::mem::replace(&mut self.has_lost_vote, has_lost_vote) != has_lost_vote).then_some(has_lost_vote)
     }
 }

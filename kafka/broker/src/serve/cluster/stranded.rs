@@ -4,11 +4,13 @@
 //! metadata over a connection that they already have, so an error code would not move them. A closed connection does. Young
 //! connections stay, so that reads and tools keep working when this node is in fact the only survivor.
 
+use super::Cluster;
 use crate::cluster::health::DirHealth;
 use crate::connections::Connections;
-use crate::serve::connections::{Context, connection_context};
-use crate::settings::ClusterSettings;
-use crate::{Broker, Chunk, Control, Effect, Message, Origin, Store};
+use crate::metadata::MetadataImage;
+use crate::partition::Partitions;
+use crate::serve::connections::Context;
+use crate::{Broker, BrokerSettings, Chunk, Control, Effect, Now, Origin, Store};
 
 /// A connection is closed so many microseconds after it first produced, fetched or acted in a group.
 const CONNECTION_AGE_US: u64 = 2_000_000;
@@ -18,26 +20,27 @@ impl<S: Store> Broker<S> {
     pub fn is_stranded(&self) -> bool {
         self.cluster.is_stranded
     }
+}
 
-    pub(super) fn review_isolation(&mut self, cluster: &ClusterSettings) {
-        let (health, me, silent_ms) = (self.image.health(), self.settings.node_id, cluster.unheard_ms());
-        let is_silent = || {
-            self.partitions.has_silent_followers(silent_ms)
-                || self.cluster.fetchers.has_silent_leader(silent_ms, self.now.mono_ms)
-        };
-        let shares_isr = || {
-            self.image.topics().flat_map(|topic| &topic.partitions).any(|it| it.isr.len() > 1 && it.isr.contains(&me))
-        };
+impl<C> Cluster<C> {
+    /// Returns whether the shard is stranded.
+    pub(super) fn review_isolation(
+        &mut self,
+        now: Now,
+        image: &MetadataImage,
+        settings: &BrokerSettings,
+        partitions: &Partitions<impl Store>,
+    ) -> bool {
+        let (health, me, silent_ms) = (image.health(), settings.node_id, settings.cluster().unheard_ms());
+        let is_silent =
+            || partitions.has_silent_followers(silent_ms) || self.fetchers.has_silent_leader(silent_ms, now.mono_ms);
+        let shares_isr =
+            || image.topics().flat_map(|topic| &topic.partitions).any(|it| it.isr.len() > 1 && it.isr.contains(&me));
         let is_replaced_for_disk =
             health.is_fenced_for_disk || (health.has(DirHealth::Hanging) && health.has_lost_controller);
         // Brokers that still replicate are not stranded by an outage of the controllers.
-        self.cluster.is_stranded =
-            (health.has_lost_controller && is_silent()) || (is_replaced_for_disk && shares_isr());
-        if self.cluster.is_stranded {
-            marks::reached!("node: a stranded node sent its clients away");
-            self.broadcast(|| Message::Stranded);
-            self.connections.send_clients_away(connection_context!(self), self.clock_us);
-        }
+        self.is_stranded = (health.has_lost_controller && is_silent()) || (is_replaced_for_disk && shares_isr());
+        self.is_stranded
     }
 }
 

@@ -3,7 +3,6 @@
 
 use super::context;
 use crate::cluster::forward::{Asker, create_topics_frame, refused_topics};
-use crate::controller::CONTROLLER;
 use crate::controller::plan::Rejection;
 use crate::group::ids::GroupId;
 use crate::{Broker, Chunk, Client, Message, Store};
@@ -23,19 +22,14 @@ enum Hop {
     Failed(Vec<String>),
 }
 
-impl<S: Store> Broker<S> {
-    pub(crate) fn create_streams_topics(
-        &mut self,
-        group: GroupId,
-        client: Client,
-        topics: Vec<CreatableTopic<'static>>,
-    ) {
-        self.send(
-            CONTROLLER,
-            Message::StreamsTopics(StreamsTopics { group, hop: Hop::Create(Box::new(client), topics) }),
-        );
+impl StreamsTopics {
+    /// The first hop, to shard 0.
+    pub(crate) fn create(group: GroupId, client: Client, topics: Vec<CreatableTopic<'static>>) -> Self {
+        StreamsTopics { group, hop: Hop::Create(Box::new(client), topics) }
     }
+}
 
+impl<S: Store> Broker<S> {
     pub(in crate::serve) fn handle_streams_topics(&mut self, StreamsTopics { group, hop }: StreamsTopics) {
         match hop {
             Hop::Create(client, topics) => {

@@ -1,7 +1,9 @@
 //! What lives in an internal topic: each name belongs to one partition, and whoever leads that coordinates it.
 
 use super::{MetadataImage, OFFSETS_TOPIC, PartitionImage, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use crate::io::{PartitionKey, ShardId};
 use crate::metadata::hash;
+use protocol::Uuid;
 
 /// The kinds of coordinators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,5 +42,17 @@ impl Coordinated {
     pub fn home<'a>(self, image: &'a MetadataImage, name: &str) -> Option<&'a PartitionImage> {
         let count = Some(self.partition_count(image)).filter(|count| *count > 0)?;
         image.topic(self.topic())?.partition(hash::partition_of(name, count))
+    }
+
+    /// The shard that coordinates a name, if this broker does; `None` as long as the topic does not exist.
+    pub(crate) fn shard(self, image: &MetadataImage, name: &str, shards: u16) -> Option<ShardId> {
+        self.home(image, name).map(|home| image.owner(home.topic_id, home.partition_id, shards))
+    }
+}
+
+impl MetadataImage {
+    /// For an unknown topic, a partition that is open nowhere.
+    pub(crate) fn partition_key(&self, topic: &str, index: i32) -> PartitionKey {
+        PartitionKey { topic: self.topic(topic).map_or(Uuid::ZERO, |topic| topic.id), index }
     }
 }

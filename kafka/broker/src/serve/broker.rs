@@ -33,6 +33,7 @@ use crate::serve::transactions::Asker;
 use crate::serve::{group_answers, users};
 use crate::settings::BrokerSettings;
 use crate::share::Shares;
+use crate::share::message::ShareMessage;
 use crate::share_state::Persister;
 use crate::share_state::coordinator::ShareCoordinator;
 use crate::store::{LogId, Store};
@@ -162,7 +163,7 @@ impl<S: Store> Broker<S> {
             Input::Closed { conn } => {
                 self.end_wait(conn, Ending::Closed);
                 if let Some(identity) = self.connections.by_id.get(&conn).and_then(|known| known.share_identity) {
-                    self.end_share_sessions(identity);
+                    (0..self.shards).for_each(|to| self.send_share(ShardId(to), ShareMessage::Disconnected(identity)));
                 }
                 if let Some(ms) = self.connections.remove(conn).and_then(|known| known.login?.deadline_ms) {
                     self.connections.dues.remove(&(ms, conn));
@@ -235,7 +236,7 @@ impl<S: Store> Broker<S> {
 
     /// The next effect, until there is none.
     pub fn poll_effect(&mut self) -> Option<Effect<S::Chunk>> {
-        let effect = self.pop_effect();
+        let effect = self.responses.pop(&mut self.effects);
         if let Some(Effect::Reply { conn, seq, .. } | Effect::NoReply { conn, seq }) = effect {
             self.record_latencies(conn, seq..seq + 1);
         }
@@ -267,7 +268,7 @@ impl<S: Store> Broker<S> {
         self.connections.on_time(connection_context!(self));
         self.audit.on_time(self.now.mono_ms);
         self.retry_parked();
-        self.expire_producers();
+        self.partitions.expire_producers(self.now, || self.image.layers().broker_parsed("producer.id.expiration.ms"));
         self.shares_on_time();
         for &kind in Coordinated::KINDS {
             self.coordinators.of(kind).on_time(self.now);
@@ -437,7 +438,7 @@ impl<S: Store> Broker<S> {
                 }
             }
             Message::Unwatch { gather } => self.partitions.unwatch(from, gather),
-            Message::Share(payload) => self.handle_share_payload(from, payload),
+            Message::Share(payload) => self.handle_share_message(from, *payload.0),
             Message::Idle(message) => self.handle_idle_message(from, message),
             Message::GroupAsk { ticket, ask } => match self.coordinators.groups.query(self.now, ticket, ask.0) {
                 Some(answer) => self.tell_group(ticket, answer),

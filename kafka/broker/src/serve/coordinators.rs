@@ -1,15 +1,14 @@
-//! The host of every coordinator that lives in an internal topic: it finds the shard of a name, loads a partition when this broker
+//! The host of every coordinator that lives in an internal topic: it loads a partition when this broker
 //! begins to lead it and unloads it when that ends, and appends the coordinator's records.
 
 use crate::coordinator::{Append, Coordinator};
 use crate::group::service::Groups;
-use crate::io::{ReadFault, ShardId};
 use crate::metadata::{Coordinated, MetadataImage};
 use crate::partition::replay::ReplayOf;
 use crate::share_state::coordinator::ShareCoordinator;
 use crate::txn::service::Transactions;
 use crate::{Broker, PartitionKey, Store};
-use protocol::{ErrorCode, Uuid};
+use protocol::ErrorCode;
 
 /// The coordinators of one shard.
 #[derive(Debug)]
@@ -35,11 +34,6 @@ impl Coordinators {
 }
 
 impl<S: Store> Broker<S> {
-    /// The shard that coordinates a name, if this broker does; `None` as long as the topic does not exist.
-    pub(crate) fn shard_coordinating(&self, kind: Coordinated, name: &str) -> Option<ShardId> {
-        kind.home(&self.image, name).map(|home| self.image.owner(home.topic_id, home.partition_id, self.shards))
-    }
-
     /// This shard has a newer image than `old`, and has yet to open and close partitions.
     pub(super) fn coordinators_follow_image(&mut self, old: &MetadataImage) {
         for &kind in Coordinated::KINDS {
@@ -61,17 +55,14 @@ impl<S: Store> Broker<S> {
         self.drain_coordinator(kind);
     }
 
-    /// The replay of a partition ended.
-    pub(super) fn coordinator_replay_done(&mut self, kind: Coordinated, partition: i32, result: Result<(), ReadFault>) {
-        match result {
-            Ok(()) => self.coordinators.of(kind).finish_load(self.now, partition),
-            Err(fault) => self.coordinators.of(kind).fail_load(self.now, partition, &fault),
-        }
-        self.drain_coordinator(kind);
-    }
-
     pub(super) fn append_for(&mut self, kind: Coordinated, Append { partition, batch, enlisting, then }: Append) {
-        self.partitions.append_then(self.now, self.key_of(kind.topic(), partition), batch, enlisting, then);
+        self.partitions.append_then(
+            self.now,
+            self.image.partition_key(kind.topic(), partition),
+            batch,
+            enlisting,
+            then,
+        );
     }
 
     pub(super) fn coordinator_appended(&mut self, kind: Coordinated, token: u64, result: Result<(), ErrorCode>) {
@@ -86,10 +77,5 @@ impl<S: Store> Broker<S> {
             Coordinated::Transactions => {}
             Coordinated::ShareState => self.drain_share_coordinator(),
         }
-    }
-
-    /// For an unknown topic, a partition that is open nowhere.
-    pub(super) fn key_of(&self, topic: &str, index: i32) -> PartitionKey {
-        PartitionKey { topic: self.image.topic(topic).map_or(Uuid::ZERO, |topic| topic.id), index }
     }
 }

@@ -47,7 +47,7 @@ impl<S: Store> Broker<S> {
 
     /// The shard to be asked about a group: its owner, or this one for the right error.
     pub(crate) fn ask_about_group(&self, group: &str) -> ShardId {
-        self.shard_coordinating(Coordinated::Groups, group).unwrap_or(self.me)
+        Coordinated::Groups.shard(&self.image, group, self.shards).unwrap_or(self.me)
     }
 
     /// Notes that the answer to a heartbeat may take its time.

@@ -1,7 +1,6 @@
 //! Driving the partitions of this shard: what they want done, and who hears of their own appends and replays.
 
 use crate::api::k00_produce;
-use crate::io::ReadFault;
 use crate::metadata::Coordinated;
 use crate::partition::PartitionOutput;
 use crate::partition::ask::Tell;
@@ -12,7 +11,7 @@ use crate::serve::pending_produces::Part;
 use crate::store::{LogId, Store, StoreEvent};
 use crate::{Broker, CallBack, PartitionKey};
 use protocol::Uuid;
-use protocol::batch::{BatchView, iter_batches};
+use protocol::batch::iter_batches;
 
 impl<S: Store> Broker<S> {
     /// Whether the [`Effect::ReadDisk`] with this ticket follows another read of the same fetch on this shard. Such a read must
@@ -81,10 +80,20 @@ impl<S: Store> Broker<S> {
                     self.effects.push_back(Effect::FindTime { ticket, log, timestamp });
                 }
                 PartitionOutput::Verify(question) => self.coordinators.transactions.questions.push(question),
-                PartitionOutput::Replay(of, batches) => {
-                    iter_batches(&batches).flatten().for_each(|batch| self.replayed(of, &batch));
+                PartitionOutput::Replay(ReplayOf::Coordinator(kind, partition), batches) => {
+                    iter_batches(&batches)
+                        .flatten()
+                        .for_each(|batch| self.coordinators.of(kind).replay(partition, &batch));
                 }
-                PartitionOutput::ReplayDone(of, result) => self.replay_done(of, result),
+                PartitionOutput::ReplayDone(ReplayOf::Coordinator(kind, partition), result) => {
+                    match result {
+                        Ok(()) => self.coordinators.of(kind).finish_load(self.now, partition),
+                        Err(fault) => self.coordinators.of(kind).fail_load(self.now, partition, &fault),
+                    }
+                    self.drain_coordinator(kind);
+                }
+                PartitionOutput::Replay(ReplayOf::Controller, _)
+                | PartitionOutput::ReplayDone(ReplayOf::Controller, _) => {}
             }
         }
         self.drain_acknowledged();
@@ -98,22 +107,6 @@ impl<S: Store> Broker<S> {
             } else {
                 self.tell(ticket, Tell::Produced(Ok(produced)));
             }
-        }
-    }
-
-    /// A batch of an internal log that is being replayed.
-    fn replayed(&mut self, of: ReplayOf, batch: &BatchView<'_>) {
-        match of {
-            ReplayOf::Coordinator(kind, partition) => self.coordinators.of(kind).replay(partition, batch),
-            ReplayOf::Controller => {}
-        }
-    }
-
-    /// A replay is over: all batches were handed out, or the log cannot be read.
-    fn replay_done(&mut self, of: ReplayOf, result: Result<(), ReadFault>) {
-        match of {
-            ReplayOf::Coordinator(kind, partition) => self.coordinator_replay_done(kind, partition, result),
-            ReplayOf::Controller => {}
         }
     }
 
@@ -146,12 +139,6 @@ impl<S: Store> Broker<S> {
     pub(super) fn retry_parked(&mut self) {
         self.partitions.retry_parked(self.now);
         self.drain_partitions();
-    }
-
-    /// Forgets producers that were silent too long, now and then.
-    pub(super) fn expire_producers(&mut self) {
-        let layers = self.image.layers();
-        self.partitions.expire_producers(self.now, || layers.broker_parsed("producer.id.expiration.ms"));
     }
 
     /// Before a clean end: keeps every partition's producer state, so that the next start need not read the

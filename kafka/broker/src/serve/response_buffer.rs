@@ -4,7 +4,7 @@
 use super::effects::Effect;
 use crate::io::{ConnId, Origin, ReplyPart};
 use crate::limits::SPARE_RESPONSE_BYTES_MAX;
-use crate::{Broker, Store};
+use crate::{Broker, Chunk, Store};
 use protocol::Writer;
 use protocol::writer::FRAME_LENGTH_BYTES;
 use std::collections::VecDeque;
@@ -38,6 +38,28 @@ struct Run {
     effects_before: u64,
 }
 
+impl ResponseBuffer {
+    /// The next effect in order, from the buffer or the effect queue.
+    pub(super) fn pop<C: Chunk>(&mut self, effects: &mut VecDeque<Effect<C>>) -> Option<Effect<C>> {
+        let Some(run) = self.runs.front_mut().filter(|run| run.effects_before == self.effects_polled) else {
+            self.effects_polled += u64::from(!effects.is_empty());
+            return effects.pop_front();
+        };
+
+        let frames = &self.writer.as_bytes()[run.bytes.clone()];
+        let (Some(seq), Some(length)) = (run.seqs.next(), frames.first_chunk()) else {
+            unreachable!("a run has at least one frame")
+        };
+        let frame = frames[..FRAME_LENGTH_BYTES + u32::from_be_bytes(*length) as usize].to_vec();
+        run.bytes.start += frame.len();
+        assert_eq!(run.seqs.is_empty(), run.bytes.is_empty(), "one frame per request");
+
+        let conn = run.conn;
+        self.runs.pop_front_if(|run| run.seqs.is_empty());
+        Some(Effect::Reply { conn, seq, parts: vec![ReplyPart::Bytes(frame)] })
+    }
+}
+
 impl<S: Store> Broker<S> {
     /// The next effects, if they are small responses, without allocating. Optional: [`Broker::poll_effect`] returns the same
     /// responses one by one. Call it until it is `None` before each call of that.
@@ -48,27 +70,6 @@ impl<S: Store> Broker<S> {
             buffer.runs.pop_front_if(|run| run.effects_before == buffer.effects_polled)?;
         self.record_latencies(conn, seqs.clone());
         Some(Responses { conn, seqs, frames: &self.responses.writer.as_bytes()[bytes] })
-    }
-
-    /// The next effect in order, from the buffer or the effect queue.
-    pub(super) fn pop_effect(&mut self) -> Option<Effect<S::Chunk>> {
-        let buffer = &mut self.responses;
-        let Some(run) = buffer.runs.front_mut().filter(|run| run.effects_before == buffer.effects_polled) else {
-            buffer.effects_polled += u64::from(!self.effects.is_empty());
-            return self.effects.pop_front();
-        };
-
-        let frames = &buffer.writer.as_bytes()[run.bytes.clone()];
-        let (Some(seq), Some(length)) = (run.seqs.next(), frames.first_chunk()) else {
-            unreachable!("a run has at least one frame")
-        };
-        let frame = frames[..FRAME_LENGTH_BYTES + u32::from_be_bytes(*length) as usize].to_vec();
-        run.bytes.start += frame.len();
-        assert_eq!(run.seqs.is_empty(), run.bytes.is_empty(), "one frame per request");
-
-        let conn = run.conn;
-        buffer.runs.pop_front_if(|run| run.seqs.is_empty());
-        Some(Effect::Reply { conn, seq, parts: vec![ReplyPart::Bytes(frame)] })
     }
 
     /// Responds with the one frame that `encode` appends. Not for heartbeats or requests that the controller serves, whose

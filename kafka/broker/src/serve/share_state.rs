@@ -20,14 +20,10 @@ enum Payload {
 }
 
 impl<S: Store> Broker<S> {
-    pub(crate) fn is_share_state_due(&self) -> bool {
-        let deadlines = [self.persister.next_deadline(), self.coordinators.share_state.next_deadline()];
-        deadlines.into_iter().flatten().any(|ms| ms <= self.now.mono_ms)
-    }
-
     /// Runs once per turn, so that the turn's operations share messages, requests and record batches.
     pub(super) fn drive_share_state(&mut self) {
-        if !self.is_share_state_due() {
+        let deadlines = [self.persister.next_deadline(), self.coordinators.share_state.next_deadline()];
+        if deadlines.into_iter().flatten().all(|ms| ms > self.now.mono_ms) {
             return;
         }
 
@@ -40,7 +36,7 @@ impl<S: Store> Broker<S> {
         }
         self.drain_persister();
 
-        let topic = self.key_of(SHARE_STATE_TOPIC, 0).topic;
+        let topic = self.image.partition_key(SHARE_STATE_TOPIC, 0).topic;
         let key = |index| PartitionKey { topic, index };
         loop {
             let high_watermark = |index| self.partitions.committed_end(&key(index));
@@ -79,7 +75,7 @@ impl<S: Store> Broker<S> {
     pub(super) fn drain_persister(&mut self) {
         while let Some((caller, key, result)) = self.persister.poll_result() {
             match caller {
-                Caller::Partition => self.share_partition_persisted(&key, result),
+                Caller::Partition => self.with_share_leader(|leader, cx| leader.handle_persisted(cx, &key, result)),
                 Caller::Peer(id, slot) => k83_share_group_state::resolve(self, id, slot, result),
                 Caller::Offsets(id, group) => {
                     k90_describe_share_group_offsets::summary_read(self, id, group, key.partition, result)

@@ -10,8 +10,7 @@ use crate::share::dead_letters::{self, DeadLetterCall, Output};
 use crate::share::limits::DEAD_LETTER_PRODUCE_MS;
 use crate::share::message::ShareMessage;
 use crate::share::{Shares, leader, requests};
-use crate::share_state::{ShareKey, StateResult};
-use crate::{Broker, Chunk, Effect, Message, Origin, PartitionKey, ShardId, Store};
+use crate::{Broker, Chunk, Effect, Message, PartitionKey, ShardId, Store};
 use protocol::flat_produce::TOPIC_IDS_SINCE;
 use protocol::messages::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData};
 use protocol::{ApiKey, ErrorCode, Records, VersionRange, Writer};
@@ -19,7 +18,7 @@ use smallvec::smallvec;
 
 /// Between the shards of a share consumer's connection, session and partitions.
 #[derive(Debug)]
-pub struct SharePayload<C>(Box<ShareMessage<C>>);
+pub struct SharePayload<C>(pub(super) Box<ShareMessage<C>>);
 
 impl<S: Store> Broker<S> {
     /// What this shard has counted of share groups.
@@ -37,10 +36,6 @@ impl<S: Store> Broker<S> {
     /// The message leaves when the current input is settled.
     pub(super) fn send_share(&mut self, to: ShardId, message: ShareMessage<S::Chunk>) {
         self.shares.get_or_insert_default().outbox.push_back((to, message));
-    }
-
-    pub(super) fn end_share_sessions(&mut self, connection: Origin) {
-        (0..self.shards).for_each(|shard| self.send_share(ShardId(shard), ShareMessage::Disconnected(connection)));
     }
 
     /// Takes one step; false if there was none. Not inlined, because most brokers have no share groups.
@@ -70,14 +65,6 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    pub(super) fn handle_share_payload(&mut self, from: ShardId, payload: SharePayload<S::Chunk>) {
-        self.handle_share_message(from, *payload.0);
-    }
-
-    pub(super) fn share_partition_persisted(&mut self, key: &ShareKey, result: StateResult) {
-        self.with_share_leader(|leader, cx| leader.handle_persisted(cx, key, result));
-    }
-
     pub(super) fn share_log_read(&mut self, ticket: PartTicket, tell: Tell<S::Chunk>) {
         match (&mut self.shares, tell) {
             (Some(shares), Tell::Fetched(fetched)) if ticket.slot == dead_letters::SLOT => {
@@ -93,14 +80,7 @@ impl<S: Store> Broker<S> {
         self.shares.get_or_insert_default().dead_letters.handle_written(self.now, ticket, result);
     }
 
-    pub(super) fn dead_letter_call_ended(&mut self, call: &DeadLetterCall, outcome: &Outcome<S::Chunk>) {
-        let response = outcome.read(ProduceResponse::decode).unwrap_or_default();
-        let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
-        let code = partition.and_then(|it| ErrorCode::try_from(it.error_code).ok());
-        self.dead_letters_written(call.0, code.unwrap_or(ErrorCode::NetworkException));
-    }
-
-    fn handle_share_message(&mut self, from: ShardId, message: ShareMessage<S::Chunk>) {
+    pub(super) fn handle_share_message(&mut self, from: ShardId, message: ShareMessage<S::Chunk>) {
         match message {
             ShareMessage::Request(request) => {
                 // The authorizer borrows the broker.
@@ -185,7 +165,10 @@ impl<S: Store> Broker<S> {
         act(requests, &mut requests::Context { now_ms, me: self.me, shards: self.shards, image, outbox });
     }
 
-    fn with_share_leader(&mut self, act: impl FnOnce(&mut leader::Leader<S::Chunk>, &mut leader::Context<'_, S>)) {
+    pub(super) fn with_share_leader(
+        &mut self,
+        act: impl FnOnce(&mut leader::Leader<S::Chunk>, &mut leader::Context<'_, S>),
+    ) {
         let Broker { now, me, ref image, ref mut partitions, ref mut persister, ref mut shares, .. } = *self;
         let Shares { leader, dead_letters, outbox, counters, .. } = &mut **shares.get_or_insert_default();
         act(leader, &mut leader::Context { now, me, image, partitions, persister, dead_letters, outbox, counters });
@@ -202,4 +185,11 @@ fn produce_call(target: PartitionKey, batch: Vec<u8>) -> Call {
     };
     let versions = VersionRange::new(TOPIC_IDS_SINCE, ProduceRequest::VERSIONS.max);
     Call { key: ApiKey::Produce, versions, encode: Box::new(encode) }
+}
+
+/// The result of a [`produce_call`].
+pub(super) fn produce_result(outcome: &Outcome<impl Chunk>) -> ErrorCode {
+    let response = outcome.read(ProduceResponse::decode).unwrap_or_default();
+    let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
+    partition.and_then(|it| ErrorCode::try_from(it.error_code).ok()).unwrap_or(ErrorCode::NetworkException)
 }

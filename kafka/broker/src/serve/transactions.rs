@@ -9,7 +9,7 @@ use crate::api::{
 };
 use crate::config::value::boolean;
 use crate::coordinator::Append;
-use crate::metadata::{Coordinated, TRANSACTIONS_TOPIC};
+use crate::metadata::{Coordinated, MetadataImage, TRANSACTIONS_TOPIC};
 use crate::partition::ask::{Ask, Enlisting, MarkAsk, PartTicket};
 use crate::request::Request;
 use crate::txn::ask::{Told, TxnAnswer, TxnAsk, TxnQuestion, TxnRequest, TxnTell};
@@ -32,14 +32,16 @@ pub(super) enum Asker<C> {
     Suspects(Suspects),
 }
 
-impl<S: Store> Broker<S> {
+impl Enlisting {
     /// How partitions come to be in the transaction `id`; in the second protocol the broker `adds` them.
-    pub(crate) fn enlisting(&self, id: &str, adds: bool) -> Enlisting {
-        let setting = || self.image.layers().broker_value("transaction.partition.verification.enable");
+    pub(crate) fn configured(image: &MetadataImage, id: &str, adds: bool) -> Enlisting {
+        let setting = || image.layers().broker_value("transaction.partition.verification.enable");
         let is_verified = !adds && setting().and_then(|(value, _)| boolean(value.trim())) == Some(false);
         Enlisting { id: Arc::from(id), adds, is_verified }
     }
+}
 
+impl<S: Store> Broker<S> {
     /// Has each question that the client has the right to answered by its coordinator, a list by every shard, and then the request by its API.
     pub(crate) fn ask_transactions(
         &mut self,
@@ -59,7 +61,8 @@ impl<S: Store> Broker<S> {
             match &question {
                 // Without an owner the coordinator here has the right error.
                 TxnQuestion::Request(id, _) | TxnQuestion::Describe(id) => {
-                    asks.push((self.shard_coordinating(Coordinated::Transactions, id).unwrap_or(self.me), question))
+                    let owner = Coordinated::Transactions.shard(&self.image, id, self.shards);
+                    asks.push((owner.unwrap_or(self.me), question));
                 }
                 TxnQuestion::List(_) => asks.extend((0..self.shards).map(|shard| (ShardId(shard), question.clone()))),
             }
@@ -164,7 +167,7 @@ impl<S: Store> Broker<S> {
 
     /// Sends the markers for this broker, and adds the others to `remote`, by leader.
     fn send_markers(&mut self, markers: &Markers, remote: &mut BTreeMap<i32, Vec<Sent>>) {
-        let home = self.key_of(TRANSACTIONS_TOPIC, markers.home);
+        let home = self.image.partition_key(TRANSACTIONS_TOPIC, markers.home);
         // The markers of one that has resigned must not have its successor's epoch.
         let Some(coordinator_epoch) = self.partitions.leader_epoch(&home).filter(|_| self.partitions.leads(&home))
         else {
@@ -181,7 +184,7 @@ impl<S: Store> Broker<S> {
         let mut by_leader = self.coordinators.transactions.route_markers(self.now, &self.image, markers);
         if let Some(local) = by_leader.remove(&self.settings.node_id) {
             let asks = (0..).zip(&local.partitions).map(|(slot, at)| {
-                let key = self.key_of(&at.topic, at.partition);
+                let key = self.image.partition_key(&at.topic, at.partition);
                 (
                     self.image.owner(key.topic, key.index, self.shards),
                     slot,

@@ -125,7 +125,7 @@ fn produce<S: Store>(
         // The id is required only for transactional batches. Without it their partitions reject them too.
         let access = broker.access(request);
         if access.quietly().transactional_id(id).is_ok() {
-            enlisting = Some(broker.enlisting(id, header.version >= ADDS_SINCE));
+            enlisting = Some(Enlisting::configured(&broker.image, id, header.version >= ADDS_SINCE));
         } else if has_transactional_batch(&pending.body, body, apart.as_deref()) {
             refusal = access.transactional_id(id).err().or(refusal);
         }

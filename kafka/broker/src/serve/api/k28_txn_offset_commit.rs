@@ -10,6 +10,7 @@ use super::k08_offset_commit::refusal_of;
 use crate::group::commit::{CommitPartition, CommitReply, CommitRequest, CommitTopic};
 use crate::group::transactional::InTransaction;
 use crate::io::Origin;
+use crate::partition::ask::Enlisting;
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::groups::Route;
 use crate::{Broker, Store};
@@ -59,7 +60,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         let name = topic.as_ref().map_or_else(|_| Arc::from(&*asked.name), |topic| topic.name.clone());
         CommitTopic { name, id: asked.topic_id.0, partitions: partitions.collect() }
     });
-    let enlisting = broker.enlisting(&body.transactional_id, request.header.version >= ADDS_SINCE);
+    let enlisting = Enlisting::configured(&broker.image, &body.transactional_id, request.header.version >= ADDS_SINCE);
     let commit = CommitRequest {
         version: request.header.version,
         group: (&*body.group_id).into(),

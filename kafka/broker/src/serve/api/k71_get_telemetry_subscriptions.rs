@@ -5,6 +5,7 @@
 //!
 //! KIPs: 714. Deviations: see [`telemetry`](super::telemetry). Sums are asked for as totals, which is what Prometheus wants; Kafka asks for deltas.
 
+use super::telemetry;
 use crate::connections::Pushes;
 use crate::metadata::image::random_uuid;
 use crate::request::{Disconnect, Request};
@@ -27,9 +28,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             bytes.iter().fold(0, |number, byte| number << 8 | u128::from(*byte))
         });
     }
-    let (wanted, now_ms) = (broker.wanted_of(request, instance), broker.now.mono_ms);
-    let telemetry_max_bytes = broker.telemetry_bytes_max();
     let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) else { return Ok(()) };
+    let wanted = telemetry::wanted(&mut broker.patterns, &broker.image, conn, request, instance);
+    let (now_ms, telemetry_max_bytes) = (broker.now.mono_ms, telemetry::bytes_max(&broker.settings));
     let is_early = |it: &Pushes| !it.may_ask && now_ms < it.last_ms + u64::from(wanted.interval_ms.unsigned_abs());
     let response = if conn.pushes.as_deref().is_some_and(is_early) {
         GetTelemetrySubscriptionsResponse {

@@ -6,7 +6,7 @@
 //!
 //! KIPs: 714. Deviations: see [`telemetry`](super::telemetry). The payload is decoded off the shard, so a wrong one is counted, not refused.
 
-use super::telemetry::{Pushed, Wanted};
+use super::telemetry::{self, Pushed, Wanted};
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Effect, Store};
 use protocol::compress::{Codec, CompressError, decompress_capped};
@@ -16,9 +16,9 @@ use protocol::{ErrorCode, Uuid};
 /// Takes a client's metrics.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(PushTelemetryRequest::decode)?;
-    let (wanted, now_ms) = (broker.wanted_of(request, body.client_instance_id), broker.now.mono_ms);
-    let bytes_max = broker.telemetry_bytes_max().unsigned_abs() as usize;
     let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) else { return Ok(()) };
+    let wanted = telemetry::wanted(&mut broker.patterns, &broker.image, conn, request, body.client_instance_id);
+    let (now_ms, bytes_max) = (broker.now.mono_ms, telemetry::bytes_max(&broker.settings).unsigned_abs() as usize);
     let pushes = conn.pushes.get_or_insert_default();
     let is_early = pushes.has_pushed && now_ms < pushes.last_ms + u64::from(wanted.interval_ms.unsigned_abs());
     let taken = if body.client_instance_id == Uuid::ZERO || pushes.has_ended {

@@ -133,7 +133,7 @@ impl<S: Store> Api<S> {
 
 /// What becomes of a key that this client sends to this node.
 pub(crate) fn of<S: Store>(broker: &Broker<S>, client: &Client, key: ApiKey) -> Api<S> {
-    let takes_telemetry = || !client.is_at_controller && broker.takes_telemetry();
+    let takes_telemetry = || !client.is_at_controller && telemetry::is_accepted(&broker.image, &broker.settings);
     match key {
         ApiKey::GetTelemetrySubscriptions if takes_telemetry() => Api::Served(k71_get_telemetry_subscriptions::handle),
         ApiKey::PushTelemetry if takes_telemetry() => Api::Served(k72_push_telemetry::handle),

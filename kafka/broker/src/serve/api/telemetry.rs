@@ -3,8 +3,10 @@
 //! Deviations: both keys are served only while there is a subscription, so that clients of other brokers notice nothing. What is known of a
 //! client's pushes belongs to its connection, not to its instance id.
 
+use crate::connections::Conn;
+use crate::metadata::MetadataImage;
 use crate::request::Request;
-use crate::{Broker, Store};
+use crate::{BrokerSettings, Chunk};
 use protocol::Uuid;
 use regex::{Regex, RegexBuilder};
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,55 +42,59 @@ pub struct Pushed {
     pub metrics: Vec<u8>,
 }
 
-impl<S: Store> Broker<S> {
-    pub(crate) fn takes_telemetry(&self) -> bool {
-        self.image.client_metrics_names().next().is_some()
-            && self.settings.statics.get("metrics.listener").is_none_or(|it| !it.trim().is_empty())
-    }
+pub(super) fn is_accepted(image: &MetadataImage, settings: &BrokerSettings) -> bool {
+    image.client_metrics_names().next().is_some()
+        && settings.statics.get("metrics.listener").is_none_or(|it| !it.trim().is_empty())
+}
 
-    pub(super) fn telemetry_bytes_max(&self) -> i32 {
-        const KEY: &str = "telemetry.max.bytes";
-        self.settings
-            .statics
-            .get(KEY)
-            .and_then(|it| it.trim().parse().ok())
-            .unwrap_or_else(|| crate::config::broker::default(KEY))
-    }
+pub(super) fn bytes_max(settings: &BrokerSettings) -> i32 {
+    const KEY: &str = "telemetry.max.bytes";
+    settings
+        .statics
+        .get(KEY)
+        .and_then(|it| it.trim().parse().ok())
+        .unwrap_or_else(|| crate::config::broker::default(KEY))
+}
 
-    pub(super) fn wanted_of(&mut self, request: &Request<S::Chunk>, instance: Uuid) -> Wanted {
-        let software = self.connections.by_id.get(&request.origin.conn).and_then(|conn| conn.software.as_deref());
-        let fact = |selector: &str| match selector {
-            "client_id" => request.header.client_id.as_deref().unwrap_or_default().to_owned(),
-            "client_instance_id" => instance.to_string(),
-            "client_software_name" => software.map_or("unknown", |it| &it.0).to_owned(),
-            "client_software_version" => software.map_or("unknown", |it| &it.1).to_owned(),
-            "client_source_address" => crate::access::java_address(request.client.peer.ip()),
-            _ => request.client.peer.port().to_string(),
+pub(super) fn wanted(
+    patterns: &mut Patterns,
+    image: &MetadataImage,
+    conn: &Conn,
+    request: &Request<impl Chunk>,
+    instance: Uuid,
+) -> Wanted {
+    let software = conn.software.as_deref();
+    let fact = |selector: &str| match selector {
+        "client_id" => request.header.client_id.as_deref().unwrap_or_default().to_owned(),
+        "client_instance_id" => instance.to_string(),
+        "client_software_name" => software.map_or("unknown", |it| &it.0).to_owned(),
+        "client_software_version" => software.map_or("unknown", |it| &it.1).to_owned(),
+        "client_source_address" => crate::access::java_address(request.client.peer.ip()),
+        _ => request.client.peer.port().to_string(),
+    };
+    if patterns.len() > PATTERNS_MAX {
+        patterns.clear();
+    }
+    let (mut metrics, mut interval_ms) = (BTreeSet::new(), None::<i32>);
+    for values in image.client_metrics_names().filter_map(|name| image.client_metrics(name)) {
+        let list = |key: &str| {
+            values.get(key).map_or("", String::as_str).split(',').map(str::trim).filter(|it| !it.is_empty())
         };
-        if self.patterns.len() > PATTERNS_MAX {
-            self.patterns.clear();
+        let is_meant = list("match").filter_map(|pair| pair.split_once('=')).all(|(selector, pattern)| {
+            let whole = || RegexBuilder::new(&format!("^(?:{})$", pattern.trim())).size_limit(1 << 20).build().ok();
+            let pattern = patterns.entry(pattern.to_owned()).or_insert_with(whole);
+            pattern.as_ref().is_some_and(|it| it.is_match(&fact(selector.trim())))
+        });
+        if is_meant {
+            metrics.extend(list("metrics").map(str::to_owned));
+            let own = values.get("interval.ms").and_then(|it| it.trim().parse().ok()).unwrap_or(INTERVAL_MS);
+            interval_ms = Some(interval_ms.map_or(own, |least| least.min(own)));
         }
-        let (mut metrics, mut interval_ms) = (BTreeSet::new(), None::<i32>);
-        for values in self.image.client_metrics_names().filter_map(|name| self.image.client_metrics(name)) {
-            let list = |key: &str| {
-                values.get(key).map_or("", String::as_str).split(',').map(str::trim).filter(|it| !it.is_empty())
-            };
-            let is_meant = list("match").filter_map(|pair| pair.split_once('=')).all(|(selector, pattern)| {
-                let whole = || RegexBuilder::new(&format!("^(?:{})$", pattern.trim())).size_limit(1 << 20).build().ok();
-                let pattern = self.patterns.entry(pattern.to_owned()).or_insert_with(whole);
-                pattern.as_ref().is_some_and(|it| it.is_match(&fact(selector.trim())))
-            });
-            if is_meant {
-                metrics.extend(list("metrics").map(str::to_owned));
-                let own = values.get("interval.ms").and_then(|it| it.trim().parse().ok()).unwrap_or(INTERVAL_MS);
-                interval_ms = Some(interval_ms.map_or(own, |least| least.min(own)));
-            }
-        }
-        if metrics.contains("*") {
-            metrics.retain(|it| it == "*");
-        }
-        let (interval_ms, mut hasher) = (interval_ms.unwrap_or(INTERVAL_MS), DefaultHasher::new());
-        (&metrics, interval_ms, instance).hash(&mut hasher);
-        Wanted { metrics, interval_ms, id: hasher.finish() as i32 }
     }
+    if metrics.contains("*") {
+        metrics.retain(|it| it == "*");
+    }
+    let (interval_ms, mut hasher) = (interval_ms.unwrap_or(INTERVAL_MS), DefaultHasher::new());
+    (&metrics, interval_ms, instance).hash(&mut hasher);
+    Wanted { metrics, interval_ms, id: hasher.finish() as i32 }
 }

@@ -25,6 +25,7 @@ use crate::quota::Kind;
 use crate::region::{Region, RegionCall};
 use crate::replication::checkpoint::HighWatermarks;
 use crate::serve::producer_ids::granted_block;
+use crate::serve::shares::produce_result;
 use crate::settings::ClusterSettings;
 use crate::share::dead_letters::DeadLetterCall;
 use crate::share_state::persister::StateCall;
@@ -243,7 +244,7 @@ impl<S: Store> Broker<S> {
                         .handle_measurement(measurement, outcome.read(DescribeLogDirsResponse::decode).ok().as_ref());
                 }
             }
-            Purpose::DeadLetter(call) => self.dead_letter_call_ended(&call, outcome),
+            Purpose::DeadLetter(call) => self.dead_letters_written(call.0, produce_result(outcome)),
             Purpose::Review(call) => {
                 self.cluster.review.handle_response(context!(self), &mut self.partitions, call, outcome)
             }

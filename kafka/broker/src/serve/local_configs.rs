@@ -3,6 +3,7 @@
 
 use crate::Chunk;
 use crate::access::Access;
+use crate::api::answer::invalid;
 use crate::config::alter::{Operation, Step};
 use crate::config::cordon;
 use crate::config::resource::ResourceType;
@@ -79,7 +80,7 @@ impl BrokerChange {
         let dirs = || settings.log_dirs.iter().enumerate().filter(|(at, _)| settings.is_for_partitions(*at));
         match self.cordons().find(|entry| !dirs().any(|(_, dir)| cordon::covers(entry, &dir.path))) {
             None => Ok(()),
-            Some(entry) => Err(invalid(&format!(
+            Some(entry) => Err(invalid(format!(
                 "All entries in cordoned.log.dirs must be present in log.dirs or log.dir. Missing entries : {entry:.1000}"
             ))),
         }
@@ -130,8 +131,4 @@ pub(super) fn check(
         change.check_cleaner_threads(image)?;
     }
     Ok(())
-}
-
-fn invalid(message: &str) -> Rejection {
-    Rejection::new(ErrorCode::InvalidRequest, message)
 }

@@ -1,7 +1,7 @@
 //! What AlterConfigs (33) and IncrementalAlterConfigs (44) have in common: which resources a request names, and what becomes of
 //! each of them. What an alteration comes to is planned by the [controller](crate::controller::plan).
 
-use super::answer::Planning;
+use super::answer::{Planning, invalid};
 use crate::config::alter::{Operation, Step};
 use crate::config::resource::ResourceType;
 use crate::controller::plan::{How, Plan, Rejection, Target};
@@ -29,24 +29,6 @@ pub(crate) struct Asked<'a> {
     pub(crate) configs: Vec<AskedConfig<'a>>,
 }
 
-/// What became of one resource.
-#[derive(Clone, Debug)]
-pub(crate) struct Outcome {
-    pub(crate) kind: i8,
-    pub(crate) name: String,
-    pub(crate) result: Result<(), Rejection>,
-}
-
-impl Outcome {
-    pub(crate) fn code(&self) -> i16 {
-        self.result.as_ref().map_or_else(|rejection| rejection.code, |()| ErrorCode::None).code()
-    }
-
-    pub(crate) fn message(&self) -> Option<protocol::Str<'static>> {
-        self.result.as_ref().err().map(|rejection| rejection.message.clone().into())
-    }
-}
-
 /// Whether the keys that are not named fall back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
@@ -61,7 +43,8 @@ pub(crate) enum Mode {
 pub(crate) struct Planned {
     pub(crate) plan: Plan,
     pub(crate) loggers: Loggers,
-    pub(crate) outcomes: Vec<Outcome>,
+    /// One for each resource.
+    pub(crate) outcomes: Vec<Result<(), Rejection>>,
 }
 
 /// Plans all resources of a request. Those that are refused leave the others alone.
@@ -70,7 +53,7 @@ pub(crate) fn plan(planning: &Planning<'_>, asked: &[Asked<'_>], mode: Mode) -> 
     let mut times: BTreeMap<(i8, &str), usize> = BTreeMap::new();
     asked.iter().for_each(|resource| *times.entry((resource.kind, resource.name)).or_default() += 1);
     let outcomes = asked.iter().map(|resource| {
-        let result = match times.get(&(resource.kind, resource.name)) {
+        match times.get(&(resource.kind, resource.name)) {
             Some(1) if let Err(code) = planning.access.configs(resource.kind, resource.name) => Err(code.into()),
             // These keys make the nodes log in elsewhere with their own credentials, and stop producers.
             Some(1)
@@ -85,8 +68,7 @@ pub(crate) fn plan(planning: &Planning<'_>, asked: &[Asked<'_>], mode: Mode) -> 
             }
             Some(1) => alter(&mut plan, resource, mode),
             _ => Err(invalid("Each resource must appear at most once.")),
-        };
-        Outcome { kind: resource.kind, name: resource.name.to_owned(), result }
+        }
     });
     let outcomes = outcomes.collect();
     Planned { plan, loggers, outcomes }
@@ -191,8 +173,4 @@ fn own_number(settings: &BrokerSettings, name: &str, unexpected: impl Fn(i32, i3
         Ok(number) => Err(invalid(unexpected(own, number))),
         Err(_) => Err(invalid(format!("Node id must be an integer, but it is: {name}"))),
     }
-}
-
-fn invalid(message: impl Into<String>) -> Rejection {
-    Rejection::new(ErrorCode::InvalidRequest, message)
 }

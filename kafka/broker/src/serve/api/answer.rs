@@ -8,6 +8,7 @@ use crate::loggers::Loggers;
 use crate::request::{Disconnect, Request};
 use protocol::messages::*;
 use protocol::{EncodeError, ErrorCode, Str, Writer};
+use std::collections::BTreeMap;
 
 /// Says what a request comes to. Sending it to the controller, writing and answering are the caller's.
 pub(crate) type Planner<C> = fn(&mut Planning<'_>, &Request<C>) -> Result<Change, Disconnect>;
@@ -35,6 +36,11 @@ impl Change {
     /// Of a request without a timeout of its own.
     pub(crate) fn of(plan: Plan, answer: impl Into<Answer>) -> Change {
         Change { timeout_ms: Some(plan.image().settings().request_timeout_ms), plan: Some(plan), answer: answer.into() }
+    }
+
+    /// Without the plan, if the request only asks for validation.
+    pub(crate) fn dry_run_if(self, validate_only: bool) -> Change {
+        Change { plan: self.plan.filter(|_| !validate_only), ..self }
     }
 }
 
@@ -156,4 +162,19 @@ impl Answer {
 /// Code and message of an outcome.
 pub(crate) fn error_of(outcome: Result<(), Rejection>) -> (i16, Option<Str<'static>>) {
     outcome.map_or_else(|why| (why.code.code(), Some(why.message.into())), |()| (ErrorCode::None.code(), None))
+}
+
+/// An INVALID_REQUEST.
+pub(crate) fn invalid(message: impl Into<String>) -> Rejection {
+    Rejection::new(ErrorCode::InvalidRequest, message)
+}
+
+/// Each topic of a request once, at its first mention, with an error if it is named again.
+pub(super) fn once_each<T>(topics: &[T], name: fn(&T) -> &str) -> impl Iterator<Item = (&T, Result<(), Rejection>)> {
+    let mut times: BTreeMap<&str, usize> = BTreeMap::new();
+    topics.iter().for_each(|topic| *times.entry(name(topic)).or_default() += 1);
+    topics.iter().filter_map(move |topic| match times.remove(name(topic))? {
+        1 => Some((topic, Ok(()))),
+        _ => Some((topic, Err(invalid("Duplicate topic name.")))),
+    })
 }

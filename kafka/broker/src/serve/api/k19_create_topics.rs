@@ -8,11 +8,11 @@
 //!
 //! Deviations: `remote.storage.enable=true` is refused until there is tiered storage.
 
-use super::answer::{Change, Planning};
+use super::answer::{Change, Planning, invalid, once_each};
 use super::description::topic_entries;
 use super::mutations::Mutations;
 use crate::config::Values;
-use crate::controller::plan::{Layout, NewTopic, Plan, Rejection};
+use crate::controller::plan::{Layout, NewTopic, Rejection};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
@@ -23,7 +23,6 @@ use protocol::messages::create_topics::{
     CreateTopicsResponse,
 };
 use security::acl::{Operation, Resource};
-use std::collections::BTreeMap;
 
 /// First version that knows THROTTLING_QUOTA_EXCEEDED.
 const STRICT_SINCE: i16 = 6;
@@ -31,38 +30,16 @@ const STRICT_SINCE: i16 = 6;
 /// Makes topics.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(CreateTopicsRequest::decode)?;
-    let mutations = Mutations::of(planning, request, STRICT_SINCE);
-    let (plan, response) = plan(planning, mutations, &body);
-    Ok(Change {
-        plan: (!body.validate_only).then_some(plan),
-        answer: response.into(),
-        timeout_ms: Some(body.timeout_ms),
-    })
-}
-
-fn plan(
-    planning: &mut Planning<'_>,
-    mut mutations: Mutations,
-    body: &CreateTopicsRequest<'_>,
-) -> (Plan, CreateTopicsResponse<'static>) {
+    let mut mutations = Mutations::of(planning, request, STRICT_SINCE);
     let Planning { controller, access, .. } = planning;
     let mut plan = controller.plan();
     let mut topics: Vec<CreatableTopicResult<'static>> = Vec::new();
-    let mut times: BTreeMap<&str, usize> = BTreeMap::new();
-    body.topics.iter().for_each(|topic| *times.entry(&topic.name).or_default() += 1);
-    for topic in &body.topics {
-        // Answered once, at the first mention.
-        let Some(times) = times.remove(&*topic.name) else { continue };
-        let planned = if times > 1 {
-            Err(Rejection::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
-        } else if let Err(code) = access.topic_name(&topic.name) {
-            Err(Rejection::new(code, "Authorization failed."))
-        } else {
-            mutations
-                .check()
-                .and_then(|()| new_topic(topic))
-                .and_then(|new| plan.create_topic(&new, controller.random()))
-        };
+    for (topic, unique) in once_each(&body.topics, |topic| &topic.name) {
+        let planned = unique
+            .and_then(|()| access.topic_name(&topic.name).map_err(|code| Rejection::new(code, "Authorization failed.")))
+            .and_then(|()| mutations.check())
+            .and_then(|()| new_topic(topic))
+            .and_then(|new| plan.create_topic(&new, controller.random()));
         planned.iter().for_each(|made| mutations.count(made.partitions.len()));
         topics.push(match planned {
             Ok(made) if !access.quietly().may(Operation::DescribeConfigs, Resource::Topic, &made.name) => {
@@ -78,7 +55,8 @@ fn plan(
             Err(rejection) => failed(topic.name.to_string(), rejection),
         });
     }
-    (plan, CreateTopicsResponse { throttle_time_ms: mutations.throttle_time_ms(), topics })
+    let answer = CreateTopicsResponse { throttle_time_ms: mutations.throttle_time_ms(), topics }.into();
+    Ok(Change { plan: (!body.validate_only).then_some(plan), answer, timeout_ms: Some(body.timeout_ms) })
 }
 
 fn new_topic(asked: &CreatableTopic<'_>) -> Result<NewTopic, Rejection> {
@@ -91,7 +69,7 @@ fn new_topic(asked: &CreatableTopic<'_>) -> Result<NewTopic, Rejection> {
         }
     } else if partitions != -1 || factor != -1 {
         let message = "With a manual assignment, the number of partitions and the replication factor must be -1";
-        return Err(Rejection::new(ErrorCode::InvalidRequest, message));
+        return Err(invalid(message));
     } else {
         manual(&asked.assignments)?
     };

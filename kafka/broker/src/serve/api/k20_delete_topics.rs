@@ -6,7 +6,7 @@
 //! KIPs: 4, 516 (ids). Deviations: the broker's own topics are refused with INVALID_TOPIC_EXCEPTION; Kafka deletes
 //! them. `offsets.topic.delete.enable` allows it for `__consumer_offsets`.
 
-use super::answer::{Change, Planning};
+use super::answer::{Change, Planning, error_of, invalid};
 use super::mutations::Mutations;
 use crate::controller::plan::{Plan, Rejection};
 use crate::metadata::TopicImage;
@@ -46,7 +46,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     } else {
         let code = if version < 3 { ErrorCode::InvalidRequest } else { ErrorCode::TopicDeletionDisabled };
         let disabled = Rejection::new(code, "Topics cannot be deleted: delete.topic.enable is false");
-        let refused = named.iter().map(|topic| result(topic, None, Some(disabled.clone()))).collect();
+        let refused = named.iter().map(|topic| result(topic, None, Err(disabled.clone()))).collect();
         (planning.controller.plan(), refused)
     };
     Ok(Change {
@@ -96,21 +96,13 @@ fn plan(
                 )
             }
         };
-        results.push(result(topic, found.map(AsRef::as_ref), outcome.err()));
+        results.push(result(topic, found.map(AsRef::as_ref), outcome));
     }
     (plan, results)
 }
 
-fn invalid(message: &str) -> Rejection {
-    Rejection::new(ErrorCode::InvalidRequest, message)
-}
-
-fn result(named: &Named, found: Option<&TopicImage>, rejection: Option<Rejection>) -> DeletableTopicResult<'static> {
+fn result(named: &Named, found: Option<&TopicImage>, outcome: Result<(), Rejection>) -> DeletableTopicResult<'static> {
     let name = found.map(|topic| topic.name.to_string()).or_else(|| named.name.clone());
-    DeletableTopicResult {
-        name: name.map(Into::into),
-        topic_id: found.map_or(named.id, |topic| topic.id),
-        error_code: rejection.as_ref().map_or(ErrorCode::None, |rejection| rejection.code).code(),
-        error_message: rejection.map(|rejection| rejection.message.into()),
-    }
+    let (topic_id, (error_code, error_message)) = (found.map_or(named.id, |topic| topic.id), error_of(outcome));
+    DeletableTopicResult { name: name.map(Into::into), topic_id, error_code, error_message }
 }

@@ -4,6 +4,7 @@
 //!
 //! KIPs: 140, 290 (prefixes), 373 (users). Deviations: the rules come in order.
 
+use super::answer::invalid;
 use crate::controller::plan::Rejection;
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
@@ -67,9 +68,5 @@ pub(super) fn check_authorizer(image: &MetadataImage) -> Result<(), Rejection> {
 pub(super) fn check_filter(filter: &Filter<'_>) -> Result<(), Rejection> {
     let is_unknown =
         [filter.resource as i8, filter.pattern as i8, filter.operation as i8, filter.permission as i8].contains(&0);
-    if is_unknown {
-        Err(Rejection::new(ErrorCode::InvalidRequest, "The filter has an UNKNOWN element"))
-    } else {
-        Ok(())
-    }
+    if is_unknown { Err(invalid("The filter has an UNKNOWN element")) } else { Ok(()) }
 }

@@ -4,7 +4,7 @@
 //!
 //! KIPs: 140, 290, 373, 801, 1276 (subnets). Deviations: a rule has at most 8 KiB. Hosts are compared as addresses, so `::1` matches.
 
-use super::answer::{Change, Planning, error_of};
+use super::answer::{Change, Planning, error_of, invalid};
 use super::k29_describe_acls::check_authorizer;
 use crate::controller::plan::Rejection;
 use crate::metadata::features::ACL_SUBNETS_SINCE;
@@ -58,13 +58,13 @@ fn checked(creation: &AclCreation<'_>) -> Result<Acl, Rejection> {
         }
         _ => return Ok(acl),
     };
-    Err(Rejection::new(ErrorCode::InvalidRequest, why))
+    Err(invalid(why))
 }
 
 /// A node from before subnets would ignore a DENY for one, so they wait for the level that keeps such nodes out.
 fn check_host(host: &str, metadata_version: i16) -> Result<(), Rejection> {
     if host.is_empty() {
-        return Err(Rejection::new(ErrorCode::InvalidRequest, "The host is empty: use * for all hosts"));
+        return Err(invalid("The host is empty: use * for all hosts"));
     }
     if !host.contains('/') {
         return Ok(());
@@ -74,10 +74,7 @@ fn check_host(host: &str, metadata_version: i16) -> Result<(), Rejection> {
         return Err(Rejection::new(ErrorCode::UnsupportedVersion, why));
     }
 
-    host.parse::<Subnet>().map(drop).map_err(|why| {
-        Rejection::new(
-            ErrorCode::InvalidRequest,
-            format!("Invalid CIDR notation '{}': {why}", security::printable(host)),
-        )
-    })
+    host.parse::<Subnet>()
+        .map(drop)
+        .map_err(|why| invalid(format!("Invalid CIDR notation '{}': {why}", security::printable(host))))
 }

@@ -5,13 +5,11 @@
 //!
 //! KIPs: 140, 290, 373, 801. Deviations: a rule that several filters match counts once for each.
 
-use super::answer::{Answer, Change, Planning, error_of};
+use super::answer::{Answer, Change, Planning, error_of, invalid};
 use super::k29_describe_acls::{check_authorizer, check_filter};
 use crate::controller::limits::CHANGES_PER_REQUEST_MAX;
-use crate::controller::plan::Rejection;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
-use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use protocol::messages::delete_acls::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest, DeleteAclsResponse,
@@ -41,10 +39,9 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     let mut answer = Answer::from(DeleteAclsResponse { throttle_time_ms: 0, filter_results: results.collect() });
     let deleted = match ids.len() {
         ..=CHANGES_PER_REQUEST_MAX => plan.delete_acls(ids.into_iter().collect_set().into_iter()),
-        _ => Err(Rejection::new(
-            ErrorCode::InvalidRequest,
-            format!("Cannot remove more than {CHANGES_PER_REQUEST_MAX} acls in a single delete operation."),
-        )),
+        _ => Err(invalid(format!(
+            "Cannot remove more than {CHANGES_PER_REQUEST_MAX} acls in a single delete operation."
+        ))),
     };
     deleted.unwrap_or_else(|why| answer.fail(&why));
     Ok(Change::of(plan, answer))

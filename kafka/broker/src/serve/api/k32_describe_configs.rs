@@ -9,6 +9,7 @@
 //! of a topic's key name every broker key that somebody set, also one of another unit (`log.retention.hours`), and the source is
 //! that key's; Kafka shows the value and calls it a default. Our own keys are listed too, and [`region`] adds a private resource type.
 
+use super::answer::invalid;
 use super::description::{Describe, Entry, is_wanted};
 use super::region;
 use crate::access::Access;
@@ -136,8 +137,4 @@ fn own_number(describe: &Describe<'_>, name: &str, unexpected: String) -> Result
         Ok(_) => Err(invalid(unexpected)),
         Err(_) => Err(invalid(format!("Broker id must be an integer, but it is: {name}"))),
     }
-}
-
-fn invalid(message: impl Into<String>) -> Rejection {
-    Rejection::new(ErrorCode::InvalidRequest, message)
 }

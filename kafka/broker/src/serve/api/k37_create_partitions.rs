@@ -5,16 +5,14 @@
 //!
 //! KIPs: 195, 599 (version 3 says that clients understand throttling). Deviations: none known.
 
-use super::answer::{Change, Planning};
+use super::answer::{Change, Planning, error_of, once_each};
 use super::mutations::Mutations;
 use crate::controller::plan::Rejection;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
-use protocol::ErrorCode;
 use protocol::messages::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic, CreatePartitionsTopicResult,
 };
-use std::collections::BTreeMap;
 
 /// First version that knows THROTTLING_QUOTA_EXCEEDED.
 const STRICT_SINCE: i16 = 3;
@@ -24,20 +22,15 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     let body = request.body(CreatePartitionsRequest::decode)?;
     let (mut plan, mut mutations) = (planning.controller.plan(), Mutations::of(planning, request, STRICT_SINCE));
     let mut results = Vec::new();
-    let mut times: BTreeMap<&str, usize> = BTreeMap::new();
-    body.topics.iter().for_each(|topic| *times.entry(&topic.name).or_default() += 1);
-    for topic in &body.topics {
-        // Answered once, at the first mention.
-        let Some(times) = times.remove(&*topic.name) else { continue };
-        let outcome = if times > 1 {
-            Err(Rejection::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
-        } else {
-            let had = plan.image().topic(&topic.name).map_or(0, |known| known.partitions.len());
-            let may = planning.access.topic_name(&topic.name).map_err(Rejection::from).and_then(|()| mutations.check());
-            let grown = may.and_then(|()| plan.grow_topic(&topic.name, topic.count, manual(topic)));
-            grown.inspect(|()| mutations.count((topic.count.unsigned_abs() as usize).saturating_sub(had)))
-        };
-        results.push(result(&topic.name, outcome));
+    for (topic, unique) in once_each(&body.topics, |topic| &topic.name) {
+        let had = plan.image().topic(&topic.name).map_or(0, |known| known.partitions.len());
+        let grown = unique
+            .and_then(|()| planning.access.topic_name(&topic.name).map_err(Rejection::from))
+            .and_then(|()| mutations.check())
+            .and_then(|()| plan.grow_topic(&topic.name, topic.count, manual(topic)))
+            .inspect(|()| mutations.count((topic.count.unsigned_abs() as usize).saturating_sub(had)));
+        let (error_code, error_message) = error_of(grown);
+        results.push(CreatePartitionsTopicResult { name: topic.name.to_string().into(), error_code, error_message });
     }
     let answer = CreatePartitionsResponse { throttle_time_ms: mutations.throttle_time_ms(), results }.into();
     Ok(Change { plan: (!body.validate_only).then_some(plan), answer, timeout_ms: Some(body.timeout_ms) })
@@ -46,13 +39,4 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
 fn manual(topic: &CreatePartitionsTopic<'_>) -> Option<Vec<Vec<i32>>> {
     let assignments = topic.assignments.as_ref()?;
     Some(assignments.iter().map(|assignment| assignment.broker_ids.clone()).collect())
-}
-
-fn result(name: &str, outcome: Result<(), Rejection>) -> CreatePartitionsTopicResult<'static> {
-    let rejection = outcome.err();
-    CreatePartitionsTopicResult {
-        name: name.to_owned().into(),
-        error_code: rejection.as_ref().map_or(ErrorCode::None, |rejection| rejection.code).code(),
-        error_message: rejection.map(|rejection| rejection.message.into()),
-    }
 }

@@ -9,7 +9,7 @@
 //! INVALID_REQUEST; Kafka answers UNKNOWN_SERVER_ERROR.
 
 use super::alteration::{self, Asked, AskedConfig, Mode, Planned};
-use super::answer::{Change, Planning};
+use super::answer::{Change, Planning, error_of};
 use crate::config::resource::ResourceType;
 use crate::request::{Disconnect, Request};
 
@@ -29,40 +29,23 @@ pub(crate) fn is_of_loggers<C: Chunk>(request: &Request<C>) -> bool {
 /// Alters configurations.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(IncrementalAlterConfigsRequest::decode)?;
-    let asked: Vec<Asked<'_>> = body
-        .resources
-        .iter()
-        .map(|resource| Asked {
-            kind: resource.resource_type,
-            name: &resource.resource_name,
-            configs: resource
-                .configs
-                .iter()
-                .map(|config| AskedConfig {
-                    key: &config.name,
-                    operation: config.config_operation,
-                    value: config.value.as_deref(),
-                })
-                .collect(),
-        })
-        .collect();
-
-    let planned = alteration::plan(planning, &asked, Mode::Incremental);
-    let Planned { plan, loggers, outcomes } = planned;
+    let asked = Vec::from_iter(body.resources.iter().map(|resource| {
+        let configs = resource.configs.iter().map(|config| AskedConfig {
+            key: &config.name,
+            operation: config.config_operation,
+            value: config.value.as_deref(),
+        });
+        Asked { kind: resource.resource_type, name: &resource.resource_name, configs: configs.collect() }
+    }));
+    let Planned { plan, loggers, outcomes } = alteration::plan(planning, &asked, Mode::Incremental);
 
     if !body.validate_only {
         *planning.loggers = loggers;
     }
-    let responses = outcomes
-        .into_iter()
-        .map(|outcome| AlterConfigsResourceResponse {
-            error_code: outcome.code(),
-            error_message: outcome.message(),
-            resource_type: outcome.kind,
-            resource_name: outcome.name.into(),
-        })
-        .collect();
-    let answer = IncrementalAlterConfigsResponse { throttle_time_ms: 0, responses };
-    let change = Change::of(plan, answer);
-    Ok(Change { plan: change.plan.filter(|_| !body.validate_only), ..change })
+    let responses = asked.iter().zip(outcomes).map(|(resource, outcome)| {
+        let ((error_code, error_message), resource_name) = (error_of(outcome), resource.name.to_owned().into());
+        AlterConfigsResourceResponse { error_code, error_message, resource_type: resource.kind, resource_name }
+    });
+    let answer = IncrementalAlterConfigsResponse { throttle_time_ms: 0, responses: responses.collect() };
+    Ok(Change::of(plan, answer).dry_run_if(body.validate_only))
 }

@@ -4,13 +4,12 @@
 //!
 //! KIPs: 546, 599, 612. Deviations: an `ip` is an address, never a name.
 
-use super::answer::{Change, Planning, error_of};
+use super::answer::{Change, Planning, error_of, invalid};
 use super::k48_describe_client_quotas::ENTITIES;
 use crate::controller::plan::{Plan, Rejection};
 use crate::quota::{Entity, IP, Kind};
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
-use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use protocol::messages::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AnsweredEntry, EntityData, EntryData,
@@ -41,8 +40,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         AnsweredEntry { error_code, error_message, entity: entity.collect() }
     });
     let response = AlterClientQuotasResponse { throttle_time_ms: 0, entries: entries.collect() };
-    let change = Change::of(plan, response);
-    Ok(Change { plan: change.plan.filter(|_| !body.validate_only), ..change })
+    Ok(Change::of(plan, response).dry_run_if(body.validate_only))
 }
 
 fn alter(plan: &mut Plan, entity: &Entity, entry: &EntryData<'_>) -> Result<(), Rejection> {
@@ -89,8 +87,4 @@ fn alter(plan: &mut Plan, entity: &Entity, entry: &EntryData<'_>) -> Result<(), 
         }
     }
     plan.alter_quotas(entity, &values)
-}
-
-fn invalid(message: impl Into<String>) -> Rejection {
-    Rejection::new(ErrorCode::InvalidRequest, message)
 }

@@ -5,7 +5,7 @@
 //! KIPs: 500. Deviations: a broker that is running is not taken out (INVALID_REQUEST): Kafka does that, and leaves its
 //! partitions without a leader until it is started again.
 
-use super::answer::{Change, Planning, error_of};
+use super::answer::{Change, Planning, error_of, invalid};
 use crate::controller::plan::Rejection;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
@@ -17,10 +17,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     let id = request.body(UnregisterBrokerRequest::decode)?.broker_id;
     let mut plan = planning.controller.plan();
     let outcome = if plan.image().is_alive(plan.image().settings().node_of(id)) {
-        Err(Rejection::new(
-            ErrorCode::InvalidRequest,
-            format!("Broker {id} is running: stop it before it is unregistered"),
-        ))
+        Err(invalid(format!("Broker {id} is running: stop it before it is unregistered")))
     } else if plan.image().broker(id).is_none() {
         Err(Rejection::new(ErrorCode::BrokerIdNotRegistered, format!("Broker ID {id} is not currently registered")))
     } else {

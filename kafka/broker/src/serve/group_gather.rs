@@ -19,8 +19,18 @@ pub(crate) struct GroupGather {
 }
 
 impl<S: Store> Broker<S> {
-    /// Asks the owner of every group that the client has the right to, and answers the request once all have told.
-    pub(crate) fn gather_groups(&mut self, request: &Request<S::Chunk>, asks: Vec<(ShardId, GroupQuestion)>) {
+    /// Asks the owner of every group that the client has the right to, and answers the request once all have told. A list
+    /// comes from every shard or, where each core is a broker, from this one.
+    pub(crate) fn gather_groups(&mut self, request: &Request<S::Chunk>, questions: Vec<GroupQuestion>) {
+        let shards = if self.settings.has_core_endpoints() { self.me.0..self.me.0 + 1 } else { 0..self.shards };
+        let mut asks = Vec::with_capacity(questions.len());
+        for question in questions {
+            match question.group() {
+                Some(group) => asks.push((self.ask_about_group(group.as_str()), question)),
+                None => asks.extend(shards.clone().map(|shard| (ShardId(shard), question.clone()))),
+            }
+        }
+
         let gather = self.gathers.next_id();
         let waiting =
             GroupGather { origin: request.origin, header: request.header.clone(), client: request.client.clone() };

@@ -35,7 +35,7 @@ const TOP_ERROR_SINCE: i16 = 2;
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(OffsetFetchRequest::decode)?;
     let version = request.header.version;
-    let asks = if version >= GROUPS_SINCE {
+    let asks: Vec<_> = if version >= GROUPS_SINCE {
         body.groups.iter().map(|group| ask_group(broker, request.origin, group, version, body.require_stable)).collect()
     } else {
         let topics = body.topics.as_ref().map(|topics| {
@@ -54,9 +54,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             require_stable: body.require_stable,
         }]
     };
-    let asks = asks.into_iter().map(|ask| (broker.ask_about_group(ask.group.as_str()), GroupQuestion::Fetch(ask)));
-    let asks = asks.collect();
-    broker.gather_groups(request, asks);
+    broker.gather_groups(request, asks.into_iter().map(GroupQuestion::Fetch).collect());
     Ok(())
 }
 

@@ -25,12 +25,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         member: (&*body.member_id).into(),
         instance: body.group_instance_id.as_deref().map(Into::into),
     };
-    let outcome = broker.coordinators.groups.coordinator.heartbeat(broker.now, &heartbeat);
-    match outcome
-        .is_ok()
-        .then(|| broker.coordinators.groups.coordinator.hold_ms(&heartbeat, request.client.heartbeat_wait))
-        .flatten()
-    {
+    let coordinator = &mut broker.coordinators.groups.coordinator;
+    let outcome = coordinator.heartbeat(broker.now, &heartbeat);
+    match outcome.ok().and_then(|()| coordinator.hold_ms(&heartbeat, request.client.heartbeat_wait)) {
         Some(ms) => broker.coordinators.groups.hold(request, heartbeat, ms),
         None => answer(broker, request.origin, &request.header, outcome.err().unwrap_or(ErrorCode::None)),
     }

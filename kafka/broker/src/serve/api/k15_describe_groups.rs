@@ -25,12 +25,10 @@ const NOT_FOUND_SINCE: i16 = 6;
 /// Describes the groups of one request.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DescribeGroupsRequest::decode)?;
-    let asks = body.groups.iter().map(|group| {
+    let asks = Vec::from_iter(body.groups.iter().map(|group| {
         let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
-        let ask = GroupQuestion::Describe { group: GroupId::from(&**group), operations };
-        (broker.ask_about_group(group), ask)
-    });
-    let asks = asks.collect();
+        GroupQuestion::Describe { group: GroupId::from(&**group), operations }
+    }));
     broker.gather_groups(request, asks);
     Ok(())
 }

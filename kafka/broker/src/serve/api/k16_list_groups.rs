@@ -10,19 +10,15 @@
 use crate::group::ask::{GroupAnswer, GroupQuestion};
 use crate::request::{Disconnect, Request};
 use crate::serve::group_gather::GroupGather;
-use crate::{Broker, ShardId, Store};
+use crate::{Broker, Store};
 use protocol::messages::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 
 /// Lists the groups of all shards, or of the one that was asked.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ListGroupsRequest::decode)?;
     let words = |filter: &[protocol::Str<'_>]| filter.iter().map(|word| word.to_string()).collect::<Vec<_>>();
-    let states = words(&body.states_filter);
-    let types = words(&body.types_filter);
-    let ask = GroupQuestion::List { states, types };
-    let cores = if broker.settings.has_core_endpoints() { broker.me.0..broker.me.0 + 1 } else { 0..broker.shards };
-    let asks = cores.map(|shard| (ShardId(shard), ask.clone())).collect();
-    broker.gather_groups(request, asks);
+    let (states, types) = (words(&body.states_filter), words(&body.types_filter));
+    broker.gather_groups(request, vec![GroupQuestion::List { states, types }]);
     Ok(())
 }
 

@@ -16,11 +16,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let mut groups: Vec<GroupId> = body.groups_names.iter().map(|name| GroupId::from(&**name)).collect();
     groups.sort_unstable();
     groups.dedup();
-    let asks = groups
-        .into_iter()
-        .map(|group| (broker.ask_about_group(group.as_str()), GroupQuestion::Delete(group)))
-        .collect();
-    broker.gather_groups(request, asks);
+    broker.gather_groups(request, groups.into_iter().map(GroupQuestion::Delete).collect());
     Ok(())
 }
 

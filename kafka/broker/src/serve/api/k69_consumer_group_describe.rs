@@ -35,12 +35,10 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         return Ok(());
     }
 
-    let asks = body.group_ids.iter().map(|group| {
+    let asks = Vec::from_iter(body.group_ids.iter().map(|group| {
         let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
-        let ask = GroupQuestion::DescribeConsumer { group: GroupId::from(&**group), operations };
-        (broker.ask_about_group(group), ask)
-    });
-    let asks = asks.collect();
+        GroupQuestion::DescribeConsumer { group: GroupId::from(&**group), operations }
+    }));
     broker.gather_groups(request, asks);
     Ok(())
 }

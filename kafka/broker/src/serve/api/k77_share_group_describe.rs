@@ -37,7 +37,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let mut seen = HashSet::new();
     let queries = Vec::from_iter(body.group_ids.iter().filter(|group| seen.insert(*group)).map(|group| {
         let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
-        (broker.ask_about_group(group), GroupQuestion::DescribeShare { group: (&**group).into(), operations })
+        GroupQuestion::DescribeShare { group: (&**group).into(), operations }
     }));
     broker.gather_groups(request, queries);
     Ok(())

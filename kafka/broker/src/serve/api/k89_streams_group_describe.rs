@@ -41,15 +41,13 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 
     // Otherwise a few bytes of request could repeat a megabyte of topology any number of times.
     let mut seen = HashSet::new();
-    let queries = body.group_ids.iter().filter(|group| seen.insert(*group)).map(|group| {
-        let query = GroupQuestion::DescribeStreams {
+    let queries = Vec::from_iter(body.group_ids.iter().filter(|group| seen.insert(*group)).map(|group| {
+        GroupQuestion::DescribeStreams {
             group: GroupId::from(&**group),
             operations: broker.access(request).operations(body.include_authorized_operations, Resource::Group, group),
             wants_description: body.include_topology_description,
-        };
-        (broker.ask_about_group(group), query)
-    });
-    let queries = queries.collect();
+        }
+    }));
     broker.gather_groups(request, queries);
     Ok(())
 }

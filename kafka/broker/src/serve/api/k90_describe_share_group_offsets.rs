@@ -83,7 +83,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         |it: RequestTopic<'_>| OffsetsTopic { name: (&*it.topic_name).into(), id: [0; 16], partitions: it.partitions };
     let queries = Vec::from_iter(groups.into_iter().map(|it| {
         let topics = it.topics.map(|topics| topics.into_iter().map(topic).collect());
-        (broker.ask_about_group(&it.group_id), GroupQuestion::SharePartitions { group: (&*it.group_id).into(), topics })
+        GroupQuestion::SharePartitions { group: (&*it.group_id).into(), topics }
     }));
     broker.gather_groups(request, queries);
     Ok(())

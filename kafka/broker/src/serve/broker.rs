@@ -398,7 +398,7 @@ impl<S: Store> Broker<S> {
             Api::Change(planner) if is_served => self.change(request, planner),
             Api::Quorum => self.ask_quorum(request),
             Api::Served(_) | Api::Change(_) | Api::Foreign => Err(Disconnect::Version { key, version }),
-            Api::Refused(refused) => refused.handle(self, request),
+            Api::Refused(refuse) => api::unserved::handle(refuse, self, request),
         }
     }
 

@@ -66,6 +66,20 @@ pub(crate) struct Gather<C> {
     pub(crate) kind: GatherKind,
 }
 
+impl<C> Gather<C> {
+    /// The name of each topic, with what `encode` makes of the index and slot of each of its partitions.
+    pub(crate) fn results<T>(
+        &self,
+        encode: impl Fn(i32, &Option<Tell<C>>) -> T,
+    ) -> impl Iterator<Item = (&str, Vec<T>)> {
+        let mut slots = self.slots.iter();
+        self.topics.iter().map(move |topic| {
+            let partitions = topic.partitions.iter().zip(&mut slots).map(|(index, slot)| encode(*index, slot));
+            (&*topic.name, partitions.collect())
+        })
+    }
+}
+
 /// The requests of one shard that wait for parts.
 #[derive(Debug)]
 pub(crate) struct Gathers<C> {

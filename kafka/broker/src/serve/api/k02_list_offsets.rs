@@ -18,6 +18,7 @@ use crate::partition::lookup;
 use crate::request::{Disconnect, Request};
 use crate::serve::gather::{Gather, GatherKind, Parts};
 use crate::{Broker, Store};
+use protocol::btree::CollectBTree;
 use protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,
@@ -34,33 +35,27 @@ const EPOCHS_SINCE: i16 = 4;
 /// Finds the offsets that one request asks for.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ListOffsetsRequest::decode)?;
+    let named =
+        body.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&*topic.name, it.partition_index)));
     let mut seen = BTreeSet::new();
-    let mut twice = BTreeSet::new();
-    for (name, partition) in body.topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| (&topic.name, p))) {
-        let place = (name.clone(), partition.partition_index);
-        if !seen.insert(place.clone()) {
-            twice.insert(place);
-        }
-    }
+    let twice: BTreeSet<(&str, i32)> = named.filter(|place| !seen.insert(*place)).collect_set();
     let mut parts = Parts::new();
     for asked in &body.topics {
         parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
         let access = broker.access(request);
         let is_node = body.replica_id >= 0 && access.as_node().quietly().cluster().is_ok();
-        let topic = if is_node { access.as_node() } else { access }.topic(&asked.name);
+        let topic = if is_node { access.as_node() } else { access }.topic_ref(&asked.name);
         for partition in &asked.partitions {
             let checked = if (body.replica_id >= 0 && !broker.settings.has_inter_broker_listener())
                 || matches!(topic, Err(ErrorCode::TopicAuthorizationFailed))
             {
                 Err(ErrorCode::TopicAuthorizationFailed)
-            } else if twice.contains(&(asked.name.clone(), partition.partition_index)) {
+            } else if twice.contains(&(&*asked.name, partition.partition_index)) {
                 Err(ErrorCode::InvalidRequest)
             } else {
                 check_timestamp(partition.timestamp, request.header.version)
             };
-            let place = checked
-                .and_then(|()| topic.as_ref().map_err(|code| *code))
-                .and_then(|topic| broker.locate(topic, partition.partition_index));
+            let place = checked.and(topic).and_then(|topic| broker.locate(topic, partition.partition_index));
             match place {
                 Err(code) => parts.told(partition.partition_index, Tell::Listed(Err(code))),
                 Ok((owner, key)) => parts.ask(owner, key, ask(partition, &body, request.header.version)),
@@ -99,17 +94,8 @@ fn check_timestamp(timestamp: i64, version: i16) -> Result<(), ErrorCode> {
 
 /// Answers once every part is in.
 pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>) {
-    let version = gather.header.version;
-    let mut slots = gather.slots.iter();
-    let topics = gather.topics.iter().map(|topic| ListOffsetsTopicResponse {
-        name: (&*topic.name).into(),
-        partitions: topic
-            .partitions
-            .iter()
-            .zip(&mut slots)
-            .map(|(index, slot)| encode(version, *index, slot))
-            .collect(),
-    });
+    let topics = gather.results(|index, slot| encode(gather.header.version, index, slot));
+    let topics = topics.map(|(name, partitions)| ListOffsetsTopicResponse { name: name.into(), partitions });
     let response = ListOffsetsResponse { topics: topics.collect(), ..ListOffsetsResponse::default() };
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
 }

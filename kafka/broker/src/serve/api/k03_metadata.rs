@@ -15,7 +15,6 @@
 //! shown as leader and replica of what it owns ([`cores`](crate::cores)).
 
 use crate::access::{Access, NOT_ASKED};
-use crate::controller::CONTROLLER;
 use crate::controller::names;
 use crate::cores::Endpoint;
 use crate::metadata::{MetadataImage, TopicImage};
@@ -49,11 +48,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     if missing.is_empty() {
         return answer(broker, request);
     }
-    if broker.me != CONTROLLER {
-        broker.forward_to_controller(request);
-        return Ok(());
+    if !broker.forward_to_controller(request) {
+        broker.request_topics(&missing, &[], Some(request));
     }
-    broker.request_topics(&missing, &[], Some(request));
     Ok(())
 }
 

@@ -23,10 +23,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let mut parts = Parts::new();
     for asked in &body.topics {
         parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
-        let topic = broker.access(request).topic(&asked.name).and_then(deletable);
+        let topic = broker.access(request).topic_ref(&asked.name).and_then(deletable);
         for partition in &asked.partitions {
-            let place =
-                topic.as_ref().map_err(|code| *code).and_then(|topic| broker.locate(topic, partition.partition_index));
+            let place = topic.and_then(|topic| broker.locate(topic, partition.partition_index));
             match place {
                 Err(code) => parts.told(partition.partition_index, Tell::Deleted(Err(code))),
                 Ok((owner, key)) => parts.ask(owner, key, Ask::DeleteRecords { offset: partition.offset }),
@@ -39,7 +38,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-fn deletable(topic: Arc<TopicImage>) -> Result<Arc<TopicImage>, ErrorCode> {
+fn deletable(topic: &Arc<TopicImage>) -> Result<&Arc<TopicImage>, ErrorCode> {
     if topic.internal {
         return Err(ErrorCode::InvalidTopicException);
     }
@@ -54,11 +53,8 @@ fn deletable(topic: Arc<TopicImage>) -> Result<Arc<TopicImage>, ErrorCode> {
 
 /// Answers once every part is in.
 pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>) {
-    let mut slots = gather.slots.iter();
-    let topics = gather.topics.iter().map(|topic| DeleteRecordsTopicResult {
-        name: (&*topic.name).into(),
-        partitions: topic.partitions.iter().zip(&mut slots).map(|(index, slot)| encode(*index, slot)).collect(),
-    });
+    let topics =
+        gather.results(encode).map(|(name, partitions)| DeleteRecordsTopicResult { name: name.into(), partitions });
     let response = DeleteRecordsResponse { topics: topics.collect(), ..DeleteRecordsResponse::default() };
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
 }

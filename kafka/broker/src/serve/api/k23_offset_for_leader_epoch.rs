@@ -22,9 +22,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let mut parts = Parts::new();
     for asked in &body.topics {
         parts.topic(Arc::from(&*asked.topic), Uuid::ZERO);
-        let topic = broker.access(request).topic(&asked.topic);
+        let topic = broker.access(request).topic_ref(&asked.topic);
         for partition in &asked.partitions {
-            let place = topic.as_ref().map_err(|code| *code).and_then(|t| broker.locate(t, partition.partition));
+            let place = topic.and_then(|t| broker.locate(t, partition.partition));
             let current_epoch = partition.current_leader_epoch;
             let epoch = partition.leader_epoch;
             match place {
@@ -39,11 +39,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 
 /// Answers once every part is in.
 pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>) {
-    let mut slots = gather.slots.iter();
-    let topics = gather.topics.iter().map(|topic| OffsetForLeaderTopicResult {
-        topic: (&*topic.name).into(),
-        partitions: topic.partitions.iter().zip(&mut slots).map(|(index, slot)| encode(*index, slot)).collect(),
-    });
+    let topics =
+        gather.results(encode).map(|(name, partitions)| OffsetForLeaderTopicResult { topic: name.into(), partitions });
     let response = OffsetForLeaderEpochResponse { topics: topics.collect(), ..OffsetForLeaderEpochResponse::default() };
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
 }

@@ -41,9 +41,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             may_be_stale: true,
         };
         parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
-        let topic = broker.access(request).topic(&asked.name);
+        let topic = broker.access(request).topic_ref(&asked.name);
         for &index in &asked.partition_indexes {
-            match topic.as_ref().map_err(|code| *code).and_then(|topic| broker.locate(topic, index)) {
+            match topic.and_then(|topic| broker.locate(topic, index)) {
                 Err(code) => parts.told(index, Tell::Marked(Err(code))),
                 Ok((owner, key)) => {
                     parts.ask(owner, key, times.get(at).map_or(Ask::Mark(ask), |ms| Ask::MarkDecided(ask, *ms)))
@@ -59,18 +59,18 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 
 /// Answers once every part is in. `markers` are the producer id of each, and the number of its topics.
 pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, markers: &[(i64, usize)]) {
-    let mut codes = gather.slots.iter().map(|slot| match slot {
-        Some(Tell::Marked(result)) => result.err().unwrap_or(ErrorCode::None).code(),
-        _ => ErrorCode::RequestTimedOut.code(),
-    });
-    let mut topics = gather.topics.iter().map(|topic| {
-        let results = topic.partitions.iter().zip(&mut codes);
-        let partitions = results
-            .map(|(&partition_index, error_code)| WritableTxnMarkerPartitionResult { partition_index, error_code });
-        WritableTxnMarkerTopicResult { name: (&*topic.name).into(), partitions: partitions.collect() }
-    });
+    let mut topics =
+        gather.results(encode).map(|(name, partitions)| WritableTxnMarkerTopicResult { name: name.into(), partitions });
     let marker =
         |&(producer_id, count)| WritableTxnMarkerResult { producer_id, topics: topics.by_ref().take(count).collect() };
     let response = WriteTxnMarkersResponse { markers: markers.iter().map(marker).collect() };
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
+}
+
+fn encode<C>(partition_index: i32, slot: &Option<Tell<C>>) -> WritableTxnMarkerPartitionResult {
+    let code = match slot {
+        Some(Tell::Marked(result)) => result.err().unwrap_or(ErrorCode::None),
+        _ => ErrorCode::RequestTimedOut,
+    };
+    WritableTxnMarkerPartitionResult { partition_index, error_code: code.code() }
 }

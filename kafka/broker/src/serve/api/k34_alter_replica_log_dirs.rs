@@ -79,21 +79,21 @@ fn dir_for_moves(settings: &BrokerSettings, image: &MetadataImage, path: &str) -
 
 /// Answers once every part is in.
 pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>) {
-    let mut slots = gather.slots.iter();
     let mut by_topic: BTreeMap<&str, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
-    for topic in &gather.topics {
-        let partitions = by_topic.entry(&topic.name).or_default();
-        for (&partition_index, slot) in topic.partitions.iter().zip(&mut slots) {
-            let code = match slot {
-                Some(Tell::Moving(told)) => told.err().unwrap_or(ErrorCode::None),
-                _ => ErrorCode::UnknownServerError,
-            };
-            partitions.push(AlterReplicaLogDirPartitionResult { partition_index, error_code: code.code() });
-        }
+    for (name, partitions) in gather.results(encode) {
+        by_topic.entry(name).or_default().extend(partitions);
     }
     let results = by_topic.into_iter();
     let results =
         results.map(|(name, partitions)| AlterReplicaLogDirTopicResult { topic_name: name.into(), partitions });
     let response = AlterReplicaLogDirsResponse { results: results.collect(), ..AlterReplicaLogDirsResponse::default() };
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
+}
+
+fn encode<C>(partition_index: i32, slot: &Option<Tell<C>>) -> AlterReplicaLogDirPartitionResult {
+    let code = match slot {
+        Some(Tell::Moving(result)) => result.err().unwrap_or(ErrorCode::None),
+        _ => ErrorCode::UnknownServerError,
+    };
+    AlterReplicaLogDirPartitionResult { partition_index, error_code: code.code() }
 }

@@ -23,9 +23,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let mut parts = Parts::new();
     for asked in &body.topics {
         parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
-        let topic = broker.access(request).topic(&asked.name);
+        let topic = broker.access(request).topic_ref(&asked.name);
         for &index in &asked.partition_indexes {
-            match topic.as_ref().map_err(|code| *code).and_then(|topic| broker.locate(topic, index)) {
+            match topic.and_then(|topic| broker.locate(topic, index)) {
                 Err(code) => parts.told(index, Tell::Producers(Err(code))),
                 Ok((owner, key)) => parts.ask(owner, key, Ask::Producers),
             }
@@ -37,11 +37,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 
 /// Answers once every part is in.
 pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>) {
-    let mut slots = gather.slots.iter();
-    let topics = gather.topics.iter().map(|topic| TopicResponse {
-        name: (&*topic.name).into(),
-        partitions: topic.partitions.iter().zip(&mut slots).map(|(index, slot)| encode(*index, slot)).collect(),
-    });
+    let topics = gather.results(encode).map(|(name, partitions)| TopicResponse { name: name.into(), partitions });
     let response = DescribeProducersResponse { topics: topics.collect(), ..DescribeProducersResponse::default() };
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
 }

@@ -100,7 +100,7 @@ use crate::request::{Disconnect, Request};
 use crate::{Broker, Client, Store};
 use protocol::messages::keys::ApiKey;
 use protocol::messages::*;
-use unserved::{Refused, unserved, whole};
+use unserved::{Refuse, whole};
 
 /// Serves one request.
 pub(crate) type Handler<S> = fn(&mut Broker<S>, &Request<<S as Store>::Chunk>) -> Result<(), Disconnect>;
@@ -116,7 +116,7 @@ pub(crate) enum Api<S: Store> {
     /// They are served in any version.
     AnyVersion(Handler<S>),
     /// They are refused in an answer of their own.
-    Refused(Refused),
+    Refused(Refuse),
     /// Clients do not send them: the connection ends, as at Kafka.
     Foreign,
 }
@@ -232,9 +232,9 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::ConsumerGroupHeartbeat => Api::Served(k68_consumer_group_heartbeat::handle),
         Key::ConsumerGroupDescribe => Api::Served(k69_consumer_group_describe::handle),
         Key::GetTelemetrySubscriptions => {
-            unserved(whole!(GetTelemetrySubscriptionsRequest => GetTelemetrySubscriptionsResponse))
+            Api::Refused(whole!(GetTelemetrySubscriptionsRequest => GetTelemetrySubscriptionsResponse))
         }
-        Key::PushTelemetry => unserved(whole!(PushTelemetryRequest => PushTelemetryResponse)),
+        Key::PushTelemetry => Api::Refused(whole!(PushTelemetryRequest => PushTelemetryResponse)),
         Key::ListConfigResources => Api::Served(k74_list_config_resources::handle),
         Key::DescribeTopicPartitions => Api::Served(k75_describe_topic_partitions::handle),
         Key::ShareGroupHeartbeat => Api::Served(k76_share_group_heartbeat::handle),

@@ -3,7 +3,6 @@
 //!
 //! Which keys those are is said in the [table](super::row).
 
-use super::Api;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
 use protocol::messages::keys::supported;
@@ -13,19 +12,9 @@ use protocol::{DecodeError, EncodeError, Reader, Writer};
 pub(crate) type RefusalAnswer = Box<dyn FnOnce(&mut Writer, i16) -> Result<(), EncodeError>>;
 
 /// Decodes a request, so that one which is no such request is found out, and makes the answer that says why it is refused.
-type Refuse = fn(&mut Reader<'_>, i16) -> Result<RefusalAnswer, DecodeError>;
+pub(crate) type Refuse = fn(&mut Reader<'_>, i16) -> Result<RefusalAnswer, DecodeError>;
 
-/// How a key is refused.
-pub(crate) struct Refused {
-    refuse: Refuse,
-}
-
-/// Refused with UNSUPPORTED_VERSION.
-pub(super) fn unserved<S: Store>(refuse: Refuse) -> Api<S> {
-    Api::Refused(Refused { refuse })
-}
-
-/// A refusal that is one code for the whole request.
+/// Refuses the whole request with UNSUPPORTED_VERSION.
 macro_rules! whole {
     ($request:ident => $response:ident) => {
         |r, version| {
@@ -38,29 +27,27 @@ macro_rules! whole {
 }
 pub(super) use whole;
 
-impl Refused {
-    /// Refuses a request.
-    pub(crate) fn handle<S: Store>(
-        &self,
-        broker: &mut Broker<S>,
-        request: &Request<S::Chunk>,
-    ) -> Result<(), Disconnect> {
-        let key = request.header.key;
-        let version = request.header.version;
-        if !supported(key).is_some_and(|range| range.contains(version)) {
-            return Err(Disconnect::Version { key, version });
-        }
-        let answer = request.body(self.refuse)?;
-        tracing::debug!(api = key.name(), version, peer = %request.client.peer, "not served; refused");
-        broker.respond(request.origin, &request.header, answer);
-        Ok(())
+/// Refuses a request.
+pub(crate) fn handle<S: Store>(
+    refuse: Refuse,
+    broker: &mut Broker<S>,
+    request: &Request<S::Chunk>,
+) -> Result<(), Disconnect> {
+    let key = request.header.key;
+    let version = request.header.version;
+    if !supported(key).is_some_and(|range| range.contains(version)) {
+        return Err(Disconnect::Version { key, version });
     }
+    let answer = request.body(refuse)?;
+    tracing::debug!(api = key.name(), version, peer = %request.client.peer, "not served; refused");
+    broker.respond(request.origin, &request.header, answer);
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::row;
+    use crate::api::{Api, row};
     use crate::testing::Memory;
     use protocol::messages::keys::VERSIONS;
 
@@ -69,16 +56,16 @@ mod tests {
     fn nothing_falls_between_served_and_refused() {
         for known in VERSIONS {
             let name = known.key.name();
-            let refused = match row::<Memory>(known.key) {
+            let refuse = match row::<Memory>(known.key) {
                 Api::Served(_) | Api::Change(_) | Api::Quorum | Api::AnyVersion(_) => continue,
-                Api::Refused(refused) => refused,
+                Api::Refused(refuse) => refuse,
                 Api::Foreign => panic!("{name} has no row"),
             };
             for version in known.min..=known.max {
                 // A count of nothing is 0 in the classic encoding and 1 in the compact one, so that a row of one of them
                 // is a request of any kind.
-                let zeros = (refused.refuse)(&mut Reader::new(&[0; 256]), version);
-                let answer = zeros.or_else(|_| (refused.refuse)(&mut Reader::new(&[1; 256]), version));
+                let zeros = refuse(&mut Reader::new(&[0; 256]), version);
+                let answer = zeros.or_else(|_| refuse(&mut Reader::new(&[1; 256]), version));
                 let answer = answer.unwrap_or_else(|e| panic!("{name} v{version}: {e}"));
                 let mut w = Writer::new();
                 answer(&mut w, version).unwrap_or_else(|e| panic!("{name} v{version}: {e}"));

@@ -1,5 +1,5 @@
-//! The host of every coordinator that lives in an internal topic: it loads a partition when this broker
-//! begins to lead it and unloads it when that ends, and appends the coordinator's records.
+//! The host of every coordinator that lives in an internal topic: it loads a partition when this broker begins to lead it,
+//! unloads it when that ends, and appends the coordinator's records.
 
 use crate::coordinator::{Append, Coordinator};
 use crate::group::service::Groups;
@@ -56,13 +56,8 @@ impl<S: Store> Broker<S> {
     }
 
     pub(super) fn append_for(&mut self, kind: Coordinated, Append { partition, batch, enlisting, then }: Append) {
-        self.partitions.append_then(
-            self.now,
-            self.image.partition_key(kind.topic(), partition),
-            batch,
-            enlisting,
-            then,
-        );
+        let key = self.image.partition_key(kind.topic(), partition);
+        self.partitions.append_then(self.now, key, batch, enlisting, then);
     }
 
     pub(super) fn coordinator_appended(&mut self, kind: Coordinated, token: u64, result: Result<(), ErrorCode>) {

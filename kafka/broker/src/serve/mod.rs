@@ -1,7 +1,8 @@
 //! What drives the machines of one shard: takes inputs apart, asks the shards that own what a request is about, gathers,
 //! answers.
 //!
-//! [`broker`] is the loop's side, [`message`] what shards say to each other, [`gather`] collects the parts of one request.
+//! [`broker`] is the loop's side, [`message`] what shards say to each other, [`gather`] collects the parts of one request, and
+//! `queries` the answers of coordinators.
 //! Produce requests wait in [`pending_produces`], and their responses leave through [`response_buffer`].
 //! `login` and `users` find out who a connection is, `throttle` holds it to its quotas, `connections` ends it.
 //! `partitions` drives the partitions, [`controller_host`] the controller; `coordinators` hosts what [`groups`] and

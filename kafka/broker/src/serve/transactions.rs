@@ -185,12 +185,8 @@ impl<S: Store> Broker<S> {
         if let Some(local) = by_leader.remove(&self.settings.node_id) {
             let asks = (0..).zip(&local.partitions).map(|(slot, at)| {
                 let key = self.image.partition_key(&at.topic, at.partition);
-                (
-                    self.image.owner(key.topic, key.index, self.shards),
-                    slot,
-                    key,
-                    Ask::MarkDecided(ask, markers.decided_ms),
-                )
+                let owner = self.image.owner(key.topic, key.index, self.shards);
+                (owner, slot, key, Ask::MarkDecided(ask, markers.decided_ms))
             });
             let (asks, gather) = (asks.collect(), self.gathers.next_id());
             self.coordinators.transactions.await_markers(gather, local);

@@ -4,11 +4,11 @@
 use crate::access::{Access, Audit, Granted};
 use crate::api::{self, Api};
 use crate::connections::heartbeat_wait::Ending;
-use crate::connections::login::Stage;
 use crate::connections::sessions::Sessions;
 use crate::connections::traffic::REQUEST_BYTES;
 use crate::connections::{Client, Conn, Connections, MovedState};
 use crate::counters::{Counters, ReplicationCounters};
+use crate::group::ask::GroupAnswer;
 use crate::group::service::Groups;
 use crate::io::{ConnId, Now, Origin, ShardId};
 use crate::metadata::{Coordinated, MetadataImage};
@@ -16,23 +16,28 @@ use crate::partition::Partitions;
 use crate::partition::ask::TellPart;
 use crate::request::{Disconnect, Request};
 use crate::serve::cluster::Cluster;
+use crate::serve::connections::connection_context;
 use crate::serve::controller_host::ControllerHost;
 use crate::serve::coordinators::Coordinators;
-use crate::serve::effects::{Control, Effect, Input};
+use crate::serve::effects::{Effect, Input};
 use crate::serve::gather::Gathers;
 use crate::serve::group_gather::GroupGather;
-use crate::serve::hanging::Suspects;
+use crate::serve::hanging::Hanging;
 use crate::serve::log_dirs::LogDirs;
 use crate::serve::message::Message;
 use crate::serve::pending_produces::PendingProduces;
+use crate::serve::producer_ids::ProducerIds;
+use crate::serve::queries::Queries;
 use crate::serve::response_buffer::ResponseBuffer;
-use crate::serve::transactions::TxnGather;
-use crate::serve::users;
+use crate::serve::transactions::Asker;
+use crate::serve::{group_answers, users};
 use crate::settings::BrokerSettings;
 use crate::share::Shares;
+use crate::share::message::ShareMessage;
 use crate::share_state::Persister;
 use crate::share_state::coordinator::ShareCoordinator;
 use crate::store::{LogId, Store};
+use crate::txn::ask::TxnAnswer;
 use crate::txn::service::Transactions;
 use protocol::ApiKey;
 use protocol::large_produce::TopicRef;
@@ -69,16 +74,16 @@ pub struct Broker<S: Store> {
     /// From the first use of a share group on.
     pub(super) shares: Option<Box<Shares<S::Chunk>>>,
     pub(crate) partitions: Partitions<S>,
-    /// What this turn has to tell other shards.
+    /// What this turn has to tell other shards, one message each.
     pub(crate) outbox: BTreeMap<ShardId, Vec<TellPart<S::Chunk>>>,
     pub(crate) coordinators: Coordinators,
-    pub(super) group_gathers: BTreeMap<u64, GroupGather>,
+    pub(super) group_queries: Queries<GroupGather, GroupAnswer>,
     pub(crate) persister: Persister,
     pub(super) state_requests: BTreeMap<u64, api::k83_share_group_state::StateRequest>,
     pub(super) share_descriptions: BTreeMap<u64, api::k90_describe_share_group_offsets::Description>,
-    pub(super) txn_gathers: BTreeMap<u64, TxnGather<S::Chunk>>,
-    /// Transactions that were open at the start, until a coordinator is known to end them; and when that is checked.
-    pub(super) suspects: (Suspects, u64),
+    pub(super) txn_queries: Queries<Asker<S::Chunk>, TxnAnswer>,
+    pub(super) hanging: Hanging,
+    pub(super) producer_ids: ProducerIds,
     /// What is known and asked of log directories.
     pub(crate) dirs: LogDirs,
     /// Administration.
@@ -118,12 +123,13 @@ impl<S: Store> Broker<S> {
                 transactions: Transactions::new(&settings),
                 share_state: ShareCoordinator::new(&settings),
             },
-            group_gathers: BTreeMap::new(),
+            group_queries: Queries::new(),
             persister: Persister::new(me),
             state_requests: BTreeMap::new(),
             share_descriptions: BTreeMap::new(),
-            txn_gathers: BTreeMap::new(),
-            suspects: (Vec::new(), 0),
+            txn_queries: Queries::new(),
+            hanging: Hanging::default(),
+            producer_ids: ProducerIds::default(),
             dirs: LogDirs::default(),
             controller_host: ControllerHost::new(settings.loggers.clone()),
             cluster: Cluster::new(&settings),
@@ -147,12 +153,17 @@ impl<S: Store> Broker<S> {
     pub fn handle(&mut self, input: Input<S::Chunk>, now: Now) {
         (self.now, self.partitions.now_ms) = (now, now.mono_ms);
         match input {
-            Input::Opened { conn, client } => self.open_connection(conn, client),
-            Input::Arrived { conn, state } => self.arrive(conn, state),
+            Input::Opened { conn, client } => {
+                let quorum_epoch = self.quorum().map(|quorum| quorum.leader().epoch);
+                self.connections.open(connection_context!(self), conn, client, quorum_epoch);
+            }
+            Input::Arrived { conn, state } => {
+                self.connections.arrive(connection_context!(self), &mut self.sessions, conn, state)
+            }
             Input::Closed { conn } => {
                 self.end_wait(conn, Ending::Closed);
                 if let Some(identity) = self.connections.by_id.get(&conn).and_then(|known| known.share_identity) {
-                    self.end_share_sessions(identity);
+                    (0..self.shards).for_each(|to| self.send_share(ShardId(to), ShareMessage::Disconnected(identity)));
                 }
                 if let Some(ms) = self.connections.remove(conn).and_then(|known| known.login?.deadline_ms) {
                     self.connections.dues.remove(&(ms, conn));
@@ -174,11 +185,15 @@ impl<S: Store> Broker<S> {
                 self.partitions.time_found(ticket, result);
                 self.drain_partitions();
             }
-            Input::DirsMeasured { ticket, volumes } => self.dirs_measured(ticket, volumes),
+            Input::DirsMeasured { ticket, volumes } => {
+                if let Some(complete) = self.dirs.handle_volumes(ticket, volumes) {
+                    api::k35_describe_log_dirs::finish(self, complete);
+                }
+            }
             Input::StoresTried { ticket, result } => self.stores_tried(ticket, result),
             Input::Cluster(input) => self.cluster_input(input),
             Input::Stopping => {
-                self.unmute_all();
+                self.connections.unmute_all(connection_context!(self));
                 self.coordinators.groups.coordinator.end_all_holds(now);
                 self.drain_groups();
                 self.store_for_next_start();
@@ -203,24 +218,6 @@ impl<S: Store> Broker<S> {
         Some(MovedState { client, session, login, software, share_identity })
     }
 
-    fn arrive(&mut self, conn: ConnId, state: MovedState) {
-        let mut known = Conn {
-            login: state.login,
-            software: state.software,
-            share_identity: state.share_identity,
-            ..Conn::new(state.client)
-        };
-        if known.login.as_ref().is_some_and(|login| matches!(login.stage, Stage::Refused)) {
-            self.control(conn, Control::End("it was rejected while moving to another shard".to_owned()));
-        }
-        if let Some((id, session)) = state.session
-            && self.sessions.put(id, *session, self.now.mono_ms)
-        {
-            known.session = Some(id);
-        }
-        self.connections.add(conn, known);
-    }
-
     /// Notes whose partitions a connection of ours works on, and lets it go there if that is nearly all it does.
     pub(crate) fn note_traffic(&mut self, origin: Origin, owner: ShardId, bytes: usize) {
         if !self.settings.core_connection_moves || self.shards == 1 || origin.shard != self.me {
@@ -239,7 +236,7 @@ impl<S: Store> Broker<S> {
 
     /// The next effect, until there is none.
     pub fn poll_effect(&mut self) -> Option<Effect<S::Chunk>> {
-        let effect = self.pop_effect();
+        let effect = self.responses.pop(&mut self.effects);
         if let Some(Effect::Reply { conn, seq, .. } | Effect::NoReply { conn, seq }) = effect {
             self.record_latencies(conn, seq..seq + 1);
         }
@@ -250,7 +247,7 @@ impl<S: Store> Broker<S> {
     pub fn next_deadline(&self) -> Option<u64> {
         let (produces, waits) = (self.produces.next_deadline(), self.gathers.next_deadline());
         let partitions = Some(self.partitions.next_deadline(self.now));
-        let suspects = (!self.suspects.0.is_empty()).then_some(self.suspects.1);
+        let suspects = self.hanging.next_deadline();
         let cluster = Some(self.cluster.wake_ms.min(self.persister.next_deadline().unwrap_or(u64::MAX)));
         let connections = self.connections.dues.first_key_value().map(|((ms, _), _)| *ms);
         let (coordinators, changes) = (self.coordinators.next_deadline(), self.controller_host.deadline());
@@ -264,18 +261,22 @@ impl<S: Store> Broker<S> {
     fn tick(&mut self) {
         api::k00_produce::expire(self);
         while let Some(id) = self.gathers.late(self.now.mono_ms) {
-            self.late(id);
+            if self.gathers.expire(id) {
+                self.finish(id);
+            }
         }
-        self.connections_on_time();
+        self.connections.on_time(connection_context!(self));
         self.audit.on_time(self.now.mono_ms);
         self.retry_parked();
-        self.expire_producers();
+        self.partitions.expire_producers(self.now, || self.image.layers().broker_parsed("producer.id.expiration.ms"));
         self.shares_on_time();
         for &kind in Coordinated::KINDS {
             self.coordinators.of(kind).on_time(self.now);
             self.drain_coordinator(kind);
         }
-        self.look_for_hanging();
+        if let Some((suspects, query)) = self.hanging.poll_query(self.now, &self.image) {
+            self.gather_transactions(Asker::Suspects(suspects), [query]);
+        }
         self.drive_share_state();
         self.drive_cluster();
     }
@@ -288,8 +289,12 @@ impl<S: Store> Broker<S> {
             self.call_back();
         }
         self.drive_idle_fetches();
-        self.answer_followers();
-        self.flush_outbox();
+        while let Some(id) = self.gathers.pop_ready() {
+            self.finish(id);
+        }
+        while let Some((to, parts)) = self.outbox.pop_first() {
+            self.effects.push_back(Effect::Send { to, msg: Message::Tell { parts } });
+        }
     }
 
     /// What the sender of a request may do.
@@ -327,8 +332,10 @@ impl<S: Store> Broker<S> {
         }
 
         let (decoded, size) = (known.header_cache.decode(bytes), bytes.len());
-        if let Some(gather) = known.follower_wait.hurry(seq) {
-            self.late(gather);
+        if let Some(gather) = known.follower_wait.hurry(seq)
+            && self.gathers.expire(gather)
+        {
+            self.finish(gather);
         }
         match decoded {
             Ok((mut header, body)) => {
@@ -356,13 +363,6 @@ impl<S: Store> Broker<S> {
         });
         if let Err(refusal) = served {
             self.close(origin, &refusal);
-        }
-    }
-
-    pub(super) fn serve(&mut self, origin: Origin, client: Client, frame: S::Chunk) {
-        match Request::decode(origin, client, frame) {
-            Ok(request) => self.serve_request(&request),
-            Err(refusal) => self.close(origin, &refusal),
         }
     }
 
@@ -398,7 +398,7 @@ impl<S: Store> Broker<S> {
             Api::Change(planner) if is_served => self.change(request, planner),
             Api::Quorum => self.ask_quorum(request),
             Api::Served(_) | Api::Change(_) | Api::Foreign => Err(Disconnect::Version { key, version }),
-            Api::Refused(refused) => refused.handle(self, request),
+            Api::Refused(refuse) => api::unserved::handle(refuse, self, request),
         }
     }
 
@@ -419,7 +419,10 @@ impl<S: Store> Broker<S> {
 
     fn peer(&mut self, from: ShardId, msg: Message<S::Chunk>) {
         match msg {
-            Message::Forward { origin, client, frame } => self.serve(origin, client, frame),
+            Message::Forward { origin, client, frame } => match Request::decode(origin, client, frame) {
+                Ok(request) => self.serve_request(&request),
+                Err(refusal) => self.close(origin, &refusal),
+            },
             Message::EndHold { conn, ending } => {
                 self.coordinators.groups.end_hold(self.now, from, conn, ending);
                 self.drain_groups();
@@ -435,38 +438,50 @@ impl<S: Store> Broker<S> {
                 }
             }
             Message::Unwatch { gather } => self.partitions.unwatch(from, gather),
-            Message::Share(payload) => self.handle_share_payload(from, payload),
+            Message::Share(payload) => self.handle_share_message(from, *payload.0),
             Message::Idle(message) => self.handle_idle_message(from, message),
             Message::GroupAsk { ticket, ask } => match self.coordinators.groups.query(self.now, ticket, ask.0) {
                 Some(answer) => self.tell_group(ticket, answer),
                 None => self.drain_groups(),
             },
-            Message::GroupTell { ticket, tell } => self.group_told(ticket, tell),
+            Message::GroupTell { ticket, tell } => {
+                if let Some((gather, answers)) = self.group_queries.fill(ticket, tell.0) {
+                    group_answers::gathered(self, &gather, answers);
+                }
+            }
             Message::TxnAsk { ticket, ask } => {
                 if let Err(code) = self.coordinators.transactions.query(self.now, &self.image, ticket, ask.0) {
                     self.tell_transaction(ticket, Err(code));
                 }
             }
-            Message::TxnTell { ticket, tell } => self.transaction_told(ticket, tell),
+            Message::TxnTell { ticket, tell } => {
+                if let Some((asker, answers)) = self.txn_queries.fill(ticket, tell.0) {
+                    self.transactions_gathered(asker, &answers);
+                }
+            }
             Message::ShareState(message) => self.handle_state_message(message),
             Message::DirsAsk { gather, wanted } => {
                 let replicas = self.partitions.replicas(&wanted);
-                self.effects.push_back(Effect::Send { to: from, msg: Message::DirsTell { gather, replicas } });
+                self.send(from, Message::DirsTell { gather, replicas });
             }
-            Message::DirsTell { gather, replicas } => self.dirs_told(gather, replicas),
+            Message::DirsTell { gather, replicas } => {
+                if let Some(complete) = self.dirs.handle_replicas(gather, replicas) {
+                    api::k35_describe_log_dirs::finish(self, complete);
+                }
+            }
             Message::DirWish(wish) => self.dirs.wish(wish),
             Message::Image(image) => {
                 let version = image.version();
                 self.apply_image(image);
                 self.effects.push_back(Effect::Send { to: from, msg: Message::ImageApplied { version } });
             }
-            Message::ImageApplied { version } => self.shard_applied(from, version),
+            Message::ImageApplied { version } => self.cluster.shard_applied(from, version),
             #[expect(deprecated, reason = "released variants")]
             Message::AllLeft { .. } | Message::WantProducerIds | Message::ProducerIds { .. } => {}
             Message::Left => self.cluster.leave(),
-            Message::Stranded => self.send_clients_away(),
-            Message::Damaged(is_damaged) => self.note_shard_damage(from, is_damaged),
-            Message::LostVote(has_lost_vote) => self.cluster.has_lost_vote = has_lost_vote,
+            Message::Stranded => self.connections.send_clients_away(connection_context!(self), self.clock_us),
+            Message::Damaged(is_damaged) => _ = self.cluster.ailments.note_damage(from, is_damaged),
+            Message::LostVote(has_lost_vote) => self.cluster.ailments.has_lost_vote = has_lost_vote,
             Message::EnsureTopic { name } => self.ensure_topic(&name),
             Message::StreamsTopics(message) => self.handle_streams_topics(message),
         }

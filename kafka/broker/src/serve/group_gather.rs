@@ -16,24 +16,28 @@ pub(crate) struct GroupGather {
     /// Its header, which tells how the answer is put together.
     pub(crate) header: Header,
     pub(crate) client: crate::Client,
-    slots: Vec<Option<GroupAnswer>>,
 }
 
 impl<S: Store> Broker<S> {
-    /// Asks the owner of every group that the client has the right to, and answers the request once all have told.
-    pub(crate) fn gather_groups(&mut self, request: &Request<S::Chunk>, asks: Vec<(ShardId, GroupQuestion)>) {
+    /// Asks the owner of every group that the client has the right to, and answers the request once all have told. A list
+    /// comes from every shard or, where each core is a broker, from this one.
+    pub(crate) fn gather_groups(&mut self, request: &Request<S::Chunk>, questions: Vec<GroupQuestion>) {
+        let shards = if self.settings.has_core_endpoints() { self.me.0..self.me.0 + 1 } else { 0..self.shards };
+        let mut asks = Vec::with_capacity(questions.len());
+        for question in questions {
+            match question.group() {
+                Some(group) => asks.push((self.ask_about_group(group.as_str()), question)),
+                None => asks.extend(shards.clone().map(|shard| (ShardId(shard), question.clone()))),
+            }
+        }
+
         let gather = self.gathers.next_id();
-        let slots = asks.iter().map(|_| None).collect();
-        let waiting = GroupGather {
-            origin: request.origin,
-            header: request.header.clone(),
-            client: request.client.clone(),
-            slots,
-        };
+        let waiting =
+            GroupGather { origin: request.origin, header: request.header.clone(), client: request.client.clone() };
         if asks.is_empty() {
             return super::group_answers::gathered(self, &waiting, Vec::new());
         }
-        self.group_gathers.insert(gather, waiting);
+        self.group_queries.open(gather, waiting, asks.len());
         for (slot, (owner, ask)) in (0u32..).zip(asks) {
             let ticket = PartTicket { shard: self.me, gather, slot };
             if let Some(Err(code)) = ask.group().map(|group| self.access(request).group(group.as_str())) {
@@ -47,20 +51,5 @@ impl<S: Store> Broker<S> {
     /// Hands an answer to the shard that gathers.
     pub(crate) fn tell_group(&mut self, ticket: PartTicket, tell: GroupAnswer) {
         self.send(ticket.shard, Message::GroupTell { ticket, tell: GroupTell(tell) });
-    }
-
-    /// Takes an answer in; the last one answers the request.
-    pub(crate) fn group_told(&mut self, ticket: PartTicket, GroupTell(tell): GroupTell) {
-        let Some(gather) = self.group_gathers.get_mut(&ticket.gather) else { return };
-        if let Some(slot) = gather.slots.get_mut(ticket.slot as usize) {
-            *slot = Some(tell);
-        }
-        if gather.slots.iter().any(Option::is_none) {
-            return;
-        }
-        if let Some(mut gather) = self.group_gathers.remove(&ticket.gather) {
-            let tells = std::mem::take(&mut gather.slots).into_iter().flatten().collect();
-            super::group_answers::gathered(self, &gather, tells);
-        }
     }
 }

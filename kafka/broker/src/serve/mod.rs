@@ -1,15 +1,17 @@
 //! What drives the machines of one shard: takes inputs apart, asks the shards that own what a request is about, gathers,
 //! answers.
 //!
-//! [`broker`] is the loop's side, [`message`] what shards say to each other, [`gather`] collects the parts of one request.
+//! [`broker`] is the loop's side, [`message`] what shards say to each other, [`gather`] collects the parts of one request, and
+//! `queries` the answers of coordinators.
 //! Produce requests wait in [`pending_produces`], and their responses leave through [`response_buffer`].
-//! `login` and `users` find out who a connection is, `throttle` holds it to its quotas.
+//! `login` and `users` find out who a connection is, `throttle` holds it to its quotas, `connections` ends it.
 //! `partitions` drives the partitions, [`controller_host`] the controller; `coordinators` hosts what [`groups`] and
 //! `transactions` drive. `follow_image` does what newer metadata says. [`cluster`] drives all that speaks to other nodes.
 
 pub mod api;
 pub(crate) mod broker;
 pub(crate) mod cluster;
+mod connections;
 pub(crate) mod controller_host;
 mod coordinators;
 mod deadlines;
@@ -27,13 +29,14 @@ mod login;
 pub mod message;
 mod partitions;
 pub(crate) mod pending_produces;
+mod producer_ids;
+mod queries;
 mod readings;
 mod respond;
 pub(crate) mod response_buffer;
 mod share_state;
 pub mod shares;
 mod stores;
-mod strays;
 pub(crate) mod throttle;
 mod transactions;
 mod users;

@@ -9,7 +9,7 @@ use crate::api::{
 };
 use crate::config::value::boolean;
 use crate::coordinator::Append;
-use crate::metadata::{Coordinated, TRANSACTIONS_TOPIC};
+use crate::metadata::{Coordinated, MetadataImage, TRANSACTIONS_TOPIC};
 use crate::partition::ask::{Ask, Enlisting, MarkAsk, PartTicket};
 use crate::request::Request;
 use crate::txn::ask::{Told, TxnAnswer, TxnAsk, TxnQuestion, TxnRequest, TxnTell};
@@ -32,22 +32,16 @@ pub(super) enum Asker<C> {
     Suspects(Suspects),
 }
 
-/// Questions that are out.
-#[derive(Debug)]
-pub(super) struct TxnGather<C> {
-    asker: Asker<C>,
-    slots: Vec<Option<TxnAnswer>>,
-    open: usize,
-}
-
-impl<S: Store> Broker<S> {
+impl Enlisting {
     /// How partitions come to be in the transaction `id`; in the second protocol the broker `adds` them.
-    pub(crate) fn enlisting(&self, id: &str, adds: bool) -> Enlisting {
-        let setting = || self.image.layers().broker_value("transaction.partition.verification.enable");
+    pub(crate) fn configured(image: &MetadataImage, id: &str, adds: bool) -> Enlisting {
+        let setting = || image.layers().broker_value("transaction.partition.verification.enable");
         let is_verified = !adds && setting().and_then(|(value, _)| boolean(value.trim())) == Some(false);
         Enlisting { id: Arc::from(id), adds, is_verified }
     }
+}
 
+impl<S: Store> Broker<S> {
     /// Has each question that the client has the right to answered by its coordinator, a list by every shard, and then the request by its API.
     pub(crate) fn ask_transactions(
         &mut self,
@@ -67,7 +61,8 @@ impl<S: Store> Broker<S> {
             match &question {
                 // Without an owner the coordinator here has the right error.
                 TxnQuestion::Request(id, _) | TxnQuestion::Describe(id) => {
-                    asks.push((self.shard_coordinating(Coordinated::Transactions, id).unwrap_or(self.me), question))
+                    let owner = Coordinated::Transactions.shard(&self.image, id, self.shards);
+                    asks.push((owner.unwrap_or(self.me), question));
                 }
                 TxnQuestion::List(_) => asks.extend((0..self.shards).map(|shard| (ShardId(shard), question.clone()))),
             }
@@ -90,11 +85,11 @@ impl<S: Store> Broker<S> {
         };
         let denials: Vec<Option<ErrorCode>> = asks.iter().map(denial).collect();
         let gather = self.gathers.next_id();
-        self.txn_gathers.insert(gather, TxnGather { asker, slots: vec![None; asks.len()], open: asks.len() });
+        self.txn_queries.open(gather, asker, asks.len());
         for (slot, (to, question)) in (0..).zip(asks) {
             let (ticket, ask) = (PartTicket { shard: self.me, gather, slot }, TxnAsk(question));
             match denials[slot as usize] {
-                Some(code) => self.transaction_told(ticket, TxnTell(Err(code))),
+                Some(code) => self.tell_transaction(ticket, Err(code)),
                 None => self.send(to, Message::TxnAsk { ticket, ask }),
             }
         }
@@ -104,22 +99,14 @@ impl<S: Store> Broker<S> {
         self.send(ticket.shard, Message::TxnTell { ticket, tell: TxnTell(answer) });
     }
 
-    pub(super) fn transaction_told(&mut self, ticket: PartTicket, TxnTell(answer): TxnTell) {
-        let Some(gather) = self.txn_gathers.get_mut(&ticket.gather) else { return };
-        gather.slots[ticket.slot as usize] = Some(answer);
-        gather.open -= 1;
-        if gather.open == 0
-            && let Some(TxnGather { asker, slots, .. }) = self.txn_gathers.remove(&ticket.gather)
-        {
-            self.transactions_gathered(asker, &slots.into_iter().flatten().collect::<Vec<_>>());
-        }
-    }
-
     /// `answers` are in the order of the questions.
-    fn transactions_gathered(&mut self, asker: Asker<S::Chunk>, answers: &[TxnAnswer]) {
+    pub(super) fn transactions_gathered(&mut self, asker: Asker<S::Chunk>, answers: &[TxnAnswer]) {
         let request = match asker {
             Asker::Client(request) => request,
-            Asker::Suspects(suspects) => return self.suspects_told(suspects, answers),
+            Asker::Suspects(suspects) => {
+                let hanging = self.hanging.handle_answers(self.now, &self.partitions, &self.image, suspects, answers);
+                return hanging.into_iter().for_each(|suspect| self.abort_hanging(suspect));
+            }
             Asker::Partitions(questions) => {
                 for (at, question) in questions {
                     self.partitions.verified(
@@ -180,7 +167,7 @@ impl<S: Store> Broker<S> {
 
     /// Sends the markers for this broker, and adds the others to `remote`, by leader.
     fn send_markers(&mut self, markers: &Markers, remote: &mut BTreeMap<i32, Vec<Sent>>) {
-        let home = self.key_of(TRANSACTIONS_TOPIC, markers.home);
+        let home = self.image.partition_key(TRANSACTIONS_TOPIC, markers.home);
         // The markers of one that has resigned must not have its successor's epoch.
         let Some(coordinator_epoch) = self.partitions.leader_epoch(&home).filter(|_| self.partitions.leads(&home))
         else {
@@ -197,13 +184,9 @@ impl<S: Store> Broker<S> {
         let mut by_leader = self.coordinators.transactions.route_markers(self.now, &self.image, markers);
         if let Some(local) = by_leader.remove(&self.settings.node_id) {
             let asks = (0..).zip(&local.partitions).map(|(slot, at)| {
-                let key = self.key_of(&at.topic, at.partition);
-                (
-                    self.image.owner(key.topic, key.index, self.shards),
-                    slot,
-                    key,
-                    Ask::MarkDecided(ask, markers.decided_ms),
-                )
+                let key = self.image.partition_key(&at.topic, at.partition);
+                let owner = self.image.owner(key.topic, key.index, self.shards);
+                (owner, slot, key, Ask::MarkDecided(ask, markers.decided_ms))
             });
             let (asks, gather) = (asks.collect(), self.gathers.next_id());
             self.coordinators.transactions.await_markers(gather, local);

@@ -15,11 +15,11 @@
 //! shown as leader and replica of what it owns ([`cores`](crate::cores)).
 
 use crate::access::{Access, NOT_ASKED};
-use crate::controller::CONTROLLER;
 use crate::controller::names;
 use crate::cores::Endpoint;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::request::{Disconnect, Request};
+use crate::serve::connections::connection_context;
 use crate::{Broker, Store};
 use protocol::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
@@ -35,10 +35,12 @@ const BY_ID_FROM: i16 = 12;
 /// Answers a Metadata request, or has missing topics made first.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     if !broker.is_ready() {
-        broker.keep_early(request);
+        broker.controller_host.keep_early(request);
         return Ok(());
     }
-    if broker.withholds_metadata(request.origin) {
+    if request.origin.shard == broker.me
+        && broker.connections.withholds_metadata(connection_context!(broker), request.origin)
+    {
         return Ok(());
     }
     let body = request.body(MetadataRequest::decode)?;
@@ -46,11 +48,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     if missing.is_empty() {
         return answer(broker, request);
     }
-    if broker.me != CONTROLLER {
-        broker.forward_to_controller(request);
-        return Ok(());
+    if !broker.forward_to_controller(request) {
+        broker.request_topics(&missing, &[], Some(request));
     }
-    broker.request_topics(&missing, Some(request));
     Ok(())
 }
 

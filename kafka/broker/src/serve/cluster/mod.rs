@@ -12,27 +12,29 @@ mod stranded;
 pub(super) mod streams_topics;
 
 use crate::api::k90_describe_share_group_offsets::{EndsCall, remote_ends_read};
-use crate::cluster::context::Context;
 use crate::cluster::forward::{ForwardCall, Forwards};
-use crate::cluster::links::{Call, Lane, Links, Outcome};
+use crate::cluster::links::{Lane, Links, Outcome};
 use crate::cluster::review::{Review, ReviewCall};
 use crate::cluster::{ClusterInput, FoundMetadata};
 use crate::controller::balancer::Measurement;
+use crate::controller::producer_ids::Block;
 use crate::fetcher::{FetchCall, Fetchers};
-use crate::io::{ShardId, Timer};
+use crate::io::Timer;
 use crate::membership::{MemberCall, Membership};
 use crate::quota::Kind;
 use crate::region::{Region, RegionCall};
 use crate::replication::checkpoint::HighWatermarks;
+use crate::serve::producer_ids::granted_block;
+use crate::serve::shares::produce_result;
 use crate::settings::ClusterSettings;
 use crate::share::dead_letters::DeadLetterCall;
 use crate::share_state::persister::StateCall;
 use crate::txn::remote::{self, TxnCall};
-use crate::{Broker, Chunk, Effect, Store};
-use protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, DescribeLogDirsResponse};
+use crate::{Broker, Chunk, Effect, Message, Store};
+use protocol::messages::DescribeLogDirsResponse;
 use std::sync::Arc;
 
-/// Lends a machine its [`Context`]. A method would borrow the whole broker, including the machine.
+/// Lends a machine its [`Context`](crate::cluster::context::Context). A method would borrow the whole broker, including the machine.
 macro_rules! context {
     ($broker:ident) => {
         &mut $crate::cluster::context::Context {
@@ -82,10 +84,7 @@ pub(crate) struct Cluster<C> {
     /// The host has recovered its logs by a shard map. Otherwise it relies on `shard_of`.
     pub(super) has_shard_map: bool,
     is_stranded: bool,
-    /// The shards of this node that have a replica awaiting repair.
-    damaged_shards: Vec<ShardId>,
-    /// `cluster recover` on another node has left this controller an observer.
-    pub(super) has_lost_vote: bool,
+    pub(super) ailments: sickness::Ailments,
     /// When to drive again, in monotonic milliseconds; 0 when something has happened.
     pub(crate) wake_ms: u64,
     /// The node has handed over what it could.
@@ -105,8 +104,7 @@ impl<C: Chunk> Cluster<C> {
             review: Default::default(),
             has_shard_map: false,
             is_stranded: false,
-            damaged_shards: Vec::new(),
-            has_lost_vote: false,
+            ailments: Default::default(),
             wake_ms: 0,
             has_left: false,
         }
@@ -201,8 +199,16 @@ impl<S: Store> Broker<S> {
     fn drive_replication(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
         self.drive_repairs(timer);
         self.review(cluster, timer);
-        self.announce_damage();
-        self.announce_lost_vote();
+
+        let is_damaged = self.partitions.has_repairs();
+        if self.cluster.ailments.note_damage(self.me, is_damaged) {
+            self.broadcast(|| Message::Damaged(is_damaged));
+        }
+        if let Some(membership) = &self.cluster.membership
+            && let Some(has_lost_vote) = self.cluster.ailments.review_vote(membership.quorum(), &self.settings)
+        {
+            self.broadcast(|| Message::LostVote(has_lost_vote));
+        }
 
         let controller_epoch = self.controller_epoch();
         self.with_region(|region, cx| region.drive(cx, controller_epoch, timer));
@@ -231,27 +237,14 @@ impl<S: Store> Broker<S> {
                 self.cluster.forwards.handle_response(context!(self), call, outcome);
                 self.drain_forwards();
             }
-            Purpose::ProducerIds => {
-                let is_block = |it: &AllocateProducerIdsResponse| {
-                    it.error_code == 0
-                        && (0..i64::MAX / 2).contains(&it.producer_id_start)
-                        && i64::from(it.producer_id_len) >= crate::controller::limits::PRODUCER_IDS_PER_BLOCK
-                };
-                self.ids_granted(
-                    outcome
-                        .read(AllocateProducerIdsResponse::decode)
-                        .ok()
-                        .filter(is_block)
-                        .map(|it| it.producer_id_start),
-                );
-            }
+            Purpose::ProducerIds => self.ids_granted(granted_block(outcome)),
             Purpose::Balancer(measurement) => {
                 if let Some(controller) = self.controller_host.controller() {
                     controller
                         .handle_measurement(measurement, outcome.read(DescribeLogDirsResponse::decode).ok().as_ref());
                 }
             }
-            Purpose::DeadLetter(call) => self.dead_letter_call_ended(&call, outcome),
+            Purpose::DeadLetter(call) => self.dead_letters_written(call.0, produce_result(outcome)),
             Purpose::Review(call) => {
                 self.cluster.review.handle_response(context!(self), &mut self.partitions, call, outcome)
             }
@@ -273,15 +266,6 @@ impl<S: Store> Broker<S> {
             }
             Purpose::ShareLag(call) => remote_ends_read(self, call, outcome),
             Purpose::Region(call) => self.with_region(|region, cx| region.handle_response(cx, call, outcome)),
-        }
-    }
-
-    /// Asks the controller for a block of producer ids for this shard.
-    pub(super) fn allocate_producer_ids(&mut self) {
-        let broker_id = self.settings.node_id;
-        let request = AllocateProducerIdsRequest { broker_id, broker_epoch: self.image.broker_epoch(broker_id) };
-        if !Context::<Purpose>::call_controller(context!(self), Call::of(request), Purpose::ProducerIds) {
-            self.ids_granted(None);
         }
     }
 
@@ -313,11 +297,13 @@ impl<S: Store> Broker<S> {
             self.partitions.wants_review = true;
         }
         if self.image.health().dirs != old.health().dirs {
-            self.configure_log_dirs();
+            self.partitions.configure_log_dirs(&self.image);
             self.partitions.follow_health(&self.image);
         }
         if self.image.generation() != old.generation() {
-            self.forget_producer_ids();
+            // Another region has handed out the ids that this shard has left.
+            self.producer_ids.block = Block::default();
+            self.coordinators.transactions.coordinator.ids = Block::default();
         }
         self.with_region(|region, cx| region.follow_image(cx, old));
         self.cluster.wake_ms = 0;

@@ -1,11 +1,9 @@
 //! Who reads what: the strategies by which the leader of a classic group divides partitions among its members. They give
 //! what Kafka's own give, so that any client may be the leader of a mixed group.
 
+pub(super) use crate::admin::groups::plan::Place;
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// A partition by the name of its topic.
-pub(crate) type Place = (String, i32);
 
 /// A strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

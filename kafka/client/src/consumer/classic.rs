@@ -1,7 +1,7 @@
 //! The classic protocol of groups: members join, one of them divides the partitions, all learn their share.
 
 use super::assign::{Assignor, Place, Subscriber};
-use super::member::{Beat, GroupSettings, Link, Protocol, Shared};
+use super::member::{Event, GroupSettings, Link, PAUSE, Protocol, Shared};
 use crate::{Client, Error};
 use protocol::btree::CollectBTree;
 use protocol::messages::consumer_protocol::TopicPartition;
@@ -20,8 +20,6 @@ use std::time::{Duration, Instant};
 const PROTOCOL_TYPE: &str = "consumer";
 /// The version of subscriptions and assignments that is written: the newest, which older readers take for theirs.
 const VERSION: i16 = 3;
-/// Pause before a question is put again.
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// A member of the classic protocol.
 #[derive(Debug)]
@@ -30,19 +28,6 @@ pub(super) struct Classic {
     shared: Arc<Shared>,
     member: String,
     generation: i32,
-}
-
-/// How an attempt to join ended without a share.
-enum Step {
-    /// Another attempt may work.
-    Again,
-    Failed(Error),
-}
-
-impl From<Error> for Step {
-    fn from(error: Error) -> Self {
-        Step::Failed(error)
-    }
 }
 
 impl Classic {
@@ -55,7 +40,7 @@ impl Classic {
         self.shared.set_id(member);
     }
 
-    fn join_once(&mut self, link: &mut Link, topics: &[String], owned: &[Place]) -> Result<Vec<Place>, Step> {
+    fn join_once(&mut self, link: &mut Link, topics: &[String], owned: &[Place]) -> Result<Vec<Place>, Error> {
         let subscription = subscription(topics, owned, self.generation);
         let protocols = self.settings.assignors.iter().map(|assignor| JoinGroupRequestProtocol {
             name: assignor.name().into(),
@@ -77,9 +62,8 @@ impl Classic {
         let response = answer.read();
         if ErrorCode::MemberIdRequired.code() == response.error_code {
             self.set_member(&response.member_id);
-            return Err(Step::Again);
         }
-        self.verify(response.error_code, "joining")?;
+        Error::check(response.error_code, None, || format!("joining in group `{}`", self.settings.group))?;
         self.set_member(&response.member_id);
         self.generation = response.generation_id;
         let shares = if response.leader == response.member_id && !response.skip_assignment {
@@ -95,7 +79,7 @@ impl Classic {
         link: &mut Link,
         joined: &JoinGroupResponse<'_>,
         shares: &[(String, Vec<u8>)],
-    ) -> Result<Vec<Place>, Step> {
+    ) -> Result<Vec<Place>, Error> {
         let assignments = shares.iter().map(|(member, bytes)| SyncGroupRequestAssignment {
             member_id: member.clone().into(),
             assignment: bytes.clone().into(),
@@ -113,40 +97,37 @@ impl Classic {
         let coordinator = link.coordinator()?;
         let answer = link.client.broker_within(coordinator, &request, within)?;
         let response = answer.read();
-        self.verify(response.error_code, "syncing its assignment")?;
+        let what = || format!("syncing its assignment in group `{}`", self.settings.group);
+        Error::check(response.error_code, None, what)?;
         Ok(crate::admin::groups::read::assigned(&response.assignment))
     }
 
-    /// Sorts errors into those after which another attempt may work and those that are final.
-    fn verify(&mut self, code: i16, what: &str) -> Result<(), Step> {
-        let Err(error) = Error::check(code, None, || format!("{what} in group `{}`", self.settings.group)) else {
-            return Ok(());
-        };
+    /// Forgets the member id or the generation, if the coordinator has rejected it.
+    fn forget_rejected(&mut self, error: &Error) {
         match error.code() {
             Some(ErrorCode::UnknownMemberId) => {
                 self.set_member("");
                 self.generation = -1;
-                Err(Step::Again)
             }
-            Some(ErrorCode::IllegalGeneration) => {
-                self.generation = -1;
-                Err(Step::Again)
-            }
-            Some(ErrorCode::RebalanceInProgress) => Err(Step::Again),
-            _ => Err(Step::Failed(error)),
+            Some(ErrorCode::IllegalGeneration) => self.generation = -1,
+            _ => {}
         }
     }
 }
 
 impl Protocol for Classic {
     fn join(&mut self, link: &mut Link, topics: &[String], owned: &[Place]) -> Result<Option<Vec<Place>>, Error> {
+        use ErrorCode::{IllegalGeneration, MemberIdRequired, RebalanceInProgress, UnknownMemberId};
         let mut troubled = None;
         loop {
-            match self.join_once(link, topics, owned) {
+            match self.join_once(link, topics, owned).inspect_err(|error| self.forget_rejected(error)) {
                 Ok(places) => return Ok(Some(places)),
                 Err(_) if self.shared.is_closing() => return Ok(None),
-                Err(Step::Again) => troubled = None,
-                Err(Step::Failed(error)) => {
+                Err(Error::Refused {
+                    code: MemberIdRequired | UnknownMemberId | IllegalGeneration | RebalanceInProgress,
+                    ..
+                }) => troubled = None,
+                Err(error) => {
                     let since = *troubled.get_or_insert_with(Instant::now);
                     if !link.is_elsewhere(&error) || since.elapsed() > link.client.settings().request_timeout {
                         return Err(error);
@@ -159,7 +140,7 @@ impl Protocol for Classic {
 
     fn owns(&mut self, _: &[Place]) {}
 
-    fn beat(&mut self, link: &mut Link) -> Beat {
+    fn beat(&mut self, link: &mut Link) -> Option<Event> {
         let request = HeartbeatRequest {
             group_id: self.settings.group.clone().into(),
             generation_id: self.generation,
@@ -170,20 +151,16 @@ impl Protocol for Classic {
             let answer = link.client.broker(coordinator, &request)?;
             Error::check(answer.read().error_code, None, || format!("group `{}`", self.settings.group))
         });
-        let Err(error) = outcome else { return Beat::Fine };
+        let error = outcome.err()?;
+        self.forget_rejected(&error);
         match error.code() {
-            Some(ErrorCode::RebalanceInProgress) => Beat::Rebalance,
+            Some(ErrorCode::RebalanceInProgress) => Some(Event::Rebalance),
             Some(ErrorCode::UnknownMemberId) => {
-                self.set_member("");
-                self.generation = -1;
-                Beat::Lost("the coordinator no longer knows this member".to_owned())
+                Some(Event::Lost("the coordinator no longer knows this member".to_owned()))
             }
-            Some(ErrorCode::IllegalGeneration) => {
-                self.generation = -1;
-                Beat::Lost("the group rebalanced without it".to_owned())
-            }
-            _ if link.is_elsewhere(&error) => Beat::Fine,
-            _ => Beat::Failed(error),
+            Some(ErrorCode::IllegalGeneration) => Some(Event::Lost("the group rebalanced without it".to_owned())),
+            _ if link.is_elsewhere(&error) => None,
+            _ => Some(Event::Failed(error)),
         }
     }
 

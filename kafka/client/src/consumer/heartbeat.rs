@@ -1,7 +1,7 @@
 //! The consumer protocol of groups (KIP-848): the broker divides, and a member learns its share from heartbeats.
 
 use super::assign::Place;
-use super::member::{Beat, GroupSettings, Link, Protocol, Shared};
+use super::member::{Event, GroupSettings, Link, Protocol, Shared};
 use crate::{Client, Error, Topics};
 use protocol::messages::ConsumerGroupHeartbeatRequest;
 use protocol::messages::consumer_group_heartbeat::{Assignment, TopicPartitions};
@@ -9,15 +9,13 @@ use protocol::{ErrorCode, Uuid};
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The epoch with which a member joins, and with which it leaves.
 const JOINING: i32 = 0;
 const LEAVING: i32 = -1;
 /// What a static member leaves with: it may come back.
 const LEAVING_STATIC: i32 = -2;
-/// Pause before a question is put again.
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// A member of the consumer protocol.
 #[derive(Debug)]
@@ -134,19 +132,11 @@ impl Protocol for Modern {
             self.told = None;
         }
         let epoch = if is_member { self.epoch } else { JOINING };
-        let begun = Instant::now();
-        loop {
-            match self.exchange(link, epoch) {
-                Ok(share) => return Ok(self.tell(share)),
-                Err(_) if self.shared.is_closing() => return Ok(None),
-                Err(error) => {
-                    if !link.is_elsewhere(&error) || begun.elapsed() > link.client.settings().request_timeout {
-                        return Err(error);
-                    }
-                    std::thread::sleep(PAUSE);
-                }
-            }
-        }
+        link.retrying(|link| match self.exchange(link, epoch) {
+            Ok(share) => Ok(self.tell(share)),
+            Err(_) if self.shared.is_closing() => Ok(None),
+            Err(error) => Err(error),
+        })
     }
 
     fn owns(&mut self, places: &[Place]) {
@@ -154,18 +144,18 @@ impl Protocol for Modern {
         self.news.owned = true;
     }
 
-    fn beat(&mut self, link: &mut Link) -> Beat {
+    fn beat(&mut self, link: &mut Link) -> Option<Event> {
         let error = match self.exchange(link, self.epoch) {
-            Ok(share) => return self.tell(share).map_or(Beat::Fine, Beat::Assigned),
+            Ok(share) => return self.tell(share).map(Event::Assigned),
             Err(error) => error,
         };
         match error.code() {
             Some(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch) => {
                 self.epoch = LEAVING;
-                Beat::Lost("the coordinator no longer knows this member".to_owned())
+                Some(Event::Lost("the coordinator no longer knows this member".to_owned()))
             }
-            _ if link.is_elsewhere(&error) => Beat::Fine,
-            _ => Beat::Failed(error),
+            _ if link.is_elsewhere(&error) => None,
+            _ => Some(Event::Failed(error)),
         }
     }
 

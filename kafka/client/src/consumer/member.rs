@@ -24,6 +24,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+/// Pause before a request is retried.
+pub(super) const PAUSE: Duration = Duration::from_millis(100);
+
 /// How to be a member.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
@@ -174,24 +177,14 @@ pub(super) trait Protocol {
     fn join(&mut self, link: &mut Link, topics: &[String], owned: &[Place]) -> Result<Option<Vec<Place>>, Error>;
     /// The consumer reads these now.
     fn owns(&mut self, places: &[Place]);
-    /// Says that the member lives.
-    fn beat(&mut self, link: &mut Link) -> Beat;
+    /// Says that the member lives. Returns what the consumer must learn from the response.
+    fn beat(&mut self, link: &mut Link) -> Option<Event>;
     /// How long until the next heartbeat.
     fn interval(&self) -> Duration;
     /// Member id, and generation or epoch.
     fn identity(&self) -> (String, i32);
     /// Ends the membership.
     fn leave(&mut self, link: &mut Link) -> Result<(), Error>;
-}
-
-/// What a heartbeat brought.
-#[derive(Debug)]
-pub(super) enum Beat {
-    Fine,
-    Assigned(Vec<Place>),
-    Rebalance,
-    Lost(String),
-    Failed(Error),
 }
 
 /// The way to the coordinator.
@@ -213,9 +206,15 @@ impl Link {
         Ok(id)
     }
 
-    /// Looks for the coordinator anew before the next request.
-    pub(super) fn forget(&mut self) {
-        self.coordinator = None;
+    /// Repeats `attempt` while the coordinator moves or loads, for up to the request timeout.
+    pub(super) fn retrying<T>(&mut self, mut attempt: impl FnMut(&mut Link) -> Result<T, Error>) -> Result<T, Error> {
+        let end = Instant::now() + self.client.settings().request_timeout;
+        loop {
+            match attempt(self) {
+                Err(error) if self.is_elsewhere(&error) && Instant::now() < end => std::thread::sleep(PAUSE),
+                outcome => return outcome,
+            }
+        }
     }
 
     /// Whether an error says to look for the coordinator anew, which this then does.
@@ -227,7 +226,7 @@ impl Link {
             error => error.code().is_some_and(|code| elsewhere.contains(&code)),
         };
         if is {
-            self.forget();
+            self.coordinator = None;
         }
         is
     }
@@ -293,7 +292,11 @@ impl Actor<'_> {
         }
     }
 
-    fn say(&self, event: Event) {
+    /// Passes an event to the consumer. Heartbeats end with the membership.
+    fn say(&mut self, event: Event) {
+        if matches!(event, Event::Lost(_) | Event::Failed(_)) {
+            self.next_beat = None;
+        }
         let _ = self.tell.send(event);
     }
 
@@ -305,10 +308,7 @@ impl Actor<'_> {
                     self.say(Event::Assigned(places));
                 }
             }
-            Err(error) => {
-                self.next_beat = None;
-                self.say(Event::Failed(error));
-            }
+            Err(error) => self.say(Event::Failed(error)),
         }
     }
 
@@ -316,7 +316,6 @@ impl Actor<'_> {
     fn beat_if_alive(&mut self) {
         if self.next_beat.is_some() && self.shared.idle() > self.settings.max_poll_interval {
             let _ = self.protocol.leave(&mut self.link);
-            self.next_beat = None;
             let limit = self.settings.max_poll_interval.as_millis();
             self.say(Event::Lost(format!("its output was not read for {limit} ms (max.poll.interval.ms)")));
             return;
@@ -329,18 +328,8 @@ impl Actor<'_> {
             return;
         }
         self.next_beat = Some(Instant::now() + self.protocol.interval());
-        match self.protocol.beat(&mut self.link) {
-            Beat::Fine => {}
-            Beat::Assigned(places) => self.say(Event::Assigned(places)),
-            Beat::Rebalance => self.say(Event::Rebalance),
-            Beat::Lost(why) => {
-                self.next_beat = None;
-                self.say(Event::Lost(why));
-            }
-            Beat::Failed(error) => {
-                self.next_beat = None;
-                self.say(Event::Failed(error));
-            }
+        if let Some(event) = self.protocol.beat(&mut self.link) {
+            self.say(event);
         }
     }
 
@@ -352,15 +341,7 @@ impl Actor<'_> {
             group_instance_id: self.settings.instance.as_deref().map(Into::into),
             ..commit_request(&self.settings.group, offsets.iter().map(|(place, offset)| (place, *offset, "")))
         };
-        let end = Instant::now() + self.link.client.settings().request_timeout;
-        loop {
-            match commit_once(&mut self.link, &request) {
-                Err(error) if self.link.is_elsewhere(&error) && Instant::now() < end => {
-                    std::thread::sleep(Duration::from_millis(100));
-                }
-                outcome => return outcome,
-            }
-        }
+        self.link.retrying(|link| commit_once(link, &request))
     }
 }
 

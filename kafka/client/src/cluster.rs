@@ -22,7 +22,7 @@ pub enum Topics<'a> {
 }
 
 /// The cluster at one moment.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
     /// The cluster's id.
     pub id: Option<String>,

@@ -8,7 +8,6 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 use std::iter::Peekable;
 use std::vec::IntoIter;
-use thiserror::Error;
 
 /// Records of one partition out of one answer, from some offset on.
 #[derive(Debug)]
@@ -28,16 +27,6 @@ pub(super) struct Chunk {
     dropping: HashSet<i64>,
 }
 
-/// A batch that is damaged.
-#[derive(Debug, Error)]
-#[error("{topic}-{partition}: a record batch at or after offset {offset} is damaged: {cause}")]
-pub(super) struct DecodeError {
-    topic: String,
-    partition: i32,
-    offset: i64,
-    cause: BatchError,
-}
-
 /// Whether whoever takes records wants the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flow {
@@ -45,18 +34,9 @@ pub(super) enum Flow {
     Stop,
 }
 
-/// Why records were not handed out.
-#[derive(Debug, Error)]
-pub(super) enum EachError<E> {
-    #[error(transparent)]
-    Decode(#[from] DecodeError),
-    #[error("{0}")]
-    Taker(E),
-}
-
 impl Chunk {
     /// The records from offset `from` on. What was cut short at the answer's end comes with the next one.
-    pub(super) fn open(fetched: Fetched, from: i64) -> Result<Chunk, DecodeError> {
+    pub(super) fn open(fetched: Fetched, from: i64) -> Result<Chunk, Failure> {
         let place = (fetched.topic, fetched.partition);
         let mut next = from;
         for batch in iter_batches(&fetched.records) {
@@ -96,23 +76,18 @@ impl Chunk {
 
     /// Hands out records until the taker wants no more; true when none is left. It goes on behind the last one when it is called
     /// again.
-    pub(super) fn each<E>(
+    pub(super) fn each(
         &mut self,
-        mut take: impl FnMut(&Consumed<'_>) -> Result<Flow, E>,
-    ) -> Result<bool, EachError<E>> {
+        mut take: impl FnMut(&Consumed<'_>) -> Result<Flow, Failure>,
+    ) -> Result<bool, Failure> {
         let Chunk { place, bytes, at, from, aborted, dropping, next } = self;
         while *from < *next {
-            let damaged = |cause| damaged(place, *from, cause);
-            let (batch, _) = BatchView::parse(&bytes[*at..]).map_err(damaged)?;
-            let damaged = |cause| self::damaged(place, batch.base_offset(), cause);
-            batch.check_crc().map_err(damaged)?;
+            let (batch, _) = BatchView::parse(&bytes[*at..]).map_err(|cause| damaged(place, *from, cause))?;
+            batch.check_crc().map_err(|cause| damaged(place, batch.base_offset(), cause))?;
             while let Some((_, producer)) = aborted.next_if(|(first, _)| *first <= batch.last_offset()) {
                 dropping.insert(producer);
             }
-            if !each_of(&batch, place, from, dropping, &mut take).map_err(|error| match error {
-                Stopped::Damaged(cause) => EachError::Decode(damaged(cause)),
-                Stopped::Taker(error) => EachError::Taker(error),
-            })? {
+            if !each_of(&batch, place, from, dropping, &mut take)? {
                 return Ok(false);
             }
             *from = (*from).max(batch.next_offset());
@@ -127,13 +102,11 @@ pub fn each_record(fetched: Fetched, from: i64, mut take: impl FnMut(&Consumed<'
     if let Some(error) = fetched.error {
         return Err(error.into());
     }
-    let wrong = |error: EachError<Failure>| Failure::failed(error.to_string());
-    let mut chunk = Chunk::open(fetched, from).map_err(|error| wrong(error.into()))?;
-    let each = chunk.each(|record| {
+    let mut chunk = Chunk::open(fetched, from)?;
+    chunk.each(|record| {
         take(record);
         Ok(Flow::Go)
-    });
-    each.map_err(wrong)?;
+    })?;
     Ok(chunk.next())
 }
 
@@ -147,30 +120,23 @@ pub fn each_in_batch(
     let place = (topic.to_owned(), partition);
     let mut take = |record: &Consumed<'_>| {
         take(record);
-        Ok::<_, std::convert::Infallible>(Flow::Go)
+        Ok(Flow::Go)
     };
-    match each_of(batch, &place, &mut 0, &mut HashSet::new(), &mut take) {
-        Ok(_) => Ok(()),
-        Err(Stopped::Damaged(cause)) => Err(Failure::failed(damaged(&place, batch.base_offset(), cause).to_string())),
-    }
-}
-
-enum Stopped<E> {
-    Damaged(BatchError),
-    Taker(E),
+    each_of(batch, &place, &mut 0, &mut HashSet::new(), &mut take).map(drop)
 }
 
 /// False if the taker wants no more.
-fn each_of<E>(
+fn each_of(
     batch: &BatchView<'_>,
-    (topic, partition): &(String, i32),
+    place @ (topic, partition): &(String, i32),
     from: &mut i64,
     dropping: &mut HashSet<i64>,
-    take: &mut impl FnMut(&Consumed<'_>) -> Result<Flow, E>,
-) -> Result<bool, Stopped<E>> {
-    let records = batch.records(&Limits::default()).map_err(Stopped::Damaged)?;
+    take: &mut impl FnMut(&Consumed<'_>) -> Result<Flow, Failure>,
+) -> Result<bool, Failure> {
+    let corrupt = |cause| damaged(place, batch.base_offset(), cause);
+    let records = batch.records(&Limits::default()).map_err(corrupt)?;
     if batch.is_control() {
-        let first = records.iter().next().transpose().map_err(Stopped::Damaged)?;
+        let first = records.iter().next().transpose().map_err(corrupt)?;
         let kind = first.and_then(|record| ControlRecord::decode_key(record.key?).ok());
         if kind == Some(ControlRecord::Abort) {
             dropping.remove(&batch.producer_id());
@@ -182,7 +148,7 @@ fn each_of<E>(
     }
     let is_append_time = batch.timestamp_type() == TimestampType::LogAppendTime;
     for record in &records {
-        let record = record.map_err(Stopped::Damaged)?;
+        let record = record.map_err(corrupt)?;
         if record.offset < *from {
             continue;
         }
@@ -200,15 +166,15 @@ fn each_of<E>(
                 .collect(),
         };
         *from = record.offset + 1;
-        if take(&consumed).map_err(Stopped::Taker)? == Flow::Stop {
+        if take(&consumed)? == Flow::Stop {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-fn damaged((topic, partition): &(String, i32), offset: i64, cause: BatchError) -> DecodeError {
-    DecodeError { topic: topic.clone(), partition: *partition, offset, cause }
+fn damaged((topic, partition): &(String, i32), offset: i64, cause: BatchError) -> Failure {
+    Failure::failed(format!("{topic}-{partition}: a record batch at or after offset {offset} is damaged: {cause}"))
 }
 
 #[cfg(test)]
@@ -257,7 +223,7 @@ mod tests {
                         taken += 1;
                         let value = String::from_utf8_lossy(r.value.as_deref().unwrap_or_default());
                         values.push(format!("{}{value}", r.offset));
-                        Ok::<_, ()>(if taken >= at_once { Flow::Stop } else { Flow::Go })
+                        Ok(if taken >= at_once { Flow::Stop } else { Flow::Go })
                     })
                     .expect("good records");
             }
@@ -279,7 +245,7 @@ mod tests {
         check(bytes.clone(), &[], 0, "0a", 1);
         bytes[64] ^= 1;
         let mut chunk = Chunk::open(fetched(bytes, &[]), 0).expect("whole");
-        let error = chunk.each(|_| Ok::<_, String>(Flow::Go)).expect_err("damaged");
+        let error = chunk.each(|_| Ok(Flow::Go)).expect_err("damaged");
         assert!(error.to_string().starts_with("t-0: a record batch at or after offset 0 is damaged"), "{error}");
     }
 

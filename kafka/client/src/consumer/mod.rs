@@ -18,7 +18,7 @@ pub(crate) use self::heartbeat::random_id;
 pub use self::member::GroupSettings;
 
 use self::assign::Place;
-use self::decode::{Chunk, EachError, Flow};
+use self::decode::{Chunk, Flow};
 use self::fetch::Fetcher;
 use self::member::Member;
 use self::stalls::Stalls;
@@ -117,15 +117,14 @@ struct Position {
 /// Reads until the plan's end, a failure, or until `interrupt` is set.
 pub fn run(client: Client, plan: Plan, interrupt: &AtomicBool, sink: &mut dyn Sink) -> Result<(), Failure> {
     let member = plan.group.clone().map(|settings| Member::start(settings, client.settings().clone()));
-    let cluster =
-        Cluster { id: None, controller: -1, brokers: vec![], topics: vec![], as_answered: vec![], failed: vec![] };
+
     let mut consumer = Consumer {
         client,
         plan,
         interrupt,
         sink,
         member,
-        cluster,
+        cluster: Cluster::default(),
         refreshed: None,
         subscribed: Vec::new(),
         positions: BTreeMap::new(),
@@ -249,10 +248,6 @@ impl Consumer<'_> {
             is_enough = !sink.take(record)?;
             let is_last = is_enough || *taken >= end || interrupt.load(Ordering::Relaxed);
             Ok(if is_last { Flow::Stop } else { Flow::Go })
-        });
-        let is_ended = is_ended.map_err(|error| match error {
-            EachError::Decode(error) => Failure::failed(error.to_string()),
-            EachError::Taker(failure) => failure,
         })?;
         if is_ended {
             // Behind the last record may be what is none: markers, and what compaction took.

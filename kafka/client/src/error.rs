@@ -150,6 +150,11 @@ impl Error {
             _ => false,
         }
     }
+
+    /// Whether a failover or a restart explains the error: it is retriable, or a broker is down or slow.
+    pub fn is_transient(&self) -> bool {
+        self.is_retriable() || matches!(self, Error::Unreachable(_) | Error::Late { .. } | Error::UnknownBroker { .. })
+    }
 }
 
 fn why_broken(cause: &io::Error) -> String {

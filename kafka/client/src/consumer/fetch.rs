@@ -148,8 +148,7 @@ impl Consumer<'_> {
         for (place, _) in self.fetcher.asked.remove(&leader).iter().flat_map(|(wanted, _)| wanted) {
             self.stalls.fail(place, explain(&error), Instant::now());
         }
-        let may_help = matches!(error, Error::Late { .. } | Error::Unreachable(_) | Error::UnknownBroker { .. });
-        if !may_help && !error.is_retriable() {
+        if !error.is_transient() {
             return Err(error.into());
         }
         self.refreshed = None;
@@ -186,7 +185,7 @@ impl Consumer<'_> {
             return Ok(());
         };
         let Some(error) = &row.error else {
-            let chunk = Chunk::open(row, position.fetch).map_err(|error| Failure::failed(error.to_string()))?;
+            let chunk = Chunk::open(row, position.fetch)?;
             position.fetch = chunk.next();
             if !chunk.is_empty() {
                 self.queue.push_back(chunk);

@@ -72,12 +72,8 @@ impl Batch {
         let middle = self.records / 2;
         let at = usize::try_from(middle).unwrap_or(0);
         let half = |range, records| Batch {
-            bytes: self.rebuilt(codec, range).build(),
-            records,
-            since: self.since,
             attempts: self.attempts,
-            state: State::Waiting,
-            is_orphan: false,
+            ..Batch::new(self.rebuilt(codec, range).build(), records, self.since)
         };
         [half(0..at, middle), half(at..usize::MAX, self.records - middle)]
     }

@@ -33,6 +33,7 @@ struct Growing {
 }
 
 /// See the module.
+#[derive(Default)]
 pub(super) struct Lane {
     growing: Option<Growing>,
     queue: VecDeque<Batch>,
@@ -54,17 +55,7 @@ pub(super) struct Lane {
 
 impl Lane {
     pub(super) fn new(identity: Option<Identity>) -> Self {
-        Lane {
-            growing: None,
-            queue: VecDeque::new(),
-            identity,
-            sequence: 0,
-            is_settling: false,
-            is_stale: false,
-            held_until: None,
-            why: None,
-            written: 0,
-        }
+        Lane { identity, ..Lane::default() }
     }
 
     /// Whether everything was written or given up.

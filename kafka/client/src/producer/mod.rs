@@ -389,11 +389,7 @@ fn not_made(client: &mut Client, name: &str) -> Failure {
     let text = format!(
         "topic `{name}` does not exist, and automatic topic creation is disabled (auto.create.topics.enable=false)"
     );
-    let failure = Failure::not_found(text);
-    let failure = match client.nearest_topic(name) {
-        Some(meant) => failure.hint(format!("did you mean `{meant}`?")),
-        None => failure,
-    };
+    let failure = Failure::not_found(text).did_you_mean(name, client.nearest_topic(name).as_deref());
     failure.hint(format!("`ringlog topics create {name}` creates it"))
 }
 
@@ -420,11 +416,7 @@ fn await_topic(
             _ => return Err(error.into()),
         };
         if begun.elapsed() > limit {
-            let failure = Failure::from(error);
-            return Err(match meant {
-                Some(meant) => failure.hint(format!("did you mean `{meant}`?")),
-                None => failure,
-            });
+            return Err(Failure::from(error).did_you_mean(name, meant));
         }
         std::thread::sleep(PAUSE);
         cluster = client.metadata(Topics::Create(&[name]))?;

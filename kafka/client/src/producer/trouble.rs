@@ -36,13 +36,12 @@ impl From<Error> for Trouble {
 fn remedy(error: &Error) -> Remedy {
     use ErrorCode as E;
     match error {
-        Error::Lost { .. } | Error::Late { .. } | Error::Unreachable(_) | Error::UnknownBroker { .. } => Remedy::Again,
         Error::Refused {
             code: E::OutOfOrderSequenceNumber | E::UnknownProducerId | E::InvalidProducerEpoch, ..
         } => Remedy::Resequence,
         Error::Refused { code: E::MessageTooLarge | E::RecordListTooLarge, .. } => Remedy::Split,
         Error::Refused { code: E::UnknownTopicOrPartition, .. } => Remedy::Again,
-        error if error.is_retriable() => Remedy::Again,
+        error if error.is_transient() => Remedy::Again,
         _ => Remedy::None,
     }
 }

@@ -26,17 +26,12 @@ const POLL: Duration = Duration::from_millis(500);
 /// For how long such a command tolerates a cluster that does not respond.
 const OUTAGE_MAX: Duration = Duration::from_secs(120);
 
-/// Whether a failover or a restart explains the error.
-fn is_transient(error: &Error) -> bool {
-    error.is_retriable() || matches!(error, Error::Unreachable(_) | Error::Late { .. } | Error::UnknownBroker { .. })
-}
-
 /// Repeats a call across failovers and restarts.
 fn patiently<T>(client: &mut Client, mut call: impl FnMut(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
     let start = Instant::now();
     loop {
         match call(client) {
-            Err(error) if is_transient(&error) && start.elapsed() < OUTAGE_MAX => std::thread::sleep(POLL),
+            Err(error) if error.is_transient() && start.elapsed() < OUTAGE_MAX => std::thread::sleep(POLL),
             result => return result,
         }
     }

@@ -1,6 +1,6 @@
 //! `ringlog cluster safe-to-stop`: whether the cluster stays fully available without a node, as an exit code.
 
-use super::{POLL, is_transient, require_node};
+use super::{POLL, require_node};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json, signs};
@@ -61,7 +61,7 @@ impl SafeToStopArgs {
             let described =
                 health::describe(&mut client).and_then(|it| Ok((it.hidden_risks(&mut client, self.node)?, it)));
             match described {
-                Err(error) if !is_last && is_transient(&error) => {}
+                Err(error) if !is_last && error.is_transient() => {}
                 Err(error) => return Err(error.into()),
                 Ok((mut risks, picture)) => {
                     // Only the controller knows all nodes.

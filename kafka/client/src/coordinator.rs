@@ -1,6 +1,6 @@
 //! Which broker coordinates a group or a transactional id.
 
-use super::{Address, Client, Error, Topics};
+use super::{Address, Api, Client, Error, Topics};
 use protocol::messages::FindCoordinatorRequest;
 
 /// What a coordinator coordinates.
@@ -21,6 +21,22 @@ impl Client {
             self.metadata(Topics::None)?;
         }
         self.retrying(|client| client.find_coordinator(kind, key))
+    }
+
+    /// Sends `request` to the coordinator of `key`, and retries while that, or `read` of its response, fails with a retriable error.
+    pub(crate) fn ask_coordinator<Q: Api, T>(
+        &mut self,
+        kind: CoordinatorKind,
+        key: &str,
+        request: &Q,
+        read: impl Fn(&Q::Response<'_>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.retrying(|client| {
+            let coordinator = client.coordinator(kind, key)?;
+            let answer = client.broker(coordinator, request)?;
+            let response = answer.read();
+            read(&response)
+        })
     }
 
     fn find_coordinator(&mut self, kind: CoordinatorKind, key: &str) -> Result<i32, Error> {

@@ -2,6 +2,7 @@
 
 use super::assign::Place;
 use super::{Bound, Consumer, Position, Reset};
+use crate::admin::groups::read::committed_once;
 use crate::failure::Failure;
 use crate::{At, Error, Topics};
 use protocol::btree::CollectBTree;
@@ -68,8 +69,8 @@ impl Consumer<'_> {
 
     pub(super) fn committed_of(&mut self, places: &[Place]) -> Result<BTreeMap<Place, i64>, Failure> {
         let Some(settings) = &self.plan.group else { return Ok(BTreeMap::new()) };
-        let group = settings.group.clone();
-        Ok(crate::admin::groups::read::committed_offsets(&mut self.client, &group, places)?)
+        let all = committed_once(&mut self.client, &settings.group, Some(places))?;
+        Ok(all.into_iter().map(|(place, committed)| (place, committed.offset)).collect_map())
     }
 
     /// The offset of each partition that a bound stands for; a time that no record has reached is the end.

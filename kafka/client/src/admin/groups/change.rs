@@ -19,10 +19,8 @@ pub fn commit_with_metadata<'a>(
     offsets: impl Iterator<Item = (&'a Place, i64, &'a str)>,
 ) -> Result<(), Error> {
     let request = commit_request(id, offsets);
-    client.retrying(|client| {
-        let broker = client.coordinator(CoordinatorKind::Group, id)?;
-        let answer = client.broker(broker, &request)?;
-        for topic in &answer.read().topics {
+    client.ask_coordinator(CoordinatorKind::Group, id, &request, |response| {
+        for topic in &response.topics {
             for partition in &topic.partitions {
                 let what = || format!("group `{id}`, {}-{}", topic.name, partition.partition_index);
                 Error::check(partition.error_code, None, what)?;
@@ -70,30 +68,25 @@ pub fn delete_offsets(
     let topics =
         topics.into_iter().map(|(name, partitions)| OffsetDeleteRequestTopic { name: name.into(), partitions });
     let request = OffsetDeleteRequest { group_id: id.into(), topics: topics.collect() };
-    let answer = client.retrying(|client| {
-        let broker = client.coordinator(CoordinatorKind::Group, id)?;
-        let answer = client.broker(broker, &request)?;
-        Error::check(answer.read().error_code, None, || format!("group `{id}`"))?;
-        Ok(answer)
-    })?;
-    let mut outcome = BTreeMap::new();
-    for topic in &answer.read().topics {
-        for row in &topic.partitions {
-            let what = || format!("{}-{}", topic.name, row.partition_index);
-            let place = (topic.name.to_string(), row.partition_index);
-            outcome.insert(place, Error::check(row.error_code, None, what));
+    client.ask_coordinator(CoordinatorKind::Group, id, &request, |response| {
+        Error::check(response.error_code, None, || format!("group `{id}`"))?;
+        let mut outcome = BTreeMap::new();
+        for topic in &response.topics {
+            for row in &topic.partitions {
+                let what = || format!("{}-{}", topic.name, row.partition_index);
+                let place = (topic.name.to_string(), row.partition_index);
+                outcome.insert(place, Error::check(row.error_code, None, what));
+            }
         }
-    }
-    Ok(outcome)
+        Ok(outcome)
+    })
 }
 
 /// Deletes a group with its offsets.
 pub fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
-    client.retrying(|client| {
-        let broker = client.coordinator(CoordinatorKind::Group, id)?;
-        let answer = client.broker(broker, &DeleteGroupsRequest { groups_names: vec![id.into()] })?;
-        answer
-            .read()
+    let request = DeleteGroupsRequest { groups_names: vec![id.into()] };
+    client.ask_coordinator(CoordinatorKind::Group, id, &request, |response| {
+        response
             .results
             .iter()
             .try_for_each(|row| Error::check(row.error_code, None, || format!("group `{}`", row.group_id)))

@@ -2,7 +2,6 @@
 
 use super::plan::Place;
 use crate::{Broker, Client, CoordinatorKind, Error, Topics};
-use protocol::btree::CollectBTree;
 use protocol::messages::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
 use protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest, ListGroupsRequest,
@@ -94,6 +93,14 @@ pub struct Committed {
     pub offset: i64,
     pub leader_epoch: Option<i32>,
     pub metadata: String,
+}
+
+impl Committed {
+    /// From the fields of an OffsetFetch response; `None` if nothing is committed.
+    fn new(offset: i64, epoch: i32, metadata: Option<&str>) -> Option<Committed> {
+        let (leader_epoch, metadata) = ((epoch >= 0).then_some(epoch), metadata.unwrap_or_default().to_owned());
+        (offset >= 0).then_some(Committed { offset, leader_epoch, metadata })
+    }
 }
 
 /// The consumer groups of all brokers, in the order in which they answer, narrowed to `states` and `types` where they are not empty.
@@ -292,7 +299,7 @@ pub fn committed(client: &mut Client, id: &str) -> Result<BTreeMap<Place, Commit
 }
 
 /// The same; with `stable` only for these partitions, and once no open transaction has the group's offset for one of them.
-pub(super) fn committed_once(
+pub(crate) fn committed_once(
     client: &mut Client,
     id: &str,
     stable: Option<&[Place]>,
@@ -333,49 +340,24 @@ fn committed_at(
     Error::check(response.error_code, None, what)?;
     response.groups.iter().try_for_each(|group| Error::check(group.error_code, None, what))?;
 
-    // Version 8 moved the same fields into a list of groups.
-    let single = response.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|it| {
-            (
-                &topic.name,
-                it.partition_index,
-                it.error_code,
-                it.committed_offset,
-                it.committed_leader_epoch,
-                &it.metadata,
-            )
-        })
-    });
-    let batched = response.groups.iter().flat_map(|group| &group.topics).flat_map(|topic| {
-        topic.partitions.iter().map(|it| {
-            (
-                &topic.name,
-                it.partition_index,
-                it.error_code,
-                it.committed_offset,
-                it.committed_leader_epoch,
-                &it.metadata,
-            )
-        })
-    });
-
     let mut all = BTreeMap::new();
-    for (topic, partition, code, offset, epoch, metadata) in single.chain(batched) {
+    let mut add = |topic: &str, partition: i32, code: i16, committed: Option<Committed>| -> Result<(), Error> {
         Error::check(code, None, || format!("offset of group `{id}` for {topic}-{partition}"))?;
-        if offset >= 0 {
-            let (leader_epoch, metadata) = ((epoch >= 0).then_some(epoch), metadata.as_deref().unwrap_or_default());
-            all.insert((topic.to_string(), partition), Committed { offset, leader_epoch, metadata: metadata.into() });
+        all.extend(committed.map(|it| ((topic.to_owned(), partition), it)));
+        Ok(())
+    };
+    for topic in &response.topics {
+        for it in &topic.partitions {
+            let committed = Committed::new(it.committed_offset, it.committed_leader_epoch, it.metadata.as_deref());
+            add(&topic.name, it.partition_index, it.error_code, committed)?;
+        }
+    }
+    // Version 8 moved the same fields into a list of groups.
+    for topic in response.groups.iter().flat_map(|group| &group.topics) {
+        for it in &topic.partitions {
+            let committed = Committed::new(it.committed_offset, it.committed_leader_epoch, it.metadata.as_deref());
+            add(&topic.name, it.partition_index, it.error_code, committed)?;
         }
     }
     Ok(all)
-}
-
-/// What a group has committed, for a consumer that goes on there.
-pub(crate) fn committed_offsets(
-    client: &mut Client,
-    group: &str,
-    places: &[Place],
-) -> Result<BTreeMap<Place, i64>, Error> {
-    let all = committed_once(client, group, Some(places))?;
-    Ok(all.into_iter().map(|(place, committed)| (place, committed.offset)).collect_map())
 }

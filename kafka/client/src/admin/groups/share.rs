@@ -84,10 +84,8 @@ pub fn members(group: &share_group_describe::DescribedGroup<'_>) -> Vec<Member> 
 
 /// The start offsets and lag of a group.
 pub fn offsets(client: &mut Client, id: &str) -> Result<Offsets, Error> {
-    client.retrying(|client| {
-        let coordinator = client.coordinator(CoordinatorKind::Group, id)?;
-        let response = client.broker(coordinator, &offsets_request(&[id]))?;
-        offsets_in(&response.read().groups.pop().ok_or_else(|| Error::omitted(format!("group `{id}`")))?)
+    client.ask_coordinator(CoordinatorKind::Group, id, &offsets_request(&[id]), |response| {
+        offsets_in(response.groups.last().ok_or_else(|| Error::omitted(format!("group `{id}`")))?)
     })
 }
 
@@ -130,10 +128,7 @@ pub fn alter_offsets(client: &mut Client, id: &str, offsets: &[(Place, i64)]) ->
     });
     let request = AlterShareGroupOffsetsRequest { group_id: id.into(), topics: topics.collect() };
 
-    client.retrying(|client| {
-        let coordinator = client.coordinator(CoordinatorKind::Group, id)?;
-        let response = client.broker(coordinator, &request)?;
-        let response = response.read();
+    client.ask_coordinator(CoordinatorKind::Group, id, &request, |response| {
         Error::check(response.error_code, response.error_message.as_deref(), || format!("group `{id}`"))?;
 
         for topic in &response.responses {
@@ -151,10 +146,7 @@ pub fn delete_offsets(client: &mut Client, id: &str, topics: &[String]) -> Resul
     let rows = topics.iter().map(|name| DeleteShareGroupOffsetsRequestTopic { topic_name: name.into() });
     let request = DeleteShareGroupOffsetsRequest { group_id: id.into(), topics: rows.collect() };
 
-    client.retrying(|client| {
-        let coordinator = client.coordinator(CoordinatorKind::Group, id)?;
-        let response = client.broker(coordinator, &request)?;
-        let response = response.read();
+    client.ask_coordinator(CoordinatorKind::Group, id, &request, |response| {
         Error::check(response.error_code, response.error_message.as_deref(), || format!("group `{id}`"))?;
 
         let result = |name: &str| {

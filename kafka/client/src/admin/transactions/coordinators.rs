@@ -101,9 +101,8 @@ pub fn fence(client: &mut Client, id: &str, transaction_timeout_ms: i32) -> Resu
         transaction_timeout_ms,
         ..InitProducerIdRequest::default()
     };
-    client.retrying(|client| {
-        let coordinator = client.coordinator(CoordinatorKind::Transaction, id)?;
-        Error::check(client.broker(coordinator, &request)?.read().error_code, None, || named(id))
+    client.ask_coordinator(CoordinatorKind::Transaction, id, &request, |response| {
+        Error::check(response.error_code, None, || named(id))
     })
 }
 

@@ -8,7 +8,6 @@ use std::io::{self, ErrorKind, Read};
 use std::os::fd::{AsFd, BorrowedFd};
 
 /// See the module. It reads into buffers of 16 bytes and more.
-#[derive(Debug)]
 pub(super) struct Decoded {
     file: File,
     state: State,
@@ -102,16 +101,6 @@ impl Read for Decoded {
 impl AsFd for Decoded {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.file.as_fd()
-    }
-}
-
-impl std::fmt::Debug for State {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            State::Begin => "Begin",
-            State::AsIs => "AsIs",
-            State::Decoding(decoder, _) => decoder.encoding().name(),
-        })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Records as text: Kafka's message formatters, chosen by the names of their classes.
 
 use super::deserialize::{DeserializeError, Deserializer};
-use super::internal;
+use super::{internal, json};
 use client::record::Consumed;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -30,6 +30,8 @@ enum Kind {
     Offsets,
     /// Groups out of `__consumer_offsets`, as JSON.
     GroupMetadata,
+    /// Any record as a line of JSON. Kafka has no such class.
+    Json,
 }
 
 /// The classes, without package.
@@ -120,18 +122,13 @@ impl Formatter {
         Ok(Formatter { kind, columns: Columns::new(properties)?, line: Vec::new() })
     }
 
-    /// Writes a record; `log` gets what is not part of the output.
-    pub(crate) fn write(
-        &mut self,
-        record: &Consumed<'_>,
-        out: &mut dyn Write,
-        log: &mut dyn Write,
-    ) -> Result<(), WriteError> {
-        self.write_delivery(record, None, out, log)
+    /// Prints whole records as JSON instead.
+    pub(crate) fn into_json(self) -> Self {
+        Formatter { kind: Kind::Json, ..self }
     }
 
-    /// The same with the delivery count that a share consumer knows.
-    pub(crate) fn write_delivery(
+    /// Writes a record, with the delivery count that a share consumer knows; `log` gets what is not part of the output.
+    pub(crate) fn write(
         &mut self,
         record: &Consumed<'_>,
         delivery_count: Option<i16>,
@@ -145,6 +142,7 @@ impl Formatter {
                 out.write_all(&self.line)?;
             }
             Kind::NoOp => {}
+            Kind::Json => writeln!(out, "{}", json::line(record))?,
             Kind::Offsets => out.write_all(internal::commit_json(record).as_bytes())?,
             Kind::GroupMetadata => out.write_all(internal::group_json(record).as_bytes())?,
         }
@@ -301,7 +299,7 @@ mod tests {
         let (mut out, mut log) = (Vec::new(), Vec::new());
         let got = match Formatter::new(class, &properties) {
             Err(error) => error.to_string(),
-            Ok(mut formatter) => match formatter.write(record, &mut out, &mut log) {
+            Ok(mut formatter) => match formatter.write(record, None, &mut out, &mut log) {
                 Err(error) => error.to_string(),
                 Ok(()) => String::from_utf8_lossy(&out).into_owned() + &String::from_utf8_lossy(&log),
             },

@@ -20,30 +20,27 @@ use std::borrow::Cow;
 
 /// The line, without its end.
 pub(super) fn line(record: &Consumed<'_>) -> String {
-    let mut object = Map::new();
-    object.insert("topic".to_owned(), json!(record.topic));
-    object.insert("partition".to_owned(), json!(record.partition));
-    object.insert("offset".to_owned(), json!(record.offset));
-    object.insert("timestamp".to_owned(), json!(record.timestamp_ms));
-    object.insert("timestamp_type".to_owned(), json!(record.timestamp_type()));
+    let mut object = json!({
+        "topic": record.topic, "partition": record.partition, "offset": record.offset,
+        "timestamp": record.timestamp_ms, "timestamp_type": record.timestamp_type(),
+    });
     put(&mut object, "key", record.key.as_deref());
     put(&mut object, "value", record.value.as_deref());
     let header = |(key, value): &(Cow<'_, str>, Option<Cow<'_, [u8]>>)| {
-        let mut header = Map::new();
-        header.insert("key".to_owned(), json!(key));
+        let mut header = json!({ "key": key });
         put(&mut header, "value", value.as_deref());
-        Value::Object(header)
+        header
     };
-    object.insert("headers".to_owned(), record.headers.iter().map(header).collect());
-    Value::Object(object).to_string()
+    object["headers"] = record.headers.iter().map(header).collect();
+    object.to_string()
 }
 
-fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
+fn put(object: &mut Value, name: &str, bytes: Option<&[u8]>) {
     match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
-        None => object.insert(name.to_owned(), Value::Null),
-        Some((_, Ok(text))) => object.insert(name.to_owned(), json!(text)),
-        Some((bytes, Err(_))) => object.insert(format!("{name}_base64"), json!(base64(bytes))),
-    };
+        None => object[name] = Value::Null,
+        Some((_, Ok(text))) => object[name] = json!(text),
+        Some((bytes, Err(_))) => object[format!("{name}_base64")] = json!(base64(bytes)),
+    }
 }
 
 /// What a line may hold: what [`line`] prints.

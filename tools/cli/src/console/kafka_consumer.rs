@@ -208,14 +208,6 @@ pub(super) struct Printer<'p, 'io> {
 }
 
 impl Printer<'_, '_> {
-    /// Notes that a record was taken.
-    pub(super) fn counted(&mut self) {
-        self.count += 1;
-        if let Some(counter) = &self.counter {
-            counter.has_read(self.count);
-        }
-    }
-
     fn is_left(&mut self) {
         if !std::mem::replace(&mut self.is_closed, true) {
             let _ = writeln!(self.io.err, "Unable to write to standard out, closing consumer.");
@@ -225,8 +217,12 @@ impl Printer<'_, '_> {
 
 impl Sink for Printer<'_, '_> {
     fn take(&mut self, record: &Consumed<'_>) -> Result<bool, Failure> {
-        self.counted();
-        match self.formatter.write(record, self.io.out, self.io.err) {
+        self.count += 1;
+        if let Some(counter) = &self.counter {
+            counter.has_read(self.count);
+        }
+
+        match self.formatter.write(record, None, self.io.out, self.io.err) {
             Ok(()) => Ok(true),
             Err(WriteError::Output(error)) if error.kind() == ErrorKind::BrokenPipe => {
                 self.is_left();

@@ -212,7 +212,7 @@ impl Printer<'_> {
             return Acknowledge::Release;
         }
         self.count += 1;
-        match self.formatter.write_delivery(record, Some(delivery_count), io.out, io.err) {
+        match self.formatter.write(record, Some(delivery_count), io.out, io.err) {
             Ok(()) if self.args.reject => Acknowledge::Reject,
             Ok(()) if self.args.release => Acknowledge::Release,
             Ok(()) => Acknowledge::Accept,

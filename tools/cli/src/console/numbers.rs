@@ -1,29 +1,17 @@
 //! Floating point numbers as Java writes them.
 
-/// `Double.toString`.
-#[must_use]
-pub(crate) fn double(value: f64) -> String {
-    if !value.is_finite() || value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
-        return special(value.is_nan(), value.is_infinite(), value < 0.0).unwrap_or_else(|| format!("{value:?}"));
-    }
-    scientific(&format!("{value:e}"))
-}
+use std::fmt::{Debug, LowerExp};
 
-/// `Float.toString`.
+/// `Double.toString` and `Float.toString`.
 #[must_use]
-pub(crate) fn float(value: f32) -> String {
-    if !value.is_finite() || value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
-        return special(value.is_nan(), value.is_infinite(), value < 0.0).unwrap_or_else(|| format!("{value:?}"));
-    }
-    scientific(&format!("{value:e}"))
-}
-
-fn special(is_nan: bool, is_infinite: bool, is_negative: bool) -> Option<String> {
-    match (is_nan, is_infinite, is_negative) {
-        (true, ..) => Some("NaN".to_owned()),
-        (_, true, true) => Some("-Infinity".to_owned()),
-        (_, true, false) => Some("Infinity".to_owned()),
-        _ => None,
+pub(crate) fn text<F: Copy + Into<f64> + Debug + LowerExp>(value: F) -> String {
+    let wide: f64 = value.into();
+    if wide.is_infinite() {
+        if wide < 0.0 { "-Infinity" } else { "Infinity" }.to_owned()
+    } else if wide.is_nan() || wide == 0.0 || (1e-3..1e7).contains(&wide.abs()) {
+        format!("{value:?}")
+    } else {
+        scientific(&format!("{value:e}"))
     }
 }
 
@@ -40,8 +28,8 @@ mod tests {
 
     #[test]
     fn numbers_look_like_javas() {
-        for (value, text) in [
-            (0.0, "0.0"),
+        for (value, expected) in [
+            (0.0_f64, "0.0"),
             (-0.0, "-0.0"),
             (1.0, "1.0"),
             (0.001, "0.001"),
@@ -52,10 +40,10 @@ mod tests {
             (-123_456_789.5, "-1.234567895E8"),
             (f64::NEG_INFINITY, "-Infinity"),
         ] {
-            assert_eq!(double(value), text);
+            assert_eq!(text(value), expected);
         }
-        assert_eq!(double(f64::NAN), "NaN");
-        assert_eq!(float(0.1), "0.1");
-        assert_eq!(float(3.4e38), "3.4E38");
+        assert_eq!(text(f64::NAN), "NaN");
+        assert_eq!(text(0.1_f32), "0.1");
+        assert_eq!(text(3.4e38_f32), "3.4E38");
     }
 }

@@ -7,7 +7,7 @@ use super::kafka_consumer::Printer;
 use super::keys::Keys;
 use super::reader::LineReader;
 use super::typing::{self, Input};
-use super::{consumer_keys, json, kafka_producer};
+use super::{consumer_keys, kafka_producer};
 use crate::client::{At, Client};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -15,15 +15,14 @@ use crate::options::ClusterArgs;
 use crate::progress::{Progress, Signs};
 use crate::topic_filter::TopicFilter;
 use clap::{Args, ValueEnum};
-use client::consumer::{self, Bound, Plan, Reset, Sink, Source};
+use client::consumer::{self, Bound, Plan, Reset, Source};
 use client::producer::ProducerSettings;
-use client::record::Consumed;
 use client::record::Typed;
 use encoding_rs::Encoding;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{ErrorKind, IsTerminal};
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -303,11 +302,9 @@ pub fn consume(args: &ConsumeArgs, io: &mut Io<'_>) -> Outcome {
     let client = Client::connect(settings)?;
     let counter = (io.watched && crate::io::fills_a_file()).then(|| Progress::begin(Signs::Terminal, "0 records read"));
     // Who pipes into `head` knows that it closes early.
-    let printer = Printer { formatter, io, skips: false, count: 0, is_closed: true, counter };
-    let outcome = match args.output {
-        Form::Text => consumer::run(client, plan, interrupt.flag(), &mut { printer }),
-        Form::Json => consumer::run(client, plan, interrupt.flag(), &mut Lines { printer }),
-    };
+    let mut printer = Printer { formatter, io, skips: false, count: 0, is_closed: true, counter };
+    let outcome = consumer::run(client, plan, interrupt.flag(), &mut printer);
+    drop(printer);
     interrupt.end_line(io);
     outcome
 }
@@ -367,7 +364,8 @@ impl ConsumeArgs {
             }
             properties.insert(format!("print.{column}"), "true".to_owned());
         }
-        Formatter::new(None, &properties).map_err(|error| Failure::usage(error.to_string()))
+        let formatter = Formatter::new(None, &properties).map_err(|error| Failure::usage(error.to_string()))?;
+        Ok(if self.output == Form::Json { formatter.into_json() } else { formatter })
     }
 }
 
@@ -403,29 +401,6 @@ fn bound(text: &str) -> Result<Bound, Failure> {
             _ => Bound::Offset(number(text)?),
         },
     })
-}
-
-/// Prints records as JSON.
-struct Lines<'p, 'io> {
-    printer: Printer<'p, 'io>,
-}
-
-impl Sink for Lines<'_, '_> {
-    fn take(&mut self, record: &Consumed<'_>) -> Result<bool, Failure> {
-        self.printer.counted();
-        match writeln!(self.printer.io.out, "{}", json::line(record)) {
-            Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
-            outcome => Ok(outcome.map(|()| true)?),
-        }
-    }
-
-    fn flush(&mut self) -> Result<bool, Failure> {
-        self.printer.flush()
-    }
-
-    fn notice(&mut self, text: String) {
-        self.printer.notice(text);
-    }
 }
 
 #[cfg(test)]

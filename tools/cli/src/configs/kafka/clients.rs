@@ -103,7 +103,7 @@ fn describe(client: &mut Client, parts: &[Part], io: &mut Io<'_>) -> Outcome {
             let kind = if it.entity_type == "user" { "user-principal" } else { &it.entity_type };
             it.entity_name.as_ref().map_or_else(|| format!("the default {kind}"), |name| format!("{kind} '{name}'"))
         });
-        let values = entry.values.iter().map(|it| format!("{}={}", it.key, numbers::double(it.value)));
+        let values = entry.values.iter().map(|it| format!("{}={}", it.key, numbers::text(it.value)));
         writeln!(io.out, "Quota configs for {} are {}", joined(whose, ", "), joined(values, ", "))?;
     }
     let name = match parts {

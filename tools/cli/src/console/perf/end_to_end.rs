@@ -100,7 +100,7 @@ pub fn run(args: &EndToEndArgs, io: &mut Io<'_>) -> Outcome {
 
         stats.record(latency, 0);
         if index % 1_000 == 0 {
-            writeln!(io.out, "{index}\t{}", numbers::double(latency.as_nanos() as f64 / 1e6))?;
+            writeln!(io.out, "{index}\t{}", numbers::text(latency.as_nanos() as f64 / 1e6))?;
             io.out.flush()?;
         }
     }

@@ -1,10 +1,9 @@
 //! What the tests flip bits in: a folder that a real node wrote, with several topics, small segments, recycled files,
 //! indexes, snapshots and committed offsets.
 
-use crate::common::{Broker, Client, files, folder, retry, until};
+use crate::common::{Broker, Client, files, folder, until};
 use engine::log::CheckpointFile;
 use protocol::batch::BatchBuilder;
-use protocol::messages::{find_coordinator, offset_commit};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -43,7 +42,8 @@ pub(crate) fn written(end: End) -> Vec<File> {
         produce(&mut client, "narrow", 0, &batch(n, 200));
     }
     heat(&mut client, dir.path());
-    commit(&mut client, &[("wide", 0, 7), ("narrow", 0, 20)]);
+    client.commit_in_time("group", "wide", 7);
+    client.commit_in_time("group", "narrow", 20);
     match end {
         End::Stopped => broker.stop(),
         End::Killed => {
@@ -102,26 +102,4 @@ fn heat(client: &mut Client, data: &Path) {
         was_recycled |= spares.into_iter().any(|entry| entry.file_name().to_string_lossy().ends_with(".recycled"));
     }
     println!("{rounds} large batches; a segment was recycled: {was_recycled}");
-}
-
-fn commit(client: &mut Client, offsets: &[(&str, i32, i64)]) {
-    let request = find_coordinator::FindCoordinatorRequest { key: "group".into(), ..Default::default() };
-    client.ask(2, &request);
-    let topics = offsets.iter().map(|&(topic, partition_index, committed_offset)| {
-        let partition = offset_commit::OffsetCommitRequestPartition {
-            partition_index,
-            committed_offset,
-            committed_leader_epoch: 0,
-            committed_metadata: None,
-            ..Default::default()
-        };
-        let name = topic.to_owned().into();
-        offset_commit::OffsetCommitRequestTopic { name, partitions: vec![partition], ..Default::default() }
-    });
-    let request =
-        offset_commit::OffsetCommitRequest { group_id: "group".into(), topics: topics.collect(), ..Default::default() };
-    retry("the commit", || match client.ask(7, &request).read().topics[0].partitions[0].error_code {
-        0 => Ok(()),
-        error => Err(error),
-    });
 }

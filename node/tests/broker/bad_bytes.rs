@@ -1,15 +1,13 @@
 //! Bytes that are no Kafka request end their own connection with a word in the log, and nothing else.
 
 use crate::common::Broker;
-use crate::common::memory::MOVES_MAX_KIB;
 use std::io::Write;
 use std::net::Shutdown;
 
 #[test]
 fn foreign_bytes_end_their_connection_only() {
     let broker = Broker::fresh(&[]);
-    let mut witness = broker.client_with_topic("t", 1);
-    assert_eq!(witness.produce("t", 0, &["x"]), (0, 0));
+    let mut witness = broker.client_with_batch("t", &["x"]);
     let before = broker.peak_kib();
     for (bytes, said) in [
         (&b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"[..], "the peer speaks HTTP"),
@@ -31,8 +29,7 @@ fn foreign_bytes_end_their_connection_only() {
         let address = peer.stream.local_addr().expect("it was connected").to_string();
         assert!(line.contains(&address), "{line} does not name {address}");
     }
-    let moved = broker.moved_kib(before);
-    assert!(moved <= MOVES_MAX_KIB, "{moved} KiB");
+    broker.assert_peak_held(before, "foreign bytes");
     assert_eq!(witness.produce("t", 0, &["still here"]), (0, 1));
     broker.stop();
 }

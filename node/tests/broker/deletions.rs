@@ -1,18 +1,13 @@
 //! A deleted topic stays deleted, whatever ends the broker, and its name and space are free again. If this breaks, deleted records come
 //! back, or a topic that is made again takes no records.
 
-use crate::common::{Broker, folder, program, retry};
+use crate::common::{Broker, folder, program, read_back, retry, succeeds};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Deleted files go at once.
 const AT_ONCE: [&str; 2] = ["--override", "log.segment.delete.delay.ms=0"];
-
-fn copy(from: &Path, to: &Path) {
-    let done = Command::new("cp").arg("-r").arg(from).arg(to).status().expect("cp is there");
-    assert!(done.success(), "{} to {}", from.display(), to.display());
-}
 
 /// Everything in the data folder that is called after the topic.
 fn left(data: &Path, topic: &str) -> Vec<PathBuf> {
@@ -32,22 +27,18 @@ fn what_a_crash_has_left_of_a_deleted_topic_goes() {
     // With an id and `-delete` behind it the second would be too long for a file's name.
     let names = ["t".to_owned(), "l".repeat(249)];
     for is_old in [false, true] {
-        let broker = Broker::start(data.path(), &AT_ONCE);
+        let mut broker = Broker::start(data.path(), &AT_ONCE);
         for name in &names {
-            assert_eq!(broker.client().create_topic(name, 1), 0);
-            assert_eq!(broker.client().produce(name, 0, &["old"]), (0, 0));
+            broker.client_with_batch(name, &["old"]);
         }
-        let broker = match is_old {
+        if is_old {
             // A checkpoint knows the logs.
-            true => {
-                broker.stop();
-                Broker::start(data.path(), &AT_ONCE)
-            }
-            false => broker,
-        };
+            broker.stop();
+            broker = Broker::start(data.path(), &AT_ONCE);
+        }
         for name in &names {
             let folder = format!("{name}-0");
-            copy(&data.path().join(&folder), &aside.path().join(&folder));
+            succeeds(Command::new("cp").arg("-r").args([data.path().join(&folder), aside.path().join(&folder)]));
             assert_eq!(broker.client().delete_topic(name), 0);
             until_gone(data.path(), name);
         }
@@ -116,16 +107,13 @@ fn a_folder_in_the_way_is_put_aside() {
     fs::create_dir(&strange).expect("new");
     fs::write(strange.join("partition.metadata"), "").expect("new");
     fs::write(strange.join("00000000000000000000.log"), "somebody's records").expect("new");
-    assert_eq!(broker.client().create_topic("t", 1), 0);
-    assert_eq!(broker.client().produce("t", 0, &["new"]), (0, 0));
+    broker.client_with_batch("t", &["new"]);
     let said = broker.logged("predates its topic and has no topic id");
     let aside = left(data.path(), "t-0.");
     let [aside] = &aside[..] else { panic!("{aside:?}") };
     assert!(said.contains(&aside.display().to_string()) && aside.to_string_lossy().ends_with("-stray"), "{said}");
     broker.stop();
-    let broker = Broker::start(data.path(), &[]);
-    assert_eq!(broker.client().fetch_all("t", 0), ["new"]);
-    broker.stop();
+    assert_eq!(read_back(data.path(), &[], "t"), ["new"]);
     assert_eq!(fs::read(aside.join("00000000000000000000.log")).expect("it is kept"), b"somebody's records");
 }
 

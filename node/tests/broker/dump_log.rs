@@ -1,7 +1,7 @@
 //! `ringlog dump-log` shows what is in a partition's files and where the first bad byte is. Without it, a broken disk could
 //! only be looked at through a broker that refuses to serve it.
 
-use crate::common::{Broker, files, folder, output, program};
+use crate::common::{assert_contains, files, flip, output, program, written_by};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -14,12 +14,10 @@ fn dump(paths: &[&Path]) -> (i32, String, String) {
 
 /// A folder with two batches of one record in partition 0 of `t`, closed cleanly; and the position of the second.
 fn two_batches() -> (tempfile::TempDir, u64) {
-    let data = folder();
-    let broker = Broker::start(data.path(), &[]);
-    let mut client = broker.client_with_topic("t", 1);
-    assert_eq!(client.produce("t", 0, &["first value"]), (0, 0));
-    assert_eq!(client.produce("t", 0, &["second value"]), (0, 1));
-    broker.stop();
+    let data = written_by(|broker| {
+        let mut client = broker.client_with_batch("t", &["first value"]);
+        assert_eq!(client.produce("t", 0, &["second value"]), (0, 1));
+    });
     let bytes = fs::read(data.path().join(SEGMENT)).expect("it is there");
     let length = u32::from_be_bytes(bytes[8..12].try_into().expect("four bytes"));
     (data, u64::from(length) + 12)
@@ -50,9 +48,8 @@ fn every_file_of_ours_is_understood() {
     let ours: Vec<PathBuf> = files(data.path()).into_iter().filter(shown).collect();
     let (code, text, said) = dump(&ours.iter().map(PathBuf::as_path).collect::<Vec<_>>());
     assert_eq!((code, said.as_str()), (0, ""), "{text}");
-    for part in [".ridx\n", "offsets: 0..2 ", "1 entries", "snapshot of everything below offset ", "incarnation: "] {
-        assert!(text.contains(part), "{part:?} is not in\n{text}");
-    }
+    let parts = [".ridx\n", "offsets: 0..2 ", "1 entries", "snapshot of everything below offset ", "incarnation: "];
+    assert_contains(&text, &parts);
 }
 
 #[test]
@@ -98,9 +95,7 @@ fn a_bad_index_and_files_that_cannot_be_shown() {
     let (data, _) = two_batches();
     let at = |name: &str| data.path().join(name);
     let index = at("t-0/00000000000000000000.ridx");
-    let mut bytes = fs::read(&index).expect("a clean stop writes it");
-    bytes[40] ^= 1;
-    fs::write(&index, bytes).expect("ours");
+    flip(&index, 40, 1);
     let (code, text, _) = dump(&[&index]);
     assert!(code == 1 && text.contains("first bad byte at "), "{text}");
 

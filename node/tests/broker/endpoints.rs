@@ -1,7 +1,7 @@
 //! One port and one broker id for each core (`core.endpoints`): what clients are told, where their requests go, and that a
 //! request at the wrong core is served all the same. Without it, clients would be sent to brokers that are not there.
 
-use crate::common::{Broker, Client, DRIVERS, folder, program, refused, ringlog};
+use crate::common::{Broker, Client, DRIVERS, folder, refused, ringlog, ringlog_at};
 use protocol::messages::{describe_cluster, find_coordinator, list_groups};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -141,8 +141,6 @@ fn bad_combinations_stop_the_start() {
         assert!(text.contains(said), "{text}");
     }
     let data = folder();
-    let mut command = program(&["--listen", "127.0.0.1:65535", "--shards", "2", "--override", ENDPOINTS, "--data-dir"]);
-    command.arg(data.path());
-    let text = refused(command);
+    let text = refused(ringlog_at("127.0.0.1:65535", data.path(), &["--shards", "2", "--override", ENDPOINTS]));
     assert!(text.contains("needs the ports 65535 to 65536 for 2 cores"), "{text}");
 }

@@ -1,7 +1,7 @@
 //! What containers and service managers say by variables, through the binary. Which settings they become is tested beside the
 //! configuration.
 
-use crate::common::{Broker, PATIENCE, folder, output, program};
+use crate::common::{Broker, PATIENCE, folder, output, program, ringlog};
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
@@ -47,9 +47,8 @@ fn the_service_manager_hears_of_readiness_and_of_the_stop() {
         let length = manager.recv(&mut bytes).expect("something is said in time");
         String::from_utf8_lossy(&bytes[..length]).into_owned()
     };
-    let logs = data.path().join("data").display().to_string();
-    let mut command = with(&[("NOTIFY_SOCKET", path.to_str().expect("a plain path"))]);
-    command.args(["--listen", "127.0.0.1:0", "--data-dir", &logs]);
+    let mut command = ringlog(&data.path().join("data"), &[]);
+    command.env("NOTIFY_SOCKET", &path);
     let broker = Broker::spawn(command);
     assert_eq!(heard(), "READY=1");
     assert_eq!(broker.client().create_topic("t", 1), 0);

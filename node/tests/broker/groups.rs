@@ -1,15 +1,14 @@
 //! Limits, expiry and deletion of groups, by the settings under Kafka's names, through the real binary. If this breaks, an
 //! operator's setting is not followed, or offsets stay or go against what was asked.
 
+use crate::common::groups::{GROUP_MAX_SIZE_REACHED, MEMBER_ID_REQUIRED, REBALANCE_IN_PROGRESS};
 use crate::common::{Broker, Client, Join, folder, output, program, timing, until};
 use std::time::{Duration, Instant};
 
 const GROUP_ID_NOT_FOUND: i16 = 69;
 const NON_EMPTY_GROUP: i16 = 68;
 const GROUP_SUBSCRIBED_TO_TOPIC: i16 = 86;
-const GROUP_MAX_SIZE_REACHED: i16 = 81;
 const INVALID_SESSION_TIMEOUT: i16 = 26;
-const REBALANCE_IN_PROGRESS: i16 = 27;
 
 /// What a consumer of topic `t` says about itself.
 const READS_T: &[u8] = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff";
@@ -65,7 +64,7 @@ fn a_group_takes_as_many_members_as_it_may_have() {
     assert_eq!(third.error, GROUP_MAX_SIZE_REACHED, "{third:?}");
     assert_eq!(members[0].leave("g", &one), 0);
     members[2].send_join(&Join::of("g"));
-    assert_eq!(members[2].joined().error, crate::common::groups::MEMBER_ID_REQUIRED, "there is room again");
+    assert_eq!(members[2].joined().error, MEMBER_ID_REQUIRED, "there is room again");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! That Kafka itself agrees is shown by `clients/test_hand_back.py`. Without this, a crash in the middle could leave a folder that neither
 //! Kafka nor Ringlog opens.
 
-use crate::common::{Broker, files, folder, output, program, refused};
+use crate::common::{Broker, files, folder, output, program, read_back, refused};
 use broker::BrokerSettings;
 use broker::metadata::quorum::QuorumState;
 use broker::metadata::replay::Replay;
@@ -208,12 +208,8 @@ fn check(world: &SimWorld, disk: &Disk, nth: u64) {
     assert_eq!(names.iter().find(is_left), None, "after {nth}");
     for (path, bytes) in disk.files.iter().filter(|(path, _)| path.extension().is_some_and(|end| end == "log")) {
         if !path.starts_with(".ringlog") {
-            assert_eq!(
-                &world.read_file(Path::new(DATA).join(path)).expect("there"),
-                bytes,
-                "{} after {nth}",
-                path.display()
-            );
+            let found = world.read_file(Path::new(DATA).join(path)).expect("there");
+            assert_eq!(&found, bytes, "{} after {nth}", path.display());
         }
     }
     let newest =
@@ -259,9 +255,7 @@ fn a_refused_join_changes_nothing() {
     assert!(said.contains("share.version=9"), "{said}");
     assert!(contents(&data) == before && !data.join(".ringlog").exists());
 
-    let broker = Broker::start(&data, &[]);
-    assert_eq!(broker.client().fetch_all("a", 0), ["one", "two", "three"]);
-    broker.stop();
+    assert_eq!(read_back(&data, &[], "a"), ["one", "two", "three"]);
 }
 
 #[test]

@@ -1,10 +1,9 @@
 //! Heartbeats that wait for news, through the real binary over sockets, with connections and groups on either of two shards. If this
 //! breaks, members hear of a rebalance only with their next heartbeat, or the broker keeps clients from what they want to send.
 
+use crate::common::groups::REBALANCE_IN_PROGRESS;
 use crate::common::{Broker, Client, Join, timing, until};
 use std::time::{Duration, Instant};
-
-const REBALANCE_IN_PROGRESS: i16 = 27;
 
 /// Longer than any wait that a test sees, if heartbeats wait as long as they may.
 const HOLD: &str = "group.heartbeat.hold.ms=20000";

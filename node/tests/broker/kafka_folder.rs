@@ -1,7 +1,7 @@
 //! A folder that Kafka wrote opens: its topics are served under their ids, nothing of them is deleted, appends go on.
 //! Without this, moving to ringlog would mean copying every record.
 
-use crate::common::{Broker, files, folder};
+use crate::common::{Broker, files, folder, written_by};
 use std::fs;
 use std::path::Path;
 
@@ -27,13 +27,12 @@ fn as_kafka_left_it(data: &Path) {
 
 #[test]
 fn topics_of_kafka_are_served() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &[]);
-    let mut client = broker.client_with_topic("old", 2);
-    for partition in 0..2 {
-        assert_eq!(client.produce("old", partition, &["a", "b"]), (0, 0));
-    }
-    broker.stop();
+    let data = written_by(|broker| {
+        let mut client = broker.client_with_topic("old", 2);
+        for partition in 0..2 {
+            assert_eq!(client.produce("old", partition, &["a", "b"]), (0, 0));
+        }
+    });
     as_kafka_left_it(data.path());
     for round in 0..2i64 {
         let broker = Broker::start(data.path(), &["--shards", "2"]);
@@ -58,11 +57,7 @@ fn topics_of_kafka_are_served() {
 
 #[test]
 fn a_start_that_was_cut_short_is_made_up_for() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &[]);
-    assert_eq!(broker.client().create_topic("old", 1), 0);
-    assert_eq!(broker.client().produce("old", 0, &["a"]), (0, 0));
-    broker.stop();
+    let data = written_by(|broker| drop(broker.client_with_batch("old", &["a"])));
     let metadata = fs::read_to_string(data.path().join("old-0/partition.metadata")).expect("it is there");
     let id = metadata.lines().last().and_then(|line| line.split_once(": ")).expect("topic_id: …").1;
     // The checkpoint knows the log, the metadata does not: so it is when the first start ended before its topics were made.

@@ -12,8 +12,7 @@ fn everywhere(check: impl Fn(&Broker)) {
     for driver in EVERY_DRIVER {
         for shards in ["1", "2"] {
             let broker = Broker::fresh(&["--io", driver, "--shards", shards]);
-            assert_eq!(broker.client().create_topic("big", 1), 0);
-            assert_eq!(broker.client().produce("big", 0, &["first"]), (0, 0));
+            broker.client_with_batch("big", &["first"]);
             check(&broker);
             broker.stop();
         }

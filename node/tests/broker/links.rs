@@ -1,7 +1,7 @@
 //! A partition's folder may be a symbolic link, as administrators leave one who move a partition to a larger disk. If this breaks, such
 //! a partition looks empty.
 
-use crate::common::{Broker, EVERY_DRIVER, folder, until, verify};
+use crate::common::{Broker, EVERY_DRIVER, folder, succeeds, until, verify};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
@@ -18,8 +18,7 @@ fn a_linked_partition_is_served_and_deleted() {
         assert_eq!(broker.client().create_topic_with("t", 1, &settings), 0);
         assert_eq!(broker.client().produce("t", 0, &["a", "b"]), (0, 0));
         broker.stop();
-        let moved = Command::new("mv").arg(&link).arg(&place).status().expect("mv is there");
-        assert!(moved.success());
+        succeeds(Command::new("mv").arg(&link).arg(&place));
         symlink(&place, &link).expect("free");
         let (code, said, _) = verify(data.path());
         assert!(code == 0 && said.contains(" 0 findings in 3 logs"), "{driver}: {said}");

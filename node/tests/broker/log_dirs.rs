@@ -1,7 +1,7 @@
 //! Several log directories of the real binary: moves under load that a SIGKILL meets anywhere, and a directory that cannot be used.
 //! If this breaks, moving a partition or losing a disk loses records that have nothing to do with it.
 
-use crate::common::{Broker, Client, folder, program, refused, retry};
+use crate::common::{Broker, Client, KAFKA_STORAGE_ERROR, folder, program, refused, retry};
 use protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
@@ -10,8 +10,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-
-const STORAGE: i16 = 56;
 
 fn command(dirs: &[PathBuf], driver: &str) -> Command {
     let listed: Vec<_> = dirs.iter().map(|dir| dir.display().to_string()).collect();
@@ -106,7 +104,7 @@ fn a_kill_in_the_middle_of_a_move_loses_nothing() {
     let dirs = two(home.path());
     let mut sent: i64 = 0;
     for round in 0..24 {
-        let mut broker = Broker::spawn(command(&dirs, "auto"));
+        let broker = Broker::spawn(command(&dirs, "auto"));
         let mut client = broker.client();
         if round == 0 {
             assert_eq!(client.create_topic("t", 1), 0);
@@ -123,8 +121,7 @@ fn a_kill_in_the_middle_of_a_move_loses_nothing() {
             assert_eq!(client.produce("t", 0, &[&value]), (0, sent));
             sent += 1;
         }
-        broker.signal("KILL");
-        broker.wait();
+        broker.kill();
     }
     let broker = Broker::spawn(command(&dirs, "auto"));
     assert!(broker.client().fetch_all("t", 0).len() as i64 >= sent);
@@ -149,11 +146,11 @@ fn a_directory_that_cannot_be_used_takes_only_its_own_partitions() {
         let mut client = broker.client();
         for partition in 0..8 {
             let code = client.produce("t", partition, &["w"]).0;
-            assert_eq!(code, if lost.contains(&partition) { STORAGE } else { 0 }, "partition {partition}");
+            assert_eq!(code, if lost.contains(&partition) { KAFKA_STORAGE_ERROR } else { 0 }, "partition {partition}");
         }
         let described = describe(&mut client);
         assert_eq!((described[0].0, described[0].1.len()), (0, 8 - lost.len()));
-        assert_eq!(described[1], (STORAGE, vec![]));
+        assert_eq!(described[1], (KAFKA_STORAGE_ERROR, vec![]));
         broker.stop();
     }
     fs::remove_file(&dirs[1]).expect("it is there");

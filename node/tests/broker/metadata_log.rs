@@ -1,7 +1,7 @@
 //! The metadata log begins in Kafka's place: from nothing, from the first release's, or behind Kafka's own, and the power may fail at
 //! any moment of that. If this breaks, an upgrade loses topics, or two versions go on with two histories of one folder.
 
-use crate::common::{Broker, files, folder, refused, ringlog, verify};
+use crate::common::{Broker, files, flip, folder, read_back, refused, ringlog, succeeds, verify, written_by};
 use crate::hand_back::{contents, run};
 use broker::BrokerSettings;
 use broker::controller::plan::{TakeOver, first_image};
@@ -32,8 +32,7 @@ const PYTHON: skips::Need = skips::Need::Program { name: "python3", package: "py
 /// The metadata in a log directory of a release.
 fn of_release(name: &str) -> Files {
     let (temp, archive) = (folder(), format!("../testing/clients/released/{name}.tar.xz"));
-    let unpacked = Command::new("python3").args(["-m", "tarfile", "-e", &archive]).arg(temp.path()).status();
-    assert!(unpacked.expect("Python is there").success());
+    succeeds(Command::new("python3").args(["-m", "tarfile", "-e", &archive]).arg(temp.path()));
     let mut all = contents(&temp.path().join("data"));
     all.retain(|path, _| (path.starts_with(".ringlog") && !path.ends_with("reserve")) || path.starts_with(FOLDER));
     all
@@ -307,12 +306,7 @@ fn half_a_log_of_the_first_release_is_not_converted() {
 }
 
 fn served() -> tempfile::TempDir {
-    let data = folder();
-    let broker = Broker::start(data.path(), &[]);
-    assert_eq!(broker.client().create_topic("t", 1), 0);
-    assert_eq!(broker.client().produce("t", 0, &["a"]), (0, 0));
-    broker.stop();
-    data
+    written_by(|broker| drop(broker.client_with_batch("t", &["a"])))
 }
 
 #[test]
@@ -327,9 +321,7 @@ fn without_its_metadata_a_folder_is_refused_and_loses_nothing() {
         let (said, (code, found, _)) = (refused(ringlog(data.path(), &[])), verify(data.path()));
         assert!(said.contains(words) && code == 1 && found.contains(words), "{name}: {said}\n{found}");
         fs::rename(aside.path().join("it"), data.path().join(name)).expect("one file system");
-        let broker = Broker::start(data.path(), &[]);
-        assert_eq!(broker.client().fetch_all("t", 0), ["a"]);
-        broker.stop();
+        assert_eq!(read_back(data.path(), &[], "t"), ["a"]);
     }
     // The way on without a backup, as docs/data-folders.md has it.
     [FOLDER, ".ringlog"].iter().for_each(|name| fs::remove_dir_all(data.path().join(name)).expect("it is there"));
@@ -352,9 +344,7 @@ fn two_snapshots_are_kept_and_a_damaged_one_costs_a_longer_replay() {
     snapshots.sort();
     assert_eq!(snapshots.len(), 2, "{snapshots:?}");
     for damaged in &snapshots {
-        let mut bytes = fs::read(damaged).expect("it is there");
-        bytes[200] ^= 1;
-        fs::write(damaged, bytes).expect("writable");
+        flip(damaged, 200, 1);
         let (code, found, _) = verify(data.path());
         assert!(code == 1 && found.contains(&*damaged.to_string_lossy()), "{found}");
         let broker = Broker::start(data.path(), &[]);

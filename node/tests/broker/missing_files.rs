@@ -1,14 +1,13 @@
 //! Files of a stopped broker that are gone are missed: nothing takes the place of acknowledged records without a word. If this breaks,
 //! offsets are given out a second time, and consumers read other records where they had committed.
 
-use crate::common::{Broker, folder, output, program, refused, ringlog, until};
+use crate::common::{
+    Broker, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR, folder, output, program, refused, ringlog, succeeds, until,
+    written_by,
+};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-
-/// Kafka's KAFKA_STORAGE_ERROR and CORRUPT_MESSAGE.
-const STORAGE: i16 = 56;
-const CORRUPT: i16 = 2;
 
 /// Exit code, and what a command of ours printed.
 fn run(command: &str, path: &Path) -> (i32, String) {
@@ -18,15 +17,13 @@ fn run(command: &str, path: &Path) -> (i32, String) {
 
 /// A folder whose partition 0 of `t` has 12 records of half a segment each.
 fn written() -> tempfile::TempDir {
-    let data = folder();
-    let broker = Broker::start(data.path(), &[]);
-    let mut client = broker.client();
-    assert_eq!(client.create_topic_with("t", 1, &[("segment.bytes", "1048576")]), 0);
-    for n in 0..12 {
-        assert_eq!(client.produce("t", 0, &[&format!("{n}{}", "x".repeat(400_000))]), (0, n));
-    }
-    broker.stop();
-    data
+    written_by(|broker| {
+        let mut client = broker.client();
+        assert_eq!(client.create_topic_with("t", 1, &[("segment.bytes", "1048576")]), 0);
+        for n in 0..12 {
+            assert_eq!(client.produce("t", 0, &[&format!("{n}{}", "x".repeat(400_000))]), (0, n));
+        }
+    })
 }
 
 /// Removes the newest `count` segments; the offset at which the log ends then.
@@ -60,13 +57,13 @@ fn missing_segments_are_missed_until_they_are_given_up() {
             let broker = Broker::start(data.path(), &[]);
             assert!(broker.logged("were acknowledged").contains("t-0"), "{count}");
             let mut client = broker.client();
-            assert_eq!(client.produce("t", 0, &["other"]).0, STORAGE, "{count}");
+            assert_eq!(client.produce("t", 0, &["other"]).0, KAFKA_STORAGE_ERROR, "{count}");
             assert_eq!(client.list_offset("t", 0, -1), (0, 12), "{count}");
             for at in 0..end {
                 let (error, values) = client.fetch("t", 0, at);
                 assert!(error == 0 && values[0].starts_with(&at.to_string()), "{count}: {at}");
             }
-            assert_eq!(client.fetch("t", 0, end), (CORRUPT, Vec::new()), "{count}");
+            assert_eq!(client.fetch("t", 0, end), (CORRUPT_MESSAGE, Vec::new()), "{count}");
             broker.stop();
         }
         let (code, said) = run("accept-loss", &log);
@@ -89,15 +86,14 @@ fn missing_segments_are_missed_until_they_are_given_up() {
 fn a_folder_that_goes_while_it_is_served_is_missed() {
     let data = folder();
     let mut broker = Broker::start(data.path(), &[]);
-    let mut client = broker.client_with_topic("t", 1);
-    assert_eq!(client.produce("t", 0, &["a", "b"]), (0, 0));
+    let mut client = broker.client_with_batch("t", &["a", "b"]);
     fs::remove_dir_all(data.path().join("t-0")).expect("it is there");
     // Its file is still open, and takes records until the broker notices.
     let mut last_offset = 1;
     let is_refused = || {
         let (code, offset) = client.produce("t", 0, &["c"]);
         last_offset = if code == 0 { offset } else { last_offset };
-        code == STORAGE
+        code == KAFKA_STORAGE_ERROR
     };
     until(is_refused, "the missing file is noticed");
     broker.signal("TERM");
@@ -105,7 +101,7 @@ fn a_folder_that_goes_while_it_is_served_is_missed() {
     let (code, said) = run("verify", data.path());
     assert!(code == 1 && said.contains(&format!("offsets 0 to {last_offset}")), "{said}");
     let broker = Broker::start(data.path(), &[]);
-    assert_eq!(broker.client().produce("t", 0, &["other"]).0, STORAGE);
+    assert_eq!(broker.client().produce("t", 0, &["other"]).0, KAFKA_STORAGE_ERROR);
     broker.stop();
 }
 
@@ -138,11 +134,11 @@ fn idle_empty_and_deleted_logs_are_not_missed() {
 fn a_copy_without_its_hidden_part_is_refused() {
     let (data, new) = (written(), folder());
     let copy = format!("cp -r {}/* {}/", data.path().display(), new.path().display());
-    assert!(Command::new("sh").args(["-c", &copy]).status().expect("sh is there").success());
+    succeeds(Command::new("sh").args(["-c", &copy]));
     let said = refused(ringlog(new.path(), &[]));
     assert!(said.contains("t-0 was written by ringlog") && said.contains("/.ringlog is missing"), "{said}");
     fs::remove_dir_all(new.path()).expect("ours");
     let copy = format!("cp -a {}/. {}/", data.path().display(), new.path().display());
-    assert!(Command::new("sh").args(["-c", &copy]).status().expect("sh is there").success());
+    succeeds(Command::new("sh").args(["-c", &copy]));
     Broker::start(new.path(), &[]).stop();
 }

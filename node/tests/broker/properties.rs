@@ -1,7 +1,7 @@
 //! Properties through the binary: a value that cannot be followed stops the start before anything is touched, and says
 //! where it stands and what is expected. Every single rule is tested beside the configuration.
 
-use crate::common::{Broker, folder, program, refused, ringlog};
+use crate::common::{Broker, assert_contains, folder, program, refused, ringlog};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -31,9 +31,7 @@ fn every_kind_of_refusal_names_file_line_key_value_and_what_is_expected() {
         fs::write(&file, format!("# a comment\nlog.dirs={}\n{line}\n", data.display())).expect("writable");
         let text = refused(with_file(&file, &[]));
         let (key, value) = line.split_once('=').expect("a setting");
-        for said in ["server.properties:3", key, value, said] {
-            assert!(text.contains(said), "{line}: {said:?} is not in {text}");
-        }
+        assert_contains(&text, &["server.properties:3", key, value, said]);
         let left: Vec<_> =
             fs::read_dir(parent.path()).expect("ours").map(|entry| entry.expect("readable").path()).collect();
         assert_eq!(left, [file], "{line} was refused after something was made");

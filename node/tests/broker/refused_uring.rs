@@ -23,8 +23,7 @@ fn without_uring(mut command: Command) -> Command {
 fn auto_falls_back_with_one_warning() {
     let data = folder();
     let broker = Broker::spawn(without_uring(ringlog(data.path(), &["--io", "auto"])));
-    let mut client = broker.client_with_topic("t", 1);
-    assert_eq!(client.produce("t", 0, &["x"]), (0, 0));
+    let mut client = broker.client_with_batch("t", &["x"]);
     assert_eq!(client.fetch_all("t", 0), ["x"]);
     assert!(broker.started.iter().any(|line| line.contains("posix (io_uring is refused here")), "{:?}", broker.started);
     let warnings: Vec<String> = broker.log_so_far().into_iter().filter(|line| line.contains("WARN")).collect();

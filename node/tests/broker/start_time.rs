@@ -1,7 +1,7 @@
 //! A start is quick: at once where there is nothing, and with many partitions without reading them. If this breaks, a restart is
 //! an outage that grows with the data. `bench timing` judges the times.
 
-use crate::common::{Broker, folder, timing};
+use crate::common::{Broker, flip, folder, timing, written_by};
 use std::fs;
 
 /// Bytes that the process asked the kernel to read, pages in memory included.
@@ -60,13 +60,12 @@ fn a_clean_start_reads_no_records() {
 
 #[test]
 fn the_metadata_of_a_clean_stop_is_one_snapshot() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &[]);
-    let mut client = broker.client();
-    for topic in 0..30 {
-        assert_eq!(client.create_topic(&format!("t{topic}"), 1), 0);
-    }
-    broker.stop();
+    let data = written_by(|broker| {
+        let mut client = broker.client();
+        for topic in 0..30 {
+            assert_eq!(client.create_topic(&format!("t{topic}"), 1), 0);
+        }
+    });
     let home = data.path().join("__cluster_metadata-0");
     let snapshots = || {
         let names = fs::read_dir(&home).expect("it is there").map(|entry| entry.expect("readable").file_name());
@@ -95,10 +94,7 @@ fn the_metadata_of_a_clean_stop_is_one_snapshot() {
     assert!(snapshots() > Some(first));
     // A snapshot that rotted costs a longer replay.
     let newest = home.join(snapshots().expect("two are kept"));
-    let mut bytes = fs::read(&newest).expect("it is there");
-    let middle = bytes.len() / 2;
-    bytes[middle] ^= 1;
-    fs::write(&newest, bytes).expect("ours");
+    flip(&newest, newest.metadata().expect("it is there").len() as usize / 2, 1);
     let broker = Broker::start(data.path(), &[]);
     has_all(&broker);
     broker.stop();

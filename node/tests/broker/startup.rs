@@ -1,6 +1,6 @@
 //! What a start says, and every reason not to start: each names what is wrong, where, and what to do.
 
-use crate::common::{Broker, folder, output, program, refused, ringlog, unprivileged};
+use crate::common::{Broker, assert_contains, folder, output, program, refused, ringlog, ringlog_at, unprivileged};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
@@ -9,15 +9,8 @@ fn the_start_lines_say_what_an_operator_asks() {
     let data = folder();
     let broker = Broker::start(data.path(), &["--io", "posix", "--shards", "1"]);
     let text = broker.started.join("\n");
-    for said in [
-        &broker.address.to_string(),
-        &data.path().canonicalize().expect("it exists").display().to_string(),
-        "posix (asked for with --io)",
-        "1 shard",
-        "fsync",
-    ] {
-        assert!(text.contains(said), "{said:?} is not in\n{text}");
-    }
+    let path = data.path().canonicalize().expect("it exists").display().to_string();
+    assert_contains(&text, &[&broker.address.to_string(), &path, "posix (asked for with --io)", "1 shard", "fsync"]);
     assert!(broker.started.last().is_some_and(|line| line.starts_with("ready: ")));
 }
 
@@ -67,9 +60,7 @@ fn a_second_start_on_the_port_is_refused() {
     let (data, other) = (folder(), folder());
     let broker = Broker::start(data.path(), &[]);
     let address = broker.address.to_string();
-    let mut command = program(&["--listen", &address, "--data-dir"]);
-    command.arg(other.path());
-    let text = refused(command);
+    let text = refused(ringlog_at(&address, other.path(), &[]));
     assert!(text.contains(&format!("cannot listen on {address}")) && text.contains("--listen"), "{text}");
 }
 
@@ -110,9 +101,7 @@ fn a_bad_property_stops_the_start_before_anything_is_touched() {
     fs::write(&file, "num.partitions=3\nlog.segment.bytes=many\n").expect("writable");
     let path = file.to_str().expect("a plain path");
     let text = refused(ringlog(&data, &[path]));
-    for said in ["server.properties:2: log.segment.bytes: expected a whole number from", "got `many`"] {
-        assert!(text.contains(said), "{said:?} is not in {text}");
-    }
+    assert_contains(&text, &["server.properties:2: log.segment.bytes: expected a whole number from", "got `many`"]);
     assert!(!data.exists());
     fs::write(&file, "num.partitions=3\nlisteners=PLAINTEXT://127.0.0.1:1\nzookeeper.connect=127.0.0.1:0\n")
         .expect("writable");

@@ -1,7 +1,7 @@
 //! Signals and output: every way in which operators, terminals and wrappers end a broker is a clean stop, and nobody has to read
 //! what it says.
 
-use crate::common::{Broker, Client, folder, program, retry, ringlog, wait};
+use crate::common::{Broker, Client, assert_contains, folder, retry, ringlog, ringlog_at, wait};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::io::{PipeWriter, Read, Write};
@@ -13,8 +13,7 @@ use std::process::{Child, Command};
 fn every_signal_that_asks_for_an_end_gets_a_clean_one() {
     for signal in ["TERM", "INT", "HUP"] {
         let mut broker = Broker::fresh(&["--shards", "1"]);
-        let mut client = broker.client();
-        assert_eq!((client.create_topic("t", 1), client.produce("t", 0, &["x"])), (0, (0, 0)));
+        let _client = broker.client_with_batch("t", &["x"]);
         broker.signal("QUIT");
         broker.logged("counters of shard 0");
         broker.signal(signal);
@@ -46,9 +45,9 @@ fn into(output: &PipeWriter, data: &Path) -> (Child, Client) {
     // Held on one loopback address, the port stays free on another: no other test can be given it meanwhile.
     let reserved = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = SocketAddr::from(([127, 0, 0, 2], reserved.local_addr().expect("bound").port()));
-    let mut command = program(&["--shards", "1", "--listen", &address.to_string(), "--data-dir"]);
+    let mut command = ringlog_at(&address.to_string(), data, &["--shards", "1"]);
     let [out, err] = [output, output].map(|output| output.try_clone().expect("a descriptor"));
-    let child = command.arg(data).stdout(out).stderr(err).spawn();
+    let child = command.stdout(out).stderr(err).spawn();
     retry(&format!("a listener at {address}"), || TcpStream::connect(address));
     (child.expect("the binary starts"), Client::connect(address))
 }
@@ -79,9 +78,7 @@ fn a_pipe_that_nobody_reads_stops_neither_start_nor_clients_nor_stop() {
     end(child);
     drop(writer);
     let said = said.join().expect("no panic").expect("it is text");
-    for line in ["I/O driver", "ready: ", "stopped cleanly"] {
-        assert!(said.contains(line), "{line:?} is not in {:?}", said.trim_start());
-    }
+    assert_contains(said.trim_start(), &["I/O driver", "ready: ", "stopped cleanly"]);
 }
 
 #[test]

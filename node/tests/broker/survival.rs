@@ -92,8 +92,7 @@ fn kill_9_loses_nothing_acknowledged() {
 fn signals_end_in_time_whatever_connections_do() {
     for (driver, signal) in EVERY_DRIVER.into_iter().zip(["TERM", "INT"].into_iter().cycle()) {
         let mut broker = Broker::fresh(&["--io", driver]);
-        let mut client = broker.client_with_topic("t", 1);
-        assert_eq!(client.produce("t", 0, &["x"]), (0, 0));
+        let mut client = broker.client_with_batch("t", &["x"]);
         let mut half_way = broker.client();
         half_way.stream.write_all(&[0, 0, 1, 0, 7]).expect("it reads");
         let mut waiting = broker.client();

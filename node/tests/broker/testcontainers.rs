@@ -2,7 +2,7 @@
 //! Here the scripts of its modules run as ordinary processes, with the image's files in a folder of the test's. If this breaks, people's
 //! tests do not start with our image.
 
-use crate::common::{Broker, binary, folder};
+use crate::common::{Broker, binary, folder, succeeds};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -52,8 +52,7 @@ const MODULES: [(&str, &str, &str); 5] = [
 /// A folder with the image's files below `etc`, and its programs in `bin`.
 fn image(root: &Path) {
     let places = Path::new(PACKAGING).join("container-places");
-    let made = Command::new("sh").arg(places).arg(root).status().expect("sh is there");
-    assert!(made.success());
+    succeeds(Command::new("sh").arg(places).arg(root));
     let programs = root.join("bin");
     fs::create_dir(&programs).expect("new");
     for name in ["ringlog", "kafka-storage", "zookeeper-server-start"] {

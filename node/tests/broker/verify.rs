@@ -1,38 +1,28 @@
 //! `ringlog verify`, a start, a fetch and the scrub agree about a flipped bit, through the real binary. Without this an
 //! operator with a doubtful disk could only wait for a consumer to complain.
 
-use crate::common::{Broker, files, folder, output, program, refused, ringlog, verify};
+use crate::common::{
+    Broker, CORRUPT_MESSAGE, files, flip, folder, output, program, refused, ringlog, verify, written_by,
+};
 use std::fs;
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 const SEGMENT: &str = "t-0/00000000000000000000.log";
-/// Kafka's CORRUPT_MESSAGE.
-const CORRUPT: i16 = 2;
 
 /// A folder with five batches of one record in partition 0 of `t`, closed cleanly; and where each batch begins.
 fn written() -> (tempfile::TempDir, Vec<usize>) {
-    let data = folder();
-    let broker = Broker::start(data.path(), &[]);
-    let mut client = broker.client_with_topic("t", 1);
-    for n in 0..5 {
-        assert_eq!(client.produce("t", 0, &[&format!("value {n}")]), (0, n));
-    }
-    broker.stop();
+    let data = written_by(|broker| {
+        let mut client = broker.client_with_topic("t", 1);
+        for n in 0..5 {
+            assert_eq!(client.produce("t", 0, &[&format!("value {n}")]), (0, n));
+        }
+    });
     let bytes = fs::read(data.path().join(SEGMENT)).expect("it is there");
     let mut begins = vec![0];
     while let Some(length) = bytes.get(begins[begins.len() - 1] + 8..).and_then(|rest| rest.first_chunk::<4>()) {
         begins.push(begins[begins.len() - 1] + 12 + u32::from_be_bytes(*length) as usize);
     }
     (data, begins)
-}
-
-/// In place: a broker that reads meanwhile must not find the file empty.
-fn flip(path: &Path, at: usize) {
-    let file = fs::OpenOptions::new().read(true).write(true).open(path).expect("it is there");
-    let mut byte = [0];
-    file.read_exact_at(&mut byte, at as u64).expect("it is so long");
-    file.write_all_at(&[byte[0] ^ 4], at as u64).expect("ours");
 }
 
 #[test]
@@ -60,7 +50,7 @@ fn records_that_rot_are_named_and_never_served() {
     // In the body, in the base offset, and in the leader epoch, where no batch's checksum looks.
     for at in [65, 7, 13] {
         let (data, begins) = written();
-        flip(&data.path().join(SEGMENT), begins[2] + at);
+        flip(&data.path().join(SEGMENT), begins[2] + at, 4);
         let (code, text, _) = verify(data.path());
         let named = format!("{SEGMENT}: byte {}, offsets 2 to 2: ", begins[2]);
         assert!(
@@ -72,7 +62,7 @@ fn records_that_rot_are_named_and_never_served() {
         assert!(said.contains("offset 2"), "byte {at}: the start says {said}");
         let mut client = broker.client();
         assert_eq!(client.fetch("t", 0, 0), (0, vec!["value 0".to_owned(), "value 1".to_owned()]), "byte {at}");
-        assert_eq!(client.fetch("t", 0, 2), (CORRUPT, Vec::new()), "byte {at}");
+        assert_eq!(client.fetch("t", 0, 2), (CORRUPT_MESSAGE, Vec::new()), "byte {at}");
         broker.stop();
     }
 }
@@ -80,7 +70,7 @@ fn records_that_rot_are_named_and_never_served() {
 #[test]
 fn a_cluster_node_is_advised_to_replicate_instead_of_restoring() {
     let (data, begins) = written();
-    flip(&data.path().join(SEGMENT), begins[2] + 65);
+    flip(&data.path().join(SEGMENT), begins[2] + 65, 4);
     fs::write(data.path().join(".ringlog/member"), "").expect("ours");
     let (code, text, _) = verify(data.path());
     assert!(code == 1 && text.contains("offsets 2 to 2") && text.contains("What to do: start the node"), "{text}");
@@ -107,7 +97,7 @@ fn every_log_directory_of_a_cluster_node_gets_that_advice() {
 #[test]
 fn a_consumer_that_times_out_at_a_corrupt_batch_fails() {
     let (data, begins) = written();
-    flip(&data.path().join(SEGMENT), begins[2] + 65);
+    flip(&data.path().join(SEGMENT), begins[2] + 65, 4);
     let broker = Broker::start(data.path(), &[]);
     let run = |line: &str| {
         let address = ["--bootstrap-server".to_owned(), broker.address.to_string()];
@@ -131,7 +121,7 @@ fn small_files_are_found_and_mended_or_refused() {
     };
     for name in ["t-0/partition.metadata", "t-0/ringlog.origin", SEGMENT.replace(".log", ".ridx").as_str(), "-0.rckp"] {
         let path = find(name);
-        flip(&path, 33);
+        flip(&path, 33, 4);
         let (code, text, _) = verify(data.path());
         assert!(code == 1 && text.starts_with(&path.display().to_string()), "{name}: {text}");
         let broker = Broker::start(data.path(), &[]);
@@ -142,7 +132,7 @@ fn small_files_are_found_and_mended_or_refused() {
     }
     let path = find("meta.properties");
     let text = fs::read(&path).expect("it is there");
-    flip(&path, 14);
+    flip(&path, 14, 4);
     let (code, said, _) = verify(data.path());
     assert!(code == 1 && said.contains("meta.properties: byte 14: differs from its copy"), "{said}");
     let said = refused(ringlog(data.path(), &[]));
@@ -157,11 +147,11 @@ fn the_scrub_of_a_running_node_finds_it_too() {
     let args = ["--override", "log.scrub.interval.ms=100"];
     let broker = Broker::start(data.path(), &args);
     assert_eq!(broker.client().fetch_all("t", 0).len(), 5);
-    flip(&data.path().join(SEGMENT), begins[1] + 65);
+    flip(&data.path().join(SEGMENT), begins[1] + 65, 4);
     let line = broker.logged("these records are not served");
     assert!(line.contains(SEGMENT) && line.contains("offsets 1..2"), "{line}");
-    flip(&data.path().join(SEGMENT), begins[1] + 65);
-    assert_eq!(broker.client().fetch("t", 0, 1), (CORRUPT, Vec::new()), "it was bad once");
+    flip(&data.path().join(SEGMENT), begins[1] + 65, 4);
+    assert_eq!(broker.client().fetch("t", 0, 1), (CORRUPT_MESSAGE, Vec::new()), "it was bad once");
     assert_eq!(broker.client().produce("t", 0, &["more"]), (0, 5));
     broker.stop();
 }

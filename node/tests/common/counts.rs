@@ -16,7 +16,7 @@ impl Counts {
 
     /// What was done since `before`.
     pub fn since(&self, before: &Counts) -> Counts {
-        Counts(self.0.iter().map(|(name, value)| (name.clone(), value.saturating_sub(before[name]))).collect())
+        Counts(self.0.iter().map(|(name, value)| (name.clone(), value.saturating_sub(before[name.as_str()]))).collect())
     }
 
     /// Everything that was copied of what travels between socket and tail.
@@ -33,14 +33,6 @@ impl Index<&str> for Counts {
 
     fn index(&self, name: &str) -> &u64 {
         self.0.get(name).unwrap_or_else(|| panic!("there is no count of {name}"))
-    }
-}
-
-impl Index<&String> for Counts {
-    type Output = u64;
-
-    fn index(&self, name: &String) -> &u64 {
-        &self[name.as_str()]
     }
 }
 

@@ -4,8 +4,6 @@ use super::{Broker, DRIVERS, folder};
 use faultfs::{FaultFs, RuleId};
 use std::path::PathBuf;
 
-pub const EIO: i32 = 5;
-
 /// The fields drop in order: unmounted before the folder goes.
 pub struct FaultyDisk {
     pub faults: FaultFs,
@@ -38,6 +36,11 @@ impl FaultyDisk {
     /// A broker on this disk.
     pub fn start(&self, driver: &str) -> Broker {
         Broker::start(&self.data(), &["--io", driver])
+    }
+
+    /// Partition 0 of `topic`, as a new broker on this disk serves it.
+    pub fn read_back(&self, driver: &str, topic: &str) -> Vec<String> {
+        super::read_back(&self.data(), &["--io", driver], topic)
     }
 
     /// Kills `broker`, loses what was not flushed, and starts another.

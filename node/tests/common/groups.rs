@@ -7,6 +7,8 @@ use protocol::messages::{
     sync_group,
 };
 
+pub const REBALANCE_IN_PROGRESS: i16 = 27;
+pub const GROUP_MAX_SIZE_REACHED: i16 = 81;
 /// MEMBER_ID_REQUIRED: join again with the id that came along.
 pub const MEMBER_ID_REQUIRED: i16 = 79;
 

@@ -38,13 +38,11 @@ impl Broker {
         self.peak_kib().saturating_sub(before)
     }
 
-    /// Runs `what`, which must not move the peak by more than [`MOVES_MAX_KIB`].
-    pub fn peak_holds<T>(&self, what: impl FnOnce() -> T) -> T {
-        let before = self.peak_kib();
-        let result = what();
+    /// The peak must be at most [`MOVES_MAX_KIB`] above `before`. `cause` names what happened since.
+    #[track_caller]
+    pub fn assert_peak_held(&self, before: u64, cause: &str) {
         let moved = self.moved_kib(before);
-        println!("the peak moved by {moved} KiB");
-        assert!(moved <= MOVES_MAX_KIB, "the peak moved by {moved} KiB from {before} KiB");
-        result
+        println!("{cause} moved the peak by {moved} KiB");
+        assert!(moved <= MOVES_MAX_KIB, "{cause} moved the peak by {moved} KiB from {before} KiB");
     }
 }

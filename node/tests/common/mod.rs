@@ -21,7 +21,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -32,6 +32,9 @@ use std::time::{Duration, Instant};
 /// Hang timeout: far longer than anything takes on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
+pub const CORRUPT_MESSAGE: i16 = 2;
+/// Also what Kafka tells a group whose offsets cannot be read or written: look for the coordinator again.
+pub const NOT_COORDINATOR: i16 = 16;
 pub const KAFKA_STORAGE_ERROR: i16 = 56;
 
 const DRIVER_NAMES: [&str; 4] = ["posix", "uring", "tokio-uring", "glommio"];
@@ -99,6 +102,21 @@ pub fn output(command: &mut Command) -> (i32, String, String) {
     (run.status.code().expect("no signal"), text(&run.stdout), text(&run.stderr))
 }
 
+/// Runs a command that must succeed. Returns its stdout.
+#[track_caller]
+pub fn succeeds(command: &mut Command) -> String {
+    let (code, stdout, stderr) = output(command);
+    assert_eq!(code, 0, "{command:?}: {stderr}");
+    stdout
+}
+
+#[track_caller]
+pub fn assert_contains(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part:?} is not in\n{text}");
+    }
+}
+
 /// The [`output`] of `ringlog verify`.
 pub fn verify(data: &Path) -> (i32, String, String) {
     output(program(&["verify"]).arg(data))
@@ -124,12 +142,34 @@ pub fn unprivileged(data: &Path, args: &[&str]) -> Command {
 
 /// The binary with a free port and `data` as its folder.
 pub fn ringlog(data: &Path, args: &[&str]) -> Command {
+    ringlog_at("127.0.0.1:0", data, args)
+}
+
+/// As [`ringlog`], listening at `address`.
+pub fn ringlog_at(address: &str, data: &Path, args: &[&str]) -> Command {
     // The installed binary lacks the two drivers that exist for comparison, so these always run on this build.
     let compares = args.iter().any(|arg| ["tokio-uring", "glommio"].contains(arg));
     let mut command = Command::new(if compares { env!("CARGO_BIN_EXE_ringlog").into() } else { binary() });
-    command.args(["--listen", "127.0.0.1:0", "--data-dir"]).arg(data).args(args);
+    command.args(["--listen", address, "--data-dir"]).arg(data).args(args);
     command.env_remove("RUST_LOG").stdin(Stdio::null());
     command
+}
+
+/// A log directory whose broker served `work` and was stopped cleanly.
+pub fn written_by(work: impl FnOnce(&Broker)) -> tempfile::TempDir {
+    let data = folder();
+    let broker = Broker::start(data.path(), &[]);
+    work(&broker);
+    broker.stop();
+    data
+}
+
+/// Starts a broker on `data`, reads partition 0 of `topic`, and stops the broker.
+pub fn read_back(data: &Path, args: &[&str], topic: &str) -> Vec<String> {
+    let broker = Broker::start(data, args);
+    let values = broker.client().fetch_all(topic, 0);
+    broker.stop();
+    values
 }
 
 impl Broker {
@@ -187,6 +227,14 @@ impl Broker {
     pub fn client_with_topic(&self, name: &str, partitions: i32) -> Client {
         let mut client = self.client();
         assert_eq!(client.create_topic(name, partitions), 0, "creating {name}");
+        client
+    }
+
+    /// A new connection that has created a topic of one partition, and has produced one batch to it.
+    #[track_caller]
+    pub fn client_with_batch(&self, topic: &str, values: &[&str]) -> Client {
+        let mut client = self.client_with_topic(topic, 1);
+        assert_eq!(client.produce(topic, 0, values), (0, 0), "producing to {topic}");
         client
     }
 
@@ -311,6 +359,14 @@ pub fn folder() -> tempfile::TempDir {
 /// others at work on it, that takes half a second for a flush now and then.
 pub fn memory_folder() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").unwrap_or_else(|_| folder())
+}
+
+/// Flips the bits of `mask` in one byte. In place: a broker that reads meanwhile must not find the file empty.
+pub fn flip(path: &Path, at: usize, mask: u8) {
+    let file = File::options().read(true).write(true).open(path).expect("it is there");
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, at as u64).expect("it is so long");
+    file.write_all_at(&[byte[0] ^ mask], at as u64).expect("ours");
 }
 
 /// Every file below `dir`.

@@ -16,7 +16,7 @@ fn windows() -> usize {
 
 /// An honest client that has a topic for itself.
 pub struct Witness {
-    client: Client,
+    pub client: Client,
     topic: String,
     produced: i64,
 }

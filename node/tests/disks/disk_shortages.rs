@@ -3,14 +3,11 @@
 //!
 //! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
-use crate::common::faulty::{EIO, FaultyDisk};
+use crate::common::faulty::FaultyDisk;
 use crate::common::{DRIVERS, KAFKA_STORAGE_ERROR, refused, ringlog};
 use faultfs::{Fault, OpKind};
+use libc::{EIO, EMFILE, ENOSPC, EOPNOTSUPP};
 use std::time::Duration;
-
-const EMFILE: i32 = 24;
-const ENOSPC: i32 = 28;
-const EOPNOTSUPP: i32 = 95;
 
 #[test]
 fn a_file_that_cannot_be_made_now_is_made_when_it_can() {
@@ -37,8 +34,7 @@ fn a_file_that_cannot_be_made_now_is_made_when_it_can() {
 fn a_flush_that_finds_the_disk_full_fences_its_log_for_good() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
-        let mut client = broker.client_with_topic("hurt", 1);
-        assert_eq!(client.produce("hurt", 0, &["first"]), (0, 0));
+        let mut client = broker.client_with_batch("hurt", &["first"]);
         let rule = disk.faults.inject_once(OpKind::Sync, "data/hurt-0/*.log", Fault::LosesUnsynced(ENOSPC));
         assert_eq!(client.produce("hurt", 0, &["lost"]), (KAFKA_STORAGE_ERROR, -1), "{driver}");
         assert_eq!(disk.faults.struck(rule), 1);

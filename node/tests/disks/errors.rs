@@ -4,9 +4,10 @@
 //!
 //! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
-use crate::common::faulty::{EIO, FaultyDisk};
+use crate::common::faulty::FaultyDisk;
 use crate::common::{Broker, Client, KAFKA_STORAGE_ERROR, until};
 use faultfs::{Fault, OpKind};
+use libc::EIO;
 
 /// Producers side by side when a group commit fails.
 const PRODUCERS: usize = 8;

@@ -3,7 +3,7 @@
 //!
 //! Needs root, for a file system of its own on a loop device; counts as a skip without.
 
-use crate::common::{Broker, Client, DRIVERS, KAFKA_STORAGE_ERROR, folder};
+use crate::common::{Broker, Client, DRIVERS, KAFKA_STORAGE_ERROR, folder, succeeds};
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -28,11 +28,8 @@ impl Disk {
         let (image, point) = (parent.path().join("image"), parent.path().join("mounted"));
         fs::File::create(&image).and_then(|file| file.set_len(DISK_BYTES)).expect("a sparse file");
         fs::create_dir(&point).expect("new");
-        let mut make = Command::new("mkfs.ext4");
-        make.args(["-q", "-m", "0"]).arg(&image);
-        let mut mount = Command::new("mount");
-        mount.args(["-o", "loop"]).arg(&image).arg(&point);
-        succeeds(make).and_then(|()| succeeds(mount)).expect("the machine can mount it");
+        succeeds(Command::new("mkfs.ext4").args(["-q", "-m", "0"]).arg(&image));
+        succeeds(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(&point));
         Some(Disk { parent })
     }
 
@@ -41,8 +38,7 @@ impl Disk {
     }
 
     fn free_bytes(&self) -> u64 {
-        let output = Command::new("stat").args(["-f", "-c", "%a %S"]).arg(self.path()).output().expect("coreutils");
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        let text = succeeds(Command::new("stat").args(["-f", "-c", "%a %S"]).arg(self.path()));
         text.split_whitespace().map(|word| word.parse::<u64>().expect("a number")).product()
     }
 
@@ -50,8 +46,7 @@ impl Disk {
     fn add_ballast(&self) -> PathBuf {
         let path = self.path().join("ballast");
         let bytes = self.free_bytes() - LEFT_BYTES;
-        let status = Command::new("fallocate").arg("-l").arg(bytes.to_string()).arg(&path).status();
-        assert!(status.expect("util-linux").success());
+        succeeds(Command::new("fallocate").arg("-l").arg(bytes.to_string()).arg(&path));
         path
     }
 }
@@ -60,12 +55,6 @@ impl Drop for Disk {
     fn drop(&mut self) {
         let _ = Command::new("umount").arg("-l").arg(self.path()).status();
     }
-}
-
-fn succeeds(mut command: Command) -> Result<(), String> {
-    let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
-    let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-    if output.status.success() { Ok(()) } else { Err(format!("{command:?}: {said}")) }
 }
 
 /// Produces values of 200 KB until one is refused; the refusal's error code.

@@ -3,12 +3,10 @@
 //!
 //! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
-use crate::common::KAFKA_STORAGE_ERROR;
-use crate::common::faulty::{EIO, FaultyDisk};
+use crate::common::faulty::FaultyDisk;
+use crate::common::{KAFKA_STORAGE_ERROR, NOT_COORDINATOR};
 use faultfs::{Fault, OpKind};
-
-/// What Kafka tells a group whose offsets cannot be written: look for the coordinator again.
-const NOT_COORDINATOR: i16 = 16;
+use libc::EIO;
 
 #[test]
 fn a_metadata_log_that_fails_refuses_changes_only() {
@@ -76,8 +74,6 @@ fn checkpoints_that_cannot_be_written_cost_nothing_but_time() {
         broker.logged("not stopped cleanly");
         drop(broker);
         disk.faults.lift_all();
-        let broker = disk.start(driver);
-        assert_eq!(broker.client().fetch_all("t", 0), ["a"], "{driver}");
-        broker.stop();
+        assert_eq!(disk.read_back(driver, "t"), ["a"], "{driver}");
     }
 }

@@ -7,8 +7,7 @@
 use crate::common::faulty::FaultyDisk;
 use crate::common::{DRIVERS, KAFKA_STORAGE_ERROR};
 use faultfs::{Fault, OpKind};
-
-const ENOSPC: i32 = 28;
+use libc::ENOSPC;
 
 #[test]
 fn a_write_or_reservation_without_space_is_refused_and_heals() {
@@ -16,8 +15,7 @@ fn a_write_or_reservation_without_space_is_refused_and_heals() {
         for kind in [OpKind::Write, OpKind::Allocate] {
             let Some(disk) = FaultyDisk::mount() else { return };
             let broker = disk.start(driver);
-            let mut client = broker.client_with_topic("hurt", 1);
-            assert_eq!(client.produce("hurt", 0, &["first"]), (0, 0));
+            let mut client = broker.client_with_batch("hurt", &["first"]);
             let rule = disk.faults.inject(kind, "data/hurt-0/*", Fault::Fails(ENOSPC));
             // Larger than what is reserved, so that both kinds are needed.
             let large = "x".repeat(300_000);

@@ -3,13 +3,10 @@
 //!
 //! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
-use crate::common::faulty::{EIO, FaultyDisk};
-use crate::common::{Broker, KAFKA_STORAGE_ERROR, refused, ringlog};
+use crate::common::faulty::FaultyDisk;
+use crate::common::{Broker, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR, NOT_COORDINATOR, refused, ringlog};
 use faultfs::{Fault, OpKind};
-
-const CORRUPT_MESSAGE: i16 = 2;
-/// What Kafka tells a group whose offsets are not to be had: look for the coordinator again.
-const NOT_COORDINATOR: i16 = 16;
+use libc::EIO;
 
 /// Records of two topics that are on the disk and not in memory.
 fn cold(disk: &FaultyDisk, driver: &str) -> Broker {
@@ -127,9 +124,7 @@ fn a_start_without_its_metadata_is_refused() {
         let said = refused(ringlog(&disk.data(), &["--io", driver]));
         assert!(said.contains("Input/output error") && disk.faults.struck(rule) > 0, "{driver}: {said}");
         disk.faults.lift(rule);
-        let broker = disk.start(driver);
-        assert_eq!(broker.client().fetch_all("hurt", 0), ["a", "b", "c"], "{driver}: nothing was touched");
-        broker.stop();
+        assert_eq!(disk.read_back(driver, "hurt"), ["a", "b", "c"], "{driver}: nothing was touched");
     }
 }
 
@@ -145,8 +140,6 @@ fn a_folder_that_cannot_be_read_concerns_nobody_else() {
         assert!(disk.faults.struck(rule) > 0, "{driver}");
         broker.stop();
         disk.faults.lift(rule);
-        let broker = disk.start(driver);
-        assert_eq!(broker.client().fetch_all("hurt", 0), ["a", "b", "c"], "{driver}: nothing was touched");
-        broker.stop();
+        assert_eq!(disk.read_back(driver, "hurt"), ["a", "b", "c"], "{driver}: nothing was touched");
     }
 }

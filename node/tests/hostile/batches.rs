@@ -73,6 +73,7 @@ fn check(client: &mut Client, what: &str, bad: &[u8], expect: ErrorCode) {
 fn a_damaged_batch_is_refused_for_itself() {
     use layout::*;
     let huge = i32::MAX.to_be_bytes();
+    let length = (good().len() - LENGTH_PREFIX_LEN) as i32;
     let cases: Vec<(&str, Vec<u8>, ErrorCode)> = vec![
         ("crc", unsealed(CRC, &[1, 2, 3, 4]), ErrorCode::CorruptMessage),
         ("a flipped bit in a record", unsealed(HEADER_LEN + 5, &[0xFF]), ErrorCode::CorruptMessage),
@@ -82,16 +83,8 @@ fn a_damaged_batch_is_refused_for_itself() {
         ("magic -1", unsealed(MAGIC, &[0xFF]), ErrorCode::CorruptMessage),
         ("length 0", unsealed(BATCH_LENGTH, &[0; 4]), ErrorCode::CorruptMessage),
         ("length -1", unsealed(BATCH_LENGTH, &[0xFF; 4]), ErrorCode::CorruptMessage),
-        (
-            "length one less",
-            unsealed(BATCH_LENGTH, &((good().len() - 13) as i32).to_be_bytes()),
-            ErrorCode::InvalidRecord,
-        ),
-        (
-            "length one more",
-            unsealed(BATCH_LENGTH, &((good().len() - 11) as i32).to_be_bytes()),
-            ErrorCode::InvalidRecord,
-        ),
+        ("length one less", unsealed(BATCH_LENGTH, &(length - 1).to_be_bytes()), ErrorCode::InvalidRecord),
+        ("length one more", unsealed(BATCH_LENGTH, &(length + 1).to_be_bytes()), ErrorCode::InvalidRecord),
         ("length of 2 GiB", unsealed(BATCH_LENGTH, &huge), ErrorCode::InvalidRecord),
         ("a record count one more", with(RECORD_COUNT, &4i32.to_be_bytes()), ErrorCode::InvalidRecord),
         ("a record count one less", with(RECORD_COUNT, &2i32.to_be_bytes()), ErrorCode::InvalidRecord),
@@ -122,7 +115,9 @@ fn a_damaged_batch_is_refused_for_itself() {
     ];
     let broker = Broker::fresh(&["--shards", "2"]);
     let mut client = broker.client_with_topic("t", 3);
-    broker.peak_holds(|| cases.iter().for_each(|(what, bad, expect)| check(&mut client, what, bad, *expect)));
+    let before = broker.peak_kib();
+    cases.iter().for_each(|(what, bad, expect)| check(&mut client, what, bad, *expect));
+    broker.assert_peak_held(before, "damaged batches");
     assert_eq!(client.fetch_all("t", 1), [""; 0]);
 }
 

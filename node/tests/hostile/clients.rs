@@ -1,44 +1,33 @@
 //! Clients that waste the broker's patience cost themselves: one that sends a byte a second, one that dies inside a body,
 //! one that never reads its answers, one that claims much and sends little, many times over.
 
-use crate::common::memory::MOVES_MAX_KIB;
+use crate::common::witness::Witness;
 use crate::common::{Broker, Client, DRIVERS, folder, memory_folder};
+use protocol::ApiKey;
+use protocol::client::InFlight;
 use protocol::messages::metadata::MetadataRequest;
-use protocol::{ApiKey, RequestHeader, Writer};
 use std::io::Write;
 use std::time::Duration;
 
 fn metadata_request() -> Vec<u8> {
-    let mut writer = Writer::new();
-    let start = writer.begin_frame();
-    let header = RequestHeader { api_key: ApiKey::Metadata as i16, api_version: 1, correlation_id: 7, client_id: None };
-    header.encode(&mut writer).expect("a good header");
     let nothing = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
-    nothing.encode(&mut writer, 1).expect("a good request");
-    writer.end_frame(start).expect("a small frame");
-    writer.into_bytes().expect("no external pieces")
-}
-
-/// An honest client produces and reads.
-fn is_served(witness: &mut Client, produced: &mut i64) {
-    assert_eq!(witness.produce("t", 0, &["x"]), (0, *produced));
-    assert_eq!(witness.fetch("t", 0, *produced).1, ["x"]);
-    *produced += 1;
+    let in_flight = InFlight { key: ApiKey::Metadata, version: 1, correlation_id: 7 };
+    in_flight.frame("", |writer| nothing.encode(writer, 1)).expect("a good request")
 }
 
 #[test]
 fn a_byte_a_second_is_served_in_its_own_time() {
     // In memory, so that a slow fsync for the witness cannot delay the next byte.
     let broker = Broker::owning(memory_folder(), &["--shards", "1", "--override", "connections.max.idle.ms=5000"]);
-    let mut witness = broker.client_with_topic("t", 1);
-    let (mut slow, mut silent, mut produced) = (broker.client(), broker.client(), 0);
+    let mut witness = Witness::new(&broker, "t");
+    let (mut slow, mut silent) = (broker.client(), broker.client());
     let request = metadata_request();
     silent.stream.write_all(&request[..5]).expect("it reads");
     // Slower than the idle limit as a whole, never for a single byte.
     for byte in &request {
         slow.stream.write_all(&[*byte]).expect("the connection is open");
         std::thread::sleep(Duration::from_millis(400));
-        is_served(&mut witness, &mut produced);
+        witness.is_served();
     }
     assert_eq!(slow.receive()[..4], 7i32.to_be_bytes());
     assert!(silent.is_closed(), "half a request holds a connection only as long as bytes come");
@@ -49,18 +38,17 @@ fn a_client_that_never_reads_its_answers_holds_little_and_nobody_up() {
     for driver in DRIVERS {
         let data = folder();
         let broker = Broker::start(data.path(), &["--shards", "1", "--io", driver]);
-        let mut witness = broker.client_with_topic("t", 1);
-        assert_eq!(witness.create_topic("big", 1), 0);
+        let mut witness = Witness::new(&broker, "t");
+        let mut producer = broker.client_with_topic("big", 1);
         let value = "v".repeat(900_000);
         for _ in 0..20 {
-            assert_eq!(witness.produce("big", 0, &[&value]).0, 0);
+            assert_eq!(producer.produce("big", 0, &[&value]).0, 0);
         }
         broker.stop();
         // After a restart every answer is read from disk, into memory of its own.
         let broker = Broker::start(data.path(), &["--shards", "1", "--io", driver]);
-        let mut witness = broker.client();
-        let mut produced = 0;
-        is_served(&mut witness, &mut produced);
+        witness.client = broker.client();
+        witness.is_served();
         let before = broker.peak_kib();
         let mut greedy = broker.client();
         // Each answer has 10 MB: together far more than the broker may hold for one connection.
@@ -68,7 +56,7 @@ fn a_client_that_never_reads_its_answers_holds_little_and_nobody_up() {
             greedy.ask_to_wait("big", 0, 0, 0);
         }
         for _ in 0..20 {
-            is_served(&mut witness, &mut produced);
+            witness.is_served();
         }
         let moved = broker.moved_kib(before);
         println!("{driver}: 100 fetches of 10 MB moved the peak by {moved} KiB");
@@ -76,7 +64,7 @@ fn a_client_that_never_reads_its_answers_holds_little_and_nobody_up() {
         assert!(moved <= (24 << 10), "{driver}: {moved} KiB");
         assert!((0..3).all(|_| greedy.receive().len() > 9_000_000), "{driver}: it goes on once it reads");
         drop(greedy);
-        is_served(&mut witness, &mut produced);
+        witness.is_served();
     }
 }
 
@@ -84,19 +72,16 @@ fn a_client_that_never_reads_its_answers_holds_little_and_nobody_up() {
 fn many_that_claim_100_mb_and_send_little() {
     for driver in DRIVERS {
         let broker = Broker::fresh(&["--shards", "1", "--io", driver]);
-        let mut witness = broker.client_with_topic("t", 1);
-        let mut produced = 0;
-        is_served(&mut witness, &mut produced);
+        let mut witness = Witness::new(&broker, "t");
+        witness.is_served();
         let before = broker.peak_kib();
         let claim = [&(100u32 << 20).to_be_bytes()[..], &[0; 100]].concat();
         let mut peers: Vec<Client> = (0..64).map(|_| broker.client()).collect();
         peers.iter_mut().for_each(|peer| peer.stream.write_all(&claim).expect("it reads"));
-        is_served(&mut witness, &mut produced);
-        let moved = broker.moved_kib(before);
-        println!("{driver}: 64 claims of 100 MiB moved the peak by {moved} KiB");
-        assert!(moved <= MOVES_MAX_KIB, "{driver}: {moved} KiB");
+        witness.is_served();
+        broker.assert_peak_held(before, &format!("{driver}: 64 claims of 100 MiB"));
         drop(peers);
-        is_served(&mut witness, &mut produced);
+        witness.is_served();
     }
 }
 
@@ -105,8 +90,7 @@ fn many_that_claim_100_mb_and_send_little() {
 fn many_that_die_inside_a_body() {
     for driver in DRIVERS {
         let broker = Broker::fresh(&["--shards", "1", "--io", driver]);
-        let mut witness = broker.client_with_topic("t", 1);
-        let mut produced = 0;
+        let mut witness = Witness::new(&broker, "t");
         let die = |broker: &Broker| {
             for arrived in [5, 70_000, 900_000] {
                 let mut peer = broker.client();
@@ -115,14 +99,12 @@ fn many_that_die_inside_a_body() {
             }
         };
         die(&broker);
-        is_served(&mut witness, &mut produced);
+        witness.is_served();
         let before = broker.peak_kib();
         for _ in 0..30 {
             die(&broker);
-            is_served(&mut witness, &mut produced);
+            witness.is_served();
         }
-        let moved = broker.moved_kib(before);
-        println!("{driver}: 90 deaths moved the peak by {moved} KiB");
-        assert!(moved <= MOVES_MAX_KIB, "{driver}: {moved} KiB");
+        broker.assert_peak_held(before, &format!("{driver}: 90 deaths"));
     }
 }

@@ -196,8 +196,7 @@ fn check_counts(versions: Versions) {
         let has_all_versions = versions == Versions::All && nth == 0;
         let data = folder();
         let broker = without_warnings(data.path(), &["--io", driver, "--shards", "1"]);
-        let mut witness = broker.client_with_topic("t", 1);
-        assert_eq!(witness.produce("t", 0, &["x"]), (0, 0));
+        let mut witness = broker.client_with_batch("t", &["x"]);
         send_all(&broker, &vec![frame(&[0x7f, 0xff, 0, 0, 0, 0, 0, 0]); 2 * AT_ONCE], "warm-up");
         let (before, mut sent) = (broker.peak_kib(), 0);
         for (number, served) in served.iter().enumerate() {
@@ -227,8 +226,7 @@ fn frames_that_are_nothing_but_lists() {
     const BODY_BYTES: usize = 30_000;
     let data = folder();
     let broker = without_warnings(data.path(), &["--shards", "1"]);
-    let mut witness = broker.client_with_topic("t", 1);
-    assert_eq!(witness.produce("t", 0, &["x"]), (0, 0));
+    let mut witness = broker.client_with_batch("t", &["x"]);
     let before = broker.peak_kib();
     for served in served() {
         for version in [served.versions[0], served.versions[served.versions.len() - 1]] {
@@ -238,9 +236,7 @@ fn frames_that_are_nothing_but_lists() {
             }
         }
     }
-    let moved = broker.moved_kib(before);
-    println!("frames of lists moved the peak by {moved} KiB");
-    assert!(moved <= MOVES_MAX_KIB, "{moved} KiB");
+    broker.assert_peak_held(before, "frames of lists");
     assert_eq!(witness.produce("t", 0, &["y"]), (0, 1));
 }
 
@@ -281,12 +277,9 @@ fn tagged_fields_by_the_thousand() {
     send_all(&broker, &(0..2_000).map(nonsense).collect::<Vec<_>>(), "warm-up");
     // What the requests cost without tags is not judged here.
     for served in served() {
-        let plain = |version: &i16| frame(&[header(served.key, *version), sample_body(&served, *version)].concat());
-        send_all(
-            &broker,
-            &served.versions.last().map(plain).map_or_else(Vec::new, |it| vec![it; 2 * AT_ONCE]),
-            "warm-up",
-        );
+        let version = served.versions[served.versions.len() - 1];
+        let plain = frame(&[header(served.key, version), sample_body(&served, version)].concat());
+        send_all(&broker, &vec![plain; 2 * AT_ONCE], "warm-up");
     }
     let (before, mut nested) = (broker.peak_kib(), 0);
     for served in served() {

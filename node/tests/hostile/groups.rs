@@ -4,7 +4,7 @@
 //! grows with every request.
 
 use crate::alone;
-use crate::common::groups::MEMBER_ID_REQUIRED;
+use crate::common::groups::{GROUP_MAX_SIZE_REACHED, MEMBER_ID_REQUIRED};
 use crate::common::witness::{Ends, Witness};
 use crate::common::{Broker, Client, Join, memory_folder};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -17,7 +17,6 @@ const INVALID_GROUP_ID: i16 = 24;
 const UNKNOWN_MEMBER_ID: i16 = 25;
 const INVALID_REQUEST: i16 = 42;
 const FENCED_INSTANCE_ID: i16 = 82;
-const GROUP_MAX_SIZE_REACHED: i16 = 81;
 
 fn start() -> (Broker, Client) {
     let broker = Broker::owning(memory_folder(), &[]);

@@ -57,9 +57,8 @@ fn a_broker_is_known_by_its_authority_or_by_its_fingerprint() {
         (Authority::new("stranger").sign("localhost", 2200), Some("is not signed by a trusted CA")),
         (Authority::new("localhost").pem, Some("is not signed by a trusted CA")),
     ] {
-        let data = folder();
         let keystore = format!("ssl.keystore.location={}", write(files.path(), "broker.pem", pem));
-        let broker = Broker::start(data.path(), &["--transport", "quic", "--override", &keystore]);
+        let broker = Broker::fresh(&["--transport", "quic", "--override", &keystore]);
         match (reach(&format!("quic://localhost:{}", broker.address.port()), &trust), complaint) {
             (Ok(()), None) => {}
             (Err(said), Some(complaint)) if said.contains(complaint) => {}
@@ -101,9 +100,8 @@ fn each_listener_has_its_certificate_and_lets_in_its_clients() {
 
 #[test]
 fn clients_use_only_the_suites_that_they_name() {
-    let data = folder();
     let only = "ssl.cipher.suites=TLS_AES_128_GCM_SHA256,TLS_CHACHA20_POLY1305_SHA256";
-    let broker = Broker::start(data.path(), &["--transport", "quic", "--override", only]);
+    let broker = Broker::fresh(&["--transport", "quic", "--override", only]);
     let address = &printed(&broker)[0];
     for (suites, complaint) in [
         ("TLS_AES_128_GCM_SHA256", None),
@@ -133,18 +131,17 @@ fn clients_use_only_the_suites_that_they_name() {
 
 #[test]
 fn a_client_without_a_suite_in_common_is_told_the_setting() {
-    let data = folder();
     let only = "ssl.cipher.suites=TLS_AES_256_GCM_SHA384";
-    let broker = Broker::start(data.path(), &["--transport", "quic", "--override", only]);
+    let broker = Broker::fresh(&["--transport", "quic", "--override", only]);
     let said = reach(&printed(&broker)[0], "ssl.cipher.suites=TLS_AES_128_GCM_SHA256").unwrap_err();
     assert!(said.contains("ssl.cipher.suites"), "{said}");
 }
 
 #[test]
 fn a_client_can_disable_hostname_verification() {
-    let (files, data, ours) = (folder(), folder(), Authority::new("ours"));
+    let (files, ours) = (folder(), Authority::new("ours"));
     let keystore = format!("ssl.keystore.location={}", write(files.path(), "broker.pem", ours.sign("other", 2200)));
-    let broker = Broker::start(data.path(), &["--transport", "quic", "--override", &keystore]);
+    let broker = Broker::fresh(&["--transport", "quic", "--override", &keystore]);
     let trusting = |pem: &str| {
         let truststore = write(files.path(), "ca.pem", pem);
         let text = format!("ssl.truststore.location={truststore}\nssl.endpoint.identification.algorithm=");

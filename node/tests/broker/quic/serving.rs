@@ -2,7 +2,7 @@
 
 use super::relay::Relay;
 use super::{QUIC, gateway, printed};
-use crate::common::{Broker, Client, EVERY_DRIVER, batch_of, folder, program, refused, until};
+use crate::common::{Broker, Client, EVERY_DRIVER, batch_of, folder, program, refused, ringlog_at, until};
 use protocol::messages::MetadataRequest;
 use std::io::Write;
 use std::net::SocketAddr;
@@ -69,12 +69,9 @@ fn a_broker_that_was_killed_is_known_again_and_says_that_connections_are_gone() 
     // The relay passes no ICMP, which would reveal the kill before the restart does.
     let relay = Relay::to(broker.address);
     let gateway = gateway(&known[0].replace(&address, &relay.address.to_string()), &[]);
-    let mut client = gateway.client();
-    assert_eq!((client.create_topic("t", 1), client.produce("t", 0, &["kept"])), (0, (0, 0)));
+    let mut client = gateway.client_with_batch("t", &["kept"]);
     broker.kill();
-    let mut again = program(&["--transport", "quic", "--listen", &address, "--data-dir"]);
-    again.arg(data.path());
-    let broker = Broker::spawn(again);
+    let broker = Broker::spawn(ringlog_at(&address, data.path(), &QUIC));
     assert_eq!(printed(&broker), known);
     client.ask_to_wait("t", 0, 0, 0);
     gateway.logged("as after a restart");
@@ -97,17 +94,13 @@ fn a_killed_broker_is_detected_without_a_timeout() {
 fn a_second_broker_cannot_share_the_port() {
     let (data, other) = (folder(), folder());
     let broker = Broker::start(data.path(), &["--transport", "quic", "--shards", "2"]);
-    let mut second = program(&["--transport", "quic", "--listen", &broker.address.to_string(), "--data-dir"]);
-    second.arg(other.path());
-    let said = refused(second);
+    let said = refused(ringlog_at(&broker.address.to_string(), other.path(), &QUIC));
     assert!(said.contains("UDP") && said.contains("Another process is using this port"), "{said}");
 }
 
 #[test]
 fn cores_with_ports_of_their_own_are_each_reached() {
-    let data = folder();
-    let broker =
-        Broker::start(data.path(), &["--transport", "quic", "--shards", "2", "--override", "core.endpoints=true"]);
+    let broker = Broker::fresh(&["--transport", "quic", "--shards", "2", "--override", "core.endpoints=true"]);
     let gateway = gateway(&printed(&broker)[0], &[]);
     let answer = gateway.client().ask(1, &MetadataRequest::default());
     let reach =

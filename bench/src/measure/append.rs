@@ -3,8 +3,8 @@
 use super::{Job, MeasureError};
 use crate::disk::Fio;
 use crate::peers::Peer;
+use crate::peers::process::pinned;
 use serde_json::{Value, json};
-use std::process::Command;
 
 pub(super) fn run(job: &Job<'_>, block: usize, depth: usize) -> Result<Value, MeasureError> {
     let (seconds, warm) = (job.timing().seconds, job.timing().warm_s);
@@ -23,9 +23,7 @@ pub(super) fn run(job: &Job<'_>, block: usize, depth: usize) -> Result<Value, Me
 fn engine(job: &Job<'_>, block: usize, depth: usize) -> Result<Value, MeasureError> {
     let failed = |reason: String| MeasureError::Load { program: "bench append".into(), reason };
     let me = std::env::current_exe().map_err(|e| failed(e.to_string()))?;
-    let output = Command::new("setpriv")
-        .args(["--pdeathsig", "KILL", "taskset", "-c", &job.context.broker_cpu.to_string()])
-        .arg(me)
+    let output = pinned(job.context.broker_cpu, me)
         .args(["append", "--json", "--io", &job.context.tools.io])
         .args(["--block", &block.to_string(), "--depth", &depth.to_string()])
         .args(["--seconds", &job.timing().seconds.to_string(), "--warm-up", &job.timing().warm_s.to_string()])

@@ -2,10 +2,10 @@
 
 use super::{Job, MeasureError};
 use crate::machine::Ticks;
+use crate::peers::process::pinned;
 use crate::peers::{Broker, Usage};
 use crate::{disk, warm_up};
 use serde_json::{Value, json};
-use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -45,7 +45,7 @@ impl Job<'_> {
 
     /// The same with what several brokers used together.
     pub(super) fn drive_all(&self, brokers: &[Broker], line: &str) -> Result<Value, MeasureError> {
-        let mut generator = self.on_load_cpu(std::env::current_exe().map_err(|e| failed(e.to_string()))?);
+        let mut generator = pinned(self.context.load_cpu, std::env::current_exe().map_err(|e| failed(e.to_string()))?);
         generator.args(line.split_whitespace()).args(["--bootstrap", &brokers[0].address.to_string(), "--json"]);
         if let Some(tls) = &self.tls {
             generator.arg("--ca").arg(tls.ca_file());
@@ -70,20 +70,13 @@ impl Job<'_> {
 
     /// One of Kafka's Java tools on the load's core. The locale fixes the decimal point in its output.
     pub(super) fn kafka_tool(&self, class: &str, broker: &Broker) -> Command {
-        let mut command = self.on_load_cpu("java");
+        let mut command = pinned(self.context.load_cpu, "java");
         command
             .args(["-Xms512m", "-Xmx512m", "-XX:+UseG1GC", "-Duser.language=en", "-Duser.country=US", "-cp"])
             .arg(format!("{}/*", self.context.tools.kafka_libs.display()))
             .arg(format!("org.apache.kafka.tools.{class}"))
             .args(["--bootstrap-server", &broker.address.to_string()])
             .stdin(Stdio::null());
-        command
-    }
-
-    /// A command for `program` that stays on the load's core, and ends with this process.
-    pub(super) fn on_load_cpu(&self, program: impl AsRef<OsStr>) -> Command {
-        let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL", "taskset", "-c", &self.context.load_cpu.to_string()]).arg(program);
         command
     }
 

@@ -3,6 +3,7 @@
 //! once, since they would share a core.
 
 use super::{Job, MeasureError};
+use crate::peers::process::Process;
 use crate::peers::{Broker, Usage};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader};
@@ -45,13 +46,9 @@ fn under_java(job: &Job<'_>, broker: &Broker) -> Result<Vec<(&'static str, f64)>
     let payload = broker.folder().join("payload.txt");
     // One line of one size: filling every record by chance would cost the producer more than sending it.
     std::fs::write(&payload, "x".repeat(RECORD_BYTES) + "\n").map_err(|e| failed(e.to_string()))?;
-    let mut child = start(job, broker, &payload).map_err(|e| failed(e.to_string()))?;
-    let watched = child.stdout.take().map(|stdout| watch(stdout, broker, job));
-    let _ = child.kill();
-    let _ = child.wait();
-    let Some(Some((before, after, records, seconds))) = watched else {
-        return Err(failed("ended before its window did".into()));
-    };
+    let mut producer = Process(start(job, broker, &payload).map_err(|e| failed(e.to_string()))?);
+    let watched = producer.0.stdout.take().and_then(|stdout| watch(stdout, broker, job));
+    let (before, after, records, seconds) = watched.ok_or_else(|| failed("ended before its window did".into()))?;
     let cpu_s = after.cpu_s - before.cpu_s;
     Ok(vec![
         ("cpu_share", cpu_s / seconds),

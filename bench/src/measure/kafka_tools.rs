@@ -5,13 +5,13 @@ use super::produce::TOPIC;
 use super::{Job, MeasureError};
 use crate::disk;
 use crate::peers::Broker;
-use crate::peers::process::cpu_s;
+use crate::peers::process::{Process, cpu_s};
 use crate::warm_up::WarmUp;
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Lines};
 use std::path::PathBuf;
-use std::process::{Child, ChildStdout, Stdio};
+use std::process::{ChildStdout, Stdio};
 use std::slice;
 use std::time::Instant;
 
@@ -29,7 +29,7 @@ pub(super) fn producer_performance(job: &Job<'_>) -> Result<Value, MeasureError>
     let records_max = disk::free_bytes(&job.context.dir) as f64 / 4.0 / RECORD_BYTES;
 
     // The client is a JVM too, so it gets the same warm-up against either broker.
-    let (begin, mut warm_up) = (Instant::now(), WarmUp::new(vec![broker.pid(), tool.child.id()]));
+    let (begin, mut warm_up) = (Instant::now(), WarmUp::new(vec![broker.pid(), tool.child.0.id()]));
     while !is_warm(job, begin, &warm_up) && warm_up.rates.iter().sum::<f64>() < records_max {
         let report = tool.next(Report::parse)?;
         warm_up.sample(Instant::now(), report.records_per_s);
@@ -89,7 +89,7 @@ fn is_warm(job: &Job<'_>, begin: Instant, warm_up: &WarmUp) -> bool {
 /// A running tool. Dropping it kills the process.
 struct Tool {
     class: &'static str,
-    child: Child,
+    child: Process,
     lines: Option<Lines<BufReader<ChildStdout>>>,
     errors: PathBuf,
 }
@@ -106,7 +106,8 @@ impl Tool {
             .stderr(File::create(&errors).map_err(failed)?)
             .spawn()
             .map_err(failed)?;
-        Ok(Tool { class, lines: child.stdout.take().map(|stdout| BufReader::new(stdout).lines()), child, errors })
+        let lines = child.stdout.take().map(|stdout| BufReader::new(stdout).lines());
+        Ok(Tool { class, lines, child: Process(child), errors })
     }
 
     /// The next line of output that `parse` accepts.
@@ -115,13 +116,6 @@ impl Tool {
             let errors = fs::read_to_string(&self.errors).unwrap_or_default();
             MeasureError::Load { program: self.class.into(), reason: format!("exited early: {errors:.2000}") }
         })
-    }
-}
-
-impl Drop for Tool {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -26,12 +26,8 @@ impl ControlGroup {
     /// A group that may write `limit` times a second to the disk of `dir`.
     pub fn writes(dir: &Path, limit: u64) -> io::Result<ControlGroup> {
         let device = fs::metadata(dir)?.dev();
-        ControlGroup::new(
-            "blkio",
-            "blkio.throttle.write_iops_device",
-            &format!("{}:{} ", major(device), minor(device)),
-            limit,
-        )
+        let numbers = format!("{}:{} ", major(device), minor(device));
+        ControlGroup::new("blkio", "blkio.throttle.write_iops_device", &numbers, limit)
     }
 
     /// Fails where the controller is not there or we are not root.

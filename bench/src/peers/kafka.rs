@@ -1,7 +1,7 @@
 //! How Kafka 4.3.1 is started: KRaft in one process, G1 by name (on one core the JVM would quietly take the serial
 //! collector), buffers of a megabyte, threads for one core. The page cache stays the kernel's.
 
-use super::process::{BrokerError, Setup, Tools, free_port, run_tool};
+use super::process::{BrokerError, Setup, Tools, free_address, run_tool};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -18,14 +18,12 @@ const JVM: &[&str] = &[
     "-Djava.awt.headless=true",
 ];
 
-/// Program and arguments; also writes the configuration and, the first time, formats the folder.
+/// Program and arguments; also writes the configuration and formats the folder.
 pub(super) fn command(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> Result<Vec<String>, BrokerError> {
     let config = folder.join("server.properties");
     let classpath = format!("{}/*", setup.tools.kafka_libs.display());
-    if !config.exists() {
-        fs::write(&config, properties(setup, folder, address)?).map_err(|e| BrokerError::file(&config, e))?;
-        format(&classpath, &config, CLUSTER_ID)?;
-    }
+    fs::write(&config, properties(setup, folder, address)?).map_err(|e| BrokerError::file(&config, e))?;
+    format(&classpath, &config, CLUSTER_ID)?;
     Ok(java(setup.kafka_heap_mib, &[], classpath, &config))
 }
 
@@ -46,10 +44,10 @@ pub(super) fn tuning(tools: &Tools) -> String {
 }
 
 fn properties(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> Result<String, BrokerError> {
-    let controller = free_port().map_err(|e| BrokerError::file(folder, e))?;
+    let controller = free_address()?;
     let mut text = format!(
-        "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:{controller}\n\
-         listeners=PLAINTEXT://{address},CONTROLLER://127.0.0.1:{controller}\n\
+        "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@{controller}\n\
+         listeners=PLAINTEXT://{address},CONTROLLER://{controller}\n\
          controller.listener.names=CONTROLLER\n\
          listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\nlog.dirs={}\n\
          offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n\
@@ -65,16 +63,6 @@ fn properties(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> Result<S
 
 pub(super) fn format(classpath: &str, config: &Path, cluster_id: &str) -> Result<(), BrokerError> {
     let config = config.display().to_string();
-    let words = [
-        "-XX:TieredStopAtLevel=1",
-        "-cp",
-        classpath,
-        "kafka.tools.StorageTool",
-        "format",
-        "-t",
-        cluster_id,
-        "-c",
-        &config,
-    ];
-    run_tool("Kafka's storage tool", "java", &words)
+    let tool = ["-XX:TieredStopAtLevel=1", "-cp", classpath, "kafka.tools.StorageTool"];
+    run_tool("Kafka's storage tool", "java", &[&tool[..], &["format", "-t", cluster_id, "-c", &config]].concat())
 }

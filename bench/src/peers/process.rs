@@ -6,6 +6,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use protocol::client::Incoming;
 use security::client::Protection;
+use std::ffi::OsStr;
 use std::fs;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -110,11 +111,29 @@ impl BrokerError {
     }
 }
 
+/// A child process that is killed when dropped.
+#[derive(Debug)]
+pub(crate) struct Process(pub(crate) Child);
+
+impl Process {
+    fn kill(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
 /// A running broker. Dropping it kills the process and removes its folder.
 #[derive(Debug)]
 pub struct Broker {
-    child: Child,
-    gateway: Option<Child>,
+    // The folder goes with it, so there is nothing to shut down gently for.
+    gateway: Option<Process>,
+    child: Process,
     words: Vec<String>,
     what: &'static str,
     /// Where it listens.
@@ -166,7 +185,7 @@ impl Broker {
     /// Puts a gateway on `cpu` in front of it, whose address is the broker's from now on.
     pub fn start_gateway(&mut self, tools: &Tools, cpu: usize) -> Result<(), BrokerError> {
         let upstream = format!("quic://{}", self.address);
-        self.address.set_port(free_port().map_err(|e| BrokerError::file(Path::new("a free port on 127.0.0.1"), e))?);
+        self.address = free_address()?;
         let (program, listen) = (tools.ringlog.display().to_string(), self.address.to_string());
         let state = self.folder().join("gateway").display().to_string();
         let words = [&program, "gateway", "--state-dir", &state, "--listen", &listen, "--upstream", &upstream]
@@ -178,8 +197,7 @@ impl Broker {
 
     /// SIGKILL, then at once the same command again. Returns when the new process was started; it does not listen yet.
     pub fn kill_and_restart(&mut self) -> Result<Instant, BrokerError> {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.child.kill();
         let begin = Instant::now();
         self.child = spawn(&self.words, &self.log(), self.what)?;
         Ok(begin)
@@ -201,18 +219,18 @@ impl Broker {
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
+        self.child.0.id()
     }
 
     /// Whether the process has not ended.
     pub fn runs(&mut self) -> bool {
-        matches!(self.child.try_wait(), Ok(None))
+        matches!(self.child.0.try_wait(), Ok(None))
     }
 
     /// Sends a signal, unless the process has ended: its id may be another's then.
     pub fn signal(&mut self, signal: Signal) {
         if self.runs() {
-            let _ = kill(Pid::from_raw(self.child.id() as i32), signal);
+            let _ = kill(Pid::from_raw(self.pid() as i32), signal);
         }
     }
 
@@ -228,7 +246,7 @@ impl Broker {
 
     /// As [`Usage::cpu_s`], to the nanosecond.
     pub fn cpu_s(&self) -> f64 {
-        let clock = nix::time::clock_getcpuclockid(Pid::from_raw(self.child.id() as i32));
+        let clock = nix::time::clock_getcpuclockid(Pid::from_raw(self.pid() as i32));
         clock.and_then(nix::time::clock_gettime).map_or(0.0, |time| Duration::from(time).as_secs_f64())
     }
 
@@ -254,15 +272,15 @@ impl Broker {
     }
 
     fn status_bytes(&self, field: &str) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap_or_default();
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap_or_default();
         let kib =
             status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().next()?.parse::<u64>().ok());
         kib.unwrap_or(0) * 1024
     }
 }
 
-pub(crate) fn cpu_s(process: &Child) -> f64 {
-    stat_cpu_s(&fs::read_to_string(format!("/proc/{}/stat", process.id())).unwrap_or_default())
+pub(crate) fn cpu_s(process: &Process) -> f64 {
+    stat_cpu_s(&fs::read_to_string(format!("/proc/{}/stat", process.0.id())).unwrap_or_default())
 }
 
 /// User and system seconds in the `stat` of a process or thread.
@@ -271,16 +289,6 @@ pub(crate) fn stat_cpu_s(stat: &str) -> f64 {
     let after: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
     let ticks = |i: usize| after.get(i).and_then(|t| t.parse::<f64>().ok()).unwrap_or(0.0);
     (ticks(11) + ticks(12)) / TICKS_PER_S
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        // The folder goes with it, so there is nothing to shut down gently for.
-        for child in self.gateway.iter_mut().chain([&mut self.child]) {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
 }
 
 /// The command on its cores, and in its group. Each step replaces the process, so that its id stays the one we know.
@@ -294,6 +302,14 @@ pub(super) fn confined(program: Vec<String>, cpus: impl ToString, group: Option<
     words.extend(["setpriv", "--pdeathsig", "KILL", "taskset", "-c", &cpus.to_string()].map(str::to_owned));
     words.extend(program);
     words
+}
+
+/// A command for `program`, confined to `cpus`.
+pub(crate) fn pinned(cpus: impl ToString, program: impl AsRef<OsStr>) -> Command {
+    let words = confined(Vec::new(), cpus, None);
+    let mut command = Command::new(&words[0]);
+    command.args(&words[1..]).arg(program);
+    command
 }
 
 /// A folder for one broker, with a name that [`sweep`] knows.
@@ -324,7 +340,7 @@ pub fn sweep(parent: &Path) {
     }
 }
 
-fn spawn(words: &[String], log: &Path, what: &str) -> Result<Child, BrokerError> {
+fn spawn(words: &[String], log: &Path, what: &str) -> Result<Process, BrokerError> {
     let output = fs::File::options().create(true).append(true).open(log).map_err(|e| BrokerError::file(log, e))?;
     let errors = output.try_clone().map_err(|e| BrokerError::file(log, e))?;
     Command::new(&words[0])
@@ -333,17 +349,14 @@ fn spawn(words: &[String], log: &Path, what: &str) -> Result<Child, BrokerError>
         .stdout(output)
         .stderr(errors)
         .spawn()
+        .map(Process)
         .map_err(|error| BrokerError::Start { what: what.into(), error })
 }
 
+/// A loopback address that was free a moment ago.
 pub(super) fn free_address() -> Result<SocketAddr, BrokerError> {
-    let port = free_port().map_err(|e| BrokerError::file(Path::new("a free port on 127.0.0.1"), e))?;
-    Ok(SocketAddr::from(([127, 0, 0, 1], port)))
-}
-
-/// A port that was free a moment ago.
-pub(super) fn free_port() -> io::Result<u16> {
-    Ok(TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port())
+    let address = TcpListener::bind(("127.0.0.1", 0)).and_then(|listener| listener.local_addr());
+    address.map_err(|e| BrokerError::file(Path::new("a free port on 127.0.0.1"), e))
 }
 
 #[cfg(test)]
@@ -356,8 +369,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let log = folder.path().join("out");
         let mut child = spawn(&words, &log, "echo").unwrap();
-        assert!(child.wait().unwrap().success());
-        assert_eq!(fs::read_to_string(log).unwrap().trim(), child.id().to_string());
+        assert!(child.0.wait().unwrap().success());
+        assert_eq!(fs::read_to_string(log).unwrap().trim(), child.0.id().to_string());
     }
 
     #[test]

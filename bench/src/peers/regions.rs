@@ -164,14 +164,8 @@ pub fn three_nodes(transport: &str, site: &Site, context: &Context) -> Result<Ve
         Tls::issue(&[site])?.node
     );
     let start = |id| {
-        node(
-            context,
-            site,
-            (id, SocketAddr::new(site.ip, PORT + id), 9100 + id),
-            super::kafka::CLUSTER_ID,
-            &text,
-            Program::Ringlog(&[]),
-        )
+        let place = (id, SocketAddr::new(site.ip, PORT + id), 9100 + id);
+        node(context, site, place, super::kafka::CLUSTER_ID, &text, Program::Ringlog(&[]))
     };
     (0..3).map(start).collect()
 }

@@ -8,11 +8,12 @@ use super::{CLEAN, Failure, Line, SETTLE, TOPIC};
 use crate::frames;
 use crate::load::ask;
 use crate::measure::Context;
+use crate::peers::process::{Process, pinned};
 use crate::peers::regions::RemoteBroker;
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 /// How the client reaches the broker.
@@ -62,18 +63,17 @@ impl Client {
             ["Client.java", "client.properties", "client.log"].map(|name| remote.broker.folder().join(name));
         fs::write(&source, include_str!("Client.java"))?;
         fs::write(&settings, &remote.client_properties)?;
-        let mut command = Command::new("setpriv");
+        let mut command = pinned(context.both_cpus(), "java");
         command
-            .args(["--pdeathsig", "KILL", "taskset", "-c", &context.both_cpus()])
-            .args(["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"])
+            .args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"])
             .args([context.tools.kafka_libs.join("*"), source, self.role.name().into(), settings, TOPIC.into()])
             .stdout(Stdio::piped())
             .stderr(fs::File::create(&log)?);
         Impairment::loss(if self.shrink.is_some() { 0.0 } else { 0.01 }).apply(&line);
-        let mut java = line.far.within(|| Ok(command.spawn()?))?;
+        let mut java = line.far.within(|| Ok(Process(command.spawn()?)))?;
         let exited = || format!("the Java client has exited: {}", fs::read_to_string(&log).unwrap_or_default());
 
-        let mut reports = BufReader::new(java.stdout.take().ok_or("no pipe")?).lines().map_while(Result::ok);
+        let mut reports = BufReader::new(java.0.stdout.take().ok_or("no pipe")?).lines().map_while(Result::ok);
         reports.next().ok_or_else(exited)?;
         let reader = std::thread::spawn(|| {
             let mut progress = Progress::default();
@@ -82,11 +82,10 @@ impl Client {
         });
         std::thread::sleep(SETTLE);
         let seen = self.shrink.map_or(Ok(()), |shrink| line.shrink_mtu(shrink)).map(|()| line.observe(time));
-        if java.try_wait()?.is_some() {
+        if java.0.try_wait()?.is_some() {
             return Err(exited().into());
         }
-        java.kill()?;
-        java.wait()?;
+        drop(java);
 
         let (seen, progress) = (seen?, reader.join().map_err(|_| "the reader panicked")?);
         let link_rate = seen.payload_rates[usize::from(self.role == Role::Producer)];

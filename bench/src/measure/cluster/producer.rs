@@ -3,15 +3,18 @@
 use super::nodes::Cluster;
 use crate::measure::produce::TOPIC;
 use crate::measure::{Job, MeasureError};
+use crate::peers::process::{Process, pinned};
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 
 /// Four for each leader.
 const PARTITIONS: i32 = 12;
 
 /// Dropping it kills the process.
-pub(super) struct Producer(Child);
+pub(super) struct Producer {
+    process: Process,
+}
 
 impl Producer {
     /// Makes the topic, and returns when the producer is warm. `setting` is its only one that is no default.
@@ -24,16 +27,15 @@ impl Producer {
         let source = cluster.nodes[0].folder().join("Counting.java");
         std::fs::write(&source, include_str!("Counting.java")).map_err(failed)?;
         let servers: Vec<String> = cluster.nodes.iter().map(|node| node.address.to_string()).collect();
-        let child = Command::new("setpriv")
-            .args(["--pdeathsig", "KILL", "taskset", "-c", &job.context.both_cpus()])
-            .args(["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"])
+        let child = pinned(job.context.both_cpus(), "java")
+            .args(["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"])
             .args([job.context.tools.kafka_libs.join("*"), source])
             .args([servers.join(","), TOPIC.to_owned(), PARTITIONS.to_string()])
             .args(setting)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn();
-        let mut producer = Producer(child.map_err(failed)?);
+        let mut producer = Producer { process: Process(child.map_err(failed)?) };
         producer.gap_ms()?;
         std::thread::sleep(super::SETTLE);
         producer.gap_ms()?;
@@ -51,20 +53,13 @@ impl Producer {
     }
 
     fn ask(&mut self, command: &str) -> Result<Value, MeasureError> {
-        let (Some(stdin), Some(stdout)) = (&mut self.0.stdin, &mut self.0.stdout) else {
+        let (Some(stdin), Some(stdout)) = (&mut self.process.0.stdin, &mut self.process.0.stdout) else {
             return Err(failed("no pipes"));
         };
         writeln!(stdin, "{command}").map_err(failed)?;
         // One line answers one command, so the buffer takes nothing of the next answer.
         let line = BufReader::new(stdout).lines().next().ok_or_else(|| failed("it has ended"))?.map_err(failed)?;
         serde_json::from_str(&line).map_err(|_| failed(&line))
-    }
-}
-
-impl Drop for Producer {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 

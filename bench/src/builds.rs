@@ -8,8 +8,6 @@ use crate::peers::contender::RINGLOG;
 use crate::peers::{Broker, Setup, Tools};
 use crate::transactors::{self, Failure, PARTITIONS};
 use crate::{frames, machine};
-use nix::sched::{CpuSet, sched_setaffinity};
-use nix::unistd::Pid;
 use std::fmt::Write;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -110,8 +108,7 @@ pub fn compare(context: &Context, earlier: &Path, name: &str, loads: &[Load], tu
     let mut table =
         format!("Commit {commit} beside {name}; {turns} turns each, both fsync before they acknowledge.\n\n");
     table.push_str("| a second | this build | the earlier one | ratio, with its 95 % interval |\n|---|---|---|---|\n");
-    let mut cpu = CpuSet::new();
-    cpu.set(context.load_cpu).and_then(|()| sched_setaffinity(Pid::from_raw(0), &cpu))?;
+    machine::pin(context.load_cpu)?;
     for load in loads {
         let brokers = [start(context, &context.tools.ringlog)?, start(context, earlier)?];
         brokers.iter().try_for_each(|broker| load.prepare(broker.address))?;
@@ -129,14 +126,8 @@ pub fn compare(context: &Context, earlier: &Path, name: &str, loads: &[Load], tu
             return Err("no turn was measured".into());
         };
         let [ours, theirs] = [ours, theirs].map(|it| crate::report::number(it.median));
-        writeln!(
-            table,
-            "| {} | {ours} | {theirs} | {:.3} [{:.3}, {:.3}] |",
-            load.title(),
-            ratio.median,
-            ratio.low,
-            ratio.high
-        )?;
+        let Estimate { median, low, high, .. } = ratio;
+        writeln!(table, "| {} | {ours} | {theirs} | {median:.3} [{low:.3}, {high:.3}] |", load.title())?;
     }
     Ok(table)
 }

@@ -7,12 +7,13 @@ use crate::stats::Latency;
 use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 use protocol::client::{Answer, Api, InFlight, Incoming};
-use protocol::messages::{EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProduceRequest};
+use protocol::messages::{FindCoordinatorRequest, ProduceRequest};
+use requests::Transactional;
 use serde_json::{Value, json};
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 /// Partitions that a transaction writes to.
 pub const PARTITIONS: i32 = 3;
@@ -86,8 +87,7 @@ impl Producer<'_> {
         // It makes the coordinator's topic.
         let find = FindCoordinatorRequest { key: id.as_str().into(), key_type: 1, ..Default::default() };
         it.call(3, &find, |answer| (answer.error_code, ()))?;
-        let transactional_id = Some(id.as_str().into());
-        let init = InitProducerIdRequest { transactional_id, transaction_timeout_ms: 60_000, ..Default::default() };
+        let init = requests::init_producer_id(&id, 60_000);
         (it.producer_id, it.epoch) = it.call(5, &init, |it| (it.error_code, (it.producer_id, it.producer_epoch)))?;
         Ok(it)
     }
@@ -104,7 +104,7 @@ impl Producer<'_> {
     }
 
     fn transact(&mut self) -> Result<(), Failure> {
-        let (id, now_ms) = (self.id.clone(), SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as i64);
+        let (id, now_ms) = (self.id.clone(), client::time::now_ms());
         let batches = [0, 1, 2].map(|index| {
             let mut builder = BatchBuilder::new().producer(self.producer_id, self.epoch, 0).transactional();
             for _ in (index..RECORDS).step_by(PARTITIONS as usize) {
@@ -118,8 +118,7 @@ impl Producer<'_> {
             let mut codes = answer.responses.iter().flat_map(|it| &it.partition_responses).map(|it| it.error_code);
             (codes.find(|code| *code != 0).unwrap_or(0), ())
         })?;
-        let (transactional_id, producer_id, producer_epoch) = (id.as_str().into(), self.producer_id, self.epoch);
-        let end = EndTxnRequest { transactional_id, producer_id, producer_epoch, committed: true };
+        let end = Transactional(&id, (self.producer_id, self.epoch)).end(true);
         (self.producer_id, self.epoch) =
             self.call(5, &end, |it| (it.error_code, (it.producer_id, it.producer_epoch)))?;
         Ok(())

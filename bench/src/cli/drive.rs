@@ -1,7 +1,7 @@
 //! The load generator's commands.
 
 use bench::append;
-use bench::load::{self, Goes, Options, Pace, Plan, Readers, Sends, Window, Writers, nats};
+use bench::load::{self, Goes, LoadError, Options, Pace, Plan, Readers, Sends, Window, Writers, nats};
 use bench::peers::tls;
 use bench::stats::Stats;
 use clap::{Args, ValueEnum};
@@ -151,8 +151,7 @@ impl Produce {
                 return Err("--ca and --consume-from need --protocol kafka".into());
             }
             let json = self.target.json;
-            let stats = nats::run(self.target.bootstrap, &writers, self.times.window(), || begun(json));
-            return tell(stats.map_err(|e| e.to_string())?, json);
+            return tell(nats::run(self.target.bootstrap, &writers, self.times.window(), || begun(json)), json);
         }
         self.drive(writers, (!self.consume_from.is_empty()).then(|| self.consumers()))
     }
@@ -311,11 +310,7 @@ impl Append {
             return Ok(());
         }
         let stats = append::run(&plan, &self.dir).map_err(|e| e.to_string())?;
-        if self.json {
-            println!("{}", append::to_json(&stats));
-        } else {
-            println!("{stats}");
-        }
+        println!("{}", if self.json { append::to_json(&stats).to_string() } else { stats.to_string() });
         Ok(())
     }
 }
@@ -335,7 +330,7 @@ fn drive(
         start_offsets: start_offsets.to_vec(),
     };
     let plan = Plan { address: target.bootstrap, writers, readers, window: times.window() };
-    tell(load::run_with(&plan, &options, || begun(target.json), || false).map_err(|e| e.to_string())?, target.json)
+    tell(load::run_with(&plan, &options, || begun(target.json), || false), target.json)
 }
 
 /// Tells the comparison that counting begins.
@@ -345,11 +340,8 @@ pub(super) fn begun(json: bool) {
     }
 }
 
-fn tell(stats: Stats, json: bool) -> Result<(), String> {
-    if json {
-        println!("{}", stats.to_json());
-    } else {
-        println!("{stats}");
-    }
+fn tell(stats: Result<Stats, LoadError>, json: bool) -> Result<(), String> {
+    let stats = stats.map_err(|e| e.to_string())?;
+    println!("{}", if json { stats.to_json().to_string() } else { stats.to_string() });
     Ok(())
 }

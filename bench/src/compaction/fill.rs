@@ -30,7 +30,7 @@ struct Batches<'a> {
 impl Batches<'_> {
     fn new(plan: &Plan) -> Batches<'_> {
         let per_batch = (plan.batch_bytes / (plan.record_bytes + 16)).max(1);
-        Batches { plan, per_batch, keys: u64::MAX, state: 0x9e37_79b9_7f4a_7c15, timestamp_ms: super::now_ms() }
+        Batches { plan, per_batch, keys: u64::MAX, state: 0x9e37_79b9_7f4a_7c15, timestamp_ms: client::time::now_ms() }
     }
 
     fn random(&mut self) -> u64 {

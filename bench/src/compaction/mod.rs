@@ -186,8 +186,8 @@ pub fn run(contender: Contender, tools: &Tools, cpu: usize, parent: &Path, plan:
         fill::fill(broker.address, topic, plan)?;
     }
     let [beside, alone] = DIRTY;
-    others(&broker, OTHERS[0], plan, || false)?;
-    let idle = Noticed::of(&others(&broker, OTHERS[1], plan, || false)?);
+    load::run(&load_of(&broker, OTHERS[0], plan), || ())?;
+    let idle = Noticed::of(&load::run(&load_of(&broker, OTHERS[1], plan), || ())?);
     let (busy, seconds_beside) = compact_beside(&broker, beside, plan)?;
     let log = LogFolder::find(broker.folder(), alone)?;
     let (before, cpu_s) = (log.sealed_bytes(), broker.usage().cpu_s);
@@ -238,10 +238,6 @@ fn compact_beside(broker: &Broker, topic: &'static str, plan: &Plan) -> Result<(
     })
 }
 
-fn others(broker: &Broker, topic: &str, plan: &Plan, enough: impl Fn() -> bool) -> Result<Stats, Error> {
-    Ok(load::run_until(&load_of(broker, topic, plan), || (), enough)?)
-}
-
 fn load_of(broker: &Broker, topic: &str, plan: &Plan) -> Load {
     let writers = Writers {
         leaders: Vec::new(),
@@ -258,8 +254,4 @@ fn load_of(broker: &Broker, topic: &str, plan: &Plan) -> Load {
         Readers { topic: topic.to_owned(), partitions: 1, connections: 1, max_bytes: 1 << 20, goes: Goes::Follow };
     let window = Window { warm_up: Duration::from_millis(500), duration: plan.idle, ..Window::default() };
     Load { address: broker.address, writers: Some(writers), readers: Some(readers), window }
-}
-
-fn now_ms() -> i64 {
-    std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }

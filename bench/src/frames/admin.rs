@@ -1,10 +1,10 @@
 //! What a run asks before and after the load: topics made, partitions led, a greeting.
 
-use super::{AnswerError, check_code, frame, i16_at};
+use super::{AnswerError, body, check_code, frame, i16_at};
+use protocol::EncodeError;
 use protocol::messages::api_versions::ApiVersionsRequest;
 use protocol::messages::delete_topics::DeleteTopicsRequest;
 use protocol::messages::metadata::{MetadataRequest, MetadataResponse};
-use protocol::{EncodeError, Reader};
 
 const CREATE_VERSION: i16 = 4;
 pub(crate) const METADATA_VERSION: i16 = 8;
@@ -54,8 +54,7 @@ pub fn metadata(topic: &str) -> Result<Vec<u8>, EncodeError> {
 
 /// How many partitions of a Metadata answer (without its length prefix) have a leader and no error.
 pub fn leaders(answer: &[u8]) -> Result<usize, AnswerError> {
-    let mut r = Reader::new(answer.get(4..).ok_or(AnswerError::Short(answer.len()))?);
-    let response = MetadataResponse::decode(&mut r, METADATA_VERSION)?;
+    let response = MetadataResponse::decode(&mut body(answer)?, METADATA_VERSION)?;
     let partitions = response.topics.iter().filter(|t| t.error_code == 0).flat_map(|t| &t.partitions);
     Ok(partitions.filter(|p| p.error_code == 0 && p.leader_id >= 0).count())
 }

@@ -2,11 +2,11 @@
 
 use super::admin::METADATA_VERSION;
 use super::produce::PRODUCE_VERSION;
-use super::{AnswerError, frame};
+use super::{AnswerError, body, frame};
+use protocol::EncodeError;
 use protocol::messages::elect_leaders::ElectLeadersRequest;
 use protocol::messages::metadata::MetadataResponse;
 use protocol::messages::produce::{ProduceRequest, ProduceResponse};
-use protocol::{EncodeError, Reader};
 
 /// A partition that has a leader.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,8 +60,4 @@ pub fn acknowledged(answer: &[u8]) -> Result<Vec<(String, i32)>, AnswerError> {
         all.extend(taken.map(|p| (String::from(&*topic.name), p.index)));
     }
     Ok(all)
-}
-
-fn body(answer: &[u8]) -> Result<Reader<'_>, AnswerError> {
-    answer.get(4..).map(Reader::new).ok_or(AnswerError::Short(answer.len()))
 }

@@ -20,8 +20,8 @@ pub use groups::{commit, committed, coordinator_found, find_coordinator, introdu
 pub use produce::{batch, produce, produce_head, produced};
 pub use secured::{ample_quotas, rules};
 
-use protocol::EncodeError;
 use protocol::client::{Api, InFlight};
+use protocol::{EncodeError, Reader};
 
 /// What went wrong in an answer.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +56,11 @@ pub enum AnswerError {
 /// A request as it travels, length prefix included.
 pub(crate) fn frame<Q: Api>(version: i16, request: &Q) -> Result<Vec<u8>, EncodeError> {
     InFlight { key: Q::KEY, version, correlation_id: 1 }.frame("bench", |w| request.encode(w, version))
+}
+
+/// What follows the correlation id of a response without its length prefix.
+pub(crate) fn body(answer: &[u8]) -> Result<Reader<'_>, AnswerError> {
+    answer.get(4..).map(Reader::new).ok_or(AnswerError::Short(answer.len()))
 }
 
 fn check_code(code: i16) -> Result<(), AnswerError> {

@@ -369,8 +369,7 @@ impl Conn {
 
 /// The writing connections, with records and bytes of a batch.
 fn writer_roles(writers: &Writers) -> Result<(Vec<Role>, (usize, usize)), LoadError> {
-    let now_ms = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_millis();
-    let (batch, records) = frames::batch(writers.batch_bytes, writers.record_bytes, i64::try_from(now_ms).unwrap_or(0));
+    let (batch, records) = frames::batch(writers.batch_bytes, writers.record_bytes, client::time::now_ms());
     let shared: std::rc::Rc<[u8]> = batch.as_slice().into();
     let mut all = Vec::new();
     for partition in 0..writers.partitions {

@@ -258,8 +258,7 @@ fn decode<'a, T>(
     answer: &'a [u8],
     body: impl FnOnce(&mut Reader<'a>) -> Result<T, DecodeError>,
 ) -> Result<T, MembersError> {
-    let bytes = answer.get(4..).ok_or(MembersError::Answer { what, error: AnswerError::Short(answer.len()) })?;
-    body(&mut Reader::new(bytes)).map_err(|error| MembersError::Answer { what, error: error.into() })
+    frames::body(answer).and_then(|mut r| Ok(body(&mut r)?)).map_err(|error| MembersError::Answer { what, error })
 }
 
 #[cfg(test)]

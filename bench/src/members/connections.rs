@@ -62,14 +62,14 @@ impl Connections {
         let mut socket = TcpStream::from_std(socket);
         self.poll.registry().register(&mut socket, Token(number), Interest::READABLE | Interest::WRITABLE)?;
         let (out, sent) = (frames::introduction(SOFTWARE, SOFTWARE_VERSION)?, Instant::now());
-        let hand = Hand { member, socket, out, incoming: Incoming::default(), due: None, sent, is_known: false };
+        let mut hand = Hand { member, socket, out, incoming: Incoming::default(), due: None, sent, is_known: false };
+        self.last_joined = Instant::now();
+        self.plan(number, &mut hand, Instant::now() + delay);
         if number == self.hands.len() {
             self.hands.push(Some(hand));
         } else {
             self.hands[number] = Some(hand);
         }
-        self.last_joined = Instant::now();
-        self.set_due(number, Instant::now() + delay);
         Ok(number)
     }
 
@@ -167,13 +167,6 @@ impl Connections {
     fn plan(&mut self, number: usize, hand: &mut Hand, at: Instant) {
         hand.due = Some(at);
         self.timers.push(Reverse((at, number)));
-    }
-
-    fn set_due(&mut self, number: usize, at: Instant) {
-        if let Some(hand) = self.hands[number].as_mut() {
-            hand.due = Some(at);
-            self.timers.push(Reverse((at, number)));
-        }
     }
 }
 

@@ -206,15 +206,10 @@ fn until(connections: &mut Connections, what: &str, is_so: impl Fn(&Connections)
 /// Groups that only live. `on_begin` is called when all are in and the warm-up is over.
 pub fn heartbeats(plan: &Plan, mut on_begin: impl FnMut()) -> Result<Figures, MembersError> {
     let mut connections = plan.gather()?;
-    let begin = Instant::now();
-    while begin.elapsed() < plan.warm_up {
-        connections.turn()?;
-    }
+    pause(&mut connections, plan.warm_up)?;
     on_begin();
     let (begin, cpu, answered) = (Instant::now(), cpu_time(), connections.answered);
-    while begin.elapsed() < plan.duration {
-        connections.turn()?;
-    }
+    pause(&mut connections, plan.duration)?;
     let elapsed = begin.elapsed();
     let generator_busy = (cpu_time() - cpu).as_secs_f64() / elapsed.as_secs_f64();
     Ok(Figures { answered: connections.answered - answered, elapsed, generator_busy, ..Figures::default() })

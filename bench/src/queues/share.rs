@@ -28,15 +28,8 @@ const PROPERTIES: [(&str, &str); 9] = [
 ];
 
 pub(super) fn start(contender: Contender, context: &Context) -> Result<Broker, BrokerError> {
-    Broker::start(&Setup {
-        contender,
-        tools: &context.tools,
-        cpu: context.broker_cpu,
-        parent: &context.dir,
-        properties: &PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())),
-        group: None,
-        kafka_heap_mib: context.tools.kafka.heap_mib,
-    })
+    let properties = &PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    Broker::start(&Setup { properties, ..context.setup(contender) })
 }
 
 pub(super) struct ShareGroup {
@@ -62,11 +55,8 @@ impl ShareGroup {
     pub(super) fn create(address: SocketAddr, name: String, partitions: i32) -> Result<ShareGroup, Failure> {
         let group = ShareGroup { address, name, partitions };
         let (client, name) = (&mut group.connect()?, &group.name);
-        change::create(
-            client,
-            &NewTopic { name: name.clone(), partitions: Some(partitions), ..Default::default() },
-            false,
-        )?;
+        let topic = NewTopic { name: name.clone(), partitions: Some(partitions), ..Default::default() };
+        change::create(client, &topic, false)?;
 
         // Kafka names a leader before that has created the log. ListOffsets retries until then.
         let places = Vec::from_iter((0..partitions).map(|index| (name.clone(), index)));

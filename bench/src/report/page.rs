@@ -1,11 +1,13 @@
 //! The page: everything in one file, nothing loaded from elsewhere, readable in light and in dark.
 
-use super::summary::{Row, columns};
+use super::summary::{Judged, Row, columns};
 use super::svg::escape;
 use super::table::{interval, score};
 use super::{number, plots};
+use crate::estimate::Estimate;
 use crate::goal::Verdict;
-use serde_json::Value;
+use crate::peers::Contender;
+use serde_json::{Map, Value, json};
 use std::fmt::Write;
 
 const STYLE: &str = "
@@ -87,7 +89,7 @@ fn goals(out: &mut String, rows: &[Row<'_>]) {
     out.push_str("<th>ratio</th><th>ours</th><th>of fio</th><th>pairs</th><th class=\"left\">verdict</th></tr>");
     for row in rows {
         for g in &row.goals {
-            let show = |e: Option<crate::estimate::Estimate>| e.map_or("–".to_owned(), interval);
+            let show = |e: Option<Estimate>| e.map_or("–".to_owned(), interval);
             let _ = write!(
                 out,
                 "<tr><td>{}</td><td class=\"left\"><a href=\"#{}\">{}</a></td><td class=\"left\">{}</td><td>{}</td><td>{} {}</td>\
@@ -171,37 +173,26 @@ fn figures(out: &mut String, row: &Row<'_>) {
 
 /// The whole comparison for machines: every scenario with its goals, its verdicts and its pairs.
 pub fn machine_readable(rows: &[Row<'_>], session: &str) -> Value {
-    use crate::estimate::Estimate;
-    use serde_json::json;
+    json!({"session": session, "rows": Vec::from_iter(rows.iter().map(row_json))})
+}
+
+fn row_json(row: &Row<'_>) -> Value {
     let of =
         |e: Option<Estimate>| e.map(|e| json!({"median": e.median, "low": e.low, "high": e.high, "count": e.count}));
-    let rows: Vec<Value> = rows
-        .iter()
-        .map(|row| {
-            let goals: Vec<Value> = row
-                .goals
-                .iter()
-                .map(|g| {
-                    json!({"goal": g.goal.text(), "verdict": g.verdict.to_string(), "ratio": of(g.ratio),
-                        "ours": of(g.ours), "of_disk": of(g.of_disk)})
-                })
-                .collect();
-            let contenders: Vec<Value> = row
-                .contenders
-                .iter()
-                .map(|c| {
-                    let figures: serde_json::Map<String, Value> = columns(&row.scenario.work)
-                        .iter()
-                        .map(|(key, _)| ((*key).to_owned(), json!(of(row.estimate(*c, key)))))
-                        .collect();
-                    json!({"who": c.id(), "durability": c.durability(), "figures": figures})
-                })
-                .collect();
-            json!({"row": row.scenario.row, "scenario": row.scenario.name, "title": row.scenario.title, "goals": goals,
-                "contenders": contenders, "fio_mb_per_s": of(row.fio), "pairs": row.pairs.len(), "notes": row.warnings})
-        })
-        .collect();
-    json!({"session": session, "rows": rows})
+    let goal = |g: &Judged| {
+        json!({"goal": g.goal.text(), "verdict": g.verdict.to_string(), "ratio": of(g.ratio),
+            "ours": of(g.ours), "of_disk": of(g.of_disk)})
+    };
+    let contender = |c: &Contender| {
+        let keys = columns(&row.scenario.work).into_iter().map(|(key, _)| key);
+        let figures = Map::from_iter(keys.map(|key| (key.to_owned(), json!(of(row.estimate(*c, key))))));
+        json!({"who": c.id(), "durability": c.durability(), "figures": figures})
+    };
+
+    let goals: Vec<Value> = row.goals.iter().map(goal).collect();
+    let contenders: Vec<Value> = row.contenders.iter().map(contender).collect();
+    json!({"row": row.scenario.row, "scenario": row.scenario.name, "title": row.scenario.title, "goals": goals,
+        "contenders": contenders, "fio_mb_per_s": of(row.fio), "pairs": row.pairs.len(), "notes": row.warnings})
 }
 
 #[cfg(test)]
@@ -210,7 +201,6 @@ mod tests {
     use super::*;
     use crate::results::{Pair, Results};
     use crate::scenario::{Scenario, table};
-    use serde_json::json;
 
     fn figures(mb: f64, busy: f64) -> Value {
         json!({"mb_per_s": mb, "cpu_s_per_gb": 400.0 / mb, "requests_per_s": mb * 62.0, "p50_us": 900, "p99_us": 4_000,
@@ -220,9 +210,10 @@ mod tests {
     }
 
     /// Every scenario with three pairs, names that would be markup among them.
-    fn filled(folder: &std::path::Path, scenarios: &[Scenario]) -> Results {
-        let mut results = Results::open(&folder.join("r.jsonl"), "s<&>", false).unwrap();
-        for s in scenarios {
+    fn filled() -> (Vec<Scenario>, Results) {
+        let (scenarios, folder) = (table::all(), tempfile::tempdir().unwrap());
+        let mut results = Results::open(&folder.path().join("r.jsonl"), "s<&>", false).unwrap();
+        for s in &scenarios {
             for round in 0..3 {
                 let mut runs = vec![(s.ours.id().to_owned(), figures(800.0 + round as f64, 0.97))];
                 runs.extend(s.rival.map(|r| (r.id().to_owned(), figures(200.0, 0.2))));
@@ -231,7 +222,7 @@ mod tests {
                 results.add(pair).unwrap();
             }
         }
-        results
+        (scenarios, results)
     }
 
     /// Every tag that opens closes, in order; returns how many there were.
@@ -258,9 +249,7 @@ mod tests {
 
     #[test]
     fn the_page_is_well_formed_escaped_and_whole() {
-        let scenarios = table::all();
-        let folder = tempfile::tempdir().unwrap();
-        let results = filled(folder.path(), &scenarios);
+        let (scenarios, results) = filled();
         let rows = summarize(&scenarios, &results);
         assert_eq!(rows.len(), scenarios.len());
         let html = page(&rows, "s<&>");
@@ -288,9 +277,7 @@ mod tests {
 
     #[test]
     fn an_open_loop_that_was_not_kept_up_with_is_marked() {
-        let scenarios = table::all();
-        let folder = tempfile::tempdir().unwrap();
-        let results = filled(folder.path(), &scenarios);
+        let (scenarios, results) = filled();
         for row in summarize(&scenarios, &results) {
             // The figures that were filled in are of 49,600 and 12,400 requests a second.
             let marked = row.warnings.iter().filter(|w| w.contains("did not hold the rate")).count();
@@ -300,9 +287,7 @@ mod tests {
 
     #[test]
     fn machines_get_the_same_verdicts() {
-        let scenarios = table::all();
-        let folder = tempfile::tempdir().unwrap();
-        let results = filled(folder.path(), &scenarios);
+        let (scenarios, results) = filled();
         let rows = summarize(&scenarios, &results);
         let json = machine_readable(&rows, "s");
         let row = json["rows"].as_array().unwrap().iter().find(|r| r["scenario"] == "16k-4p").unwrap();

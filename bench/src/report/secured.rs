@@ -15,21 +15,13 @@ pub fn markdown(facts: &Value, ours: &Value, kafka: &Value) -> String {
         format!("{} cores of {}; commit {}; {} turns.\n\n", word("cores"), word("cpu"), word("commit"), word("turns"));
     text += "| | Ringlog | Kafka 4.3.1 | goal | |\n|---|---|---|---|---|\n";
     let mut row = |what: &str, cell: &dyn Fn(&Value) -> String, goal: &str, is_met: bool| {
-        text += &format!(
-            "| {what} | {} | {} | {goal} | {} |\n",
-            cell(ours),
-            cell(kafka),
-            if is_met { "met" } else { "**missed**" }
-        );
+        let verdict = if is_met { "met" } else { "**missed**" };
+        text += &format!("| {what} | {} | {} | {goal} | {verdict} |\n", cell(ours), cell(kafka));
     };
     for (what, name) in [("produce", "produce_cpu"), ("fetch", "fetch_cpu")] {
         let ([plain, tls], theirs) = (pair(ours, name), pair(kafka, name)[1]);
-        row(
-            &format!("{what} over TLS, CPU-s/GB"),
-            &|of| format!("{:.2}", pair(of, name)[1]),
-            "a third of Kafka's",
-            tls <= theirs / 3.0,
-        );
+        let cell = |of: &Value| format!("{:.2}", pair(of, name)[1]);
+        row(&format!("{what} over TLS, CPU-s/GB"), &cell, "a third of Kafka's", tls <= theirs / 3.0);
         row("the same in plaintext", &|of| format!("{:.2}", pair(of, name)[0]), "TLS adds 0.20", tls - plain <= 0.2);
     }
     let both = |name: &'static str| move |of: &Value| format!("{:.0} → {:.0}", pair(of, name)[0], pair(of, name)[1]);
@@ -42,19 +34,11 @@ pub fn markdown(facts: &Value, ours: &Value, kafka: &Value) -> String {
         let cell = |of: &Value| {
             lost(of).map_or_else(String::new, |it| format!("{:.1} [{:.1}, {:.1}]", it.median, it.low, it.high))
         };
-        row(
-            &format!("throughput lost to {what}, %"),
-            &cell,
-            &percent.to_string(),
-            lost(ours).is_some_and(|it| it.median <= percent),
-        );
+        let is_met = lost(ours).is_some_and(|it| it.median <= percent);
+        row(&format!("throughput lost to {what}, %"), &cell, &percent.to_string(), is_met);
     }
-    row(
-        "an idle TLS connection, KiB",
-        &|of| format!("{:.0}", number(&of["idle_kib"])),
-        "40",
-        number(&ours["idle_kib"]) <= 40.0,
-    );
+    let idle_kib = |of: &Value| number(&of["idle_kib"]);
+    row("an idle TLS connection, KiB", &|of| format!("{:.0}", idle_kib(of)), "40", idle_kib(ours) <= 40.0);
     let [calm, during] = pair(ours, "storm_p99_us");
     let cell = |of: &Value| format!("{}, for {:.1} s", both("storm_p99_us")(of), number(&of["storm_s"]));
     row("p99 of a producer before → while 10,000 connect, µs", &cell, "2 ×", during <= 2.0 * calm);

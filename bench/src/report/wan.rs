@@ -176,12 +176,8 @@ impl<'a> Results<'a> {
         let mut goal = |title: String, ours: &Value, unit: Option<f64>, range: RangeInclusive<f64>| {
             if let Some(unit) = unit.filter(|_| !ours.is_null()) {
                 let is_met = ours.as_f64().is_some_and(|value| range.contains(&(value / unit)));
-                let _ = writeln!(
-                    out,
-                    "| {title} | {} | {} |",
-                    show(ours, unit.recip()),
-                    if is_met { "met" } else { "**missed**" }
-                );
+                let verdict = if is_met { "met" } else { "**missed**" };
+                let _ = writeln!(out, "| {title} | {} | {verdict} |", show(ours, unit.recip()));
             }
         };
         let best = |rivals: &[&str], case: &str, pointer| {
@@ -190,23 +186,14 @@ impl<'a> Results<'a> {
         };
 
         for case in &self.cases(&["line"]) {
-            let rival = best(&["tcp-bbr", "tcp-bbr-9"], case, GOODPUT);
-            goal(
-                format!("{case}: 0.9 × the best goodput with BBR"),
-                self.at("quic", case, GOODPUT),
-                rival,
-                0.9..=f64::MAX,
-            );
+            let (ours, rival) = (self.at("quic", case, GOODPUT), best(&["tcp-bbr", "tcp-bbr-9"], case, GOODPUT));
+            goal(format!("{case}: 0.9 × the best goodput with BBR"), ours, rival, 0.9..=f64::MAX);
             goal(format!("{case}: quiet p99 within 1 s"), self.at("quic", case, QUIET_P99), Some(1e3), 0.0..=1.0);
         }
         for case in &self.cases(&["mtu"]) {
             for name in ["quic", "java-gateway"] {
-                goal(
-                    format!("{name}, {case}: stall within 1 s"),
-                    self.at(name, case, "/stall_ms"),
-                    Some(1e3),
-                    0.0..=1.0,
-                );
+                let stall_ms = self.at(name, case, "/stall_ms");
+                goal(format!("{name}, {case}: stall within 1 s"), stall_ms, Some(1e3), 0.0..=1.0);
             }
         }
         for case in &self.cases(&["producer", "consumer"]) {
@@ -215,40 +202,21 @@ impl<'a> Results<'a> {
             goal(format!("{case}: 5 × TLS with CUBIC"), ours, rival, 5.0..=f64::MAX);
         }
         for (name, label) in OTHER_ROWS {
-            goal(
-                format!("{label}: CPU within 1.1 × plain quinn"),
-                self.at(name, "cpu", "/ratio/0"),
-                Some(1.0),
-                0.0..=1.1,
-            );
+            let ratio = self.at(name, "cpu", "/ratio/0");
+            goal(format!("{label}: CPU within 1.1 × plain quinn"), ratio, Some(1.0), 0.0..=1.1);
         }
-        let line_s = self.at("quic", "outage", "/line_seconds").as_f64();
-        goal(
-            "Catch-up within 1.3 × the time at link speed".to_owned(),
-            self.at("quic", "outage", "/seconds"),
-            line_s,
-            0.0..=1.3,
-        );
+        let [catch_up_s, line_s] = ["/seconds", "/line_seconds"].map(|pointer| self.at("quic", "outage", pointer));
+        goal("Catch-up within 1.3 × the time at link speed".to_owned(), catch_up_s, line_s.as_f64(), 0.0..=1.3);
         out
     }
 
     /// The plots, each with the end of its file's name.
     pub fn plots(self) -> [(&'static str, String); 2] {
         let (bottom, top) = (250.0, 42.0);
-        [
-            (
-                "goodput",
-                self.plot("Goodput, Mbit/s (higher is better)", Scale::linear(0.0, 100.0, bottom, top), GOODPUT),
-            ),
-            (
-                "lag",
-                self.plot(
-                    "p99 lag of a quiet partition on a saturated link, ms (log scale, lower is better)",
-                    Scale::log(50.0, 100_000.0, bottom, top),
-                    QUIET_P99,
-                ),
-            ),
-        ]
+        let goodput = self.plot("Goodput, Mbit/s (higher is better)", Scale::linear(0.0, 100.0, bottom, top), GOODPUT);
+        let title = "p99 lag of a quiet partition on a saturated link, ms (log scale, lower is better)";
+        let lag = self.plot(title, Scale::log(50.0, 100_000.0, bottom, top), QUIET_P99);
+        [("goodput", goodput), ("lag", lag)]
     }
 
     /// Figures that are only bounds are left out.

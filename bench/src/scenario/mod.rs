@@ -346,29 +346,19 @@ impl Timing {
         let seconds = match work {
             Work::Produce(_) | Work::Fetch { .. } | Work::Commits { .. } => start + warm + self.seconds,
             Work::Cluster(work) => {
-                3 * start
-                    + match work {
-                        ClusterWork::Produce(_) => warm + self.seconds,
-                        ClusterWork::InTurn(_) => {
-                            if jvm {
-                                60
-                            } else {
-                                15
-                            }
-                        }
-                        ClusterWork::Busy => 7 + self.busy_s,
-                        ClusterWork::RandomKills => 7 + 3 * start + self.kills_s,
-                        ClusterWork::Partitions => {
-                            if jvm {
-                                240
-                            } else {
-                                40
-                            }
-                        }
-                        ClusterWork::PowerCuts => 7 + 3 * self.power_cuts,
-                        ClusterWork::Idle => 6,
-                        ClusterWork::IdlePartitions(count) => 2 * (4 + warm + self.seconds) + *count as u64 / 1_000,
-                    }
+                let seconds = match work {
+                    ClusterWork::Produce(_) => warm + self.seconds,
+                    ClusterWork::InTurn(_) if jvm => 60,
+                    ClusterWork::InTurn(_) => 15,
+                    ClusterWork::Busy => 7 + self.busy_s,
+                    ClusterWork::RandomKills => 7 + 3 * start + self.kills_s,
+                    ClusterWork::Partitions if jvm => 240,
+                    ClusterWork::Partitions => 40,
+                    ClusterWork::PowerCuts => 7 + 3 * self.power_cuts,
+                    ClusterWork::Idle => 6,
+                    ClusterWork::IdlePartitions(count) => 2 * (4 + warm + self.seconds) + *count as u64 / 1_000,
+                };
+                3 * start + seconds
             }
             Work::Transactions(_) => start + 8 + self.warm_jvm_s + self.seconds,
             Work::Steady(Segments::Scaled) => start + warm + self.steady_s(),

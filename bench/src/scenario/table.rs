@@ -50,6 +50,11 @@ const CLOSED: Produce = Produce {
     steady: false,
 };
 
+/// One producer with one partition.
+const SINGLE: Produce = Produce { partitions: 1, connections: 1, pace: Pace::Closed { depth: PIPELINE }, ..CLOSED };
+
+const SINGLE_1MB: Produce = Produce { batch: 1_000_000, record: 10_000, ..SINGLE };
+
 /// All of them.
 pub fn all() -> Vec<Scenario> {
     let mut all = produce_large();
@@ -87,25 +92,16 @@ fn both(row: u8, name: &str, title: &str, work: Produce, goals: &[Goal]) -> [Sce
 
 /// Rows 1 and 2.
 fn produce_large() -> Vec<Scenario> {
-    let one = Produce { partitions: 1, connections: 1, pace: Pace::Closed { depth: PIPELINE }, ..CLOSED };
-    let (mb, kb64) = (1_000_000, 64_000);
-    let serial = Produce { pace: Pace::Closed { depth: 1 }, batch: mb, record: 10_000, ..one };
+    let serial = Produce { pace: Pace::Closed { depth: 1 }, ..SINGLE_1MB };
     let one_goals =
         [throughput(8.0), goal(CPU_PER_GB, Bound::RatioMax(0.10)), goal(DISK_PER_BYTE, Bound::AtMost(1.03))];
     let many_goals = [throughput(2.5), goal(CPU_PER_GB, Bound::RatioMax(0.3))];
-    let one_mb = Produce { batch: mb, record: 10_000, ..one };
-    let many_mb = Produce { batch: mb, record: 10_000, ..CLOSED };
-    let [a, b] = both(1, "1m-1", "produce 1 MB, 1 connection, 5 in flight", one_mb, &one_goals);
+    let many_mb = Produce { batch: 1_000_000, record: 10_000, ..CLOSED };
+    let [a, b] = both(1, "1m-1", "produce 1 MB, 1 connection, 5 in flight", SINGLE_1MB, &one_goals);
     let [c, d] = both(1, "1m-64", "produce 1 MB, 64 connections", many_mb, &many_goals);
-    let [e, f] = both(
-        2,
-        "64k-1",
-        "produce 64 KB, 1 connection, 5 in flight",
-        Produce { batch: kb64, ..one },
-        &[throughput(5.0)],
-    );
-    let [g, h] =
-        both(2, "64k-64", "produce 64 KB, 64 connections", Produce { batch: kb64, ..CLOSED }, &[throughput(2.2)]);
+    let [one_64k, many_64k] = [SINGLE, CLOSED].map(|load| Produce { batch: 64_000, ..load });
+    let [e, f] = both(2, "64k-1", "produce 64 KB, 1 connection, 5 in flight", one_64k, &[throughput(5.0)]);
+    let [g, h] = both(2, "64k-64", "produce 64 KB, 64 connections", many_64k, &[throughput(2.2)]);
     let title = "produce 1 MB, 1 connection, one at a time, growing log";
     let alone = scenario(0, "1m-1-serial", title, Work::Produce(serial), Vec::new());
     vec![quick(a), b, alone, c, d, quick(e), f, g, h]
@@ -115,19 +111,13 @@ fn produce_large() -> Vec<Scenario> {
 fn produce_16k() -> Vec<Scenario> {
     let title = |p: i32| format!("produce 16 KB, 64 connections, {p} partitions");
     let work = |partitions| Produce { partitions, ..CLOSED };
-    let [a, b] = both(
-        3,
-        "16k-4p",
-        &title(4),
-        work(4),
-        &[throughput(4.0), goal(DISK_PER_BYTE, Bound::AtMost(1.1)), goal(RESIDENT, Bound::AtMost(100.0))],
-    );
+    let goals = [throughput(4.0), goal(DISK_PER_BYTE, Bound::AtMost(1.1)), goal(RESIDENT, Bound::AtMost(100.0))];
+    let [a, b] = both(3, "16k-4p", &title(4), work(4), &goals);
     let [c, _] = both(3, "16k-100p", &title(100), work(100), &[throughput(3.0), PEAK_MEMORY]);
     let [d, _] = both(3, "16k-1000p", &title(1_000), work(1_000), &[throughput(2.0)]);
-    let one =
-        Work::Produce(Produce { partitions: 1, connections: 1, pace: Pace::Closed { depth: PIPELINE }, ..CLOSED });
     let goals = vec![goal(MB_PER_S, Bound::RatioMin(1.0)), PEAK_MEMORY];
-    let e = scenario(3, "16k-one", "produce 16 KB, 1 connection, 5 in flight, growing log", one, goals);
+    let e =
+        scenario(3, "16k-one", "produce 16 KB, 1 connection, 5 in flight, growing log", Work::Produce(SINGLE), goals);
     vec![a, b, quick(c), d, quick(e)]
 }
 
@@ -155,13 +145,8 @@ fn small_and_synced() -> Vec<Scenario> {
     let synced = quick(beside_nats(scenario(5, "16k-100p-fsync", title, synced, goals)));
     let load = Produce { partitions: 100, pace: Pace::Closed { depth: PIPELINE }, batch: 1, record: 100, ..CLOSED };
     let title = "produce one 100-byte record a request, 64 connections, 5 in flight, 100 partitions, a disk of 200 writes a second";
-    let slow = scenario(
-        5,
-        "slow-disk",
-        title,
-        Work::SlowDisk { load, writes_per_s: 200 },
-        vec![goal(REQUESTS_PER_S, Bound::AtLeast(5_000.0))],
-    );
+    let goals = vec![goal(REQUESTS_PER_S, Bound::AtLeast(5_000.0))];
+    let slow = scenario(5, "slow-disk", title, Work::SlowDisk { load, writes_per_s: 200 }, goals);
     vec![small, Scenario { rival: Some(KAFKA_FSYNC), ..synced }, Scenario { rival: None, ..slow }]
 }
 
@@ -339,13 +324,8 @@ fn groups() -> Vec<Scenario> {
     let settle = |protocol: Protocol| {
         let title = format!("100 members over 1,000 partitions, one joins or leaves, {} protocol", protocol.name());
         let work = Work::Settle { members: 100, partitions: 1_000, protocol };
-        scenario(
-            15,
-            format!("group-settle-{}", protocol.name()),
-            title,
-            work,
-            vec![goal(SETTLES, Bound::RatioMax(0.5))],
-        )
+        let goals = vec![goal(SETTLES, Bound::RatioMax(0.5))];
+        scenario(15, format!("group-settle-{}", protocol.name()), title, work, goals)
     };
     let title = "1,000 groups of one member, a heartbeat every 3 s each";
     let live = scenario(16, "groups-1000", title, Work::Groups(1_000), vec![goal(CPU_SHARE, Bound::AtMost(0.05))]);
@@ -361,18 +341,10 @@ fn quic() -> Vec<Scenario> {
         Scenario { ours: GATEWAY, rival: Some(RINGLOG), ..scenario(17, name, title, work, vec![goal]) }
     };
     let cpu = goal(GATEWAY_CPU_PER_GB, Bound::AtMost(1.2));
-    let load = Produce {
-        partitions: 1,
-        connections: 1,
-        pace: Pace::Closed { depth: PIPELINE },
-        batch: 1_000_000,
-        record: 10_000,
-        steady: false,
-    };
     let fetch = |max_bytes| Work::Fetch { max_bytes, consumers: 1 };
     vec![
         Scenario { ours: TRANSPORT, rival: None, ..quick(streams) },
-        gateway("quic-produce", "produce 1 MB, 1 connection, 5 in flight", Work::Produce(load), cpu),
+        gateway("quic-produce", "produce 1 MB, 1 connection, 5 in flight", Work::Produce(SINGLE_1MB), cpu),
         gateway("quic-fetch", "fetch 1 MB from memory", fetch(1_000_000), cpu),
         gateway("quic-latency", "fetch 1 KB from memory", fetch(1_000), goal(P50, Bound::MoreMax(150.0))),
     ]

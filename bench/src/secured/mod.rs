@@ -129,9 +129,8 @@ pub fn measure(contender: Contender, context: &Context, ram: &Path, turns: usize
 }
 
 fn produce(batch_bytes: usize) -> Result<Vec<u8>, Failure> {
-    let now_ms = std::time::UNIX_EPOCH.elapsed()?.as_millis().try_into()?;
-    let (batch, _) = frames::batch(batch_bytes, batch_bytes.min(1_000), now_ms);
-    Ok([frames::produce_head(TOPIC, 0, -1, &batch)?, batch].concat())
+    let (batch, _) = frames::batch(batch_bytes, batch_bytes.min(1_000), ::client::time::now_ms());
+    Ok(frames::produce(TOPIC, 0, -1, &batch)?)
 }
 
 /// An offset from which on both have a megabyte or two, written a moment ago.

@@ -121,7 +121,7 @@ pub fn deaths(transport: &str, context: &Context) -> Result<Value, Failure> {
         // How many brokers a node names, and the controller.
         let look = |address| -> Result<(usize, i32), Failure> {
             let answer = ask(address, &frames::metadata(TOPIC)?)?;
-            let answer = MetadataResponse::decode(&mut protocol::Reader::new(&answer[4..]), frames::METADATA_VERSION)?;
+            let answer = MetadataResponse::decode(&mut frames::body(&answer)?, frames::METADATA_VERSION)?;
             Ok((answer.brokers.len(), answer.controller_id))
         };
         let await_brokers = |address, count| {

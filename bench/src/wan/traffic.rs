@@ -7,14 +7,13 @@ use super::{Failure, lock};
 use crate::frames::{self, Led};
 use crate::load::ask_on;
 use crate::peers::regions::Regions;
-use protocol::Reader;
 use protocol::batch::iter_batches;
 use protocol::messages::fetch::{FetchRequest, FetchResponse};
 use std::net::{Shutdown, TcpStream};
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::thread::sleep;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 /// Its first partition is quiet, the others are busy.
 pub const TOPIC: &str = "wan";
@@ -57,8 +56,7 @@ pub(super) struct Batch {
 
 impl Batch {
     pub(super) fn new(batch_bytes: usize, record_bytes: usize) -> Batch {
-        let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
-        let (bytes, records) = frames::batch(batch_bytes, record_bytes, now_ms);
+        let (bytes, records) = frames::batch(batch_bytes, record_bytes, client::time::now_ms());
         Batch { bytes, records: records as u64 }
     }
 
@@ -223,8 +221,7 @@ fn consume(mut socket: TcpStream, topic: &str, partitions: Range<usize>, state: 
     loop {
         let response = ask_on(&mut socket, &frames::frame(frames::FETCH_VERSION, &request)?)?;
         let (now, mut pause) = (Instant::now(), FETCH_PAUSE * partitions.len() as u32);
-        let response =
-            FetchResponse::decode(&mut Reader::new(response.get(4..).unwrap_or_default()), frames::FETCH_VERSION)?;
+        let response = FetchResponse::decode(&mut frames::body(&response)?, frames::FETCH_VERSION)?;
         for part in response.responses.iter().flat_map(|topic| &topic.partitions) {
             let index = (part.partition_index as usize).wrapping_sub(partitions.start);
             let wanted = request.topics[0].partitions.get_mut(index).ok_or("a response for another partition")?;
@@ -234,11 +231,8 @@ fn consume(mut socket: TcpStream, topic: &str, partitions: Range<usize>, state: 
             }
             for batch in iter_batches(part.records.bytes().unwrap_or_default()).map_while(Result::ok) {
                 if batch.base_offset() != wanted.fetch_offset || batch.check_crc().is_err() {
-                    return Err(format!(
-                        "partition {} has no valid batch at {}",
-                        wanted.partition, wanted.fetch_offset
-                    )
-                    .into());
+                    let (partition, offset) = (wanted.partition, wanted.fetch_offset);
+                    return Err(format!("partition {partition} has no valid batch at {offset}").into());
                 }
                 // MirrorMaker rebuilds batches, so records are counted, at their size in the source.
                 let records = (batch.next_offset() - wanted.fetch_offset) as u64;

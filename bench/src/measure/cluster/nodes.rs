@@ -9,7 +9,7 @@ use rigs::disk::Disk;
 use std::collections::BTreeSet;
 use std::fs;
 use std::thread;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 /// Between two looks at the cluster.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
@@ -28,14 +28,8 @@ pub(super) struct Cluster {
 impl Cluster {
     pub(super) fn start(job: &Job<'_>, disks: &[Disk]) -> Result<Cluster, MeasureError> {
         let (context, tools) = (job.context, &job.context.tools);
-        let mut nodes = cluster::start_with(
-            job.contender,
-            tools,
-            &context.both_cpus(),
-            &context.dir,
-            disks,
-            &job.tls_properties(),
-        )?;
+        let (cpus, properties) = (context.both_cpus(), job.tls_properties());
+        let mut nodes = cluster::start_with(job.contender, tools, &cpus, &context.dir, disks, &properties)?;
         nodes.iter_mut().for_each(|node| node.protection = job.protection());
         Ok(Cluster {
             nodes,
@@ -87,8 +81,7 @@ impl Cluster {
 
     /// Waits until each of these partitions has acknowledged a record with acks=all.
     pub(super) fn write_to(&mut self, mut left: BTreeSet<(String, i32)>) -> Result<(), MeasureError> {
-        let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
-        let (batch, _) = frames::batch(1, 100, now_ms);
+        let (batch, _) = frames::batch(1, 100, client::time::now_ms());
         self.until("a record in each partition", |c| {
             let mut all = c.view(c.present().next()?.1, |_| true)?;
             all.retain(|led| left.contains(&(led.topic.clone(), led.partition)));

@@ -4,6 +4,7 @@
 //! around rustc that cargo calls for the workspace's own crates only. So they share all dependencies with the product; cargo keeps
 //! their crates apart from the product's, and what they link lies in a folder of its own.
 
+use crate::check::run;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -29,14 +30,14 @@ pub(crate) const ADDRESS: Variant =
     Variant { name: "address-sanitizer", flags: "-Zsanitizer=address --cfg asan -Copt-level=0" };
 
 impl Variant {
-    /// The environment with which cargo builds it.
-    pub(crate) fn env(self, root: &Path) -> Result<Vec<(&'static str, String)>, String> {
+    /// Runs cargo for this build. `more_env` adds to the variables that select it.
+    pub(crate) fn cargo(self, root: &Path, args: &[&str], more_env: &[(&str, &str)]) -> Result<(), String> {
         let target = root.join("target");
-        Ok(vec![
-            ("RUSTC_WORKSPACE_WRAPPER", self.wrapper(&target)?.display().to_string()),
-            ("CARGO_BUILD_BUILD_DIR", target.display().to_string()),
-            ("CARGO_TARGET_DIR", target.join(self.name).display().to_string()),
-        ])
+        let paths = [self.wrapper(&target)?, target.join(self.name), target];
+        let [wrapper, own, shared] = paths.map(|path| path.display().to_string());
+        let env =
+            [("RUSTC_WORKSPACE_WRAPPER", &*wrapper), ("CARGO_BUILD_BUILD_DIR", &*shared), ("CARGO_TARGET_DIR", &*own)];
+        run(root, "cargo", args, &[&env, more_env].concat())
     }
 
     /// The wrapper's name says its flags, because cargo tells builds apart by the name.

@@ -37,10 +37,7 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
     if stale.is_empty() {
         return Ok(());
     }
-    let list: String = stale.iter().fold(String::new(), |mut list, path| {
-        let _ = writeln!(list, "  {}", path.display());
-        list
-    });
+    let list: String = stale.iter().map(|path| format!("  {}\n", path.display())).collect();
     Err(format!("generated files are stale; run `cargo xtask codegen` and commit:\n{list}"))
 }
 

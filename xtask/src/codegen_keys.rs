@@ -16,49 +16,22 @@ pub(crate) fn source(files: &[File], keys: &[KeyRow]) -> Result<String, String> 
         let _ = writeln!(out, "/// Key {}, versions {}.\n{} = {},", k.key, k.versions, k.name, k.key);
     }
     out.push_str("}\n\nimpl ApiKey {\n");
-    method(
-        &mut out,
-        "Kafka's name of the API.",
-        "name(self) -> &'static str",
-        keys,
-        |k| Some(format!("\"{}\"", k.name)),
-        None,
-    );
+    let name = |k: &KeyRow| Some(format!("\"{}\"", k.name));
+    method(&mut out, "Kafka's name of the API.", "name(self) -> &'static str", keys, name, None);
     let flexible = |k: &KeyRow| k.flexible.map(|from| format!("Some({from})"));
-    method(
-        &mut out,
-        "First version with compact lengths and tagged fields.",
-        "flexible_from(self) -> Option<i16>",
-        keys,
-        flexible,
-        Some("None"),
-    );
+    let doc = "First version with compact lengths and tagged fields.";
+    method(&mut out, doc, "flexible_from(self) -> Option<i16>", keys, flexible, Some("None"));
     out.push_str("}\n\nimpl TryFrom<i16> for ApiKey {\ntype Error = DecodeError;\n\nfn try_from(key: i16) -> Result<Self, DecodeError> {\nOk(match key {\n");
     for k in keys {
         let _ = writeln!(out, "{} => Self::{},", k.key, k.name);
     }
     out.push_str("got => return Err(DecodeError::ApiKey { got }),\n})\n}\n}\n\n");
-    table(
-        &mut out,
-        "What a stock Kafka 4.4.0 broker advertises. Which rows a broker of ours shows is its own choice.",
-        "VERSIONS",
-        keys,
-        "broker",
-    );
-    table(
-        &mut out,
-        "Client telemetry (KIP-714), advertised only where a receiver is configured.",
-        "TELEMETRY_VERSIONS",
-        keys,
-        "telemetry",
-    );
-    table(
-        &mut out,
-        "What Kafka's controllers speak among themselves; never advertised by a broker.",
-        "CONTROLLER_VERSIONS",
-        keys,
-        "controller",
-    );
+    let doc = "What a stock Kafka 4.4.0 broker advertises. Which rows a broker of ours shows is its own choice.";
+    table(&mut out, doc, "VERSIONS", keys, "broker");
+    let doc = "Client telemetry (KIP-714), advertised only where a receiver is configured.";
+    table(&mut out, doc, "TELEMETRY_VERSIONS", keys, "telemetry");
+    let doc = "What Kafka's controllers speak among themselves; never advertised by a broker.";
+    table(&mut out, doc, "CONTROLLER_VERSIONS", keys, "controller");
     supported(&mut out, files, keys);
     legacy(&mut out, files);
     Ok(out)

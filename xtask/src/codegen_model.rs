@@ -27,9 +27,7 @@ impl Range {
     pub(crate) fn condition(self, scope: Self) -> Option<String> {
         match (self.min > scope.min, self.max < scope.max) {
             (false, false) => None,
-            (true, true) if self.min == self.max => Some(format!("version == {}", self.min)),
-            (true, false) if self.min == self.max => Some(format!("version == {}", self.min)),
-            (false, true) if self.min == self.max => Some(format!("version == {}", self.min)),
+            _ if self.min == self.max => Some(format!("version == {}", self.min)),
             (true, false) => Some(format!("version >= {}", self.min)),
             (false, true) => Some(format!("version <= {}", self.max)),
             (true, true) => Some(format!("({}..={}).contains(&version)", self.min, self.max)),

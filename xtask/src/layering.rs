@@ -2,7 +2,6 @@
 
 mod broker;
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
@@ -139,8 +138,7 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
 }
 
 fn row(table: &'static [(&str, &[&str])], name: &str) -> Option<&'static [&'static str]> {
-    let rows: BTreeMap<_, _> = table.iter().copied().collect();
-    rows.get(name).copied()
+    table.iter().find(|(member, _)| *member == name).map(|(_, allowed)| *allowed)
 }
 
 fn read(path: &Path) -> Result<String, String> {

@@ -24,13 +24,12 @@ const TESTS: [&str; 4] = ["test", "--quiet", "--workspace", "--no-run"];
 
 /// Builds the broker that clients meet.
 pub(crate) fn build_broker(root: &Path) -> Result<(), String> {
-    build_some(root, &["disks"], &[])
+    run(root, "cargo", &build_broker_args(), &[])
 }
 
-/// Builds the named tests and with them the programs of their crates: with `disks` that is the broker, with `short` the rigs.
-pub(crate) fn build_some(root: &Path, tests: &[&str], env: &[(&str, &str)]) -> Result<(), String> {
-    let chosen = tests.iter().flat_map(|test| ["--test", *test]);
-    run(root, "cargo", &TESTS.into_iter().chain(chosen).collect::<Vec<_>>(), env)
+/// Cargo builds a crate's programs along with any of its integration tests, so the test `disks` brings the broker.
+pub(crate) fn build_broker_args() -> Vec<&'static str> {
+    [&TESTS[..], &["--test", "disks"]].concat()
 }
 
 /// Builds all tests and programs, and writes down where they are.

@@ -49,9 +49,7 @@ pub(crate) fn controls(root: &Path) -> Result<(), String> {
 
 /// The node with planted bugs, in a folder of its own.
 pub(crate) fn build_planted(root: &Path) -> Result<(), String> {
-    let env = PLANTED_NODE.env(root)?;
-    let env: Vec<_> = env.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    programs::build_some(root, &["disks"], &env)
+    PLANTED_NODE.cargo(root, &programs::build_broker_args(), &[])
 }
 
 fn planted_node(root: &Path) -> PathBuf {

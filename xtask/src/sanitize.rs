@@ -35,11 +35,9 @@ pub(crate) fn sanitize(root: &Path, only: Option<&str>) -> Result<(), String> {
 
 /// It checks our crates and what they take from others' generic code; C's allocator is watched for all.
 pub(crate) fn address(root: &Path) -> Result<(), String> {
-    let env = ADDRESS.env(root)?;
     // A driver that is dropped leaks on purpose what the kernel still holds.
     let leaks = ("ASAN_OPTIONS", "detect_leaks=0");
-    let env: Vec<_> = env.iter().map(|(name, value)| (*name, value.as_str())).chain([leaks]).collect();
-    step("address sanitizer", || under(root, &[], &env))
+    step("address sanitizer", || under(&[], |args| ADDRESS.cargo(root, args, &[leaks])))
 }
 
 /// It needs the standard library rebuilt: that one's own accesses count as well, and a reference count's fence, which the sanitizer
@@ -56,13 +54,13 @@ fn thread(root: &Path) -> Result<(), String> {
     ];
     // With a target named, the flags do not reach build scripts and macros.
     let host = crate::fuzz::host()?;
-    step("thread sanitizer", || under(root, &["--target", &host, "-Zbuild-std"], &env))
+    step("thread sanitizer", || under(&["--target", &host, "-Zbuild-std"], |args| run(root, "cargo", args, &env)))
 }
 
-fn under(root: &Path, how: &[&str], env: &[(&str, &str)]) -> Result<(), String> {
+fn under(how: &[&str], cargo: impl Fn(&[&str]) -> Result<(), String>) -> Result<(), String> {
     // Always both: for one of them cargo would choose other features, and build the engine again.
     let test = ["test", "--quiet", "-p", "engine", "-p", "loom-tests"];
-    TESTS.iter().try_for_each(|tests| run(root, "cargo", &[&test, how, tests].concat(), env))
+    TESTS.iter().try_for_each(|tests| cargo(&[&test, how, tests].concat()))
 }
 
 /// Buffers and mailboxes in an interpreter that knows the language's rules: provenance, initialisation, races.

@@ -111,7 +111,5 @@ pub(crate) fn planted(root: &Path, name: &str, rest: &[&str]) -> Result<(), Stri
 }
 
 fn run_planted_build(root: &Path, options: &[&str]) -> Result<(), String> {
-    let env = PLANTED.env(root)?;
-    let env: Vec<_> = env.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    run(root, "cargo", &[RUN_RELEASE, options].concat(), &env)
+    PLANTED.cargo(root, &[RUN_RELEASE, options].concat(), &[])
 }

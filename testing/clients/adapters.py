@@ -1,15 +1,18 @@
 """One face for every client library: produce a list of Records with a codec, consume n records, from the beginning."""
 import asyncio
 import base64
+import contextlib
 import json
 import pathlib
-import shutil
 import subprocess
 import time
 from dataclasses import dataclass, field
 
 import needs
 import servers
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
+from confluent_kafka import Consumer, Producer
+from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
 HERE = pathlib.Path(__file__).resolve().parent
 # Recent, so that retention by time leaves the records alone.
@@ -19,8 +22,21 @@ CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 
 def kafka_python_consumer(*topics, **settings):
     """kafka-python forgets to fetch a topic's metadata if another Metadata request is in flight, until its next periodic refresh."""
-    from kafka import KafkaConsumer
     return KafkaConsumer(*topics, metadata_max_age_ms=1000, **settings)
+
+
+def read_partition(address: str, topic: str, **settings: object) -> list:
+    """The records of partition 0 up to its current end, as kafka-python reads them."""
+    partition, records = TopicPartition(topic, 0), []
+    with contextlib.closing(kafka_python_consumer(bootstrap_servers=address, enable_auto_commit=False, **settings)) as consumer:
+        consumer.assign([partition])
+        end = consumer.end_offsets([partition])[partition]
+        consumer.seek_to_beginning(partition)
+        deadline = time.monotonic() + 60
+        while consumer.position(partition) < end:
+            assert time.monotonic() < deadline, f"{topic} is stuck at {consumer.position(partition)} of {end}"
+            records += [record for batch in consumer.poll(500).values() for record in batch]
+    return records
 
 
 @dataclass
@@ -39,7 +55,6 @@ class KafkaPython:
     name = "kafka-python"
 
     def produce(self, address, topic, records, codec):
-        from kafka import KafkaProducer
         producer = KafkaProducer(bootstrap_servers=address, compression_type=None if codec == "none" else codec,
                                  acks="all", linger_ms=20, max_request_size=4 << 20)
         futures = [producer.send(topic, key=r.key, value=r.value, headers=r.headers, timestamp_ms=r.timestamp,
@@ -64,7 +79,6 @@ class Confluent:
     name = "confluent-kafka"
 
     def produce(self, address, topic, records, codec):
-        from confluent_kafka import Producer
         places = [None] * len(records)
         producer = Producer({"bootstrap.servers": address, "compression.type": codec, "acks": "all", "linger.ms": 20,
                              "message.max.bytes": 4 << 20, "partitioner": "murmur2_random"})
@@ -83,7 +97,6 @@ class Confluent:
         return places
 
     def consume(self, address, topic, count, seconds=90):
-        from confluent_kafka import Consumer
         consumer = Consumer({"bootstrap.servers": address, "group.id": f"c-{topic}-{time.time()}",
                              "auto.offset.reset": "earliest", "enable.auto.commit": False})
         consumer.subscribe([topic])
@@ -102,8 +115,6 @@ class Aiokafka:
     name = "aiokafka"
 
     def produce(self, address, topic, records, codec):
-        from aiokafka import AIOKafkaProducer
-
         async def run():
             producer = AIOKafkaProducer(bootstrap_servers=address, acks="all", linger_ms=20, max_request_size=4 << 20,
                                         compression_type=None if codec == "none" else codec)
@@ -118,8 +129,6 @@ class Aiokafka:
         return asyncio.run(run())
 
     def consume(self, address, topic, count, seconds=90):
-        from aiokafka import AIOKafkaConsumer
-
         async def run():
             consumer = AIOKafkaConsumer(topic, bootstrap_servers=address, auto_offset_reset="earliest", group_id=None)
             await consumer.start()
@@ -232,3 +241,4 @@ class Console:
 
 
 ALL = [KafkaPython(), Confluent(), Aiokafka(), Kafkajs(), Kcat(), Console()]
+BY_NAME = {adapter.name: adapter for adapter in ALL}

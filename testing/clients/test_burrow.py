@@ -8,6 +8,7 @@ import urllib.error
 import urllib.request
 
 import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 import needs
 import servers
@@ -120,12 +121,11 @@ def burrow(tmp_path, broker, zookeeper):
     running.stop()
 
 
-class Consumer:
+class Committer:
     """A group of one that commits what the test tells it to."""
 
     def __init__(self, broker, topic):
-        from confluent_kafka import Consumer, Producer, TopicPartition
-        self.topic, self.place, self.end = topic, TopicPartition, 0
+        self.topic, self.end = topic, 0
         self.producer = Producer({"bootstrap.servers": broker.address})
         self.consumer = Consumer({"bootstrap.servers": broker.address, "group.id": f"g-{topic}",
                                   "enable.auto.commit": False})
@@ -137,7 +137,7 @@ class Consumer:
         self.end += count
 
     def commit(self, offset):
-        self.consumer.commit(offsets=[self.place(self.topic, 0, offset)], asynchronous=False)
+        self.consumer.commit(offsets=[TopicPartition(self.topic, 0, offset)], asynchronous=False)
 
     def close(self):
         self.consumer.close()
@@ -157,7 +157,7 @@ def until(burrow, group, expected, step, seconds=40):
 
 def test_burrow_judges_a_consumer_by_our_offsets_topic(broker, burrow, topic_name):
     make_topic(broker, topic_name, 1)
-    consumer, group = Consumer(broker, topic_name), f"g-{topic_name}"
+    consumer, group = Committer(broker, topic_name), f"g-{topic_name}"
     committed = 0
 
     def keep_up():

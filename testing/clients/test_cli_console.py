@@ -2,12 +2,12 @@
 lines from the same records; as members of groups together; and what happens on Ctrl-C."""
 import base64
 import json
-import os
 import signal
 import subprocess
 import time
 
 import pytest
+from kafka import KafkaProducer
 
 import servers
 import tiers
@@ -204,7 +204,6 @@ def test_the_same_records_give_the_same_lines(broker, topic_name):
 
 @pytest.mark.full
 def test_deserializers(broker, topic_name):
-    from kafka import KafkaProducer
     make_topic(broker, topic_name, 1)
     producer = KafkaProducer(bootstrap_servers=broker.address)
     values = [("Long", (-5).to_bytes(8, "big", signed=True)), ("Integer", bytes([0, 0, 1, 0])), ("Short", bytes([255, 254])),

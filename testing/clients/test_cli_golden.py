@@ -6,7 +6,6 @@ names are masked afterwards.
 """
 import json
 import os
-import pathlib
 import re
 import socket
 import subprocess
@@ -16,8 +15,10 @@ import pytest
 
 import servers
 import tiers
+from conftest import make_topic
 from ours import Running, command, without_progress
 from servers import Ran, ToolHost
+from test_tools import fill
 
 TOOLS = ["kafka-topics", "kafka-configs", "kafka-get-offsets", "kafka-delete-records", "kafka-log-dirs"]
 
@@ -69,7 +70,6 @@ def both(host, target, tool, *args, code=0, sort=False):
 @pytest.fixture(scope="module")
 def topics(target):
     """Topics to look at: many enough for Java's hash order to show."""
-    from conftest import make_topic
     tag = "golden"
     names = [f"{tag}-{word}" for word in ("alpha", "beta", "gamma", "delta", "orders.eu", "orders.us", "x", "y", "z_1")]
     for at, name in enumerate(names):
@@ -104,7 +104,6 @@ def test_describe(host, target, topics):
 
 def test_topics_that_just_fill_a_table(host, tmp_path):
     """Twelve fill a table of Java's, and two of these share a place in it."""
-    from conftest import make_topic
     with servers.Ringlog() as server:
         for name in ("ba", "cr", *(f"a{n}" for n in range(10))):
             make_topic(server, name, 1)
@@ -172,7 +171,6 @@ def test_create_with_brokers_by_hand(host, target, topic_name):
 
 
 def made(target, name):
-    from conftest import make_topic
     make_topic(target, name, 1)
     return name
 
@@ -329,15 +327,9 @@ def test_a_reader_who_has_seen_enough(target, topics):
     assert (done.returncode, done.stderr) == (0, b"")
 
 
-def fill(target, topic, count=30):
-    from test_tools import fill as produce
-    produce(target, topic, count)
-
-
 @pytest.fixture(scope="module")
 def filled(target, topics):
     name = f"{topics}-filled"
-    from conftest import make_topic
     make_topic(target, name, 12)
     fill(target, name)
     return name
@@ -362,7 +354,6 @@ def test_get_offsets(host, target, filled):
 
 def test_delete_records(host, target, topic_name, tmp_path):
     """Both tools delete the same records of the same topic, one after the other, which changes nothing the second time."""
-    from conftest import make_topic
     make_topic(target, topic_name, 3)
     fill(target, topic_name)
     plan = tmp_path / "plan.json"

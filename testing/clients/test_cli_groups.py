@@ -3,6 +3,7 @@ from the commit history in `__consumer_offsets`."""
 import json
 
 import pytest
+from kafka import KafkaProducer
 
 import commit_history
 import servers
@@ -12,7 +13,6 @@ from watched import commit
 
 
 def fill(broker, topic, count=30, partitions=3):
-    from kafka import KafkaProducer
     producer = KafkaProducer(bootstrap_servers=broker.address)
     for i in range(count):
         producer.send(topic, b"v%d" % i, partition=i % partitions)

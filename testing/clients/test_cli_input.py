@@ -4,6 +4,8 @@ import os
 import subprocess
 
 import pytest
+from kafka import KafkaConsumer, TopicPartition
+from kafka.structs import OffsetAndMetadata
 
 import servers
 from conftest import make_topic
@@ -145,8 +147,6 @@ def test_a_broker_that_makes_no_topics():
 
 def test_a_group_without_a_name_hides_no_other(broker, topic_name):
     """Brokers take commits under the name "" and do not describe it as a group of the new protocol."""
-    from kafka import KafkaConsumer, TopicPartition
-    from kafka.structs import OffsetAndMetadata
     make_topic(broker, topic_name, 1)
     place = TopicPartition(topic_name, 0)
     for group in ("", f"{topic_name}-group"):

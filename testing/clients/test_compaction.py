@@ -1,17 +1,23 @@
 """A compacted topic through real clients: the last value of each key stays at its offset, deleted keys go in time, every
 library reads across the gaps, Kafka's own dump-log takes the files, and a SIGKILL in the middle loses nothing."""
+import asyncio
 import itertools
 import pathlib
 import random
 import subprocess
 import time
 
+import aiokafka
+import kafka
 import pytest
+from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
+from kafka.errors import InvalidRecordError, KafkaError
 
 import conftest
 import needs
 import servers
-from adapters import kafka_python_consumer
+from adapters import kafka_python_consumer, read_partition
 
 # Makes compaction happen while we look: small segments, a pass as soon as anything is dirty.
 CONFIGS = {"cleanup.policy": "compact", "segment.ms": "500", "segment.bytes": "1048576", "min.cleanable.dirty.ratio": "0.01",
@@ -35,8 +41,7 @@ def make_topic(broker, name, **configs):
 
 
 def producer(broker, **options):
-    from kafka import KafkaProducer
-    return KafkaProducer(bootstrap_servers=broker.address, acks="all", retries=5, **options)
+    return kafka.KafkaProducer(bootstrap_servers=broker.address, acks="all", retries=5, **options)
 
 
 def write(broker, topic, rounds, keys, value_bytes=200, first=0, **options):
@@ -68,20 +73,7 @@ def push_out(broker, topic):
 
 def read(broker, topic):
     """(offset, key, value) of everything, from the beginning."""
-    from kafka import TopicPartition
-    consumer = kafka_python_consumer(bootstrap_servers=broker.address, auto_offset_reset="earliest", enable_auto_commit=False)
-    place = TopicPartition(topic, 0)
-    consumer.assign([place])
-    end = consumer.end_offsets([place])[place]
-    consumer.seek_to_beginning(place)
-    found = []
-    deadline = time.monotonic() + 60
-    while consumer.position(place) < end:
-        assert time.monotonic() < deadline, f"stuck at {consumer.position(place)} of {end}"
-        for records in consumer.poll(500).values():
-            found += [(r.offset, r.key, r.value) for r in records]
-    consumer.close()
-    return found
+    return [(it.offset, it.key, it.value) for it in read_partition(broker.address, topic, auto_offset_reset="earliest")]
 
 
 def wait_until(broker, topic, ready, what, seconds=60):
@@ -143,7 +135,6 @@ def test_every_library_reads_across_the_gaps(cleaner, topic_name):
                           capture_output=True, text=True, timeout=60, check=True)
     assert [(int(o), k.encode()) for o, k in (line.split() for line in kcat.stdout.splitlines())] == expected
 
-    from confluent_kafka import Consumer, TopicPartition
     consumer = Consumer({"bootstrap.servers": cleaner.address, "group.id": "any", "enable.partition.eof": True})
     # From within the gap.
     middle = last[b"k0"][0] - 5
@@ -158,14 +149,10 @@ def test_every_library_reads_across_the_gaps(cleaner, topic_name):
     consumer.close()
     assert got == [(offset, key) for offset, key in expected if offset >= middle]
 
-    import asyncio
-    from aiokafka import AIOKafkaConsumer
-    from aiokafka import TopicPartition as AioPartition
-
     async def aio():
-        consumer = AIOKafkaConsumer(bootstrap_servers=cleaner.address, auto_offset_reset="earliest")
+        consumer = aiokafka.AIOKafkaConsumer(bootstrap_servers=cleaner.address, auto_offset_reset="earliest")
         await consumer.start()
-        consumer.assign([AioPartition(topic_name, 0)])
+        consumer.assign([aiokafka.TopicPartition(topic_name, 0)])
         await consumer.seek_to_beginning()
         got = []
         try:
@@ -204,7 +191,6 @@ def test_tombstones_go_after_their_retention(cleaner, topic_name):
 
 
 def test_records_without_a_key_are_refused(cleaner, topic_name):
-    from kafka.errors import InvalidRecordError, KafkaError
     make_topic(cleaner, topic_name)
     sender = producer(cleaner)
     with pytest.raises(KafkaError) as refused:
@@ -224,7 +210,6 @@ def test_a_policy_that_is_changed_takes_effect(cleaner, topic_name):
     push_out(cleaner, later)
     wait_until(cleaner, later, is_compacted(1), "compacted")
     assert len([1 for _, key, _ in read(cleaner, topic_name) if not key.startswith(b"roll")]) == 100
-    from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
     admin = AdminClient({"bootstrap.servers": cleaner.address})
     entry = ConfigEntry("cleanup.policy", "compact", incremental_operation=AlterConfigOpType.SET)
     resource = ConfigResource(ResourceType.TOPIC, topic_name, incremental_configs=[entry])
@@ -255,14 +240,12 @@ def test_kafkas_dump_log_reads_what_is_left(cleaner, topic_name):
 @pytest.mark.ours
 def test_committed_offsets_survive_their_compaction(cleaner, topic_name):
     """`__consumer_offsets` is compacted too, and loading it goes across the gaps."""
-    from kafka import TopicPartition
-    from kafka.structs import OffsetAndMetadata
     cleaner.stop()
     with servers.Ringlog([*OFTEN, "--override", "log.roll.ms=300", "--override",
                           "log.cleaner.min.cleanable.ratio=0.01", "--override", "offsets.topic.num.partitions=1"]) as server:
         make_topic(server, topic_name)
         write(server, topic_name, rounds=1, keys=500)
-        place = TopicPartition(topic_name, 0)
+        place = kafka.TopicPartition(topic_name, 0)
         consumers = {group: kafka_python_consumer(bootstrap_servers=server.address, group_id=group, enable_auto_commit=False)
                      for group in ("a", "b", "c")}
         for at in range(1, 120):
@@ -270,7 +253,7 @@ def test_committed_offsets_survive_their_compaction(cleaner, topic_name):
                 if at == 1:
                     consumer.assign([place])
                 if group != "c" or at < 10:
-                    consumer.commit({place: OffsetAndMetadata(at, "", -1)})
+                    consumer.commit({place: kafka.OffsetAndMetadata(at, "", -1)})
             time.sleep(0.01)
         for consumer in consumers.values():
             consumer.close()

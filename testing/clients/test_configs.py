@@ -1,21 +1,26 @@
 """Configurations altered and described by unmodified clients and tools, their effects, and what is refused with which words."""
+import contextlib
 import re
+import socket
 import subprocess
 import time
 
 import pytest
+from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+from kafka.admin import ConfigResource as KafkaPythonResource
+from kafka.admin import ConfigResourceType, KafkaAdminClient
 
 import needs
 import raw
 import servers
 import watched
-from adapters import ALL, STAMP, Record
+from adapters import BY_NAME, STAMP, Record
 from clusters import ENDLESS_FETCHES, Cluster, Node
+from conftest import make_topic
 from ours import command, ours, wait_for
-from raw import APPEND, BROKER, CLIENT_METRICS, DELETE, GROUP, LOGGER, SET, SUBTRACT, TOPIC
+from raw import APPEND, BROKER, CLIENT_METRICS, DELETE, GROUP, LOGGER, SET, TOPIC
 from servers import java
-
-BY_NAME = {a.name: a for a in ALL}
 
 
 def overrides(broker, topic):
@@ -111,13 +116,12 @@ def test_kafka_client_metrics(broker, topic_name):
 
 
 def test_kafka_python(broker, topic):
-    from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient
     admin = KafkaAdminClient(bootstrap_servers=broker.address)
     try:
-        resource = ConfigResource(ConfigResourceType.TOPIC, topic, {"retention.ms": "70000", "max.message.bytes": "2000"})
+        resource = KafkaPythonResource(ConfigResourceType.TOPIC, topic, {"retention.ms": "70000", "max.message.bytes": "2000"})
         admin.alter_configs([resource])
         eventually(lambda: overrides(broker, topic), {"retention.ms": "70000", "max.message.bytes": "2000"})
-        assert topic in str(admin.describe_configs([ConfigResource(ConfigResourceType.TOPIC, topic)]))
+        assert topic in str(admin.describe_configs([KafkaPythonResource(ConfigResourceType.TOPIC, topic)]))
     finally:
         admin.close()
     with pytest.raises(Exception):
@@ -125,7 +129,6 @@ def test_kafka_python(broker, topic):
 
 
 def test_confluent(broker, topic):
-    from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
     admin = AdminClient({"bootstrap.servers": broker.address})
 
     def alter(*entries):
@@ -226,7 +229,6 @@ def quick(request):
 
 
 def earliest(broker, topic):
-    from confluent_kafka import Consumer, TopicPartition
     consumer = Consumer({"bootstrap.servers": broker.address, "group.id": "looks"})
     try:
         return consumer.get_watermark_offsets(TopicPartition(topic, 0), timeout=60)[0]
@@ -235,7 +237,6 @@ def earliest(broker, topic):
 
 
 def test_retention_takes_effect_at_once_and_outlives_a_restart(quick, topic_name):
-    from conftest import make_topic
     make_topic(quick, topic_name, 1, {"segment.bytes": "1048576"})
     records = [Record(b"k", bytes(100_000), [], STAMP + i, 0) for i in range(40)]
     BY_NAME["kafka-python"].produce(quick.address, topic_name, records, "none")
@@ -272,7 +273,6 @@ def test_batches_are_rebuilt_as_the_topic_says(broker, topic):
 @pytest.mark.ours
 def test_what_is_acknowledged_outlives_a_kill():
     with servers.Ringlog() as broker:
-        from conftest import make_topic
         make_topic(broker, "t", 2)
         for number in range(20):
             answer = raw.incremental(broker.address, [(TOPIC, "t", [("retention.ms", SET, str(number)), ("segment.ms", SET, str(number + 1))]),
@@ -289,8 +289,6 @@ def test_what_is_acknowledged_outlives_a_kill():
 
 @pytest.mark.ours
 def test_connections_and_log_levels_follow_at_once():
-    import contextlib
-    import socket
     with servers.Ringlog(transport="tcp") as broker:
         def is_refused(sock):
             try:

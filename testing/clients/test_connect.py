@@ -4,12 +4,12 @@ import contextlib
 import json
 import signal
 import subprocess
-import time
 import urllib.error
 import urllib.request
 
 import pytest
 import servers
+from confluent_kafka.admin import AdminClient, ConfigResource
 from test_groups import until
 
 CLI = "org.apache.kafka.connect.cli."
@@ -122,7 +122,6 @@ def test_standalone(broker, topic, tmp_path):
 
 
 def cleanup_policies(broker, topics):
-    from confluent_kafka.admin import AdminClient, ConfigResource
     admin = AdminClient({"bootstrap.servers": broker.address})
     asked = admin.describe_configs([ConfigResource(ConfigResource.Type.TOPIC, t) for t in topics])
     return [future.result()["cleanup.policy"].value for future in asked.values()]

@@ -8,17 +8,18 @@ import sys
 import threading
 
 import pytest
+from confluent_kafka import Consumer
+from confluent_kafka.admin import AdminClient
 
 import ours
 import servers
 import tiers
-from adapters import ALL, STAMP, Record
+from adapters import BY_NAME, STAMP, Record
 from conftest import make_topic
 from servers import java, java_command, TOOLS
 from test_groups import Member as ClassicMember, until
 
 HERE = pathlib.Path(__file__).resolve().parent
-BY_NAME = {a.name: a for a in ALL}
 BRISK = {"group.consumer.heartbeat.interval.ms": "500", "group.consumer.min.heartbeat.interval.ms": "500",
          "group.consumer.session.timeout.ms": "6000", "group.consumer.min.session.timeout.ms": "6000",
          "group.initial.rebalance.delay.ms": "500"}
@@ -67,8 +68,6 @@ class Member:
             self.error = error
 
     def run(self, config, topics):
-        from confluent_kafka import Consumer
-
         def assigned(consumer, partitions):
             self.assigned += 1
             consumer.incremental_assign(partitions)
@@ -235,7 +234,6 @@ def test_a_group_changes_its_protocol_and_back(brisk, shared_topic, library):
 
 
 def group_type(broker, group):
-    from confluent_kafka.admin import AdminClient
     admin = AdminClient({"bootstrap.servers": broker.address})
     listing = admin.list_consumer_groups().result()
     return next(g.type.name for g in listing.valid if g.group_id == group)

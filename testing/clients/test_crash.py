@@ -8,6 +8,7 @@ import threading
 import time
 
 import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 import servers
 from conftest import make_topic
@@ -21,7 +22,6 @@ class Writer(threading.Thread):
 
     def __init__(self, address, topic):
         super().__init__(daemon=True)
-        from confluent_kafka import Producer
         self.topic, self.running, self.failed = topic, True, []
         self.acked = [dict() for _ in range(PARTITIONS)]
         self.producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "acks": "all", "linger.ms": 2,
@@ -57,7 +57,6 @@ class Writer(threading.Thread):
 
 def read_all(address, topic):
     """For each partition the list of (offset, number), up to its high watermark."""
-    from confluent_kafka import Consumer, TopicPartition
     consumer = Consumer({"bootstrap.servers": address, "group.id": "check", "enable.auto.commit": False, "auto.offset.reset": "error",
                          "fetch.message.max.bytes": 8 << 20})
     ends = [consumer.get_watermark_offsets(TopicPartition(topic, p), timeout=60) for p in range(PARTITIONS)]
@@ -118,12 +117,10 @@ def check(writer, got):
 
 
 def consumer(address, group):
-    from confluent_kafka import Consumer
     return Consumer({"bootstrap.servers": address, "group.id": group, "enable.auto.commit": False})
 
 
 def last_commit(address, topic):
-    from confluent_kafka import TopicPartition
     c = consumer(address, "crash")
     offset = c.committed([TopicPartition(topic, 0)], timeout=30)[0].offset
     c.close()
@@ -132,7 +129,6 @@ def last_commit(address, topic):
 
 def commit_forward(address, topic, so_far):
     """Commits a higher offset and returns it; what was committed before must still be there."""
-    from confluent_kafka import TopicPartition
     assert last_commit(address, topic) >= so_far
     c = consumer(address, "crash")
     c.commit(offsets=[TopicPartition(topic, 0, so_far + 1)], asynchronous=False)

@@ -3,6 +3,7 @@ metadata included, and for the internal topics of ours. If it differs, scripts t
 import itertools
 
 import pytest
+from confluent_kafka import Consumer, Producer
 
 import servers
 from conftest import make_topic
@@ -28,7 +29,6 @@ def same(files, *options, code=0):
 
 def groups_of_both_protocols(address, topic):
     """A classic group, and one of the new protocol with a pattern; both leave records of every kind."""
-    from confluent_kafka import Consumer
     member = Member(address, [f"^{topic}.*"], f"new-{topic}")
     classic = Consumer({"bootstrap.servers": address, "group.id": f"old-{topic}", "auto.offset.reset": "earliest", "client.id": 'a "b"'})
     classic.subscribe([topic])
@@ -43,7 +43,6 @@ def groups_of_both_protocols(address, topic):
 
 def in_every_internal_topic(server):
     """Transactions that ended either way, groups of three kinds, settings of clients and groups."""
-    from confluent_kafka import Producer
     make_topic(server, "t", 2, {"segment.bytes": "1048576", "index.interval.bytes": "0"})
     for ends, value in enumerate([b"kept", b"given up", b"kept"]):
         producer = Producer({"bootstrap.servers": server.address, "transactional.id": f"x{ends % 2}", "linger.ms": 0})

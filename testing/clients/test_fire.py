@@ -17,6 +17,7 @@ import threading
 import time
 
 import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 import needs
 import servers
@@ -108,7 +109,6 @@ class Writer:
     """Writes numbered records until told to stop; `acked` holds those that the broker promised to keep."""
 
     def __init__(self, broker, topic):
-        from confluent_kafka import Producer
         self.producer = Producer({"bootstrap.servers": broker.address, "enable.idempotence": True, "linger.ms": 5, "log_level": 2})
         self.topic, self.acked, self.running, self.count = topic, set(), True, 0
         self.thread = threading.Thread(target=self.run, daemon=True)
@@ -225,7 +225,6 @@ def check_times(members):
 
 
 def committed(broker, group, topic):
-    from confluent_kafka import Consumer, TopicPartition
     consumer = Consumer({"bootstrap.servers": broker.address, "group.id": group})
     partitions = [TopicPartition(topic, p) for p in range(PARTITIONS)]
     offsets = [p.offset for p in consumer.committed(partitions, timeout=60)]

@@ -1,17 +1,21 @@
 """Groups that rebalance: a member joins, a member leaves, a member dies; commits survive."""
+import asyncio
 import json
+import pathlib
+import signal
 import subprocess
+import sys
 import threading
 import time
 
 import pytest
+from aiokafka import AIOKafkaConsumer
+from confluent_kafka import Consumer, TopicPartition
 
 import needs
 import servers
-from adapters import ALL, Record, STAMP, kafka_python_consumer
+from adapters import BY_NAME, STAMP, Record, kafka_python_consumer
 from ours import Running, described
-
-BY_NAME = {a.name: a for a in ALL}
 
 
 def until(condition, seconds=90, what="it"):
@@ -48,7 +52,6 @@ class Member:
         self.owned = set()
 
     def confluent(self, address, topic, group, strategy="range"):
-        from confluent_kafka import Consumer
         consumer = Consumer({"bootstrap.servers": address, "group.id": group, "auto.offset.reset": "earliest",
                              "session.timeout.ms": 6000, "heartbeat.interval.ms": 500,
                              "partition.assignment.strategy": strategy})
@@ -65,9 +68,6 @@ class Member:
         self.confluent(address, topic, group, "cooperative-sticky")
 
     def aiokafka(self, address, topic, group):
-        import asyncio
-        from aiokafka import AIOKafkaConsumer
-
         async def run():
             consumer = AIOKafkaConsumer(topic, bootstrap_servers=address, group_id=group, auto_offset_reset="earliest",
                                         session_timeout_ms=6000, heartbeat_interval_ms=500)
@@ -131,7 +131,6 @@ def test_kafkajs_group(broker, topic):
 
 
 def test_a_dead_member_is_replaced(broker, topic):
-    import os, sys, pathlib, signal
     group = f"dead-{topic}"
     here = str(pathlib.Path(__file__).resolve().parent)
     code = f"import sys; sys.path.insert(0, {here!r}); from test_groups import Member; import time; m = Member('confluent', {broker.address!r}, {topic!r}, {group!r});\nwhile True:\n  time.sleep(.1); print(sorted(m.owned), flush=True)"
@@ -151,7 +150,6 @@ def test_a_dead_member_is_replaced(broker, topic):
 
 
 def test_commits_survive_and_static_members_keep_their_place(broker, topic):
-    from confluent_kafka import Consumer, TopicPartition
     settings = {"bootstrap.servers": broker.address, "group.id": f"s-{topic}", "group.instance.id": "one",
                 "auto.offset.reset": "earliest", "enable.auto.commit": False, "session.timeout.ms": 10000}
     BY_NAME["confluent-kafka"].produce(broker.address, topic, [Record(None, b"%d" % i, [], STAMP, 0) for i in range(10)], "none")

@@ -8,6 +8,8 @@ import time
 from collections import namedtuple
 
 import pytest
+from confluent_kafka import Consumer, KafkaError, Producer, TopicCollection, TopicPartition
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 from kafka.record.util import calc_crc32c
 
 import raw
@@ -28,7 +30,6 @@ Topic = namedtuple("Topic", "id settings partitions")
 @functools.cache
 def admin(address):
     """Kept: its answers end with it."""
-    from confluent_kafka.admin import AdminClient
     return AdminClient({"bootstrap.servers": address})
 
 
@@ -38,19 +39,16 @@ def all_done(futures):
 
 
 def create(address, name, partitions, **settings):
-    from confluent_kafka.admin import NewTopic
     config = {key.replace("_", "."): value for key, value in settings.items()}
     all_done(admin(address).create_topics([NewTopic(name, partitions, 1, config=config)]))
 
 
 def configure(address, name, key, value):
-    from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
     entry = ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET)
     all_done(admin(address).incremental_alter_configs([ConfigResource("topic", name, incremental_configs=[entry])]))
 
 
 def commit(address, offsets):
-    from confluent_kafka import Consumer, TopicPartition
     c = Consumer({"bootstrap.servers": address, "group.id": GROUP, "enable.auto.commit": False})
     commit_offsets(c, [TopicPartition(t, p, o) for (t, p), o in offsets.items()])
     c.close()
@@ -58,8 +56,6 @@ def commit(address, offsets):
 
 def contents(address):
     """Everything that a client can know: topics with ids, own settings and records, and committed offsets."""
-    from confluent_kafka import Consumer, TopicCollection, TopicPartition
-    from confluent_kafka.admin import AdminClient, ConfigResource
     # A client of its own, and only once there is a controller to ask: a broker's port is open before that.
     a, deadline = AdminClient({"bootstrap.servers": address}), time.monotonic() + 60
     while (metadata := a.list_topics(timeout=30)).controller_id not in metadata.brokers:
@@ -103,7 +99,6 @@ def lines(partition, count, what):
 
 def compact(address, topic):
     """Waits until only the newest record of each key is left below the active segment."""
-    from confluent_kafka import Consumer, TopicPartition
     c = Consumer({"bootstrap.servers": address, "group.id": "looks", "auto.offset.reset": "error"})
     deadline = time.monotonic() + 60
     while True:
@@ -135,8 +130,6 @@ def test_a_folder_of_kafkas_goes_there_and_back():
         at = ringlog.address
         kept, _ = java("configs", "--bootstrap-server", at, "--describe", "--all", "--topic", "grown")
         assert " retention.ms=-1 " in kept, "Kafka's file may have said so"
-        from confluent_kafka import TopicPartition
-        from confluent_kafka.admin import NewPartitions
         all_done(admin(at).create_partitions([NewPartitions("grown", 3)]))
         all_done(admin(at).delete_topics(["gone"]))
         configure(at, "altered", "max.message.bytes", "2000000")
@@ -236,7 +229,6 @@ def send_counted(address, topic, producer, sequence):
 
 def committed_of(address, topic, *keys):
     """The committed records of these keys, without their times."""
-    from confluent_kafka import Consumer, KafkaError, TopicPartition
     c = Consumer({"bootstrap.servers": address, "group.id": "looks", "isolation.level": "read_committed", "enable.partition.eof": True})
     c.assign([TopicPartition(topic, 0, 0)])
     found, deadline = [], time.monotonic() + 60
@@ -251,7 +243,6 @@ def committed_of(address, topic, *keys):
 
 
 def transactional(address, name):
-    from confluent_kafka import Producer
     p = Producer({"bootstrap.servers": address, "transactional.id": name, "transaction.timeout.ms": 600_000})
     p.init_transactions(30)
     p.begin_transaction()

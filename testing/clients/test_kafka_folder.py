@@ -9,6 +9,8 @@ import time
 from dataclasses import dataclass, field
 
 import pytest
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicCollection, TopicPartition
+from confluent_kafka.admin import AdminClient
 
 import servers
 from adapters import CODECS, STAMP
@@ -37,7 +39,6 @@ class Contents:
 
 def produce(address, topic, records, codec="none", **settings):
     """Sends (partition, key, value, headers, timestamp); returns their offsets."""
-    from confluent_kafka import Producer
     producer = Producer({"bootstrap.servers": address, "compression.type": codec, "acks": "all", "linger.ms": 5,
                          "enable.idempotence": True, "batch.num.messages": 50, **settings})
     places = []
@@ -75,28 +76,22 @@ def fill(kafka, trimmed):
 
 
 def trim(address):
-    from confluent_kafka import TopicPartition
-    from confluent_kafka.admin import AdminClient
     admin = AdminClient({"bootstrap.servers": address})
     for future in admin.delete_records([TopicPartition(TRIMMED, 0, TRIMMED_TO)]).values():
         assert future.result().low_watermark == TRIMMED_TO
 
 
 def consumer(address):
-    from confluent_kafka import Consumer
     return Consumer({"bootstrap.servers": address, "group.id": GROUP, "enable.auto.commit": False, "auto.offset.reset": "error"})
 
 
 def commit(address, offsets):
-    from confluent_kafka import TopicPartition
     c = consumer(address)
     commit_offsets(c, [TopicPartition(t, p, o, metadata=f"at {o}") for (t, p), o in offsets.items()])
     c.close()
 
 
 def contents(address):
-    from confluent_kafka import TopicCollection, TopicPartition
-    from confluent_kafka.admin import AdminClient
     admin = AdminClient({"bootstrap.servers": address})
     described = admin.describe_topics(TopicCollection([*TOPICS, "__consumer_offsets"]))
     ids = {name: str(future.result().topic_id) for name, future in described.items()}
@@ -121,7 +116,6 @@ def contents(address):
 
 def watermarks(c, place):
     """Asked again where needed: after a restart, Kafka listens a while before it leads its partitions."""
-    from confluent_kafka import KafkaError, KafkaException
     deadline = time.monotonic() + 30
     while True:
         try:
@@ -133,7 +127,6 @@ def watermarks(c, place):
 
 
 def read(c, place, low, high):
-    from confluent_kafka import TopicPartition
     c.assign([TopicPartition(place.topic, place.partition, low)])
     got, deadline = [], time.monotonic() + 60
     while not got or got[-1][0] < high - 1:

@@ -8,11 +8,15 @@ import subprocess
 import time
 
 import pytest
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from kafka import KafkaProducer
+from kafka.record.default_records import DefaultRecordBatchBuilder
+from kafka.record.legacy_records import LegacyRecordBatchBuilder
 
 import raw
 import servers
 import transactors
-from adapters import kafka_python_consumer
+from adapters import read_partition
 from conftest import committed_offset, make_topic
 from servers import java
 
@@ -23,7 +27,6 @@ OLD = {"old-0": 0, "old-1": 1, "both": 1}
 
 
 def transactional(address, name):
-    from confluent_kafka import Producer
     producer = Producer({"bootstrap.servers": address, "transactional.id": name, "linger.ms": 5, "transaction.timeout.ms": 300_000})
     producer.init_transactions(30)
     return producer
@@ -54,7 +57,6 @@ def write_transactions(address):
 
 def commit_offsets(address):
     """Offset 5 counts, 9 does not."""
-    from confluent_kafka import Consumer, TopicPartition
     consumer = Consumer({"bootstrap.servers": address, "group.id": GROUP})
     producer = transactional(address, "offsets")
     for offset, end in [(5, producer.commit_transaction), (9, producer.abort_transaction)]:
@@ -74,7 +76,6 @@ def write_kept(address):
 
 
 def by_librdkafka(address, topic, isolation):
-    from confluent_kafka import Consumer, KafkaError, TopicPartition
     consumer = Consumer({"bootstrap.servers": address, "group.id": "r", "isolation.level": isolation, "enable.partition.eof": True,
                          "enable.auto.commit": False})
     consumer.assign([TopicPartition(topic, 0, 0)])
@@ -92,18 +93,7 @@ def by_librdkafka(address, topic, isolation):
 
 
 def by_kafka_python(address, topic, isolation):
-    from kafka import TopicPartition
-    consumer = kafka_python_consumer(bootstrap_servers=address, isolation_level=isolation, enable_auto_commit=False)
-    place = TopicPartition(topic, 0)
-    consumer.assign([place])
-    end = consumer.end_offsets([place])[place]
-    consumer.seek(place, 0)
-    found, deadline = [], time.monotonic() + 60
-    while consumer.position(place) < end:
-        assert time.monotonic() < deadline, (topic, isolation, consumer.position(place), end)
-        found += [record.value for records in consumer.poll(500).values() for record in records]
-    consumer.close()
-    return found
+    return [record.value for record in read_partition(address, topic, isolation_level=isolation)]
 
 
 def by_java(address, topic, isolation):
@@ -114,7 +104,6 @@ def by_java(address, topic, isolation):
 
 def old_messages(magic):
     """A log as Kafka 0.10 left it: plain messages, then a compressed one for each codec; and its values."""
-    from kafka.record.legacy_records import LegacyRecordBatchBuilder
     log, values = bytearray(), []
     # The library has no lz4 for magic 0, whose frames Kafka wrote in a way of its own.
     for codec in [0, 1, 2] if magic == 0 else [0, 1, 2, 3]:
@@ -157,7 +146,6 @@ def ringlog(broker, *words):
 def compact(broker):
     """Compacts the topic, and waits until its older value is gone."""
     ringlog(broker, "configs", "set", "topic", KEPT, "cleanup.policy=compact", "segment.ms=200", "min.cleanable.dirty.ratio=0.01")
-    from kafka import KafkaProducer
     producer = KafkaProducer(bootstrap_servers=broker.address)
     deadline = time.monotonic() + 60
     while b"older" in by_librdkafka(broker.address, KEPT, "read_uncommitted"):
@@ -204,7 +192,6 @@ def test_only_what_was_committed_counts():
         committed, everything = write_transactions(kafka.address)
         commit_offsets(kafka.address)
         write_kept(kafka.address)
-        from confluent_kafka import Producer
         plain = Producer({"bootstrap.servers": kafka.address})
         abandoned = transactional(kafka.address, "abandoned")
         abandoned.begin_transaction()
@@ -267,7 +254,6 @@ def sorted_as(everything, some):
 
 def batch(offset, key, value, producer):
     """A batch with one record, as Kafka stores it; of a transaction, if it has a producer."""
-    from kafka.record.default_records import DefaultRecordBatchBuilder
     ids = (-1, -1, -1) if producer is None else (producer, 0, 0)
     builder = DefaultRecordBatchBuilder(2, 0, producer is not None, *ids, 1 << 20)
     builder.append(0, 1_700_000_000_000, key, value, [])

@@ -6,6 +6,8 @@ import re
 import shutil
 
 import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 
 import servers
 from conftest import commit_offsets, committed_offset, make_topic
@@ -51,13 +53,10 @@ def older(data, beside):
 
 
 def admin(address):
-    from confluent_kafka.admin import AdminClient
     return AdminClient({"bootstrap.servers": address})
 
 
 def use(kafka):
-    from confluent_kafka import Consumer, Producer, TopicPartition
-    from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
     make_topic(kafka, "orders", 3, {"retention.ms": "86400000"})
     make_topic(kafka, "state", 2, {"cleanup.policy": "compact", "segment.bytes": "2097152"})
     make_topic(kafka, "plain", 1)

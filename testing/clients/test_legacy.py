@@ -10,12 +10,11 @@ import pytest
 
 import servers
 import tiers
-from adapters import ALL, STAMP, Record
+from adapters import BY_NAME, STAMP, Record
 from conftest import make_topic
 from legacy_clients import CODECS, JAVA, Java, KafkaPython, consume, produce, value
 from raw import Reader, string
 
-BY_NAME = {a.name: a for a in ALL}
 PYTHON = ["0.8.2", "0.9", "0.10.0", "0.10.1", "0.11"]
 # These negotiate: what they need of Fetch is not listed by default, so that Kafka 4.3.1 and we turn them away alike.
 NEGOTIATES_IN_VAIN = ["0.10.2.2"]

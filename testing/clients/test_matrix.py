@@ -2,10 +2,8 @@
 import pytest
 
 import servers
-from adapters import ALL, CODECS, STAMP, Record
+from adapters import ALL, BY_NAME, CODECS, STAMP, Record
 from conftest import make_topic
-
-BY_NAME = {a.name: a for a in ALL}
 
 
 def corpus(adapter, big):

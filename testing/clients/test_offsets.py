@@ -3,13 +3,13 @@ import re
 import time
 
 import pytest
+from confluent_kafka import Consumer, TopicPartition
+from kafka.admin import KafkaAdminClient
 
 import servers
-from adapters import ALL, STAMP, Record
+from adapters import BY_NAME, STAMP, Record
 from conftest import committed_offset, make_topic
 from test_groups import Member, until
-
-BY_NAME = {a.name: a for a in ALL}
 
 
 @pytest.fixture(scope="module")
@@ -73,7 +73,6 @@ def test_resets_by_kafkas_tool(broker, groups, topic, tmp_path):
 def test_offsets_end_a_minute_after_their_group(request, topic_name):
     """offsets.retention.minutes, end to end at its smallest: a group without members loses its offsets and goes; one that is in use
     keeps them, and its time begins when its last member leaves."""
-    from confluent_kafka import Consumer, TopicPartition
     settings = ["offsets.retention.minutes=1", "offsets.retention.check.interval.ms=500", "group.initial.rebalance.delay.ms=0"]
     if request.config.getoption("--against") == "kafka":
         broker = servers.Kafka(settings)
@@ -99,7 +98,6 @@ def test_offsets_end_a_minute_after_their_group(request, topic_name):
         assert committed_offset(broker.address, "kept", topic_name) == 8, "the last commit counts"
         assert committed_offset(broker.address, "live", topic_name) == 5, "a group in use keeps its own"
         live.close()
-        from kafka.admin import KafkaAdminClient
         admin = KafkaAdminClient(bootstrap_servers=broker.address)
         listed = str(admin.list_groups() if hasattr(admin, "list_groups") else admin.list_consumer_groups())
         admin.close()

@@ -10,6 +10,7 @@ import subprocess
 
 import pytest
 import servers
+from confluent_kafka import Consumer, Producer, TopicPartition
 from conftest import make_topic
 from test_connect import cleanup_policies
 from test_groups import until
@@ -60,7 +61,6 @@ class Told:
     """Produces lines of words, and knows what the application has told of each."""
 
     def __init__(self, broker, into, out_of):
-        from confluent_kafka import Consumer, Producer, TopicPartition
         self.producer = Producer({"bootstrap.servers": broker.address, "linger.ms": 5})
         self.into, self.wanted, self.counts = into, collections.Counter(), {}
         self.consumer = Consumer({"bootstrap.servers": broker.address, "group.id": f"of-{out_of}", "auto.offset.reset": "earliest"})

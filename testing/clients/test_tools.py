@@ -1,16 +1,12 @@
 """Kafka 4.3.1's own command-line tools, unmodified."""
-import pathlib
 import re
-import subprocess
-import time
 
 import pytest
 
 import servers
 from servers import java
-from adapters import ALL, STAMP, Record
-
-BY_NAME = {a.name: a for a in ALL}
+from adapters import BY_NAME, STAMP, Record
+from conftest import make_topic
 
 
 def fill(broker, topic, count=30):
@@ -88,7 +84,6 @@ def test_broker_api_versions(broker):
 @pytest.mark.ours
 def test_dump_log_reads_our_segments(topic_name):
     """Sealed segments while we run; the last one after a clean shutdown."""
-    from conftest import make_topic
     with servers.Ringlog() as broker:
         make_topic(broker, topic_name, 1, {"segment.bytes": "1048576"})
         BY_NAME["kafka-python"].produce(broker.address, topic_name, [Record(b"k", bytes(100_000), [], STAMP + i, 0) for i in range(40)], "none")

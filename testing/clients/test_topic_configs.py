@@ -6,6 +6,8 @@ import re
 import time
 
 import pytest
+from kafka import KafkaProducer
+from kafka.errors import InvalidTimestampError, MessageSizeTooLargeError
 
 import raw
 import servers
@@ -81,7 +83,6 @@ class Writer:
     """Sends batches of one record, each after the one before was acknowledged."""
 
     def __init__(self, own, topic):
-        from kafka import KafkaProducer
         self.topic = topic
         self.producer = KafkaProducer(bootstrap_servers=own.address, acks="all", linger_ms=0, max_request_size=8 << 20)
 
@@ -233,7 +234,6 @@ def test_codecs_and_their_levels(own, topic_name):
 
 
 def test_a_batch_may_be_so_large(own, topic_name):
-    from kafka.errors import MessageSizeTooLargeError
     topic = made(own, topic_name, max_message_bytes=10_000)
     with Writer(own, topic) as writer:
         writer.send(bytes(9_900))
@@ -242,7 +242,6 @@ def test_a_batch_may_be_so_large(own, topic_name):
 
 
 def test_timestamps_lie_within_bounds(own, topic_name):
-    from kafka.errors import InvalidTimestampError
     bounded = made(own, topic_name, message_timestamp_before_max_ms=60_000, message_timestamp_after_max_ms=60_000)
     now = int(time.time() * 1000)
     with Writer(own, bounded) as writer:

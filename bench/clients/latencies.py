@@ -5,11 +5,9 @@ usage: .cache/venv/bin/python bench/clients/latencies.py [NAME…]
 Run it on an idle machine, against a release build (or $RINGLOG_BIN). It takes about five minutes, and exits 1 if a limit is missed.
 """
 import concurrent.futures
-import contextlib
 import json
 import pathlib
 import re
-import subprocess
 import sys
 import tempfile
 import time
@@ -38,10 +36,6 @@ def elapsed_ms(work: Callable[..., object], *args: object, **options: object) ->
     return 1000 * (time.monotonic() - start)
 
 
-def output(line: list) -> str:
-    return subprocess.run(line, capture_output=True, text=True, timeout=300, check=True).stdout
-
-
 def commands(home: pathlib.Path) -> Rows:
     with Watched({"auto.create.topics.enable": "false"}) as broker:
         make_topic(broker, "t", 1)
@@ -66,7 +60,7 @@ def heartbeats(home: pathlib.Path) -> Rows:
             for instance in ("", "static"):
                 line = servers.java_command("Waits", broker.address, "t", "other", f"java-{protocol}-{instance}", protocol, interval_ms, instance,
                                             classes=[servers.compiled(home, "Waits")])
-                for step, ms in map(str.split, output(line).splitlines()):
+                for step, ms in map(str.split, servers.run(line, timeout=300).stdout.splitlines()):
                     # In the consumer protocol, a new subscription travels with the next regular heartbeat.
                     extra_ms = interval_ms if (protocol, step) == ("consumer", "subscribed") else 0
                     yield f"Java, {protocol}, {instance or 'dynamic'}: {step} (ms)", int(ms), limit_ms + extra_ms
@@ -83,15 +77,12 @@ def heartbeats(home: pathlib.Path) -> Rows:
             yield f"librdkafka, {protocol}: slowest commit (ms)", max(commits), limit_ms
             yield f"librdkafka, {protocol}: close (ms)", elapsed_ms(consumer.close), limit_ms
 
-        printed = output([*needs.node(), servers.HERE / "kafkajs_client.js", "group", broker.address, "t", "js", "12"])
+        printed = servers.run([*needs.node(), servers.HERE / "kafkajs_client.js", "group", broker.address, "t", "js", "12"], timeout=300).stdout
         yield "kafkajs: slowest heartbeat (ms)", json.loads(printed.splitlines()[-1])["slowest_heartbeat_ms"], limit_ms
 
 
 def security(home: pathlib.Path) -> Rows:
-    with contextlib.ExitStack() as stack:
-        broker = Secured(home)
-        stack.callback(broker.stop)
-
+    with Secured(home) as broker:
         def login_ms(password: object) -> float:
             return elapsed_ms(log_in, broker, "PLAIN", f"\0admin\0{password}")
 

@@ -3,7 +3,6 @@ import asyncio
 import base64
 import contextlib
 import json
-import pathlib
 import subprocess
 import time
 from dataclasses import dataclass, field
@@ -14,7 +13,6 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 from confluent_kafka import Consumer, Producer
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
-HERE = pathlib.Path(__file__).resolve().parent
 # Recent, so that retention by time leaves the records alone.
 STAMP = int(time.time() * 1000) - 60_000
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
@@ -147,9 +145,7 @@ class Kafkajs:
     name = "kafkajs"
 
     def call(self, *args, payload=None, timeout=60):
-        done = subprocess.run([*needs.node(), str(HERE / "kafkajs_client.js"), *map(str, args)], input=payload,
-                              capture_output=True, text=True, timeout=timeout)
-        assert done.returncode == 0, done.stderr
+        done = servers.run([*needs.node(), servers.HERE / "kafkajs_client.js", *map(str, args)], input=payload, timeout=timeout)
         return json.loads(done.stdout)
 
     def produce(self, address, topic, records, codec):

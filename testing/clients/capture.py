@@ -21,6 +21,7 @@ import time
 import adapters
 import servers
 from adapters import CODECS, Record
+from ours import wait_for
 
 FRAME_BYTES_MAX = 4096
 PRODUCE = 0
@@ -117,7 +118,7 @@ def kafka_python(proxy, topic):
     produce(proxy, adapters.KafkaPython(), topic)
     consumer = KafkaConsumer(topic, bootstrap_servers=proxy.address, group_id=topic, auto_offset_reset="earliest",
                              heartbeat_interval_ms=200, enable_auto_commit=False)
-    poll_until(lambda: sum(map(len, consumer.poll(timeout_ms=300).values())))
+    wait_for(lambda: sum(map(len, consumer.poll(timeout_ms=300).values())), seconds=30, every=0)
     idle(lambda: consumer.poll(timeout_ms=100))
     consumer.commit()
     admin.describe_groups([topic])
@@ -136,7 +137,7 @@ def confluent(proxy, topic):
     consumer = Consumer({"bootstrap.servers": proxy.address, "group.id": topic, "auto.offset.reset": "earliest",
                          "heartbeat.interval.ms": 200, "enable.auto.commit": False})
     consumer.subscribe([topic])
-    poll_until(lambda: (m := consumer.poll(0.3)) is not None and m.error() is None)
+    wait_for(lambda: (m := consumer.poll(0.3)) is not None and m.error() is None, seconds=30, every=0)
     idle(lambda: consumer.poll(0.1))
     consumer.commit(asynchronous=False)
     admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(topic)])[topic].result()
@@ -205,12 +206,6 @@ def wait(futures):
         future.result(30)
 
 
-def poll_until(ready):
-    end = time.monotonic() + 30
-    while not ready():
-        assert time.monotonic() < end, "nothing was consumed"
-
-
 def idle(poll):
     """Long enough for a heartbeat and for a fetch that finds nothing."""
     end = time.monotonic() + 1.5
@@ -226,9 +221,8 @@ def main():
     folder = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else servers.ROOT / "kafka" / "protocol" / "tests" / "captured")
     folder.mkdir(parents=True, exist_ok=True)
     proxy = Proxy()
-    broker = servers.Kafka([f"advertised.listeners=PLAINTEXT://{proxy.address}", "group.initial.rebalance.delay.ms=100"])
     failed = []
-    try:
+    with servers.Kafka({"advertised.listeners": f"PLAINTEXT://{proxy.address}", "group.initial.rebalance.delay.ms": 100}) as broker:
         proxy.start(broker.port)
         for name, run in CLIENTS.items():
             proxy.client = name
@@ -239,8 +233,6 @@ def main():
                 failed.append(f"{name}: {error!r}")
             kept = sum(1 for key in proxy.kept if key[0] == name)
             print(f"{name}: {kept} exchanges in {time.monotonic() - began:.1f} s", flush=True)
-    finally:
-        broker.stop()
     for old in folder.glob("*.bin"):
         old.unlink()
     numbers = collections.Counter()

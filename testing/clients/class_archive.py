@@ -13,7 +13,7 @@ import servers
 
 def loaded_classes(folder):
     os.environ["JAVA_TOOL_OPTIONS"] = f"-XX:DumpLoadedClassList={folder}/%p"
-    kafka = servers.Kafka(["offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0"])
+    kafka = servers.Kafka({"offsets.topic.num.partitions": 1, "group.initial.rebalance.delay.ms": 0})
     try:
         at = ["--bootstrap-server", kafka.address, "--topic", "classes"]
         servers.java(servers.TOOLS["topics"], *at, "--create")

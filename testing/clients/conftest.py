@@ -143,10 +143,8 @@ def broker_scope(fixture_name, config):
 
 @pytest.fixture(scope=broker_scope)
 def broker(request):
-    setting = "group.initial.rebalance.delay.ms=500"
-    server = servers.Kafka([setting]) if request.config.getoption("--against") == "kafka" else servers.Ringlog(["--override", setting])
-    yield server
-    server.stop()
+    with servers.start(request.config.getoption("--against"), {"group.initial.rebalance.delay.ms": 500}) as server:
+        yield server
 
 
 @pytest.fixture

@@ -5,17 +5,16 @@ import pathlib
 import shutil
 import socket
 import statistics
-import struct
 import subprocess
 import sys
 import threading
 import time
 
 import figures
-import raw
+import servers
 from ours import wait_for
 from playwright.sync_api import sync_playwright
-from watched import Watched, create, http
+from watched import Watched, commit, create, http
 
 TURNS, PARTITIONS, GROUPS, TOPICS = 5, 10_000, 1_000, 10_000
 BROKER_CORE, OTHER_CORE = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))
@@ -34,7 +33,7 @@ class Pinned(Watched):
         os.sched_setaffinity(0, {OTHER_CORE})
 
     def bench(self, *args):
-        command = [pathlib.Path(self.binary).with_name("bench"), "produce", "--bootstrap", self.address, "--json", *map(str, args)]
+        command = [pathlib.Path(servers.BINARY).with_name("bench"), "produce", "--bootstrap", self.address, "--json", *map(str, args)]
         return json.loads(subprocess.run(command, capture_output=True, check=True, timeout=120).stdout.splitlines()[-1])
 
     def resident_mb(self):
@@ -75,11 +74,8 @@ def in_turns(broker, topic, meanwhile):
 def scrapes():
     with Pinned({"durability": "none"}) as broker:
         create(broker.address, [f"topic-{n}" for n in range(PARTITIONS // 10)], 10)
-        raw.ask(broker.address, 10, 0, raw.string("any"))
-        rows = raw.array([struct.pack(">iq", partition, 0) + raw.string("") for partition in range(10)])
         for n in range(GROUPS):
-            body = raw.string(f"group-{n}") + struct.pack(">i", -1) + raw.string("") + struct.pack(">q", -1) + raw.array([raw.string(f"topic-{n}") + rows])
-            wait_for(lambda body=body: raw.ask(broker.address, 8, 2, body).data[-2:] == b"\0\0")
+            commit(broker.address, f"group-{n}", f"topic-{n}", dict.fromkeys(range(10), 0))
         wait_for(lambda: broker.scrape("groups").count("ringlog_group_status{") == GROUPS)
         url = f"{broker.metrics}/metrics"
         seconds, size = sorted(download(url) for _ in range(21))[10]

@@ -4,11 +4,10 @@ import struct
 from collections.abc import Iterator
 
 import raw
-from ours import Ran, Running, command, described, ours, wait_for
-from servers import Kafka, Ringlog
+from ours import Running, command, described, ours, wait_for
+from servers import Broker, Ran
 from watched import commit, create, produce
 
-Broker = Ringlog | Kafka
 SETTINGS = {
     "offsets.topic.num.partitions": 3, "share.coordinator.state.topic.num.partitions": 3, "group.streams.initial.rebalance.delay.ms": 0,
     # A streams member here sends no heartbeats once it has its tasks.
@@ -39,13 +38,10 @@ def take(broker: Broker, group: str, topic: str, count: int, *options: str, code
 @contextlib.contextmanager
 def share_member(broker: Broker, group: str, topic: str) -> Iterator[Running]:
     """The group's only member, once it has partitions."""
-    member = Running(command(*share_consumer(broker, group, topic)))
-    try:
+    with Running(command(*share_consumer(broker, group, topic))) as member:
         wait_for(lambda: (it := described(broker, group)) and it["members"] and it["members"][0]["assigned"])
         yield member
         assert member.process.returncode is not None or member.interrupt() == 0, member.errors
-    finally:
-        member.stop()
 
 
 @contextlib.contextmanager

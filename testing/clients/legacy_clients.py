@@ -1,11 +1,10 @@
 """Clients of years ago, each in a process of its own: Kafka's Java client by version, and kafka-python 1.4.7."""
-import pathlib
 import subprocess
 
 import needs
-from servers import CACHE, KAFKA_LIBS, jvm
+import servers
+from servers import CACHE, HERE, KAFKA_LIBS, jvm
 
-HERE = pathlib.Path(__file__).resolve().parent
 LEGACY = CACHE / "legacy"
 # 0.9 speaks message format 0, 0.10 format 1; 0.10.2 was the first to negotiate, 0.11 the first with record batches.
 JAVA = ["0.9.0.1", "0.10.0.1", "0.10.2.2", "0.11.0.3", "2.0.1"]
@@ -46,11 +45,9 @@ class KafkaPython:
         return [str(self.python), script, what, address, self.version, *map(str, args)]
 
 
-def run(client, what, *args, timeout=120):
+def run(client, what, *args):
     """The lines it printed, split into words."""
-    done = subprocess.run(client.command(what, *args), capture_output=True, text=True, timeout=timeout)
-    assert done.returncode == 0, f"{client.name} {what} {args} ended with {done.returncode}\n{done.stdout}\n{done.stderr}"
-    return [line.split() for line in done.stdout.splitlines()]
+    return [line.split() for line in servers.run(client.command(what, *args), timeout=120).stdout.splitlines()]
 
 
 def produce(client, address, topic, codec, count):

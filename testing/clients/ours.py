@@ -1,7 +1,5 @@
 """Our own command line, as tests run it."""
-import collections
 import json
-import os
 import re
 import signal
 import subprocess
@@ -10,12 +8,9 @@ import time
 
 import servers
 
-Ran = collections.namedtuple("Ran", "code out err")
-
 
 def command(*args):
-    binary = os.environ.get("RINGLOG_BIN", str(servers.ROOT / "target" / "release" / "ringlog"))
-    return [binary, *map(str, args)]
+    return [servers.BINARY, *map(str, args)]
 
 
 def without_progress(stderr):
@@ -29,7 +24,7 @@ def ours(*args, stdin=b"", timeout=60, code=0):
     err = without_progress(done.stderr.decode())
     assert "Exception" not in err and "\tat " not in err and "panicked" not in err, err
     assert code is None or done.returncode == code, (args, done.returncode, done.stdout.decode(errors="replace"), err)
-    return Ran(done.returncode, done.stdout, err)
+    return servers.Ran(done.returncode, done.stdout, err)
 
 
 class Running(servers.Stoppable):
@@ -76,13 +71,13 @@ class Running(servers.Stoppable):
             self.process.wait()
 
 
-def wait_for(what, seconds=90, every=0.1):
-    """Until `what()` is true, which it returns."""
+def wait_for(condition, seconds=90, every=0.1, what="it"):
+    """Until `condition()` is true, which it returns."""
     end = time.monotonic() + seconds
     while True:
-        got = what()
+        got = condition()
         if got or time.monotonic() > end:
-            assert got, f"not within {seconds} s"
+            assert got, f"{what} did not happen within {seconds} s"
             return got
         time.sleep(every)
 

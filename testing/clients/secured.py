@@ -157,6 +157,3 @@ class Secured(servers.Ringlog):
 
     def admin(self, *words, **options):
         return self.ours(self.way("OPEN"), *words, **options)
-
-    def said(self):
-        return self.log_path.read_text()

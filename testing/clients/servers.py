@@ -6,7 +6,6 @@ import contextlib
 import hashlib
 import itertools
 import os
-import signal
 import socket
 import subprocess
 import tempfile
@@ -22,6 +21,7 @@ from ports import free_port
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
+BINARY = os.environ.get("RINGLOG_BIN", str(ROOT / "target" / "release" / "ringlog"))
 KAFKA_LIBS = CACHE / "kafka" / "libs"
 ECOSYSTEM_LIBS = CACHE / "ecosystem" / "libs"
 #: Where the jars of each release are in the cache.
@@ -33,7 +33,14 @@ JAVA = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:
 START_S = 180
 #: Without these, a node takes the fixed ports 9404 and 9644 of the machine.
 HTTP_PORTS = {"metrics.listener": "127.0.0.1:0", "admin.listener": "127.0.0.1:0"}
-HTTP_OVERRIDES = [word for pair in HTTP_PORTS.items() for word in ("--override", "=".join(pair))]
+
+
+def overrides(settings: dict) -> list[str]:
+    """The command-line options that set these settings."""
+    return [word for key, value in settings.items() for word in ("--override", f"{key}={value}")]
+
+
+HTTP_OVERRIDES = overrides(HTTP_PORTS)
 
 
 def is_open(port):
@@ -71,6 +78,7 @@ def kafka_properties(port, controller, data):
 
 def write_properties(path, properties):
     path.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
+    return path
 
 
 class Stoppable(contextlib.AbstractContextManager):
@@ -80,7 +88,27 @@ class Stoppable(contextlib.AbstractContextManager):
         self.stop()
 
 
-class Ringlog(Stoppable):
+class Broker(Stoppable):
+    """A single broker's `process`, which listens on `port`."""
+
+    @property
+    def address(self) -> str:
+        return f"127.0.0.1:{self.port}"
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def kill_and_restart(self) -> None:
+        self.kill()
+        self.start()
+
+    def terminate(self) -> int:
+        self.process.terminate()
+        return self.process.wait(timeout=START_S)
+
+
+class Ringlog(Broker):
     """One ringlog process on a free port with its own data folder. Over QUIC, a gateway has the TCP port of the same number."""
 
     name = "ringlog"
@@ -90,7 +118,6 @@ class Ringlog(Stoppable):
 
     def __init__(self, extra=(), data=None, port=None, io=None, settings=None, transport=None):
         """With `settings` they are what a file says: the whole of `kafka_properties` and these."""
-        self.binary = os.environ.get("RINGLOG_BIN", str(ROOT / "target" / "release" / "ringlog"))
         self.folder = pathlib.Path(data or tempfile.mkdtemp(prefix="ringlog-clients-"))
         self.owns_folder = data is None
         self.port = port or free_port()
@@ -113,7 +140,7 @@ class Ringlog(Stoppable):
         self.log = open(self.folder.parent / (self.folder.name + ".log"), "ab")
         self.log_from = self.log.tell()
         where = [str(self.config)] if self.config else ["--listen", self.address, "--data-dir", str(self.folder), *HTTP_OVERRIDES]
-        command = [self.binary, "start", *where, "--io", self.io, "--transport", self.transport, *self.extra]
+        command = [BINARY, "start", *where, "--io", self.io, "--transport", self.transport, *self.extra]
         self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log, env=os.environ | self.environment)
 
     def await_ready(self):
@@ -122,11 +149,11 @@ class Ringlog(Stoppable):
         while b"ready: " not in self.log_path.read_bytes()[self.log_from:]:
             if (code := self.process.poll()) is not None or time.monotonic() > end:
                 self.kill()
-                raise RuntimeError(f"the broker did not start (exit code {code}); its log:\n{self.log_path.read_text()[-2000:]}")
+                raise RuntimeError(f"the broker did not start (exit code {code}); its log:\n{self.said()[-2000:]}")
             time.sleep(0.01)
         # A gateway outlives kills of its broker.
         if self.transport == "quic" and self.gateway is None:
-            command = [self.binary, "gateway", "--listen", self.address, "--upstream", f"quic://{self.address}"]
+            command = [BINARY, "gateway", "--listen", self.address, "--upstream", f"quic://{self.address}"]
             state = ["--state-dir", self.log_path.with_suffix(".gateway")]
             self.gateway = subprocess.Popen(command + state, stdout=subprocess.DEVNULL)
             atexit.register(self.gateway.kill)
@@ -146,20 +173,14 @@ class Ringlog(Stoppable):
         """Nothing to wait for: a single node applies a change before it responds."""
 
     @property
-    def address(self):
-        return f"127.0.0.1:{self.port}"
-
-    @property
     def log_path(self):
         return pathlib.Path(self.log.name)
 
-    def kill(self):
-        self.process.send_signal(signal.SIGKILL)
-        self.process.wait()
+    def said(self) -> str:
+        return self.log_path.read_text()
 
     def terminate(self):
-        self.process.send_signal(signal.SIGTERM)
-        code = self.process.wait(timeout=START_S)
+        code = super().terminate()
         self.stop_gateway()
         return code
 
@@ -181,19 +202,17 @@ class Ringlog(Stoppable):
                 self.config.unlink()
 
 
-class Kafka(Stoppable):
+class Kafka(Broker):
     """Kafka 4.3.1 in KRaft combined mode on loopback."""
 
     name = "kafka"
     markers = itertools.cycle(range(45_001, 60_000))
 
-    def __init__(self, extra=()):
+    def __init__(self, settings=None, port=None):
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="kafka-clients-"))
-        self.port, controller = free_port(), free_port()
-        properties = kafka_properties(self.port, controller, self.folder / "data")
-        properties.update(dict(e.split("=", 1) for e in extra))
-        self.config = self.folder / "server.properties"
-        write_properties(self.config, properties)
+        self.port = port or free_port()
+        properties = kafka_properties(self.port, free_port(), self.folder / "data") | (settings or {})
+        self.config = write_properties(self.folder / "server.properties", properties)
         java("kafka.tools.StorageTool", "format", "-t", "Ringlog_client_suite_A", "-c", str(self.config))
         self.start()
 
@@ -215,18 +234,6 @@ class Kafka(Stoppable):
             said = (self.folder / "log").read_text(errors="replace")[-3000:]
             raise RuntimeError(f"{error}; it said:\n{said}") from None
 
-    @property
-    def address(self):
-        return f"127.0.0.1:{self.port}"
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def terminate(self):
-        self.process.send_signal(signal.SIGTERM)
-        return self.process.wait(timeout=START_S)
-
     def await_metadata(self):
         """Kafka responds when its controller has a change, and its broker applies it later, in order. So this changes a marker and
         waits for it; twice, because the metadata cache is updated before the dynamic configuration of the same batch."""
@@ -242,6 +249,18 @@ class Kafka(Stoppable):
         self.kill()
         self.log.close()
         shutil.rmtree(self.folder, ignore_errors=True)
+
+
+def start(name: str, settings: dict | None = None) -> Broker:
+    """A broker of the kind that `--against` or a test's parameter names."""
+    return Kafka(settings) if name == "kafka" else Ringlog(overrides(settings or {}))
+
+
+def run(line: list, **options: object) -> subprocess.CompletedProcess:
+    """Runs a program that must succeed, and captures its output as text."""
+    done = subprocess.run(line, capture_output=True, text=True, check=False, **options)
+    assert done.returncode == 0, f"{line} exited with {done.returncode}\n{done.stdout[-3000:]}\n{done.stderr[-3000:]}"
+    return done
 
 
 def jvm():
@@ -267,9 +286,7 @@ def compiled(into, *names, jars=()):
     if not kept.exists():
         # The test's folder may also hold the log directories of running brokers.
         output = pathlib.Path(into) / "javac"
-        done = subprocess.run([needs.program("javac"), "-J-XX:-UsePerfData", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-d", output, "-cp", path, *map(str, sources)], capture_output=True, text=True, timeout=120)
-        if done.returncode != 0:
-            raise AssertionError(f"javac {' '.join(names)} ended with {done.returncode}\n{done.stdout}\n{done.stderr}")
+        run([needs.program("javac"), "-J-XX:-UsePerfData", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-d", output, "-cp", path, *sources], timeout=120)
         kept.parent.mkdir(exist_ok=True)
         copy = tempfile.mkdtemp(dir=kept.parent)
         shutil.copytree(output, copy, dirs_exist_ok=True)
@@ -306,7 +323,7 @@ TOOLS = {
 Ran = collections.namedtuple("Ran", "code out err")
 
 
-class ToolHost:
+class ToolHost(Stoppable):
     """One JVM that runs Kafka's tools one after the other: alone, each costs a second of processor to start."""
 
     def __init__(self):

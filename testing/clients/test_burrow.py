@@ -116,9 +116,8 @@ class Burrow:
 
 @pytest.fixture
 def burrow(tmp_path, broker, zookeeper):
-    running = Burrow(tmp_path, broker, zookeeper)
-    yield running
-    running.stop()
+    with Burrow(tmp_path, broker, zookeeper) as running:
+        yield running
 
 
 class Committer:

@@ -1,24 +1,18 @@
 """Our own face: `ringlog topics`, `configs`, `offsets`, `delete-records`, `log-dirs`, on our broker (`--against kafka`: on a Kafka).
 What each prints for programs is a document whose `schema` names its shape."""
 import json
-import os
-import subprocess
 
 import pytest
 
 import servers
-from ours import Running, without_progress
+from ours import Running, ours
 from test_tools import fill
-
-BINARY = os.environ.get("RINGLOG_BIN", str(servers.ROOT / "target" / "release" / "ringlog"))
 
 
 def run(*args, code=0):
     """(standard output, standard error) of a command, which ends with `code`."""
-    done = subprocess.run([BINARY, *map(str, args)], capture_output=True, text=True, timeout=60)
-    assert done.returncode == code, (args, done)
-    assert "panicked" not in done.stderr, done.stderr
-    return done.stdout, without_progress(done.stderr)
+    ran = ours(*args, code=code)
+    return ran.out.decode(), ran.err
 
 
 def document(*args):
@@ -150,7 +144,7 @@ def test_an_address_that_the_cluster_names_and_nobody_can_reach(tmp_path):
     port, dead = servers.free_port(), servers.free_port()
     file = tmp_path / "server.properties"
     file.write_text(f"listeners=PLAINTEXT://127.0.0.1:{port}\nadvertised.listeners=PLAINTEXT://127.0.0.1:{dead}\nlog.dirs={tmp_path / 'data'}\n")
-    with Running([BINARY, "start", file, *servers.HTTP_OVERRIDES]) as server:
+    with Running([servers.BINARY, "start", file, *servers.HTTP_OVERRIDES]) as server:
         server.await_ready()
         run("topics", "create", "a", "-b", f"127.0.0.1:{port}")
         err = run("offsets", "a", "-b", f"127.0.0.1:{port}", code=3)[1]

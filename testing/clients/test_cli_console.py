@@ -132,8 +132,7 @@ def test_a_broker_that_restarts_loses_and_doubles_nothing(topic_name):
                 if i in (80, 160):
                     # A command that finds no broker at its start ends.
                     wait_for(lambda: consumer.lines)
-                    broker.kill()
-                    broker.start()
+                    broker.kill_and_restart()
                 time.sleep(0.004)
             _, err = producer.communicate(timeout=30)
             assert producer.returncode == 0, err

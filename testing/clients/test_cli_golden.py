@@ -24,25 +24,22 @@ TOOLS = ["kafka-topics", "kafka-configs", "kafka-get-offsets", "kafka-delete-rec
 
 
 def ours(tool, *args, env=None):
-    binary = os.environ.get("RINGLOG_BIN", str(servers.ROOT / "target" / "release" / "ringlog"))
-    done = subprocess.run([binary, tool, *map(str, args)], capture_output=True, text=True, timeout=60, env={**os.environ, **(env or {})})
+    done = subprocess.run(command(tool, *args), capture_output=True, text=True, timeout=60, env={**os.environ, **(env or {})})
     assert "Exception" not in done.stderr and "\tat " not in done.stderr and "panicked" not in done.stderr, done.stderr
     return Ran(done.returncode, done.stdout, without_progress(done.stderr))
 
 
 @pytest.fixture(scope="module")
 def host():
-    host = ToolHost()
-    yield host
-    host.stop()
+    with ToolHost() as host:
+        yield host
 
 
 @pytest.fixture(scope="module", params=tiers.cases(["ringlog", "kafka"], quick=["ringlog"]))
 def target(request):
     """A broker of either kind."""
-    server = servers.Kafka() if request.param == "kafka" else servers.Ringlog()
-    yield server
-    server.stop()
+    with servers.start(request.param) as server:
+        yield server
 
 
 def masked(text, *names):
@@ -241,8 +238,7 @@ def test_health_checks_of_containers(target):
 
 
 def test_called_by_its_name(target, topics, tmp_path):
-    binary = os.environ.get("RINGLOG_BIN", str(servers.ROOT / "target" / "release" / "ringlog"))
-    subprocess.run([binary, "install-links", "--sh", tmp_path], check=True, capture_output=True)
+    subprocess.run([servers.BINARY, "install-links", "--sh", tmp_path], check=True, capture_output=True)
     expect = ours("kafka-topics", "--list", "--bootstrap-server", target.address).out
     done = subprocess.run([tmp_path / "kafka-topics.sh", "--list", "--bootstrap-server", target.address], capture_output=True, text=True, timeout=30)
     assert (done.returncode, done.stdout, done.stderr) == (0, expect, "")
@@ -319,10 +315,9 @@ def test_a_file_of_client_properties(target, topics, tmp_path):
 
 def test_a_reader_who_has_seen_enough(target, topics):
     """`… | head -1` is no failure and no panic."""
-    binary = os.environ.get("RINGLOG_BIN", str(servers.ROOT / "target" / "release" / "ringlog"))
     read, write = os.pipe()
     os.close(read)
-    done = subprocess.run([binary, "kafka-topics", "--list", "--bootstrap-server", target.address], stdout=write, stderr=subprocess.PIPE, timeout=30)
+    done = subprocess.run([servers.BINARY, "kafka-topics", "--list", "--bootstrap-server", target.address], stdout=write, stderr=subprocess.PIPE, timeout=30)
     os.close(write)
     assert (done.returncode, done.stderr) == (0, b"")
 
@@ -453,8 +448,7 @@ def test_configs_of_brokers(host, target, topics):
 
 
 def broker_id(target):
-    text = subprocess.run([os.environ.get("RINGLOG_BIN", str(servers.ROOT / "target" / "release" / "ringlog")), "topics", "describe", "-b",
-                           target.address, "-o", "json"], capture_output=True, text=True, timeout=30).stdout
+    text = servers.run(command("topics", "describe", "-b", target.address, "-o", "json"), timeout=30).stdout
     return json.loads(text)["topics"][0]["partitions"][0]["leader"]
 
 

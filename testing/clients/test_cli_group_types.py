@@ -17,9 +17,8 @@ VIEWS = [f"{view} {verbose}" for view in ("--offsets", "--members", "--state") f
 
 @pytest.fixture(scope="module", params=tiers.cases(["ringlog", "kafka"], quick=["ringlog"]))
 def target(request):
-    server = servers.Kafka(f"{key}={value}" for key, value in SETTINGS.items()) if request.param == "kafka" else servers.Ringlog(settings=SETTINGS)
-    yield server
-    server.stop()
+    with servers.Kafka(SETTINGS) if request.param == "kafka" else servers.Ringlog(settings=SETTINGS) as server:
+        yield server
 
 
 def both(target, tool, line, code=0, prepare=lambda: None):

@@ -146,9 +146,8 @@ def history(count, silent_minutes=0):
 def with_history(tmp_path_factory):
     histories = {"ok": history(2), "warn": history(5), "stall": history(8), "stop": history(8, silent_minutes=30), "rewind": history(10),
                  "idle": [(31, 5, 4), (30, 0, 5), (5, 5, None)]}
-    server = servers.Ringlog(data=commit_history.write(tmp_path_factory.mktemp("history") / "data", histories))
-    yield server
-    server.stop()
+    with servers.Ringlog(data=commit_history.write(tmp_path_factory.mktemp("history") / "data", histories)) as server:
+        yield server
 
 
 def verdict(broker, group, window=3, interval=600):

@@ -126,15 +126,12 @@ def test_dump_log_prints_what_kafkas_prints(dumped_segment, options):
 def dumped_segment(tmp_path_factory):
     """Batches with keys, headers, tombstones, two codecs, and without a producer's id."""
     data = tmp_path_factory.mktemp("dump") / "data"
-    broker = servers.Ringlog(data=data)
-    try:
+    with servers.Ringlog(data=data) as broker:
         at = ("-b", broker.address)
         ours("produce", "t", "-k", "key", "-H", "h=1", "-H", "g=2", *at, stdin="hello\nna\u00efve \ud55c\uad6d\n".encode())
         ours("produce", "t", "-z", "lz4", *at, stdin=b"aaaaaaaaaaaaaa\nbbbbbbbbbbbbbb\n")
         ours("produce", "t", "-K", ":", "--null", "NULL", *at, stdin=b"a:NULL\n")
         ours("produce", "t", "--acks", "1", *at, stdin=b"x\n")
-    finally:
-        broker.terminate()
     return data / "t-0" / "00000000000000000000.log"
 
 

@@ -41,9 +41,8 @@ def committed(broker, topic, count):
 
 @pytest.fixture(scope="module", params=tiers.cases(["ringlog", "kafka"], quick=["ringlog"]))
 def target(request):
-    server = servers.Kafka() if request.param == "kafka" else servers.Ringlog()
-    yield server
-    server.stop()
+    with servers.start(request.param) as server:
+        yield server
 
 
 def test_the_consumer_counts_what_the_producer_sent(broker, topic):

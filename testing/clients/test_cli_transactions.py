@@ -23,10 +23,8 @@ AGE_MS = 20 * 60_000 + 30_000
 @pytest.fixture(scope="module")
 def lax(request):
     """A broker that takes a transaction's records without asking the coordinator, as all did before Kafka 3.6."""
-    setting = "transaction.partition.verification.enable=false"
-    server = servers.Kafka([setting]) if request.config.getoption("--against") == "kafka" else servers.Ringlog(["--override", setting])
-    yield server
-    server.stop()
+    with servers.start(request.config.getoption("--against"), {"transaction.partition.verification.enable": "false"}) as server:
+        yield server
 
 
 @pytest.fixture

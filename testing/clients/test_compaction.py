@@ -2,7 +2,6 @@
 library reads across the gaps, Kafka's own dump-log takes the files, and a SIGKILL in the middle loses nothing."""
 import asyncio
 import itertools
-import pathlib
 import random
 import subprocess
 import time
@@ -18,11 +17,12 @@ import conftest
 import needs
 import servers
 from adapters import kafka_python_consumer, read_partition
+from ours import ours, wait_for
 
 # Makes compaction happen while we look: small segments, a pass as soon as anything is dirty.
 CONFIGS = {"cleanup.policy": "compact", "segment.ms": "500", "segment.bytes": "1048576", "min.cleanable.dirty.ratio": "0.01",
            "delete.retention.ms": "1000"}
-OFTEN = ["--override", "log.cleaner.backoff.ms=100"]
+OFTEN = {"log.cleaner.backoff.ms": 100}
 #: The records that roll segments have distinct keys, so that a compacted log does not change between two reads.
 ROLLS = itertools.count()
 
@@ -30,10 +30,8 @@ ROLLS = itertools.count()
 @pytest.fixture
 def cleaner(request):
     """A broker whose cleaner looks often."""
-    against_kafka = request.config.getoption("--against") == "kafka"
-    server = servers.Kafka(["log.cleaner.backoff.ms=100"]) if against_kafka else servers.Ringlog(OFTEN)
-    yield server
-    server.stop()
+    with servers.start(request.config.getoption("--against"), OFTEN) as server:
+        yield server
 
 
 def make_topic(broker, name, **configs):
@@ -76,14 +74,9 @@ def read(broker, topic):
     return [(it.offset, it.key, it.value) for it in read_partition(broker.address, topic, auto_offset_reset="earliest")]
 
 
-def wait_until(broker, topic, ready, what, seconds=60):
-    deadline = time.monotonic() + seconds
-    while True:
-        found = read(broker, topic)
-        if ready(found):
-            return found
-        assert time.monotonic() < deadline, f"not {what} after {seconds} s: {len(found)} records"
-        time.sleep(0.3)
+def wait_until(broker, topic, ready, what):
+    """Returns the records once they are `ready`."""
+    return wait_for(lambda: ready(found := read(broker, topic)) and found, seconds=60, every=0.3, what=f"{topic} being {what}")
 
 
 def is_compacted(keys):
@@ -176,15 +169,14 @@ def test_tombstones_go_after_their_retention(cleaner, topic_name):
             sender.send(topic, key=f"k{key}".encode(), value=None).get(30)
         sender.close()
     push_out(cleaner, kept)
-    deadline = time.monotonic() + 60
-    while True:
+
+    def are_tombstones_gone():
         # Only what is new makes a pass worth it.
         push_out(cleaner, topic_name)
-        found = read(cleaner, topic_name)
-        left = {key for _, key, _ in found if not key.startswith(b"roll")}
-        if left == {f"k{key}".encode() for key in range(1, 10, 2)}:
-            break
-        assert time.monotonic() < deadline, f"tombstones are still there: {found}"
+        left = {key for _, key, _ in read(cleaner, topic_name) if not key.startswith(b"roll")}
+        return left == {f"k{key}".encode() for key in range(1, 10, 2)}
+
+    wait_for(are_tombstones_gone, seconds=60, every=0)
     push_out(cleaner, kept)
     found = wait_until(cleaner, kept, is_compacted(10), "compacted with its tombstones")
     assert {key for _, key, value in found if value is None} == {f"k{key}".encode() for key in range(0, 10, 2)}
@@ -232,17 +224,14 @@ def test_kafkas_dump_log_reads_what_is_left(cleaner, topic_name):
     assert offsets == [offset for offset, _, _ in found]
     assert "isvalid: true" in out and "isvalid: false" not in out, out
     assert "Could not" not in err and "corrupt" not in err.lower(), err
-    binary = pathlib.Path(cleaner.binary)
-    verified = subprocess.run([binary, "verify", cleaner.folder], capture_output=True, text=True, timeout=60)
-    assert verified.returncode == 0, verified.stdout + verified.stderr
+    ours("verify", cleaner.folder)
 
 
 @pytest.mark.ours
 def test_committed_offsets_survive_their_compaction(cleaner, topic_name):
     """`__consumer_offsets` is compacted too, and loading it goes across the gaps."""
     cleaner.stop()
-    with servers.Ringlog([*OFTEN, "--override", "log.roll.ms=300", "--override",
-                          "log.cleaner.min.cleanable.ratio=0.01", "--override", "offsets.topic.num.partitions=1"]) as server:
+    with servers.start("ringlog", {**OFTEN, "log.roll.ms": 300, "log.cleaner.min.cleanable.ratio": 0.01, "offsets.topic.num.partitions": 1}) as server:
         make_topic(server, topic_name)
         write(server, topic_name, rounds=1, keys=500)
         place = kafka.TopicPartition(topic_name, 0)
@@ -258,12 +247,8 @@ def test_committed_offsets_survive_their_compaction(cleaner, topic_name):
         for consumer in consumers.values():
             consumer.close()
         folder = server.folder / "__consumer_offsets-0"
-        deadline = time.monotonic() + 30
-        while not (folder / "ringlog.compacted").exists():
-            assert time.monotonic() < deadline, list(folder.iterdir())
-            time.sleep(0.2)
-        server.kill()
-        server.start()
+        wait_for((folder / "ringlog.compacted").exists, seconds=30, every=0.2)
+        server.kill_and_restart()
         for group, expected in (("a", 119), ("b", 119), ("c", 9)):
             consumer = kafka_python_consumer(bootstrap_servers=server.address, group_id=group, enable_auto_commit=False)
             assert consumer.committed(place) == expected, group
@@ -283,8 +268,7 @@ def test_sigkill_while_compacting_loses_nothing(cleaner, topic_name):
         # Many keys, so that a pass takes a while, and a kill at any moment of one.
         last.update(write(cleaner, topic_name, rounds=3, keys=600, first=3 * life))
         time.sleep(rng.random() * 0.4)
-        cleaner.kill()
-        cleaner.start()
+        cleaner.kill_and_restart()
         by_key = {}
         for offset, key, value in read(cleaner, topic_name):
             by_key[key] = (offset, value)

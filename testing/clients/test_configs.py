@@ -219,13 +219,8 @@ def test_resources_are_listed(broker, topic):
 @pytest.fixture
 def quick(request):
     """A broker that looks for segments to delete all the time, with its own data."""
-    often = ["log.retention.check.interval.ms=100", "log.initial.task.delay.ms=0"]
-    if request.config.getoption("--against") == "kafka":
-        server = servers.Kafka(often)
-    else:
-        server = servers.Ringlog([part for setting in often for part in ("--override", setting)])
-    yield server
-    server.stop()
+    with servers.start(request.config.getoption("--against"), {"log.retention.check.interval.ms": 100, "log.initial.task.delay.ms": 0}) as server:
+        yield server
 
 
 def earliest(broker, topic):
@@ -280,8 +275,7 @@ def test_what_is_acknowledged_outlives_a_kill():
                                                       (BROKER, "", [("log.roll.ms", SET, str(number + 1))])])
             assert [code for _, _, code, _ in answer] == [0, 0, 0]
             if number % 5 == 4:
-                broker.kill()
-                broker.start()
+                broker.kill_and_restart()
             assert overrides(broker, "t") == {"retention.ms": str(number), "segment.ms": str(number + 1)}
             assert value(broker, GROUP, "g", "consumer.session.timeout.ms") == (str(45000 + number), 8)
             assert value(broker, BROKER, "1", "log.roll.ms") == (str(number + 1), 3)
@@ -315,7 +309,7 @@ def test_connections_and_log_levels_follow_at_once():
         eventually(lambda: opened(12), 0)
         size = broker.log_path.stat().st_size
         raw.incremental(broker.address, [(LOGGER, "1", [("engine", SET, "TRACE"), ("broker", SET, "DEBUG"), ("node", SET, "DEBUG")])])
-        eventually(lambda: broker.log_path.read_text()[size:].count("log levels were changed by a client"), 1)
+        eventually(lambda: broker.said()[size:].count("log levels were changed by a client"), 1)
         raw.incremental(broker.address, [(LOGGER, "1", [("root", SET, "FATAL"), ("engine", DELETE, None), ("broker", DELETE, None), ("node", DELETE, None)])])
 
         def logged():

@@ -10,7 +10,7 @@ import urllib.request
 import pytest
 import servers
 from confluent_kafka.admin import AdminClient, ConfigResource
-from test_groups import until
+from ours import wait_for
 
 CLI = "org.apache.kafka.connect.cli."
 JARS = [f"{servers.ECOSYSTEM_LIBS}/slf4j-simple-1.7.36.jar"]
@@ -55,7 +55,7 @@ class Worker:
 
     def until(self, condition, what, seconds=180):
         try:
-            until(condition, seconds, what)
+            wait_for(condition, seconds, what=what)
         except AssertionError as error:
             said = open(self.log.name, errors="replace").read()[-3000:]
             raise AssertionError(f"{error}; the worker ended with {self.process.poll()} and said:\n{said}") from None
@@ -163,8 +163,7 @@ def test_distributed(broker, topic, tmp_path):
         lines.write(300)
         two.until(lines.all_came, "every line coming out after a worker's death")
         # What a broker that was killed had promised is there when it comes back.
-        broker.kill()
-        broker.start()
+        broker.kill_and_restart()
         lines.write(300)
         two.until(lines.all_came, "every line coming out after the broker's death")
         assert two.ask("/connectors/in", method="DELETE")[0] == 204

@@ -82,9 +82,8 @@ def test_acknowledged_records_survive_sigkill(request, topic_name, io, transport
     print(f"RINGLOG_SEED={seed}")
     rng = random.Random(seed)
     # Small segments, so that kills meet rolls as well.
-    broker = servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"], io=io, transport=transport)
-    committed = 0
-    try:
+    with servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"], io=io, transport=transport) as broker:
+        committed = 0
         make_topic(broker, topic_name, PARTITIONS, {"segment.bytes": "1048576"})
         writer = Writer(broker.address, topic_name)
         writer.start()
@@ -93,13 +92,10 @@ def test_acknowledged_records_survive_sigkill(request, topic_name, io, transport
             time.sleep(rng.uniform(0.05, 0.6))
             if kill % 10 == 5:
                 committed = commit_forward(broker.address, topic_name, committed)
-            broker.kill()
-            broker.start()
+            broker.kill_and_restart()
         writer.finish()
         check(writer, read_all(broker.address, topic_name))
         assert last_commit(broker.address, topic_name) >= committed
-    finally:
-        broker.stop()
 
 
 def check(writer, got):

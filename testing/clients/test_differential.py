@@ -5,7 +5,6 @@ there must be needed: one that no longer matches a difference fails the test, so
 `--against kafka` Kafka is compared with itself, which proves that what is printed does not depend on a run."""
 import concurrent.futures
 import re
-import subprocess
 
 import pytest
 import servers
@@ -36,8 +35,7 @@ DELIBERATE = [
 def transcript(server, classes):
     """The lines of one run by name, without the errors' messages, which are for people."""
     command = servers.java_command("AdminCalls", server.address, classes=[classes])
-    done = subprocess.run(command, capture_output=True, text=True, timeout=400)
-    assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-2000:]
+    done = servers.run(command, timeout=400)
     assert done.stdout.splitlines()[-1] == "end", "the program ended early:\n" + done.stdout[-2000:]
     lines = {}
     for line in done.stdout.splitlines()[:-1]:
@@ -59,7 +57,7 @@ SETTINGS = {
 
 
 def of_kafka(classes):
-    with servers.Kafka([f"{key}={value}" for key, value in SETTINGS.items()]) as server:
+    with servers.Kafka(SETTINGS) as server:
         return transcript(server, classes)
 
 

@@ -7,9 +7,8 @@ from confluent_kafka import Consumer, Producer
 
 import servers
 from conftest import make_topic
-from ours import ours
+from ours import ours, wait_for
 from test_consumer_protocol import Member
-from test_groups import until
 
 pytestmark = pytest.mark.ours
 
@@ -33,9 +32,9 @@ def groups_of_both_protocols(address, topic):
     classic = Consumer({"bootstrap.servers": address, "group.id": f"old-{topic}", "auto.offset.reset": "earliest", "client.id": 'a "b"'})
     classic.subscribe([topic])
     try:
-        until(lambda: classic.poll(0.2) and classic.assignment(), what="the classic member reading")
+        wait_for(lambda: classic.poll(0.2) and classic.assignment(), what="the classic member reading")
         classic.commit(asynchronous=False)
-        until(lambda: member.owned, what="the new member owning partitions")
+        wait_for(lambda: member.owned, what="the new member owning partitions")
     finally:
         classic.close()
         member.leave()
@@ -61,8 +60,8 @@ def in_every_internal_topic(server):
 
 
 #: One partition each, so that every file has something in it.
-SMALL = ["share.coordinator.state.topic.num.partitions=1", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
-         "group.initial.rebalance.delay.ms=0"]
+SMALL = {"share.coordinator.state.topic.num.partitions": 1, "offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1,
+         "group.initial.rebalance.delay.ms": 0}
 
 
 @pytest.fixture(scope="module")
@@ -120,11 +119,8 @@ def test_groups_of_ours(tmp_path, topic_name):
 
 
 def test_numbers_and_classes_of_others(tmp_path):
-    broker = servers.Ringlog(data=tmp_path / "data")
-    try:
+    with servers.Ringlog(data=tmp_path / "data") as broker:
         ours("produce", "n", "--whole", "/dev/stdin", "-b", broker.address, stdin=(258).to_bytes(4, "big"))
-    finally:
-        broker.terminate()
     files = [broker.folder / "n-0" / "00000000000000000000.log"]
     said = same(files, "--value-decoder-class", "org.apache.kafka.tools.api.IntegerDecoder")
     assert said.endswith(" payload: 258\n")

@@ -1,7 +1,6 @@
 """The everyday practice of a Kafka user, word for word, with Kafka's own tools and with ours under the same names.
 
 One long story on purpose: each step stands on the one before, as it does at a terminal."""
-import os
 import re
 import subprocess
 import time
@@ -13,14 +12,12 @@ import tiers
 
 #: Our program under the names of Kafka's tools, and those tools themselves.
 FACES = ["kafka", "ringlog"]
-BINARY = os.environ.get("RINGLOG_BIN", str(servers.ROOT / "target" / "release" / "ringlog"))
-CLASSES = dict(servers.TOOLS, configs="kafka.admin.ConfigCommand")
 
 
 def command(face, tool, *args):
     if face == "kafka":
-        return servers.java_command(CLASSES[tool], *args)
-    return [BINARY, f"kafka-{tool}", *map(str, args)]
+        return servers.java_command(servers.TOOLS[tool], *args)
+    return [servers.BINARY, f"kafka-{tool}", *map(str, args)]
 
 
 @pytest.fixture(params=tiers.cases(FACES, quick=["ringlog"]))

@@ -88,8 +88,7 @@ def test_streams_counts_each_word_once(broker, topic_name, tmp_path):
 
     with test_streams.running(*arguments) as first:
         write_until_it_counts()
-        broker.kill()
-        broker.start()
+        broker.kill_and_restart()
         write_until_it_counts()
         first.end(signal.SIGKILL)
     with test_streams.running(*arguments):

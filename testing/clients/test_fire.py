@@ -8,7 +8,6 @@ go, and new ones join; the broker is killed and comes back. Whatever the client 
 
 `--fire-seconds` says how long; the seed of what happens when is printed and taken from `--fire-seed`."""
 import collections
-import pathlib
 import random
 import signal
 import subprocess
@@ -23,9 +22,8 @@ import needs
 import servers
 import tiers
 from conftest import make_topic
-from test_groups import until
+from ours import wait_for
 
-HERE = pathlib.Path(__file__).resolve().parent
 PARTITIONS = 6
 SESSION_MS = 6_000
 CLASSIC = {"session.timeout.ms": SESSION_MS, "heartbeat.interval.ms": 500}
@@ -39,12 +37,12 @@ def java(**settings):
 
 
 def python(library, settings):
-    return lambda fire: [sys.executable, str(HERE / "fire_member.py"), library, fire.broker.address, fire.topic, fire.group,
+    return lambda fire: [sys.executable, str(servers.HERE / "fire_member.py"), library, fire.broker.address, fire.topic, fire.group,
                          *(f"{key}={value}" for key, value in settings.items())]
 
 
 def kafkajs(fire):
-    return [*needs.node(), str(HERE / "kafkajs_client.js"), "fire", fire.broker.address, fire.topic, fire.group, str(SESSION_MS)]
+    return [*needs.node(), str(servers.HERE / "kafkajs_client.js"), "fire", fire.broker.address, fire.topic, fire.group, str(SESSION_MS)]
 
 
 JAVA_CLASSIC = {key.replace(".", "_"): value for key, value in CLASSIC.items()}
@@ -243,7 +241,7 @@ def test_under_fire(broker, topic_name, kind, tmp_path, request):
     try:
         for _ in range(3):
             fire.join()
-        until(fire.shared, 60, "three members sharing all partitions")
+        wait_for(fire.shared, 60, what="three members sharing all partitions")
         # Only the pauses count as time, so that a seed gives the same number of faults on every machine.
         paused, seconds, broker_dies = 0, request.config.getoption("--fire-seconds"), True
         while paused < seconds:
@@ -257,11 +255,11 @@ def test_under_fire(broker, topic_name, kind, tmp_path, request):
                 broker_dies = False
             time.sleep(pause)
         fire.wake()
-        until(lambda: len(writer.acked) > 300, 90, "300 acknowledgements")
+        wait_for(lambda: len(writer.acked) > 300, 90, what="300 acknowledgements")
         writer.stop()
-        until(lambda: writer.acked <= fire.seen(), 90, "the group processing every record")
-        until(fire.shared, 90, "every partition having an owner")
-        until(lambda: len(set(map(tuple, committed(broker, fire.group, topic_name)))) == 1, 60, "the group committing everything")
+        wait_for(lambda: writer.acked <= fire.seen(), 90, what="the group processing every record")
+        wait_for(fire.shared, 90, what="every partition having an owner")
+        wait_for(lambda: len(set(map(tuple, committed(broker, fire.group, topic_name)))) == 1, 60, what="the group committing everything")
         generations = check_generations(fire.members)
         check_times(fire.members)
         print(f"{len(writer.acked)} records, {len(fire.members)} members, {generations} generations told")

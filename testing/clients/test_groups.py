@@ -6,7 +6,6 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 
 import pytest
 from aiokafka import AIOKafkaConsumer
@@ -15,16 +14,7 @@ from confluent_kafka import Consumer, TopicPartition
 import needs
 import servers
 from adapters import BY_NAME, STAMP, Record, kafka_python_consumer
-from ours import Running, described
-
-
-def until(condition, seconds=90, what="it"):
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        if condition():
-            return
-        time.sleep(0.05)
-    raise AssertionError(f"{what} did not happen within {seconds} s")
+from ours import Running, described, wait_for
 
 
 class Member:
@@ -96,13 +86,13 @@ def test_a_group_shares_and_rebalances(broker, topic, library):
     group = f"g-{topic}"
     BY_NAME["confluent-kafka"].produce(broker.address, topic, [Record(None, b"%d" % i, [], STAMP, i % 3) for i in range(300)], "none")
     first = Member(library, broker.address, topic, group)
-    until(lambda: first.owned == {0, 1, 2} or first.error, what="the first member owning all partitions")
+    wait_for(lambda: first.owned == {0, 1, 2} or first.error, what="the first member owning all partitions")
     second = Member(library, broker.address, topic, group)
-    until(lambda: shared([first, second], 3) or first.error or second.error, what="two members sharing")
+    wait_for(lambda: shared([first, second], 3) or first.error or second.error, what="two members sharing")
     assert first.error is None and second.error is None, (first.error, second.error)
     first.leave()
-    until(lambda: second.owned == {0, 1, 2}, what="the second member taking over")
-    until(lambda: len(set(first.seen + second.seen)) == 300, what="every record seen")
+    wait_for(lambda: second.owned == {0, 1, 2}, what="the second member taking over")
+    wait_for(lambda: len(set(first.seen + second.seen)) == 300, what="every record seen")
     second.leave()
 
 
@@ -117,12 +107,12 @@ def test_kafkajs_group(broker, topic):
 
     members = [Running(line)]
     try:
-        until(lambda: owned(members[0]) == 3, what="the first member owning all partitions")
+        wait_for(lambda: owned(members[0]) == 3, what="the first member owning all partitions")
         members.append(Running(line))
-        until(lambda: sorted(map(owned, members)) == [1, 2], what="two members sharing")
+        wait_for(lambda: sorted(map(owned, members)) == [1, 2], what="two members sharing")
         assert members[1].interrupt() == 0, members[1].errors
-        until(lambda: owned(members[0]) == 3, what="the first member taking over")
-        until(lambda: [it["lag"] for it in described(broker, group)["offsets"]] == [0] * 3, what="everything committed")
+        wait_for(lambda: owned(members[0]) == 3, what="the first member taking over")
+        wait_for(lambda: [it["lag"] for it in described(broker, group)["offsets"]] == [0] * 3, what="everything committed")
         assert members[0].interrupt() == 0, members[0].errors
         assert sum(json.loads(member.lines[-1])["seen"] for member in members) >= 30
     finally:
@@ -141,7 +131,7 @@ def test_a_dead_member_is_replaced(broker, topic):
                 break
         victim.send_signal(signal.SIGKILL)
         survivor = Member("confluent", broker.address, topic, group)
-        until(lambda: survivor.owned == {0, 1, 2}, what="the survivor taking over after the session timeout")
+        wait_for(lambda: survivor.owned == {0, 1, 2}, what="the survivor taking over after the session timeout")
         survivor.leave()
     finally:
         victim.kill()
@@ -156,13 +146,13 @@ def test_commits_survive_and_static_members_keep_their_place(broker, topic):
     consumer = Consumer(settings)
     consumer.subscribe([topic])
     got = []
-    until(lambda: len(got) >= 5 or got.extend(consumer.consume(5 - len(got), 0.5)), what="five records")
+    wait_for(lambda: len(got) >= 5 or got.extend(consumer.consume(5 - len(got), 0.5)), what="five records")
     consumer.commit(offsets=[TopicPartition(topic, 0, 5)], asynchronous=False)
     consumer.close()
     again = Consumer(settings)
     again.subscribe([topic])
     rest = []
-    until(lambda: len(rest) >= 5 or rest.extend(again.consume(5, 0.5)), what="the other five")
+    wait_for(lambda: len(rest) >= 5 or rest.extend(again.consume(5, 0.5)), what="the other five")
     assert [m.offset() for m in rest] == [5, 6, 7, 8, 9]
     assert again.committed([TopicPartition(topic, 0)])[0].offset == 5
     again.close()

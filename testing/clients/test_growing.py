@@ -1,7 +1,6 @@
 """A single node grows into a cluster with its records, offsets and transactional ids, as docs/growing.md describes."""
 import contextlib
 import socket
-import tarfile
 
 import pytest
 import servers
@@ -9,6 +8,7 @@ from clusters import CLUSTER_ID, Cluster, Node
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
 from ours import command, ours, wait_for
+from test_released import unpack
 
 pytestmark = pytest.mark.ours
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -260,9 +260,8 @@ def test_kafkas_steps(tmp_path, is_formatted):
 @pytest.mark.parametrize("release", ["f56da71-killed", "f56da71-from-kafka", "19c43844-killed"])
 def test_the_log_directory_of_a_release_grows_at_its_first_start(tmp_path, release):
     first, *_ = nodes = [FlagNode(tmp_path, node) for node in (1, 2, 3)]
-    with tarfile.open(servers.ROOT / "testing/clients/released" / f"{release}.tar.xz") as archive:
-        for copy in ("single", "grown"):
-            archive.extractall(tmp_path / copy)
+    for copy in ("single", "grown"):
+        unpack(f"{release}.tar.xz", tmp_path / copy)
     with Cluster(nodes) as cluster:
         first.data = tmp_path / "single/data"
         first.start_with()

@@ -2,6 +2,7 @@
 partition, setting, record and committed offset as it was here; and Ringlog takes the folder over again and sees what Kafka changed.
 Without this, trying Ringlog would be a one-way street.
 """
+import contextlib
 import functools
 import struct
 import time
@@ -57,10 +58,8 @@ def commit(address, offsets):
 def contents(address):
     """Everything that a client can know: topics with ids, own settings and records, and committed offsets."""
     # A client of its own, and only once there is a controller to ask: a broker's port is open before that.
-    a, deadline = AdminClient({"bootstrap.servers": address}), time.monotonic() + 60
-    while (metadata := a.list_topics(timeout=30)).controller_id not in metadata.brokers:
-        assert time.monotonic() < deadline, f"{address} names no controller"
-        time.sleep(0.1)
+    a = AdminClient({"bootstrap.servers": address})
+    metadata = wait_for(lambda: (it := a.list_topics(timeout=30)).controller_id in it.brokers and it, seconds=60)
     names = sorted(metadata.topics)
     described = a.describe_topics(TopicCollection(names))
     resources = {resource.name: future for resource, future in a.describe_configs([ConfigResource("topic", n) for n in names]).items()}
@@ -100,19 +99,17 @@ def lines(partition, count, what):
 def compact(address, topic):
     """Waits until only the newest record of each key is left below the active segment."""
     c = Consumer({"bootstrap.servers": address, "group.id": "looks", "auto.offset.reset": "error"})
-    deadline = time.monotonic() + 60
-    while True:
+
+    def is_compacted():
         low, high = watermarks(c, TopicPartition(topic, 0))
-        left = len(read(c, TopicPartition(topic, 0), low, high))
-        if left < (high - low) // 2:
-            return c.close()
-        assert time.monotonic() < deadline, (low, high, left)
-        time.sleep(0.2)
+        return len(read(c, TopicPartition(topic, 0), low, high)) < (high - low) // 2
+
+    wait_for(is_compacted, seconds=60, every=0.2)
+    c.close()
 
 
 def test_a_folder_of_kafkas_goes_there_and_back():
-    kafka, ringlog = servers.Kafka(["offsets.topic.num.partitions=3"]), None
-    try:
+    with servers.Kafka({"offsets.topic.num.partitions": 3}) as kafka, contextlib.ExitStack() as stack:
         at = kafka.address
         create(at, "grown", 1)
         create(at, "altered", 2, retention_ms="123456789")
@@ -126,7 +123,7 @@ def test_a_folder_of_kafkas_goes_there_and_back():
         assert kafka.terminate() in (0, 143)
 
         data = kafka.folder / "data"
-        ringlog = servers.Ringlog(["--override", "log.cleaner.backoff.ms=100"], data=data)
+        ringlog = stack.enter_context(servers.Ringlog(["--override", "log.cleaner.backoff.ms=100"], data=data))
         at = ringlog.address
         kept, _ = java("configs", "--bootstrap-server", at, "--describe", "--all", "--topic", "grown")
         assert " retention.ms=-1 " in kept, "Kafka's file may have said so"
@@ -170,10 +167,6 @@ def test_a_folder_of_kafkas_goes_there_and_back():
         ringlog.start()
         assert_same(contents(ringlog.address), before)
         assert ringlog.terminate() == 0
-    finally:
-        if ringlog:
-            ringlog.stop()
-        kafka.stop()
 
 
 def test_a_folder_that_kafka_never_saw_becomes_kafkas(tmp_path):
@@ -252,8 +245,7 @@ def transactional(address, name):
 def test_transactions_and_repeated_batches_stay_what_they_are():
     """Kafka left indexes and snapshots that speak of the logs as they were: believed again, they would hide committed records behind an
     aborted transaction, and let a batch in twice."""
-    kafka, ringlog = servers.Kafka(["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=2"]), None
-    try:
+    with servers.Kafka({"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 2}) as kafka, contextlib.ExitStack() as stack:
         at = kafka.address
         create(at, "latest", 1, cleanup_policy="compact", segment_bytes="1048576", min_cleanable_dirty_ratio="0.01", delete_retention_ms="1")
         create(at, "rolled", 1, segment_bytes="1048576")
@@ -269,7 +261,7 @@ def test_transactions_and_repeated_batches_stay_what_they_are():
         slow.flush()
         assert kafka.terminate() in (0, 143)
 
-        ringlog = servers.Ringlog(["--override", "log.cleaner.backoff.ms=100"], data=kafka.folder / "data")
+        ringlog = stack.enter_context(servers.Ringlog(["--override", "log.cleaner.backoff.ms=100"], data=kafka.folder / "data"))
         at = ringlog.address
         produce(at, "rolled", [(0, b"k", b"%d" % n * 100_000, None, STAMP + n) for n in range(30)])
         code, offset = send_counted(at, "rolled", 4000, 0)
@@ -290,7 +282,3 @@ def test_transactions_and_repeated_batches_stay_what_they_are():
         slow.commit_transaction(60)
         wait_for(lambda: [value for _, _, value in committed_of(at, "rolled", b"half")] == [b"before", b"after"])
         assert kafka.terminate() in (0, 143)
-    finally:
-        if ringlog:
-            ringlog.stop()
-        kafka.stop()

@@ -1,7 +1,6 @@
 """`group.heartbeat.hold.ms` with real clients: Java's heartbeats are held and its consumers work as usual; others' are not held.
 
 When a held heartbeat ends is tested on a virtual clock in `broker`. The latencies that result are in `bench/clients/latencies.py`."""
-import subprocess
 
 import needs
 import pytest
@@ -38,8 +37,7 @@ def heartbeats(broker, protocol, statistic):
 def test_java_commits_rebalances_and_closes_while_heartbeats_are_held(holding, tmp_path, protocol, instance):
     make_topic(holding, "other", 1)
     line = servers.java_command("Waits", holding.address, "t", "other", "g", protocol, INTERVAL_MS, instance, classes=[servers.compiled(tmp_path, "Waits")])
-    done = subprocess.run(line, capture_output=True, text=True, timeout=400, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+    done = servers.run(line, timeout=400)
     assert done.stdout.split()[::2] == ["commit", "noticed", "shared", "regained", "subscribed", "closed"]
     # The program idles for five intervals and more. A slow machine only adds to this sum.
     assert heartbeats(holding, protocol, "sum") > 2 * INTERVAL_MS / 1000

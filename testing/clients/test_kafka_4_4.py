@@ -36,8 +36,7 @@ def test_a_standalone_node_upgrades_to_a_release():
         ours("kafka-topics", *at, "--create", "--topic", "t", "--config", "max.decompressed.message.bytes=1000")
         ours("kafka-features", *at, "upgrade", "--release-version", "4.4")
 
-        node.kill()
-        node.start()
+        node.kill_and_restart()
         assert b"FinalizedVersionLevel: 4.4-IV2" in ours("kafka-features", *at, "describe").out
         assert ours("kafka-get-offsets", *at, "--topic", "t").out == b"t:0:0\n"
 

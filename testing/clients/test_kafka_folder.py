@@ -2,6 +2,7 @@
 every record, time look-ups, moved starts, committed offsets; and Kafka reads what was appended. Without this, moving from
 Kafka would mean copying every record, and nobody could move back.
 """
+import contextlib
 import random
 import re
 import shutil
@@ -159,9 +160,7 @@ def expect_appended(expected, address):
 
 @pytest.mark.parametrize("end", ["stopped", "killed"])
 def test_kafkas_folder_is_served_and_given_back(end):
-    kafka = servers.Kafka(["offsets.topic.num.partitions=5"])
-    ringlog = None
-    try:
+    with servers.Kafka({"offsets.topic.num.partitions": 5}) as kafka, contextlib.ExitStack() as stack:
         # Kafka writes starts down when it stops and, from half a minute on, now and then: killed, it forgets them itself.
         fill(kafka, trimmed=end == "stopped")
         before = contents(kafka.address)
@@ -172,7 +171,7 @@ def test_kafkas_folder_is_served_and_given_back(end):
         segments = sorted((data / f"{ROLLED}-0").glob("*.log"))
         assert len(segments) >= 4, segments
 
-        ringlog = servers.Ringlog(data=data)
+        ringlog = stack.enter_context(servers.Ringlog(data=data))
         assert_same(contents(ringlog.address), before)
         expect_appended(before, ringlog.address)
         commit(ringlog.address, {(PLAIN, 1): 5, (PLAIN, 0): 40})
@@ -185,8 +184,7 @@ def test_kafkas_folder_is_served_and_given_back(end):
         assert ringlog.terminate() == 0
         ringlog.start()
         assert_same(contents(ringlog.address), before)
-        ringlog.kill()
-        ringlog.start()
+        ringlog.kill_and_restart()
         assert_same(contents(ringlog.address), before)
         assert ringlog.terminate() == 0
         kafkas_dump_log_reads_all(data)
@@ -195,10 +193,6 @@ def test_kafkas_folder_is_served_and_given_back(end):
         shutil.rmtree(data / ".ringlog")
         kafka.start()
         assert_same(contents(kafka.address), before)
-    finally:
-        if ringlog:
-            ringlog.stop()
-        kafka.stop()
 
 
 def kafkas_dump_log_reads_all(data):

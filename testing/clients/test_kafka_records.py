@@ -2,9 +2,9 @@
 those who ask for everything, compaction keeps what was committed, and messages of the formats before 0.11 are there. Without this a
 consumer of committed records would get others, and the last good value of a key could go for the sake of one that never counted.
 """
+import contextlib
 import shutil
 import struct
-import subprocess
 import time
 
 import pytest
@@ -18,6 +18,7 @@ import servers
 import transactors
 from adapters import read_partition
 from conftest import committed_offset, make_topic
+from ours import ours
 from servers import java
 
 pytestmark = pytest.mark.ours
@@ -137,15 +138,9 @@ def put_old_messages(data):
     return expected
 
 
-def ringlog(broker, *words):
-    done = subprocess.run([broker.binary, *words, "-b", broker.address], capture_output=True, text=True, timeout=60)
-    assert done.returncode == 0, done
-    return done.stdout
-
-
 def compact(broker):
     """Compacts the topic, and waits until its older value is gone."""
-    ringlog(broker, "configs", "set", "topic", KEPT, "cleanup.policy=compact", "segment.ms=200", "min.cleanable.dirty.ratio=0.01")
+    ours("configs", "set", "topic", KEPT, "cleanup.policy=compact", "segment.ms=200", "min.cleanable.dirty.ratio=0.01", "-b", broker.address)
     producer = KafkaProducer(bootstrap_servers=broker.address)
     deadline = time.monotonic() + 60
     while b"older" in by_librdkafka(broker.address, KEPT, "read_uncommitted"):
@@ -183,9 +178,7 @@ def producers_of(address, topic):
 @pytest.mark.full
 @pytest.mark.migration
 def test_only_what_was_committed_counts():
-    kafka = servers.Kafka(["offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3"])
-    broker = None
-    try:
+    with servers.Kafka({"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}) as kafka, contextlib.ExitStack() as stack:
         make_topic(kafka, LEDGER, 1, {"segment.bytes": "1048576"})
         for topic in [KEPT, *OLD]:
             make_topic(kafka, topic, 1)
@@ -207,7 +200,7 @@ def test_only_what_was_committed_counts():
         assert len(list((data / f"{LEDGER}-0").glob("*.log"))) > 1, "transactions lie over several segments"
         old = put_old_messages(data)
 
-        broker = servers.Ringlog(["--override", "log.cleaner.backoff.ms=100"], data=data)
+        broker = stack.enter_context(servers.Ringlog(["--override", "log.cleaner.backoff.ms=100"], data=data))
         assert (at_every_offset(broker.address, LEDGER), producers_of(broker.address, LEDGER)) == as_kafka
         # Its next producer finds the transaction that was open, and aborts it.
         transactional(broker.address, "abandoned")
@@ -224,15 +217,13 @@ def test_only_what_was_committed_counts():
             assert committed_offset(broker.address, GROUP, LEDGER) == 5
 
         check(by_librdkafka, by_kafka_python, by_java)
-        broker.kill()
-        broker.start()
+        broker.kill_and_restart()
         check(by_librdkafka)
         compact(broker)
         assert b"good" in by_librdkafka(broker.address, KEPT, "read_committed")
         assert not {b"bad", b"older"} & set(by_librdkafka(broker.address, KEPT, "read_uncommitted"))
         assert broker.terminate() == 0
-        verified = subprocess.run([broker.binary, "verify", str(data)], capture_output=True, text=True, timeout=60)
-        assert verified.returncode == 0, verified
+        ours("verify", data)
 
         # And back: Kafka finds every transaction ended, and the old messages as batches.
         shutil.rmtree(data / ".ringlog")
@@ -240,10 +231,6 @@ def test_only_what_was_committed_counts():
         assert by_librdkafka(kafka.address, LEDGER, "read_committed") == [*sorted_as(everything, committed), b"today"]
         for topic, values in old.items():
             assert by_librdkafka(kafka.address, topic, "read_committed") == values, topic
-    finally:
-        if broker:
-            broker.stop()
-        kafka.stop()
 
 
 def sorted_as(everything, some):
@@ -282,5 +269,4 @@ def test_what_kafka_had_decided_counts_though_its_marker_is_missing(tmp_path):
         for _ in range(2):
             assert transactors.read(broker.address, "t", partitions=1) == {0: ["decided", "plain"]}
             assert by_librdkafka(broker.address, "t", "read_uncommitted") == [b"decided", b"undecided", b"plain"]
-            broker.kill()
-            broker.start()
+            broker.kill_and_restart()

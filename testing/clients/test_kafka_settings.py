@@ -21,7 +21,7 @@ GROUP = "billing"
 @pytest.fixture(scope="module")
 def kafka():
     """A Kafka that has been used for a while, stopped; with what its tools said of it before."""
-    with servers.Kafka(["offsets.topic.num.partitions=3"]) as kafka:
+    with servers.Kafka({"offsets.topic.num.partitions": 3}) as kafka:
         use(kafka)
         # Killed between the deletion and the new name of the folder, Kafka leaves this behind.
         deleted = kafka.folder / "deleted"
@@ -115,16 +115,16 @@ def test_settings_topics_and_offsets_are_those_of_kafka(kafka):
             "orders": 3, "state": 2, "plain": 1, "never-written": 2, "__consumer_offsets": 3}
         assert committed_offset(ringlog.address, GROUP, "orders") == 3
 
-        said = ringlog.log_path.read_text()
+        said = ringlog.said()
         strays = [folder.name for folder in data.iterdir() if folder.name.endswith("-stray")]
         assert len(strays) == 1 and strays[0].startswith("gone-0.") and strays[0] in said
         assert "taken over with their settings: 5 topics, 11 partitions" in said
 
         assert ringlog.terminate() == 0
-        before = len(ringlog.log_path.read_text())
+        before = len(ringlog.said())
         ringlog.start()
         assert settings(ringlog.address, "topics") == kafka.said["topics"]
-        again = ringlog.log_path.read_text()[before:]
+        again = ringlog.said()[before:]
         assert "taken over" not in again, again
         # How long records are kept stands in Kafka's file, and this start was not given it.
         [warning] = [line for line in again.splitlines() if "WARN" in line]
@@ -148,5 +148,5 @@ def test_an_older_kafkas_folders_are_taken_over_whole(kafka):
         assert committed_offset(ringlog.address, GROUP, "orders") == 3
         out, _ = java("get-offsets", "--bootstrap-server", ringlog.address, "--topic", "state")
         assert sum(int(line.rsplit(":", 1)[1]) for line in out.split()) == 20
-        [warning] = [line for line in ringlog.log_path.read_text().splitlines() if "WARN" in line and "taken over" in line]
+        [warning] = [line for line in ringlog.said().splitlines() if "WARN" in line and "taken over" in line]
         assert "3 topics, 6 partitions" in warning and "cleanup.policy=compact before any retention" in warning

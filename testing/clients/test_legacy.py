@@ -26,10 +26,8 @@ pytestmark = pytest.mark.ours
 @pytest.fixture(scope="module")
 def advertising():
     """A broker that lists what it serves."""
-    server = servers.Ringlog(["--override", "legacy.clients=advertised",
-                              "--override", "group.initial.rebalance.delay.ms=500"])
-    yield server
-    server.stop()
+    with servers.start("ringlog", {"legacy.clients": "advertised", "group.initial.rebalance.delay.ms": 500}) as server:
+        yield server
 
 
 @pytest.fixture(scope="session")
@@ -167,7 +165,7 @@ def test_bad_sets_and_bombs(topic_name):
             (wrap(b""), 87), (message(b"no gzip", 1), 2), (good + wrap(good), 87), (b"", 87), (message(b"x", 4), 76),
             (many, 10), (wrap(message(bytes(200 << 20))), 10), (wrap(message(b"x" * 40)[:-4] + b"\xff" * 4), 2),
         ]):
-            assert server.process.poll() is None, f"the broker ended before set {n}:\n{server.log_path.read_text()[-3000:]}"
+            assert server.process.poll() is None, f"the broker ended before set {n}:\n{server.said()[-3000:]}"
             assert produce_2(server.address, topic_name, records) == code, f"set {n}"
         assert produce_2(server.address, topic_name, wrap(good * 3)) == 0, "and the broker goes on"
         grown = peak_bytes(server) - before

@@ -1,9 +1,6 @@
 """Several log directories: Kafka's kafka-log-dirs.sh and kafka-python's admin, against ours and Kafka itself."""
 import json
 import pathlib
-import shutil
-import tempfile
-import time
 
 import pytest
 from kafka import KafkaProducer, TopicPartition, TopicPartitionReplica
@@ -12,21 +9,18 @@ from kafka.admin import KafkaAdminClient
 import servers
 from adapters import kafka_python_consumer
 from conftest import make_topic
+from ours import wait_for
 from servers import java
 
 
 @pytest.fixture(scope="module")
-def two(request):
+def two(request, tmp_path_factory):
     """A broker with two directories, and these."""
-    home = pathlib.Path(tempfile.mkdtemp(prefix="log-dirs-"))
-    dirs = [home / "a", home / "b"]
-    if request.config.getoption("--against") == "kafka":
-        server = servers.Kafka([f"log.dirs={dirs[0]},{dirs[1]}"])
-    else:
-        server = servers.Ringlog(settings={"log.dirs": f"{dirs[0]},{dirs[1]}"})
-    yield server, [str(path) for path in dirs]
-    server.stop()
-    shutil.rmtree(home, ignore_errors=True)
+    home = tmp_path_factory.mktemp("log-dirs")
+    dirs = [str(home / "a"), str(home / "b")]
+    settings = {"log.dirs": ",".join(dirs)}
+    with servers.Kafka(settings) if request.config.getoption("--against") == "kafka" else servers.Ringlog(settings=settings) as server:
+        yield server, dirs
 
 
 def described(server, topic):
@@ -97,11 +91,7 @@ def test_a_replica_moves_with_its_records(two, topic_name):
     (target,) = [path for path in dirs if path != source]
     assert alter(server, {(topic_name, 0): target}) == {(topic_name, 0): "NoError"}
     fill(server, topic_name, 1, 500)
-    end = time.monotonic() + 30
-    while time.monotonic() < end:
-        after, _ = described(server, topic_name)
-        if not after[source]:
-            break
+    after = wait_for(lambda: not (listed := described(server, topic_name)[0])[source] and listed, seconds=30, every=0)
     assert after[source] == {} and after[target][0][1:] == (0, False), after
     assert (pathlib.Path(target) / f"{topic_name}-0").is_dir()
     assert not (pathlib.Path(source) / f"{topic_name}-0").exists()

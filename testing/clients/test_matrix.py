@@ -28,9 +28,8 @@ def comparable(adapter, records):
 
 @pytest.fixture(scope="module")
 def behind_gateway():
-    server = servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"], transport="quic")
-    yield server
-    server.stop()
+    with servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"], transport="quic") as server:
+        yield server
 
 
 def round_trip(broker, topic, client, codec):

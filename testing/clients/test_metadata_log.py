@@ -3,13 +3,13 @@ import json
 import re
 import shutil
 import subprocess
-import tarfile
 
 import pytest
 
 import servers
 import tiers
 from ours import ours
+from test_released import unpack
 
 pytestmark = pytest.mark.ours
 
@@ -27,10 +27,7 @@ def dumped(files):
 @pytest.mark.parametrize("before", tiers.cases(["nothing", "f56da71-configured", "f56da71-from-kafka"], quick=["nothing"]))
 def test_kafkas_tools_read_it(before, tmp_path):
     if before != "nothing":
-        with tarfile.open(servers.HERE / "released" / f"{before}.tar.xz") as packed:
-            # Debian 12's Python has no filters.
-            packed.extraction_filter = getattr(tarfile, "data_filter", None)
-            packed.extractall(tmp_path)
+        unpack(f"{before}.tar.xz", tmp_path)
     with servers.Ringlog(data=tmp_path / "data") as broker:
         at = ["-b", broker.address]
         ours("topics", "create", "kept", "-p", "2", "-c", "retention.ms=1234567", *at)
@@ -51,16 +48,15 @@ def test_kafkas_tools_read_it(before, tmp_path):
     for file in [whole, snapshot]:
         paths = ["topics/byName", "topics/byName/kept/1", "configs/TOPIC:kept/retention.ms"]
         line = servers.java_command("ShowMetadata", file, *paths, classes=[servers.compiled(tmp_path / "classes", "ShowMetadata")])
-        done = subprocess.run(line, capture_output=True, text=True, timeout=120)
-        assert done.returncode == 0 and "Exception" not in done.stderr, done.stderr
+        done = servers.run(line, timeout=120)
+        assert "Exception" not in done.stderr, done.stderr
         names, partition, retention = done.stdout.splitlines()
         assert names.split() == sorted(topics) and "replicas=[1]" in partition and "1234567" in retention
 
 
 def kafkas_file(tmp_path, *dirs):
-    config = tmp_path / "server.properties"
-    servers.write_properties(config, servers.kafka_properties(servers.free_port(), servers.free_port(), ",".join(map(str, dirs))))
-    return config
+    settings = servers.kafka_properties(servers.free_port(), servers.free_port(), ",".join(map(str, dirs)))
+    return servers.write_properties(tmp_path / "server.properties", settings)
 
 
 def serve(dirs, topic, records):

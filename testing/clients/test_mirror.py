@@ -1,4 +1,5 @@
 """`ringlog mirror` from Kafka 3.9 with ZooKeeper, and from a Ringlog where the source has to misbehave."""
+import contextlib
 import json
 import shutil
 
@@ -123,10 +124,8 @@ def test_kafka_with_zookeeper_is_copied_and_cut_over(tmp_path):
 
 
 def test_a_source_that_is_another_log_by_now_is_not_followed(tmp_path):
-    source, target = servers.Ringlog(["--override", "auto.create.topics.enable=false"]), servers.Ringlog()
-    sides = ["--from", source.address, "-b", target.address]
-    mirror = None
-    try:
+    with servers.Ringlog(["--override", "auto.create.topics.enable=false"]) as source, servers.Ringlog() as target, contextlib.ExitStack() as stack:
+        sides = ["--from", source.address, "-b", target.address]
         for topic in ("t", "again", "own"):
             create(source.address, topic)
             assert write(source.address, topic, 10) == []
@@ -137,10 +136,10 @@ def test_a_source_that_is_another_log_by_now_is_not_followed(tmp_path):
         assert write(source.address, "t", 10) == []
         open_one = Producer({"bootstrap.servers": source.address, "transactional.id": "open", **QUIET})
         open_one.init_transactions(60), open_one.begin_transaction(), open_one.produce("again", "open"), open_one.flush(60)
-        mirror = Running(command("mirror", "start", *sides))
+        mirror = stack.enter_context(Running(command("mirror", "start", *sides)))
         wait_for(lambda: lag(*sides, "--topics", "t|again") == 0)
         # No coordinator of the target knows that transaction, and it stays open.
-        target.kill(), target.start()
+        target.kill_and_restart()
         open_one.commit_transaction(60)
         wait_for(lambda: lag(*sides, "--topics", "t|again") == 0)
         assert records(target.address, "again", isolation="read_committed")[-1][4] == b"open"
@@ -151,7 +150,7 @@ def test_a_source_that_is_another_log_by_now_is_not_followed(tmp_path):
         assert write(source.address, "t", 30, size=3) == []
         ours("topics", "delete", "again", "-b", source.address)
         create(source.address, "again")
-        mirror = Running(command("mirror", "start", *sides))
+        mirror = stack.enter_context(Running(command("mirror", "start", *sides)))
         for words in ("t-0: the source has lost or replaced", "again is not mirrored: the copy is of another", "own is not mirrored"):
             wait_for(lambda words=words: any(words in line for line in mirror.errors))
             assert words.encode() in ours("mirror", "status", *sides, code=1).out
@@ -160,29 +159,23 @@ def test_a_source_that_is_another_log_by_now_is_not_followed(tmp_path):
         source.terminate()
         ours("mirror", "cutover", "-b", target.address, "--force")
         assert write(target.address, "t", 1) == []
-    finally:
-        if mirror:
-            mirror.stop()
-        source.stop(), target.stop()
 
 
 def test_nothing_is_left_behind_in_silence():
-    source, target = servers.Ringlog(), servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"])
-    sides = ["--from", source.address, "-b", target.address]
-    mirror = None
-
     def commit(topic, offset):
         group = Consumer({"bootstrap.servers": source.address, "group.id": "both"})
         commit_offsets(group, [TopicPartition(topic, 0, offset)])
         group.close()
-    try:
+
+    with servers.Ringlog() as source, servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"]) as target, contextlib.ExitStack() as stack:
+        sides = ["--from", source.address, "-b", target.address]
         for topic in ("a", "b", "gone", "made", "jumps"):
             create(source.address, topic, 1, "cleanup.policy=compact,delete")
             assert write(source.address, topic, 10) == []
         create(target.address, "made")
         open_one = Producer({"bootstrap.servers": source.address, "transactional.id": "open", **QUIET})
         open_one.init_transactions(60), open_one.begin_transaction(), open_one.produce("jumps", "aborted", key="k"), open_one.flush(60)
-        mirror = Running(command("mirror", "start", *sides))
+        mirror = stack.enter_context(Running(command("mirror", "start", *sides)))
         wait_for(lambda: lag(*sides, "--exclude", "made") == 0)
         ours("topics", "delete", "a", "-b", target.address)
         wait_for(lambda: lag(*sides, "--exclude", "made") == 0)
@@ -193,12 +186,12 @@ def test_nothing_is_left_behind_in_silence():
         ours("delete-records", "jumps:0:13", "-b", source.address)
         ours("configs", "set", "topic", "jumps", "cleanup.policy=compact", "-b", source.address)
         ours("topics", "delete", "gone", "-b", source.address)
-        mirror = Running(command("mirror", "start", *sides))
+        mirror = stack.enter_context(Running(command("mirror", "start", *sides)))
         assert "made is not mirrored" in ours("mirror", "cutover", *sides, code=1).err
         assert "gone is not mirrored" in ours("mirror", "cutover", *sides, "--exclude", "made", code=1).err
         commit("a", 5)
         ours("mirror", "cutover", *sides, "--topics", "a|jumps", "--quiet", 0)
-        target.kill(), target.start()
+        target.kill_and_restart()
         wait_for(lambda: records(target.address, "jumps", isolation="read_committed") == records(source.address, "jumps"))
         member = Consumer({"bootstrap.servers": target.address, "group.id": "both"})
         member.subscribe(["a"])
@@ -207,10 +200,6 @@ def test_nothing_is_left_behind_in_silence():
         assert "has members at the target" in ours("mirror", "cutover", *sides, "--topics", "b", "--quiet", 0, code=1).err
         member.close()
         ours("mirror", "cutover", *sides, "--topics", "b", "--quiet", 0)
-    finally:
-        if mirror:
-            mirror.stop()
-        source.stop(), target.stop()
 
 
 @pytest.mark.full
@@ -222,10 +211,8 @@ def test_share_and_streams_groups_resume_on_the_target():
         sides = ["--from", source.address, "-b", target.address]
         with streams_member(source, "app", "jobs"):
             mirror = Running(command("mirror", "start", *sides))
-        try:
+        with mirror:
             wait_for(lambda: lag(*sides) == 0)
             ours("mirror", "cutover", *sides)
-        finally:
-            mirror.stop()
         assert take(target, "workers", "jobs", 1).out == b"4\n"
         assert described(target, "app")["offsets"][0]["offset"] == 2

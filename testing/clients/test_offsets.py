@@ -9,7 +9,8 @@ from kafka.admin import KafkaAdminClient
 import servers
 from adapters import BY_NAME, STAMP, Record
 from conftest import committed_offset, make_topic
-from test_groups import Member, until
+from ours import wait_for
+from test_groups import Member
 
 
 @pytest.fixture(scope="module")
@@ -55,12 +56,12 @@ def test_resets_by_kafkas_tool(broker, groups, topic, tmp_path):
     rows = {int(r[2]): r[3:6] for r in (line.split() for line in out.splitlines()) if r and r[0] == group}
     assert rows == {0: ["1", "10", "9"], 1: ["10", "10", "0"], 2: ["3", "10", "7"]}, out
     member = Member("confluent", broker.address, topic, group)
-    until(lambda: member.owned == {0, 1, 2} or member.error, what="a member owning all partitions")
+    wait_for(lambda: member.owned == {0, 1, 2} or member.error, what="a member owning all partitions")
     out = groups(*at, "--to-earliest", "--execute", check=False)
     assert "inactive" in out, out
     out = groups("--delete", "--group", group, check=False)
     assert "GroupNotEmptyException" in out or "not empty" in out, out
-    until(lambda: len(member.seen) >= 16 or member.error, what="the member reading from where the reset said")
+    wait_for(lambda: len(member.seen) >= 16 or member.error, what="the member reading from where the reset said")
     member.leave()
     assert {min(o for p, o in member.seen if p == q) for q in (0, 2)} == {1, 3}
     out = groups("--delete-offsets", "--group", group, "--topic", topic)
@@ -73,16 +74,12 @@ def test_resets_by_kafkas_tool(broker, groups, topic, tmp_path):
 def test_offsets_end_a_minute_after_their_group(request, topic_name):
     """offsets.retention.minutes, end to end at its smallest: a group without members loses its offsets and goes; one that is in use
     keeps them, and its time begins when its last member leaves."""
-    settings = ["offsets.retention.minutes=1", "offsets.retention.check.interval.ms=500", "group.initial.rebalance.delay.ms=0"]
-    if request.config.getoption("--against") == "kafka":
-        broker = servers.Kafka(settings)
-    else:
-        broker = servers.Ringlog([word for setting in settings for word in ("--override", setting)])
-    try:
+    settings = {"offsets.retention.minutes": 1, "offsets.retention.check.interval.ms": 500, "group.initial.rebalance.delay.ms": 0}
+    with servers.start(request.config.getoption("--against"), settings) as broker:
         make_topic(broker, topic_name, 1)
         live = Consumer({"bootstrap.servers": broker.address, "group.id": "live", "enable.auto.commit": False})
         live.subscribe([topic_name])
-        until(lambda: live.poll(0.1) is None and live.assignment(), what="the live group")
+        wait_for(lambda: live.poll(0.1) is None and live.assignment(), what="the live group")
         live.commit(offsets=[TopicPartition(topic_name, 0, 5)], asynchronous=False)
         begin = time.monotonic()
         for group in "kept", "left", "kept":
@@ -93,7 +90,7 @@ def test_offsets_end_a_minute_after_their_group(request, topic_name):
             live.poll(1)
             simple.commit(offsets=[TopicPartition(topic_name, 0, 8)], asynchronous=False)
             return committed_offset(broker.address, "left", topic_name) == -1001
-        until(has_expired, 180, "an offset expiring")
+        wait_for(has_expired, 180, what="an offset expiring")
         assert time.monotonic() - begin >= 59
         assert committed_offset(broker.address, "kept", topic_name) == 8, "the last commit counts"
         assert committed_offset(broker.address, "live", topic_name) == 5, "a group in use keeps its own"
@@ -102,5 +99,3 @@ def test_offsets_end_a_minute_after_their_group(request, topic_name):
         listed = str(admin.list_groups() if hasattr(admin, "list_groups") else admin.list_consumer_groups())
         admin.close()
         assert "live" in listed and "kept" in listed and "left" not in listed, listed
-    finally:
-        broker.stop()

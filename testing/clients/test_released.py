@@ -54,16 +54,12 @@ def test_its_data_folder_opens_whole(archive, tmp_path):
     if not archive.endswith(("killed.tar.xz", "configured.tar.xz")):
         ours("verify", tmp_path / "data")
     for _ in range(2):
-        broker = servers.Ringlog(FOREVER, data=tmp_path / "data")
-        try:
+        with servers.Ringlog(FOREVER, data=tmp_path / "data") as broker:
             same(make.ask(broker), expected)
             ours("produce", "new", "-b", broker.address, stdin=b"one more\n")
             ours("topics", "delete", "new", "-b", broker.address)
-        finally:
-            broker.terminate()
-            broker.stop()
         ours("verify", tmp_path / "data")
-        said = broker.log_path.read_text()
+        said = broker.said()
         assert "ERROR" not in said
         if "from-kafka" in archive:
             # The settings stay as that version had them; the start says what Kafka had, and how to have it.
@@ -90,8 +86,7 @@ def test_its_data_folder_goes_to_kafka(tmp_path):
     unpack("f56da71-stopped.tar.xz", tmp_path)
     expected = json.loads((tmp_path / "expected.json").read_text())
     port = servers.free_port()
-    config = tmp_path / "server.properties"
-    servers.write_properties(config, servers.kafka_properties(port, servers.free_port(), tmp_path / "data"))
+    config = servers.write_properties(tmp_path / "server.properties", servers.kafka_properties(port, servers.free_port(), tmp_path / "data"))
     ours("hand-back", config)
     with servers.Kafka.on(config, port) as kafka:
         for topic in ["orders", "lazy"]:

@@ -159,11 +159,7 @@ def both(tmp_path_factory):
                 "delegation.token.secret.key": "key", "offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
 
     with contextlib.ExitStack() as stack:
-        (folder / "kafka").mkdir()
-        file = folder / "kafka" / "server.properties"
-        servers.write_properties(file, {**servers.kafka_properties(0, 0, folder / "kafka" / "data"), **settings(ports[0])})
-        servers.java("kafka.tools.StorageTool", "format", "-t", "Ringlog_client_suite_A", "-c", file)
-        stack.callback(servers.Kafka.on(file, ports[0]).kill)
+        stack.enter_context(servers.Kafka(settings(ports[0]), port=ports[0]))
         stack.callback(servers.Ringlog(["--shards", "2"], port=ports[1], settings=settings(ports[1])).stop)
         line = servers.java_command("Wire", classes=[servers.compiled(folder, "Wire")])
         wire = stack.enter_context(subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))

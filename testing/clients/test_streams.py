@@ -12,8 +12,8 @@ import pytest
 import servers
 from confluent_kafka import Consumer, Producer, TopicPartition
 from conftest import make_topic
+from ours import wait_for
 from test_connect import cleanup_policies
-from test_groups import until
 
 JARS = [servers.ECOSYSTEM_LIBS / name for name in ("kafka-streams-4.3.1.jar", "rocksdbjni-10.1.3.jar", "slf4j-simple-1.7.36.jar")]
 WORDS = [f"word{n}" for n in range(40)]
@@ -104,33 +104,33 @@ def test_word_count(broker, topic_name, tmp_path):
             return stack.enter_context(running(classes, folder, broker, name, into, out_of))
         told.write(400)
         first = start(tmp_path / "first")
-        until(first.runs, 60, "the application running")
-        until(told.is_right, 60, f"the right counts, {sum(told.counts.values())} of {sum(told.wanted.values())}")
+        wait_for(first.runs, 60, what="the application running")
+        wait_for(told.is_right, 60, what=f"the right counts, {sum(told.counts.values())} of {sum(told.wanted.values())}")
         changelog, repartition = f"{name}-counts-changelog", f"{name}-words-repartition"
         assert cleanup_policies(broker, [changelog, repartition]) == ["compact", "delete"]
-        until(lambda: sum(log_starts(broker, repartition)) == 400 * 5, 30, "the repartition topic being emptied behind the application")
+        wait_for(lambda: sum(log_starts(broker, repartition)) == 400 * 5, 30, what="the repartition topic being emptied behind the application")
         # Its state is lost: it comes back from the changelog.
         first.end()
         told.write(200)
         again = start(tmp_path / "again")
-        until(again.runs, 60, "the application running again")
-        until(told.is_right, 60, "the right counts from restored state")
+        wait_for(again.runs, 60, what="the application running again")
+        wait_for(told.is_right, 60, what="the right counts from restored state")
         assert again.restored() >= len(WORDS), again.said()[-2000:]
         # With its state at hand there is next to nothing to restore.
         again.end()
         told.write(100)
         third = start(tmp_path / "again")
-        until(third.runs, 60, "the application running a third time")
-        until(told.is_right, 60, "the right counts from kept state")
+        wait_for(third.runs, 60, what="the application running a third time")
+        wait_for(told.is_right, 60, what="the right counts from kept state")
         assert third.restored() < len(WORDS), third.said()[-2000:]
         # Another instance takes its share, and all of it when the first goes.
         other = start(tmp_path / "other")
-        until(lambda: other.runs() and third.runs(), 90, "two instances running")
+        wait_for(lambda: other.runs() and third.runs(), 90, what="two instances running")
         told.write(200)
-        until(told.is_right, 60, "the right counts of two instances")
+        wait_for(told.is_right, 60, what="the right counts of two instances")
         third.end()
         told.write(200)
-        until(told.is_right, 90, "the right counts of the one that is left")
+        wait_for(told.is_right, 90, what="the right counts of the one that is left")
         other.end()
         assert "closed" in other.said()
     told.close()

@@ -20,17 +20,14 @@ pytestmark = [pytest.mark.full, pytest.mark.upstream]
 @pytest.mark.ours
 def test_the_smoke_test_of_streams_while_processes_and_the_broker_are_killed(tmp_path):
     """Its driver writes for 30 s, and knows every right result."""
-    with contextlib.ExitStack() as stack:
-        broker = servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"])
-        stack.callback(broker.stop)
+    with servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"]) as broker, contextlib.ExitStack() as stack:
         for topic in SMOKE_TOPICS:
             make_topic(broker, topic, 1)
 
         def start(command, name):
             settings = {"bootstrap.servers": broker.address, "processing.guarantee": "exactly_once_v2", "state.dir": tmp_path / name,
                         "session.timeout.ms": 6000, "heartbeat.interval.ms": 1000, "replication.factor": 1, "commit.interval.ms": 500}
-            file = tmp_path / f"{name}.properties"
-            file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+            file = servers.write_properties(tmp_path / f"{name}.properties", settings)
             log = stack.enter_context(open(tmp_path / f"{name}.log", "wb"))
             java, *words = servers.java_command("org.apache.kafka.streams.tests.StreamsSmokeTest", file, command, classes=SMOKE_JARS)
             options = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
@@ -44,8 +41,7 @@ def test_the_smoke_test_of_streams_while_processes_and_the_broker_are_killed(tmp
 
         first, driver = start("process", "first"), start("run", "driver")
         goes_on()
-        broker.kill()
-        broker.start()
+        broker.kill_and_restart()
         goes_on()
         first.kill()
         start("process", "second")
@@ -56,14 +52,12 @@ def test_the_smoke_test_of_streams_while_processes_and_the_broker_are_killed(tmp
 
 def test_the_chain_of_transactions_of_franz_go(broker, request, tmp_path):
     env = dict(os.environ, KGO_SEEDS=broker.address, KGO_TEST_RF="1", KGO_TEST_RECORDS=str(40 * request.config.getoption("--transactions")))
-    done = subprocess.run([needs.installed("franz-go/bin") / "kgo.test", "-test.v", "-test.run", "^TestTxnEtl$"], cwd=tmp_path,
-                          env=env, capture_output=True, text=True, timeout=900, check=False)
-    assert done.returncode == 0 and "--- PASS: TestTxnEtl" in done.stdout, (done.stdout + done.stderr)[-3000:]
+    done = servers.run([needs.installed("franz-go/bin") / "kgo.test", "-test.v", "-test.run", "^TestTxnEtl$"], cwd=tmp_path, env=env, timeout=900)
+    assert "--- PASS: TestTxnEtl" in done.stdout, (done.stdout + done.stderr)[-3000:]
 
 
 def test_the_share_groups_of_franz_go(broker, tmp_path):
     names = ["TestShareGroup", "TestShareGroupETL", "TestShareGroupAckOnClose", "TestShareGroupOffsetsAdmin", "TestConsumeRegexShareSkipsInternal"]
     env = dict(os.environ, KGO_SEEDS=broker.address, KGO_TEST_RF="1", KGO_TEST_RECORDS="20000")
-    done = subprocess.run([needs.installed("franz-go/bin") / "kgo.test", "-test.v", "-test.run", f"^({'|'.join(names)})$"], cwd=tmp_path,
-                          env=env, capture_output=True, text=True, timeout=900, check=False)
-    assert done.returncode == 0 and all(f"--- PASS: {name} " in done.stdout for name in names), (done.stdout + done.stderr)[-3000:]
+    done = servers.run([needs.installed("franz-go/bin") / "kgo.test", "-test.v", "-test.run", f"^({'|'.join(names)})$"], cwd=tmp_path, env=env, timeout=900)
+    assert all(f"--- PASS: {name} " in done.stdout for name in names), (done.stdout + done.stderr)[-3000:]

@@ -64,12 +64,8 @@ TABLE = {
 def own(request):
     """A broker whose files we look at, and which looks for segments to delete all the time."""
     often = {"log.retention.check.interval.ms": "100", "log.initial.task.delay.ms": "0"}
-    if request.config.getoption("--against") == "kafka":
-        server = servers.Kafka([f"{key}={value}" for key, value in often.items()])
-    else:
-        server = servers.Ringlog(settings=often)
-    yield server
-    server.stop()
+    with servers.Kafka(often) if request.config.getoption("--against") == "kafka" else servers.Ringlog(settings=often) as server:
+        yield server
 
 
 def made(own, name, **configs):

@@ -82,9 +82,7 @@ def test_transactions_that_lie_between_each_other(broker, topic):
 def test_the_log_names_a_transaction_that_nobody_ends():
     settings = {"transaction.max.timeout.ms": 1000, "producer.id.expiration.check.interval.ms": 200,
                 "transaction.abort.timed.out.transaction.cleanup.interval.ms": 600_000}
-    with contextlib.ExitStack() as stack:
-        broker = servers.Ringlog(settings=settings)
-        stack.callback(broker.stop)
+    with servers.Ringlog(settings=settings) as broker, contextlib.ExitStack() as stack:
         make_topic(broker, "held", 1)
         # Not librdkafka, which would give the record no longer than the transaction.
         producer = KafkaProducer(bootstrap_servers=broker.address, transactional_id="slow", transaction_timeout_ms=1000)
@@ -92,7 +90,7 @@ def test_the_log_names_a_transaction_that_nobody_ends():
         producer.init_transactions()
         producer.begin_transaction()
         producer.send("held", b"open").get(60)
-        wait_for(lambda: "exceeded transaction.max.timeout.ms, and blocks read_committed consumers at offset 0" in broker.log_path.read_text())
+        wait_for(lambda: "exceeded transaction.max.timeout.ms, and blocks read_committed consumers at offset 0" in broker.said())
 
 
 @pytest.mark.ours
@@ -109,8 +107,7 @@ def test_a_full_disk_in_the_middle_holds_readers_until_there_is_room(sick_host, 
     with contextlib.ExitStack() as stack:
         stack.callback(subprocess.run, ["umount", "-l", disk], check=False)
         (tmp_path / "data").symlink_to(disk)
-        broker = servers.Ringlog(data=tmp_path / "data", settings={"transaction.state.log.num.partitions": 1})
-        stack.callback(broker.stop)
+        broker = stack.enter_context(servers.Ringlog(data=tmp_path / "data", settings={"transaction.state.log.num.partitions": 1}))
         make_topic(broker, "filled", 1)
         producer, plain = begun(broker, "filler"), Producer({"bootstrap.servers": broker.address, "retries": 0, "log_level": 0})
         write(producer, "filled", "aborted")
@@ -146,15 +143,12 @@ def test_100_000_ids_outlive_a_kill():
         assert {code for code, _, _ in told} == {0}
         return [(producer_id, epoch) for _, producer_id, epoch in told]
 
-    with contextlib.ExitStack() as stack:
-        broker = servers.Ringlog(settings={"transaction.state.log.num.partitions": 1})
-        stack.callback(broker.stop)
+    with servers.Ringlog(settings={"transaction.state.log.num.partitions": 1}) as broker:
         names = [f"id-{n}" for n in range(100_000)]
         begun(broker, "first")
         before = init_all(names)
         assert len(set(before)) == len(names)
-        broker.kill()
-        broker.start()
+        broker.kill_and_restart()
         begun(broker, "first")
         assert init_all(names[::100]) == [(producer_id, epoch + 1) for producer_id, epoch in before[::100]]
         assert ours("transactions", "list", "-b", broker.address).out.decode().count("id-") == len(names)

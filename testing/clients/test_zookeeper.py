@@ -31,12 +31,9 @@ def word(port, letters):
 def started(chroot=""):
     port = servers.free_port()
     address = f"127.0.0.1:{port}{chroot}"
-    server = servers.Ringlog(["--override", f"zookeeper.listener={address}"])
-    server.zk_port, server.zk_address = port, address
-    try:
+    with servers.Ringlog(["--override", f"zookeeper.listener={address}"]) as server:
+        server.zk_port, server.zk_address = port, address
         yield server
-    finally:
-        server.stop()
 
 
 @contextlib.contextmanager
@@ -124,7 +121,7 @@ def test_writes_are_refused_in_words(node, zk):
         with pytest.raises(NoAuthError):
             write()
     assert zk.exists("/controller") and not zk.exists("/mine")
-    wait_for(lambda: 'may not delete "/controller": zookeeper.listener is read-only' in node.log_path.read_text())
+    wait_for(lambda: 'may not delete "/controller": zookeeper.listener is read-only' in node.said())
 
 
 def test_four_letter_words(node, zk):
@@ -140,15 +137,14 @@ def test_zkcli_under_a_chroot_keeps_its_watch_over_a_restart(tmp_path):
     jars = [needs.installed("legacy/java") / f"{name}.jar" for name in ("zookeeper-3.6.4", "zookeeper-jute-3.6.4", "commons-cli-1.4")]
     said = tmp_path / "said"
     with started("/kafka") as server, said.open("w") as out:
-        assert server.zk_address in server.log_path.read_text()
+        assert server.zk_address in server.said()
         make_topic(server, "before", 1)
         command = servers.java_command("org.apache.zookeeper.ZooKeeperMain", "-server", server.zk_address, classes=jars)
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=out, stderr=out, text=True) as cli:
             try:
                 print("ls -w /brokers/topics", file=cli.stdin, flush=True)
                 wait_for(lambda: "[before]" in said.read_text())
-                server.kill()
-                server.start()
+                server.kill_and_restart()
                 make_topic(server, "after", 1)
                 wait_for(lambda: "type:NodeChildrenChanged path:/brokers/topics" in said.read_text())
             finally:
@@ -184,6 +180,6 @@ def test_a_cluster_shows_that_its_controller_has_died(tmp_path):
 def test_a_wrong_address_ends_the_start_before_a_folder_is_made(node, tmp_path):
     for value, words in (("2181", "HOST:PORT"), ("127.0.0.1:0/a/", "like /kafka"), (node.zk_address, "If a ZooKeeper still runs")):
         where = ["--listen", "127.0.0.1:0", "--data-dir", tmp_path / "data", "--override", f"zookeeper.listener={value}"]
-        done = subprocess.run([node.binary, "start", *where, *servers.HTTP_OVERRIDES], capture_output=True, text=True, timeout=60, check=False)
+        done = subprocess.run([servers.BINARY, "start", *where, *servers.HTTP_OVERRIDES], capture_output=True, text=True, timeout=60, check=False)
         assert done.returncode != 0 and "zookeeper.listener" in done.stderr and words in done.stderr
         assert not (tmp_path / "data").exists()

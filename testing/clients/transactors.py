@@ -2,7 +2,6 @@
 third is aborted. Java speaks the second protocol where the broker has it, the others the first."""
 import asyncio
 import collections
-import subprocess
 import tempfile
 
 import needs
@@ -56,18 +55,13 @@ def by_aiokafka(address, topic, count, ids):
         asyncio.run(asyncio.wait_for(transact(name), 180))
 
 
-def run(command, **options):
-    done = subprocess.run(command, capture_output=True, text=True, timeout=180, check=False, **options)
-    assert done.returncode == 0, done.stdout + done.stderr
-
-
 def by_kafkajs(address, topic, count, ids):
-    run([*needs.node(), servers.HERE / "kafkajs_client.js", "transact", address, topic, str(count), *ids])
+    servers.run([*needs.node(), servers.HERE / "kafkajs_client.js", "transact", address, topic, str(count), *ids], timeout=180)
 
 
 def by_java(address, topic, count, ids):
     with tempfile.TemporaryDirectory() as folder:
-        run(servers.java_command("Transactions", address, topic, count, *ids, classes=[servers.compiled(folder, "Transactions")]))
+        servers.run(servers.java_command("Transactions", address, topic, count, *ids, classes=[servers.compiled(folder, "Transactions")]), timeout=180)
 
 
 def read(address, topic, isolation="read_committed", partitions=3):

@@ -4,7 +4,6 @@ import contextlib
 import json
 import re
 import struct
-import subprocess
 import urllib.error
 import urllib.request
 
@@ -51,8 +50,7 @@ def check_types(console, routes, folder):
 
     (folder / "responses.ts").write_text("".join(map(statements, routes)))
     line = [needs.installed("npm/node_modules") / ".bin/tsc", "--noEmit", "--strict", "--skipDefaultLibCheck", PAGE / "types.d.ts", "responses.ts"]
-    checked = subprocess.run(line, cwd=folder, capture_output=True, text=True, check=False)
-    assert checked.returncode == 0, checked.stdout
+    servers.run(line, cwd=folder)
 
 
 def series(text, name, **labels):
@@ -103,9 +101,6 @@ class Watched(servers.Ringlog):
         with contextlib.suppress(IndexError):
             self.metrics, self.console = address_in(self.said(), "metrics"), address_in(self.said(), "console")
 
-    def said(self):
-        return self.log_path.read_text()
-
     def scrape(self, families=""):
         return http(f"{self.metrics}/metrics?families={families}").text
 
@@ -115,9 +110,3 @@ class Watched(servers.Ringlog):
     def token(self):
         with open(json.loads(http(f"{self.console}/api/token-file").text)["path"]) as file:
             return file.read().strip()
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.stop()

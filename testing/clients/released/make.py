@@ -88,13 +88,10 @@ def keep(name, folder, said):
 
 def take_over(folder):
     """A Kafka that was used in the same way, and then this version on its folder, which leaves its settings behind."""
-    kafka = servers.Kafka(["offsets.topic.num.partitions=1"])
-    try:
+    with servers.Kafka({"offsets.topic.num.partitions": 1}) as kafka:
         use(kafka, 10)
         kafka.terminate()
         shutil.move(kafka.folder / "data", folder)
-    finally:
-        kafka.stop()
     return servers.Ringlog(data=folder)
 
 

@@ -18,8 +18,8 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "testing" / "clients"))
 import needs  # noqa: E402
 import servers  # noqa: E402
+from admin_calls import make_topic  # noqa: E402
 from clusters import Cluster, Node, over_quic  # noqa: E402
-from conftest import make_topic  # noqa: E402
 from ours import Running, command, described, ours, wait_for  # noqa: E402
 from secured import PASSWORD, Secured  # noqa: E402
 from test_regions import Region  # noqa: E402

@@ -5,12 +5,14 @@ import contextlib
 import json
 import subprocess
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+import confluent_kafka
 import needs
 import servers
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, KafkaError, Message, Producer
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
 # Recent, so that retention by time leaves the records alone.
@@ -35,6 +37,25 @@ def read_partition(address: str, topic: str, **settings: object) -> list:
             assert time.monotonic() < deadline, f"{topic} is stuck at {consumer.position(partition)} of {end}"
             records += [record for batch in consumer.poll(500).values() for record in batch]
     return records
+
+
+def read_to_ends(settings: dict, topic: str, ends: dict[int, int], seconds: float = 60) -> Iterator[Message]:
+    """The records of these partitions as librdkafka reads them, until each has an EOF at or above its offset in `ends`."""
+    defaults = {"group.id": "unused", "enable.partition.eof": True, "enable.auto.commit": False, "fetch.wait.max.ms": 20}
+    ends = dict(ends)
+    with contextlib.closing(Consumer(defaults | settings)) as consumer:
+        consumer.assign([confluent_kafka.TopicPartition(topic, index, confluent_kafka.OFFSET_BEGINNING) for index in ends])
+        while ends:
+            message = consumer.poll(seconds)
+            assert message is not None, f"these partitions do not reach their latest offsets: {ends}"
+            if not message.error():
+                yield message
+                continue
+
+            # An EOF is only the high watermark of one replica, which lags on a follower and on a new leader.
+            assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
+            if message.offset() >= ends.get(message.partition(), 0):
+                ends.pop(message.partition(), None)
 
 
 @dataclass

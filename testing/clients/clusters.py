@@ -11,7 +11,8 @@ import time
 import needs
 import raw
 import servers
-from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from adapters import read_to_ends
+from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from ours import command, ours, wait_for
 
@@ -265,23 +266,11 @@ class Cluster:
 
     def read(self, topic, **settings):
         """The values of each partition, including all that were acknowledged before this call."""
-        settings = {**self.client, "group.id": "unused", "enable.partition.eof": True, "enable.auto.commit": False,
-                    "fetch.wait.max.ms": 20, "isolation.level": "read_committed", **settings}
+        settings = {**self.client, "isolation.level": "read_committed", **settings}
         ends = {it.id: self.end(topic, it.id, settings["isolation.level"]) for it in self.partitions(topic)}
         values = collections.defaultdict(list)
-        with contextlib.closing(Consumer(settings)) as consumer:
-            consumer.assign([TopicPartition(topic, index, -2) for index in ends])
-            while ends:
-                message = consumer.poll(60)
-                assert message is not None, f"these partitions do not reach their latest offsets: {ends}"
-                if not message.error():
-                    values[message.partition()].append(message.value())
-                    continue
-
-                # An EOF is only the high watermark of one replica, which lags on a follower and on a new leader.
-                assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
-                if message.offset() >= ends.get(message.partition(), 0):
-                    ends.pop(message.partition(), None)
+        for message in read_to_ends(settings, topic, ends):
+            values[message.partition()].append(message.value())
         return values
 
     def write(self, topic, values, partition=0, **settings):

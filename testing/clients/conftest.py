@@ -16,11 +16,11 @@ import pathlib
 import signal
 import subprocess
 import tempfile
-import time
 import traceback
 import zlib
 
 import pytest
+from admin_calls import make_topic
 
 import clusters
 import needs
@@ -173,47 +173,3 @@ def sick_host(tmp_path_factory):
     built = tmp_path_factory.mktemp("library") / "sick_host.so"
     subprocess.run([needs.program("cc"), "-shared", "-fPIC", servers.HERE / "sick_host.c", "-o", built, "-ldl"], check=True)
     return built
-
-
-def make_topic(broker, name, partitions, configs=None):
-    from kafka.admin import KafkaAdminClient, NewTopic
-    admin = KafkaAdminClient(bootstrap_servers=broker.address)
-    try:
-        admin.create_topics([NewTopic(name, partitions, 1, topic_configs=configs or {})])
-    finally:
-        admin.close()
-    if isinstance(broker, servers.Kafka):
-        wait_until_served(broker.address, name, partitions)
-
-
-def wait_until_served(address, topic, partitions):
-    """Kafka answers when its controller has the topic. Its broker hears of it later, after all that was changed before."""
-    from kafka import KafkaConsumer, TopicPartition
-    consumer = KafkaConsumer(bootstrap_servers=address, request_timeout_ms=60_000, allow_auto_create_topics=False)
-    try:
-        consumer.end_offsets([TopicPartition(topic, partition) for partition in range(partitions)])
-    finally:
-        consumer.close()
-
-
-def commit_offsets(consumer, offsets):
-    """With a consumer of confluent-kafka, which gives up after two tries: a fresh Kafka takes longer to load its coordinator."""
-    from confluent_kafka import KafkaError, KafkaException
-    loading = (KafkaError.COORDINATOR_LOAD_IN_PROGRESS, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.NOT_COORDINATOR)
-    end = time.monotonic() + 60
-    while True:
-        try:
-            return consumer.commit(offsets=offsets, asynchronous=False)
-        except KafkaException as error:
-            if error.args[0].code() not in loading or time.monotonic() > end:
-                raise
-            time.sleep(0.3)
-
-
-def committed_offset(address, group, topic):
-    """The group's offset in partition 0."""
-    from confluent_kafka import Consumer, TopicPartition
-    consumer = Consumer({"bootstrap.servers": address, "group.id": group})
-    offset = consumer.committed([TopicPartition(topic, 0)], timeout=60)[0].offset
-    consumer.close()
-    return offset

@@ -95,6 +95,11 @@ class Broker(Stoppable):
     def address(self) -> str:
         return f"127.0.0.1:{self.port}"
 
+    @property
+    def client(self) -> dict:
+        """The settings of a librdkafka client."""
+        return {"bootstrap.servers": self.address}
+
     def kill(self) -> None:
         self.process.kill()
         self.process.wait()

@@ -12,7 +12,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 import needs
 import servers
-from conftest import make_topic
+from admin_calls import make_topic
 from ours import wait_for
 
 pytestmark = [pytest.mark.ours, pytest.mark.full]

@@ -12,7 +12,7 @@ from kafka import KafkaProducer
 import servers
 import tiers
 from adapters import kafka_python_consumer
-from conftest import make_topic
+from admin_calls import make_topic
 from ours import Running, command, described, ours, wait_for
 from servers import java, java_command, TOOLS
 

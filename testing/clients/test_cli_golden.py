@@ -15,7 +15,7 @@ import pytest
 
 import servers
 import tiers
-from conftest import make_topic
+from admin_calls import make_topic
 from ours import Running, command, without_progress
 from servers import Ran, ToolHost
 from test_tools import fill

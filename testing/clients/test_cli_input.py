@@ -8,7 +8,7 @@ from kafka import KafkaConsumer, TopicPartition
 from kafka.structs import OffsetAndMetadata
 
 import servers
-from conftest import make_topic
+from admin_calls import make_topic
 from ours import command, ours
 
 

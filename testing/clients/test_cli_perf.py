@@ -7,7 +7,7 @@ import pytest
 import servers
 import tiers
 from adapters import kafka_python_consumer
-from conftest import make_topic
+from admin_calls import make_topic
 from ours import Running, command, ours, wait_for
 
 PRODUCER, CONSUMER, LATENCY = "kafka-producer-perf-test", "kafka-consumer-perf-test", "kafka-e2e-latency"

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 import servers
-from conftest import make_topic
+from admin_calls import make_topic
 from ours import Running, command, described, ours, wait_for
 from watched import commit
 

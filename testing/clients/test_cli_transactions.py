@@ -13,6 +13,7 @@ import raw
 import servers
 from ours import Running, command, described, ours, wait_for
 from test_odd_batches import records
+from transactors import initialized
 
 TOOL = "org.apache.kafka.tools.TransactionsCommand"
 TRANSACTIONAL = 0x10
@@ -38,8 +39,7 @@ def begin(server, transactional_id, topic, partitions):
     """A producer with an ongoing transaction that has a record in each of the partitions."""
     # Asking for an id waits until the coordinator is there; librdkafka would pause for half a second.
     own(server, "describe", transactional_id, code=5)
-    producer = Producer({"bootstrap.servers": server.address, "transactional.id": transactional_id, "transaction.timeout.ms": 120_000})
-    producer.init_transactions(30)
+    producer = initialized({**server.client, "transaction.timeout.ms": 120_000}, transactional_id, seconds=30)
     # Else it may learn of the topic only when it next looks for unknown ones, once a second.
     producer.list_topics(topic, 30)
     producer.begin_transaction()

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 import raw
+from admin_calls import commit_for_group, delete_records
 from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Load, Node, over_quic
 from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from conftest import commit_offsets
 from ours import ours, wait_for
 
 pytestmark = pytest.mark.ours
@@ -83,9 +83,7 @@ def test_a_node_with_an_empty_disk_gets_its_records_and_its_vote_again(cluster):
     cluster.create("for-snapshots", 30)
     cluster.create("only", 1, -1, replica_assignment=[[2]])
     assert cluster.write("t", VALUES) == []
-    admin = AdminClient(cluster.client)
-    [deleted] = admin.delete_records([TopicPartition("t", 0, 123)]).values()
-    assert deleted.result(30).low_watermark == 123
+    assert delete_records(cluster.client, "t", 0, 123) == 123
     cluster[2].votes()
     cluster[2].kill()
     shutil.rmtree(cluster[2].data)
@@ -160,12 +158,10 @@ def test_a_consumer_is_sent_to_the_replica_in_its_rack(cluster):
 def test_offsets_go_with_a_topic_that_is_deleted_while_their_group_has_no_coordinator(cluster):
     cluster.create("__consumer_offsets", 1, -1, replica_assignment=[[3]])
     places = [TopicPartition(topic, 0, 50) for topic in ("again", "stays")]
-    consumer = Consumer({**cluster.client, "group.id": "g", "enable.auto.commit": False})
     for place in places:
         cluster.create(place.topic, 1)
         cluster.settled(place.topic)
-    commit_offsets(consumer, places)
-    consumer.close()
+    commit_for_group(cluster.client, "g", places)
     cluster[3].stop()
     admin = AdminClient(cluster.client)
     admin.delete_topics(["again"])["again"].result(30)

@@ -5,9 +5,8 @@ import threading
 
 import pytest
 import servers
+from admin_calls import delete_records
 from clusters import Cluster, ENDLESS_FETCHES, LONG_SESSIONS, Load, Node
-from confluent_kafka import TopicPartition
-from confluent_kafka.admin import AdminClient
 from ours import wait_for
 
 pytestmark = pytest.mark.ours
@@ -92,6 +91,4 @@ def test_a_new_partition_and_a_new_start_are_copied_at_once_while_fetches_wait(t
         for topic in "abc":
             cluster.create(topic, 1, -1, replica_assignment=[[1, 2]])
             assert cluster.write(topic, [b"x"]) == []
-        admin = AdminClient(cluster.client)
-        [deleted] = admin.delete_records([TopicPartition("c", 0, 1)], operation_timeout=50).values()
-        assert deleted.result(60).low_watermark == 1
+        assert delete_records(cluster.client, "c", 0, 1, seconds=60, operation_timeout=50) == 1

@@ -1,6 +1,4 @@
 """Kafka 4.3.1 as the judge: its broker under our controllers, and our brokers under its controller."""
-import socket
-import struct
 import time
 
 import pytest
@@ -41,20 +39,14 @@ def miss_an_abort(cluster, kafka, node):
     """Ours is away with an open transaction while Kafka compacts its marker away, and leads afterwards."""
     eager = {"cleanup.policy": "compact", "segment.ms": "1", "delete.retention.ms": "0", "min.cleanable.dirty.ratio": "0", "min.insync.replicas": "1"}
     cluster.create("thinned", 1, -1, replica_assignment=[[kafka.id, node.id]], config=eager)
-    producer = Producer({**cluster.client, "transactional.id": "thinned"})
-    producer.init_transactions(60)
-
-    def begin(value):
-        producer.begin_transaction()
-        producer.produce("thinned", value, key=value)
-        assert producer.flush(60) == 0
+    producer = transactors.initialized(cluster.client, "thinned")
 
     def is_marker_gone():
-        begin("committed")
+        transactors.begin(producer, "thinned", "committed", key="committed")
         producer.commit_transaction(60)
         return kafka.batches("thinned", 0)[0][0] > 1
 
-    begin("aborted")
+    transactors.begin(producer, "thinned", "aborted", key="aborted")
     node.stop()
     producer.abort_transaction(60)
     wait_for(is_marker_gone, seconds=60)
@@ -88,10 +80,9 @@ def test_internal_topics_under_kafkas_controller_with_an_authorizer(tmp_path):
 
 def find_coordinator(address, key_type):
     """The error code of FindCoordinator v2."""
-    request = struct.pack(">hhihhcb", 10, 2, 0, -1, 1, b"x", key_type)
-    with socket.create_connection(tuple(address.split(":")), timeout=60) as connection:
-        connection.sendall(struct.pack(">i", len(request)) + request)
-        return struct.unpack(">12xh", connection.makefile("rb").read(14))[0]
+    response = raw.ask(address, 10, 2, raw.string("x") + bytes([key_type]))
+    _throttle_ms = response.take("i")
+    return response.take("h")
 
 
 def test_kafkas_broker_under_our_controllers(tmp_path):

@@ -5,9 +5,9 @@ import signal
 
 import pytest
 import test_cluster_faults as faults
-from confluent_kafka import Producer
 from ours import ours, wait_for
 from test_cluster_faults import VALUES, create, elect
+from transactors import begin, initialized
 
 pytestmark = [pytest.mark.ours, pytest.mark.full]
 cluster = faults.cluster
@@ -65,12 +65,9 @@ def test_an_intact_replica_that_returns_after_a_salvage_is_set_aside(cluster):
 @pytest.mark.parametrize(("lost", "has_snapshot"), [(b"aborted", True), (b"aborted", False), (b"first", True), (b"last", True)])
 def test_a_lost_marker_changes_no_outcome(cluster, lost, has_snapshot):
     cluster.create("t", 1, -1, replica_assignment=[[1, 2, 3]])
-    producer = Producer({**cluster.client, "transactional.id": "writer"})
-    producer.init_transactions(60)
+    producer = initialized(cluster.client, "writer")
     for value in (b"first", b"aborted", b"last"):
-        producer.begin_transaction()
-        producer.produce("t", value)
-        assert producer.flush(60) == 0
+        begin(producer, "t", value)
         (producer.abort_transaction if value == b"aborted" else producer.commit_transaction)(60)
     wait_for(lambda: len(cluster[1].batches("t", 0) or []) == 6)
     assert cluster.write("t", [b"plain"]) == []

@@ -3,11 +3,11 @@ import shutil
 
 import pytest
 import test_cluster_faults as faults
-from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient
-from conftest import commit_offsets
+from admin_calls import commit_offsets, committed_offset, delete_records
+from confluent_kafka import Consumer, TopicPartition
 from ours import ours, wait_for
 from test_cluster_faults import VALUES, counted, create
+from transactors import begin, initialized
 
 pytestmark = pytest.mark.ours
 cluster = faults.cluster
@@ -75,11 +75,8 @@ def test_logs_that_recovery_finds_damaged_on_all_replicas_heal_without_a_leader(
 
 def test_a_lost_start_a_lost_middle_and_a_new_disk_keep_aborted_records_hidden(cluster):
     cluster.create("t", 1, -1, replica_assignment=[[1, 2, 3]], config={"internal.segment.bytes": "20000"})
-    producer = Producer({**cluster.client, "transactional.id": "aborter"})
-    producer.init_transactions(60)
-    producer.begin_transaction()
-    producer.produce("t", b"aborted")
-    producer.flush(60)
+    producer = initialized(cluster.client, "aborter")
+    begin(producer, "t", b"aborted")
     producer.abort_transaction(60)
     assert cluster.write("t", VALUES, **{"batch.size": 4000}) == []
     cluster.settled("t")
@@ -129,21 +126,16 @@ def test_nothing_skips_missing_segments_while_their_last_copy_is_down(cluster):
     cluster[1].says("t-0 is damaged and not repaired yet")
     assert cluster[1].fetch("t", 0, 0).error == KAFKA_STORAGE_ERROR
 
-    admin = AdminClient(cluster.client)
-    [deleted] = admin.delete_records([TopicPartition("t", 0, 30)]).values()
-    assert deleted.result(60).low_watermark == 30
+    assert delete_records(cluster.client, "t", 0, 30, seconds=60) == 30
     cluster.start().settled("t", 30)
     assert cluster.read("t") == {0: VALUES[30:]}
 
 
 def test_a_coordinator_waits_for_the_start_of_its_log(cluster):
-    def consumer():
-        return Consumer({**cluster.client, "group.id": "g"})
-
     config = {"internal.segment.bytes": "2000", "cleanup.policy": "compact", "min.compaction.lag.ms": "3600000"}
     cluster.create("__consumer_offsets", 3, -1, replica_assignment=[[1, 2, 3]] * 3, config=config)
     cluster.create("t", 2)
-    committer = consumer()
+    committer = Consumer({**cluster.client, "group.id": "g"})
     for partition in (0, 1, 1, 1):
         commit_offsets(committer, [TopicPartition("t", partition, 77, "m" * 1200)])
     committer.close()
@@ -154,7 +146,7 @@ def test_a_coordinator_waits_for_the_start_of_its_log(cluster):
     cluster[1].start().ready()
     wait_for(lambda: {partition.leader for partition in cluster.partitions("__consumer_offsets")} == {1}, seconds=60)
     cluster.start().settled("__consumer_offsets")
-    assert consumer().committed([TopicPartition("t", 0)], 60)[0].offset == 77
+    assert committed_offset(cluster.client, "g", "t") == 77
 
 
 def test_a_leader_that_cannot_repair_itself_hands_over(cluster):

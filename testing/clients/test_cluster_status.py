@@ -4,9 +4,8 @@ import re
 import shutil
 
 import pytest
+from admin_calls import delete_records
 from clusters import LONG_TIMEOUTS, Cluster, Node
-from confluent_kafka import TopicPartition
-from confluent_kafka.admin import AdminClient
 from ours import ours, wait_for
 from test_sick_hosts import SickNode
 
@@ -31,7 +30,6 @@ def test_an_unrepaired_replica_is_reported_until_its_records_are_given_up(tmp_pa
         broker.stop()
         cluster.start().settled("t")
 
-        admin = AdminClient(cluster.client)
         for partition in (0, 1):
             with (broker.data / f"t-{partition}" / f"{0:020}.log").open("r+b") as segment:
                 segment.seek(segment.read().index(b"doomed"))
@@ -39,8 +37,7 @@ def test_an_unrepaired_replica_is_reported_until_its_records_are_given_up(tmp_pa
             wait_for(lambda partition=partition: broker.fetch("t", partition, 0).error == CORRUPT_MESSAGE)
             wait_for(lambda: status(broker) == (1, {1: ["replica_damaged"]}))
 
-            [deleted] = admin.delete_records([TopicPartition("t", partition, 1)]).values()
-            deleted.result(60)
+            delete_records(cluster.client, "t", partition, 1, seconds=60)
             wait_for(lambda: status(broker) == (0, {}))
 
 

@@ -10,10 +10,9 @@ import aiokafka
 import kafka
 import pytest
 from confluent_kafka import Consumer, TopicPartition
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 from kafka.errors import InvalidRecordError, KafkaError
 
-import conftest
+import admin_calls
 import needs
 import servers
 from adapters import kafka_python_consumer, read_partition
@@ -35,7 +34,7 @@ def cleaner(request):
 
 
 def make_topic(broker, name, **configs):
-    conftest.make_topic(broker, name, 1, {**CONFIGS, **configs})
+    admin_calls.make_topic(broker, name, 1, {**CONFIGS, **configs})
 
 
 def producer(broker, **options):
@@ -202,11 +201,7 @@ def test_a_policy_that_is_changed_takes_effect(cleaner, topic_name):
     push_out(cleaner, later)
     wait_until(cleaner, later, is_compacted(1), "compacted")
     assert len([1 for _, key, _ in read(cleaner, topic_name) if not key.startswith(b"roll")]) == 100
-    admin = AdminClient({"bootstrap.servers": cleaner.address})
-    entry = ConfigEntry("cleanup.policy", "compact", incremental_operation=AlterConfigOpType.SET)
-    resource = ConfigResource(ResourceType.TOPIC, topic_name, incremental_configs=[entry])
-    for future in admin.incremental_alter_configs([resource]).values():
-        future.result(30)
+    admin_calls.set_topic_config(cleaner.client, topic_name, "cleanup.policy", "compact")
     push_out(cleaner, topic_name)
     check_last(wait_until(cleaner, topic_name, is_compacted(10), "compacted"), last)
 

@@ -16,8 +16,8 @@ import raw
 import servers
 import watched
 from adapters import BY_NAME, STAMP, Record
+from admin_calls import make_topic
 from clusters import ENDLESS_FETCHES, Cluster, Node
-from conftest import make_topic
 from ours import command, ours, wait_for
 from raw import APPEND, BROKER, CLIENT_METRICS, DELETE, GROUP, LOGGER, SET, TOPIC
 from servers import java

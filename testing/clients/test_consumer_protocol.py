@@ -14,7 +14,7 @@ from confluent_kafka.admin import AdminClient
 import servers
 import tiers
 from adapters import BY_NAME, STAMP, Record
-from conftest import make_topic
+from admin_calls import make_topic
 from ours import described, wait_for
 from servers import java, java_command, TOOLS
 from test_groups import Member as ClassicMember

@@ -2,6 +2,7 @@
 
 `cargo xtask clients -k sigkill --kills 1000` is the long run. RINGLOG_SEED repeats the pauses of a run.
 """
+import contextlib
 import os
 import random
 import threading
@@ -11,7 +12,7 @@ import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 import servers
-from conftest import make_topic
+from admin_calls import committed_offset, make_topic
 from ours import wait_for
 
 PARTITIONS = 4
@@ -91,11 +92,11 @@ def test_acknowledged_records_survive_sigkill(request, topic_name, io, transport
         for kill in range(kills):
             time.sleep(rng.uniform(0.05, 0.6))
             if kill % 10 == 5:
-                committed = commit_forward(broker.address, topic_name, committed)
+                committed = commit_forward(broker, topic_name, committed)
             broker.kill_and_restart()
         writer.finish()
         check(writer, read_all(broker.address, topic_name))
-        assert last_commit(broker.address, topic_name) >= committed
+        assert last_commit(broker, topic_name) >= committed
 
 
 def check(writer, got):
@@ -112,21 +113,13 @@ def check(writer, got):
         assert not moved, f"partition {partition}: not at the acknowledged offset: {moved[:3]}"
 
 
-def consumer(address, group):
-    return Consumer({"bootstrap.servers": address, "group.id": group, "enable.auto.commit": False})
+def last_commit(broker, topic):
+    return max(committed_offset(broker.client, "crash", topic, seconds=30), 0)
 
 
-def last_commit(address, topic):
-    c = consumer(address, "crash")
-    offset = c.committed([TopicPartition(topic, 0)], timeout=30)[0].offset
-    c.close()
-    return max(offset, 0)
-
-
-def commit_forward(address, topic, so_far):
+def commit_forward(broker, topic, so_far):
     """Commits a higher offset and returns it; what was committed before must still be there."""
-    assert last_commit(address, topic) >= so_far
-    c = consumer(address, "crash")
-    c.commit(offsets=[TopicPartition(topic, 0, so_far + 1)], asynchronous=False)
-    c.close()
+    assert last_commit(broker, topic) >= so_far
+    with contextlib.closing(Consumer({**broker.client, "group.id": "crash", "enable.auto.commit": False})) as consumer:
+        consumer.commit(offsets=[TopicPartition(topic, 0, so_far + 1)], asynchronous=False)
     return so_far + 1

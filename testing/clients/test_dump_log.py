@@ -6,7 +6,7 @@ import pytest
 from confluent_kafka import Consumer, Producer
 
 import servers
-from conftest import make_topic
+from admin_calls import make_topic
 from ours import ours, wait_for
 from test_consumer_protocol import Member
 

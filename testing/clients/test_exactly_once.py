@@ -9,9 +9,9 @@ import servers
 import test_connect
 import test_streams
 import transactors
+from admin_calls import make_topic
 from clusters import Cluster, Node
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from conftest import make_topic
 from ours import ours, wait_for
 
 pytestmark = pytest.mark.ours

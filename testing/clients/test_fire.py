@@ -21,7 +21,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 import needs
 import servers
 import tiers
-from conftest import make_topic
+from admin_calls import make_topic
 from ours import wait_for
 
 PARTITIONS = 6

@@ -4,11 +4,13 @@ import socket
 
 import pytest
 import servers
+from admin_calls import committed_offset
 from clusters import CLUSTER_ID, Cluster, Node
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
 from ours import command, ours, wait_for
 from test_released import unpack
+from transactors import initialized
 
 pytestmark = pytest.mark.ours
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -45,8 +47,7 @@ def consumer(cluster):
 
 
 def transact(cluster, topic, value):
-    producer = Producer({**cluster.client, "transactional.id": "grown"})
-    producer.init_transactions(60)
+    producer = initialized(cluster.client, "grown")
     producer.begin_transaction()
     producer.produce(topic, value)
     producer.commit_transaction(60)
@@ -86,8 +87,7 @@ def test_one_restart_and_one_command_for_each_new_node(tmp_path):
         first.kill()
         transact(cluster, "t", b"after")
         wait_for(lambda: cluster.read("t") == {0: [b"before", b"after"]})
-        with consumer(cluster) as member:
-            assert member.committed([TopicPartition("t", 0)], 60)[0].offset == 1
+        assert committed_offset(cluster.client, "grown", "t") == 1
 
         # Without its listener it would be a second cluster with the same id.
         assert "--controller" in ours(*first.arguments(), code=None).err

@@ -9,18 +9,19 @@ import time
 from collections import namedtuple
 
 import pytest
-from confluent_kafka import Consumer, KafkaError, Producer, TopicCollection, TopicPartition
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
+from confluent_kafka import Consumer, KafkaError, TopicCollection, TopicPartition
+from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
 from kafka.record.util import calc_crc32c
 
 import raw
 import servers
-from conftest import commit_offsets
 from adapters import STAMP
+from admin_calls import commit_for_group, set_topic_config
 from ours import ours, wait_for
 from servers import java
 from test_kafka_folder import produce, read, watermarks
 from test_odd_batches import records
+from transactors import initialized
 
 pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.migration]
 
@@ -44,15 +45,8 @@ def create(address, name, partitions, **settings):
     all_done(admin(address).create_topics([NewTopic(name, partitions, 1, config=config)]))
 
 
-def configure(address, name, key, value):
-    entry = ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET)
-    all_done(admin(address).incremental_alter_configs([ConfigResource("topic", name, incremental_configs=[entry])]))
-
-
 def commit(address, offsets):
-    c = Consumer({"bootstrap.servers": address, "group.id": GROUP, "enable.auto.commit": False})
-    commit_offsets(c, [TopicPartition(t, p, o) for (t, p), o in offsets.items()])
-    c.close()
+    commit_for_group({"bootstrap.servers": address}, GROUP, [TopicPartition(t, p, o) for (t, p), o in offsets.items()])
 
 
 def contents(address):
@@ -129,7 +123,7 @@ def test_a_folder_of_kafkas_goes_there_and_back():
         assert " retention.ms=-1 " in kept, "Kafka's file may have said so"
         all_done(admin(at).create_partitions([NewPartitions("grown", 3)]))
         all_done(admin(at).delete_topics(["gone"]))
-        configure(at, "altered", "max.message.bytes", "2000000")
+        set_topic_config(ringlog.client, "altered", "max.message.bytes", "2000000")
         create(at, "made", 2, durability="interval", segment_ms="86400000")
         for topic, partition in [("grown", 0), ("grown", 2), ("altered", 0), ("made", 1)]:
             produce(at, topic, lines(partition, 50, b"ringlog"))
@@ -160,7 +154,7 @@ def test_a_folder_of_kafkas_goes_there_and_back():
         produce(at, "made", lines(0, 30, b"kafka again"))
         all_done(admin(at).delete_topics(["grown"]))
         create(at, "later", 1, retention_bytes="1000000000")
-        configure(at, "altered", "retention.ms", "987654321")
+        set_topic_config(kafka.client, "altered", "retention.ms", "987654321")
         commit(at, {("made", 1): 50})
         before = contents(at)
         assert kafka.terminate() in (0, 143)
@@ -236,8 +230,7 @@ def committed_of(address, topic, *keys):
 
 
 def transactional(address, name):
-    p = Producer({"bootstrap.servers": address, "transactional.id": name, "transaction.timeout.ms": 600_000})
-    p.init_transactions(30)
+    p = initialized({"bootstrap.servers": address, "transaction.timeout.ms": 600_000}, name, seconds=30)
     p.begin_transaction()
     return p
 

@@ -6,8 +6,8 @@ import needs
 import pytest
 import servers
 import tiers
+from admin_calls import make_topic
 from confluent_kafka import Consumer, TopicPartition
-from conftest import make_topic
 from ours import Running, wait_for
 from watched import Watched, series
 

@@ -10,12 +10,12 @@ import time
 from dataclasses import dataclass, field
 
 import pytest
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicCollection, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Producer, TopicCollection, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 import servers
 from adapters import CODECS, STAMP
-from conftest import commit_offsets, make_topic
+from admin_calls import commit_for_group, delete_records, make_topic, retrying
 from servers import java
 
 pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.migration]
@@ -71,25 +71,13 @@ def fill(kafka, trimmed):
     produce(kafka.address, ROLLED, [(0, b"%d" % n, rng.randbytes(4000), None, STAMP + n * 10 - (n % 5) * 7) for n in range(1200)])
     produce(kafka.address, TRIMMED, [(0, None, b"%d" % n, None, STAMP + n) for n in range(100)])
     if trimmed:
-        trim(kafka.address)
+        assert delete_records(kafka.client, TRIMMED, 0, TRIMMED_TO, seconds=None) == TRIMMED_TO
     commit(kafka.address, {(PLAIN, 0): 17, (PLAIN, 2): 3, (ROLLED, 0): 1000})
     commit(kafka.address, {(PLAIN, 0): 21})
 
 
-def trim(address):
-    admin = AdminClient({"bootstrap.servers": address})
-    for future in admin.delete_records([TopicPartition(TRIMMED, 0, TRIMMED_TO)]).values():
-        assert future.result().low_watermark == TRIMMED_TO
-
-
-def consumer(address):
-    return Consumer({"bootstrap.servers": address, "group.id": GROUP, "enable.auto.commit": False, "auto.offset.reset": "error"})
-
-
 def commit(address, offsets):
-    c = consumer(address)
-    commit_offsets(c, [TopicPartition(t, p, o, metadata=f"at {o}") for (t, p), o in offsets.items()])
-    c.close()
+    commit_for_group({"bootstrap.servers": address}, GROUP, [TopicPartition(t, p, o, metadata=f"at {o}") for (t, p), o in offsets.items()])
 
 
 def contents(address):
@@ -97,7 +85,7 @@ def contents(address):
     described = admin.describe_topics(TopicCollection([*TOPICS, "__consumer_offsets"]))
     ids = {name: str(future.result().topic_id) for name, future in described.items()}
     found = Contents(admin.describe_cluster().result().cluster_id, ids)
-    c = consumer(address)
+    c = Consumer({"bootstrap.servers": address, "group.id": GROUP, "enable.auto.commit": False, "auto.offset.reset": "error"})
     places = [TopicPartition(t, p) for t in TOPICS for p in range(3 if t == PLAIN else 1)]
     for place in places:
         key = (place.topic, place.partition)
@@ -117,14 +105,7 @@ def contents(address):
 
 def watermarks(c, place):
     """Asked again where needed: after a restart, Kafka listens a while before it leads its partitions."""
-    deadline = time.monotonic() + 30
-    while True:
-        try:
-            return c.get_watermark_offsets(place, timeout=30)
-        except KafkaException as error:
-            if error.args[0].code() != KafkaError.NOT_LEADER_FOR_PARTITION or time.monotonic() > deadline:
-                raise
-            time.sleep(0.2)
+    return retrying(lambda: c.get_watermark_offsets(place, timeout=30), [KafkaError.NOT_LEADER_FOR_PARTITION], seconds=30, every=0.2)
 
 
 def read(c, place, low, high):

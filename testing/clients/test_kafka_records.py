@@ -17,7 +17,7 @@ import raw
 import servers
 import transactors
 from adapters import read_partition
-from conftest import committed_offset, make_topic
+from admin_calls import committed_offset, make_topic
 from ours import ours
 from servers import java
 
@@ -28,9 +28,7 @@ OLD = {"old-0": 0, "old-1": 1, "both": 1}
 
 
 def transactional(address, name):
-    producer = Producer({"bootstrap.servers": address, "transactional.id": name, "linger.ms": 5, "transaction.timeout.ms": 300_000})
-    producer.init_transactions(30)
-    return producer
+    return transactors.initialized({"bootstrap.servers": address, "linger.ms": 5, "transaction.timeout.ms": 300_000}, name, seconds=30)
 
 
 def write_transactions(address):
@@ -214,7 +212,7 @@ def test_only_what_was_committed_counts():
                     assert found == [*everything, b"abandoned", b"today"], reader
                 for topic, values in old.items() if reader != by_java else []:
                     assert reader(broker.address, topic, "read_committed") == values, (reader, topic)
-            assert committed_offset(broker.address, GROUP, LEDGER) == 5
+            assert committed_offset(broker.client, GROUP, LEDGER) == 5
 
         check(by_librdkafka, by_kafka_python, by_java)
         broker.kill_and_restart()

@@ -8,8 +8,8 @@ from confluent_kafka.admin import AdminClient
 
 import raw
 import servers
+from admin_calls import commit_offsets
 from clusters import CLUSTER_ID, Cluster, Node
-from conftest import commit_offsets
 from ours import ours, wait_for
 
 pytestmark = pytest.mark.ours

@@ -6,11 +6,11 @@ import re
 import shutil
 
 import pytest
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 
 import servers
-from conftest import commit_offsets, committed_offset, make_topic
+from admin_calls import commit_for_group, committed_offset, make_topic
 from servers import java
 
 pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.migration]
@@ -26,7 +26,7 @@ def kafka():
         # Killed between the deletion and the new name of the folder, Kafka leaves this behind.
         deleted = kafka.folder / "deleted"
         shutil.copytree(kafka.folder / "data" / "gone-0", deleted)
-        client = admin(kafka.address)
+        client = AdminClient(kafka.client)
         client.delete_topics(["gone"])["gone"].result()
         make_topic(kafka, "never-written", 2, {"retention.ms": "7200000"})
         kafka.said = {entity: settings(kafka.address, entity) for entity in ["topics", "brokers", "groups"]}
@@ -52,10 +52,6 @@ def older(data, beside):
     return folders
 
 
-def admin(address):
-    return AdminClient({"bootstrap.servers": address})
-
-
 def use(kafka):
     make_topic(kafka, "orders", 3, {"retention.ms": "86400000"})
     make_topic(kafka, "state", 2, {"cleanup.policy": "compact", "segment.bytes": "2097152"})
@@ -63,7 +59,7 @@ def use(kafka):
     make_topic(kafka, "gone", 1)
 
     # A client that nobody holds gives up what it was asked.
-    client = admin(kafka.address)
+    client = AdminClient(kafka.client)
 
     def alter(kind, name, **values):
         entries = [ConfigEntry(key.replace("_", "."), value, incremental_operation=AlterConfigOpType.SET if value else AlterConfigOpType.DELETE)
@@ -82,9 +78,7 @@ def use(kafka):
         for n in range(20):
             producer.produce(topic, key=b"%d" % (n % 3), value=b"%s %d" % (topic.encode(), n))
     assert producer.flush(30) == 0
-    consumer = Consumer({"bootstrap.servers": kafka.address, "group.id": GROUP})
-    commit_offsets(consumer, [TopicPartition("orders", 0, 3)])
-    consumer.close()
+    commit_for_group(kafka.client, GROUP, [TopicPartition("orders", 0, 3)])
 
 
 def settings(address, entity):
@@ -110,10 +104,10 @@ def test_settings_topics_and_offsets_are_those_of_kafka(kafka):
         assert kafka.said["brokers"]["1"]["log.cleaner.threads"] == "2"
         assert kafka.said["brokers"][""]["log.retention.ms"] == "172800000"
         assert kafka.said["groups"] == {GROUP: {"consumer.session.timeout.ms": "50000"}}
-        topics = admin(ringlog.address).list_topics(timeout=60).topics
+        topics = AdminClient(ringlog.client).list_topics(timeout=60).topics
         assert {name: len(topic.partitions) for name, topic in topics.items()} == {
             "orders": 3, "state": 2, "plain": 1, "never-written": 2, "__consumer_offsets": 3}
-        assert committed_offset(ringlog.address, GROUP, "orders") == 3
+        assert committed_offset(ringlog.client, GROUP, "orders") == 3
 
         said = ringlog.said()
         strays = [folder.name for folder in data.iterdir() if folder.name.endswith("-stray")]
@@ -139,13 +133,13 @@ def test_settings_topics_and_offsets_are_those_of_kafka(kafka):
 def test_an_older_kafkas_folders_are_taken_over_whole(kafka):
     log_dirs = ",".join(map(str, kafka.older))
     with servers.Ringlog(data=kafka.older[0], settings={"log.dirs": log_dirs}) as ringlog:
-        topics = admin(ringlog.address).list_topics(timeout=60).topics
+        topics = AdminClient(ringlog.client).list_topics(timeout=60).topics
         assert {name: len(topic.partitions) for name, topic in topics.items()} == {
             "orders": 3, "state": 2, "plain": 1, "__consumer_offsets": 3}
         said = settings(ringlog.address, "topics")
         assert said["state"] == {"retention.bytes": "-1", "retention.ms": "-1"}, "nothing of it expires"
         assert said["__consumer_offsets"]["cleanup.policy"] == "compact"
-        assert committed_offset(ringlog.address, GROUP, "orders") == 3
+        assert committed_offset(ringlog.client, GROUP, "orders") == 3
         out, _ = java("get-offsets", "--bootstrap-server", ringlog.address, "--topic", "state")
         assert sum(int(line.rsplit(":", 1)[1]) for line in out.split()) == 20
         [warning] = [line for line in ringlog.said().splitlines() if "WARN" in line and "taken over" in line]

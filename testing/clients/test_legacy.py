@@ -11,7 +11,7 @@ import pytest
 import servers
 import tiers
 from adapters import BY_NAME, STAMP, Record
-from conftest import make_topic
+from admin_calls import make_topic
 from legacy_clients import CODECS, JAVA, Java, KafkaPython, consume, produce, value
 from raw import Reader, string
 

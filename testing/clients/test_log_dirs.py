@@ -8,7 +8,7 @@ from kafka.admin import KafkaAdminClient
 
 import servers
 from adapters import kafka_python_consumer
-from conftest import make_topic
+from admin_calls import make_topic
 from ours import wait_for
 from servers import java
 

@@ -3,7 +3,7 @@ import pytest
 
 import servers
 from adapters import ALL, BY_NAME, CODECS, STAMP, Record
-from conftest import make_topic
+from admin_calls import make_topic
 
 
 def corpus(adapter, big):

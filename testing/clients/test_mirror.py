@@ -6,9 +6,10 @@ import shutil
 import pytest
 import servers
 import transactors
+from adapters import read_to_ends
+from admin_calls import commit_for_group, commit_offsets, wait_until_served
 from clusters import QUIET, Cluster, Node
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
-from conftest import commit_offsets, wait_until_served
 from group_members import SETTINGS, fill, share_group, streams_member, take
 from migrations import WithZooKeeper
 from ours import Running, command, described, ours, wait_for
@@ -19,19 +20,9 @@ pytestmark = [pytest.mark.ours, pytest.mark.migration]
 
 def records(address, topic, partitions=1, isolation="read_uncommitted"):
     """All that a consumer is told of each record."""
-    consumer = Consumer({"bootstrap.servers": address, "group.id": "unused", "enable.partition.eof": True, "enable.auto.commit": False,
-                         "isolation.level": isolation, "fetch.wait.max.ms": 20, "check.crcs": True, **QUIET})
-    left, found = set(range(partitions)), []
-    consumer.assign([TopicPartition(topic, index, -2) for index in left])
-    while left:
-        it = consumer.poll(30)
-        if it.error():
-            assert it.error().code() == KafkaError._PARTITION_EOF, it.error()
-            left.discard(it.partition())
-        else:
-            found.append((it.partition(), it.offset(), max(it.timestamp()[1], 0), it.key(), it.value(), it.headers()))
-    consumer.close()
-    return sorted(found)
+    settings = {"bootstrap.servers": address, "isolation.level": isolation, "check.crcs": True, **QUIET}
+    found = read_to_ends(settings, topic, dict.fromkeys(range(partitions), 0), seconds=30)
+    return sorted((it.partition(), it.offset(), max(it.timestamp()[1], 0), it.key(), it.value(), it.headers()) for it in found)
 
 
 def write(address, topic, count, size=10, **settings):
@@ -81,8 +72,8 @@ def test_kafka_with_zookeeper_is_copied_and_cut_over(tmp_path):
         try:
             wait_for(lambda: lag(*sides) == 0, seconds=60)
             assert [error.code() for error in write(target, "events", 1)] == [KafkaError.POLICY_VIOLATION]
-            open_one = Producer({"bootstrap.servers": source, "transactional.id": "open", **QUIET})
-            open_one.init_transactions(60), open_one.begin_transaction(), open_one.produce("stamped", "aborted"), open_one.flush(60)
+            open_one = transactors.initialized({"bootstrap.servers": source, **QUIET}, "open")
+            transactors.begin(open_one, "stamped", "aborted")
             ours("topics", "add-partitions", "events", "--total", 4, "-b", source)
             topics["events"] = 4
             wait_until_served(source, "events", 4)
@@ -134,8 +125,8 @@ def test_a_source_that_is_another_log_by_now_is_not_followed(tmp_path):
         shutil.copytree(source.folder, tmp_path / "earlier")
         source.start()
         assert write(source.address, "t", 10) == []
-        open_one = Producer({"bootstrap.servers": source.address, "transactional.id": "open", **QUIET})
-        open_one.init_transactions(60), open_one.begin_transaction(), open_one.produce("again", "open"), open_one.flush(60)
+        open_one = transactors.initialized({"bootstrap.servers": source.address, **QUIET}, "open")
+        transactors.begin(open_one, "again", "open")
         mirror = stack.enter_context(Running(command("mirror", "start", *sides)))
         wait_for(lambda: lag(*sides, "--topics", "t|again") == 0)
         # No coordinator of the target knows that transaction, and it stays open.
@@ -162,19 +153,14 @@ def test_a_source_that_is_another_log_by_now_is_not_followed(tmp_path):
 
 
 def test_nothing_is_left_behind_in_silence():
-    def commit(topic, offset):
-        group = Consumer({"bootstrap.servers": source.address, "group.id": "both"})
-        commit_offsets(group, [TopicPartition(topic, 0, offset)])
-        group.close()
-
     with servers.Ringlog() as source, servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"]) as target, contextlib.ExitStack() as stack:
         sides = ["--from", source.address, "-b", target.address]
         for topic in ("a", "b", "gone", "made", "jumps"):
             create(source.address, topic, 1, "cleanup.policy=compact,delete")
             assert write(source.address, topic, 10) == []
         create(target.address, "made")
-        open_one = Producer({"bootstrap.servers": source.address, "transactional.id": "open", **QUIET})
-        open_one.init_transactions(60), open_one.begin_transaction(), open_one.produce("jumps", "aborted", key="k"), open_one.flush(60)
+        open_one = transactors.initialized({"bootstrap.servers": source.address, **QUIET}, "open")
+        transactors.begin(open_one, "jumps", "aborted", key="k")
         mirror = stack.enter_context(Running(command("mirror", "start", *sides)))
         wait_for(lambda: lag(*sides, "--exclude", "made") == 0)
         ours("topics", "delete", "a", "-b", target.address)
@@ -189,14 +175,14 @@ def test_nothing_is_left_behind_in_silence():
         mirror = stack.enter_context(Running(command("mirror", "start", *sides)))
         assert "made is not mirrored" in ours("mirror", "cutover", *sides, code=1).err
         assert "gone is not mirrored" in ours("mirror", "cutover", *sides, "--exclude", "made", code=1).err
-        commit("a", 5)
+        commit_for_group(source.client, "both", [TopicPartition("a", 0, 5)])
         ours("mirror", "cutover", *sides, "--topics", "a|jumps", "--quiet", 0)
         target.kill_and_restart()
         wait_for(lambda: records(target.address, "jumps", isolation="read_committed") == records(source.address, "jumps"))
         member = Consumer({"bootstrap.servers": target.address, "group.id": "both"})
         member.subscribe(["a"])
         assert member.poll(60).offset() == 5
-        commit("b", 8)
+        commit_for_group(source.client, "both", [TopicPartition("b", 0, 8)])
         assert "has members at the target" in ours("mirror", "cutover", *sides, "--topics", "b", "--quiet", 0, code=1).err
         member.close()
         ours("mirror", "cutover", *sides, "--topics", "b", "--quiet", 0)

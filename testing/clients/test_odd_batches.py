@@ -10,7 +10,7 @@ import zstandard
 from kafka.record.util import calc_crc32c
 
 import raw
-from conftest import make_topic
+from admin_calls import make_topic
 from servers import java
 
 NONE, GZIP, SNAPPY, LZ4, ZSTD = range(5)

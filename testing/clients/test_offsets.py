@@ -8,7 +8,7 @@ from kafka.admin import KafkaAdminClient
 
 import servers
 from adapters import BY_NAME, STAMP, Record
-from conftest import committed_offset, make_topic
+from admin_calls import committed_offset, make_topic
 from ours import wait_for
 from test_groups import Member
 
@@ -89,11 +89,11 @@ def test_offsets_end_a_minute_after_their_group(request, topic_name):
         def has_expired():
             live.poll(1)
             simple.commit(offsets=[TopicPartition(topic_name, 0, 8)], asynchronous=False)
-            return committed_offset(broker.address, "left", topic_name) == -1001
+            return committed_offset(broker.client, "left", topic_name) == -1001
         wait_for(has_expired, 180, what="an offset expiring")
         assert time.monotonic() - begin >= 59
-        assert committed_offset(broker.address, "kept", topic_name) == 8, "the last commit counts"
-        assert committed_offset(broker.address, "live", topic_name) == 5, "a group in use keeps its own"
+        assert committed_offset(broker.client, "kept", topic_name) == 8, "the last commit counts"
+        assert committed_offset(broker.client, "live", topic_name) == 5, "a group in use keeps its own"
         live.close()
         admin = KafkaAdminClient(bootstrap_servers=broker.address)
         listed = str(admin.list_groups() if hasattr(admin, "list_groups") else admin.list_consumer_groups())

@@ -4,15 +4,16 @@ import json
 import re
 import socketserver
 import threading
-import urllib.request
 
 import pytest
 import servers
 import transactors
+from admin_calls import delete_records, committed_offset
 from clusters import LONG_TIMEOUTS, Cluster, Load, Node, over_quic
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from ours import ours, wait_for
+from watched import http
 
 pytestmark = pytest.mark.ours
 VALUES = [b"%04d" % n * 20 for n in range(300)]
@@ -50,14 +51,11 @@ class Region(Cluster):
         leader = known[partition].leader if len(known) > partition else -1
         return self[leader].batches(topic, partition) if leader > 0 and self[leader].runs else None
 
-    @contextlib.contextmanager
     def group(self, name):
-        with contextlib.closing(Consumer({**self.client, "group.id": name, "enable.auto.commit": False, "auto.offset.reset": "earliest"})) as consumer:
-            yield consumer
+        return contextlib.closing(Consumer({**self.client, "group.id": name, "enable.auto.commit": False, "auto.offset.reset": "earliest"}))
 
     def committed(self, name, topic):
-        with self.group(name) as consumer:
-            return consumer.committed([TopicPartition(topic, 0)], 30)[0].offset
+        return committed_offset(self.client, name, topic, seconds=30)
 
 
 @contextlib.contextmanager
@@ -67,12 +65,7 @@ def regions(folder, near, far, **of_first):
 
 
 def begin(region, topic):
-    producer = Producer({**region.client, "transactional.id": "open"})
-    producer.init_transactions(60)
-    producer.begin_transaction()
-    producer.produce(topic, b"open", partition=0)
-    assert producer.flush(60) == 0
-    return producer
+    return transactors.begin(transactors.initialized(region.client, "open"), topic, b"open", partition=0)
 
 
 def level(first, second, topic, partitions=1):
@@ -105,8 +98,7 @@ def test_topics_settings_and_groups_follow_and_writes_are_refused(tmp_path):
         first.create("t", 1, 1, config={"retention.ms": "123456789"})
         assert "follows another region itself" in first.region("add", "--from", second.all, code=1).err
         assert first.write("t", VALUES) == []
-        with first.group("g") as consumer:
-            consumer.commit(offsets=[TopicPartition("t", 0, 200)], asynchronous=False)
+        first.commit("g", "t", 200)
         ours("topics", "add-partitions", "t", "--total", 2, "-b", first.all)
         ours("configs", "set", "topic", "t", "cleanup.policy=compact,delete", "-b", first.all)
         level(first, second, "t", 2)
@@ -127,13 +119,11 @@ def test_topics_settings_and_groups_follow_and_writes_are_refused(tmp_path):
         with pytest.raises(KafkaException, match="make the change there"):
             admin.create_topics([NewTopic("own", 1, 1)])["own"].result(30)
         with pytest.raises(KafkaException, match="POLICY_VIOLATION"):
-            next(iter(admin.delete_records([TopicPartition("t", 0, 100)]).values())).result(30)
+            delete_records(second.client, "t", 0, 100)
         assert "make the change there" in ours("configs", "set", "topic", "t", "retention.ms=1", "-b", second.all, code=1).err
         assert "followed region's quorum still responds" in second.region("promote", code=1).err
 
-        admin = AdminClient(first.client)
-        [deleted] = admin.delete_records([TopicPartition("t", 0, 100)]).values()
-        deleted.result(30)
+        delete_records(first.client, "t", 0, 100)
         wait_for(lambda: second.read("t")[0] == VALUES[100:])
         ours("topics", "delete", "t", "-b", first.all)
         wait_for(lambda: b"deleted there" in second.region("status", code=None).out)
@@ -143,8 +133,7 @@ def test_topics_settings_and_groups_follow_and_writes_are_refused(tmp_path):
         assert "another topic of that name is here" in second.region("promote", "--force", code=1).err
         wait_for(lambda: first.status()["role"] == "first")
         assert first.write("t", VALUES) == []
-        [deleted] = admin.delete_records([TopicPartition("t", 0, 150)]).values()
-        deleted.result(30)
+        delete_records(first.client, "t", 0, 150)
         ours("topics", "delete", "t", "-b", second.all)
         wait_for(lambda: [it["end"] for it in second.status()["partitions"]] == [300] and second.read("t")[0] == VALUES[150:])
 
@@ -290,8 +279,8 @@ def test_a_blocked_topic_holds_no_group_offsets_and_both_regions_report_it(tmp_p
     listener = f"127.0.0.1:{servers.free_port()}"
 
     def metric(name):
-        with urllib.request.urlopen(f"http://{listener}/metrics?families=ringlog", timeout=60) as response:
-            return float(re.search(rf"(?m)^ringlog_region_{name}\S* (\S+)", response.read().decode())[1])
+        text = http(f"http://{listener}/metrics?families=ringlog").text
+        return float(re.search(rf"(?m)^ringlog_region_{name}\S* (\S+)", text)[1])
 
     with Region(tmp_path, "first", 1) as first, Region(tmp_path, "second", 1, **{"metrics.listener": listener}) as second:
         for topic in ("in", "out", "open"):
@@ -305,8 +294,7 @@ def test_a_blocked_topic_holds_no_group_offsets_and_both_regions_report_it(tmp_p
 
         second[1].stop()
         assert first.write("in", VALUES) == []
-        admin = AdminClient(first.client)
-        next(iter(admin.delete_records([TopicPartition("in", 0, 350)]).values())).result(30)
+        delete_records(first.client, "in", 0, 350)
         # The follower's old topic blocks the new one.
         ours("topics", "delete", "out", "-b", first.all)
         first.create("out", 1, 1)
@@ -340,8 +328,7 @@ def test_group_offsets_wait_for_missing_output_and_both_regions_report_it(tmp_pa
         ours("configs", "unset", "broker", "default", "region.role", "-b", second.all)
         wait_for(lambda: second.write("out", [b"tail"], **{"enable.idempotence": False}) == [])
         assert first.write("out", VALUES) == []
-        admin = AdminClient(first.client)
-        next(iter(admin.delete_records([TopicPartition("in", 0, 150)]).values())).result(30)
+        delete_records(first.client, "in", 0, 150)
         floors = {"job": 150, "new": 150, "ahead": 200}
         for group in floors:
             first.commit(group, "in", 300)

@@ -7,9 +7,9 @@ import subprocess
 import pytest
 import servers
 import transactors
+from admin_calls import delete_records
 from clusters import LONG_TIMEOUTS, Node
-from confluent_kafka import Producer, TopicPartition
-from confluent_kafka.admin import AdminClient
+from confluent_kafka import Producer
 from ours import ours, wait_for
 from test_cluster_far import FETCH, Line
 from test_regions import Region, level
@@ -227,11 +227,7 @@ def test_a_primary_compacts_and_purges_only_what_its_follower_has(tmp_path):
     with Region(tmp_path, "first", 1, **SETTINGS) as first, Region(tmp_path, "second", 1, **SETTINGS) as second:
         first.start().create("app-repartition", 1, 1)
         first.create("state", 1, 1, config=COMPACTED), first.create("plain", 1, 1, config=COMPACTED)
-        write, admin = writer(first), AdminClient(first.client)
-
-        def purge():
-            [future] = admin.delete_records([TopicPartition("app-repartition", 0, 1)]).values()
-            return future.result(60).low_watermark
+        write = writer(first)
 
         second.start().region("add", "--from", first.all)
         await_baseline(second)
@@ -243,7 +239,7 @@ def test_a_primary_compacts_and_purges_only_what_its_follower_has(tmp_path):
             produce = ("produce", "plain", "--key-separator", ":", "-b", first.all)
             ours(*produce, stdin=f"key:{value}\n".encode())
             wait_for(lambda produce=produce, value=value: ours(*produce, stdin=b"key:later\n") and value not in values(first, "plain"))
-        assert (values(first, "state"), purge()) == (list("abc"), 0)
+        assert (values(first, "state"), delete_records(first.client, "app-repartition", 0, 1, seconds=60)) == (list("abc"), 0)
 
         second.start()
         wait_for(lambda: values(first, "app-repartition") == ["b", "c"] and "a" not in values(first, "state"), seconds=180)

@@ -5,10 +5,11 @@ import struct
 
 import pytest
 import servers
+from admin_calls import make_topic
 from clusters import LONG_TIMEOUTS, Cluster, Node, over_quic
 from confluent_kafka import Producer
-from conftest import make_topic
 from ours import Running, command, ours, wait_for
+from transactors import begin, initialized
 from watched import Watched, commit, create, http, produce, wait_until_named
 
 pytestmark = pytest.mark.ours
@@ -170,11 +171,8 @@ def test_slow_dns_neither_hides_a_new_address_nor_stops_a_failover(cluster, tmp_
 
 def test_a_standalone_broker_refuses_producers_before_its_disk_is_full(standalone, tmp_path):
     at = ("-b", standalone.address)
-    transactor = Producer({"bootstrap.servers": standalone.address, "transactional.id": "open"})
-    transactor.init_transactions(60)
-    transactor.begin_transaction()
-    transactor.produce("t", b"committed")
-    assert transactor.flush(60) == 0
+    transactor = initialized(standalone.client, "open")
+    begin(transactor, "t", b"committed")
 
     (tmp_path / "full").write_text("on")
     wait_for(lambda: http(f"{standalone.metrics}/readyz")[:2] == (200, f"ok\nwarning: {FULL}\n"))

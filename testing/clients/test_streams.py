@@ -10,8 +10,8 @@ import subprocess
 
 import pytest
 import servers
+from admin_calls import make_topic
 from confluent_kafka import Consumer, Producer, TopicPartition
-from conftest import make_topic
 from ours import wait_for
 from test_connect import cleanup_policies
 

@@ -7,7 +7,7 @@ import needs
 import pytest
 import servers
 import test_streams
-from conftest import make_topic
+from admin_calls import make_topic
 from ours import wait_for
 from test_exactly_once import end_of
 

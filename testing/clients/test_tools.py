@@ -6,7 +6,7 @@ import pytest
 import servers
 from servers import java
 from adapters import BY_NAME, STAMP, Record
-from conftest import make_topic
+from admin_calls import make_topic
 
 
 def fill(broker, topic, count=30):

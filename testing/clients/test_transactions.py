@@ -9,8 +9,8 @@ import pytest
 import raw
 import servers
 import transactors
+from admin_calls import make_topic
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from conftest import make_topic
 from kafka import KafkaProducer
 from ours import ours, wait_for
 
@@ -23,8 +23,7 @@ def test_every_third_is_aborted(broker, topic, client, request):
 
 
 def begun(broker, name, **settings):
-    producer = Producer({"bootstrap.servers": broker.address, "transactional.id": name, "linger.ms": 0, "log_level": 0, **settings})
-    producer.init_transactions(60)
+    producer = transactors.initialized({**broker.client, "linger.ms": 0, "log_level": 0, **settings}, name)
     producer.begin_transaction()
     return producer
 

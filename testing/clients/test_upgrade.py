@@ -9,8 +9,9 @@ import needs
 import pytest
 import servers
 from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Load, Node, over_quic
-from confluent_kafka import Consumer, KafkaException, Producer
+from confluent_kafka import Consumer, KafkaException
 from ours import Running, command, ours, wait_for
+from transactors import initialized
 
 pytestmark = [pytest.mark.ours, pytest.mark.full]
 SETTINGS = {**LONG_TIMEOUTS, "transaction.state.log.num.partitions": 3, "metadata.log.max.record.bytes.between.snapshots": 4096}
@@ -183,8 +184,7 @@ def test_regions_store_nothing_new_until_the_upgrade_is_finalized(tmp_path):
 
         def replicate(topic):
             """A new topic arrives only after the follower's controller has seen the primary's transaction log."""
-            producer = Producer({**primary.client, "transactional.id": "t"})
-            producer.init_transactions(60)
+            producer = initialized(primary.client, "t")
             primary.create(topic, 1, 1)
             producer.begin_transaction()
             producer.produce(topic, b"x")

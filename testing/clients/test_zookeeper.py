@@ -12,8 +12,8 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 
 import needs
 import servers
+from admin_calls import make_topic
 from clusters import LONG_TIMEOUTS, Cluster, Node
-from conftest import make_topic
 from ours import wait_for
 
 pytestmark = pytest.mark.ours

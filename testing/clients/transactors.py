@@ -4,16 +4,34 @@ import asyncio
 import collections
 import tempfile
 
+import aiokafka
+import kafka
 import needs
 import servers
-from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from adapters import read_to_ends
+from admin_calls import committed_offset
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+
+def initialized(client: dict, transactional_id: str, seconds: float = 60) -> Producer:
+    """A transactional producer of librdkafka that has fenced its predecessors."""
+    producer = Producer({**client, "transactional.id": transactional_id})
+    producer.init_transactions(seconds)
+    return producer
+
+
+def begin(producer: Producer, topic: str, value: str | bytes, **record: object) -> Producer:
+    """Begins a transaction, and leaves it open with one record in the log."""
+    producer.begin_transaction()
+    producer.produce(topic, value, **record)
+    assert producer.flush(60) == 0
+    return producer
 
 
 def by_confluent(address, topic, count, ids):
     for name in ids:
-        producer = Producer({"bootstrap.servers": address, "transactional.id": name, "linger.ms": 0})
+        producer = initialized({"bootstrap.servers": address, "linger.ms": 0}, name)
         group = Consumer({"bootstrap.servers": address, "group.id": name})
-        producer.init_transactions(60)
         for n in range(count):
             producer.begin_transaction()
             for partition in range(3):
@@ -25,7 +43,6 @@ def by_confluent(address, topic, count, ids):
 
 
 def by_kafka_python(address, topic, count, ids):
-    import kafka
     for name in ids:
         producer = kafka.KafkaProducer(bootstrap_servers=address, transactional_id=name)
         producer.init_transactions()
@@ -40,8 +57,6 @@ def by_kafka_python(address, topic, count, ids):
 
 
 def by_aiokafka(address, topic, count, ids):
-    import aiokafka
-
     async def transact(name):
         async with aiokafka.AIOKafkaProducer(bootstrap_servers=address, transactional_id=name) as producer:
             for n in range(count):
@@ -66,23 +81,13 @@ def by_java(address, topic, count, ids):
 
 def read(address, topic, isolation="read_committed", partitions=3):
     """The values of each partition, once no transaction is open there."""
-    consumer = Consumer({"bootstrap.servers": address, "group.id": "unused", "isolation.level": isolation, "enable.partition.eof": True,
-                         "enable.auto.commit": False, "fetch.wait.max.ms": 20, "log_level": 0})
-    watcher = Consumer({"bootstrap.servers": address, "group.id": "unused", "isolation.level": "read_uncommitted", "log_level": 0})
+    settings = {"bootstrap.servers": address, "isolation.level": isolation, "log_level": 0}
+    watcher = Consumer({**settings, "group.id": "unused", "isolation.level": "read_uncommitted"})
     ends = {index: watcher.get_watermark_offsets(TopicPartition(topic, index), 60)[1] for index in range(partitions)}
     watcher.close()
-    consumer.assign([TopicPartition(topic, index, -2) for index in ends])
     values = {index: [] for index in ends}
-    while ends:
-        message = consumer.poll(60)
-        assert message is not None, f"a transaction hangs in {ends}"
-        if not message.error():
-            values[message.partition()].append(message.value().decode())
-            continue
-        assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
-        if message.offset() >= ends.get(message.partition(), 0):
-            ends.pop(message.partition(), None)
-    consumer.close()
+    for message in read_to_ends(settings, topic, ends):
+        values[message.partition()].append(message.value().decode())
     return values
 
 
@@ -96,7 +101,5 @@ def check(address, topic, count, ids):
                 found[name].append(int(n))
             assert found == dict.fromkeys(ids, numbers), f"{isolation} of partition {index}: {dict(found)}"
     for name in ids:
-        group = Consumer({"bootstrap.servers": address, "group.id": name, "log_level": 0})
-        offset = group.committed([TopicPartition(topic, 0)], 60)[0].offset
-        group.close()
+        offset = committed_offset({"bootstrap.servers": address, "log_level": 0}, name, topic)
         assert offset == committed[-1], f"{name} is at {offset}"

@@ -26,8 +26,8 @@ sys.path.insert(0, str(HERE.parent))
 import raw  # noqa: E402
 import servers  # noqa: E402
 import transactors  # noqa: E402
+from admin_calls import commit_offsets  # noqa: E402
 from clusters import Cluster, Node, over_quic  # noqa: E402
-from conftest import commit_offsets  # noqa: E402
 from make import anonymous  # noqa: E402
 from ours import ours, wait_for  # noqa: E402
 from secured import jaas  # noqa: E402
@@ -130,12 +130,8 @@ def populate(cluster: Deployed) -> Producer:
         member.close()
 
     transactors.by_confluent(cluster.address, "ledger", 4, ["finished"])
-    producer = Producer({**cluster.client, "transactional.id": "open"})
-    producer.init_transactions(60)
-    producer.begin_transaction()
-    producer.produce("ledger", "open", partition=0)
-    assert producer.flush(60) == 0
-    return producer
+    producer = transactors.initialized(cluster.client, "open")
+    return transactors.begin(producer, "ledger", "open", partition=0)
 
 
 def replicated_state(cluster: Deployed) -> dict:

@@ -69,8 +69,7 @@ class Writer(threading.Thread):
 
 
 def start_writing(cluster: Cluster) -> list[Writer]:
-    for node in cluster.start().nodes:
-        node.votes()
+    cluster.start().await_voters()
     cluster.create("t", 3, -1, replica_assignment=ASSIGNMENT, config={"retention.bytes": str(16 << 20), "segment.bytes": str(16 << 20)})
     writers = [Writer(cluster, partition) for partition in range(3)]
     wait_for(lambda: all(writer.last for writer in writers))

@@ -2,14 +2,16 @@
 import collections
 import contextlib
 import itertools
+import json
 import signal
 import struct
 import subprocess
 import threading
 import time
+from collections.abc import Iterator
 
-import needs
 import raw
+import secured
 import servers
 from adapters import read_to_ends
 from confluent_kafka import Producer
@@ -34,9 +36,7 @@ def over_quic(folder):
     """The settings of links over QUIC, with one certificate for all nodes in `folder`."""
     pem = folder / "all.pem"
     if not pem.exists():
-        needs.program("openssl")
-        line = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=nodes -keyout all.pem -out all.pem"
-        subprocess.run(line.split(), cwd=folder, check=True, capture_output=True)
+        secured.run(folder, "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=nodes -keyout all.pem -out all.pem")
     return {"inter.broker.transport": "quic", "ssl.keystore.location": pem, "ssl.truststore.location": pem}
 
 
@@ -70,6 +70,16 @@ class Node:
             self.log_from = log.tell()
             self.process = subprocess.Popen(self.line(), stdout=log, stderr=log)
         return self
+
+    @contextlib.contextmanager
+    def started(self, settings: dict) -> Iterator["Node"]:
+        """Runs as a single node until the `with` ends."""
+        self.configure(settings)
+        try:
+            self.start().ready()
+            yield self
+        finally:
+            self.kill()
 
     def said(self):
         """Since its last start."""
@@ -109,6 +119,16 @@ class Node:
         answer = raw.ask(self.address, 1, 11, head + asked + raw.array([]) + raw.string(rack)).data
         at = 18 + len(raw.string(topic)) + 8
         return Fetched(*struct.unpack_from(">hq20xi", answer, at), memoryview(answer)[at + 38:])
+
+    def status(self) -> dict:
+        """`ringlog cluster status` through this broker; empty if it prints nothing."""
+        return json.loads(ours("cluster", "status", "-b", self.address, "-o", "json", code=None).out or "{}")
+
+    def reassign(self, topic: str, replicas: list[int]) -> None:
+        """Starts a reassignment of partition 0."""
+        plan = self.file.with_name("plan.json")
+        plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": topic, "partition": 0, "replicas": replicas}]}))
+        ours("kafka-reassign-partitions", "--bootstrap-server", self.address, "--reassignment-json-file", plan, "--execute")
 
     def knows(self, topic):
         """Whether this broker's metadata has the topic."""
@@ -161,7 +181,7 @@ class KafkaNode(Node):
         return any(it in text for it in ("event queue overloaded", "errors.TimeoutException", "EventPerformanceMonitor", "timed out before sending"))
 
 
-class Cluster:
+class Cluster(contextlib.AbstractContextManager):
     """Nodes with one quorum. Leaving the `with` kills them, and shows their logs if a test has failed."""
 
     #: What the nodes speak unless their settings say it: `--links`.
@@ -192,12 +212,21 @@ class Cluster:
             node.ready()
         return self
 
-    def __enter__(self):
-        return self
+    def await_voters(self) -> None:
+        for node in self.nodes:
+            node.votes()
 
-    def __exit__(self, failure, *_):
+    def stop(self, *node_ids: int) -> None:
+        """Stops these nodes, one after the other."""
+        for node_id in node_ids:
+            self[node_id].stop()
+
+    def kill(self) -> None:
         for node in self.nodes:
             node.kill()
+
+    def __exit__(self, failure, *_):
+        self.kill()
         logs = {node.log.name: node.log.read_text(errors="replace") for node in self.nodes if node.log.exists()}
         for name, text in logs.items():
             if failure or "panicked" in text:

@@ -49,7 +49,7 @@ class Namespace:
         self.holder.communicate()
 
 
-class Host(Namespace):
+class Host(Namespace, contextlib.AbstractContextManager):
     """The bridge between the containers, and where their clients run."""
 
     ADDRESS = "10.0.0.1"
@@ -105,9 +105,6 @@ class Host(Namespace):
         options = [f"-X{key}={value}" for key, value in (settings or {}).items()]
         line = [*self.enter, needs.program("kcat"), "-b", server, *options, *args]
         return subprocess.run(line, input=stdin, capture_output=True, text=True, timeout=120, check=False)
-
-    def __enter__(self):
-        return self
 
     def __exit__(self, *_):
         for listener in self.listeners:

@@ -12,7 +12,7 @@ from clusters import LONG_TIMEOUTS
 from ours import command, wait_for
 
 
-class Installation:
+class Installation(contextlib.AbstractContextManager):
     """The scripts, over a private copy of the binary: the stop scripts end whatever runs the same file."""
 
     def __init__(self, home):
@@ -73,9 +73,6 @@ class Installation:
             with contextlib.suppress(OSError):
                 found += [int(process.name)] if (process / "exe").readlink() == self.program else []
         return found
-
-    def __enter__(self):
-        return self
 
     def __exit__(self, *_):
         for pid in self.pids():

@@ -143,7 +143,7 @@ class GroupWalker(Walker):
         return servers.java_command("GroupWalker", cluster.client["bootstrap.servers"], folder / "state", classes=classes, release=cluster.nodes[0].release)
 
 
-class WithZooKeeper:
+class WithZooKeeper(contextlib.AbstractContextManager):
     """One broker of Kafka 3.9 and its ZooKeeper; `RINGLOG_OLD_KAFKA` names a folder with the jars of another version."""
 
     def __init__(self, folder, settings=None):
@@ -172,9 +172,6 @@ class WithZooKeeper:
     def stop(self):
         self.broker.terminate()
         self.broker.wait(60)
-
-    def __enter__(self):
-        return self
 
     def __exit__(self, *_):
         for process in filter(None, (self.broker, self.keeper)):

@@ -2,10 +2,12 @@
 
 Helpers call these where they build a command line, so a test needs no declaration of its own. What Ringlog serves is never a reason.
 """
+import contextlib
 import os
 import pathlib
 import shutil
 import subprocess
+from collections.abc import Iterator
 
 import pytest
 
@@ -63,3 +65,18 @@ def network_namespace() -> list[str]:
     if subprocess.run([*line, "true"], capture_output=True, check=False).returncode:
         pytest.skip("needs root (CAP_SYS_ADMIN) or unprivileged user namespaces to create a network namespace")
     return line
+
+
+@contextlib.contextmanager
+def file_system(directory: pathlib.Path, size: str, *options: str) -> Iterator[None]:
+    """Mounts a new ext4 file system without reserved blocks at a new directory. `options` go to mkfs."""
+    root("mount a loop device")
+    image = directory.with_name("image")
+    directory.mkdir()
+    subprocess.run([program("mkfs.ext4"), "-q", "-m", "0", *options, image, size], check=True, capture_output=True)
+    if subprocess.run(["mount", "-o", "loop", image, directory], check=False).returncode:
+        pytest.skip("needs root with CAP_SYS_ADMIN to mount a loop device")
+    try:
+        yield
+    finally:
+        subprocess.run(["umount", "-l", directory], check=False)

@@ -114,6 +114,14 @@ def latest_offset(address, topic, partition, isolation="read_uncommitted"):
     return None if code else offset
 
 
+def produce(address: str, topic: str, records: bytes, version: int = 8, transactional_id: str | None = None) -> Reader:
+    """Produce to partition 0 with acks=all. Returns a reader at the partition's error code."""
+    partition = struct.pack(">ii", 0, len(records)) + records
+    reader = ask(address, 0, version, string(transactional_id) + struct.pack(">hi", -1, 10_000) + array([string(topic) + array([partition])]))
+    _topics, _name, _partitions, _index = reader.take("i"), reader.string(), reader.take("i"), reader.take("i")
+    return reader
+
+
 def outcome(reader):
     """The resources of an answer to an alteration: (type, name, code, message)."""
     reader.take("i")

@@ -124,13 +124,9 @@ def test_a_topic_that_the_user_cannot_describe_is_not_taken_for_safe(tmp_path):
 def test_three_nodes_grow_to_five_and_shrink_back_while_controllers_and_commands_are_killed(tmp_path):
     def interrupt(text):
         """Kills the command and the controller during the moves. A second command follows the job across the failover."""
-        first = Running(command(*line(cluster, f"{text} --throttle 1000")))
-        try:
+        with Running(command(*line(cluster, f"{text} --throttle 1000"))):
             await_copying(cluster)
-        finally:
-            first.stop()
-        second = Running(command(*line(cluster, text)))
-        try:
+        with Running(command(*line(cluster, text))) as second:
             second.await_error("B left")
             victim = controller(cluster)
             victim.kill()
@@ -139,8 +135,6 @@ def test_three_nodes_grow_to_five_and_shrink_back_while_controllers_and_commands
             victim.start().ready()
             run(cluster, f"{text} --throttle 20MB --no-wait")
             assert second.wait(180) == 0, second.errors
-        finally:
-            second.stop()
 
     with Cluster([Node(tmp_path, id) for id in (1, 2, 3)], ONE_RACK, "bootstrap.servers") as cluster:
         cluster[1].format("--standalone")
@@ -253,8 +247,7 @@ def test_the_balancer_fills_a_new_broker_and_replaces_a_dead_one(tmp_path):
 def test_a_recommissioned_controller_votes_again(tmp_path, is_wiped):
     with Cluster([Node(tmp_path, id) for id in (1, 2, 3)], ONE_RACK, "bootstrap.servers") as cluster:
         cluster[1].format("--standalone")
-        for node in cluster.start().nodes:
-            node.votes()
+        cluster.start().await_voters()
         run(cluster, "cluster decommission 3")
         if is_wiped:
             cluster[3].stop()

@@ -4,8 +4,6 @@ import json
 import socket
 import subprocess
 import time
-import urllib.error
-import urllib.request
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -14,6 +12,7 @@ import needs
 import servers
 from admin_calls import make_topic
 from ours import wait_for
+from watched import http
 
 pytestmark = [pytest.mark.ours, pytest.mark.full]
 
@@ -66,26 +65,21 @@ def zookeeper(tmp_path):
         stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
         servers.wait_for_port(port, process)
-        wait_until_it_serves(port, 30)
+        wait_for(lambda: serves(port), seconds=30, every=0.05)
         yield port
     finally:
         process.kill()
         process.wait()
 
 
-def wait_until_it_serves(port, seconds):
+def serves(port):
     """ZooKeeper listens a moment before it serves, and Burrow tries once."""
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 2) as conn:
-            conn.sendall(b"srvr")
-            if b"Mode: standalone" in conn.makefile("rb").read():
-                return
-        time.sleep(0.05)
-    raise RuntimeError(f"ZooKeeper does not serve after {seconds} s")
+    with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 2) as conn:
+        conn.sendall(b"srvr")
+        return b"Mode: standalone" in conn.makefile("rb").read()
 
 
-class Burrow:
+class Burrow(servers.Stoppable):
     def __init__(self, folder, broker, zookeeper):
         self.http = servers.free_port()
         (folder / "burrow.toml").write_text(
@@ -96,11 +90,7 @@ class Burrow:
         servers.wait_for_port(self.http, self.process)
 
     def ask(self, path):
-        try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{self.http}/v3/kafka/local/{path}", timeout=60) as answer:
-                return json.load(answer)
-        except urllib.error.HTTPError as error:
-            return json.load(error)
+        return json.loads(http(f"http://127.0.0.1:{self.http}/v3/kafka/local/{path}").text)
 
     def verdict(self, group):
         """Status of the group and of its one partition."""

@@ -298,12 +298,9 @@ def start(tool, broker, topic, group, *more):
 def test_ctrl_c_commits_and_leaves(broker, topic_name):
     make_topic(broker, topic_name, 2)
     produce(broker, topic_name, b"a\nb\nc\n")
-    consumer = start("ours", broker, topic_name, topic_name)
-    try:
+    with start("ours", broker, topic_name, topic_name) as consumer:
         wait_for(lambda: len(consumer.lines) == 3)
         assert consumer.interrupt(seconds=30) == 0
-    finally:
-        consumer.stop()
     assert consumer.errors[-1] == "Processed a total of 3 messages"
     # At once, long before its session would end.
     group = described(broker, topic_name)

@@ -130,19 +130,14 @@ def test_a_mistake_in_a_table_is_found_before_anything_is_written(broker, topic_
 
 def test_a_broker_that_makes_no_topics():
     """What is missing is said at once, also while the input has said nothing yet, with what to do."""
-    broker = servers.Ringlog(extra=["--override", "auto.create.topics.enable=false"])
     reading, writing = os.pipe()
-    try:
+    with open(reading), open(writing, "w"), servers.Ringlog(extra=["--override", "auto.create.topics.enable=false"]) as broker:
         make_topic(broker, "orders", 1)
         line = command("produce", "oders", "-b", broker.address)
         done = subprocess.run(line, stdin=reading, stderr=subprocess.PIPE, text=True, timeout=60)
         assert done.returncode == 5
         assert "topic `oders` does not exist, and automatic topic creation is disabled" in done.stderr
         assert "did you mean `orders`?" in done.stderr and "`ringlog topics create oders` creates it" in done.stderr
-    finally:
-        os.close(reading)
-        os.close(writing)
-        broker.stop()
 
 
 def test_a_group_without_a_name_hides_no_other(broker, topic_name):

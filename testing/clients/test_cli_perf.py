@@ -1,4 +1,5 @@
 """The built-in kafka-producer-perf-test, kafka-consumer-perf-test and kafka-e2e-latency: what they write, read and print."""
+import contextlib
 import re
 import time
 
@@ -32,10 +33,8 @@ def committed(broker, topic, count):
         records.extend(record for batch in consumer.poll(timeout_ms=300).values() for record in batch)
         return len(records) >= count
 
-    try:
+    with contextlib.closing(consumer):
         wait_for(has_all, every=0)
-    finally:
-        consumer.close()
     return records
 
 
@@ -100,14 +99,11 @@ def test_a_fenced_producer_fails_and_an_interrupted_one_commits(target, topic_na
     make_topic(target, topic_name, 1)
     options = f"--num-records 1000000 --throughput 100 --reporting-interval 10 --transactional-id {topic_name} --transaction-duration-ms 600000"
     producers = []
-    try:
+    with contextlib.ExitStack() as stack:
         for size in (1, 2):
-            producers.append(Running(command(*line(PRODUCER, target, topic_name, f"{options} --record-size {size}"))))
+            producers.append(stack.enter_context(Running(command(*line(PRODUCER, target, topic_name, f"{options} --record-size {size}")))))
             wait_for(lambda: producers[-1].lines)
         assert producers[0].wait() == 1 and producers[1].interrupt() == 0
-    finally:
-        for producer in producers:
-            producer.stop()
 
     count = int(producers[1].lines[-1].split()[0])
     assert [len(record.value) for record in committed(target, topic_name, count)] == [2] * count

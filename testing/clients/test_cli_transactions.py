@@ -7,12 +7,11 @@ import time
 
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from kafka.record.util import calc_crc32c
 
 import raw
 import servers
 from ours import Running, command, described, ours, wait_for
-from test_odd_batches import records
+from test_odd_batches import batch, records
 from transactors import initialized
 
 TOOL = "org.apache.kafka.tools.TransactionsCommand"
@@ -57,13 +56,8 @@ def hang(server, topic):
     _, code, producer, epoch = (reader.take(form) for form in "ihqh")
     assert code == 0
     then = int(time.time() * 1000) - AGE_MS
-    part = struct.pack(">hiqqqhii", TRANSACTIONAL, 0, then, then, producer, epoch, 0, 1) + records(1)
-    batch = struct.pack(">qiibI", 0, len(part) + 9, -1, 2, calc_crc32c(part)) + part
-    body = raw.string(transactional_id) + struct.pack(">hi", -1, 10_000) + raw.array(
-        [raw.string(topic) + raw.array([struct.pack(">ii", 0, len(batch)) + batch])])
-    reader = raw.ask(server.address, 0, 7, body)
-    reader.take("i"), reader.string(), reader.take("i"), reader.take("i")
-    assert reader.take("h") == 0
+    data = batch(TRANSACTIONAL, records(1), 1, then, then, (producer, epoch, 0))
+    assert raw.produce(server.address, topic, data, 7, transactional_id).take("h") == 0
     ours("produce", topic, "--partition", 0, "-b", server.address, stdin=b"behind\n")
     return producer
 

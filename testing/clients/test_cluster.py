@@ -57,8 +57,7 @@ def test_a_frozen_controller_is_replaced_and_all_nodes_are_killed_together(clust
         load.goes_on()
         frozen.process.send_signal(signal.SIGCONT)
         load.goes_on()
-        for node in cluster.nodes:
-            node.kill()
+        cluster.kill()
         cluster.start()
         load.goes_on()
 
@@ -99,11 +98,9 @@ def test_a_node_with_an_empty_disk_gets_its_records_and_its_vote_again(cluster):
 def test_one_disk_of_three_is_enough_by_the_steps_of_the_manual(cluster):
     cluster.create("t", 3)
     assert cluster.write("t", VALUES) == []
-    for node in cluster.nodes:
-        node.votes()
+    cluster.await_voters()
     cluster.settled("t")
-    for node in cluster.nodes:
-        node.kill()
+    cluster.kill()
     for node in cluster.nodes[:2]:
         shutil.rmtree(node.data)
     cluster[3].start().says("keep this one")
@@ -185,8 +182,7 @@ def test_the_metadata_log_has_a_disk_of_its_own_and_is_copied_when_that_is_lost(
         assert sorted(folder.name for folder in node.data.glob("*-?")) == ["t-0", "t-1", "t-2", "t-3"]
         assert b"-metadata" not in ours("log-dirs", "-b", node.address).out
         node.votes(apart)
-        for each in cluster.nodes:
-            each.kill()
+        cluster.kill()
         shutil.rmtree(apart)
         node.start().says("this node waits to copy theirs")
         node.kill()

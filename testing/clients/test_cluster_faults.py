@@ -2,16 +2,15 @@
 import re
 import shutil
 import signal
-import urllib.error
-import urllib.request
 
 import pytest
 import servers
 from clusters import LONG_SESSIONS, LONG_TIMEOUTS, Cluster, Node
 from ours import ours, wait_for
-from watched import series, wait_until_named
+from watched import http, series, wait_until_named
 
 pytestmark = pytest.mark.ours
+BROKERS = (1, 2, 3)
 VALUES = [b"%04d" % n * 50 for n in range(500)]
 
 
@@ -27,10 +26,7 @@ def cluster(tmp_path):
 
 
 def get(node, path):
-    try:
-        return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{node.http}{path}", timeout=60).read().decode()
-    except urllib.error.HTTPError as error:
-        return error.read().decode()
+    return http(f"http://{node.http}{path}").text
 
 
 def counted(node, counter):
@@ -55,12 +51,16 @@ def elect(node, kind):
     wait_for(is_elected)
 
 
+def stop_brokers(cluster):
+    """Broker 1 is the last leader."""
+    cluster.stop(*reversed(BROKERS))
+
+
 def power_cut(cluster):
     for how in (signal.SIGSTOP, signal.SIGKILL):
         for node in cluster.nodes:
             node.process.send_signal(how)
-    for node in cluster.nodes:
-        node.kill()
+    cluster.kill()
 
 
 def test_a_log_that_recovery_truncated_does_not_lead_before_it_is_compared(cluster):
@@ -79,8 +79,7 @@ def test_a_log_that_recovery_truncated_does_not_lead_before_it_is_compared(clust
     assert cluster.partitions("t")[0].leader == -1
 
     # The second recovery finds nothing to truncate.
-    for node in (1, 9):
-        cluster[node].stop()
+    cluster.stop(1, 9)
     cluster[9].start()
     cluster[1].start().ready()
     cluster[9].says("t-0 stays offline: the log on broker 1 may have lost its last records")
@@ -119,8 +118,7 @@ def test_a_replica_that_lost_a_log_newer_than_its_checkpoint_does_not_lead_alone
 @pytest.mark.full
 def test_an_unclean_election_gives_up_only_the_bad_batch_of_the_last_copy(cluster):
     create(cluster)
-    for node in (3, 2, 1):
-        cluster[node].stop()
+    stop_brokers(cluster)
     for node in (2, 3):
         shutil.rmtree(cluster[node].data)
     segment = cluster[1].data / "t-0" / f"{0:020}.log"
@@ -172,8 +170,7 @@ def test_metadata_logs_with_different_damage_are_merged(tmp_path):
 
 def test_segments_deleted_by_hand_are_replicated_again_also_after_a_second_restart(cluster):
     create(cluster, **{"internal.segment.bytes": "20000"})
-    for node in (1, 2, 3):
-        cluster[node].stop()
+    cluster.stop(1, 2, 3)
     min((cluster[1].data / "t-0").glob("*.log")).unlink()
     cluster[1].start().says("t-0: the segment files with offsets 0 to")
     cluster[1].stop()
@@ -206,8 +203,7 @@ def test_an_unclean_election_picks_the_longest_log_and_lost_records_are_set_asid
 @pytest.mark.parametrize("automatic", [True, False])
 def test_lost_records_are_set_aside_although_the_high_watermark_is_old(cluster, automatic):
     create(cluster, **{"min.insync.replicas": "1", "unclean.leader.election.enable": str(automatic).lower()})
-    for node in (1, 2):
-        cluster[node].stop()
+    cluster.stop(1, 2)
     assert cluster.write("t", [b"on one"]) == []
     cluster[3].kill()
     for file in (cluster[3].data / ".ringlog").glob("high-watermarks-*"):
@@ -279,8 +275,7 @@ def test_recover_reports_the_loss_asks_and_restores_the_quorum(tmp_path):
     with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], LONG_TIMEOUTS) as cluster:
         create(cluster.start())
         cluster.create("gone", 1, -1, replica_assignment=[[1, 2]])
-        for node in cluster.nodes:
-            node.votes()
+        cluster.await_voters()
         recover = ("cluster", "recover", cluster[3].file)
         assert "in use" in ours(*recover, "--yes", code=1).err
         cluster[1].stop()
@@ -348,8 +343,7 @@ def test_the_empty_replacement_of_a_failed_disk_does_not_lead(cluster, tmp_path)
     node.configure({**cluster.settings, "log.dirs": f"{node.data},{second}", "cordoned.log.dirs": node.data})
     node.start().ready()
     create(cluster, **{"min.insync.replicas": "1"})
-    for other in (2, 3):
-        cluster[other].stop()
+    cluster.stop(2, 3)
     second.rename(tmp_path / "broken")
     wait_for(lambda: cluster.partitions("t")[0].leader == -1, seconds=60)
     dump = ("kafka-dump-log", "--cluster-metadata-decoder", "--files", cluster[9].data / "__cluster_metadata-0" / f"{0:020}.log")

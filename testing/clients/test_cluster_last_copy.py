@@ -1,17 +1,15 @@
 """The last copy of a record survives lost files, unclean elections and reassignments: in service if possible, otherwise set aside."""
-import json
 import shutil
 import signal
 
 import pytest
 import test_cluster_faults as faults
 from ours import ours, wait_for
-from test_cluster_faults import VALUES, create, elect
+from test_cluster_faults import BROKERS, VALUES, create, elect, stop_brokers
 from transactors import begin, initialized
 
 pytestmark = [pytest.mark.ours, pytest.mark.full]
 cluster = faults.cluster
-BROKERS = (1, 2, 3)
 MARKER_BYTES = 78
 
 
@@ -31,11 +29,6 @@ def corrupt(node, position):
     segment(node).with_suffix(".ridx").unlink()
 
 
-def stop_brokers(cluster):
-    for node in reversed(BROKERS):
-        cluster[node].stop()
-
-
 def salvage(cluster, running):
     for node in running:
         cluster[node].start().ready()
@@ -52,8 +45,7 @@ def test_an_intact_replica_that_returns_after_a_salvage_is_set_aside(cluster):
     salvage(cluster, (1, 2))
 
     # The next leader has only copied the salvaged log, and knows of the salvage from its disk.
-    for node in (1, 2):
-        cluster[node].stop()
+    cluster.stop(1, 2)
     cluster[2].start().ready()
     cluster[3].start().says("t-0 differs from its leader's log")
     cluster.start().settled("t")
@@ -89,20 +81,17 @@ def test_a_lost_marker_changes_no_outcome(cluster, lost, has_snapshot):
 
 
 @pytest.mark.parametrize("absence", ["down", "frozen"])
-def test_a_replica_that_is_reassigned_in_its_absence_keeps_what_an_election_lost(cluster, tmp_path, absence):
+def test_a_replica_that_is_reassigned_in_its_absence_keeps_what_an_election_lost(cluster, absence):
     create(cluster, **{"min.insync.replicas": "1"})
-    for node in (1, 2):
-        cluster[node].stop()
+    cluster.stop(1, 2)
     assert cluster.write("t", [b"only on three"]) == []
     cluster[3].process.send_signal(signal.SIGKILL if absence == "down" else signal.SIGSTOP)
     cluster[9].says("broker 3 is fenced")
     cluster[1].start().ready()
     elect(cluster[1], "unclean")
 
-    plan, at = tmp_path / "plan.json", ("--bootstrap-server", cluster[1].address)
-    plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [1]}]}))
-    ours("kafka-reassign-partitions", *at, "--reassignment-json-file", plan, "--execute")
-    wait_for(lambda: b"Replicas: 1\t" in ours("kafka-topics", *at, "--describe", "--topic", "t").out)
+    cluster[1].reassign("t", [1])
+    wait_for(lambda: b"Replicas: 1\t" in ours("kafka-topics", "--bootstrap-server", cluster[1].address, "--describe", "--topic", "t").out)
 
     cluster[3].process.send_signal(signal.SIGCONT)
     cluster.start()

@@ -6,6 +6,7 @@ import needs
 import pytest
 import servers
 from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Node
+from containers import Namespace
 from installation import Installation
 from ours import command, wait_for
 
@@ -19,20 +20,14 @@ log.dirs={data}
 ZOOKEEPERS = "zookeeper.connect=zookeeper1:2181,zookeeper2:2181,zookeeper3:2181/kafka\n"
 
 
-class Machine:
+class Machine(Namespace):
     """A network and an /etc/hosts of its own, for as long as this process lives."""
 
     def __init__(self, hosts):
-        script = f"mount --bind {hosts} /etc/hosts && ip link set lo up && echo up && exec cat"
-        self.holder = subprocess.Popen(["unshare", "--net", "--mount", "sh", "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        assert self.holder.stdout.readline() == b"up\n"
-        self.enter = ["nsenter", "--net", "--mount", "--target", str(self.holder.pid)]
+        super().__init__(f"mount --bind {hosts} /etc/hosts")
 
     def run(self, *line, stdin=""):
         return subprocess.run([*self.enter, *line], input=stdin, stdout=subprocess.PIPE, text=True, timeout=60, check=True).stdout
-
-    def ip(self, *commands):
-        self.run("ip", "-batch", "-", stdin="\n".join(commands) + "\n")
 
 
 class RemoteNode(Node):
@@ -58,7 +53,7 @@ def machines(tmp_path):
         machine.ip(f"address add 10.0.{n}.2/24 dev eth0", "link set eth0 up", f"route add default via 10.0.{n}.1")
     yield everyone
     for machine in everyone:
-        machine.holder.communicate()
+        machine.close()
 
 
 def test_three_machines_make_one_cluster_of_what_their_old_files_are_told(machines, tmp_path):
@@ -77,8 +72,7 @@ def test_three_machines_make_one_cluster_of_what_their_old_files_are_told(machin
         cluster[2].says("this node waits")
         assert not any("ready: " in node.said() for node in cluster.nodes)
         client.ip(*(f"link set to{n} up" for n in (1, 2, 3)))
-        for node in cluster.nodes:
-            node.votes()
+        cluster.await_voters()
 
         client.run(*command("produce", "t", "-b", "kafka3:9092"), stdin="before\n")
         assert "Leader: 1" in client.run(*command("kafka-topics", "--bootstrap-server", "kafka3:9092", "--describe"))

@@ -1,11 +1,9 @@
 """A cluster node's metadata log under faults: damage is fetched again without touching partitions, and a full disk is survived."""
 import contextlib
 import errno
-import json
 import shutil
 import socket
 import struct
-import subprocess
 
 import needs
 import pytest
@@ -67,8 +65,7 @@ def test_a_corrupt_last_batch_is_not_taken_for_a_torn_write(tmp_path):
         fill(cluster)
         cluster[3].stop()
         cluster.create("late", 1, 2)
-        for node in cluster.nodes:
-            node.kill()
+        cluster.kill()
         node, before = cluster[2], identities(cluster[2])
         segment = node.data / LOG / f"{0:020}.log"
         flip(segment, segment.read_bytes().rindex(b"late"))
@@ -179,19 +176,11 @@ def test_the_only_voter_refuses_to_start_and_changes_nothing(tmp_path):
 
 @pytest.mark.full
 def test_a_quorum_with_full_disks_elects_a_leader_and_deletes_a_topic(tmp_path):
-    needs.root("mount a loop device")
-    image, disk = tmp_path / "image", tmp_path / "disk"
-    disk.mkdir()
-    subprocess.run([needs.program("mkfs.ext4"), "-q", "-m", "0", "-b", "4096", image, "200M"], check=True, capture_output=True)
-    if subprocess.run(["mount", "-o", "loop", image, disk], check=False).returncode:
-        pytest.skip("needs root with CAP_SYS_ADMIN to mount a loop device")
-
+    disk = tmp_path / "disk"
     nodes = [Node(tmp_path, n) for n in (1, 2, 3)]
     for node in nodes:
         node.data = disk / str(node.id)
-    with contextlib.ExitStack() as stack:
-        stack.callback(subprocess.run, ["umount", "-l", disk], check=False)
-        cluster = stack.enter_context(Cluster(nodes, SNAPSHOTS))
+    with needs.file_system(disk, "200M", "-b", "4096"), Cluster(nodes, SNAPSHOTS) as cluster:
         fill(cluster)
         status = ours("kafka-metadata-quorum", "--bootstrap-server", cluster[1].address, "describe", "--status").out.split()
         leader = cluster[int(status[status.index(b"LeaderId:") + 1])]
@@ -238,8 +227,7 @@ def test_a_node_joins_a_leader_whose_snapshots_keep_disappearing(tmp_path):
 def test_a_log_that_all_running_nodes_lose_is_restored(tmp_path, damage):
     with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], LONG_SESSIONS) as cluster:
         fill(cluster)
-        for node in cluster.nodes:
-            node.votes()
+        cluster.await_voters()
         for node in cluster.nodes:
             damage(node.data / LOG)
         # An append gives a truncated file its size back.
@@ -250,8 +238,7 @@ def test_a_log_that_all_running_nodes_lose_is_restored(tmp_path, damage):
             wait_for(lambda log=node.data / LOG: any(not file.name.startswith(f"{0:020}") for file in log.glob("*.checkpoint"))
                      and not (log / f"{0:020}.log").exists())
         cluster.create("later", 1)
-        for node in cluster.nodes:
-            node.kill()
+        cluster.kill()
 
         assert cluster.start().read("t") == {0: VALUES}
         assert cluster.partitions("later")
@@ -269,14 +256,13 @@ def test_a_new_controller_takes_no_forwarded_request_from_before_its_election(tm
         return next((node for node in nodes if f"node {node.id} is the active controller" in node.said()), None)
 
     with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], LONG_TIMEOUTS) as cluster, contextlib.ExitStack() as opened:
-        for node in cluster.start().nodes:
-            node.votes()
+        cluster.start().await_voters()
         old = {node: opened.enter_context(socket.create_connection(("127.0.0.1", node.controller_port), 60)) for node in cluster.nodes}
         assert all(map(is_answered, old.values()))
 
         for node in cluster.nodes:
             node.log_from = node.log.stat().st_size
-        cluster[json.loads(ours("cluster", "status", "-b", cluster[1].address, "-o", "json", code=None).out)["quorum"]["leader"]].stop()
+        cluster[cluster[1].status()["quorum"]["leader"]].stop()
         successor = wait_for(lambda: active(node for node in cluster.nodes if node.runs), seconds=60)
         assert not is_answered(old[successor])
         cluster.create("t", 1, 2)

@@ -106,8 +106,7 @@ def test_garbage_and_half_open_connections_at_the_controllers(cluster):
 def test_two_voters_that_lost_their_disks_do_not_elect_each_other(tmp_path):
     with Cluster([Node(tmp_path, n) for n in (1, 2, 3)]) as cluster:
         cluster.start()[1].votes()
-        for node in cluster.nodes:
-            node.kill()
+        cluster.kill()
         cluster[1].start()
         for node in (cluster[2], cluster[3]):
             shutil.rmtree(node.data)
@@ -122,7 +121,6 @@ def test_nodes_that_start_together_wait_for_the_line_that_they_print(tmp_path):
             node.says(f"ringlog format --standalone {node.file}")
         assert not any(node.data.exists() for node in cluster.nodes)
         ours("format", "--standalone", cluster[2].file)
-        for node in cluster.nodes:
-            node.votes()
+        cluster.await_voters()
         cluster[2].kill()
         cluster[1].says("broker 2 is fenced")

@@ -1,14 +1,13 @@
 """Links between nodes over QUIC: changed by a rolling restart, proven by certificates, and as quick to see a death as TCP."""
 import os
 import re
-import subprocess
 from pathlib import Path
 
-import needs
 import pytest
 import servers
 from clusters import LONG_SESSIONS, Cluster, Load, Node, over_quic
 from ours import Running, command, ours, wait_for
+from secured import issue, run
 
 pytestmark = pytest.mark.ours
 ESTABLISHED = "01"
@@ -23,18 +22,10 @@ def calls_over_tcp(cluster):
     return sum(Path(os.path.realpath(path)).name in calls for path in descriptors)
 
 
-def openssl(folder, line):
-    subprocess.run([needs.program("openssl"), *line.split()], cwd=folder, check=True, capture_output=True)
-
-
 def signed(folder, name, host):
     """The settings of a node whose certificate the authority of `folder` has signed."""
-    key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
-    if not (folder / "ca.pem").exists():
-        openssl(folder, f"req -x509 {key} -keyout ca.key -out ca.pem -subj /CN=authority")
-    openssl(folder, f"req -x509 {key} -CA ca.pem -CAkey ca.key -keyout {name}.pem -out {name}.pem -subj /CN={name} "
-                    f"-addext basicConstraints=CA:FALSE -addext subjectAltName={host}")
-    return {"inter.broker.transport": "quic", "ssl.keystore.location": folder / f"{name}.pem", "ssl.truststore.location": folder / "ca.pem"}
+    pem = issue(folder, name, f"/CN={name}", host)
+    return {"inter.broker.transport": "quic", "ssl.keystore.location": pem, "ssl.truststore.location": folder / "ca.pem"}
 
 
 @pytest.mark.full
@@ -101,9 +92,9 @@ def test_who_is_believed(tmp_path):
 def test_without_a_certificate_a_start_says_how_to_make_one(tmp_path):
     node = Node(tmp_path, 1)
     with Cluster([node, Node(tmp_path, 2)], {"inter.broker.transport": "quic", "ssl.keystore.location": "", "ssl.truststore.location": ""}) as cluster:
-        line = re.search(r"openssl (req .*nodes.pem)", ours("start", node.file, code=1).err)[1]
+        line = re.search(r"openssl req .*nodes.pem", ours("start", node.file, code=1).err)[0]
         assert not node.data.exists()
-        openssl(tmp_path, line)
+        run(tmp_path, line)
         for each in cluster.nodes:
             each.configure({**cluster.settings, "ssl.keystore.location": tmp_path / "nodes.pem", "ssl.truststore.location": tmp_path / "nodes.pem"})
         cluster.start().create("t", 2, 2)

@@ -6,12 +6,11 @@ import test_cluster_faults as faults
 from admin_calls import commit_offsets, committed_offset, delete_records
 from confluent_kafka import Consumer, TopicPartition
 from ours import ours, wait_for
-from test_cluster_faults import VALUES, counted, create
+from test_cluster_faults import BROKERS, VALUES, counted, create, stop_brokers
 from transactors import begin, initialized
 
 pytestmark = pytest.mark.ours
 cluster = faults.cluster
-BROKERS = (1, 2, 3)
 CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR = 2, 56
 
 
@@ -26,12 +25,6 @@ def zero(node, value, size):
     with segment.open("r+b") as file:
         file.seek(position)
         file.write(bytes(min(size, segment.stat().st_size - position)))
-
-
-def stop_brokers(cluster):
-    """Broker 1 is the last leader."""
-    for node in reversed(BROKERS):
-        cluster[node].stop()
 
 
 def assert_healed_in_place(cluster):

@@ -55,8 +55,7 @@ def test_a_controller_only_node_names_its_cause(sick_host, tmp_path):
 def test_controllers_that_recovery_left_as_observers_are_reported(tmp_path):
     survivor, *others = nodes = [Node(tmp_path, 1), Node(tmp_path, 2), Node(tmp_path, 3, "controller")]
     with Cluster(nodes) as cluster:
-        for node in cluster.start().nodes:
-            node.votes()
+        cluster.start().await_voters()
         for node in reversed(nodes):
             node.stop()
         ours("cluster", "recover", survivor.file, "--yes")
@@ -96,8 +95,7 @@ def test_a_controller_that_is_an_observer_on_purpose_is_healthy(tmp_path):
 
         def is_removed():
             ours("kafka-metadata-quorum", "--bootstrap-server", first.address, "remove-controller", "-i", 3, f"--controller-directory-id={directory}", code=None)
-            ran = ours("cluster", "status", "-b", first.address, "-o", "json", code=None)
-            return [it["quorum"] for it in json.loads(ran.out or "{}").get("nodes", [])] == ["leader", "observer", "observer"]
+            return [it["quorum"] for it in first.status().get("nodes", [])] == ["leader", "observer", "observer"]
 
         wait_for(is_removed)
         # A node that knows this topic knows of the removal.

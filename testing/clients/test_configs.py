@@ -321,13 +321,8 @@ def test_connections_and_log_levels_follow_at_once():
 
 @pytest.fixture
 def standalone(tmp_path):
-    node = Node(tmp_path, 2_000_000)
-    node.configure({})
-    try:
-        node.start().ready()
+    with Node(tmp_path, 2_000_000).started({}) as node:
         yield node
-    finally:
-        node.kill()
 
 
 @pytest.mark.ours
@@ -349,13 +344,8 @@ def test_a_dynamic_setting_without_effect_is_logged(standalone):
 def test_a_log4j_variable_is_reported_in_the_container(tmp_path, monkeypatch):
     monkeypatch.setenv("RINGLOG_CONTAINER", "1")
     monkeypatch.setenv("KAFKA_LOG4J_ROOT_LOGLEVEL", "TRACE")
-    node = Node(tmp_path, 2_000_000)
-    node.configure({})
-    try:
-        node.start().ready()
+    with Node(tmp_path, 2_000_000).started({}) as node:
         assert re.search("no effect here.*KAFKA_LOG4J_ROOT_LOGLEVEL", node.said()), node.said()
-    finally:
-        node.kill()
 
 
 @pytest.mark.ours

@@ -16,7 +16,7 @@ CLI = "org.apache.kafka.connect.cli."
 JARS = [f"{servers.ECOSYSTEM_LIBS}/slf4j-simple-1.7.36.jar"]
 
 
-class Worker:
+class Worker(servers.Stoppable):
     """One Connect process with its REST interface on a free port."""
 
     def __init__(self, main, folder, address, settings, *connectors):
@@ -30,8 +30,8 @@ class Worker:
         }
         folder.mkdir()
         self.log = open(folder / "log", "wb")
-        files = [written(folder / "worker.properties", properties)]
-        files += [written(folder / f"{c['name']}.properties", c) for c in connectors]
+        files = [servers.write_properties(folder / "worker.properties", properties)]
+        files += [servers.write_properties(folder / f"{c['name']}.properties", c) for c in connectors]
         command = servers.java_command(CLI + main, *files, classes=JARS)
         self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log)
 
@@ -65,19 +65,9 @@ class Worker:
         self.process.wait(30)
         self.log.close()
 
-
-def written(path, properties):
-    path.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
-    return path
-
-
-@contextlib.contextmanager
-def running(worker):
-    try:
-        yield worker
-    finally:
-        if worker.process.poll() is None:
-            worker.end(signal.SIGKILL)
+    def stop(self):
+        if self.process.poll() is None:
+            self.end(signal.SIGKILL)
 
 
 def source(name, path, topic):
@@ -111,12 +101,12 @@ def test_standalone(broker, topic, tmp_path):
     lines.write(500)
     settings = {"offset.storage.file.filename": str(tmp_path / "offsets")}
     connectors = source("in", lines.into, topic), sink("out", lines.out_of, topic)
-    with running(Worker("ConnectStandalone", tmp_path / "one", broker.address, settings, *connectors)) as worker:
+    with Worker("ConnectStandalone", tmp_path / "one", broker.address, settings, *connectors) as worker:
         worker.until(lines.all_came, "every line coming out")
         assert lines.came() == [f"line {n}" for n in range(500)], "each once and in order"
         worker.end(signal.SIGTERM)
     lines.write(500)
-    with running(Worker("ConnectStandalone", tmp_path / "two", broker.address, settings, *connectors)) as worker:
+    with Worker("ConnectStandalone", tmp_path / "two", broker.address, settings, *connectors) as worker:
         worker.until(lines.all_came, "every line coming out after a restart")
         assert len(lines.came()) == 1_000, "both ends went on where they had been"
 
@@ -140,7 +130,7 @@ def test_distributed(broker, topic, tmp_path):
     }
     with contextlib.ExitStack() as stack:
         def start(name):
-            return stack.enter_context(running(Worker("ConnectDistributed", tmp_path / name, broker.address, settings)))
+            return stack.enter_context(Worker("ConnectDistributed", tmp_path / name, broker.address, settings))
         one = start("one")
         one.until(lambda: one.ask("/connectors")[0] == 200, "a first worker")
         for config in source("in", lines.into, topic), sink("out", lines.out_of, topic):
@@ -170,5 +160,5 @@ def test_distributed(broker, topic, tmp_path):
         two.until(lambda: two.ask("/connectors")[1] == ["out"], "a connector going")
         two.end(signal.SIGTERM)
     # Another cluster of workers finds everything in the topics.
-    with running(Worker("ConnectDistributed", tmp_path / "three", broker.address, settings)) as three:
+    with Worker("ConnectDistributed", tmp_path / "three", broker.address, settings) as three:
         three.until(lambda: three.ask("/connectors")[1] == ["out"] and three.runs("out"), "what the topics tell")

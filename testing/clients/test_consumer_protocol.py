@@ -1,11 +1,6 @@
 """The consumer protocol (KIP-848) by the clients that speak it: Kafka's Java consumer and librdkafka. Members come, go and die, both
 assignors, patterns, static members, a broker that is killed, and groups that change their protocol while they work."""
-import pathlib
 import re
-import signal
-import subprocess
-import sys
-import threading
 
 import pytest
 from confluent_kafka import Consumer
@@ -15,11 +10,10 @@ import servers
 import tiers
 from adapters import BY_NAME, STAMP, Record
 from admin_calls import make_topic
-from ours import described, wait_for
+from ours import Running, described, wait_for
 from servers import java, java_command, TOOLS
-from test_groups import Member as ClassicMember
+from test_groups import Member as ClassicMember, PollingMember
 
-HERE = pathlib.Path(__file__).resolve().parent
 BRISK = {"group.consumer.heartbeat.interval.ms": "500", "group.consumer.min.heartbeat.interval.ms": "500",
          "group.consumer.session.timeout.ms": "6000", "group.consumer.min.session.timeout.ms": "6000",
          "group.initial.rebalance.delay.ms": "500"}
@@ -43,23 +37,16 @@ def fill(broker, topic, count=100):
     BY_NAME["confluent-kafka"].produce(broker.address, topic, records, "none")
 
 
-class Member:
+class Member(PollingMember):
     """A librdkafka consumer of the new protocol in a thread; `owned` is what it may read now, by topic and partition."""
 
     def __init__(self, address, topics, group, **settings):
-        self.owned, self.seen, self.assigned, self.running, self.error = set(), [], 0, True, None
+        self.assigned = 0
         config = {"bootstrap.servers": address, "group.id": group, "group.protocol": "consumer",
                   "auto.offset.reset": "earliest", "auto.commit.interval.ms": 200,
                   "topic.metadata.refresh.interval.ms": 1000}
         config.update({key.replace("_", "."): value for key, value in settings.items()})
-        self.thread = threading.Thread(target=self.guarded, args=(config, topics), daemon=True)
-        self.thread.start()
-
-    def guarded(self, config, topics):
-        try:
-            self.run(config, topics)
-        except Exception as error:  # shown by the test that looks at it
-            self.error = error
+        super().__init__(self.run, config, topics)
 
     def run(self, config, topics):
         def assigned(consumer, partitions):
@@ -75,12 +62,6 @@ class Member:
                 raise AssertionError(m.error())
             self.owned = {(tp.topic, tp.partition) for tp in consumer.assignment()}
         consumer.close()
-        self.owned = set()
-
-    def leave(self):
-        self.running = False
-        self.thread.join(60)
-        assert not self.thread.is_alive() and self.error is None, self.error
 
 
 def partitions(topic, indexes=range(4)):
@@ -172,20 +153,10 @@ def test_a_pattern_that_re2_does_not_know(brisk, topic_name):
 
 def test_a_dead_member_is_replaced(brisk, shared_topic):
     group = f"dead-{shared_topic}"
-    code = f"import sys; sys.path.insert(0, {str(HERE)!r}); from test_consumer_protocol import Member; import time; m = Member({brisk.address!r}, [{shared_topic!r}], {group!r});\nwhile True:\n  time.sleep(.1); print(len(m.owned), flush=True)"
-    victim = subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE, text=True)
-    try:
-        for line in victim.stdout:
-            if line.strip() == "4":
-                break
-        victim.send_signal(signal.SIGKILL)
-        survivor = Member(brisk.address, [shared_topic], group)
-        wait_for(lambda: share([survivor], shared_topic), what="the survivor taking over after the session timeout")
-        survivor.leave()
-    finally:
-        victim.kill()
-        victim.wait()
-        victim.stdout.close()
+    Member.die_with(4, brisk.address, [shared_topic], group)
+    survivor = Member(brisk.address, [shared_topic], group)
+    wait_for(lambda: share([survivor], shared_topic), what="the survivor taking over after the session timeout")
+    survivor.leave()
 
 
 def test_a_static_member_comes_back_to_its_share(brisk, shared_topic):
@@ -233,27 +204,11 @@ def group_type(broker, group):
     return next(g.type.name for g in listing.valid if g.group_id == group)
 
 
-class JavaMember:
-    """Kafka's console consumer with the new protocol; what it printed is in `lines`."""
-
-    def __init__(self, address, topic, group, *properties):
-        command = java_command(TOOLS["console-consumer"], "--bootstrap-server", address, "--topic", topic, "--group", group,
-                               "--from-beginning", "--command-property", "group.protocol=consumer",
-                               *(word for p in properties for word in ("--command-property", p)))
-        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-        self.lines = []
-        threading.Thread(target=lambda: self.lines.extend(iter(self.process.stdout.readline, "")), daemon=True).start()
-
-    def stop(self, how=signal.SIGTERM):
-        self.process.send_signal(how)
-        self.process.wait(60)
-
-
 def test_the_java_consumer(brisk, shared_topic):
     group = f"j-{shared_topic}"
     fill(brisk, shared_topic)
-    first = JavaMember(brisk.address, shared_topic, group)
-    try:
+    with Running(java_command(TOOLS["console-consumer"], "--bootstrap-server", brisk.address, "--topic", shared_topic, "--group", group,
+                              "--from-beginning", "--command-property", "group.protocol=consumer")) as first:
         wait_for(lambda: len(first.lines) == 100, what="the Java consumer reading everything")
         second = Member(brisk.address, [shared_topic], group)
         wait_for(lambda: len(second.owned) == 2, what="a Java consumer and a librdkafka one sharing")
@@ -262,13 +217,11 @@ def test_the_java_consumer(brisk, shared_topic):
         assert len(re.findall(r"\bconsumer\b.*", members, re.I)) >= 1, members
         out = kafka_describes(brisk, group)
         assert len(re.findall(rf"\s{shared_topic} ", out)) == 4, out
-        first.stop()
+        first.process.terminate()
+        first.wait(60)
         wait_for(lambda: share([second], shared_topic), what="the other one taking over")
         second.leave()
         java("consumer-groups", "--bootstrap-server", brisk.address, "--delete", "--group", group)
-    finally:
-        first.process.kill()
-        first.process.wait()
 
 
 @pytest.mark.usefixtures("needs_java")

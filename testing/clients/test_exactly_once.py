@@ -71,7 +71,6 @@ def test_streams_counts_each_word_once(broker, topic_name, tmp_path):
     into, out_of = f"{topic_name}-lines", f"{topic_name}-counts"
     make_topic(broker, into, 3)
     make_topic(broker, out_of, 3)
-    (tmp_path / "classes").mkdir()
     classes = servers.compiled(tmp_path / "classes", "WordCount", jars=test_streams.JARS)
     arguments, told = (classes, tmp_path / "state", broker, topic_name, into, out_of, "exactly_once_v2"), test_streams.Told(broker, into, out_of)
 
@@ -86,12 +85,12 @@ def test_streams_counts_each_word_once(broker, topic_name, tmp_path):
         wait_for(has_counted, seconds=300)
         told.write(100)
 
-    with test_streams.running(*arguments) as first:
+    with test_streams.Application(*arguments) as first:
         write_until_it_counts()
         broker.kill_and_restart()
         write_until_it_counts()
         first.end(signal.SIGKILL)
-    with test_streams.running(*arguments):
+    with test_streams.Application(*arguments):
         wait_for(told.is_right, seconds=300)
     told.close()
 
@@ -106,12 +105,12 @@ def test_connect_reads_each_line_once(broker, topic_name, tmp_path):
         settings |= {f"{kind}.storage.topic": f"{topic_name}-{kind}", f"{kind}.storage.replication.factor": "1"}
     connector = {**test_connect.source("in", lines.into, topic_name), "exactly.once.support": "required"}
     lines.write(100)
-    with test_connect.running(test_connect.Worker("ConnectDistributed", tmp_path / "first", broker.address, settings)) as worker:
+    with test_connect.Worker("ConnectDistributed", tmp_path / "first", broker.address, settings) as worker:
         worker.until(lambda: worker.ask("/connectors/in/config", connector, "PUT")[0] in (200, 201), "the connector being taken")
         worker.until(lambda: lines.write(100) or end_of(broker.address, topic_name) > 0, "the first commit")
         lines.write(100)
         worker.end(signal.SIGKILL)
     lines.write(100)
-    with test_connect.running(test_connect.Worker("ConnectDistributed", tmp_path / "second", broker.address, settings)) as worker:
+    with test_connect.Worker("ConnectDistributed", tmp_path / "second", broker.address, settings) as worker:
         worker.until(lambda: worker.runs("in") and len(transactors.read(broker.address, topic_name, partitions=1)[0]) >= lines.count, "every line", 120)
         assert transactors.read(broker.address, topic_name, partitions=1)[0] == [f"line {n}" for n in range(lines.count)]

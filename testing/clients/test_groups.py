@@ -1,8 +1,7 @@
 """Groups that rebalance: a member joins, a member leaves, a member dies; commits survive."""
 import asyncio
+import contextlib
 import json
-import pathlib
-import signal
 import subprocess
 import sys
 import threading
@@ -17,19 +16,44 @@ from adapters import BY_NAME, STAMP, Record, kafka_python_consumer
 from ours import Running, described, wait_for
 
 
-class Member:
+class PollingMember:
     """One polling member of a group in its own thread; `owned` is its current assignment."""
 
-    def __init__(self, library, address, topic, group):
+    def __init__(self, poll, *args):
         self.owned, self.seen, self.running, self.error = set(), [], True, None
-        self.thread = threading.Thread(target=self.guarded, args=(library, address, topic, group), daemon=True)
+        self.thread = threading.Thread(target=self.guarded, args=(poll, *args), daemon=True)
         self.thread.start()
 
-    def guarded(self, library, *args):
+    def guarded(self, poll, *args):
         try:
-            getattr(self, library)(*args)
+            poll(*args)
         except Exception as error:  # shown by the test that looks at it
             self.error = error
+        else:
+            self.owned = set()
+
+    def leave(self):
+        self.running = False
+        self.thread.join(60)
+        assert not self.thread.is_alive() and self.error is None, self.error
+
+    @classmethod
+    def die_with(cls, partitions, *args):
+        """Runs a member in a process of its own, and kills that once it owns so many partitions."""
+        code = (f"import time\nfrom {cls.__module__} import {cls.__name__} as Member\nmember = Member(*{args!r})\n"
+                "while True:\n  time.sleep(.1); print(len(member.owned), flush=True)")
+        with subprocess.Popen([sys.executable, "-c", code], cwd=servers.HERE, stdout=subprocess.PIPE, text=True) as victim:
+            try:
+                assert f"{partitions}\n" in victim.stdout, "the member exited"
+            finally:
+                victim.kill()
+
+
+class Member(PollingMember):
+    """A member of the classic protocol, by the name of its library."""
+
+    def __init__(self, library, address, topic, group):
+        super().__init__(getattr(self, library), address, topic, group)
 
     def kafka_python(self, address, topic, group):
         consumer = kafka_python_consumer(topic, bootstrap_servers=address, group_id=group, auto_offset_reset="earliest",
@@ -39,7 +63,6 @@ class Member:
                 self.seen += [(m.partition, m.offset) for m in batch]
             self.owned = {tp.partition for tp in consumer.assignment()}
         consumer.close()
-        self.owned = set()
 
     def confluent(self, address, topic, group, strategy="range"):
         consumer = Consumer({"bootstrap.servers": address, "group.id": group, "auto.offset.reset": "earliest",
@@ -52,7 +75,6 @@ class Member:
                 self.seen.append((m.partition(), m.offset()))
             self.owned = {tp.partition for tp in consumer.assignment()}
         consumer.close()
-        self.owned = set()
 
     def cooperative(self, address, topic, group):
         self.confluent(address, topic, group, "cooperative-sticky")
@@ -68,12 +90,6 @@ class Member:
                 self.owned = {tp.partition for tp in consumer.assignment()}
             await consumer.stop()
         asyncio.run(run())
-        self.owned = set()
-
-    def leave(self):
-        self.running = False
-        self.thread.join(60)
-        assert not self.thread.is_alive() and self.error is None, self.error
 
 
 def shared(members, partitions):
@@ -105,38 +121,24 @@ def test_kafkajs_group(broker, topic):
         joins = [json.loads(line[5:]) for line in member.errors if line.startswith("JOIN ")]
         return len(joins[-1].get(topic, [])) if joins else 0
 
-    members = [Running(line)]
-    try:
+    with contextlib.ExitStack() as stack:
+        members = [stack.enter_context(Running(line))]
         wait_for(lambda: owned(members[0]) == 3, what="the first member owning all partitions")
-        members.append(Running(line))
+        members.append(stack.enter_context(Running(line)))
         wait_for(lambda: sorted(map(owned, members)) == [1, 2], what="two members sharing")
         assert members[1].interrupt() == 0, members[1].errors
         wait_for(lambda: owned(members[0]) == 3, what="the first member taking over")
         wait_for(lambda: [it["lag"] for it in described(broker, group)["offsets"]] == [0] * 3, what="everything committed")
         assert members[0].interrupt() == 0, members[0].errors
         assert sum(json.loads(member.lines[-1])["seen"] for member in members) >= 30
-    finally:
-        for member in members:
-            member.stop()
 
 
 def test_a_dead_member_is_replaced(broker, topic):
     group = f"dead-{topic}"
-    here = str(pathlib.Path(__file__).resolve().parent)
-    code = f"import sys; sys.path.insert(0, {here!r}); from test_groups import Member; import time; m = Member('confluent', {broker.address!r}, {topic!r}, {group!r});\nwhile True:\n  time.sleep(.1); print(sorted(m.owned), flush=True)"
-    victim = subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE, text=True)
-    try:
-        for line in victim.stdout:
-            if line.strip() == "[0, 1, 2]":
-                break
-        victim.send_signal(signal.SIGKILL)
-        survivor = Member("confluent", broker.address, topic, group)
-        wait_for(lambda: survivor.owned == {0, 1, 2}, what="the survivor taking over after the session timeout")
-        survivor.leave()
-    finally:
-        victim.kill()
-        victim.wait()
-        victim.stdout.close()
+    Member.die_with(3, "confluent", broker.address, topic, group)
+    survivor = Member("confluent", broker.address, topic, group)
+    wait_for(lambda: survivor.owned == {0, 1, 2}, what="the survivor taking over after the session timeout")
+    survivor.leave()
 
 
 def test_commits_survive_and_static_members_keep_their_place(broker, topic):

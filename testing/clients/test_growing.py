@@ -78,9 +78,7 @@ def test_one_restart_and_one_command_for_each_new_node(tmp_path):
         admin = AdminClient(cluster.client)
         [settings] = admin.describe_configs([ConfigResource("broker", "3")]).values()
         assert settings.result(60)["log.retention.ms"].value == "-1"
-        plan = tmp_path / "plan.json"
-        plan.write_text('{"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [1, 2, 3]}]}')
-        ours("kafka-reassign-partitions", "--bootstrap-server", first.address, "--reassignment-json-file", plan, "--execute")
+        first.reassign("t", [1, 2, 3])
         for topic in ["t", *INTERNAL]:
             await_three_replicas(cluster, topic)
 

@@ -4,14 +4,12 @@ Without this, trying Ringlog would be a one-way street.
 """
 import contextlib
 import functools
-import struct
 import time
 from collections import namedtuple
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, TopicCollection, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
-from kafka.record.util import calc_crc32c
 
 import raw
 import servers
@@ -20,7 +18,7 @@ from admin_calls import commit_for_group, set_topic_config
 from ours import ours, wait_for
 from servers import java
 from test_kafka_folder import produce, read, watermarks
-from test_odd_batches import records
+from test_odd_batches import NONE, batch, records
 from transactors import initialized
 
 pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.migration]
@@ -206,11 +204,7 @@ def test_a_folder_that_kafka_never_saw_becomes_kafkas(tmp_path):
 def send_counted(address, topic, producer, sequence):
     """A batch of two records of an idempotent producer; the code and the offset that it got."""
     now = int(time.time() * 1000)
-    part = struct.pack(">hiqqqhii", 0, 1, now, now, producer, 0, sequence, 2) + records(2)
-    data = struct.pack(">qiibI", 0, len(part) + 9, -1, 2, calc_crc32c(part)) + part
-    place = raw.array([struct.pack(">ii", 0, len(data)) + data])
-    reader = raw.ask(address, 0, 8, raw.string(None) + struct.pack(">hi", -1, 10_000) + raw.array([raw.string(topic) + place]))
-    reader.take("i"), reader.string(), reader.take("i"), reader.take("i")
+    reader = raw.produce(address, topic, batch(NONE, records(2), 2, now, now, (producer, 0, sequence)))
     return reader.take("h"), reader.take("q")
 
 

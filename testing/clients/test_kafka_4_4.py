@@ -48,8 +48,7 @@ def test_features_and_controller_removal(tmp_path):
 
     with Cluster([Node(tmp_path, node_id) for node_id in (1, 2, 3)]) as cluster:
         at = ("--bootstrap-server", cluster.start()[1].address)
-        for node in cluster.nodes:
-            node.votes()
+        cluster.await_voters()
         assert "share.version was upgraded to 2" in tool("FeatureCommand", *at, "upgrade", "--release-version", "4.4")
 
         cluster[3].stop()

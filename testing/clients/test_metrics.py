@@ -107,7 +107,7 @@ def test_prometheus_takes_the_metrics_and_every_panel_has_data(watched, tmp_path
     def has_data(query):
         return (api(f"query?query={urllib.parse.quote(query)}") or {}).get("result")
 
-    try:
+    with prometheus:
         servers.wait_for_port(port, prometheus.process)
         panels = [it["expr"] for board in MONITORING.glob("*.json") for panel in json.loads(board.read_text())["panels"] for it in panel["targets"]]
         assert len(panels) > 20
@@ -121,8 +121,6 @@ def test_prometheus_takes_the_metrics_and_every_panel_has_data(watched, tmp_path
         # This broker has no certificate. A scrape that takes over a second ends all series until the next.
         for name in named - {"ringlog_certificate_left_seconds"}:
             wait_for(lambda name=name: has_data(name))
-    finally:
-        prometheus.stop()
 
 
 def test_burrows_answers_to_the_byte(watched):

@@ -35,17 +35,15 @@ def records(count, times=(0,)):
     return b"".join(map(record, range(count)))
 
 
-def batch(codec, packed, count, base_ms, max_ms):
-    part = struct.pack(">hiqqqhii", codec, count - 1, base_ms, max_ms, -1, -1, -1, count) + packed
+def batch(attributes, packed, count, base_ms, max_ms, producer=(-1, -1, -1)):
+    """`attributes` has the codec in its low bits. `producer` is its id, epoch and first sequence."""
+    part = struct.pack(">hiqqqhii", attributes, count - 1, base_ms, max_ms, *producer, count) + packed
     return struct.pack(">qiibI", 0, len(part) + 9, -1, 2, calc_crc32c(part)) + part
 
 
 def produce(address, topic, data):
     """The code and the message of the answer (Produce 8)."""
-    body = raw.string(None) + struct.pack(">hi", -1, 10_000) + raw.array(
-        [raw.string(topic) + raw.array([struct.pack(">ii", 0, len(data)) + data])])
-    reader = raw.ask(address, 0, 8, body)
-    reader.take("i"), reader.string(), reader.take("i"), reader.take("i")
+    reader = raw.produce(address, topic, data)
     code = reader.take("h")
     reader.take("q"), reader.take("q"), reader.take("q")
     wrong = reader.array(lambda: (reader.take("i"), reader.string()))

@@ -157,8 +157,7 @@ def test_a_promotion_states_the_loss_and_the_old_region_keeps_its_tail_until_it_
         assert transactors.read(first.all, "open")[0] == ["open"]
         wait_for(lambda: ours("produce", "keys", "--key-separator", ":", "-b", first.all, stdin=b"k:tail\n")
                  and all(node.batches("keys", 0)[0] != old for node in first.nodes))
-        for node in first.nodes:
-            node.kill()
+        first.kill()
         said = second.start().region("promote").out.decode()
         assert "promoted" in said and ["t-0", "300"] in [line.split()[:2] for line in said.splitlines()], said
         assert second.write("t", [b"new"] * 5) == []

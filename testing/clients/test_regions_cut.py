@@ -134,8 +134,7 @@ def test_chained_java_jobs_neither_skip_nor_repeat_input_after_a_failover(tmp_pa
             feed(20)
             for topic in "ab":
                 level(first, second, topic)
-            for node in first.nodes:
-                node.kill()
+            first.kill()
         before = second.log("mid")
 
         said = second.region("failover").out.decode()

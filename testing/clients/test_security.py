@@ -32,9 +32,8 @@ pytestmark = pytest.mark.ours
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):
-    broker = Secured(tmp_path_factory.mktemp("secured"))
-    yield broker
-    broker.stop()
+    with Secured(tmp_path_factory.mktemp("secured")) as broker:
+        yield broker
     broker.provider.shutdown()
     assert "s3cret" not in broker.said() and "eyJ" not in broker.said(), "a password or a token is in the log"
 
@@ -211,17 +210,14 @@ def test_who_guesses_waits_longer_and_locks_nobody_out(secured):
 def test_sessions_end_and_clients_log_in_again_under_load(secured):
     silent, _ = log_in(secured, "PLAIN", f"\0alice\0{PASSWORD}")
     way, errors, offsets = secured.way("CLEAR", "SCRAM-SHA-512"), [], []
-    reader = Running(command("consume", "secure", "--bootstrap-server", way["address"], "--command-config", secured.file(way)))
-    producer, end = Producer(librdkafka(way, error_cb=errors.append)), time.monotonic() + 4.5
-    try:
+    with Running(command("consume", "secure", "--bootstrap-server", way["address"], "--command-config", secured.file(way))) as reader:
+        producer, end = Producer(librdkafka(way, error_cb=errors.append)), time.monotonic() + 4.5
         while time.monotonic() < end:
             producer.produce("secure", b"again", on_delivery=lambda error, record: offsets.append(error or record.offset()))
             producer.poll(0.005)
         producer.produce("secure", b"last")
         assert producer.flush(30) == 0 and offsets == list(range(offsets[0], offsets[0] + len(offsets)))
         wait_for(lambda: "last" in reader.lines)
-    finally:
-        reader.stop()
     with pytest.raises(AssertionError, match="closed"):
         send(silent, 3, 1, raw.array([]))
     wait_for(lambda: secured.said().count("User:alice authenticated") > 5)
@@ -519,15 +515,9 @@ def test_quic_links_honour_explicit_hostname_verification(tmp_path):
         assert "does not name 127.0.0.1" in ours("start", cluster.add(Node(tmp_path, 10, "broker"), {HOST_CHECK: "https"}).file, code=1).err
 
 
-@contextlib.contextmanager
 def single_node(folder, protocol, settings):
     node = Node(folder, 2)
-    node.configure({"listeners": f"{protocol}://{node.address}", **settings})
-    try:
-        node.start().ready()
-        yield node
-    finally:
-        node.kill()
+    return node.started({"listeners": f"{protocol}://{node.address}", **settings})
 
 
 def test_explicit_hostname_verification_covers_a_shared_certificate(tmp_path):

@@ -1,5 +1,4 @@
 """Full, hanging and slow disks and slow DNS: the cluster goes on, and logs, probes and tools name the cause. `sick_host.c` has the faults."""
-import json
 import socket
 import struct
 
@@ -49,13 +48,9 @@ def everywhere(cluster, fault, value):
         (node.faults / fault).write_text(value)
 
 
-def status(node):
-    return json.loads(ours("cluster", "status", "-b", node.address, "-o", "json", code=None).out or "{}")
-
-
 def kill_controller(cluster):
     """Returns the others, once they have replaced and fenced it."""
-    victim = cluster[wait_for(lambda: status(cluster[1]).get("quorum"))["leader"]]
+    victim = cluster[wait_for(lambda: cluster[1].status().get("quorum"))["leader"]]
     victim.kill()
     others = [node for node in cluster.nodes if node.runs]
     for node in others:
@@ -68,8 +63,8 @@ def test_a_broker_with_a_full_disk_gets_no_new_partitions_and_status_says_why(cl
         node.configure(cluster.settings | LONG_TIMEOUTS)
     cluster.start().create("old", 1)
     (cluster[3].faults / "full").write_text("on")
-    wait_for(lambda: [it["why"] for it in status(cluster[1]).get("unhealthy_partitions", [])] == [f"node 3: {FULL}"])
-    wait_for(lambda: status(cluster[1]).get("problems") == [f"node 3 is sick: {FULL}"])
+    wait_for(lambda: [it["why"] for it in cluster[1].status().get("unhealthy_partitions", [])] == [f"node 3: {FULL}"])
+    wait_for(lambda: cluster[1].status().get("problems") == [f"node 3 is sick: {FULL}"])
     wait_until_named(cluster[3].said(), "disk_full", FULL)
     cluster.create("new", 6, 2)
     assert {replica for it in cluster.partitions("new") for replica in it.replicas} == {1, 2}
@@ -90,20 +85,20 @@ def test_a_broker_that_its_peers_cannot_reach_is_named_and_gets_no_new_partition
         })
 
     cluster.start()[3].says("connections from the other brokers fail")
-    wait_for(lambda: status(cluster[1]).get("problems") == [f"node 3 is sick: {cause}"])
+    wait_for(lambda: cluster[1].status().get("problems") == [f"node 3 is sick: {cause}"])
     assert http(f"http://{metrics[3]}/readyz")[:2] == (200, f"ok\nwarning: {cause}\n")
     wait_until_named(cluster[3].said(), "peers_unreachable", cause)
     cluster.create("new", 6, 2)
     assert {replica for it in cluster.partitions("new") for replica in it.replicas} == {1, 2}
 
     everywhere(cluster, "broker3.test", "127.0.0.1")
-    wait_for(lambda: status(cluster[1]).get("problems") == [])
+    wait_for(lambda: cluster[1].status().get("problems") == [])
 
 
 @pytest.mark.full
 def test_status_names_a_hanging_disk_and_clients_get_no_outdated_metadata(cluster):
     (cluster.start()[3].faults / "flush-ms").write_text(FOREVER_MS)
-    wait_for(lambda: status(cluster[1]).get("problems") == [f"node 3 is fenced: {HANGS}"])
+    wait_for(lambda: cluster[1].status().get("problems") == [f"node 3 is fenced: {HANGS}"])
     wait_until_named(cluster[3].said(), "disk_hanging", HANGS)
 
     def closes_on_metadata():
@@ -112,14 +107,13 @@ def test_status_names_a_hanging_disk_and_clients_get_no_outdated_metadata(cluste
             return client.recv(1) == b""
 
     wait_for(closes_on_metadata)
-    wait_for(lambda: HANGS in str(status(cluster[3]).get("problems")))
+    wait_for(lambda: HANGS in str(cluster[3].status().get("problems")))
 
 
 @pytest.mark.full
 def test_a_controller_is_elected_on_slow_disks_and_no_survivor_is_fenced(cluster):
     cluster.start().create("t", 3)
-    for node in cluster.nodes:
-        node.votes()
+    cluster.await_voters()
     everywhere(cluster, "flush-ms", "700")
     others = kill_controller(cluster)
     assert cluster.write("t", [b"x"]) == []
@@ -148,8 +142,7 @@ def test_slow_dns_neither_hides_a_new_address_nor_stops_a_failover(cluster, tmp_
     everywhere(cluster, "voters.test", "127.0.0.1")
     for node in cluster.nodes:
         configure(node, "127.0.0.1")
-    for node in cluster.start().nodes:
-        node.votes()
+    cluster.start().await_voters()
     cluster[1].stop()
     configure(cluster[1], "127.0.0.2")
     cluster[1].start().ready()
@@ -159,9 +152,7 @@ def test_slow_dns_neither_hides_a_new_address_nor_stops_a_failover(cluster, tmp_
     with socket.create_server(("127.0.0.1", ports[cluster[1]])):
         cluster.create("t", 1, -1, replica_assignment=[[1]])
         assert cluster.write("t", [b"x"]) == []
-        plan = tmp_path / "plan.json"
-        plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [1, 2, 3]}]}))
-        ours("kafka-reassign-partitions", "--bootstrap-server", cluster[1].address, "--reassignment-json-file", plan, "--execute")
+        cluster[1].reassign("t", [1, 2, 3])
         wait_for(lambda: len(cluster.partitions("t")[0].isrs) == 3)
     cluster[2].says("the DNS lookup of broker1.test took")
 
@@ -223,12 +214,8 @@ def test_consumers_name_the_partitions_that_they_cannot_read():
             apply(broker.folder / f"{topic}-0" / f"{0:020}.log")
 
         every = "|".join(damage)
-        consumers = [Running(command("consume", "--match", every, "-e", "-b", broker.address)),
-                     Running(command("kafka-console-consumer", "--include", every, "--from-beginning", "--bootstrap-server", broker.address))]
-        try:
-            for consumer in consumers:
+        with Running(command("consume", "--match", every, "-e", "-b", broker.address)) as own, \
+                Running(command("kafka-console-consumer", "--include", every, "--from-beginning", "--bootstrap-server", broker.address)) as console:
+            for consumer in (own, console):
                 for topic in damage:
                     consumer.await_error(f"{topic}-0 cannot be read at offset 0: ")
-        finally:
-            for consumer in consumers:
-                consumer.stop()

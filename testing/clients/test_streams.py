@@ -19,7 +19,7 @@ JARS = [servers.ECOSYSTEM_LIBS / name for name in ("kafka-streams-4.3.1.jar", "r
 WORDS = [f"word{n}" for n in range(40)]
 
 
-class Application:
+class Application(servers.Stoppable):
     """One instance of the application with a folder for its state."""
 
     def __init__(self, classes, folder, broker, name, into, out_of, *guarantee, release="4.3.1"):
@@ -47,14 +47,8 @@ class Application:
             self.process.wait(40)
         self.log.close()
 
-
-@contextlib.contextmanager
-def running(*args, **options):
-    application = Application(*args, **options)
-    try:
-        yield application
-    finally:
-        application.end(signal.SIGKILL)
+    def stop(self):
+        self.end(signal.SIGKILL)
 
 
 class Told:
@@ -96,12 +90,11 @@ def test_word_count(broker, topic_name, tmp_path):
     into, out_of, name = f"{topic_name}-lines", f"{topic_name}-counts", f"app-{topic_name}"
     make_topic(broker, into, 3)
     make_topic(broker, out_of, 3)
-    (tmp_path / "classes").mkdir()
     classes = servers.compiled(tmp_path / "classes", "WordCount", jars=JARS)
     told = Told(broker, into, out_of)
     with contextlib.ExitStack() as stack:
         def start(folder):
-            return stack.enter_context(running(classes, folder, broker, name, into, out_of))
+            return stack.enter_context(Application(classes, folder, broker, name, into, out_of))
         told.write(400)
         first = start(tmp_path / "first")
         wait_for(first.runs, 60, what="the application running")

@@ -35,7 +35,7 @@ class WordCount(contextlib.ExitStack):
     def start(self, name, *settings, release="4.3.1"):
         options = ["exactly_once_v2", "group.protocol=streams", f"replication.factor={self.factor}", "transaction.timeout.ms=30000"]
         arguments = [self.classes, self.folder / name, self.brokers, GROUP, "lines", "counts", *options, *settings]
-        return self.enter_context(test_streams.running(*arguments, release=release))
+        return self.enter_context(test_streams.Application(*arguments, release=release))
 
     def counts(self):
         self.words.write(50)

@@ -97,14 +97,8 @@ def test_a_full_disk_in_the_middle_holds_readers_until_there_is_room(sick_host, 
     # A broker that sees the disk fill up refuses producers in time, and has room left for the marker.
     (tmp_path / "thin").write_text("on")
     monkeypatch.setattr(servers.Ringlog, "environment", {"LD_PRELOAD": str(sick_host), "SICK_HOST": str(tmp_path)})
-    image, disk = tmp_path / "image", tmp_path / "disk"
-    disk.mkdir()
-    needs.root("mount a loop device")
-    subprocess.run([needs.program("mkfs.ext4"), "-q", "-m", "0", image, "96M"], check=True)
-    if subprocess.run(["mount", "-o", "loop", image, disk], check=False).returncode:
-        pytest.skip("needs root with CAP_SYS_ADMIN to mount a loop device")
-    with contextlib.ExitStack() as stack:
-        stack.callback(subprocess.run, ["umount", "-l", disk], check=False)
+    disk = tmp_path / "disk"
+    with needs.file_system(disk, "96M"), contextlib.ExitStack() as stack:
         (tmp_path / "data").symlink_to(disk)
         broker = stack.enter_context(servers.Ringlog(data=tmp_path / "data", settings={"transaction.state.log.num.partitions": 1}))
         make_topic(broker, "filled", 1)

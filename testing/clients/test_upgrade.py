@@ -91,9 +91,6 @@ class Copier(Running):
         wait_for(lambda: self.process.poll() is not None or any(int(line) >= count for line in self.lines if line.isdigit()))
         assert self.process.poll() is None, "\n".join(self.errors)
 
-    def close(self):
-        self.stop()
-
 
 def features(cluster, *words, code=0):
     return ours("kafka-features", "--bootstrap-server", cluster.client["bootstrap.servers"], *words, code=code).out.decode()
@@ -117,7 +114,7 @@ def test_upgrade_roll_back_and_finalize_under_load(tmp_path, links):
         for topic in ("in", "out"):
             cluster.create(topic, 3, config={"segment.ms": "10000"})
 
-        with contextlib.closing(Copier(cluster, classes)) as copier, Reader(cluster, "reader", **{"group.protocol": "consumer"}) as reader:
+        with Copier(cluster, classes) as copier, Reader(cluster, "reader", **{"group.protocol": "consumer"}) as reader:
             with Load(cluster, "in", **{"linger.ms": 250}) as load:
                 def all_go_on():
                     load.goes_on()

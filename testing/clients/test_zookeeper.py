@@ -157,8 +157,7 @@ def test_a_cluster_shows_that_its_controller_has_died(tmp_path):
         for member in cluster.nodes:
             member.configure({**cluster.settings, "zookeeper.listener": f"127.0.0.1:{ports[member.id]}"})
         cluster.start().create("copied", 1)
-        for member in cluster.nodes:
-            member.votes()
+        cluster.await_voters()
         first = wait_for(lambda: [node_id for node_id, port in ports.items() if "Mode: leader" in word(port, "srvr")])[0]
         others = sorted(set(ports) - {first})
         with connected(f"127.0.0.1:{ports[others[0]]}") as zk:

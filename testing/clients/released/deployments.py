@@ -202,8 +202,7 @@ def verify(home: pathlib.Path, kind: str) -> None:
         for region in regions:
             wait_for(lambda region=region: replicated_state(region) == continued)
 
-        for node in first.nodes:
-            node.kill()
+        first.kill()
         first.start().await_replicas()
         assert_same(replicated_state(first), continued)
     assert not list(home.glob("*/*-stray")), "a replica was set aside and copied again"

@@ -9,7 +9,7 @@ from clusters import LONG_TIMEOUTS, Cluster, Node, over_quic
 from confluent_kafka import Producer
 from ours import Running, command, ours, wait_for
 from transactors import begin, initialized
-from watched import Watched, commit, create, http, produce, wait_until_named
+from watched import Watched, address_in, commit, create, http, produce, wait_until_named
 
 pytestmark = pytest.mark.ours
 FULL = "a log directory is nearly full, and refuses producers"
@@ -185,6 +185,24 @@ def test_a_standalone_broker_refuses_producers_before_its_disk_is_full(standalon
     (tmp_path / "full").unlink()
     wait_for(lambda: http(f"{standalone.metrics}/readyz")[:2] == (200, "ok\n"))
     produce(standalone.address, "t", [b"after"])
+
+
+def test_a_single_node_cluster_with_a_full_disk_stays_ready_until_it_has_a_peer(sick_host, tmp_path):
+    node = SickNode(sick_host, tmp_path, 1)
+    with Cluster([node], {**LONG_TIMEOUTS, "min.insync.replicas": 1}) as cluster:
+        cluster.start().create("t", 1, 1)
+        assert cluster.write("t", [b"before"]) == []
+        assert servers.is_open(node.controller_port)
+        readyz = f"{address_in(node.said(), 'metrics')}/readyz"
+
+        (node.faults / "full").write_text("on")
+        wait_for(lambda: FULL in http(readyz).text)
+        assert http(readyz)[:2] == (200, f"ok\nwarning: {FULL}\n")
+        assert cluster.read("t") == {0: [b"before"]}
+
+        # Another broker can take its clients.
+        cluster.add(Node(tmp_path, 2, "broker")).start().ready()
+        wait_for(lambda: http(readyz)[:2] == (503, f"{FULL}\n"))
 
 
 @pytest.mark.full

@@ -20,12 +20,12 @@ import traceback
 import zlib
 
 import pytest
-from admin_calls import make_topic
 
 import clusters
 import needs
 import servers
 import tiers
+from admin_calls import make_topic
 
 
 # A shell starts what runs in its background with Ctrl-C ignored, and Java's tools would never end with it.

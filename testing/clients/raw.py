@@ -201,11 +201,3 @@ def create(address, topics, validate_only=False):
     reader = ask(address, 19, 4, body + struct.pack(">i?", 10_000, validate_only))
     reader.take("i")
     return reader.array(lambda: (reader.string(), reader.take("h"), reader.string()))
-
-
-def add_partitions(address, topic, count, validate_only=False):
-    """CreatePartitions, version 1: (code, message)."""
-    body = array([string(topic) + struct.pack(">ii", count, -1)])
-    reader = ask(address, 37, 1, body + struct.pack(">i?", 10_000, validate_only))
-    reader.take("i")
-    return reader.array(lambda: (reader.string(), reader.take("h"), reader.string()))[0][1:]

@@ -120,7 +120,7 @@ def test_both_assignors(brisk, topic_name, assignor):
     members = [Member(brisk.address, topics, group, group_remote_assignor=assignor) for _ in range(2)]
     everything = set().union(*(partitions(topic) for topic in topics))
     wait_for(lambda: set().union(*(m.owned for m in members)) == everything and all(len(m.owned) == 4 for m in members),
-          what="two members sharing two topics")
+             what="two members sharing two topics")
     if assignor == "range":
         for m in members:
             assert len({index for _, index in m.owned}) == 2, f"the same partitions of both topics: {m.owned}"

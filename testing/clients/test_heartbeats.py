@@ -1,7 +1,6 @@
 """`group.heartbeat.hold.ms` with real clients: Java's heartbeats are held and its consumers work as usual; others' are not held.
 
 When a held heartbeat ends is tested on a virtual clock in `broker`. The latencies that result are in `bench/clients/latencies.py`."""
-
 import needs
 import pytest
 import servers

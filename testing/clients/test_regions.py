@@ -8,7 +8,7 @@ import threading
 import pytest
 import servers
 import transactors
-from admin_calls import delete_records, committed_offset
+from admin_calls import committed_offset, delete_records
 from clusters import LONG_TIMEOUTS, Cluster, Load, Node, over_quic
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic

@@ -4,15 +4,15 @@ import json
 import socket
 import subprocess
 import time
-import urllib.error
-import urllib.request
 
 import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 import needs
 import servers
-from conftest import make_topic
+from admin_calls import make_topic
 from ours import wait_for
+from watched import http
 
 pytestmark = [pytest.mark.ours, pytest.mark.full]
 
@@ -65,26 +65,21 @@ def zookeeper(tmp_path):
         stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
         servers.wait_for_port(port, process)
-        wait_until_it_serves(port, 30)
+        wait_for(lambda: serves(port), seconds=30, every=0.05)
         yield port
     finally:
         process.kill()
         process.wait()
 
 
-def wait_until_it_serves(port, seconds):
+def serves(port):
     """ZooKeeper listens a moment before it serves, and Burrow tries once."""
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 2) as conn:
-            conn.sendall(b"srvr")
-            if b"Mode: standalone" in conn.makefile("rb").read():
-                return
-        time.sleep(0.05)
-    raise RuntimeError(f"ZooKeeper does not serve after {seconds} s")
+    with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 2) as conn:
+        conn.sendall(b"srvr")
+        return b"Mode: standalone" in conn.makefile("rb").read()
 
 
-class Burrow:
+class Burrow(servers.Stoppable):
     def __init__(self, folder, broker, zookeeper):
         self.http = servers.free_port()
         (folder / "burrow.toml").write_text(
@@ -95,11 +90,7 @@ class Burrow:
         servers.wait_for_port(self.http, self.process)
 
     def ask(self, path):
-        try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{self.http}/v3/kafka/local/{path}", timeout=60) as answer:
-                return json.load(answer)
-        except urllib.error.HTTPError as error:
-            return json.load(error)
+        return json.loads(http(f"http://127.0.0.1:{self.http}/v3/kafka/local/{path}").text)
 
     def verdict(self, group):
         """Status of the group and of its one partition."""
@@ -115,17 +106,15 @@ class Burrow:
 
 @pytest.fixture
 def burrow(tmp_path, broker, zookeeper):
-    running = Burrow(tmp_path, broker, zookeeper)
-    yield running
-    running.stop()
+    with Burrow(tmp_path, broker, zookeeper) as running:
+        yield running
 
 
-class Consumer:
+class Committer:
     """A group of one that commits what the test tells it to."""
 
     def __init__(self, broker, topic):
-        from confluent_kafka import Consumer, Producer, TopicPartition
-        self.topic, self.place, self.end = topic, TopicPartition, 0
+        self.topic, self.end = topic, 0
         self.producer = Producer({"bootstrap.servers": broker.address})
         self.consumer = Consumer({"bootstrap.servers": broker.address, "group.id": f"g-{topic}",
                                   "enable.auto.commit": False})
@@ -137,7 +126,7 @@ class Consumer:
         self.end += count
 
     def commit(self, offset):
-        self.consumer.commit(offsets=[self.place(self.topic, 0, offset)], asynchronous=False)
+        self.consumer.commit(offsets=[TopicPartition(self.topic, 0, offset)], asynchronous=False)
 
     def close(self):
         self.consumer.close()
@@ -157,7 +146,7 @@ def until(burrow, group, expected, step, seconds=40):
 
 def test_burrow_judges_a_consumer_by_our_offsets_topic(broker, burrow, topic_name):
     make_topic(broker, topic_name, 1)
-    consumer, group = Consumer(broker, topic_name), f"g-{topic_name}"
+    consumer, group = Committer(broker, topic_name), f"g-{topic_name}"
     committed = 0
 
     def keep_up():

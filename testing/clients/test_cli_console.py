@@ -2,17 +2,17 @@
 lines from the same records; as members of groups together; and what happens on Ctrl-C."""
 import base64
 import json
-import os
 import signal
 import subprocess
 import time
 
 import pytest
+from kafka import KafkaProducer
 
 import servers
 import tiers
 from adapters import kafka_python_consumer
-from conftest import make_topic
+from admin_calls import make_topic
 from ours import Running, command, described, ours, wait_for
 from servers import java, java_command, TOOLS
 
@@ -132,8 +132,7 @@ def test_a_broker_that_restarts_loses_and_doubles_nothing(topic_name):
                 if i in (80, 160):
                     # A command that finds no broker at its start ends.
                     wait_for(lambda: consumer.lines)
-                    broker.kill()
-                    broker.start()
+                    broker.kill_and_restart()
                 time.sleep(0.004)
             _, err = producer.communicate(timeout=30)
             assert producer.returncode == 0, err
@@ -204,7 +203,6 @@ def test_the_same_records_give_the_same_lines(broker, topic_name):
 
 @pytest.mark.full
 def test_deserializers(broker, topic_name):
-    from kafka import KafkaProducer
     make_topic(broker, topic_name, 1)
     producer = KafkaProducer(bootstrap_servers=broker.address)
     values = [("Long", (-5).to_bytes(8, "big", signed=True)), ("Integer", bytes([0, 0, 1, 0])), ("Short", bytes([255, 254])),
@@ -300,12 +298,9 @@ def start(tool, broker, topic, group, *more):
 def test_ctrl_c_commits_and_leaves(broker, topic_name):
     make_topic(broker, topic_name, 2)
     produce(broker, topic_name, b"a\nb\nc\n")
-    consumer = start("ours", broker, topic_name, topic_name)
-    try:
+    with start("ours", broker, topic_name, topic_name) as consumer:
         wait_for(lambda: len(consumer.lines) == 3)
         assert consumer.interrupt(seconds=30) == 0
-    finally:
-        consumer.stop()
     assert consumer.errors[-1] == "Processed a total of 3 messages"
     # At once, long before its session would end.
     group = described(broker, topic_name)

@@ -6,7 +6,6 @@ names are masked afterwards.
 """
 import json
 import os
-import pathlib
 import re
 import socket
 import subprocess
@@ -16,32 +15,31 @@ import pytest
 
 import servers
 import tiers
+from admin_calls import make_topic
 from ours import Running, command, without_progress
 from servers import Ran, ToolHost
+from test_tools import fill
 
 TOOLS = ["kafka-topics", "kafka-configs", "kafka-get-offsets", "kafka-delete-records", "kafka-log-dirs"]
 
 
 def ours(tool, *args, env=None):
-    binary = os.environ.get("RINGLOG_BIN", str(servers.ROOT / "target" / "release" / "ringlog"))
-    done = subprocess.run([binary, tool, *map(str, args)], capture_output=True, text=True, timeout=60, env={**os.environ, **(env or {})})
+    done = subprocess.run(command(tool, *args), capture_output=True, text=True, timeout=60, env={**os.environ, **(env or {})})
     assert "Exception" not in done.stderr and "\tat " not in done.stderr and "panicked" not in done.stderr, done.stderr
     return Ran(done.returncode, done.stdout, without_progress(done.stderr))
 
 
 @pytest.fixture(scope="module")
 def host():
-    host = ToolHost()
-    yield host
-    host.stop()
+    with ToolHost() as host:
+        yield host
 
 
 @pytest.fixture(scope="module", params=tiers.cases(["ringlog", "kafka"], quick=["ringlog"]))
 def target(request):
     """A broker of either kind."""
-    server = servers.Kafka() if request.param == "kafka" else servers.Ringlog()
-    yield server
-    server.stop()
+    with servers.start(request.param) as server:
+        yield server
 
 
 def masked(text, *names):
@@ -69,7 +67,6 @@ def both(host, target, tool, *args, code=0, sort=False):
 @pytest.fixture(scope="module")
 def topics(target):
     """Topics to look at: many enough for Java's hash order to show."""
-    from conftest import make_topic
     tag = "golden"
     names = [f"{tag}-{word}" for word in ("alpha", "beta", "gamma", "delta", "orders.eu", "orders.us", "x", "y", "z_1")]
     for at, name in enumerate(names):
@@ -104,7 +101,6 @@ def test_describe(host, target, topics):
 
 def test_topics_that_just_fill_a_table(host, tmp_path):
     """Twelve fill a table of Java's, and two of these share a place in it."""
-    from conftest import make_topic
     with servers.Ringlog() as server:
         for name in ("ba", "cr", *(f"a{n}" for n in range(10))):
             make_topic(server, name, 1)
@@ -172,7 +168,6 @@ def test_create_with_brokers_by_hand(host, target, topic_name):
 
 
 def made(target, name):
-    from conftest import make_topic
     make_topic(target, name, 1)
     return name
 
@@ -243,8 +238,7 @@ def test_health_checks_of_containers(target):
 
 
 def test_called_by_its_name(target, topics, tmp_path):
-    binary = os.environ.get("RINGLOG_BIN", str(servers.ROOT / "target" / "release" / "ringlog"))
-    subprocess.run([binary, "install-links", "--sh", tmp_path], check=True, capture_output=True)
+    subprocess.run([servers.BINARY, "install-links", "--sh", tmp_path], check=True, capture_output=True)
     expect = ours("kafka-topics", "--list", "--bootstrap-server", target.address).out
     done = subprocess.run([tmp_path / "kafka-topics.sh", "--list", "--bootstrap-server", target.address], capture_output=True, text=True, timeout=30)
     assert (done.returncode, done.stdout, done.stderr) == (0, expect, "")
@@ -321,23 +315,16 @@ def test_a_file_of_client_properties(target, topics, tmp_path):
 
 def test_a_reader_who_has_seen_enough(target, topics):
     """`… | head -1` is no failure and no panic."""
-    binary = os.environ.get("RINGLOG_BIN", str(servers.ROOT / "target" / "release" / "ringlog"))
     read, write = os.pipe()
     os.close(read)
-    done = subprocess.run([binary, "kafka-topics", "--list", "--bootstrap-server", target.address], stdout=write, stderr=subprocess.PIPE, timeout=30)
+    done = subprocess.run([servers.BINARY, "kafka-topics", "--list", "--bootstrap-server", target.address], stdout=write, stderr=subprocess.PIPE, timeout=30)
     os.close(write)
     assert (done.returncode, done.stderr) == (0, b"")
-
-
-def fill(target, topic, count=30):
-    from test_tools import fill as produce
-    produce(target, topic, count)
 
 
 @pytest.fixture(scope="module")
 def filled(target, topics):
     name = f"{topics}-filled"
-    from conftest import make_topic
     make_topic(target, name, 12)
     fill(target, name)
     return name
@@ -362,7 +349,6 @@ def test_get_offsets(host, target, filled):
 
 def test_delete_records(host, target, topic_name, tmp_path):
     """Both tools delete the same records of the same topic, one after the other, which changes nothing the second time."""
-    from conftest import make_topic
     make_topic(target, topic_name, 3)
     fill(target, topic_name)
     plan = tmp_path / "plan.json"
@@ -462,8 +448,7 @@ def test_configs_of_brokers(host, target, topics):
 
 
 def broker_id(target):
-    text = subprocess.run([os.environ.get("RINGLOG_BIN", str(servers.ROOT / "target" / "release" / "ringlog")), "topics", "describe", "-b",
-                           target.address, "-o", "json"], capture_output=True, text=True, timeout=30).stdout
+    text = servers.run(command("topics", "describe", "-b", target.address, "-o", "json"), timeout=30).stdout
     return json.loads(text)["topics"][0]["partitions"][0]["leader"]
 
 

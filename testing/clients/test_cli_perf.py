@@ -1,4 +1,5 @@
 """The built-in kafka-producer-perf-test, kafka-consumer-perf-test and kafka-e2e-latency: what they write, read and print."""
+import contextlib
 import re
 import time
 
@@ -7,7 +8,7 @@ import pytest
 import servers
 import tiers
 from adapters import kafka_python_consumer
-from conftest import make_topic
+from admin_calls import make_topic
 from ours import Running, command, ours, wait_for
 
 PRODUCER, CONSUMER, LATENCY = "kafka-producer-perf-test", "kafka-consumer-perf-test", "kafka-e2e-latency"
@@ -32,18 +33,15 @@ def committed(broker, topic, count):
         records.extend(record for batch in consumer.poll(timeout_ms=300).values() for record in batch)
         return len(records) >= count
 
-    try:
+    with contextlib.closing(consumer):
         wait_for(has_all, every=0)
-    finally:
-        consumer.close()
     return records
 
 
 @pytest.fixture(scope="module", params=tiers.cases(["ringlog", "kafka"], quick=["ringlog"]))
 def target(request):
-    server = servers.Kafka() if request.param == "kafka" else servers.Ringlog()
-    yield server
-    server.stop()
+    with servers.start(request.param) as server:
+        yield server
 
 
 def test_the_consumer_counts_what_the_producer_sent(broker, topic):
@@ -101,14 +99,11 @@ def test_a_fenced_producer_fails_and_an_interrupted_one_commits(target, topic_na
     make_topic(target, topic_name, 1)
     options = f"--num-records 1000000 --throughput 100 --reporting-interval 10 --transactional-id {topic_name} --transaction-duration-ms 600000"
     producers = []
-    try:
+    with contextlib.ExitStack() as stack:
         for size in (1, 2):
-            producers.append(Running(command(*line(PRODUCER, target, topic_name, f"{options} --record-size {size}"))))
+            producers.append(stack.enter_context(Running(command(*line(PRODUCER, target, topic_name, f"{options} --record-size {size}")))))
             wait_for(lambda: producers[-1].lines)
         assert producers[0].wait() == 1 and producers[1].interrupt() == 0
-    finally:
-        for producer in producers:
-            producer.stop()
 
     count = int(producers[1].lines[-1].split()[0])
     assert [len(record.value) for record in committed(target, topic_name, count)] == [2] * count

@@ -7,12 +7,12 @@ import time
 
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from kafka.record.util import calc_crc32c
 
 import raw
 import servers
 from ours import Running, command, described, ours, wait_for
-from test_odd_batches import records
+from test_odd_batches import batch, records
+from transactors import initialized
 
 TOOL = "org.apache.kafka.tools.TransactionsCommand"
 TRANSACTIONAL = 0x10
@@ -23,10 +23,8 @@ AGE_MS = 20 * 60_000 + 30_000
 @pytest.fixture(scope="module")
 def lax(request):
     """A broker that takes a transaction's records without asking the coordinator, as all did before Kafka 3.6."""
-    setting = "transaction.partition.verification.enable=false"
-    server = servers.Kafka([setting]) if request.config.getoption("--against") == "kafka" else servers.Ringlog(["--override", setting])
-    yield server
-    server.stop()
+    with servers.start(request.config.getoption("--against"), {"transaction.partition.verification.enable": "false"}) as server:
+        yield server
 
 
 @pytest.fixture
@@ -40,8 +38,7 @@ def begin(server, transactional_id, topic, partitions):
     """A producer with an ongoing transaction that has a record in each of the partitions."""
     # Asking for an id waits until the coordinator is there; librdkafka would pause for half a second.
     own(server, "describe", transactional_id, code=5)
-    producer = Producer({"bootstrap.servers": server.address, "transactional.id": transactional_id, "transaction.timeout.ms": 120_000})
-    producer.init_transactions(30)
+    producer = initialized({**server.client, "transaction.timeout.ms": 120_000}, transactional_id, seconds=30)
     # Else it may learn of the topic only when it next looks for unknown ones, once a second.
     producer.list_topics(topic, 30)
     producer.begin_transaction()
@@ -59,13 +56,8 @@ def hang(server, topic):
     _, code, producer, epoch = (reader.take(form) for form in "ihqh")
     assert code == 0
     then = int(time.time() * 1000) - AGE_MS
-    part = struct.pack(">hiqqqhii", TRANSACTIONAL, 0, then, then, producer, epoch, 0, 1) + records(1)
-    batch = struct.pack(">qiibI", 0, len(part) + 9, -1, 2, calc_crc32c(part)) + part
-    body = raw.string(transactional_id) + struct.pack(">hi", -1, 10_000) + raw.array(
-        [raw.string(topic) + raw.array([struct.pack(">ii", 0, len(batch)) + batch])])
-    reader = raw.ask(server.address, 0, 7, body)
-    reader.take("i"), reader.string(), reader.take("i"), reader.take("i")
-    assert reader.take("h") == 0
+    data = batch(TRANSACTIONAL, records(1), 1, then, then, (producer, epoch, 0))
+    assert raw.produce(server.address, topic, data, 7, transactional_id).take("h") == 0
     ours("produce", topic, "--partition", 0, "-b", server.address, stdin=b"behind\n")
     return producer
 

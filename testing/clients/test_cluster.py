@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 import raw
+from admin_calls import commit_for_group, delete_records
 from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Load, Node, over_quic
 from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from conftest import commit_offsets
 from ours import ours, wait_for
 
 pytestmark = pytest.mark.ours
@@ -57,8 +57,7 @@ def test_a_frozen_controller_is_replaced_and_all_nodes_are_killed_together(clust
         load.goes_on()
         frozen.process.send_signal(signal.SIGCONT)
         load.goes_on()
-        for node in cluster.nodes:
-            node.kill()
+        cluster.kill()
         cluster.start()
         load.goes_on()
 
@@ -83,9 +82,7 @@ def test_a_node_with_an_empty_disk_gets_its_records_and_its_vote_again(cluster):
     cluster.create("for-snapshots", 30)
     cluster.create("only", 1, -1, replica_assignment=[[2]])
     assert cluster.write("t", VALUES) == []
-    admin = AdminClient(cluster.client)
-    [deleted] = admin.delete_records([TopicPartition("t", 0, 123)]).values()
-    assert deleted.result(30).low_watermark == 123
+    assert delete_records(cluster.client, "t", 0, 123) == 123
     cluster[2].votes()
     cluster[2].kill()
     shutil.rmtree(cluster[2].data)
@@ -101,11 +98,9 @@ def test_a_node_with_an_empty_disk_gets_its_records_and_its_vote_again(cluster):
 def test_one_disk_of_three_is_enough_by_the_steps_of_the_manual(cluster):
     cluster.create("t", 3)
     assert cluster.write("t", VALUES) == []
-    for node in cluster.nodes:
-        node.votes()
+    cluster.await_voters()
     cluster.settled("t")
-    for node in cluster.nodes:
-        node.kill()
+    cluster.kill()
     for node in cluster.nodes[:2]:
         shutil.rmtree(node.data)
     cluster[3].start().says("keep this one")
@@ -160,12 +155,10 @@ def test_a_consumer_is_sent_to_the_replica_in_its_rack(cluster):
 def test_offsets_go_with_a_topic_that_is_deleted_while_their_group_has_no_coordinator(cluster):
     cluster.create("__consumer_offsets", 1, -1, replica_assignment=[[3]])
     places = [TopicPartition(topic, 0, 50) for topic in ("again", "stays")]
-    consumer = Consumer({**cluster.client, "group.id": "g", "enable.auto.commit": False})
     for place in places:
         cluster.create(place.topic, 1)
         cluster.settled(place.topic)
-    commit_offsets(consumer, places)
-    consumer.close()
+    commit_for_group(cluster.client, "g", places)
     cluster[3].stop()
     admin = AdminClient(cluster.client)
     admin.delete_topics(["again"])["again"].result(30)
@@ -189,8 +182,7 @@ def test_the_metadata_log_has_a_disk_of_its_own_and_is_copied_when_that_is_lost(
         assert sorted(folder.name for folder in node.data.glob("*-?")) == ["t-0", "t-1", "t-2", "t-3"]
         assert b"-metadata" not in ours("log-dirs", "-b", node.address).out
         node.votes(apart)
-        for each in cluster.nodes:
-            each.kill()
+        cluster.kill()
         shutil.rmtree(apart)
         node.start().says("this node waits to copy theirs")
         node.kill()

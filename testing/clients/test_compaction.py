@@ -1,22 +1,27 @@
 """A compacted topic through real clients: the last value of each key stays at its offset, deleted keys go in time, every
 library reads across the gaps, Kafka's own dump-log takes the files, and a SIGKILL in the middle loses nothing."""
+import asyncio
 import itertools
-import pathlib
 import random
 import subprocess
 import time
 
+import aiokafka
+import kafka
 import pytest
+from confluent_kafka import Consumer, TopicPartition
+from kafka.errors import InvalidRecordError, KafkaError
 
-import conftest
+import admin_calls
 import needs
 import servers
-from adapters import kafka_python_consumer
+from adapters import kafka_python_consumer, read_partition
+from ours import ours, wait_for
 
 # Makes compaction happen while we look: small segments, a pass as soon as anything is dirty.
 CONFIGS = {"cleanup.policy": "compact", "segment.ms": "500", "segment.bytes": "1048576", "min.cleanable.dirty.ratio": "0.01",
            "delete.retention.ms": "1000"}
-OFTEN = ["--override", "log.cleaner.backoff.ms=100"]
+OFTEN = {"log.cleaner.backoff.ms": 100}
 #: The records that roll segments have distinct keys, so that a compacted log does not change between two reads.
 ROLLS = itertools.count()
 
@@ -24,19 +29,16 @@ ROLLS = itertools.count()
 @pytest.fixture
 def cleaner(request):
     """A broker whose cleaner looks often."""
-    against_kafka = request.config.getoption("--against") == "kafka"
-    server = servers.Kafka(["log.cleaner.backoff.ms=100"]) if against_kafka else servers.Ringlog(OFTEN)
-    yield server
-    server.stop()
+    with servers.start(request.config.getoption("--against"), OFTEN) as server:
+        yield server
 
 
 def make_topic(broker, name, **configs):
-    conftest.make_topic(broker, name, 1, {**CONFIGS, **configs})
+    admin_calls.make_topic(broker, name, 1, {**CONFIGS, **configs})
 
 
 def producer(broker, **options):
-    from kafka import KafkaProducer
-    return KafkaProducer(bootstrap_servers=broker.address, acks="all", retries=5, **options)
+    return kafka.KafkaProducer(bootstrap_servers=broker.address, acks="all", retries=5, **options)
 
 
 def write(broker, topic, rounds, keys, value_bytes=200, first=0, **options):
@@ -68,30 +70,12 @@ def push_out(broker, topic):
 
 def read(broker, topic):
     """(offset, key, value) of everything, from the beginning."""
-    from kafka import TopicPartition
-    consumer = kafka_python_consumer(bootstrap_servers=broker.address, auto_offset_reset="earliest", enable_auto_commit=False)
-    place = TopicPartition(topic, 0)
-    consumer.assign([place])
-    end = consumer.end_offsets([place])[place]
-    consumer.seek_to_beginning(place)
-    found = []
-    deadline = time.monotonic() + 60
-    while consumer.position(place) < end:
-        assert time.monotonic() < deadline, f"stuck at {consumer.position(place)} of {end}"
-        for records in consumer.poll(500).values():
-            found += [(r.offset, r.key, r.value) for r in records]
-    consumer.close()
-    return found
+    return [(it.offset, it.key, it.value) for it in read_partition(broker.address, topic, auto_offset_reset="earliest")]
 
 
-def wait_until(broker, topic, ready, what, seconds=60):
-    deadline = time.monotonic() + seconds
-    while True:
-        found = read(broker, topic)
-        if ready(found):
-            return found
-        assert time.monotonic() < deadline, f"not {what} after {seconds} s: {len(found)} records"
-        time.sleep(0.3)
+def wait_until(broker, topic, ready, what):
+    """Returns the records once they are `ready`."""
+    return wait_for(lambda: ready(found := read(broker, topic)) and found, seconds=60, every=0.3, what=f"{topic} being {what}")
 
 
 def is_compacted(keys):
@@ -143,7 +127,6 @@ def test_every_library_reads_across_the_gaps(cleaner, topic_name):
                           capture_output=True, text=True, timeout=60, check=True)
     assert [(int(o), k.encode()) for o, k in (line.split() for line in kcat.stdout.splitlines())] == expected
 
-    from confluent_kafka import Consumer, TopicPartition
     consumer = Consumer({"bootstrap.servers": cleaner.address, "group.id": "any", "enable.partition.eof": True})
     # From within the gap.
     middle = last[b"k0"][0] - 5
@@ -158,14 +141,10 @@ def test_every_library_reads_across_the_gaps(cleaner, topic_name):
     consumer.close()
     assert got == [(offset, key) for offset, key in expected if offset >= middle]
 
-    import asyncio
-    from aiokafka import AIOKafkaConsumer
-    from aiokafka import TopicPartition as AioPartition
-
     async def aio():
-        consumer = AIOKafkaConsumer(bootstrap_servers=cleaner.address, auto_offset_reset="earliest")
+        consumer = aiokafka.AIOKafkaConsumer(bootstrap_servers=cleaner.address, auto_offset_reset="earliest")
         await consumer.start()
-        consumer.assign([AioPartition(topic_name, 0)])
+        consumer.assign([aiokafka.TopicPartition(topic_name, 0)])
         await consumer.seek_to_beginning()
         got = []
         try:
@@ -189,22 +168,20 @@ def test_tombstones_go_after_their_retention(cleaner, topic_name):
             sender.send(topic, key=f"k{key}".encode(), value=None).get(30)
         sender.close()
     push_out(cleaner, kept)
-    deadline = time.monotonic() + 60
-    while True:
+
+    def are_tombstones_gone():
         # Only what is new makes a pass worth it.
         push_out(cleaner, topic_name)
-        found = read(cleaner, topic_name)
-        left = {key for _, key, _ in found if not key.startswith(b"roll")}
-        if left == {f"k{key}".encode() for key in range(1, 10, 2)}:
-            break
-        assert time.monotonic() < deadline, f"tombstones are still there: {found}"
+        left = {key for _, key, _ in read(cleaner, topic_name) if not key.startswith(b"roll")}
+        return left == {f"k{key}".encode() for key in range(1, 10, 2)}
+
+    wait_for(are_tombstones_gone, seconds=60, every=0)
     push_out(cleaner, kept)
     found = wait_until(cleaner, kept, is_compacted(10), "compacted with its tombstones")
     assert {key for _, key, value in found if value is None} == {f"k{key}".encode() for key in range(0, 10, 2)}
 
 
 def test_records_without_a_key_are_refused(cleaner, topic_name):
-    from kafka.errors import InvalidRecordError, KafkaError
     make_topic(cleaner, topic_name)
     sender = producer(cleaner)
     with pytest.raises(KafkaError) as refused:
@@ -224,12 +201,7 @@ def test_a_policy_that_is_changed_takes_effect(cleaner, topic_name):
     push_out(cleaner, later)
     wait_until(cleaner, later, is_compacted(1), "compacted")
     assert len([1 for _, key, _ in read(cleaner, topic_name) if not key.startswith(b"roll")]) == 100
-    from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
-    admin = AdminClient({"bootstrap.servers": cleaner.address})
-    entry = ConfigEntry("cleanup.policy", "compact", incremental_operation=AlterConfigOpType.SET)
-    resource = ConfigResource(ResourceType.TOPIC, topic_name, incremental_configs=[entry])
-    for future in admin.incremental_alter_configs([resource]).values():
-        future.result(30)
+    admin_calls.set_topic_config(cleaner.client, topic_name, "cleanup.policy", "compact")
     push_out(cleaner, topic_name)
     check_last(wait_until(cleaner, topic_name, is_compacted(10), "compacted"), last)
 
@@ -247,22 +219,17 @@ def test_kafkas_dump_log_reads_what_is_left(cleaner, topic_name):
     assert offsets == [offset for offset, _, _ in found]
     assert "isvalid: true" in out and "isvalid: false" not in out, out
     assert "Could not" not in err and "corrupt" not in err.lower(), err
-    binary = pathlib.Path(cleaner.binary)
-    verified = subprocess.run([binary, "verify", cleaner.folder], capture_output=True, text=True, timeout=60)
-    assert verified.returncode == 0, verified.stdout + verified.stderr
+    ours("verify", cleaner.folder)
 
 
 @pytest.mark.ours
 def test_committed_offsets_survive_their_compaction(cleaner, topic_name):
     """`__consumer_offsets` is compacted too, and loading it goes across the gaps."""
-    from kafka import TopicPartition
-    from kafka.structs import OffsetAndMetadata
     cleaner.stop()
-    with servers.Ringlog([*OFTEN, "--override", "log.roll.ms=300", "--override",
-                          "log.cleaner.min.cleanable.ratio=0.01", "--override", "offsets.topic.num.partitions=1"]) as server:
+    with servers.start("ringlog", {**OFTEN, "log.roll.ms": 300, "log.cleaner.min.cleanable.ratio": 0.01, "offsets.topic.num.partitions": 1}) as server:
         make_topic(server, topic_name)
         write(server, topic_name, rounds=1, keys=500)
-        place = TopicPartition(topic_name, 0)
+        place = kafka.TopicPartition(topic_name, 0)
         consumers = {group: kafka_python_consumer(bootstrap_servers=server.address, group_id=group, enable_auto_commit=False)
                      for group in ("a", "b", "c")}
         for at in range(1, 120):
@@ -270,17 +237,13 @@ def test_committed_offsets_survive_their_compaction(cleaner, topic_name):
                 if at == 1:
                     consumer.assign([place])
                 if group != "c" or at < 10:
-                    consumer.commit({place: OffsetAndMetadata(at, "", -1)})
+                    consumer.commit({place: kafka.OffsetAndMetadata(at, "", -1)})
             time.sleep(0.01)
         for consumer in consumers.values():
             consumer.close()
         folder = server.folder / "__consumer_offsets-0"
-        deadline = time.monotonic() + 30
-        while not (folder / "ringlog.compacted").exists():
-            assert time.monotonic() < deadline, list(folder.iterdir())
-            time.sleep(0.2)
-        server.kill()
-        server.start()
+        wait_for((folder / "ringlog.compacted").exists, seconds=30, every=0.2)
+        server.kill_and_restart()
         for group, expected in (("a", 119), ("b", 119), ("c", 9)):
             consumer = kafka_python_consumer(bootstrap_servers=server.address, group_id=group, enable_auto_commit=False)
             assert consumer.committed(place) == expected, group
@@ -300,8 +263,7 @@ def test_sigkill_while_compacting_loses_nothing(cleaner, topic_name):
         # Many keys, so that a pass takes a while, and a kill at any moment of one.
         last.update(write(cleaner, topic_name, rounds=3, keys=600, first=3 * life))
         time.sleep(rng.random() * 0.4)
-        cleaner.kill()
-        cleaner.start()
+        cleaner.kill_and_restart()
         by_key = {}
         for offset, key, value in read(cleaner, topic_name):
             by_key[key] = (offset, value)

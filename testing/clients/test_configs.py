@@ -1,21 +1,26 @@
 """Configurations altered and described by unmodified clients and tools, their effects, and what is refused with which words."""
+import contextlib
 import re
+import socket
 import subprocess
 import time
 
 import pytest
+from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+from kafka.admin import ConfigResource as KafkaPythonResource
+from kafka.admin import ConfigResourceType, KafkaAdminClient
 
 import needs
 import raw
 import servers
 import watched
-from adapters import ALL, STAMP, Record
+from adapters import BY_NAME, STAMP, Record
+from admin_calls import make_topic
 from clusters import ENDLESS_FETCHES, Cluster, Node
 from ours import command, ours, wait_for
-from raw import APPEND, BROKER, CLIENT_METRICS, DELETE, GROUP, LOGGER, SET, SUBTRACT, TOPIC
+from raw import APPEND, BROKER, CLIENT_METRICS, DELETE, GROUP, LOGGER, SET, TOPIC
 from servers import java
-
-BY_NAME = {a.name: a for a in ALL}
 
 
 def overrides(broker, topic):
@@ -111,13 +116,12 @@ def test_kafka_client_metrics(broker, topic_name):
 
 
 def test_kafka_python(broker, topic):
-    from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient
     admin = KafkaAdminClient(bootstrap_servers=broker.address)
     try:
-        resource = ConfigResource(ConfigResourceType.TOPIC, topic, {"retention.ms": "70000", "max.message.bytes": "2000"})
+        resource = KafkaPythonResource(ConfigResourceType.TOPIC, topic, {"retention.ms": "70000", "max.message.bytes": "2000"})
         admin.alter_configs([resource])
         eventually(lambda: overrides(broker, topic), {"retention.ms": "70000", "max.message.bytes": "2000"})
-        assert topic in str(admin.describe_configs([ConfigResource(ConfigResourceType.TOPIC, topic)]))
+        assert topic in str(admin.describe_configs([KafkaPythonResource(ConfigResourceType.TOPIC, topic)]))
     finally:
         admin.close()
     with pytest.raises(Exception):
@@ -125,7 +129,6 @@ def test_kafka_python(broker, topic):
 
 
 def test_confluent(broker, topic):
-    from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
     admin = AdminClient({"bootstrap.servers": broker.address})
 
     def alter(*entries):
@@ -216,17 +219,11 @@ def test_resources_are_listed(broker, topic):
 @pytest.fixture
 def quick(request):
     """A broker that looks for segments to delete all the time, with its own data."""
-    often = ["log.retention.check.interval.ms=100", "log.initial.task.delay.ms=0"]
-    if request.config.getoption("--against") == "kafka":
-        server = servers.Kafka(often)
-    else:
-        server = servers.Ringlog([part for setting in often for part in ("--override", setting)])
-    yield server
-    server.stop()
+    with servers.start(request.config.getoption("--against"), {"log.retention.check.interval.ms": 100, "log.initial.task.delay.ms": 0}) as server:
+        yield server
 
 
 def earliest(broker, topic):
-    from confluent_kafka import Consumer, TopicPartition
     consumer = Consumer({"bootstrap.servers": broker.address, "group.id": "looks"})
     try:
         return consumer.get_watermark_offsets(TopicPartition(topic, 0), timeout=60)[0]
@@ -235,7 +232,6 @@ def earliest(broker, topic):
 
 
 def test_retention_takes_effect_at_once_and_outlives_a_restart(quick, topic_name):
-    from conftest import make_topic
     make_topic(quick, topic_name, 1, {"segment.bytes": "1048576"})
     records = [Record(b"k", bytes(100_000), [], STAMP + i, 0) for i in range(40)]
     BY_NAME["kafka-python"].produce(quick.address, topic_name, records, "none")
@@ -272,7 +268,6 @@ def test_batches_are_rebuilt_as_the_topic_says(broker, topic):
 @pytest.mark.ours
 def test_what_is_acknowledged_outlives_a_kill():
     with servers.Ringlog() as broker:
-        from conftest import make_topic
         make_topic(broker, "t", 2)
         for number in range(20):
             answer = raw.incremental(broker.address, [(TOPIC, "t", [("retention.ms", SET, str(number)), ("segment.ms", SET, str(number + 1))]),
@@ -280,8 +275,7 @@ def test_what_is_acknowledged_outlives_a_kill():
                                                       (BROKER, "", [("log.roll.ms", SET, str(number + 1))])])
             assert [code for _, _, code, _ in answer] == [0, 0, 0]
             if number % 5 == 4:
-                broker.kill()
-                broker.start()
+                broker.kill_and_restart()
             assert overrides(broker, "t") == {"retention.ms": str(number), "segment.ms": str(number + 1)}
             assert value(broker, GROUP, "g", "consumer.session.timeout.ms") == (str(45000 + number), 8)
             assert value(broker, BROKER, "1", "log.roll.ms") == (str(number + 1), 3)
@@ -289,8 +283,6 @@ def test_what_is_acknowledged_outlives_a_kill():
 
 @pytest.mark.ours
 def test_connections_and_log_levels_follow_at_once():
-    import contextlib
-    import socket
     with servers.Ringlog(transport="tcp") as broker:
         def is_refused(sock):
             try:
@@ -317,7 +309,7 @@ def test_connections_and_log_levels_follow_at_once():
         eventually(lambda: opened(12), 0)
         size = broker.log_path.stat().st_size
         raw.incremental(broker.address, [(LOGGER, "1", [("engine", SET, "TRACE"), ("broker", SET, "DEBUG"), ("node", SET, "DEBUG")])])
-        eventually(lambda: broker.log_path.read_text()[size:].count("log levels were changed by a client"), 1)
+        eventually(lambda: broker.said()[size:].count("log levels were changed by a client"), 1)
         raw.incremental(broker.address, [(LOGGER, "1", [("root", SET, "FATAL"), ("engine", DELETE, None), ("broker", DELETE, None), ("node", DELETE, None)])])
 
         def logged():
@@ -329,13 +321,8 @@ def test_connections_and_log_levels_follow_at_once():
 
 @pytest.fixture
 def standalone(tmp_path):
-    node = Node(tmp_path, 2_000_000)
-    node.configure({})
-    try:
-        node.start().ready()
+    with Node(tmp_path, 2_000_000).started({}) as node:
         yield node
-    finally:
-        node.kill()
 
 
 @pytest.mark.ours
@@ -357,13 +344,8 @@ def test_a_dynamic_setting_without_effect_is_logged(standalone):
 def test_a_log4j_variable_is_reported_in_the_container(tmp_path, monkeypatch):
     monkeypatch.setenv("RINGLOG_CONTAINER", "1")
     monkeypatch.setenv("KAFKA_LOG4J_ROOT_LOGLEVEL", "TRACE")
-    node = Node(tmp_path, 2_000_000)
-    node.configure({})
-    try:
-        node.start().ready()
+    with Node(tmp_path, 2_000_000).started({}) as node:
         assert re.search("no effect here.*KAFKA_LOG4J_ROOT_LOGLEVEL", node.said()), node.said()
-    finally:
-        node.kill()
 
 
 @pytest.mark.ours

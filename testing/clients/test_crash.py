@@ -2,15 +2,17 @@
 
 `cargo xtask clients -k sigkill --kills 1000` is the long run. RINGLOG_SEED repeats the pauses of a run.
 """
+import contextlib
 import os
 import random
 import threading
 import time
 
 import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 import servers
-from conftest import make_topic
+from admin_calls import committed_offset, make_topic
 from ours import wait_for
 
 PARTITIONS = 4
@@ -21,7 +23,6 @@ class Writer(threading.Thread):
 
     def __init__(self, address, topic):
         super().__init__(daemon=True)
-        from confluent_kafka import Producer
         self.topic, self.running, self.failed = topic, True, []
         self.acked = [dict() for _ in range(PARTITIONS)]
         self.producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "acks": "all", "linger.ms": 2,
@@ -57,7 +58,6 @@ class Writer(threading.Thread):
 
 def read_all(address, topic):
     """For each partition the list of (offset, number), up to its high watermark."""
-    from confluent_kafka import Consumer, TopicPartition
     consumer = Consumer({"bootstrap.servers": address, "group.id": "check", "enable.auto.commit": False, "auto.offset.reset": "error",
                          "fetch.message.max.bytes": 8 << 20})
     ends = [consumer.get_watermark_offsets(TopicPartition(topic, p), timeout=60) for p in range(PARTITIONS)]
@@ -83,9 +83,8 @@ def test_acknowledged_records_survive_sigkill(request, topic_name, io, transport
     print(f"RINGLOG_SEED={seed}")
     rng = random.Random(seed)
     # Small segments, so that kills meet rolls as well.
-    broker = servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"], io=io, transport=transport)
-    committed = 0
-    try:
+    with servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"], io=io, transport=transport) as broker:
+        committed = 0
         make_topic(broker, topic_name, PARTITIONS, {"segment.bytes": "1048576"})
         writer = Writer(broker.address, topic_name)
         writer.start()
@@ -93,14 +92,11 @@ def test_acknowledged_records_survive_sigkill(request, topic_name, io, transport
         for kill in range(kills):
             time.sleep(rng.uniform(0.05, 0.6))
             if kill % 10 == 5:
-                committed = commit_forward(broker.address, topic_name, committed)
-            broker.kill()
-            broker.start()
+                committed = commit_forward(broker, topic_name, committed)
+            broker.kill_and_restart()
         writer.finish()
         check(writer, read_all(broker.address, topic_name))
-        assert last_commit(broker.address, topic_name) >= committed
-    finally:
-        broker.stop()
+        assert last_commit(broker, topic_name) >= committed
 
 
 def check(writer, got):
@@ -117,24 +113,13 @@ def check(writer, got):
         assert not moved, f"partition {partition}: not at the acknowledged offset: {moved[:3]}"
 
 
-def consumer(address, group):
-    from confluent_kafka import Consumer
-    return Consumer({"bootstrap.servers": address, "group.id": group, "enable.auto.commit": False})
+def last_commit(broker, topic):
+    return max(committed_offset(broker.client, "crash", topic, seconds=30), 0)
 
 
-def last_commit(address, topic):
-    from confluent_kafka import TopicPartition
-    c = consumer(address, "crash")
-    offset = c.committed([TopicPartition(topic, 0)], timeout=30)[0].offset
-    c.close()
-    return max(offset, 0)
-
-
-def commit_forward(address, topic, so_far):
+def commit_forward(broker, topic, so_far):
     """Commits a higher offset and returns it; what was committed before must still be there."""
-    from confluent_kafka import TopicPartition
-    assert last_commit(address, topic) >= so_far
-    c = consumer(address, "crash")
-    c.commit(offsets=[TopicPartition(topic, 0, so_far + 1)], asynchronous=False)
-    c.close()
+    assert last_commit(broker, topic) >= so_far
+    with contextlib.closing(Consumer({**broker.client, "group.id": "crash", "enable.auto.commit": False})) as consumer:
+        consumer.commit(offsets=[TopicPartition(topic, 0, so_far + 1)], asynchronous=False)
     return so_far + 1

@@ -3,12 +3,12 @@ metadata included, and for the internal topics of ours. If it differs, scripts t
 import itertools
 
 import pytest
+from confluent_kafka import Consumer, Producer
 
 import servers
-from conftest import make_topic
-from ours import ours
+from admin_calls import make_topic
+from ours import ours, wait_for
 from test_consumer_protocol import Member
-from test_groups import until
 
 pytestmark = pytest.mark.ours
 
@@ -28,14 +28,13 @@ def same(files, *options, code=0):
 
 def groups_of_both_protocols(address, topic):
     """A classic group, and one of the new protocol with a pattern; both leave records of every kind."""
-    from confluent_kafka import Consumer
     member = Member(address, [f"^{topic}.*"], f"new-{topic}")
     classic = Consumer({"bootstrap.servers": address, "group.id": f"old-{topic}", "auto.offset.reset": "earliest", "client.id": 'a "b"'})
     classic.subscribe([topic])
     try:
-        until(lambda: classic.poll(0.2) and classic.assignment(), what="the classic member reading")
+        wait_for(lambda: classic.poll(0.2) and classic.assignment(), what="the classic member reading")
         classic.commit(asynchronous=False)
-        until(lambda: member.owned, what="the new member owning partitions")
+        wait_for(lambda: member.owned, what="the new member owning partitions")
     finally:
         classic.close()
         member.leave()
@@ -43,7 +42,6 @@ def groups_of_both_protocols(address, topic):
 
 def in_every_internal_topic(server):
     """Transactions that ended either way, groups of three kinds, settings of clients and groups."""
-    from confluent_kafka import Producer
     make_topic(server, "t", 2, {"segment.bytes": "1048576", "index.interval.bytes": "0"})
     for ends, value in enumerate([b"kept", b"given up", b"kept"]):
         producer = Producer({"bootstrap.servers": server.address, "transactional.id": f"x{ends % 2}", "linger.ms": 0})
@@ -62,8 +60,8 @@ def in_every_internal_topic(server):
 
 
 #: One partition each, so that every file has something in it.
-SMALL = ["share.coordinator.state.topic.num.partitions=1", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
-         "group.initial.rebalance.delay.ms=0"]
+SMALL = {"share.coordinator.state.topic.num.partitions": 1, "offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1,
+         "group.initial.rebalance.delay.ms": 0}
 
 
 @pytest.fixture(scope="module")
@@ -121,11 +119,8 @@ def test_groups_of_ours(tmp_path, topic_name):
 
 
 def test_numbers_and_classes_of_others(tmp_path):
-    broker = servers.Ringlog(data=tmp_path / "data")
-    try:
+    with servers.Ringlog(data=tmp_path / "data") as broker:
         ours("produce", "n", "--whole", "/dev/stdin", "-b", broker.address, stdin=(258).to_bytes(4, "big"))
-    finally:
-        broker.terminate()
     files = [broker.folder / "n-0" / "00000000000000000000.log"]
     said = same(files, "--value-decoder-class", "org.apache.kafka.tools.api.IntegerDecoder")
     assert said.endswith(" payload: 258\n")

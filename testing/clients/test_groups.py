@@ -1,41 +1,59 @@
 """Groups that rebalance: a member joins, a member leaves, a member dies; commits survive."""
+import asyncio
+import contextlib
 import json
 import subprocess
+import sys
 import threading
-import time
 
 import pytest
+from aiokafka import AIOKafkaConsumer
+from confluent_kafka import Consumer, TopicPartition
 
 import needs
 import servers
-from adapters import ALL, Record, STAMP, kafka_python_consumer
-from ours import Running, described
-
-BY_NAME = {a.name: a for a in ALL}
+from adapters import BY_NAME, STAMP, Record, kafka_python_consumer
+from ours import Running, described, wait_for
 
 
-def until(condition, seconds=90, what="it"):
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        if condition():
-            return
-        time.sleep(0.05)
-    raise AssertionError(f"{what} did not happen within {seconds} s")
-
-
-class Member:
+class PollingMember:
     """One polling member of a group in its own thread; `owned` is its current assignment."""
 
-    def __init__(self, library, address, topic, group):
+    def __init__(self, poll, *args):
         self.owned, self.seen, self.running, self.error = set(), [], True, None
-        self.thread = threading.Thread(target=self.guarded, args=(library, address, topic, group), daemon=True)
+        self.thread = threading.Thread(target=self.guarded, args=(poll, *args), daemon=True)
         self.thread.start()
 
-    def guarded(self, library, *args):
+    def guarded(self, poll, *args):
         try:
-            getattr(self, library)(*args)
+            poll(*args)
         except Exception as error:  # shown by the test that looks at it
             self.error = error
+        else:
+            self.owned = set()
+
+    def leave(self):
+        self.running = False
+        self.thread.join(60)
+        assert not self.thread.is_alive() and self.error is None, self.error
+
+    @classmethod
+    def die_with(cls, partitions, *args):
+        """Runs a member in a process of its own, and kills that once it owns so many partitions."""
+        code = (f"import time\nfrom {cls.__module__} import {cls.__name__} as Member\nmember = Member(*{args!r})\n"
+                "while True:\n  time.sleep(.1); print(len(member.owned), flush=True)")
+        with subprocess.Popen([sys.executable, "-c", code], cwd=servers.HERE, stdout=subprocess.PIPE, text=True) as victim:
+            try:
+                assert f"{partitions}\n" in victim.stdout, "the member exited"
+            finally:
+                victim.kill()
+
+
+class Member(PollingMember):
+    """A member of the classic protocol, by the name of its library."""
+
+    def __init__(self, library, address, topic, group):
+        super().__init__(getattr(self, library), address, topic, group)
 
     def kafka_python(self, address, topic, group):
         consumer = kafka_python_consumer(topic, bootstrap_servers=address, group_id=group, auto_offset_reset="earliest",
@@ -45,10 +63,8 @@ class Member:
                 self.seen += [(m.partition, m.offset) for m in batch]
             self.owned = {tp.partition for tp in consumer.assignment()}
         consumer.close()
-        self.owned = set()
 
     def confluent(self, address, topic, group, strategy="range"):
-        from confluent_kafka import Consumer
         consumer = Consumer({"bootstrap.servers": address, "group.id": group, "auto.offset.reset": "earliest",
                              "session.timeout.ms": 6000, "heartbeat.interval.ms": 500,
                              "partition.assignment.strategy": strategy})
@@ -59,15 +75,11 @@ class Member:
                 self.seen.append((m.partition(), m.offset()))
             self.owned = {tp.partition for tp in consumer.assignment()}
         consumer.close()
-        self.owned = set()
 
     def cooperative(self, address, topic, group):
         self.confluent(address, topic, group, "cooperative-sticky")
 
     def aiokafka(self, address, topic, group):
-        import asyncio
-        from aiokafka import AIOKafkaConsumer
-
         async def run():
             consumer = AIOKafkaConsumer(topic, bootstrap_servers=address, group_id=group, auto_offset_reset="earliest",
                                         session_timeout_ms=6000, heartbeat_interval_ms=500)
@@ -78,12 +90,6 @@ class Member:
                 self.owned = {tp.partition for tp in consumer.assignment()}
             await consumer.stop()
         asyncio.run(run())
-        self.owned = set()
-
-    def leave(self):
-        self.running = False
-        self.thread.join(60)
-        assert not self.thread.is_alive() and self.error is None, self.error
 
 
 def shared(members, partitions):
@@ -96,13 +102,13 @@ def test_a_group_shares_and_rebalances(broker, topic, library):
     group = f"g-{topic}"
     BY_NAME["confluent-kafka"].produce(broker.address, topic, [Record(None, b"%d" % i, [], STAMP, i % 3) for i in range(300)], "none")
     first = Member(library, broker.address, topic, group)
-    until(lambda: first.owned == {0, 1, 2} or first.error, what="the first member owning all partitions")
+    wait_for(lambda: first.owned == {0, 1, 2} or first.error, what="the first member owning all partitions")
     second = Member(library, broker.address, topic, group)
-    until(lambda: shared([first, second], 3) or first.error or second.error, what="two members sharing")
+    wait_for(lambda: shared([first, second], 3) or first.error or second.error, what="two members sharing")
     assert first.error is None and second.error is None, (first.error, second.error)
     first.leave()
-    until(lambda: second.owned == {0, 1, 2}, what="the second member taking over")
-    until(lambda: len(set(first.seen + second.seen)) == 300, what="every record seen")
+    wait_for(lambda: second.owned == {0, 1, 2}, what="the second member taking over")
+    wait_for(lambda: len(set(first.seen + second.seen)) == 300, what="every record seen")
     second.leave()
 
 
@@ -115,56 +121,40 @@ def test_kafkajs_group(broker, topic):
         joins = [json.loads(line[5:]) for line in member.errors if line.startswith("JOIN ")]
         return len(joins[-1].get(topic, [])) if joins else 0
 
-    members = [Running(line)]
-    try:
-        until(lambda: owned(members[0]) == 3, what="the first member owning all partitions")
-        members.append(Running(line))
-        until(lambda: sorted(map(owned, members)) == [1, 2], what="two members sharing")
+    with contextlib.ExitStack() as stack:
+        members = [stack.enter_context(Running(line))]
+        wait_for(lambda: owned(members[0]) == 3, what="the first member owning all partitions")
+        members.append(stack.enter_context(Running(line)))
+        wait_for(lambda: sorted(map(owned, members)) == [1, 2], what="two members sharing")
         assert members[1].interrupt() == 0, members[1].errors
-        until(lambda: owned(members[0]) == 3, what="the first member taking over")
-        until(lambda: [it["lag"] for it in described(broker, group)["offsets"]] == [0] * 3, what="everything committed")
+        wait_for(lambda: owned(members[0]) == 3, what="the first member taking over")
+        wait_for(lambda: [it["lag"] for it in described(broker, group)["offsets"]] == [0] * 3, what="everything committed")
         assert members[0].interrupt() == 0, members[0].errors
         assert sum(json.loads(member.lines[-1])["seen"] for member in members) >= 30
-    finally:
-        for member in members:
-            member.stop()
 
 
 def test_a_dead_member_is_replaced(broker, topic):
-    import os, sys, pathlib, signal
     group = f"dead-{topic}"
-    here = str(pathlib.Path(__file__).resolve().parent)
-    code = f"import sys; sys.path.insert(0, {here!r}); from test_groups import Member; import time; m = Member('confluent', {broker.address!r}, {topic!r}, {group!r});\nwhile True:\n  time.sleep(.1); print(sorted(m.owned), flush=True)"
-    victim = subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE, text=True)
-    try:
-        for line in victim.stdout:
-            if line.strip() == "[0, 1, 2]":
-                break
-        victim.send_signal(signal.SIGKILL)
-        survivor = Member("confluent", broker.address, topic, group)
-        until(lambda: survivor.owned == {0, 1, 2}, what="the survivor taking over after the session timeout")
-        survivor.leave()
-    finally:
-        victim.kill()
-        victim.wait()
-        victim.stdout.close()
+    Member.die_with(3, "confluent", broker.address, topic, group)
+    survivor = Member("confluent", broker.address, topic, group)
+    wait_for(lambda: survivor.owned == {0, 1, 2}, what="the survivor taking over after the session timeout")
+    survivor.leave()
 
 
 def test_commits_survive_and_static_members_keep_their_place(broker, topic):
-    from confluent_kafka import Consumer, TopicPartition
     settings = {"bootstrap.servers": broker.address, "group.id": f"s-{topic}", "group.instance.id": "one",
                 "auto.offset.reset": "earliest", "enable.auto.commit": False, "session.timeout.ms": 10000}
     BY_NAME["confluent-kafka"].produce(broker.address, topic, [Record(None, b"%d" % i, [], STAMP, 0) for i in range(10)], "none")
     consumer = Consumer(settings)
     consumer.subscribe([topic])
     got = []
-    until(lambda: len(got) >= 5 or got.extend(consumer.consume(5 - len(got), 0.5)), what="five records")
+    wait_for(lambda: len(got) >= 5 or got.extend(consumer.consume(5 - len(got), 0.5)), what="five records")
     consumer.commit(offsets=[TopicPartition(topic, 0, 5)], asynchronous=False)
     consumer.close()
     again = Consumer(settings)
     again.subscribe([topic])
     rest = []
-    until(lambda: len(rest) >= 5 or rest.extend(again.consume(5, 0.5)), what="the other five")
+    wait_for(lambda: len(rest) >= 5 or rest.extend(again.consume(5, 0.5)), what="the other five")
     assert [m.offset() for m in rest] == [5, 6, 7, 8, 9]
     assert again.committed([TopicPartition(topic, 0)])[0].offset == 5
     again.close()

@@ -1,14 +1,16 @@
 """A single node grows into a cluster with its records, offsets and transactional ids, as docs/growing.md describes."""
 import contextlib
 import socket
-import tarfile
 
 import pytest
 import servers
+from admin_calls import committed_offset
 from clusters import CLUSTER_ID, Cluster, Node
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
 from ours import command, ours, wait_for
+from test_released import unpack
+from transactors import initialized
 
 pytestmark = pytest.mark.ours
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -45,8 +47,7 @@ def consumer(cluster):
 
 
 def transact(cluster, topic, value):
-    producer = Producer({**cluster.client, "transactional.id": "grown"})
-    producer.init_transactions(60)
+    producer = initialized(cluster.client, "grown")
     producer.begin_transaction()
     producer.produce(topic, value)
     producer.commit_transaction(60)
@@ -77,17 +78,14 @@ def test_one_restart_and_one_command_for_each_new_node(tmp_path):
         admin = AdminClient(cluster.client)
         [settings] = admin.describe_configs([ConfigResource("broker", "3")]).values()
         assert settings.result(60)["log.retention.ms"].value == "-1"
-        plan = tmp_path / "plan.json"
-        plan.write_text('{"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [1, 2, 3]}]}')
-        ours("kafka-reassign-partitions", "--bootstrap-server", first.address, "--reassignment-json-file", plan, "--execute")
+        first.reassign("t", [1, 2, 3])
         for topic in ["t", *INTERNAL]:
             await_three_replicas(cluster, topic)
 
         first.kill()
         transact(cluster, "t", b"after")
         wait_for(lambda: cluster.read("t") == {0: [b"before", b"after"]})
-        with consumer(cluster) as member:
-            assert member.committed([TopicPartition("t", 0)], 60)[0].offset == 1
+        assert committed_offset(cluster.client, "grown", "t") == 1
 
         # Without its listener it would be a second cluster with the same id.
         assert "--controller" in ours(*first.arguments(), code=None).err
@@ -260,9 +258,8 @@ def test_kafkas_steps(tmp_path, is_formatted):
 @pytest.mark.parametrize("release", ["f56da71-killed", "f56da71-from-kafka", "19c43844-killed"])
 def test_the_log_directory_of_a_release_grows_at_its_first_start(tmp_path, release):
     first, *_ = nodes = [FlagNode(tmp_path, node) for node in (1, 2, 3)]
-    with tarfile.open(servers.ROOT / "testing/clients/released" / f"{release}.tar.xz") as archive:
-        for copy in ("single", "grown"):
-            archive.extractall(tmp_path / copy)
+    for copy in ("single", "grown"):
+        unpack(f"{release}.tar.xz", tmp_path / copy)
     with Cluster(nodes) as cluster:
         first.data = tmp_path / "single/data"
         first.start_with()

@@ -2,22 +2,24 @@
 partition, setting, record and committed offset as it was here; and Ringlog takes the folder over again and sees what Kafka changed.
 Without this, trying Ringlog would be a one-way street.
 """
+import contextlib
 import functools
-import struct
 import time
 from collections import namedtuple
 
 import pytest
-from kafka.record.util import calc_crc32c
+from confluent_kafka import Consumer, KafkaError, TopicCollection, TopicPartition
+from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
 
 import raw
 import servers
-from conftest import commit_offsets
 from adapters import STAMP
+from admin_calls import commit_for_group, set_topic_config
 from ours import ours, wait_for
 from servers import java
 from test_kafka_folder import produce, read, watermarks
-from test_odd_batches import records
+from test_odd_batches import NONE, batch, records
+from transactors import initialized
 
 pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.migration]
 
@@ -28,7 +30,6 @@ Topic = namedtuple("Topic", "id settings partitions")
 @functools.cache
 def admin(address):
     """Kept: its answers end with it."""
-    from confluent_kafka.admin import AdminClient
     return AdminClient({"bootstrap.servers": address})
 
 
@@ -38,33 +39,19 @@ def all_done(futures):
 
 
 def create(address, name, partitions, **settings):
-    from confluent_kafka.admin import NewTopic
     config = {key.replace("_", "."): value for key, value in settings.items()}
     all_done(admin(address).create_topics([NewTopic(name, partitions, 1, config=config)]))
 
 
-def configure(address, name, key, value):
-    from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
-    entry = ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET)
-    all_done(admin(address).incremental_alter_configs([ConfigResource("topic", name, incremental_configs=[entry])]))
-
-
 def commit(address, offsets):
-    from confluent_kafka import Consumer, TopicPartition
-    c = Consumer({"bootstrap.servers": address, "group.id": GROUP, "enable.auto.commit": False})
-    commit_offsets(c, [TopicPartition(t, p, o) for (t, p), o in offsets.items()])
-    c.close()
+    commit_for_group({"bootstrap.servers": address}, GROUP, [TopicPartition(t, p, o) for (t, p), o in offsets.items()])
 
 
 def contents(address):
     """Everything that a client can know: topics with ids, own settings and records, and committed offsets."""
-    from confluent_kafka import Consumer, TopicCollection, TopicPartition
-    from confluent_kafka.admin import AdminClient, ConfigResource
     # A client of its own, and only once there is a controller to ask: a broker's port is open before that.
-    a, deadline = AdminClient({"bootstrap.servers": address}), time.monotonic() + 60
-    while (metadata := a.list_topics(timeout=30)).controller_id not in metadata.brokers:
-        assert time.monotonic() < deadline, f"{address} names no controller"
-        time.sleep(0.1)
+    a = AdminClient({"bootstrap.servers": address})
+    metadata = wait_for(lambda: (it := a.list_topics(timeout=30)).controller_id in it.brokers and it, seconds=60)
     names = sorted(metadata.topics)
     described = a.describe_topics(TopicCollection(names))
     resources = {resource.name: future for resource, future in a.describe_configs([ConfigResource("topic", n) for n in names]).items()}
@@ -103,21 +90,18 @@ def lines(partition, count, what):
 
 def compact(address, topic):
     """Waits until only the newest record of each key is left below the active segment."""
-    from confluent_kafka import Consumer, TopicPartition
     c = Consumer({"bootstrap.servers": address, "group.id": "looks", "auto.offset.reset": "error"})
-    deadline = time.monotonic() + 60
-    while True:
+
+    def is_compacted():
         low, high = watermarks(c, TopicPartition(topic, 0))
-        left = len(read(c, TopicPartition(topic, 0), low, high))
-        if left < (high - low) // 2:
-            return c.close()
-        assert time.monotonic() < deadline, (low, high, left)
-        time.sleep(0.2)
+        return len(read(c, TopicPartition(topic, 0), low, high)) < (high - low) // 2
+
+    wait_for(is_compacted, seconds=60, every=0.2)
+    c.close()
 
 
 def test_a_folder_of_kafkas_goes_there_and_back():
-    kafka, ringlog = servers.Kafka(["offsets.topic.num.partitions=3"]), None
-    try:
+    with servers.Kafka({"offsets.topic.num.partitions": 3}) as kafka, contextlib.ExitStack() as stack:
         at = kafka.address
         create(at, "grown", 1)
         create(at, "altered", 2, retention_ms="123456789")
@@ -131,15 +115,13 @@ def test_a_folder_of_kafkas_goes_there_and_back():
         assert kafka.terminate() in (0, 143)
 
         data = kafka.folder / "data"
-        ringlog = servers.Ringlog(["--override", "log.cleaner.backoff.ms=100"], data=data)
+        ringlog = stack.enter_context(servers.Ringlog(["--override", "log.cleaner.backoff.ms=100"], data=data))
         at = ringlog.address
         kept, _ = java("configs", "--bootstrap-server", at, "--describe", "--all", "--topic", "grown")
         assert " retention.ms=-1 " in kept, "Kafka's file may have said so"
-        from confluent_kafka import TopicPartition
-        from confluent_kafka.admin import NewPartitions
         all_done(admin(at).create_partitions([NewPartitions("grown", 3)]))
         all_done(admin(at).delete_topics(["gone"]))
-        configure(at, "altered", "max.message.bytes", "2000000")
+        set_topic_config(ringlog.client, "altered", "max.message.bytes", "2000000")
         create(at, "made", 2, durability="interval", segment_ms="86400000")
         for topic, partition in [("grown", 0), ("grown", 2), ("altered", 0), ("made", 1)]:
             produce(at, topic, lines(partition, 50, b"ringlog"))
@@ -170,17 +152,13 @@ def test_a_folder_of_kafkas_goes_there_and_back():
         produce(at, "made", lines(0, 30, b"kafka again"))
         all_done(admin(at).delete_topics(["grown"]))
         create(at, "later", 1, retention_bytes="1000000000")
-        configure(at, "altered", "retention.ms", "987654321")
+        set_topic_config(kafka.client, "altered", "retention.ms", "987654321")
         commit(at, {("made", 1): 50})
         before = contents(at)
         assert kafka.terminate() in (0, 143)
         ringlog.start()
         assert_same(contents(ringlog.address), before)
         assert ringlog.terminate() == 0
-    finally:
-        if ringlog:
-            ringlog.stop()
-        kafka.stop()
 
 
 def test_a_folder_that_kafka_never_saw_becomes_kafkas(tmp_path):
@@ -226,17 +204,12 @@ def test_a_folder_that_kafka_never_saw_becomes_kafkas(tmp_path):
 def send_counted(address, topic, producer, sequence):
     """A batch of two records of an idempotent producer; the code and the offset that it got."""
     now = int(time.time() * 1000)
-    part = struct.pack(">hiqqqhii", 0, 1, now, now, producer, 0, sequence, 2) + records(2)
-    data = struct.pack(">qiibI", 0, len(part) + 9, -1, 2, calc_crc32c(part)) + part
-    place = raw.array([struct.pack(">ii", 0, len(data)) + data])
-    reader = raw.ask(address, 0, 8, raw.string(None) + struct.pack(">hi", -1, 10_000) + raw.array([raw.string(topic) + place]))
-    reader.take("i"), reader.string(), reader.take("i"), reader.take("i")
+    reader = raw.produce(address, topic, batch(NONE, records(2), 2, now, now, (producer, 0, sequence)))
     return reader.take("h"), reader.take("q")
 
 
 def committed_of(address, topic, *keys):
     """The committed records of these keys, without their times."""
-    from confluent_kafka import Consumer, KafkaError, TopicPartition
     c = Consumer({"bootstrap.servers": address, "group.id": "looks", "isolation.level": "read_committed", "enable.partition.eof": True})
     c.assign([TopicPartition(topic, 0, 0)])
     found, deadline = [], time.monotonic() + 60
@@ -251,9 +224,7 @@ def committed_of(address, topic, *keys):
 
 
 def transactional(address, name):
-    from confluent_kafka import Producer
-    p = Producer({"bootstrap.servers": address, "transactional.id": name, "transaction.timeout.ms": 600_000})
-    p.init_transactions(30)
+    p = initialized({"bootstrap.servers": address, "transaction.timeout.ms": 600_000}, name, seconds=30)
     p.begin_transaction()
     return p
 
@@ -261,8 +232,7 @@ def transactional(address, name):
 def test_transactions_and_repeated_batches_stay_what_they_are():
     """Kafka left indexes and snapshots that speak of the logs as they were: believed again, they would hide committed records behind an
     aborted transaction, and let a batch in twice."""
-    kafka, ringlog = servers.Kafka(["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=2"]), None
-    try:
+    with servers.Kafka({"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 2}) as kafka, contextlib.ExitStack() as stack:
         at = kafka.address
         create(at, "latest", 1, cleanup_policy="compact", segment_bytes="1048576", min_cleanable_dirty_ratio="0.01", delete_retention_ms="1")
         create(at, "rolled", 1, segment_bytes="1048576")
@@ -278,7 +248,7 @@ def test_transactions_and_repeated_batches_stay_what_they_are():
         slow.flush()
         assert kafka.terminate() in (0, 143)
 
-        ringlog = servers.Ringlog(["--override", "log.cleaner.backoff.ms=100"], data=kafka.folder / "data")
+        ringlog = stack.enter_context(servers.Ringlog(["--override", "log.cleaner.backoff.ms=100"], data=kafka.folder / "data"))
         at = ringlog.address
         produce(at, "rolled", [(0, b"k", b"%d" % n * 100_000, None, STAMP + n) for n in range(30)])
         code, offset = send_counted(at, "rolled", 4000, 0)
@@ -299,7 +269,3 @@ def test_transactions_and_repeated_batches_stay_what_they_are():
         slow.commit_transaction(60)
         wait_for(lambda: [value for _, _, value in committed_of(at, "rolled", b"half")] == [b"before", b"after"])
         assert kafka.terminate() in (0, 143)
-    finally:
-        if ringlog:
-            ringlog.stop()
-        kafka.stop()

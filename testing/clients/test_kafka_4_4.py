@@ -36,8 +36,7 @@ def test_a_standalone_node_upgrades_to_a_release():
         ours("kafka-topics", *at, "--create", "--topic", "t", "--config", "max.decompressed.message.bytes=1000")
         ours("kafka-features", *at, "upgrade", "--release-version", "4.4")
 
-        node.kill()
-        node.start()
+        node.kill_and_restart()
         assert b"FinalizedVersionLevel: 4.4-IV2" in ours("kafka-features", *at, "describe").out
         assert ours("kafka-get-offsets", *at, "--topic", "t").out == b"t:0:0\n"
 
@@ -49,8 +48,7 @@ def test_features_and_controller_removal(tmp_path):
 
     with Cluster([Node(tmp_path, node_id) for node_id in (1, 2, 3)]) as cluster:
         at = ("--bootstrap-server", cluster.start()[1].address)
-        for node in cluster.nodes:
-            node.votes()
+        cluster.await_voters()
         assert "share.version was upgraded to 2" in tool("FeatureCommand", *at, "upgrade", "--release-version", "4.4")
 
         cluster[3].stop()

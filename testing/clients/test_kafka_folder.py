@@ -2,6 +2,7 @@
 every record, time look-ups, moved starts, committed offsets; and Kafka reads what was appended. Without this, moving from
 Kafka would mean copying every record, and nobody could move back.
 """
+import contextlib
 import random
 import re
 import shutil
@@ -9,10 +10,12 @@ import time
 from dataclasses import dataclass, field
 
 import pytest
+from confluent_kafka import Consumer, KafkaError, Producer, TopicCollection, TopicPartition
+from confluent_kafka.admin import AdminClient
 
 import servers
 from adapters import CODECS, STAMP
-from conftest import commit_offsets, make_topic
+from admin_calls import commit_for_group, delete_records, make_topic, retrying
 from servers import java
 
 pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.migration]
@@ -37,7 +40,6 @@ class Contents:
 
 def produce(address, topic, records, codec="none", **settings):
     """Sends (partition, key, value, headers, timestamp); returns their offsets."""
-    from confluent_kafka import Producer
     producer = Producer({"bootstrap.servers": address, "compression.type": codec, "acks": "all", "linger.ms": 5,
                          "enable.idempotence": True, "batch.num.messages": 50, **settings})
     places = []
@@ -69,39 +71,21 @@ def fill(kafka, trimmed):
     produce(kafka.address, ROLLED, [(0, b"%d" % n, rng.randbytes(4000), None, STAMP + n * 10 - (n % 5) * 7) for n in range(1200)])
     produce(kafka.address, TRIMMED, [(0, None, b"%d" % n, None, STAMP + n) for n in range(100)])
     if trimmed:
-        trim(kafka.address)
+        assert delete_records(kafka.client, TRIMMED, 0, TRIMMED_TO, seconds=None) == TRIMMED_TO
     commit(kafka.address, {(PLAIN, 0): 17, (PLAIN, 2): 3, (ROLLED, 0): 1000})
     commit(kafka.address, {(PLAIN, 0): 21})
 
 
-def trim(address):
-    from confluent_kafka import TopicPartition
-    from confluent_kafka.admin import AdminClient
-    admin = AdminClient({"bootstrap.servers": address})
-    for future in admin.delete_records([TopicPartition(TRIMMED, 0, TRIMMED_TO)]).values():
-        assert future.result().low_watermark == TRIMMED_TO
-
-
-def consumer(address):
-    from confluent_kafka import Consumer
-    return Consumer({"bootstrap.servers": address, "group.id": GROUP, "enable.auto.commit": False, "auto.offset.reset": "error"})
-
-
 def commit(address, offsets):
-    from confluent_kafka import TopicPartition
-    c = consumer(address)
-    commit_offsets(c, [TopicPartition(t, p, o, metadata=f"at {o}") for (t, p), o in offsets.items()])
-    c.close()
+    commit_for_group({"bootstrap.servers": address}, GROUP, [TopicPartition(t, p, o, metadata=f"at {o}") for (t, p), o in offsets.items()])
 
 
 def contents(address):
-    from confluent_kafka import TopicCollection, TopicPartition
-    from confluent_kafka.admin import AdminClient
     admin = AdminClient({"bootstrap.servers": address})
     described = admin.describe_topics(TopicCollection([*TOPICS, "__consumer_offsets"]))
     ids = {name: str(future.result().topic_id) for name, future in described.items()}
     found = Contents(admin.describe_cluster().result().cluster_id, ids)
-    c = consumer(address)
+    c = Consumer({"bootstrap.servers": address, "group.id": GROUP, "enable.auto.commit": False, "auto.offset.reset": "error"})
     places = [TopicPartition(t, p) for t in TOPICS for p in range(3 if t == PLAIN else 1)]
     for place in places:
         key = (place.topic, place.partition)
@@ -121,19 +105,10 @@ def contents(address):
 
 def watermarks(c, place):
     """Asked again where needed: after a restart, Kafka listens a while before it leads its partitions."""
-    from confluent_kafka import KafkaError, KafkaException
-    deadline = time.monotonic() + 30
-    while True:
-        try:
-            return c.get_watermark_offsets(place, timeout=30)
-        except KafkaException as error:
-            if error.args[0].code() != KafkaError.NOT_LEADER_FOR_PARTITION or time.monotonic() > deadline:
-                raise
-            time.sleep(0.2)
+    return retrying(lambda: c.get_watermark_offsets(place, timeout=30), [KafkaError.NOT_LEADER_FOR_PARTITION], seconds=30, every=0.2)
 
 
 def read(c, place, low, high):
-    from confluent_kafka import TopicPartition
     c.assign([TopicPartition(place.topic, place.partition, low)])
     got, deadline = [], time.monotonic() + 60
     while not got or got[-1][0] < high - 1:
@@ -166,9 +141,7 @@ def expect_appended(expected, address):
 
 @pytest.mark.parametrize("end", ["stopped", "killed"])
 def test_kafkas_folder_is_served_and_given_back(end):
-    kafka = servers.Kafka(["offsets.topic.num.partitions=5"])
-    ringlog = None
-    try:
+    with servers.Kafka({"offsets.topic.num.partitions": 5}) as kafka, contextlib.ExitStack() as stack:
         # Kafka writes starts down when it stops and, from half a minute on, now and then: killed, it forgets them itself.
         fill(kafka, trimmed=end == "stopped")
         before = contents(kafka.address)
@@ -179,7 +152,7 @@ def test_kafkas_folder_is_served_and_given_back(end):
         segments = sorted((data / f"{ROLLED}-0").glob("*.log"))
         assert len(segments) >= 4, segments
 
-        ringlog = servers.Ringlog(data=data)
+        ringlog = stack.enter_context(servers.Ringlog(data=data))
         assert_same(contents(ringlog.address), before)
         expect_appended(before, ringlog.address)
         commit(ringlog.address, {(PLAIN, 1): 5, (PLAIN, 0): 40})
@@ -192,8 +165,7 @@ def test_kafkas_folder_is_served_and_given_back(end):
         assert ringlog.terminate() == 0
         ringlog.start()
         assert_same(contents(ringlog.address), before)
-        ringlog.kill()
-        ringlog.start()
+        ringlog.kill_and_restart()
         assert_same(contents(ringlog.address), before)
         assert ringlog.terminate() == 0
         kafkas_dump_log_reads_all(data)
@@ -202,10 +174,6 @@ def test_kafkas_folder_is_served_and_given_back(end):
         shutil.rmtree(data / ".ringlog")
         kafka.start()
         assert_same(contents(kafka.address), before)
-    finally:
-        if ringlog:
-            ringlog.stop()
-        kafka.stop()
 
 
 def kafkas_dump_log_reads_all(data):

@@ -2,18 +2,23 @@
 those who ask for everything, compaction keeps what was committed, and messages of the formats before 0.11 are there. Without this a
 consumer of committed records would get others, and the last good value of a key could go for the sake of one that never counted.
 """
+import contextlib
 import shutil
 import struct
-import subprocess
 import time
 
 import pytest
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from kafka import KafkaProducer
+from kafka.record.default_records import DefaultRecordBatchBuilder
+from kafka.record.legacy_records import LegacyRecordBatchBuilder
 
 import raw
 import servers
 import transactors
-from adapters import kafka_python_consumer
-from conftest import committed_offset, make_topic
+from adapters import read_partition
+from admin_calls import committed_offset, make_topic
+from ours import ours
 from servers import java
 
 pytestmark = pytest.mark.ours
@@ -23,10 +28,7 @@ OLD = {"old-0": 0, "old-1": 1, "both": 1}
 
 
 def transactional(address, name):
-    from confluent_kafka import Producer
-    producer = Producer({"bootstrap.servers": address, "transactional.id": name, "linger.ms": 5, "transaction.timeout.ms": 300_000})
-    producer.init_transactions(30)
-    return producer
+    return transactors.initialized({"bootstrap.servers": address, "linger.ms": 5, "transaction.timeout.ms": 300_000}, name, seconds=30)
 
 
 def write_transactions(address):
@@ -54,7 +56,6 @@ def write_transactions(address):
 
 def commit_offsets(address):
     """Offset 5 counts, 9 does not."""
-    from confluent_kafka import Consumer, TopicPartition
     consumer = Consumer({"bootstrap.servers": address, "group.id": GROUP})
     producer = transactional(address, "offsets")
     for offset, end in [(5, producer.commit_transaction), (9, producer.abort_transaction)]:
@@ -74,7 +75,6 @@ def write_kept(address):
 
 
 def by_librdkafka(address, topic, isolation):
-    from confluent_kafka import Consumer, KafkaError, TopicPartition
     consumer = Consumer({"bootstrap.servers": address, "group.id": "r", "isolation.level": isolation, "enable.partition.eof": True,
                          "enable.auto.commit": False})
     consumer.assign([TopicPartition(topic, 0, 0)])
@@ -92,18 +92,7 @@ def by_librdkafka(address, topic, isolation):
 
 
 def by_kafka_python(address, topic, isolation):
-    from kafka import TopicPartition
-    consumer = kafka_python_consumer(bootstrap_servers=address, isolation_level=isolation, enable_auto_commit=False)
-    place = TopicPartition(topic, 0)
-    consumer.assign([place])
-    end = consumer.end_offsets([place])[place]
-    consumer.seek(place, 0)
-    found, deadline = [], time.monotonic() + 60
-    while consumer.position(place) < end:
-        assert time.monotonic() < deadline, (topic, isolation, consumer.position(place), end)
-        found += [record.value for records in consumer.poll(500).values() for record in records]
-    consumer.close()
-    return found
+    return [record.value for record in read_partition(address, topic, isolation_level=isolation)]
 
 
 def by_java(address, topic, isolation):
@@ -114,7 +103,6 @@ def by_java(address, topic, isolation):
 
 def old_messages(magic):
     """A log as Kafka 0.10 left it: plain messages, then a compressed one for each codec; and its values."""
-    from kafka.record.legacy_records import LegacyRecordBatchBuilder
     log, values = bytearray(), []
     # The library has no lz4 for magic 0, whose frames Kafka wrote in a way of its own.
     for codec in [0, 1, 2] if magic == 0 else [0, 1, 2, 3]:
@@ -148,16 +136,9 @@ def put_old_messages(data):
     return expected
 
 
-def ringlog(broker, *words):
-    done = subprocess.run([broker.binary, *words, "-b", broker.address], capture_output=True, text=True, timeout=60)
-    assert done.returncode == 0, done
-    return done.stdout
-
-
 def compact(broker):
     """Compacts the topic, and waits until its older value is gone."""
-    ringlog(broker, "configs", "set", "topic", KEPT, "cleanup.policy=compact", "segment.ms=200", "min.cleanable.dirty.ratio=0.01")
-    from kafka import KafkaProducer
+    ours("configs", "set", "topic", KEPT, "cleanup.policy=compact", "segment.ms=200", "min.cleanable.dirty.ratio=0.01", "-b", broker.address)
     producer = KafkaProducer(bootstrap_servers=broker.address)
     deadline = time.monotonic() + 60
     while b"older" in by_librdkafka(broker.address, KEPT, "read_uncommitted"):
@@ -195,16 +176,13 @@ def producers_of(address, topic):
 @pytest.mark.full
 @pytest.mark.migration
 def test_only_what_was_committed_counts():
-    kafka = servers.Kafka(["offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3"])
-    broker = None
-    try:
+    with servers.Kafka({"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}) as kafka, contextlib.ExitStack() as stack:
         make_topic(kafka, LEDGER, 1, {"segment.bytes": "1048576"})
         for topic in [KEPT, *OLD]:
             make_topic(kafka, topic, 1)
         committed, everything = write_transactions(kafka.address)
         commit_offsets(kafka.address)
         write_kept(kafka.address)
-        from confluent_kafka import Producer
         plain = Producer({"bootstrap.servers": kafka.address})
         abandoned = transactional(kafka.address, "abandoned")
         abandoned.begin_transaction()
@@ -220,7 +198,7 @@ def test_only_what_was_committed_counts():
         assert len(list((data / f"{LEDGER}-0").glob("*.log"))) > 1, "transactions lie over several segments"
         old = put_old_messages(data)
 
-        broker = servers.Ringlog(["--override", "log.cleaner.backoff.ms=100"], data=data)
+        broker = stack.enter_context(servers.Ringlog(["--override", "log.cleaner.backoff.ms=100"], data=data))
         assert (at_every_offset(broker.address, LEDGER), producers_of(broker.address, LEDGER)) == as_kafka
         # Its next producer finds the transaction that was open, and aborts it.
         transactional(broker.address, "abandoned")
@@ -234,18 +212,16 @@ def test_only_what_was_committed_counts():
                     assert found == [*everything, b"abandoned", b"today"], reader
                 for topic, values in old.items() if reader != by_java else []:
                     assert reader(broker.address, topic, "read_committed") == values, (reader, topic)
-            assert committed_offset(broker.address, GROUP, LEDGER) == 5
+            assert committed_offset(broker.client, GROUP, LEDGER) == 5
 
         check(by_librdkafka, by_kafka_python, by_java)
-        broker.kill()
-        broker.start()
+        broker.kill_and_restart()
         check(by_librdkafka)
         compact(broker)
         assert b"good" in by_librdkafka(broker.address, KEPT, "read_committed")
         assert not {b"bad", b"older"} & set(by_librdkafka(broker.address, KEPT, "read_uncommitted"))
         assert broker.terminate() == 0
-        verified = subprocess.run([broker.binary, "verify", str(data)], capture_output=True, text=True, timeout=60)
-        assert verified.returncode == 0, verified
+        ours("verify", data)
 
         # And back: Kafka finds every transaction ended, and the old messages as batches.
         shutil.rmtree(data / ".ringlog")
@@ -253,10 +229,6 @@ def test_only_what_was_committed_counts():
         assert by_librdkafka(kafka.address, LEDGER, "read_committed") == [*sorted_as(everything, committed), b"today"]
         for topic, values in old.items():
             assert by_librdkafka(kafka.address, topic, "read_committed") == values, topic
-    finally:
-        if broker:
-            broker.stop()
-        kafka.stop()
 
 
 def sorted_as(everything, some):
@@ -267,7 +239,6 @@ def sorted_as(everything, some):
 
 def batch(offset, key, value, producer):
     """A batch with one record, as Kafka stores it; of a transaction, if it has a producer."""
-    from kafka.record.default_records import DefaultRecordBatchBuilder
     ids = (-1, -1, -1) if producer is None else (producer, 0, 0)
     builder = DefaultRecordBatchBuilder(2, 0, producer is not None, *ids, 1 << 20)
     builder.append(0, 1_700_000_000_000, key, value, [])
@@ -296,5 +267,4 @@ def test_what_kafka_had_decided_counts_though_its_marker_is_missing(tmp_path):
         for _ in range(2):
             assert transactors.read(broker.address, "t", partitions=1) == {0: ["decided", "plain"]}
             assert by_librdkafka(broker.address, "t", "read_uncommitted") == [b"decided", b"undecided", b"plain"]
-            broker.kill()
-            broker.start()
+            broker.kill_and_restart()

@@ -2,10 +2,8 @@
 import pytest
 
 import servers
-from adapters import ALL, CODECS, STAMP, Record
-from conftest import make_topic
-
-BY_NAME = {a.name: a for a in ALL}
+from adapters import ALL, BY_NAME, CODECS, STAMP, Record
+from admin_calls import make_topic
 
 
 def corpus(adapter, big):
@@ -30,9 +28,8 @@ def comparable(adapter, records):
 
 @pytest.fixture(scope="module")
 def behind_gateway():
-    server = servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"], transport="quic")
-    yield server
-    server.stop()
+    with servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"], transport="quic") as server:
+        yield server
 
 
 def round_trip(broker, topic, client, codec):

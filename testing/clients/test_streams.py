@@ -10,15 +10,16 @@ import subprocess
 
 import pytest
 import servers
-from conftest import make_topic
+from admin_calls import make_topic
+from confluent_kafka import Consumer, Producer, TopicPartition
+from ours import wait_for
 from test_connect import cleanup_policies
-from test_groups import until
 
 JARS = [servers.ECOSYSTEM_LIBS / name for name in ("kafka-streams-4.3.1.jar", "rocksdbjni-10.1.3.jar", "slf4j-simple-1.7.36.jar")]
 WORDS = [f"word{n}" for n in range(40)]
 
 
-class Application:
+class Application(servers.Stoppable):
     """One instance of the application with a folder for its state."""
 
     def __init__(self, classes, folder, broker, name, into, out_of, *guarantee, release="4.3.1"):
@@ -46,21 +47,14 @@ class Application:
             self.process.wait(40)
         self.log.close()
 
-
-@contextlib.contextmanager
-def running(*args, **options):
-    application = Application(*args, **options)
-    try:
-        yield application
-    finally:
-        application.end(signal.SIGKILL)
+    def stop(self):
+        self.end(signal.SIGKILL)
 
 
 class Told:
     """Produces lines of words, and knows what the application has told of each."""
 
     def __init__(self, broker, into, out_of):
-        from confluent_kafka import Consumer, Producer, TopicPartition
         self.producer = Producer({"bootstrap.servers": broker.address, "linger.ms": 5})
         self.into, self.wanted, self.counts = into, collections.Counter(), {}
         self.consumer = Consumer({"bootstrap.servers": broker.address, "group.id": f"of-{out_of}", "auto.offset.reset": "earliest"})
@@ -96,41 +90,40 @@ def test_word_count(broker, topic_name, tmp_path):
     into, out_of, name = f"{topic_name}-lines", f"{topic_name}-counts", f"app-{topic_name}"
     make_topic(broker, into, 3)
     make_topic(broker, out_of, 3)
-    (tmp_path / "classes").mkdir()
     classes = servers.compiled(tmp_path / "classes", "WordCount", jars=JARS)
     told = Told(broker, into, out_of)
     with contextlib.ExitStack() as stack:
         def start(folder):
-            return stack.enter_context(running(classes, folder, broker, name, into, out_of))
+            return stack.enter_context(Application(classes, folder, broker, name, into, out_of))
         told.write(400)
         first = start(tmp_path / "first")
-        until(first.runs, 60, "the application running")
-        until(told.is_right, 60, f"the right counts, {sum(told.counts.values())} of {sum(told.wanted.values())}")
+        wait_for(first.runs, 60, what="the application running")
+        wait_for(told.is_right, 60, what=f"the right counts, {sum(told.counts.values())} of {sum(told.wanted.values())}")
         changelog, repartition = f"{name}-counts-changelog", f"{name}-words-repartition"
         assert cleanup_policies(broker, [changelog, repartition]) == ["compact", "delete"]
-        until(lambda: sum(log_starts(broker, repartition)) == 400 * 5, 30, "the repartition topic being emptied behind the application")
+        wait_for(lambda: sum(log_starts(broker, repartition)) == 400 * 5, 30, what="the repartition topic being emptied behind the application")
         # Its state is lost: it comes back from the changelog.
         first.end()
         told.write(200)
         again = start(tmp_path / "again")
-        until(again.runs, 60, "the application running again")
-        until(told.is_right, 60, "the right counts from restored state")
+        wait_for(again.runs, 60, what="the application running again")
+        wait_for(told.is_right, 60, what="the right counts from restored state")
         assert again.restored() >= len(WORDS), again.said()[-2000:]
         # With its state at hand there is next to nothing to restore.
         again.end()
         told.write(100)
         third = start(tmp_path / "again")
-        until(third.runs, 60, "the application running a third time")
-        until(told.is_right, 60, "the right counts from kept state")
+        wait_for(third.runs, 60, what="the application running a third time")
+        wait_for(told.is_right, 60, what="the right counts from kept state")
         assert third.restored() < len(WORDS), third.said()[-2000:]
         # Another instance takes its share, and all of it when the first goes.
         other = start(tmp_path / "other")
-        until(lambda: other.runs() and third.runs(), 90, "two instances running")
+        wait_for(lambda: other.runs() and third.runs(), 90, what="two instances running")
         told.write(200)
-        until(told.is_right, 60, "the right counts of two instances")
+        wait_for(told.is_right, 60, what="the right counts of two instances")
         third.end()
         told.write(200)
-        until(told.is_right, 90, "the right counts of the one that is left")
+        wait_for(told.is_right, 90, what="the right counts of the one that is left")
         other.end()
         assert "closed" in other.said()
     told.close()

@@ -6,6 +6,8 @@ import re
 import time
 
 import pytest
+from kafka import KafkaProducer
+from kafka.errors import InvalidTimestampError, MessageSizeTooLargeError
 
 import raw
 import servers
@@ -62,12 +64,8 @@ TABLE = {
 def own(request):
     """A broker whose files we look at, and which looks for segments to delete all the time."""
     often = {"log.retention.check.interval.ms": "100", "log.initial.task.delay.ms": "0"}
-    if request.config.getoption("--against") == "kafka":
-        server = servers.Kafka([f"{key}={value}" for key, value in often.items()])
-    else:
-        server = servers.Ringlog(settings=often)
-    yield server
-    server.stop()
+    with servers.Kafka(often) if request.config.getoption("--against") == "kafka" else servers.Ringlog(settings=often) as server:
+        yield server
 
 
 def made(own, name, **configs):
@@ -81,7 +79,6 @@ class Writer:
     """Sends batches of one record, each after the one before was acknowledged."""
 
     def __init__(self, own, topic):
-        from kafka import KafkaProducer
         self.topic = topic
         self.producer = KafkaProducer(bootstrap_servers=own.address, acks="all", linger_ms=0, max_request_size=8 << 20)
 
@@ -233,7 +230,6 @@ def test_codecs_and_their_levels(own, topic_name):
 
 
 def test_a_batch_may_be_so_large(own, topic_name):
-    from kafka.errors import MessageSizeTooLargeError
     topic = made(own, topic_name, max_message_bytes=10_000)
     with Writer(own, topic) as writer:
         writer.send(bytes(9_900))
@@ -242,7 +238,6 @@ def test_a_batch_may_be_so_large(own, topic_name):
 
 
 def test_timestamps_lie_within_bounds(own, topic_name):
-    from kafka.errors import InvalidTimestampError
     bounded = made(own, topic_name, message_timestamp_before_max_ms=60_000, message_timestamp_after_max_ms=60_000)
     now = int(time.time() * 1000)
     with Writer(own, bounded) as writer:

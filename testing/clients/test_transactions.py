@@ -9,8 +9,8 @@ import pytest
 import raw
 import servers
 import transactors
+from admin_calls import make_topic
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from conftest import make_topic
 from kafka import KafkaProducer
 from ours import ours, wait_for
 
@@ -23,8 +23,7 @@ def test_every_third_is_aborted(broker, topic, client, request):
 
 
 def begun(broker, name, **settings):
-    producer = Producer({"bootstrap.servers": broker.address, "transactional.id": name, "linger.ms": 0, "log_level": 0, **settings})
-    producer.init_transactions(60)
+    producer = transactors.initialized({**broker.client, "linger.ms": 0, "log_level": 0, **settings}, name)
     producer.begin_transaction()
     return producer
 
@@ -82,9 +81,7 @@ def test_transactions_that_lie_between_each_other(broker, topic):
 def test_the_log_names_a_transaction_that_nobody_ends():
     settings = {"transaction.max.timeout.ms": 1000, "producer.id.expiration.check.interval.ms": 200,
                 "transaction.abort.timed.out.transaction.cleanup.interval.ms": 600_000}
-    with contextlib.ExitStack() as stack:
-        broker = servers.Ringlog(settings=settings)
-        stack.callback(broker.stop)
+    with servers.Ringlog(settings=settings) as broker, contextlib.ExitStack() as stack:
         make_topic(broker, "held", 1)
         # Not librdkafka, which would give the record no longer than the transaction.
         producer = KafkaProducer(bootstrap_servers=broker.address, transactional_id="slow", transaction_timeout_ms=1000)
@@ -92,7 +89,7 @@ def test_the_log_names_a_transaction_that_nobody_ends():
         producer.init_transactions()
         producer.begin_transaction()
         producer.send("held", b"open").get(60)
-        wait_for(lambda: "exceeded transaction.max.timeout.ms, and blocks read_committed consumers at offset 0" in broker.log_path.read_text())
+        wait_for(lambda: "exceeded transaction.max.timeout.ms, and blocks read_committed consumers at offset 0" in broker.said())
 
 
 @pytest.mark.ours
@@ -100,17 +97,10 @@ def test_a_full_disk_in_the_middle_holds_readers_until_there_is_room(sick_host, 
     # A broker that sees the disk fill up refuses producers in time, and has room left for the marker.
     (tmp_path / "thin").write_text("on")
     monkeypatch.setattr(servers.Ringlog, "environment", {"LD_PRELOAD": str(sick_host), "SICK_HOST": str(tmp_path)})
-    image, disk = tmp_path / "image", tmp_path / "disk"
-    disk.mkdir()
-    needs.root("mount a loop device")
-    subprocess.run([needs.program("mkfs.ext4"), "-q", "-m", "0", image, "96M"], check=True)
-    if subprocess.run(["mount", "-o", "loop", image, disk], check=False).returncode:
-        pytest.skip("needs root with CAP_SYS_ADMIN to mount a loop device")
-    with contextlib.ExitStack() as stack:
-        stack.callback(subprocess.run, ["umount", "-l", disk], check=False)
+    disk = tmp_path / "disk"
+    with needs.file_system(disk, "96M"), contextlib.ExitStack() as stack:
         (tmp_path / "data").symlink_to(disk)
-        broker = servers.Ringlog(data=tmp_path / "data", settings={"transaction.state.log.num.partitions": 1})
-        stack.callback(broker.stop)
+        broker = stack.enter_context(servers.Ringlog(data=tmp_path / "data", settings={"transaction.state.log.num.partitions": 1}))
         make_topic(broker, "filled", 1)
         producer, plain = begun(broker, "filler"), Producer({"bootstrap.servers": broker.address, "retries": 0, "log_level": 0})
         write(producer, "filled", "aborted")
@@ -146,15 +136,12 @@ def test_100_000_ids_outlive_a_kill():
         assert {code for code, _, _ in told} == {0}
         return [(producer_id, epoch) for _, producer_id, epoch in told]
 
-    with contextlib.ExitStack() as stack:
-        broker = servers.Ringlog(settings={"transaction.state.log.num.partitions": 1})
-        stack.callback(broker.stop)
+    with servers.Ringlog(settings={"transaction.state.log.num.partitions": 1}) as broker:
         names = [f"id-{n}" for n in range(100_000)]
         begun(broker, "first")
         before = init_all(names)
         assert len(set(before)) == len(names)
-        broker.kill()
-        broker.start()
+        broker.kill_and_restart()
         begun(broker, "first")
         assert init_all(names[::100]) == [(producer_id, epoch + 1) for producer_id, epoch in before[::100]]
         assert ours("transactions", "list", "-b", broker.address).out.decode().count("id-") == len(names)

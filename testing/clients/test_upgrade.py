@@ -9,8 +9,9 @@ import needs
 import pytest
 import servers
 from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Load, Node, over_quic
-from confluent_kafka import Consumer, KafkaException, Producer
+from confluent_kafka import Consumer, KafkaException
 from ours import Running, command, ours, wait_for
+from transactors import initialized
 
 pytestmark = [pytest.mark.ours, pytest.mark.full]
 SETTINGS = {**LONG_TIMEOUTS, "transaction.state.log.num.partitions": 3, "metadata.log.max.record.bytes.between.snapshots": 4096}
@@ -90,9 +91,6 @@ class Copier(Running):
         wait_for(lambda: self.process.poll() is not None or any(int(line) >= count for line in self.lines if line.isdigit()))
         assert self.process.poll() is None, "\n".join(self.errors)
 
-    def close(self):
-        self.stop()
-
 
 def features(cluster, *words, code=0):
     return ours("kafka-features", "--bootstrap-server", cluster.client["bootstrap.servers"], *words, code=code).out.decode()
@@ -116,7 +114,7 @@ def test_upgrade_roll_back_and_finalize_under_load(tmp_path, links):
         for topic in ("in", "out"):
             cluster.create(topic, 3, config={"segment.ms": "10000"})
 
-        with contextlib.closing(Copier(cluster, classes)) as copier, Reader(cluster, "reader", **{"group.protocol": "consumer"}) as reader:
+        with Copier(cluster, classes) as copier, Reader(cluster, "reader", **{"group.protocol": "consumer"}) as reader:
             with Load(cluster, "in", **{"linger.ms": 250}) as load:
                 def all_go_on():
                     load.goes_on()
@@ -183,8 +181,7 @@ def test_regions_store_nothing_new_until_the_upgrade_is_finalized(tmp_path):
 
         def replicate(topic):
             """A new topic arrives only after the follower's controller has seen the primary's transaction log."""
-            producer = Producer({**primary.client, "transactional.id": "t"})
-            producer.init_transactions(60)
+            producer = initialized(primary.client, "t")
             primary.create(topic, 1, 1)
             producer.begin_transaction()
             producer.produce(topic, b"x")

@@ -20,10 +20,14 @@ enum Payload {
 }
 
 impl<S: Store> Broker<S> {
+    pub(crate) fn is_share_state_due(&self) -> bool {
+        let deadlines = [self.persister.next_deadline(), self.coordinators.share_state.next_deadline()];
+        deadlines.into_iter().flatten().any(|ms| ms <= self.now.mono_ms)
+    }
+
     /// Runs once per turn, so that the turn's operations share messages, requests and record batches.
     pub(super) fn drive_share_state(&mut self) {
-        let deadlines = [self.persister.next_deadline(), self.coordinators.share_state.next_deadline()];
-        if deadlines.into_iter().flatten().all(|ms| ms > self.now.mono_ms) {
+        if !self.is_share_state_due() {
             return;
         }
 

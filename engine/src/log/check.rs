@@ -284,17 +284,8 @@ mod tests {
         for n in 0..BATCHES {
             let base = 100 + if gap { 2 * n } else { n };
             let bytes = batch(base, if n < 20 { 3 } else { 5 }, 150);
-            let header = BatchHeader::decode(bytes.first_chunk().unwrap());
-            let noted = Indexed {
-                header: bytes.first_chunk().unwrap(),
-                base_offset: base,
-                last_offset: base,
-                leader_epoch: header.leader_epoch,
-                max_timestamp: header.max_timestamp,
-                offset_of_max_timestamp: base,
-                len: bytes.len(),
-            };
-            index.note(&noted, 1000);
+            let raw = bytes.first_chunk().unwrap();
+            index.note(&Indexed::of(raw, &BatchHeader::decode(raw), bytes.len()), 1000);
             file.extend(bytes);
         }
         (file, index)

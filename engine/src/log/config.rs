@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 pub struct LogId(pub u32);
 
 /// Where a log lies.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct LogName {
     /// `<data>/<topic>-<partition>`.
     pub dir: PathBuf,

@@ -3,6 +3,7 @@
 
 use super::envelope::{self, EnvelopeError, Kind};
 use super::epochs::Epochs;
+use records::batch::BatchHeader;
 use records::batch::layout::{ATTRIBUTES, HEADER_LEN};
 use records::crc::crc32c;
 
@@ -89,6 +90,30 @@ pub(super) struct Indexed<'a> {
     pub(super) max_timestamp: i64,
     pub(super) offset_of_max_timestamp: i64,
     pub(super) len: usize,
+}
+
+impl<'a> Indexed<'a> {
+    /// A batch of `len` bytes by its header alone, as stored and as decoded.
+    pub(super) fn of(raw: &'a [u8; HEADER_LEN], header: &BatchHeader, len: usize) -> Indexed<'a> {
+        Indexed {
+            header: raw,
+            base_offset: header.base_offset,
+            last_offset: header.last_offset(),
+            leader_epoch: header.leader_epoch,
+            max_timestamp: header.max_timestamp,
+            offset_of_max_timestamp: header.last_offset(),
+            len,
+        }
+    }
+
+    /// A batch of epoch 0 whose header bytes are zeros.
+    #[cfg(test)]
+    pub(super) fn sample(base_offset: i64, records: i32, max_timestamp: i64, len: usize) -> Indexed<'a> {
+        let raw = &[0; HEADER_LEN];
+        let header =
+            BatchHeader { base_offset, last_offset_delta: records - 1, max_timestamp, ..BatchHeader::decode(raw) };
+        Indexed::of(raw, &header, len)
+    }
 }
 
 impl SegmentIndex {
@@ -316,19 +341,8 @@ mod tests {
     fn index() -> SegmentIndex {
         let mut index = SegmentIndex::new(100);
         for (n, timestamp) in [10, 30, 20, 50, 40].into_iter().enumerate() {
-            let base_offset = 100 + 2 * n as i64;
-            index.note(
-                &Indexed {
-                    header: &[n as u8; HEADER_LEN],
-                    base_offset,
-                    last_offset: base_offset + 1,
-                    leader_epoch: n as i32 / 2,
-                    max_timestamp: timestamp,
-                    offset_of_max_timestamp: base_offset + 1,
-                    len: 1000,
-                },
-                1500,
-            );
+            let batch = Indexed::sample(100 + 2 * n as i64, 2, timestamp, 1000);
+            index.note(&Indexed { header: &[n as u8; HEADER_LEN], leader_epoch: n as i32 / 2, ..batch }, 1500);
         }
         index
     }
@@ -398,12 +412,7 @@ mod tests {
     fn gaps_and_epochs_that_fall_are_not_plain() {
         for (base_offset, leader_epoch) in [(111, 2), (110, 1), (110, -1)] {
             let mut index = index();
-            let header = &[0; HEADER_LEN];
-            let last_offset = base_offset;
-            let (max_timestamp, offset_of_max_timestamp, len) = (0, base_offset, 1000);
-            let batch =
-                Indexed { header, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp, len };
-            index.note(&batch, 1500);
+            index.note(&Indexed { leader_epoch, ..Indexed::sample(base_offset, 1, 0, 1000) }, 1500);
             assert!(!index.plain, "{base_offset} {leader_epoch}");
         }
     }

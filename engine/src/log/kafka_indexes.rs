@@ -59,22 +59,11 @@ impl KafkaIndexes {
 mod tests {
     use super::*;
     use crate::log::index::Indexed;
-    use records::batch::layout::HEADER_LEN;
 
     fn check(timestamps: impl Iterator<Item = i64>, bytes: u32, full_after: u64) {
         let (mut index, mut indexes) = (SegmentIndex::new(0), KafkaIndexes::EMPTY);
         for (at, max_timestamp) in timestamps.enumerate() {
-            let (header, offset) = (&[0; HEADER_LEN], at as i64);
-            let batch = Indexed {
-                header,
-                base_offset: offset,
-                last_offset: offset,
-                leader_epoch: 0,
-                max_timestamp,
-                offset_of_max_timestamp: offset,
-                len: 100,
-            };
-            if index.note(&batch, 99) {
+            if index.note(&Indexed::sample(at as i64, 1, max_timestamp, 100), 99) {
                 indexes.add(index.max_timestamp);
             }
             assert_eq!(KafkaIndexes::of(&index), indexes, "told from the index as it grew");

@@ -381,15 +381,7 @@ impl Scan<'_> {
 
     fn note_until(&mut self, bytes: &[u8], header: &BatchHeader, last_offset: i64) {
         let (Some(raw), Some(len)) = (bytes.first_chunk(), header.size_bytes()) else { return };
-        let indexed = Indexed {
-            header: raw,
-            base_offset: header.base_offset,
-            last_offset,
-            leader_epoch: header.leader_epoch,
-            max_timestamp: header.max_timestamp,
-            offset_of_max_timestamp: last_offset,
-            len,
-        };
+        let indexed = Indexed { last_offset, offset_of_max_timestamp: last_offset, ..Indexed::of(raw, header, len) };
         self.index.note(&indexed, self.limits.interval_bytes);
         self.prove();
     }

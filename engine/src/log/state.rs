@@ -25,6 +25,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+#[derive(Default)]
 pub(super) struct Log {
     pub(super) name: LogName,
     /// Topic id.
@@ -143,9 +144,10 @@ pub(super) struct OldSegment {
 }
 
 /// What becomes of the folder of a log that leaves the set.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Leaves {
     /// It is removed.
+    #[default]
     Deleted,
     /// It stays, under a name that is in no topic's way.
     Aside,
@@ -167,32 +169,22 @@ pub(super) struct Compaction {
 }
 
 /// What a log may do.
+#[derive(Default)]
 pub(super) enum Health {
+    #[default]
     Good,
     /// The system is short of something; what is in flight finishes before the rest is dropped.
     Draining(Lack),
     /// Nothing is appended until the system has what was missing; looked at again at this time.
-    Short {
-        probe_at: Mono,
-        probing: bool,
-        lack: Lack,
-    },
+    Short { probe_at: Mono, probing: bool, lack: Lack },
     /// An I/O error; nothing is written any more.
     Fenced,
     /// A suffix is being removed, once nothing is in flight.
-    Cutting {
-        to: i64,
-        why: Cut,
-        started: bool,
-    },
+    Cutting { to: i64, why: Cut, started: bool },
     /// It stands still: its copy in another data folder takes its place.
-    Switching {
-        started: bool,
-    },
+    Switching { started: bool },
     /// Its files are being removed, once nothing is in flight.
-    Deleting {
-        started: bool,
-    },
+    Deleting { started: bool },
 }
 
 /// What was missing when something was to be written.
@@ -269,55 +261,10 @@ impl Log {
             start,
             end: start,
             durable: start,
-            health: Health::Good,
-            segments: VecDeque::new(),
-            writers: VecDeque::new(),
-            tail: TailMemory::with_carry(Vec::new()),
             chunk_len: CHUNK_MIN,
-            epochs: Epochs::default(),
-            prepared: None,
-            recycled: Vec::new(),
-            obsolete: Obsolete::default(),
-            unsealed: (Mono(0), Vec::new()),
-            unopened: None,
-            hollow: false,
-            preparing: false,
-            prepare_retry_at: Mono(0),
-            has_folder: false,
-            tasks: 0,
-            is_dirty: false,
-            last_used: Mono(0),
-            rate: Rate::default(),
-            group_commit: GroupCommit::default(),
-            pace: Pace::default(),
-            flush_at: None,
-            damaged: false,
-            recovered_with: None,
-            readback: None,
-            repair: None,
-            aside: None,
-            unreadable: false,
-            missing_start: None,
-            is_linked: false,
-            is_adopted: false,
-            has_followed: false,
-            told_of_future: None,
-            leaves: Leaves::Deleted,
-            may_lie_twice: false,
-            snapshot: None,
-            snapshot_at: Mono(0),
-            snapshot_writing: false,
-            snapshots: Vec::new(),
-            jitter_ms: 0,
-            journal: LogJournal::default(),
-            truncate_to: None,
             retained_from: i64::MAX,
-            keeps_tombstones: false,
             peers_first_dirty: i64::MAX,
-            empty_at: None,
-            promised_before_cut: None,
-            relocation: None,
-            compaction: Compaction::default(),
+            ..Log::default()
         }
     }
 
@@ -433,25 +380,8 @@ impl Log {
             self.segments.reserve_exact(1);
             self.writers.reserve_exact(1);
         }
-        self.segments.push_back(Segment {
-            base,
-            end: base,
-            bytes: 0,
-            first_timestamp: -1,
-            max_timestamp: -1,
-            offset_of_max_timestamp: -1,
-            created: wall,
-            path: names::segment(&self.name.dir, base),
-            index: SegmentIndexState::Memory(Rc::new(SegmentIndex::new(base))),
-            kafka_indexes: KafkaIndexes::EMPTY,
-            alive: Rc::new(Cell::new(true)),
-            ours: true,
-            is_sealed: false,
-            damage: Rc::default(),
-            is_surveyed: false,
-            read_history: Rc::default(),
-            unsettled: None,
-        });
+        let index = Rc::new(SegmentIndex::new(base));
+        self.segments.push_back(Segment { ours: true, ..Segment::new(&self.name.dir, index, wall) });
         let mut writer = Writer::new(base, Mark { position: 0, offset: base, header_crc: 0 });
         writer.unnamed = true;
         self.writers.push_back(writer);
@@ -484,8 +414,8 @@ impl Log {
 }
 
 impl Segment {
-    /// A segment that compaction or a repair has written.
-    pub(super) fn sealed(dir: &Path, index: &Rc<SegmentIndex>, created: Wall) -> Segment {
+    /// An unsealed segment with the batches that `index` covers.
+    pub(super) fn new(dir: &Path, index: Rc<SegmentIndex>, created: Wall) -> Segment {
         Segment {
             base: index.base_offset,
             end: index.end_offset,
@@ -495,16 +425,21 @@ impl Segment {
             offset_of_max_timestamp: index.offset_of_max_timestamp,
             created,
             path: names::segment(dir, index.base_offset),
-            kafka_indexes: KafkaIndexes::of(index),
-            index: SegmentIndexState::Memory(Rc::clone(index)),
+            kafka_indexes: KafkaIndexes::of(&index),
+            index: SegmentIndexState::Memory(index),
             alive: Rc::new(Cell::new(true)),
             ours: false,
-            is_sealed: true,
+            is_sealed: false,
             damage: Rc::default(),
             is_surveyed: false,
             read_history: Rc::default(),
             unsettled: None,
         }
+    }
+
+    /// A segment that compaction or a repair has written.
+    pub(super) fn sealed(dir: &Path, index: &Rc<SegmentIndex>, created: Wall) -> Segment {
+        Segment { is_sealed: true, ..Segment::new(dir, Rc::clone(index), created) }
     }
 
     /// The index in memory, to grow it; only the active segment has one to itself.

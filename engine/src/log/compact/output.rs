@@ -73,15 +73,7 @@ impl Output {
         let Some(raw) = batch.first_chunk() else { unreachable!("a batch has a header") };
         let header = BatchHeader::decode(raw);
         let max_timestamp = BatchView::parse(batch).map_or(header.max_timestamp, |(view, _)| view.largest_timestamp());
-        let indexed = Indexed {
-            header: raw,
-            base_offset: header.base_offset,
-            last_offset: header.last_offset(),
-            leader_epoch: header.leader_epoch,
-            max_timestamp,
-            offset_of_max_timestamp: header.last_offset(),
-            len: batch.len(),
-        };
+        let indexed = Indexed { max_timestamp, ..Indexed::of(raw, &header, batch.len()) };
         self.index.note(&indexed, self.interval_bytes);
         let mut rest = batch;
         while !rest.is_empty() {

@@ -49,23 +49,12 @@ pub(super) fn times(index: &SegmentIndex) -> Vec<u8> {
 mod tests {
     use super::*;
     use crate::log::index::Indexed;
-    use records::batch::layout::HEADER_LEN;
 
     /// A segment at offset 1000 of batches with ten records and 100 bytes each, all of them indexed.
     fn segment(timestamps: &[i64]) -> SegmentIndex {
         let mut index = SegmentIndex::new(1000);
         for (at, &max_timestamp) in timestamps.iter().enumerate() {
-            let base_offset = 1000 + 10 * at as i64;
-            let batch = Indexed {
-                header: &[0; HEADER_LEN],
-                base_offset,
-                last_offset: base_offset + 9,
-                leader_epoch: 0,
-                max_timestamp,
-                offset_of_max_timestamp: base_offset + 9,
-                len: 100,
-            };
-            index.note(&batch, 99);
+            index.note(&Indexed::sample(1000 + 10 * at as i64, 10, max_timestamp, 100), 99);
         }
         index
     }

@@ -20,7 +20,6 @@ use super::envelope::{self, Kind};
 use super::epochs::Epochs;
 use super::files::OpenFile;
 use super::index::SegmentIndex;
-use super::kafka_indexes::KafkaIndexes;
 use super::limits::{BLOCK_BYTES, STATE_BYTES_MAX};
 use super::names::{self, FileKind};
 use super::scan::Damage;
@@ -33,7 +32,7 @@ use crate::time::Wall;
 use records::batch::ProducerBatch;
 use records::btree::CollectBTree;
 use segments::Found;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::{Range, RangeInclusive};
@@ -261,6 +260,7 @@ async fn note_checked(io: &Io, dir: &std::path::Path, outdated: &[i64], is_conve
 }
 
 /// What a log's folder holds.
+#[derive(Default)]
 struct Listing {
     /// Base offset and bytes of each segment, ascending.
     segments: Vec<(i64, u64)>,
@@ -301,19 +301,7 @@ impl Listing {
 
     /// Lists the folder and removes what was abandoned in it.
     async fn read(io: &Io, name: &LogName, partition: i32, seal: Option<TopicSeal>) -> io::Result<Listing> {
-        let mut listing = Listing {
-            segments: Vec::new(),
-            indexes: BTreeSet::new(),
-            snapshots: Vec::new(),
-            uid: None,
-            kafka_epochs: Epochs::default(),
-            ours: false,
-            mark: None,
-            announced_gaps: false,
-            is_checked: false,
-            refused: false,
-            report: Vec::new(),
-        };
+        let mut listing = Listing::default();
         let mut entries = tasks::list(io, &name.dir).await?;
         match swaps::settle(io, &name.dir, &entries, &mut listing.report).await? {
             Settled::Same => {}
@@ -511,29 +499,18 @@ impl RecoveredLog {
             let damage = self.damage.iter().filter(|(file, _)| *file == found.path).map(|(_, damage)| damage.clone());
             let damage: Vec<_> = damage.collect();
             let (base, end, bytes) = (found.index.base_offset, found.index.end_offset, found.index.bytes);
-            log.segments.push_back(Segment {
-                base,
-                end,
-                bytes,
-                first_timestamp: found.index.first_timestamp,
-                max_timestamp: found.index.max_timestamp,
-                offset_of_max_timestamp: found.index.offset_of_max_timestamp,
-                created: Wall(found.index.max_timestamp),
+            let created = Wall(found.index.max_timestamp);
+            let mut segment = Segment {
                 path: found.path,
                 is_sealed: at != last,
-                kafka_indexes: KafkaIndexes::of(&found.index),
-                index: if at == last || !found.has_index_file {
-                    SegmentIndexState::Memory(Rc::new(found.index))
-                } else {
-                    SegmentIndexState::File
-                },
-                alive: Rc::new(Cell::new(true)),
                 ours: self.ours,
                 damage: Rc::new(RefCell::new(damage)),
-                is_surveyed: false,
-                read_history: Rc::default(),
-                unsettled: None,
-            });
+                ..Segment::new(&log.name.dir, Rc::new(found.index), created)
+            };
+            if segment.is_sealed && found.has_index_file {
+                segment.index = SegmentIndexState::File;
+            }
+            log.segments.push_back(segment);
             if at == last {
                 let mut writer = Writer::new(base, End { position: bytes, offset: end, header_crc });
                 writer.rough = rough;

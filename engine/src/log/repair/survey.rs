@@ -150,15 +150,8 @@ impl Survey {
             self.add_hole(position, header.base_offset, Some(header.leader_epoch));
             self.index.bytes = position;
         }
-        let indexed = Indexed {
-            header: &header.encode(),
-            base_offset: header.base_offset,
-            last_offset: header.last_offset(),
-            leader_epoch: header.leader_epoch,
-            max_timestamp,
-            offset_of_max_timestamp: header.last_offset(),
-            len: size,
-        };
+        let raw = header.encode();
+        let indexed = Indexed { max_timestamp, ..Indexed::of(&raw, &header, size) };
         self.index.note(&indexed, INDEX_INTERVAL_BYTES);
         self.last_epoch = Some(header.leader_epoch);
 

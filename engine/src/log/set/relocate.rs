@@ -27,6 +27,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 /// A log on its way to another data folder.
+#[derive(Default)]
 pub(in crate::log) struct Relocation {
     /// The data folder.
     to: PathBuf,
@@ -156,7 +157,7 @@ impl LogSet {
             Some(moving) if moving.to == to && !stays => moving.ends = moving.is_outdated.then_some(Next::Again),
             Some(moving) => moving.ends = Some(next),
             None if stays => {}
-            None => log.relocation = Some(Box::new(Relocation::new(to.to_owned(), folder))),
+            None => log.relocation = Some(Box::new(Relocation { to: to.to_owned(), folder, ..Relocation::default() })),
         }
         self.mark_dirty(id);
         Ok(())
@@ -512,19 +513,6 @@ impl Step {
 }
 
 impl Relocation {
-    fn new(to: PathBuf, folder: PathBuf) -> Relocation {
-        Relocation {
-            to,
-            folder,
-            has_folder: false,
-            copies: BTreeMap::new(),
-            is_busy: false,
-            ends: None,
-            is_outdated: false,
-            not_before: Mono(0),
-        }
-    }
-
     /// The copy's folder.
     pub(in crate::log) fn folder(&self) -> &Path {
         &self.folder

@@ -9,16 +9,14 @@ use crate::log::config::LogId;
 use crate::log::event::{AppendError, LogEvent};
 use crate::log::files::{OpenFile, read_mode};
 use crate::log::index::SegmentIndex;
-use crate::log::kafka_indexes::KafkaIndexes;
 use crate::log::limits::{BLOCK_BYTES, SHORT_RETRY_MS};
 use crate::log::scan::{ScanLimits, Stop, scan_segment};
 use crate::log::shortage::Shortage;
-use crate::log::state::{Cut, Health, Log, Segment, SegmentIndexState};
+use crate::log::state::{Cut, Health, Log, Segment};
 use crate::log::tasks::CheckpointJob;
 use crate::log::writer::{Mark as End, Writer};
 use crate::log::{aside, names, place, tasks};
 use crate::shard::Io;
-use std::cell::Cell;
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -191,18 +189,10 @@ impl LogSet {
             segment.base == base && log.end == end.offset,
             "a cut ends with the segment it cut, where it was measured"
         );
-        segment.end = end.offset;
-        segment.bytes = end.position;
-        segment.max_timestamp = cut.index.max_timestamp;
-        segment.offset_of_max_timestamp = cut.index.offset_of_max_timestamp;
-        segment.first_timestamp = cut.index.first_timestamp;
-        segment.kafka_indexes = KafkaIndexes::of(&cut.index);
-        segment.index = SegmentIndexState::Memory(Rc::new(cut.index));
-        segment.alive = Rc::new(Cell::new(true));
-        segment.is_sealed = false;
-        segment.ours = false;
         // The scan that measured the cut has verified what remains.
-        (segment.damage, segment.is_surveyed) = (Rc::default(), false);
+        let verified = Segment::new(&log.name.dir, Rc::new(cut.index), segment.created);
+        let (read_history, unsettled) = (Rc::clone(&segment.read_history), segment.unsettled.take());
+        *segment = Segment { read_history, unsettled, ..verified };
         let mut writer = Writer::new(base, end);
         writer.unnamed = !cut.exists;
         log.writers.push_back(writer);

@@ -19,7 +19,7 @@ use std::path::Path;
 /// Fills what is missing of the log `uid` in the folder `dir`, which is made if it is missing as well, and returns the offsets that were
 /// given up. Nothing else may use the data folder. Bytes that are there and are not what was written are not dealt with.
 pub async fn accept_loss(io: &Io, dir: &Path, uid: [u8; 16], partition: i32) -> io::Result<Vec<Range<i64>>> {
-    let data = dir.parent().unwrap_or(Path::new("."));
+    let data = names::parent(dir);
     let promises = Promises::load(io, data).await?;
     if promises.is_in_journal(uid, partition) {
         let why = "its newest records are in the journal only: start the broker, stop it, and try again";
@@ -41,15 +41,9 @@ pub async fn accept_loss(io: &Io, dir: &Path, uid: [u8; 16], partition: i32) -> 
 
 /// The offsets that are in no segment, ascending, and the last leader epoch that is known.
 async fn missing(io: &Io, dir: &Path, hints: &RecoverHints) -> io::Result<(Vec<Range<i64>>, i32)> {
-    let entries = match tasks::list(io, dir).await {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        listed => listed?,
-    };
-    let kinds: Vec<FileKind> = entries.iter().map(|entry| FileKind::of(&entry.name)).collect();
-    let ours = kinds.contains(&FileKind::Origin);
-    let base_of = |kind: &FileKind| if let FileKind::Segment(base) = kind { Some(*base) } else { None };
-    let mut bases: Vec<i64> = kinds.iter().filter_map(base_of).collect();
-    bases.sort_unstable();
+    let entries = tasks::if_exists(tasks::list(io, dir).await)?.unwrap_or_default();
+    let ours = entries.iter().any(|entry| FileKind::of(&entry.name) == FileKind::Origin);
+    let bases = names::offsets(&entries, FileKind::Segment);
     let (mut missing, mut epoch) = (Vec::new(), 0);
     for (at, &base) in bases.iter().enumerate() {
         let index = walk(io, dir, base, hints).await?;

@@ -2,7 +2,7 @@
 
 use super::files::{OpenFile, read_mode};
 use super::limits::{BLOCK_BYTES, READ_BYTES};
-use super::tasks;
+use super::{names, tasks};
 use crate::io::{Op, OpenMode};
 use crate::mem::Buf;
 use crate::shard::Io;
@@ -23,11 +23,8 @@ pub(super) async fn keep_segment(io: &Io, segment: &Path, stray: &Path) -> io::R
 
 /// Durably copies these bytes of a segment, as far as they exist, to the file `kept`.
 pub(super) async fn keep_bytes(io: &Io, segment: &Path, bytes: Range<u64>, kept: &Path) -> io::Result<()> {
-    let source = match OpenFile::open(io, segment, read_mode(io)).await {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        opened => opened?,
-    };
-    let stray = kept.parent().unwrap_or(Path::new("."));
+    let Some(source) = tasks::if_exists(OpenFile::open(io, segment, read_mode(io)).await)? else { return Ok(()) };
+    let stray = names::parent(kept);
     create_dir(io, stray).await?;
     copy(io, &source, bytes.start..bytes.end.min(source.len), kept).await?;
     tasks::sync_dir(io, stray).await
@@ -54,5 +51,5 @@ pub(super) async fn copy(io: &Io, source: &OpenFile, bytes: Range<u64>, to: &Pat
 
 async fn create_dir(io: &Io, stray: &Path) -> io::Result<()> {
     tasks::make_dir(io, stray).await?;
-    tasks::sync_dir(io, stray.parent().unwrap_or(Path::new("."))).await
+    tasks::sync_dir(io, names::parent(stray)).await
 }

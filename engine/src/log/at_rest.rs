@@ -11,11 +11,8 @@ use std::path::Path;
 /// The newest snapshot in `dir` that can be believed: everything below the offset, and the owner's bytes.
 pub async fn read_snapshot(io: &Io, dir: &Path) -> io::Result<Option<(i64, Vec<u8>)>> {
     let entries = tasks::list(io, dir).await?;
-    let kinds = || entries.iter().filter(|entry| !entry.is_dir).map(|entry| FileKind::of(&entry.name));
     let mut newest = None;
-    let mut snapshots: Vec<i64> =
-        kinds().filter_map(|kind| if let FileKind::Snapshot(upto) = kind { Some(upto) } else { None }).collect();
-    snapshots.sort_unstable();
+    let mut snapshots = names::offsets(entries.iter().filter(|entry| !entry.is_dir), FileKind::Snapshot);
     while newest.is_none()
         && let Some(upto) = snapshots.pop()
     {

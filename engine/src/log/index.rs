@@ -6,6 +6,7 @@ use super::epochs::Epochs;
 use records::batch::BatchHeader;
 use records::batch::layout::{ATTRIBUTES, HEADER_LEN};
 use records::crc::crc32c;
+use std::io;
 
 /// Everything worth knowing about a segment without reading it. `FORMAT.md` has the archive's layout.
 #[derive(Clone, Debug, PartialEq, Eq, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]
@@ -215,8 +216,9 @@ impl SegmentIndex {
     }
 
     /// The sealed file.
-    pub(super) fn to_file(&self) -> Result<Vec<u8>, rkyv::rancor::Error> {
-        let payload = rkyv::to_bytes::<rkyv::rancor::Error>(self)?;
+    pub(super) fn to_file(&self) -> io::Result<Vec<u8>> {
+        let payload =
+            rkyv::to_bytes::<rkyv::rancor::Error>(self).map_err(|error| io::Error::other(error.to_string()))?;
         Ok(envelope::seal(Kind::Index, &payload))
     }
 

@@ -61,7 +61,7 @@ pub(super) async fn restore(io: &Io, written: &OpenFile, path: &Path, index: &Se
             return Ok(false);
         }
         tasks::rename(io, &temporary, path).await?;
-        tasks::sync_dir_surely(io, path.parent().unwrap_or(Path::new("."))).await.map(|()| true)
+        tasks::sync_dir_surely(io, names::parent(path)).await.map(|()| true)
     };
     let restored = restored.await;
     // The next startup removes it otherwise.

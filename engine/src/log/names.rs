@@ -1,5 +1,6 @@
 //! What the files of a log folder are called, and what a name says. `FORMAT.md` explains each kind.
 
+use crate::io::DirEntry;
 use std::path::{Path, PathBuf};
 
 /// Digits of an offset in a file name.
@@ -142,6 +143,19 @@ impl FileKind {
 
 fn offset(digits: &str) -> Option<i64> {
     (digits.len() == DIGITS && digits.bytes().all(|b| b.is_ascii_digit())).then(|| digits.parse().ok()).flatten()
+}
+
+/// The offsets in the names of the files of one kind, such as `FileKind::Segment`, ascending.
+pub(super) fn offsets<'a>(entries: impl IntoIterator<Item = &'a DirEntry>, kind: fn(i64) -> FileKind) -> Vec<i64> {
+    let of_kind = |name: &str| offset(name.get(..DIGITS)?).filter(|&offset| FileKind::of(name) == kind(offset));
+    let mut offsets: Vec<_> = entries.into_iter().filter_map(|entry| of_kind(&entry.name)).collect();
+    offsets.sort_unstable();
+    offsets
+}
+
+/// The directory that holds `path`.
+pub(super) fn parent(path: &Path) -> &Path {
+    path.parent().unwrap_or(Path::new("."))
 }
 
 pub(super) fn segment(dir: &Path, base: i64) -> PathBuf {

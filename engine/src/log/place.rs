@@ -63,7 +63,7 @@ pub(super) async fn put_aside(io: &Io, dir: &Path) -> io::Result<()> {
     let aside = names::stray_folder(dir, &random_id(io));
     tracing::warn!("{} predates its topic and has no topic id: renamed to {}", dir.display(), aside.display());
     tasks::rename(io, dir, &aside).await?;
-    tasks::sync_dir(io, dir.parent().unwrap_or(Path::new("."))).await
+    tasks::sync_dir(io, names::parent(dir)).await
 }
 
 /// For the name of a folder.

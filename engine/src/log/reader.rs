@@ -22,7 +22,7 @@ use records::batch::BatchView;
 use records::batch::layout::HEADER_LEN;
 use std::cell::{Cell, RefCell};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::rc::Rc;
 
 /// The answer to a read.
@@ -316,7 +316,7 @@ impl Reader {
         if let Some(index) = self.indexes.borrow_mut().find(id, segment.base) {
             return Some(index);
         }
-        let dir = segment.path.parent().unwrap_or(Path::new("."));
+        let dir = names::parent(&segment.path);
         let path = names::index(dir, segment.base);
         let file = read_whole(&self.io, &path, INDEX_BYTES_MAX).await;
         let index = file.map_err(|error| error.to_string()).and_then(|file| {

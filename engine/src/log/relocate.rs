@@ -39,15 +39,12 @@ pub(super) async fn begin(io: &Io, from: Option<&Path>, to: &Path, uid: &[u8; 16
     for name in SMALL_FILES {
         copy_small(io, &from.join(name), &to.join(name), STATE_BYTES_MAX).await?;
     }
-    tasks::sync_dir(io, to.parent().unwrap_or(Path::new("."))).await
+    tasks::sync_dir(io, names::parent(to)).await
 }
 
 /// Copies a small file durably, but for its name; one that is not there is fine.
 async fn copy_small(io: &Io, from: &Path, to: &Path, max: u64) -> io::Result<()> {
-    let bytes = match tasks::read_whole(io, from, max).await {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        read => read?,
-    };
+    let Some(bytes) = tasks::if_exists(tasks::read_whole(io, from, max).await)? else { return Ok(()) };
     let file = tasks::write_new(io, to, bytes).await?;
     tasks::sync_data(io, &file).await
 }
@@ -221,14 +218,14 @@ impl SwitchJob {
         // An earlier move away from here may not have been cleared up.
         remove_folder(io, &deleted).await.map_err(undone)?;
         tasks::rename(io, &future, &to).await.map_err(undone)?;
-        if let Err(error) = tasks::sync_dir_surely(io, parent(&to)).await {
+        if let Err(error) = tasks::sync_dir_surely(io, names::parent(&to)).await {
             return Err(undo(io, &to, &future, error).await);
         }
         match tasks::rename(io, &from, &deleted).await {
             // It was never written.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(undo(io, &to, &future, error).await),
-            Ok(()) => tasks::sync_dir_surely(io, parent(&from)).await.map_err(SwitchError::Unknown)?,
+            Ok(()) => tasks::sync_dir_surely(io, names::parent(&from)).await.map_err(SwitchError::Unknown)?,
         }
         tasks::unlink(io, &to.join(names::MOVED)).await.map_err(SwitchError::Unknown)?;
         tasks::sync_dir_surely(io, &to).await.map_err(SwitchError::Unknown)?;
@@ -250,14 +247,10 @@ async fn undo(io: &Io, to: &Path, future: &Path, error: io::Error) -> SwitchErro
     SwitchError::Undone { error, leaves_copy }
 }
 
-fn parent(path: &Path) -> &Path {
-    path.parent().unwrap_or(Path::new("."))
-}
-
 /// Renames a folder within its data folder, durably.
 async fn name(io: &Io, from: &Path, to: &Path) -> io::Result<()> {
     tasks::rename(io, from, to).await?;
-    tasks::sync_dir_surely(io, parent(to)).await
+    tasks::sync_dir_surely(io, names::parent(to)).await
 }
 
 /// Whether a log's folder is the copy of a move that did not end: then, if there is another folder of the log, that is the log.

@@ -90,12 +90,17 @@ async fn rename_new(io: &Io, from: &Path, to: &Path) -> io::Result<bool> {
     })
 }
 
+/// Turns `NotFound` into `None`.
+pub(super) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// Removes a file; one that is not there is fine.
 pub async fn unlink(io: &Io, path: &Path) -> io::Result<()> {
-    match io.call(Op::Unlink { path: path.to_owned() }).await.result {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    if_exists(io.call(Op::Unlink { path: path.to_owned() }).await.result).map(drop)
 }
 
 pub(super) async fn sync_data(io: &Io, file: &OpenFile) -> io::Result<()> {
@@ -137,7 +142,7 @@ async fn replace_by(io: &Io, temporary: &Path, path: &Path, bytes: Vec<u8>) -> i
     }
     drop(file);
     rename(io, temporary, path).await?;
-    sync_dir(io, path.parent().unwrap_or(Path::new("."))).await
+    sync_dir(io, names::parent(path)).await
 }
 
 /// A whole file of at most `max` bytes. `InvalidData` for a larger one.
@@ -279,7 +284,7 @@ async fn begin_folder(io: &Io, dir: &Path, uid: &[u8; 16], partition: i32) -> io
 /// Flushes what was begun in a folder, side by side.
 async fn flush<const N: usize>(io: &Io, dir: &Path, begun: [&Begun; N]) -> io::Result<()> {
     let files = begun.iter().map(|begun| io.call(Op::SyncData { file: begun.file.id }));
-    let folders = [dir, dir.parent().unwrap_or(Path::new("."))];
+    let folders = [dir, names::parent(dir)];
     let flushes: Vec<_> = files.chain(folders.iter().filter_map(|dir| start_sync_dir(io, dir))).collect();
     all(flushes).await
 }
@@ -300,7 +305,7 @@ pub(super) async fn write_new(io: &Io, path: &Path, bytes: Vec<u8>) -> io::Resul
     Ok(file)
 }
 
-fn create_mode(io: &Io) -> OpenMode {
+pub(super) fn create_mode(io: &Io) -> OpenMode {
     if io.caps().direct { OpenMode::CreateDirect } else { OpenMode::Write }
 }
 
@@ -311,7 +316,7 @@ pub(super) async fn create(io: &Io, path: &Path, reserved: u64) -> io::Result<(R
     let made = async {
         let hollow = allocate(io, &file, reserved).await?;
         sync_data(io, &file).await?;
-        sync_dir(io, path.parent().unwrap_or(Path::new("."))).await.map(|()| hollow)
+        sync_dir(io, names::parent(path)).await.map(|()| hollow)
     };
     match made.await {
         Ok(hollow) => Ok((file, hollow)),
@@ -397,8 +402,8 @@ pub(super) async fn recycle(io: &Io, from: &Path, to: &Path) -> io::Result<bool>
 }
 
 async fn sync_parents(io: &Io, from: &Path, to: &Path) -> io::Result<()> {
-    sync_dir(io, to.parent().unwrap_or(Path::new("."))).await?;
-    sync_dir(io, from.parent().unwrap_or(Path::new("."))).await
+    sync_dir(io, names::parent(to)).await?;
+    sync_dir(io, names::parent(from)).await
 }
 
 /// Makes the private folders of a data folder.

@@ -71,11 +71,8 @@ impl Mark {
 
 /// The mark of a log; `None` where there is no such file. The inner error says why it cannot be believed.
 pub(in crate::log) async fn load(io: &Io, dir: &Path) -> io::Result<Option<Result<FoundMark, EnvelopeError>>> {
-    match tasks::read_whole(io, &dir.join(names::COMPACTED), STATE_BYTES_MAX).await {
-        Ok(file) => Ok(Some(Mark::from_file(&file))),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
+    let file = tasks::if_exists(tasks::read_whole(io, &dir.join(names::COMPACTED), STATE_BYTES_MAX).await)?;
+    Ok(file.map(|file| Mark::from_file(&file)))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::pass::CleanError;
 use super::throttle::Throttle;
-use crate::io::{Op, OpenMode};
+use crate::io::Op;
 use crate::log::config::LogConfig;
 use crate::log::files::OpenFile;
 use crate::log::index::{Indexed, SegmentIndex};
@@ -42,8 +42,7 @@ impl Output {
         let made = async {
             // What an earlier attempt left.
             tasks::unlink(io, &path).await?;
-            let mode = if io.caps().direct { OpenMode::CreateDirect } else { OpenMode::Write };
-            OpenFile::open(io, &path, mode).await
+            OpenFile::open(io, &path, tasks::create_mode(io)).await
         };
         let file = made.await.map_err(|error| CleanError::Io { file: path.clone(), error })?;
         let staged = Buf::with_capacity(WRITE_BYTES);

@@ -226,7 +226,7 @@ fn failed(source: &Source, base_offset: i64, stuck: Stuck) -> CleanError {
 
 /// Adds the leader epochs that a segment's index knows.
 async fn add_epochs(epochs: &mut Vec<(i32, i64)>, io: &Io, source: &Source) {
-    let dir = source.path.parent().unwrap_or(Path::new("."));
+    let dir = names::parent(&source.path);
     let index = tasks::read_index(io, &names::index(dir, source.base)).await;
     let Some(index) = index.filter(|index| index.base_offset == source.base) else { return };
     for (epoch, offset) in index.epochs {

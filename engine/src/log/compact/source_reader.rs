@@ -12,7 +12,7 @@ use crate::mem::Buf;
 use crate::shard::Io;
 use records::batch::BatchView;
 use records::batch::layout::HEADER_LEN;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::rc::Rc;
 
 /// See the module. Alternate [`SourceReader::fill`], which waits, and [`SourceReader::next`] until it has none.
@@ -41,7 +41,7 @@ impl SourceReader {
     pub(super) async fn open(io: &Io, source: &Source) -> Result<SourceReader, CleanError> {
         let failed = |error| CleanError::Io { file: source.path.clone(), error };
         let file = OpenFile::open(io, &source.path, read_mode(io)).await.map_err(failed)?;
-        let index = names::index(source.path.parent().unwrap_or(Path::new(".")), source.base);
+        let index = names::index(names::parent(&source.path), source.base);
         let index = read_index(io, &index).await;
         let is_its =
             |it: &SegmentIndex| (it.base_offset, it.end_offset, it.bytes) == (source.base, source.end, source.bytes);

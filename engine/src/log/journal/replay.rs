@@ -67,7 +67,7 @@ pub(in crate::log) async fn replay(
     for (path, _) in journals {
         let removed = async {
             tasks::unlink(io, &path).await?;
-            tasks::sync_dir(io, path.parent().unwrap_or(Path::new("."))).await
+            tasks::sync_dir(io, names::parent(&path)).await
         };
         removed.await.map_err(|error| ReplayError::Io { path: path.clone(), error })?;
     }

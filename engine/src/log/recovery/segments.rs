@@ -190,8 +190,7 @@ impl Walk<'_> {
         let last = self.next.is_none() || action == Action::CutAndDropLater;
         let has_index_file = !last && opened.damage.is_empty() && action != Action::ReadOnly;
         if has_index_file {
-            let file = index.to_file().map_err(|error| std::io::Error::other(error.to_string()))?;
-            tasks::replace(self.io, &names::index(&self.name.dir, self.base), file).await?;
+            tasks::replace(self.io, &names::index(&self.name.dir, self.base), index.to_file()?).await?;
         }
         opened.carry = scanned.carry;
         let rough = settled && scanned.stop == Stop::EndOfFile;
@@ -309,8 +308,7 @@ impl Walk<'_> {
             return Ok(index);
         }
         let index = SegmentIndex { plain: true, ..index };
-        let file = index.to_file().map_err(|error| std::io::Error::other(error.to_string()))?;
-        tasks::replace(self.io, path, file).await?;
+        tasks::replace(self.io, path, index.to_file()?).await?;
         Ok(index)
     }
 

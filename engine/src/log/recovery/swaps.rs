@@ -26,14 +26,9 @@ pub(super) enum Settled {
 
 /// Finishes or undoes every replacement in the folder, oldest first.
 pub(super) async fn settle(io: &Io, dir: &Path, entries: &[DirEntry], report: &mut Vec<Repair>) -> io::Result<Settled> {
-    let kinds = || entries.iter().filter(|entry| !entry.is_dir).map(|entry| FileKind::of(&entry.name));
-    let cleaned = kinds().filter_map(|kind| if let FileKind::Cleaned(base) = kind { Some(base) } else { None }).min();
-    let mut swaps: Vec<_> =
-        kinds().filter_map(|kind| if let FileKind::Swap(base) = kind { Some(base) } else { None }).collect();
-    swaps.sort_unstable();
-    let mut segments: Vec<_> =
-        kinds().filter_map(|kind| if let FileKind::Segment(base) = kind { Some(base) } else { None }).collect();
-    segments.sort_unstable();
+    let bases = |kind: fn(i64) -> FileKind| names::offsets(entries.iter().filter(|entry| !entry.is_dir), kind);
+    let (swaps, segments) = (bases(FileKind::Swap), bases(FileKind::Segment));
+    let cleaned = bases(FileKind::Cleaned).first().copied();
     let mut settled = if cleaned.is_some() { Settled::Changed } else { Settled::Same };
     for base in swaps {
         let path = names::swap(dir, base);

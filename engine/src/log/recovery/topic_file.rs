@@ -90,9 +90,5 @@ fn id_of(text: &[u8]) -> Option<[u8; 16]> {
 
 /// A small file; `None` where there is none.
 async fn read(io: &Io, path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match tasks::read_whole(io, path, STATE_BYTES_MAX).await {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
+    tasks::if_exists(tasks::read_whole(io, path, STATE_BYTES_MAX).await)
 }

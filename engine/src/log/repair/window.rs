@@ -6,10 +6,10 @@ use crate::log::files::{OpenFile, read_mode};
 use crate::log::limits::{BLOCK_BYTES, READ_BYTES, REPAIR_BAD_BLOCKS_MAX, REPAIR_BATCH_BYTES_MAX};
 use crate::log::scan::read_at;
 use crate::log::shortage::Shortage;
+use crate::log::tasks::if_exists;
 use crate::shard::Io;
 use records::batch::layout::{HEADER_LEN, MAGIC};
 use records::batch::{BatchHeader, BatchView};
-use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -35,11 +35,8 @@ impl Window {
 
     /// Continues with another file.
     pub(super) async fn switch(&mut self, path: PathBuf) -> Result<(), RepairError> {
-        self.file = match OpenFile::open(&self.io, &path, read_mode(&self.io)).await {
-            Ok(file) => Some(file),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(RepairError::of_io(&path, &error)),
-        };
+        let opened = OpenFile::open(&self.io, &path, read_mode(&self.io)).await;
+        self.file = if_exists(opened).map_err(|error| RepairError::of_io(&path, &error))?;
         (self.path, self.position, self.buffer) = (path, 0, Vec::new());
         Ok(())
     }

@@ -416,7 +416,7 @@ async fn commit(io: &Io, pass: Box<Pass>, cleaned: Box<Cleaned>, base: i64) -> S
 pub(super) async fn write_index(io: &Io, path: PathBuf, index: &crate::log::index::SegmentIndex) -> bool {
     let written = match index.to_file() {
         Ok(file) => tasks::replace(io, &path, file).await,
-        Err(error) => Err(io::Error::other(error.to_string())),
+        Err(error) => Err(error),
     };
     if let Err(error) = &written {
         tracing::warn!(file = %path.display(), %error, "index not written: the next start reads the segment");

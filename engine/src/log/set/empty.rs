@@ -126,9 +126,7 @@ impl LogSet {
 
 /// Makes room for the checkpoint. As in retention, segments that go oldest first need none.
 async fn remove_all_but_newest(io: &Io, dir: &Path) -> io::Result<()> {
-    let base = |name: &str| if let FileKind::Segment(base) = FileKind::of(name) { Some(base) } else { None };
-    let mut bases: Vec<i64> = tasks::list(io, dir).await?.iter().filter_map(|entry| base(&entry.name)).collect();
-    bases.sort_unstable();
+    let mut bases = names::offsets(&tasks::list(io, dir).await?, FileKind::Segment);
     bases.pop();
     for base in bases {
         remove_segment(io, dir, base).await?;
@@ -147,19 +145,15 @@ async fn remove_segment(io: &Io, dir: &Path, base: i64) -> io::Result<()> {
 
 /// Removes the segments and all that speaks of them. Goes by the folder: it may still hold segments that left the log earlier.
 async fn remove_contents(io: &Io, dir: &Path, stray: Option<&Path>) -> io::Result<()> {
-    let mut bases = Vec::new();
-    for entry in tasks::list(io, dir).await? {
+    let entries = tasks::list(io, dir).await?;
+    for entry in &entries {
         let kind = FileKind::of(&entry.name);
-        if let FileKind::Segment(base) = kind {
-            bases.push(base);
-        } else if matches!(kind, FileKind::Snapshot(_) | FileKind::KafkaEpochs) || names::is_kafka_snapshot(&entry.name)
-        {
-            tasks::unlink(io, &dir.join(entry.name)).await?;
+        if matches!(kind, FileKind::Snapshot(_) | FileKind::KafkaEpochs) || names::is_kafka_snapshot(&entry.name) {
+            tasks::unlink(io, &dir.join(&entry.name)).await?;
         }
     }
     tasks::sync_dir(io, dir).await?;
-    bases.sort_unstable();
-    for &base in bases.iter().rev() {
+    for base in names::offsets(&entries, FileKind::Segment).into_iter().rev() {
         if let Some(stray) = stray {
             aside::keep_segment(io, &names::segment(dir, base), stray).await?;
         }

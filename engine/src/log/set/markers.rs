@@ -105,7 +105,7 @@ impl LogSet {
 pub(super) async fn create(io: &Io, marker: Option<PathBuf>) {
     let Some(path) = marker else { return };
     let created = match OpenFile::open(io, &path, OpenMode::Write).await.map(drop) {
-        Ok(()) => tasks::sync_dir(io, path.parent().unwrap_or(Path::new("."))).await,
+        Ok(()) => tasks::sync_dir(io, names::parent(&path)).await,
         failed => failed,
     };
     if let Err(error) = created {

@@ -477,7 +477,7 @@ impl LogSet {
             _ => {}
         }
         self.checkpoint_now(id);
-        let from = old.parent().unwrap_or(Path::new(".")).to_owned();
+        let from = names::parent(&old).to_owned();
         self.events.push_back(LogEvent::Relocated { id, from, to: moving.to });
         if let Some(Next::Elsewhere(to)) = moving.ends {
             let _ = self.relocate(id, &to);

@@ -161,30 +161,24 @@ async fn rename_folder(io: &Io, (from, to): (&Path, &Path), uid: &[u8; 16], part
     // The log may have been moved away from here and back a moment ago.
     remove_folder(io, to).await?;
     tasks::rename(io, from, to).await?;
-    tasks::sync_dir_surely(io, from.parent().unwrap_or(Path::new("."))).await
+    tasks::sync_dir_surely(io, names::parent(from)).await
 }
 
 /// Removes a folder and all that is in it; one that is not there is fine.
 pub(in crate::log) async fn remove_folder(io: &Io, folder: &Path) -> io::Result<()> {
     let mut folders = vec![folder.to_owned()];
     while let Some(inner) = folders.last().cloned() {
-        let entries = match tasks::list(io, &inner).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            listed => listed?,
-        };
+        let Some(entries) = tasks::if_exists(tasks::list(io, &inner).await)? else { return Ok(()) };
         for entry in entries {
             let path = inner.join(entry.name);
             // A link goes, and what it leads to stays: that may be anybody's.
             if entry.is_dir && !entry.is_link { folders.push(path) } else { tasks::unlink(io, &path).await? }
         }
         if folders.last() == Some(&inner) {
-            match io.call(Op::RemoveDir { path: inner }).await.result {
-                // Two logs of one partition leave under the same name, and both make room for it.
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
+            // Two logs of one partition leave under the same name, and both make room for it.
+            tasks::if_exists(io.call(Op::RemoveDir { path: inner }).await.result)?;
             folders.pop();
         }
     }
-    tasks::sync_dir(io, folder.parent().unwrap_or(Path::new("."))).await
+    tasks::sync_dir(io, names::parent(folder)).await
 }

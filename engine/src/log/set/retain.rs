@@ -348,11 +348,8 @@ impl RemoveJob {
             tasks::make_private(io, &self.data).await?;
             return tasks::recycle(io, &segment, recycled).await;
         }
-        match tasks::rename(io, &segment, &names::deleted(&segment)).await {
-            // An earlier try came that far.
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        // It is missing if an earlier try came that far.
+        tasks::if_exists(tasks::rename(io, &segment, &names::deleted(&segment)).await)?;
         if in_order {
             tasks::sync_dir(io, &self.dir).await?;
         }

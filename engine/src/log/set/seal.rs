@@ -131,17 +131,14 @@ pub(super) async fn complete(
     tasks::sync_data(io, &file).await?;
     let found = if is_lost { Box::pin(restore(io, &file, segment, index)).await } else { SealedFile::Intact };
 
-    let archived = index.to_file().map_err(|error| io::Error::other(error.to_string()))?;
+    let archived = index.to_file()?;
     if found != SealedFile::Lost {
         return tasks::replace(io, path, archived).await.map(|()| found);
     }
 
     // Startup believes any index that the file is long enough for, also one from an earlier shutdown.
     tasks::unlink(io, path).await?;
-    match tasks::sync_dir(io, path.parent().unwrap_or(Path::new("."))).await {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    tasks::if_exists(tasks::sync_dir(io, names::parent(path)).await)?;
     // Any other index helps to verify a repair after a restart.
     let opened = OpenFile::open(io, segment, OpenMode::Read).await;
     if opened.map_or_else(|error| error.kind() == io::ErrorKind::NotFound, |file| file.len < index.bytes) {

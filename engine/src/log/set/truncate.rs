@@ -290,7 +290,7 @@ impl CutJob {
             }
             tasks::unlink(&self.io, path).await?;
         }
-        let dir = self.path.parent().unwrap_or(std::path::Path::new("."));
+        let dir = names::parent(&self.path);
         if self.folder_exists || self.end.exists {
             tasks::sync_dir(&self.io, dir).await?;
         }

@@ -46,7 +46,7 @@ pub(super) async fn verify(
     let sealed = ours || kinds.contains(&FileKind::Adopted);
     let uid = topic(io, dir, partition, sealed.then_some(ours), verified).await;
     let gaps_below = mark(io, dir, kinds.contains(&FileKind::Compacted), verified).await;
-    for swap in kinds.iter().filter_map(|kind| if let FileKind::Swap(base) = kind { Some(*base) } else { None }) {
+    for swap in names::offsets(&entries, FileKind::Swap) {
         verified.note(&names::swap(dir, swap), "a compaction that was not finished", Advice::NextStart);
     }
     let may_hide_messages = !ours && !kinds.contains(&FileKind::Checked);
@@ -58,15 +58,13 @@ pub(super) async fn verify(
         announced_gaps,
         hints: promises.of(uid.unwrap_or_default(), partition),
     };
-    let offsets = |wanted: fn(&FileKind) -> Option<i64>| -> Vec<i64> { kinds.iter().filter_map(wanted).collect() };
-    let mut bases = offsets(|kind| if let FileKind::Segment(base) = kind { Some(*base) } else { None });
-    bases.sort_unstable();
-    let indexes = offsets(|kind| if let FileKind::Index(base) = kind { Some(*base) } else { None });
+    let bases = names::offsets(&entries, FileKind::Segment);
+    let indexes = names::offsets(&entries, FileKind::Index);
     for (at, &base) in bases.iter().enumerate() {
         let segment = Segment { io, dir, base, next: bases.get(at + 1).copied(), facts: &facts };
         segment.verify(indexes.contains(&base), verified).await;
     }
-    for upto in offsets(|kind| if let FileKind::Snapshot(upto) = kind { Some(*upto) } else { None }) {
+    for upto in names::offsets(&entries, FileKind::Snapshot) {
         snapshot(io, dir, upto, verified).await;
     }
     if let Some(offsets) = facts.hints.missing_from(0).filter(|_| bases.is_empty()) {

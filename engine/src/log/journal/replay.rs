@@ -6,7 +6,7 @@ use crate::io::{Op, OpenMode};
 use crate::log::compact::mark;
 use crate::log::files::OpenFile;
 use crate::log::limits::{STATE_BYTES_MAX, ZERO_BYTES};
-use crate::log::{names, tasks};
+use crate::log::{DataDirError, names, tasks};
 use crate::mem::Slice;
 use crate::shard::{Io, side_by_side};
 use std::collections::BTreeMap;
@@ -16,28 +16,22 @@ use std::path::{Path, PathBuf};
 /// Logs that are filled and flushed side by side: a disk flushes many in little more than the time of one.
 const FILLED_AT_ONCE: usize = 64;
 
-/// Why a journal could not be put in place.
-#[derive(Debug)]
-pub(in crate::log) enum ReplayError {
-    /// The system's answer about the journal or a segment.
-    Io { path: PathBuf, error: io::Error },
-    /// Something that was acknowledged may have been in the part that is lost.
-    Damage { path: PathBuf, damage: JournalDamage },
-    /// It has records that may be those of this folder, whose log is unknown.
-    Unplaced { dir: PathBuf, journal: PathBuf },
-}
-
 /// Records of one segment, ascending in position unless a log was written anew from further down.
 type Segments<'a> = BTreeMap<i64, Vec<(u64, &'a [u8])>>;
 
 /// A journal's whole file, which can be put in place; nothing is changed yet.
-pub(in crate::log) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, Vec<u8>), ReplayError> {
+pub(in crate::log) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, Vec<u8>), DataDirError> {
     let file = tasks::read_whole(io, &path, STATE_BYTES_MAX).await;
-    let file = file.map_err(|error| ReplayError::Io { path: path.clone(), error })?;
-    match read_journal(&file) {
-        Ok(_) => Ok((path, file)),
-        Err(damage) => Err(ReplayError::Damage { path, damage }),
-    }
+    let file = file.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
+    live_records(&path, &file)?;
+    Ok((path, file))
+}
+
+/// Fails for a damaged journal: something that was acknowledged may have been in the part that is lost.
+fn live_records<'a>(path: &Path, file: &'a [u8]) -> Result<Vec<Journaled<'a>>, DataDirError> {
+    let damaged =
+        |JournalDamage { position, sequence }| DataDirError::Journal { path: path.to_owned(), position, sequence };
+    read_journal(file).map_err(damaged)
 }
 
 /// Fills the segments of `logs`, by topic id and partition, from `journals`, and removes these once that is durable. Records of
@@ -47,12 +41,12 @@ pub(in crate::log) async fn replay(
     journals: Vec<(PathBuf, Vec<u8>)>,
     logs: &BTreeMap<([u8; 16], i32), PathBuf>,
     unknown: &BTreeMap<i32, PathBuf>,
-) -> Result<(), ReplayError> {
+) -> Result<(), DataDirError> {
     for (path, file) in &journals {
-        let live = read_journal(file).map_err(|damage| ReplayError::Damage { path: path.clone(), damage })?;
+        let live = live_records(path, file)?;
         let mut homeless = live.iter().filter(|it| !logs.contains_key(&(it.place.uid, it.place.partition)));
         if let Some(dir) = homeless.find_map(|it| unknown.get(&it.place.partition)) {
-            return Err(ReplayError::Unplaced { dir: dir.clone(), journal: path.clone() });
+            return Err(DataDirError::Unplaced { dir: dir.clone(), journal: path.clone() });
         }
         let (records, mut placed) = (live.len(), 0);
         let logs = by_log(&live, logs).into_iter().map(|(dir, segments)| fill_log(io, dir, segments));
@@ -69,7 +63,7 @@ pub(in crate::log) async fn replay(
             tasks::unlink(io, &path).await?;
             tasks::sync_dir(io, names::parent(&path)).await
         };
-        removed.await.map_err(|error| ReplayError::Io { path: path.clone(), error })?;
+        removed.await.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
     }
     Ok(())
 }
@@ -89,15 +83,15 @@ fn by_log<'a>(
 }
 
 /// Puts the records of one log into its segments; says how many.
-async fn fill_log(io: &Io, dir: &Path, segments: Segments<'_>) -> Result<usize, ReplayError> {
+async fn fill_log(io: &Io, dir: &Path, segments: Segments<'_>) -> Result<usize, DataDirError> {
     let compacted = compacted_below(io, dir).await;
-    let compacted = compacted.map_err(|error| ReplayError::Io { path: dir.join(names::COMPACTED), error })?;
+    let compacted = compacted.map_err(|error| DataDirError::Io { path: dir.join(names::COMPACTED), error })?;
     let mut placed = 0;
     for (base, mut records) in segments {
         records.retain(|(_, bytes)| !is_below(bytes, compacted));
         let segment = names::segment(dir, base);
         let filled = fill(io, dir, base, &segment, &records).await;
-        placed += filled.map_err(|error| ReplayError::Io { path: segment, error })?;
+        placed += filled.map_err(|error| DataDirError::Io { path: segment, error })?;
     }
     Ok(placed)
 }

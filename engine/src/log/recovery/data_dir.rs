@@ -5,7 +5,7 @@ use crate::io::DirEntry;
 use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::config::LogName;
 use crate::log::copies::TopicSeal;
-use crate::log::journal::{ReplayError, load, replay};
+use crate::log::journal::{load, replay};
 use crate::log::limits::STATE_BYTES_MAX;
 use crate::log::{kafka_files, names, set, tasks};
 use crate::shard::{Io, side_by_side};
@@ -122,18 +122,6 @@ pub enum DataDirError {
     },
 }
 
-impl From<ReplayError> for DataDirError {
-    fn from(error: ReplayError) -> DataDirError {
-        match error {
-            ReplayError::Io { path, error } => DataDirError::Io { path, error },
-            ReplayError::Unplaced { dir, journal } => DataDirError::Unplaced { dir, journal },
-            ReplayError::Damage { path, damage } => {
-                DataDirError::Journal { path, position: damage.position, sequence: damage.sequence }
-            }
-        }
-    }
-}
-
 /// Lists a data folder, removes what was abandoned, and takes the clean mark: a crash from here on is one.
 pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError> {
     let failed = |error| DataDirError::Io { path: path.to_owned(), error };
@@ -152,10 +140,8 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
     }
     let starts = kafka_offsets(io, &path.join(names::KAFKA_STARTS)).await;
     let cleaned = kafka_offsets(io, &path.join(names::KAFKA_CLEANED)).await;
-    let report = checkpoints.report.clone();
-    let incarnation = checkpoints.incarnation + 1;
-    let mut found = DataDir { path: path.to_owned(), incarnation, logs: Vec::new(), ..DataDir::default() };
-    found.report = report;
+    let (incarnation, report) = (checkpoints.incarnation + 1, checkpoints.report.clone());
+    let mut found = DataDir { path: path.to_owned(), incarnation, report, ..DataDir::default() };
     let mut unknown = BTreeMap::new();
     for entry in entries.into_iter().filter(|entry| entry.name != names::PRIVATE) {
         let dir = path.join(&entry.name);

@@ -69,10 +69,7 @@ pub(super) async fn open_all(
         let path = names::segment(&name.dir, base);
         let failed = |error| RecoverError::Io { file: path.clone(), error };
         let has_index = listing.indexes.contains(&base);
-        let gaps = listing.may_have_gaps(base);
-        let gaps_below = listing.gaps_below();
-        let Listing { ours, announced_gaps, .. } = *listing;
-        let mut walk = Walk { io, name, hints, base, len, next, has_index, ours, gaps, announced_gaps, gaps_below };
+        let mut walk = Walk { io, name, listing, hints, base, len, next, has_index };
         let action = walk.run(&mut opened, wants_check).await.map_err(failed)?;
         if action == Action::CutAndDropLater {
             for (_, &(later, _)) in rest.by_ref() {
@@ -112,6 +109,7 @@ async fn remove_obsolete(
 struct Walk<'a> {
     io: &'a Io,
     name: &'a LogName,
+    listing: &'a Listing,
     hints: &'a RecoverHints,
     base: i64,
     len: u64,
@@ -119,14 +117,6 @@ struct Walk<'a> {
     next: Option<i64>,
     /// The folder lists an index of it.
     has_index: bool,
-    /// Ringlog wrote every byte of the log.
-    ours: bool,
-    /// Offsets may be missing.
-    gaps: bool,
-    /// They may if the segment begins with a gap.
-    announced_gaps: bool,
-    /// Below this offset compaction may have left gaps.
-    gaps_below: i64,
 }
 
 impl Walk<'_> {
@@ -152,13 +142,13 @@ impl Walk<'_> {
         let mut walked_from = start.bytes;
         let before = (opened.batches.len(), opened.damage.len());
         let mut scanned = self.scan(&path, start, opened).await?;
-        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.ours && self.convert(opened).await? {
+        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.ours && self.convert(opened).await? {
             opened.batches.truncate(before.0);
             opened.damage.truncate(before.1);
             walked_from = 0;
             scanned = self.scan(&path, SegmentIndex::new(self.base), opened).await?;
         }
-        let action = decide(Observed::of(&scanned, self.next, self.hints, self.ours));
+        let action = decide(Observed::of(&scanned, self.next, self.hints, self.listing.ours));
         match action {
             Action::Cut => marks::reached!("engine: a torn tail was cut"),
             Action::CutAndDropLater => marks::reached!("engine: segments behind a hole were dropped"),
@@ -184,7 +174,7 @@ impl Walk<'_> {
             let promised = self.hints.recovery_point.unwrap_or(index.end_offset);
             index.end_offset = index.end_offset.max(self.next.unwrap_or(promised));
         }
-        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.ours {
+        if matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.ours {
             index.end_offset = index.end_offset.max(self.next.unwrap_or(index.end_offset));
         }
         let last = self.next.is_none() || action == Action::CutAndDropLater;
@@ -248,7 +238,7 @@ impl Walk<'_> {
             Stop::EndOfFile => true,
             _ => false,
         };
-        self.next.is_none() && self.ours && is_durable && is_clear && scanned.damage.is_empty()
+        self.next.is_none() && self.listing.ours && is_durable && is_clear && scanned.damage.is_empty()
     }
 
     /// True when the index covers the file and the next segment begins where it ends. An index may be an old one: it was
@@ -256,7 +246,7 @@ impl Walk<'_> {
     fn is_sealed(&self, index: &SegmentIndex) -> bool {
         let is_joined = match self.next {
             None => self.hints.clean && self.hints.missing_from(index.end_offset).is_none(),
-            Some(next) => index.end_offset == next || (!self.ours && index.end_offset < next),
+            Some(next) => index.end_offset == next || (!self.listing.ours && index.end_offset < next),
         };
         index.bytes == self.len && is_joined
     }
@@ -280,31 +270,24 @@ impl Walk<'_> {
             return Ok(None);
         }
         let path = names::index(&self.name.dir, self.base);
-        let file = match tasks::read_whole(self.io, &path, INDEX_BYTES_MAX).await {
-            Ok(file) => file,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => {
-                opened.report.push(Repair::rebuild(path, format!("index, {error}: rebuilt")));
-                return Ok(None);
-            }
+        let reason = match tasks::if_exists(tasks::read_whole(self.io, &path, INDEX_BYTES_MAX).await) {
+            Ok(None) => return Ok(None),
+            Ok(Some(file)) => match SegmentIndex::from_file(&file) {
+                Ok(index) if index.base_offset == self.base => {
+                    return self.as_today(&path, &file, index).await.map(Some);
+                }
+                Ok(index) => format!("index of the segment at {}: rebuilt", index.base_offset),
+                Err(error) => format!("index, {error}: rebuilt"),
+            },
+            Err(error) => format!("index, {error}: rebuilt"),
         };
-        match SegmentIndex::from_file(&file) {
-            Ok(index) if index.base_offset == self.base => self.as_today(&path, &file, index).await.map(Some),
-            Ok(index) => {
-                let reason = format!("index of the segment at {}: rebuilt", index.base_offset);
-                opened.report.push(Repair::rebuild(path, reason));
-                Ok(None)
-            }
-            Err(error) => {
-                opened.report.push(Repair::rebuild(path, format!("index, {error}: rebuilt")));
-                Ok(None)
-            }
-        }
+        opened.report.push(Repair::rebuild(path, reason));
+        Ok(None)
     }
 
     /// An index of an older version says less of our own segments than is known: they have no gaps.
     async fn as_today(&self, path: &Path, file: &[u8], index: SegmentIndex) -> std::io::Result<SegmentIndex> {
-        if !self.ours || SegmentIndex::is_of_today(file) {
+        if !self.listing.ours || SegmentIndex::is_of_today(file) {
             return Ok(index);
         }
         let index = SegmentIndex { plain: true, ..index };
@@ -318,10 +301,10 @@ impl Walk<'_> {
             interval_bytes: self.hints.index_interval_bytes,
             recovery_point: self.hints.rot_below(),
             // Our own segments have none unless compaction left them; in a recycled file one would be somebody's old bytes.
-            gaps: self.gaps,
-            announced_gaps: self.announced_gaps,
-            proof: self.hints.proof_of(self.base, self.gaps_below),
-            may_jump_recovery_point: self.base < self.gaps_below || self.hints.promises_nothing(),
+            gaps: self.listing.may_have_gaps(self.base),
+            announced_gaps: self.listing.announced_gaps,
+            proof: self.hints.proof_of(self.base, self.listing.gaps_below()),
+            may_jump_recovery_point: self.base < self.listing.gaps_below() || self.hints.promises_nothing(),
             ..ScanLimits::default()
         };
         let note = |batch: &BatchView<'_>, _| opened.batches.extend(ProducerBatch::of(batch));
@@ -339,7 +322,7 @@ impl Walk<'_> {
     fn report(&self, opened: &mut Opened, path: &Path, scanned: &Scanned, action: Action) {
         let position = scanned.index.bytes;
         // Why messages of an old format are there still was said where they were not converted.
-        let is_said = matches!(scanned.stop, Stop::OldFormat { .. }) && !self.ours;
+        let is_said = matches!(scanned.stop, Stop::OldFormat { .. }) && !self.listing.ours;
         if action != Action::Keep && !(action == Action::Cut && scanned.stop == Stop::Zeros) && !is_said {
             let end = scanned.index.end_offset;
             let stop = match action {
@@ -354,11 +337,8 @@ impl Walk<'_> {
             let reason = format!("byte {position}, offset {base_offset}: {reason}");
             opened.report.push(Repair { file: path.to_owned(), action: Action::ReadOnly, reason });
         }
-        let below = self
-            .hints
-            .recovery_point
-            .filter(|&recovery_point| action == Action::ReadOnly && scanned.index.end_offset < recovery_point);
-        if below.is_some() {
+        let is_promised = self.hints.recovery_point.is_some_and(|point| scanned.index.end_offset < point);
+        if action == Action::ReadOnly && is_promised {
             let base_offset = scanned.index.end_offset;
             let (bytes, end_offset) = (self.len - position, self.lost_to(base_offset));
             let reason = reason_of(&scanned.stop, end_offset);

@@ -387,11 +387,17 @@ impl Log {
         self.writers.push_back(writer);
     }
 
-    /// Closes the active segment: it takes no more batches and is sealed once it is flushed.
-    pub(super) fn close_active(&mut self) {
+    /// Begins a new segment. The active one takes no more batches and is sealed once it is flushed.
+    pub(super) fn roll(&mut self, wall: Wall) {
         if let Some(writer) = self.writers.back_mut() {
             writer.closed = true;
         }
+        self.begin_segment(wall);
+    }
+
+    /// Gives up the files that were kept or prepared for later segments.
+    pub(super) fn take_spares(&mut self) -> Vec<PathBuf> {
+        self.recycled.drain(..).chain(self.prepared.take().map(|made| made.path)).collect()
     }
 
     /// Whether it belongs to a cluster node, which can repair it from other replicas.

@@ -40,21 +40,12 @@ pub(in crate::log) struct Filter {
 }
 
 /// Why a batch was not gone through.
+#[derive(Debug, thiserror::Error)]
 pub(super) enum Stuck {
-    Batch(BatchError),
-    Clean(CleanError),
-}
-
-impl From<BatchError> for Stuck {
-    fn from(error: BatchError) -> Stuck {
-        Stuck::Batch(error)
-    }
-}
-
-impl From<CleanError> for Stuck {
-    fn from(error: CleanError) -> Stuck {
-        Stuck::Clean(error)
-    }
+    #[error(transparent)]
+    Batch(#[from] BatchError),
+    #[error(transparent)]
+    Clean(#[from] CleanError),
 }
 
 impl Filter {

@@ -170,8 +170,7 @@ impl Log {
         };
         let roll = self.would_roll(active, batch.len, batch.last_offset, batch.max_timestamp, wall);
         if roll {
-            self.close_active();
-            self.begin_segment(wall);
+            self.roll(wall);
         }
         roll
     }

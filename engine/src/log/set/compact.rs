@@ -16,9 +16,10 @@ use crate::log::compact::keys::Keys;
 use crate::log::compact::mark::Mark;
 use crate::log::compact::pass::{CleanError, Cleaned, Done, Pass, Source};
 use crate::log::compact::swap;
-use crate::log::compact::throttle::Throttle;
 use crate::log::config::{LogId, LogLimits};
 use crate::log::event::LogEvent;
+use crate::log::files::OpenFile;
+use crate::log::index::SegmentIndex;
 use crate::log::limits::{CLEAN_RETRY_MS_MAX, SHORT_RETRY_MS};
 use crate::log::names::FileKind;
 use crate::log::shortage::Shortage;
@@ -187,7 +188,7 @@ impl LogSet {
         let aborted = terms.aborted.iter().map(|it| ((it.producer_id, it.last), it.first)).collect_map();
         let mut filter = Filter::new(keys, dirty.from, wall, log.config.delete_retention_ms, last_batches, aborted);
         filter.expires_below = if log.keeps_tombstones { i64::MIN } else { log.peers_first_dirty };
-        if log.retained_from != i64::MAX {
+        if log.is_replicated() {
             // A new replica learns from the batches alone where each epoch began, and cuts other replicas by that when it leads.
             filter.first_batches.extend(log.epochs.entries().iter().map(|(_, offset)| *offset));
         }
@@ -202,14 +203,7 @@ impl LogSet {
             border: None,
             began: now,
             filter,
-            throttle: Throttle::new(
-                &io,
-                self.background.clone(),
-                self.scheduler_of(id),
-                bytes_per_s,
-                Rc::clone(&self.closing),
-                Rc::clone(&stop),
-            ),
+            throttle: self.throttle(id, bytes_per_s, Rc::clone(&stop)),
             done: Done::default(),
         };
         let Some(log) = self.log_mut(id) else { return };
@@ -413,7 +407,7 @@ async fn commit(io: &Io, pass: Box<Pass>, cleaned: Box<Cleaned>, base: i64) -> S
 }
 
 /// Without it the next start walks the segment.
-pub(super) async fn write_index(io: &Io, path: PathBuf, index: &crate::log::index::SegmentIndex) -> bool {
+pub(super) async fn write_index(io: &Io, path: PathBuf, index: &SegmentIndex) -> bool {
     let written = match index.to_file() {
         Ok(file) => tasks::replace(io, &path, file).await,
         Err(error) => Err(error),
@@ -477,12 +471,7 @@ impl Log {
     }
 
     /// Puts one segment in the place of several.
-    fn replace(
-        &mut self,
-        sources: &[Source],
-        index: &Rc<crate::log::index::SegmentIndex>,
-        file: Rc<crate::log::files::OpenFile>,
-    ) {
+    fn replace(&mut self, sources: &[Source], index: &Rc<SegmentIndex>, file: Rc<OpenFile>) {
         let Some(first) = sources.first() else { return };
         let Some(at) = self.segment_of(first.base) else { return };
         let end = index.end_offset.max(sources.last().map_or(first.end, |last| last.end));

@@ -467,16 +467,6 @@ impl LogSet {
             writer.file = WriterFile::Closed;
         }
     }
-
-    /// Starts a task on the files of `log`, which the caller holds.
-    pub(super) fn start_on(&self, id: LogId, log: &mut Log, task: impl Future<Output = Result> + 'static) {
-        log.tasks += 1;
-        let outcomes = std::rc::Rc::clone(&self.outcomes);
-        self.io.spawn(async move {
-            let result = task.await;
-            outcomes.borrow_mut().push_back(super::Outcome { id, result });
-        });
-    }
 }
 
 fn begin_op(scheduler: &DiskScheduler, writer: &Writer, now: Mono) -> InFlight {

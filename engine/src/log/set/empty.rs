@@ -56,11 +56,10 @@ impl LogSet {
         LogSet::restart_relocation(log);
         self.held -= log.tail.reset(Vec::new());
         self.unwritten -= log.writers.iter_mut().map(Writer::forget_unwritten).sum::<u64>();
-        self.files.borrow_mut().forget_log(id);
-        self.indexes.borrow_mut().forget_log(id);
+        self.forget_cached(id);
         // Their old batches may lie above the new start, where a start would take them for new ones.
         if !marks::planted!("engine: recycle the files of a log that was emptied") {
-            self.unlink_all(log.recycled.drain(..).chain(log.prepared.take().map(|made| made.path)).collect());
+            self.unlink_all(log.take_spares());
         }
         log.segments.drain(..).for_each(|segment| segment.alive.set(false));
         log.writers.clear();

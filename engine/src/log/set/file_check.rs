@@ -95,8 +95,7 @@ impl LogSet {
             // Only the operator can bring these records back, or give them up.
             return self.fence(id, &Trouble::at_segment("write", base, lost_file::error()));
         }
-        log.close_active();
-        log.begin_segment(wall);
+        log.roll(wall);
     }
 
     /// The file of a sealed segment could not be restored, so it is repaired like any other damage.

@@ -335,14 +335,11 @@ impl LogSet {
     /// A block is on the device, or the journal is not to be trusted any more.
     pub(super) fn block_done(&mut self, data: &Path, sequence: u64, result: io::Result<u32>) {
         let Some(dir) = self.dirs.get_mut(data) else { return };
-        let result = match (&dir.journal.state, result) {
-            (State::Ready(_), result) => result,
-            // It failed before this one came back, which counts as lost already.
-            _ => return,
-        };
+        // If it failed before this one came back, that counts as lost already.
+        let State::Ready(open) = &mut dir.journal.state else { return };
         match result {
             Ok(_) => {
-                let landed = dir.journal.ring_mut().map(|ring| ring.completed(sequence)).unwrap_or_default();
+                let landed = open.ring.completed(sequence);
                 self.landed(landed);
             }
             Err(error) => self.journal_failed(data, &error),

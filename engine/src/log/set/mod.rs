@@ -38,6 +38,7 @@ pub(super) use repair::RepairPass;
 pub use shutdown::{Shutdown, ShutdownError};
 
 use super::commit_rounds::CommitRounds;
+use super::compact::throttle::Throttle;
 use super::config::{LogConfig, LogId, LogLimits, LogName};
 use super::epochs::Epochs;
 use super::event::{LogEvent, LogOffsets};
@@ -448,6 +449,18 @@ impl LogSet {
         self.data_dir(id).map(|data| self.scheduler(data)).unwrap_or_default()
     }
 
+    /// Paces a compaction or a repair of the log.
+    fn throttle(&self, id: LogId, bytes_per_s: Rc<Cell<u64>>, stop: Rc<Cell<bool>>) -> Throttle {
+        let (class, closing) = (self.background.clone(), Rc::clone(&self.closing));
+        Throttle::new(&self.io, class, self.scheduler_of(id), bytes_per_s, closing, stop)
+    }
+
+    /// Drops the log's cached descriptors and indexes.
+    fn forget_cached(&self, id: LogId) {
+        self.files.borrow_mut().forget_log(id);
+        self.indexes.borrow_mut().forget_log(id);
+    }
+
     fn submit(&mut self, what: LogOp, in_flight: Option<InFlight>, op: Op) {
         let token = self.ops.begin(what, in_flight);
         self.io.submit(token, op);
@@ -458,6 +471,17 @@ impl LogSet {
         if let Some(log) = self.any_log_mut(id) {
             log.tasks += 1;
         }
+        self.spawn(id, task);
+    }
+
+    /// As [`LogSet::start`], for a log that the caller holds.
+    fn start_on(&self, id: LogId, log: &mut Log, task: impl Future<Output = outcome::Result> + 'static) {
+        log.tasks += 1;
+        self.spawn(id, task);
+    }
+
+    /// Runs a task that hands back one outcome, without counting it among the log's tasks.
+    fn spawn(&self, id: LogId, task: impl Future<Output = outcome::Result> + 'static) {
         let outcomes = Rc::clone(&self.outcomes);
         self.io.spawn(async move {
             let result = task.await;

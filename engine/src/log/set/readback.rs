@@ -1,7 +1,7 @@
 //! Scrubs a whole log at once, on request, at full speed. A shard reads one segment at a time.
 
 use super::LogSet;
-use super::outcome::{Outcome, Result};
+use super::outcome::Result;
 use crate::log::config::LogId;
 use crate::log::scrub::{self, Slowly};
 use crate::log::state::Health;
@@ -49,11 +49,8 @@ impl LogSet {
             self.readbacks.is_reading = true;
             let (class, closing) = (self.background.clone(), Rc::clone(&self.closing));
             let pace = Slowly { class, bytes_per_s: u64::MAX, next: Rc::default(), closing };
-            let (io, scheduler, outcomes) = (self.io.clone(), self.scheduler_of(id), Rc::clone(&self.outcomes));
-            self.io.spawn(async move {
-                let result = Result::ReadBack(Box::new(job.run(&io, pace, scheduler).await));
-                outcomes.borrow_mut().push_back(Outcome { id, result });
-            });
+            let (io, scheduler) = (self.io.clone(), self.scheduler_of(id));
+            self.spawn(id, async move { Result::ReadBack(Box::new(job.run(&io, pace, scheduler).await)) });
         }
     }
 

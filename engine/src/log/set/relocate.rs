@@ -16,7 +16,7 @@ use crate::log::relocate::{self, CopyJob, ReadyJob, SwitchError, SwitchJob};
 use crate::log::scheduler::Background;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Cut, Health, Log, Obsolete, SegmentIndexState};
-use crate::log::writer::{Mark, Writer};
+use crate::log::writer::Writer;
 use crate::log::{LogName, names};
 use crate::shard::{Class, Io};
 use crate::time::Mono;
@@ -216,7 +216,7 @@ impl LogSet {
             Work::Nothing if log.is_nearly_copied() => {
                 log.health = Health::Switching { started: false };
                 // A pass of compaction would be in the way for long; it begins again where the log is then.
-                log.compaction.stop.iter().for_each(|stop| stop.set(true));
+                log.stop_compaction();
                 log.writers.iter_mut().for_each(Writer::fill);
                 // Nothing may be on its way into the journal when the log leaves it.
                 self.mark_dirty_held(id, log);
@@ -332,7 +332,7 @@ impl LogSet {
     /// The copy is whole and durable: the folders change their names.
     fn change_names(&mut self, id: LogId) {
         let Some(log) = self.any_log_mut(id) else { return };
-        let spares: Vec<_> = log.recycled.drain(..).chain(log.prepared.take().map(|made| made.path)).collect();
+        let spares = log.take_spares();
         let Some(moving) = &mut log.relocation else { return };
         moving.is_busy = true;
         let (future, to) = (moving.folder.clone(), moving.to.clone());
@@ -346,11 +346,7 @@ impl LogSet {
 
     /// Starts a step, which hands back one outcome. It is none of the log's own tasks.
     fn step(&self, id: LogId, step: impl Future<Output = Step> + 'static) {
-        let outcomes = Rc::clone(&self.outcomes);
-        self.io.spawn(async move {
-            let step = step.await;
-            outcomes.borrow_mut().push_back(super::Outcome { id, result: Result::Relocating(step) });
-        });
+        self.spawn(id, async move { Result::Relocating(step.await) });
     }
 
     pub(super) fn relocating(&mut self, id: LogId, step: Step) {
@@ -358,11 +354,8 @@ impl LogSet {
         let Some(log) = self.any_log_mut(id) else { return };
         let Some(moving) = &mut log.relocation else { return };
         moving.is_busy = false;
-        let failed = match step {
-            Step::Folder(Ok(())) => {
-                moving.has_folder = true;
-                None
-            }
+        match step {
+            Step::Folder(Ok(())) => moving.has_folder = true,
             Step::Copied { base, copied: Ok(check) } => {
                 let before = moving.copies.get(&base).map_or(0, |copy| copy.position);
                 let bytes = check.position() - before;
@@ -371,19 +364,16 @@ impl LogSet {
                 if let Some(moving) = self.any_log_mut(id).and_then(|log| log.relocation.as_mut()) {
                     moving.not_before = not_before;
                 }
-                None
             }
             Step::Completed { base, check, result: Ok(()) } => {
                 moving.copied(base, check);
                 moving.copies.get_mut(&base).into_iter().for_each(|copy| copy.is_complete = true);
-                None
             }
             // The segment left the log meanwhile.
             Step::Copied { base, .. } | Step::Completed { base, .. }
                 if log.segments.iter().all(|segment| segment.base != base) =>
             {
                 moving.copies.remove(&base);
-                None
             }
             step if step.is_short() => {
                 moving.not_before = now.plus_millis(SHORT_RETRY_MS);
@@ -395,22 +385,18 @@ impl LogSet {
                     Step::Ready(_) => log.end_switch(),
                     _ => {}
                 }
-                None
             }
             Step::Folder(Err(error))
             | Step::Ready(Err(error))
             | Step::Copied { copied: Err(error), .. }
-            | Step::Completed { result: Err(error), .. } => Some(error),
+            | Step::Completed { result: Err(error), .. } => self.give_up_relocation(id, &error),
             // The log may have been deleted meanwhile, or the copy may not be wanted any more.
             Step::Ready(Ok(())) if matches!(log.health, Health::Switching { .. }) && moving.ends.is_none() => {
-                return self.change_names(id);
+                self.change_names(id);
             }
-            Step::Ready(Ok(())) => None,
-            Step::Switched(result) => return self.switched(id, result),
-            Step::Discarded => return self.discarded(id),
-        };
-        if let Some(error) = failed {
-            self.give_up_relocation(id, &error);
+            Step::Ready(Ok(())) => {}
+            Step::Switched(result) => self.switched(id, result),
+            Step::Discarded => self.discarded(id),
         }
     }
 
@@ -461,8 +447,7 @@ impl LogSet {
     fn arrived(&mut self, id: LogId) {
         self.forget_in_journal(id);
         self.checkpoint_now(id);
-        self.files.borrow_mut().forget_log(id);
-        self.indexes.borrow_mut().forget_log(id);
+        self.forget_cached(id);
         let Some(log) = self.any_log_mut(id) else { return };
         let Some(moving) = log.relocation.take() else { return };
         let old = log.move_into(&moving.to);
@@ -615,7 +600,7 @@ impl Log {
         }
         for writer in self.writers.iter_mut().filter(|writer| !writer.unnamed) {
             let end = writer.last_written_mark();
-            *writer = Writer::new(writer.base, Mark { ..end });
+            *writer = Writer::new(writer.base, end);
             // An empty segment was not copied: its file is to be made here, and its name to be made durable.
             writer.unnamed = end.position == 0;
         }

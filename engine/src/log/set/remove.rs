@@ -75,8 +75,7 @@ impl LogSet {
         let partition = (log.uid, log.partition, id);
         self.held -= freed;
         self.unwritten -= unwritten;
-        self.files.borrow_mut().forget_log(id);
-        self.indexes.borrow_mut().forget_log(id);
+        self.forget_cached(id);
         self.leaving.folders.insert((dir, id));
         self.leaving.partitions.insert(partition);
         self.is_short_no_more(id);
@@ -88,7 +87,7 @@ impl LogSet {
         log.health = Health::Deleting { started: true };
         log.writers.clear();
         let copy = log.relocation.take().map(|moving| moving.folder().to_owned());
-        let spares: Vec<_> = log.recycled.drain(..).chain(log.prepared.take().map(|made| made.path)).collect();
+        let spares = log.take_spares();
         let (io, from) = (self.io.clone(), log.name.dir.clone());
         let (uid, partition) = (log.uid, log.partition);
         let to = match log.leaves {

@@ -11,7 +11,6 @@ use super::compact::write_index;
 use super::health::Trouble;
 use super::outcome::{Outcome, Result as TaskResult};
 use crate::log::compact::mark::Mark;
-use crate::log::compact::throttle::Throttle;
 use crate::log::config::LogId;
 use crate::log::epochs::Epochs;
 use crate::log::index::epoch_at;
@@ -160,8 +159,7 @@ impl LogSet {
         if target == Target::Sealed && at + 1 == log.segments.len() {
             let wall = self.wall;
             let Some(log) = self.log_mut(id) else { return };
-            log.close_active();
-            log.begin_segment(wall);
+            log.roll(wall);
             self.mark_dirty(id);
         } else if !must_wait {
             self.start_job(id, target, at);
@@ -210,15 +208,7 @@ impl LogSet {
         };
 
         let (outcomes, stop) = (Rc::clone(&self.outcomes), Rc::clone(&job.exchange.is_cancelled));
-        let unlimited = Rc::new(Cell::new(u64::MAX));
-        let throttle = Throttle::new(
-            &io,
-            self.background.clone(),
-            self.scheduler_of(id),
-            unlimited,
-            Rc::clone(&self.closing),
-            stop,
-        );
+        let throttle = self.throttle(id, Rc::new(Cell::new(u64::MAX)), stop);
         self.io.spawn(async move {
             let report =
                 |progress| outcomes.borrow_mut().push_back(Outcome { id, result: TaskResult::Repairing(progress) });
@@ -292,8 +282,7 @@ impl LogSet {
 
     fn place_rebuilt(&mut self, id: LogId, current: &Current, mut rebuilt: Rebuilt) {
         marks::reached!("engine: a segment was repaired from a replica");
-        self.files.borrow_mut().forget_log(id);
-        self.indexes.borrow_mut().forget_log(id);
+        self.forget_cached(id);
         let given_up =
             rebuilt.given_up.iter().map(|offsets| (id, RepairEvent::GaveUp(offsets.end.abs_diff(offsets.start))));
         self.repair_events.borrow_mut().extend(given_up);
@@ -363,21 +352,15 @@ impl LogSet {
         self.end_job(id, Ok(()));
     }
 
+    /// Replaces a read-only log by what recovery has found in its directory now, and ends the pass.
     fn reopened(&mut self, id: LogId, recovered: Result<RecoveredLog, RecoverError>) {
-        if let Some(result) = self.reopen(id, recovered) {
-            self.end_pass_with(id, result);
-        }
-    }
-
-    /// Replaces a read-only log by what recovery has found in its directory now. `None` if the log is gone.
-    fn reopen(&mut self, id: LogId, recovered: Result<RecoveredLog, RecoverError>) -> Option<Result<(), RepairError>> {
         self.suspects.0.borrow_mut().retain(|(suspect, _)| *suspect != id);
-        let log = self.log_mut(id)?;
+        let Some(log) = self.log_mut(id) else { return };
         let mut recovered = match recovered {
             Ok(recovered) => recovered,
             Err(error) => {
                 (log.recovered_with, log.unreadable) = (None, true);
-                return Some(Err(RepairError::Failed(error.to_string())));
+                return self.end_pass_with(id, Err(RepairError::Failed(error.to_string())));
             }
         };
 
@@ -388,7 +371,7 @@ impl LogSet {
         *log = Log { retained_from, keeps_tombstones, jitter_ms, is_dirty, tasks, missing_start, ..reopened };
         self.repair_events.borrow_mut().push_back((id, RepairEvent::Reopened { snapshot, batches }));
         self.checkpoint_now(id);
-        Some(Ok(()))
+        self.end_pass_with(id, Ok(()));
     }
 
     fn end_job(&mut self, id: LogId, result: Result<(), RepairError>) {

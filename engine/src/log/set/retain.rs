@@ -96,8 +96,7 @@ impl LogSet {
             return log.segments.len() > 1 && log.segments[0].is_sealed && log.segments[0].end <= log.start;
         }
         if choice.roll {
-            log.close_active();
-            log.begin_segment(wall);
+            log.roll(wall);
         }
         let start = log.segments.get(choice.remove).map_or(log.end, |next| next.base);
         let removed: Vec<_> = log.segments.iter().take(choice.remove).map(|segment| segment.base).collect();
@@ -266,7 +265,7 @@ impl LogSet {
                 look_again |= freed > 0;
                 log.rest();
                 (log.rate, log.chunk_len) = (Rate::default(), CHUNK_MIN);
-                unused.extend(log.recycled.drain(..).chain(log.prepared.take().map(|made| made.path)));
+                unused.extend(log.take_spares());
             } else {
                 look_again |= open;
             }

@@ -194,7 +194,7 @@ impl LogSet {
         for log in
             self.logs.iter_mut().flatten().filter(|log| matches!(log.health, Health::Good | Health::Short { .. }))
         {
-            obsolete.extend(log.recycled.drain(..).chain(log.prepared.take().map(|made| made.path)));
+            obsolete.extend(log.take_spares());
             let is_written = |writer: &Writer| writer.reserved > 0 && !writer.unnamed;
             let (written, idle): (VecDeque<_>, _) = log.writers.drain(..).partition(is_written);
             let written = written.into_iter().map(|writer| (writer.base, Some(writer)));

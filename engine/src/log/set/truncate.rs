@@ -99,8 +99,7 @@ impl LogSet {
         let (base, path) = (*base, path.clone());
         alive.set(false);
         obsolete.push(names::index(&log.name.dir, base));
-        self.files.borrow_mut().forget_log(id);
-        self.indexes.borrow_mut().forget_log(id);
+        self.forget_cached(id);
         let unnamed = log.writers.iter().find(|writer| writer.base == base).is_some_and(|writer| writer.unnamed);
         // Those of older segments may have a flush and a seal before them.
         log.writers.retain(|writer| writer.base < base);

@@ -66,8 +66,7 @@ impl Log {
     fn make_room_for_gap(&mut self, base_offset: i64, wall: Wall) -> bool {
         let rolls = self.segments.back_mut().is_some_and(|active| !gaps::fits(active.index_mut(), base_offset));
         if rolls {
-            self.close_active();
-            self.begin_segment(wall);
+            self.roll(wall);
         }
         rolls
     }

@@ -1,6 +1,7 @@
 //! Datagram sockets of the simulated network: whole datagrams, each on its own way.
 
 use super::super::{DATAGRAM_ROOM, Datagrams, Done, Ecn, Op, Token, UdpId};
+use super::machine::joined;
 use super::net::Waiting;
 use super::rng::Rng;
 use std::collections::{BTreeMap, VecDeque};
@@ -78,10 +79,7 @@ impl DatagramSockets {
         };
         let ip = local.unwrap_or(usual);
         let from = SocketAddr::new(ip, address.port());
-        let bytes = bufs.iter().fold(Vec::new(), |mut bytes: Vec<u8>, buf| {
-            bytes.extend_from_slice(buf);
-            bytes
-        });
+        let bytes = joined(bufs);
         assert!(each > 0 || bytes.is_empty(), "{} bytes in datagrams of none", bytes.len());
         let packet = |bytes: &[u8]| Packet { from, to, ecn, bytes: bytes.to_vec() };
         if bytes.is_empty() { (vec![packet(&[])], 0) } else { (bytes.chunks(each).map(packet).collect(), bytes.len()) }

@@ -2,7 +2,8 @@
 //! holds, and what a crash makes of that, is in `file`; names are in `names`.
 
 use super::super::{DirEntry, OpenMode};
-use super::file::{FileData, FileMoment, SECTOR};
+use super::errno;
+use super::file::{FileData, SECTOR};
 use super::names::{Names, NodeId};
 use super::rng::Rng;
 use crate::mem::BLOCK;
@@ -28,10 +29,6 @@ pub(super) struct Disk {
 /// Fewer files that nothing can reach do not matter.
 const SWEEP_FILES: usize = 64;
 
-fn errno(code: i32) -> io::Error {
-    io::Error::from_raw_os_error(code)
-}
-
 impl Disk {
     pub(super) fn new() -> Disk {
         Disk {
@@ -51,7 +48,7 @@ impl Disk {
     }
 
     #[expect(clippy::expect_used, reason = "a node lives while a name or a handle refers to it; see crash")]
-    fn file(&mut self, node: NodeId) -> &mut FileData {
+    pub(super) fn file(&mut self, node: NodeId) -> &mut FileData {
         self.files.get_mut(&node).expect("an open file has its data")
     }
 
@@ -181,26 +178,6 @@ impl Disk {
         let seq = self.next_seq();
         self.resize(node, |file| file.set_len(len, seq));
         Ok(())
-    }
-
-    pub(super) fn moment(&mut self, node: NodeId) -> FileMoment {
-        self.file(node).moment()
-    }
-
-    pub(super) fn sync(&mut self, node: NodeId, moment: FileMoment) {
-        self.file(node).sync(moment);
-    }
-
-    /// What was written last to `at..at + len` is durable.
-    pub(super) fn sync_range(&mut self, node: NodeId, at: u64, len: u64) {
-        self.file(node).sync_range(at, len);
-    }
-
-    pub(super) fn sync_failed(&mut self, node: NodeId, moment: &FileMoment, is_direct: bool, rng: &mut Rng) {
-        match is_direct {
-            true => self.file(node).sync_failed_direct(moment, rng),
-            false => self.file(node).sync_failed(moment),
-        }
     }
 
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
@@ -375,13 +352,7 @@ impl Disk {
         let node = self.names.find(path)?;
         let file = self.files.get(&node).ok_or_else(|| errno(libc::EISDIR))?;
         assert!(at < file.len && bit < 8, "bit {bit} of byte {at} is not inside {} bytes", file.len);
-        self.flip_bit_of(node, at, bit);
+        self.file(node).flip_bit(at, bit);
         Ok(())
-    }
-
-    /// The same for a file that is open.
-    pub(super) fn flip_bit_of(&mut self, node: NodeId, at: u64, bit: u8) {
-        let file = self.file(node);
-        file.flip_bit(at, bit);
     }
 }

@@ -5,7 +5,8 @@
 //! ```
 
 use super::super::ConnId;
-use super::net::{Conn, Net, OUTBOX_BYTES_MAX, os, take_front};
+use super::errno;
+use super::net::{Conn, Net, OUTBOX_BYTES_MAX, take_front};
 use crate::time::Mono;
 use std::collections::VecDeque;
 use std::io;
@@ -59,7 +60,7 @@ impl Net {
             self.listeners.iter().filter(|(_, listener)| listener.machine == to.0 && hears(listener.address));
         let listeners: Vec<u32> = listeners.map(|(id, _)| *id).collect();
         if listeners.is_empty() {
-            return Err(os(libc::ECONNREFUSED));
+            return Err(errno(libc::ECONNREFUSED));
         }
         // Listeners at one address share its connections.
         let listener = listeners[self.next as usize % listeners.len()];

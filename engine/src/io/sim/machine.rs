@@ -55,7 +55,7 @@ pub(super) struct Machine {
     next_handle: u32,
 }
 
-fn joined(bufs: &[Slice]) -> Vec<u8> {
+pub(super) fn joined(bufs: &[Slice]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(bufs.iter().map(|buf| buf.len()).sum());
     bufs.iter().for_each(|buf| bytes.extend_from_slice(buf));
     bytes
@@ -112,7 +112,7 @@ impl Machine {
         match op {
             Op::SyncData { file } => {
                 let node = self.handle(*file).node;
-                Covered::Data(self.disk.moment(node))
+                Covered::Data(self.disk.file(node).moment())
             }
             Op::SyncDir { .. } => Covered::Names(self.disk.names.moment()),
             _ => Covered::Nothing,
@@ -146,7 +146,8 @@ impl Machine {
                 let (node, mode) = (self.handle(*file).node, self.handle(*file).mode);
                 let is_direct = matches!(mode, OpenMode::WriteDirect | OpenMode::CreateDirect);
                 self.unflushed.extend(self.disk.paths_of(&BTreeSet::from([node])));
-                self.disk.sync_failed(node, moment, is_direct, rng);
+                let data = self.disk.file(node);
+                if is_direct { data.sync_failed_direct(moment, rng) } else { data.sync_failed(moment) }
             }
             (Op::WriteV { .. } | Op::WriteSynced { .. }, _) if code == libc::EIO => self.tear(op, rng),
             _ => {}
@@ -210,13 +211,13 @@ impl Machine {
                 let node = self.handle(*file).node;
                 let (at, bytes) = (*at, joined(bufs));
                 self.write(node, at, &bytes, rng)?;
-                self.disk.sync_range(node, at, bytes.len() as u64);
+                self.disk.file(node).sync_range(at, bytes.len() as u64);
                 return Ok(bytes.len() as u32);
             }
             Op::SyncData { file } => {
                 let node = self.handle(*file).node;
                 let Covered::Data(moment) = covered else { unreachable!("taken when it was submitted") };
-                self.disk.sync(node, moment);
+                self.disk.file(node).sync(moment);
             }
             Op::Allocate { file, at, len } => {
                 let node = self.handle(*file).node;
@@ -263,7 +264,7 @@ impl Machine {
             Some(Chance::BitFlip) => {
                 self.disk.write(node, at, bytes, capacity)?;
                 let (byte, bit) = (at + rng.below(len.max(1)), rng.below(8) as u8);
-                self.disk.flip_bit_of(node, byte, bit);
+                self.disk.file(node).flip_bit(byte, bit);
             }
             Some(Chance::LatentSector) => {
                 self.disk.write(node, at, bytes, capacity)?;

@@ -41,6 +41,10 @@ use world::World;
 /// The wall clock of every world at its start: 14 November 2023, 22:13:20 UTC.
 const WALL_START_MS: i64 = 1_700_000_000_000;
 
+fn errno(code: i32) -> io::Error {
+    io::Error::from_raw_os_error(code)
+}
+
 /// A simulated world as one of its machines: what is said of a disk, a wall clock, faults or a process is about this machine, time
 /// is everybody's. Clones are the same machine.
 #[derive(Clone)]
@@ -263,7 +267,7 @@ impl SimWorld {
         let mut here = self.here_mut();
         let node = here.disk.names.find(path.as_ref())?;
         if here.disk.names.is_folder(node) {
-            return Err(io::Error::from_raw_os_error(libc::EISDIR));
+            return Err(errno(libc::EISDIR));
         }
         let len = here.disk.len(node) as usize;
         here.disk.read(node, 0, len)
@@ -295,7 +299,7 @@ impl SimWorld {
     /// Connects to a listener of this world; fails with ECONNREFUSED when nobody listens there any more.
     pub fn connect(&self, listener: ListenerId) -> io::Result<SimPeer> {
         let mut world = self.world.borrow_mut();
-        let conn = world.net.connect(listener).ok_or_else(|| io::Error::from_raw_os_error(libc::ECONNREFUSED))?;
+        let conn = world.net.connect(listener).ok_or_else(|| errno(libc::ECONNREFUSED))?;
         world.match_accepts();
         Ok(SimPeer { world: self.clone(), conn })
     }
@@ -310,9 +314,7 @@ pub struct SimPeer {
 impl SimPeer {
     /// Sends bytes; they arrive in pieces as time passes.
     pub fn write(&self, bytes: &[u8]) {
-        let mut world = self.world.world.borrow_mut();
-        world.net.peer_write(self.conn, bytes);
-        world.plan_step(self.conn);
+        self.change(|conn| conn.wire.extend(bytes));
     }
 
     /// Takes up to `max` bytes that the node has sent.
@@ -334,13 +336,11 @@ impl SimPeer {
 
     /// Nothing of what this end sends arrives before `to_node`, nothing of what the node sends before `to_peer`.
     pub fn hold(&self, to_node: Mono, to_peer: Mono) {
-        let mut world = self.world.world.borrow_mut();
-        if let Some(conn) = world.net.peer_conn(self.conn) {
+        self.change(|conn| {
             (conn.to_node_held, conn.to_peer_held) = (to_node, to_peer);
             // The look that is planned may be too late by now.
             conn.planned = false;
-        }
-        world.plan_step(self.conn);
+        });
     }
 
     /// Sends no more; the node reads what is under way and then the end.

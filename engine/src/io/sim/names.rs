@@ -3,6 +3,7 @@
 //! A change is durable once the folder it touches was synced; a sync takes along earlier changes to the same names, so
 //! that no name comes back from the dead. A crash keeps a prefix of the rest, as a journal would, often an empty one.
 
+use super::errno;
 use super::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -48,10 +49,6 @@ pub(super) struct Names {
     links: BTreeMap<NodeId, PathBuf>,
     pending: Vec<Change>,
     last_seq: u64,
-}
-
-fn errno(code: i32) -> io::Error {
-    io::Error::from_raw_os_error(code)
 }
 
 fn parts(path: &Path) -> Vec<String> {
@@ -298,14 +295,7 @@ mod tests {
         names.add_folder(key(&names, "/a"), 1);
         names.put(key(&names, "/a/x"), 3);
         names.sync(1, names.moment());
-        let lost = (0..20).any(|seed| {
-            let mut copy = Names::new();
-            std::mem::swap(&mut copy, &mut names);
-            let reached = copy.crash(&mut Rng::new(seed));
-            let lost = !reached.contains(&3);
-            names = copy;
-            lost
-        });
+        let lost = (0..20).any(|seed| !names.crash(&mut Rng::new(seed)).contains(&3));
         assert!(lost);
     }
 }

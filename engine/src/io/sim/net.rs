@@ -7,6 +7,7 @@
 
 use super::super::{ConnId, Done, ListenerId, Op, RecvInto, Token};
 use super::datagrams::DatagramSockets;
+use super::errno;
 use super::far::Far;
 use super::rng::Rng;
 use super::world::End;
@@ -124,7 +125,7 @@ impl Conn {
         let waiting = self.recv.as_mut()?;
         let Op::Recv { into, .. } = &mut waiting.op else { unreachable!("only receives wait here") };
         if self.reset {
-            return self.recv.take().map(|waiting| waiting.done(Err(os(libc::ECONNRESET))));
+            return self.recv.take().map(|waiting| waiting.done(Err(errno(libc::ECONNRESET))));
         }
         if !self.node_closed && !self.inbox.is_empty() {
             if matches!(into, RecvInto::Any) {
@@ -146,7 +147,7 @@ impl Conn {
         let Op::Send { bufs, .. } = &waiting.op else { unreachable!("only sends wait here") };
         if self.reset || self.node_closed || self.peer_closed && self.outbox.len() >= OUTBOX_BYTES_MAX {
             let code = if self.reset { libc::ECONNRESET } else { libc::EPIPE };
-            return self.send.take().map(|waiting| waiting.done(Err(os(code))));
+            return self.send.take().map(|waiting| waiting.done(Err(errno(code))));
         }
         let whole: usize = bufs.iter().map(|buf| buf.len()).sum();
         let room = OUTBOX_BYTES_MAX.saturating_sub(self.outbox.len());
@@ -173,10 +174,6 @@ fn copy_range(bufs: &[Slice], from: usize, count: usize, out: &mut VecDeque<u8>)
         skip -= begin;
         left -= end - begin;
     }
-}
-
-pub(super) fn os(code: i32) -> io::Error {
-    io::Error::from_raw_os_error(code)
 }
 
 /// A random share of `count`, at least 1: mostly what a segment or some of them hold, sometimes a few bytes.
@@ -313,12 +310,6 @@ impl Net {
         }
     }
 
-    pub(super) fn peer_write(&mut self, conn: ConnId, bytes: &[u8]) {
-        if let Some(conn) = self.peer_conn(conn) {
-            conn.wire.extend(bytes);
-        }
-    }
-
     /// A connection changes its driver only when nothing is pending on it.
     pub(super) fn assert_idle(&mut self, conn: ConnId) {
         let conn = self.conn(conn);
@@ -345,10 +336,7 @@ impl Net {
                 return listener.accepts.remove(index);
             }
         }
-        let received = self
-            .conns
-            .values_mut()
-            .find_map(|conn| if conn.recv.as_ref().is_some_and(&ours) { conn.recv.take() } else { None });
+        let received = self.conns.values_mut().find_map(|conn| conn.recv.take_if(|waiting| ours(waiting)));
         received.or_else(|| self.datagrams.cancel(driver, token))
     }
 

@@ -42,6 +42,7 @@ impl Waker for SimWaker {
 }
 
 /// What the world knows of one driver.
+#[derive(Default)]
 pub(super) struct DriverState {
     pub(super) machine: usize,
     pub(super) alive: bool,
@@ -126,14 +127,7 @@ impl World {
 
     pub(super) fn add_driver(&mut self, machine: usize) -> usize {
         self.machines[machine].is_up = true;
-        self.drivers.push(DriverState {
-            machine,
-            alive: true,
-            ready: Vec::new(),
-            waker: Arc::default(),
-            peers: Vec::new(),
-            parked: None,
-        });
+        self.drivers.push(DriverState { machine, alive: true, ..DriverState::default() });
         self.drivers.len() - 1
     }
 

@@ -199,8 +199,10 @@ impl Disk {
             Some(there) if self.names.is_folder(there) && !self.names.is_empty_folder(there) => {
                 return Err(errno(libc::ENOTEMPTY));
             }
-            _ => self.names.rename(from, to, node),
+            Some(_) => self.lost_a_name(),
+            None => {}
         }
+        self.names.rename(from, to, node);
         Ok(())
     }
 
@@ -336,11 +338,10 @@ impl Disk {
         }
         let node = self.open(path, OpenMode::Write)?;
         let seq = self.next_seq();
-        let file = self.file(node);
-        file.set_len(0, seq);
+        self.resize(node, |file| file.set_len(0, seq));
         let seq = self.next_seq();
+        self.resize(node, |file| file.write(0, bytes, seq, || true));
         let file = self.file(node);
-        file.write(0, bytes, seq, || true);
         let moment = file.moment();
         file.sync(moment);
         self.names.sync_all();
@@ -354,5 +355,23 @@ impl Disk {
         assert!(at < file.len && bit < 8, "bit {bit} of byte {at} is not inside {} bytes", file.len);
         self.file(node).flip_bit(at, bit);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn used_space_follows_planted_and_replaced_files() {
+        let (mut disk, old, new) = (Disk::new(), Path::new("/old"), Path::new("/new"));
+        disk.plant(old, &[1; 2 * BLOCK]).unwrap();
+        assert_eq!(disk.used(), 2 * BLOCK as u64);
+
+        disk.plant(new, &[2; BLOCK]).unwrap();
+        assert_eq!(disk.used(), 3 * BLOCK as u64);
+
+        disk.rename(new, old).unwrap();
+        assert_eq!(disk.used(), BLOCK as u64);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::pass::CleanError;
 use super::throttle::Throttle;
-use crate::io::{Op, OpenMode};
+use crate::io::Op;
 use crate::log::config::LogConfig;
 use crate::log::files::OpenFile;
 use crate::log::index::{Indexed, SegmentIndex};
@@ -42,8 +42,7 @@ impl Output {
         let made = async {
             // What an earlier attempt left.
             tasks::unlink(io, &path).await?;
-            let mode = if io.caps().direct { OpenMode::CreateDirect } else { OpenMode::Write };
-            OpenFile::open(io, &path, mode).await
+            OpenFile::open(io, &path, tasks::create_mode(io)).await
         };
         let file = made.await.map_err(|error| CleanError::Io { file: path.clone(), error })?;
         let staged = Buf::with_capacity(WRITE_BYTES);
@@ -73,15 +72,7 @@ impl Output {
         let Some(raw) = batch.first_chunk() else { unreachable!("a batch has a header") };
         let header = BatchHeader::decode(raw);
         let max_timestamp = BatchView::parse(batch).map_or(header.max_timestamp, |(view, _)| view.largest_timestamp());
-        let indexed = Indexed {
-            header: raw,
-            base_offset: header.base_offset,
-            last_offset: header.last_offset(),
-            leader_epoch: header.leader_epoch,
-            max_timestamp,
-            offset_of_max_timestamp: header.last_offset(),
-            len: batch.len(),
-        };
+        let indexed = Indexed { max_timestamp, ..Indexed::of(raw, &header, batch.len()) };
         self.index.note(&indexed, self.interval_bytes);
         let mut rest = batch;
         while !rest.is_empty() {

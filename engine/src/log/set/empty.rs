@@ -56,11 +56,10 @@ impl LogSet {
         LogSet::restart_relocation(log);
         self.held -= log.tail.reset(Vec::new());
         self.unwritten -= log.writers.iter_mut().map(Writer::forget_unwritten).sum::<u64>();
-        self.files.borrow_mut().forget_log(id);
-        self.indexes.borrow_mut().forget_log(id);
+        self.forget_cached(id);
         // Their old batches may lie above the new start, where a start would take them for new ones.
         if !marks::planted!("engine: recycle the files of a log that was emptied") {
-            self.unlink_all(log.recycled.drain(..).chain(log.prepared.take().map(|made| made.path)).collect());
+            self.unlink_all(log.take_spares());
         }
         log.segments.drain(..).for_each(|segment| segment.alive.set(false));
         log.writers.clear();
@@ -126,9 +125,7 @@ impl LogSet {
 
 /// Makes room for the checkpoint. As in retention, segments that go oldest first need none.
 async fn remove_all_but_newest(io: &Io, dir: &Path) -> io::Result<()> {
-    let base = |name: &str| if let FileKind::Segment(base) = FileKind::of(name) { Some(base) } else { None };
-    let mut bases: Vec<i64> = tasks::list(io, dir).await?.iter().filter_map(|entry| base(&entry.name)).collect();
-    bases.sort_unstable();
+    let mut bases = names::offsets(&tasks::list(io, dir).await?, FileKind::Segment);
     bases.pop();
     for base in bases {
         remove_segment(io, dir, base).await?;
@@ -147,19 +144,15 @@ async fn remove_segment(io: &Io, dir: &Path, base: i64) -> io::Result<()> {
 
 /// Removes the segments and all that speaks of them. Goes by the folder: it may still hold segments that left the log earlier.
 async fn remove_contents(io: &Io, dir: &Path, stray: Option<&Path>) -> io::Result<()> {
-    let mut bases = Vec::new();
-    for entry in tasks::list(io, dir).await? {
+    let entries = tasks::list(io, dir).await?;
+    for entry in &entries {
         let kind = FileKind::of(&entry.name);
-        if let FileKind::Segment(base) = kind {
-            bases.push(base);
-        } else if matches!(kind, FileKind::Snapshot(_) | FileKind::KafkaEpochs) || names::is_kafka_snapshot(&entry.name)
-        {
-            tasks::unlink(io, &dir.join(entry.name)).await?;
+        if matches!(kind, FileKind::Snapshot(_) | FileKind::KafkaEpochs) || names::is_kafka_snapshot(&entry.name) {
+            tasks::unlink(io, &dir.join(&entry.name)).await?;
         }
     }
     tasks::sync_dir(io, dir).await?;
-    bases.sort_unstable();
-    for &base in bases.iter().rev() {
+    for base in names::offsets(&entries, FileKind::Segment).into_iter().rev() {
         if let Some(stray) = stray {
             aside::keep_segment(io, &names::segment(dir, base), stray).await?;
         }

@@ -75,8 +75,7 @@ impl LogSet {
         let partition = (log.uid, log.partition, id);
         self.held -= freed;
         self.unwritten -= unwritten;
-        self.files.borrow_mut().forget_log(id);
-        self.indexes.borrow_mut().forget_log(id);
+        self.forget_cached(id);
         self.leaving.folders.insert((dir, id));
         self.leaving.partitions.insert(partition);
         self.is_short_no_more(id);
@@ -88,7 +87,7 @@ impl LogSet {
         log.health = Health::Deleting { started: true };
         log.writers.clear();
         let copy = log.relocation.take().map(|moving| moving.folder().to_owned());
-        let spares: Vec<_> = log.recycled.drain(..).chain(log.prepared.take().map(|made| made.path)).collect();
+        let spares = log.take_spares();
         let (io, from) = (self.io.clone(), log.name.dir.clone());
         let (uid, partition) = (log.uid, log.partition);
         let to = match log.leaves {
@@ -161,30 +160,24 @@ async fn rename_folder(io: &Io, (from, to): (&Path, &Path), uid: &[u8; 16], part
     // The log may have been moved away from here and back a moment ago.
     remove_folder(io, to).await?;
     tasks::rename(io, from, to).await?;
-    tasks::sync_dir_surely(io, from.parent().unwrap_or(Path::new("."))).await
+    tasks::sync_dir_surely(io, names::parent(from)).await
 }
 
 /// Removes a folder and all that is in it; one that is not there is fine.
 pub(in crate::log) async fn remove_folder(io: &Io, folder: &Path) -> io::Result<()> {
     let mut folders = vec![folder.to_owned()];
     while let Some(inner) = folders.last().cloned() {
-        let entries = match tasks::list(io, &inner).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            listed => listed?,
-        };
+        let Some(entries) = tasks::if_exists(tasks::list(io, &inner).await)? else { return Ok(()) };
         for entry in entries {
             let path = inner.join(entry.name);
             // A link goes, and what it leads to stays: that may be anybody's.
             if entry.is_dir && !entry.is_link { folders.push(path) } else { tasks::unlink(io, &path).await? }
         }
         if folders.last() == Some(&inner) {
-            match io.call(Op::RemoveDir { path: inner }).await.result {
-                // Two logs of one partition leave under the same name, and both make room for it.
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
+            // Two logs of one partition leave under the same name, and both make room for it.
+            tasks::if_exists(io.call(Op::RemoveDir { path: inner }).await.result)?;
             folders.pop();
         }
     }
-    tasks::sync_dir(io, folder.parent().unwrap_or(Path::new("."))).await
+    tasks::sync_dir(io, names::parent(folder)).await
 }

@@ -22,8 +22,7 @@ fn place(racks: &str, topics: usize, partitions: usize, factor: usize) -> Vec<Ve
             .unwrap();
     }
 
-    let placed: Vec<_> =
-        plan.image().topics().flat_map(|topic| &topic.partitions).map(|it| it.replicas.clone()).collect();
+    let placed: Vec<_> = plan.image().partitions().map(|it| it.replicas.clone()).collect();
     for replicas in &placed {
         assert_eq!(BTreeSet::from_iter(replicas).len(), factor, "{racks}: {replicas:?}");
         let spanned = BTreeSet::from_iter(replicas.iter().map(|id| plan.image().rack(*id)));

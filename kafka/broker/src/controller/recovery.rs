@@ -41,7 +41,7 @@ pub fn batches(replay: &Replay, lost: &[i32], end: OffsetAndEpoch) -> Vec<u8> {
     let image = replay.image();
     // The next controller would abort these records together with an open transaction.
     let mut records = Vec::from_iter(replay.is_in_transaction().then(|| AbortTransactionRecord::default().into()));
-    for old in image.topics().flat_map(|topic| &topic.partitions) {
+    for old in image.partitions() {
         let last_epoch = first_epoch(generation_of(old.leader_epoch) + 1).wrapping_sub(1);
         let leader_epoch =
             old.leader_epoch.saturating_add(LEADER_EPOCH_GAP).min(last_epoch - LEADER_EPOCH_GAP).max(old.leader_epoch);

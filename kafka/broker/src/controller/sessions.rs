@@ -165,7 +165,7 @@ impl Sessions {
             self.of(*id).is_some_and(|it| it.expires_ms <= now_ms || (image.is_ringlog(*id) && is_overdue(it)))
         };
         while !expired.is_empty() && !marks::planted!("controller: elect a last leader that came back empty") {
-            let mut isrs = image.topics().flat_map(|topic| &topic.partitions).map(|partition| &partition.isr);
+            let mut isrs = image.partitions().map(|partition| &partition.isr);
             let is_split = |isr: &[i32]| (1..isr.len()).contains(&isr.iter().filter(|id| expired.contains(id)).count());
             let Some(waiting) = isrs.find(|isr| is_split(isr) && isr.iter().all(is_silent)) else { break };
             expired.retain(|id| !waiting.contains(id));

@@ -21,7 +21,7 @@ pub fn may_go_on(kafka: &Replay, node: i32) -> bool {
     let (quorum, members) = (image.quorum(), image.members());
     let voters = quorum.voters().into_iter().map(|(id, _)| id).chain(quorum.electorate().iter().copied());
     let registered = members.brokers.keys().chain(members.controllers.keys());
-    let replicas = image.topics().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.replicas);
+    let replicas = image.partitions().flat_map(|partition| &partition.replicas);
     let is_only_node = voters.chain(registered.chain(replicas).copied()).all(|id| id == node);
     let is_known = image.version() == 0 || METADATA_VERSIONS.contains(&image.metadata_version());
     is_only_node && is_known && kafka.is_understood() && quorum.epoch < i32::MAX

@@ -290,6 +290,11 @@ impl MetadataImage {
         self.topics.values()
     }
 
+    /// All partitions, by topic name and index.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = &PartitionImage> {
+        self.topics().flat_map(|topic| &topic.partitions)
+    }
+
     /// The topics from that name on, by name.
     pub fn topics_from(&self, name: &str) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topics.range::<str, _>((Bound::Included(name), Bound::Unbounded)).map(|(_, topic)| topic)

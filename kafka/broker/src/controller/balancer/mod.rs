@@ -176,7 +176,7 @@ impl Controller {
                 self.sessions.of(id).is_none() && self.balancer.down_ms(id, now_ms) >= UNREGISTER_AFTER_MS;
             if has_stopped
                 && plan.image().broker(id).is_some()
-                && partitions(image).all(|it| !it.replicas.contains(&id))
+                && image.partitions().all(|it| !it.replicas.contains(&id))
             {
                 tracing::info!("unregistering broker {id}, which is decommissioned and has stopped");
                 plan.unregister_broker(id);
@@ -219,7 +219,7 @@ impl Balancer {
             Some(job) if job.task == Task::Automatic && !settings.is_enabled => {
                 self.mover.clear_queue();
                 self.mover.watch(plan, &self.inputs.brokers, now_ms);
-                if !partitions(plan.image()).any(is_moving) {
+                if !plan.image().partitions().any(is_moving) {
                     end(plan, job);
                 }
                 return;
@@ -291,7 +291,7 @@ impl Balancer {
         // Partitions may have been created or reassigned since the plan's snapshot.
         let is_reached = match &job.task {
             Task::Decommission(nodes) => {
-                partitions(plan.image()).flat_map(|it| &it.replicas).all(|id| !nodes.contains(id))
+                plan.image().partitions().flat_map(|it| &it.replicas).all(|id| !nodes.contains(id))
             }
             Task::ReplicationFactor(topic, factor) => plan
                 .image()
@@ -341,10 +341,6 @@ impl Balancer {
 fn end(plan: &mut Plan, job: &Job) {
     tracing::info!("balancer: the job `{}` is complete", job.task);
     plan.end_job(job);
-}
-
-fn partitions(image: &MetadataImage) -> impl Iterator<Item = &PartitionImage> {
-    image.topics().flat_map(|topic| &topic.partitions)
 }
 
 fn is_voter(image: &MetadataImage, id: i32) -> bool {

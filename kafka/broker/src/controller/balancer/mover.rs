@@ -2,7 +2,7 @@
 //!
 //! If all ran at once, none would finish early, and the new records of all of them would count against the throttle.
 
-use super::{is_moving, partitions};
+use super::is_moving;
 use crate::controller::elect::Election;
 use crate::controller::limits::{MOVES_PER_TICK_MAX, RELEASE_MS};
 use crate::controller::plan::Plan;
@@ -162,9 +162,9 @@ impl Mover {
         self.adopt(Queue::default(), Vec::new());
         let image = plan.image().clone();
         let reverted =
-            partitions(&image).filter(|it| is_moving(it) && revert(plan, it)).take(MOVES_PER_TICK_MAX).count();
+            image.partitions().filter(|it| is_moving(it) && revert(plan, it)).take(MOVES_PER_TICK_MAX).count();
 
-        let is_done = !partitions(plan.image()).any(is_moving);
+        let is_done = !plan.image().partitions().any(is_moving);
         self.stall = (reverted == 0 && !is_done)
             .then(|| "reverting the remaining reassignments would go below min.insync.replicas".to_owned());
         is_done

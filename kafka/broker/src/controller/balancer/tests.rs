@@ -87,7 +87,7 @@ impl Rig {
 
     fn by_broker(&self, counts: impl Fn(&PartitionImage, i32) -> bool) -> Vec<usize> {
         let image = self.controller.newest();
-        image.brokers().into_iter().map(|id| partitions(image).filter(|it| counts(it, id)).count()).collect()
+        image.brokers().into_iter().map(|id| image.partitions().filter(|it| counts(it, id)).count()).collect()
     }
 
     fn replicas(&self) -> Vec<usize> {
@@ -121,7 +121,7 @@ fn register(plan: &mut Plan, broker_id: i32, rack: char) {
 
 fn catch_up(plan: &mut Plan, slow: &[i32]) {
     let image = plan.image().clone();
-    for state in partitions(&image) {
+    for state in image.partitions() {
         let is_in_sync = |id: &i32| state.isr.contains(id) || (image.is_active(*id) && !slow.contains(id));
         let proposal = PartitionData {
             partition_index: state.partition_id,
@@ -195,7 +195,7 @@ fn racks_are_repaired() {
     let mut rig = Rig::new("aabb", vec![vec![1, 2], vec![3, 4]]);
     rig.set("balancer.enable", "true").unwrap();
     rig.run(3);
-    assert!(partitions(rig.controller.newest()).all(|it| (it.replicas[0] <= 2) != (it.replicas[1] <= 2)));
+    assert!(rig.controller.newest().partitions().all(|it| (it.replicas[0] <= 2) != (it.replicas[1] <= 2)));
 }
 
 #[test]

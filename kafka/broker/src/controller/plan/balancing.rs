@@ -63,8 +63,7 @@ impl Plan {
             return;
         }
         let image = self.image.clone();
-        let partitions = image.topics().flat_map(|topic| &topic.partitions);
-        let due = partitions.filter(|it| self.substitute_leader(it, it.leader).is_some()).take(REBALANCED_MAX);
+        let due = image.partitions().filter(|it| self.substitute_leader(it, it.leader).is_some()).take(REBALANCED_MAX);
         for old in Vec::from_iter(due) {
             self.change_partition(old, old.clone(), Election::AsNeeded);
         }

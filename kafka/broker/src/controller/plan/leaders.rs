@@ -77,7 +77,7 @@ impl Plan {
     /// Holds the partitions that are `concerned` against the brokers as they are now.
     pub fn elect_all(&mut self, election: Election, mut concerned: impl FnMut(&PartitionImage) -> bool) {
         let before = self.image.clone();
-        for partition in before.topics().flat_map(|topic| &topic.partitions).filter(|partition| concerned(partition)) {
+        for partition in before.partitions().filter(|partition| concerned(partition)) {
             self.change_partition(partition, partition.clone(), election);
         }
     }

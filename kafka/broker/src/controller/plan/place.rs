@@ -44,7 +44,7 @@ impl Placer {
 
         let census = self.census.get_or_insert_with(|| {
             let mut census = Census::default();
-            image.topics().flat_map(|topic| &topic.partitions).for_each(|partition| census.add(&partition.replicas));
+            image.partitions().for_each(|partition| census.add(&partition.replicas));
             census
         });
 

@@ -18,10 +18,9 @@ impl Plan {
     pub(crate) fn register_only_broker(&mut self, incarnation_id: Uuid) {
         let before = self.image.clone();
         let (settings, me) = (before.settings(), before.settings().node_id);
-        let partitions = || before.topics().flat_map(|topic| &topic.partitions);
         let can_replicate = settings.has_inter_broker_listener();
         let is_registered = before.broker(me).is_some_and(|own| own.incarnation_id == incarnation_id);
-        if is_registered || before.has_peers() || (can_replicate && partitions().any(|it| it.replicas != [me])) {
+        if is_registered || before.has_peers() || (can_replicate && before.partitions().any(|it| it.replicas != [me])) {
             return;
         }
 
@@ -33,7 +32,7 @@ impl Plan {
         // A follower region may have fetched records that a crash has lost, and finds that out by the new leader epoch.
         // So does a share group that has acknowledged them.
         let needs_epoch = can_replicate || before.topic(SHARE_STATE_TOPIC).is_some();
-        for own in partitions().filter(|it| it.leader != me || it.replicas != [me] || needs_epoch) {
+        for own in before.partitions().filter(|it| it.leader != me || it.replicas != [me] || needs_epoch) {
             let change = PartitionChangeRecord {
                 topic_id: own.topic_id,
                 partition_id: own.partition_id,

@@ -40,8 +40,7 @@ impl MetadataImage {
 
     /// Whether no other node has a part in the cluster, has a replica, or is known to follow it from another region.
     pub fn is_cluster_of(&self, node_id: i32) -> bool {
-        let mut partitions = self.topics().flat_map(|topic| &topic.partitions);
-        !self.names_peer_of(node_id) && self.round().is_none() && partitions.all(|it| it.replicas == [node_id])
+        !self.names_peer_of(node_id) && self.round().is_none() && self.partitions().all(|it| it.replicas == [node_id])
     }
 
     fn names_peer_of(&self, node_id: i32) -> bool {

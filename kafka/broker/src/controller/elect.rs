@@ -39,17 +39,8 @@ pub fn elect(
     decide(image, topic, old, new, election, None)
 }
 
-/// What becomes of `old` under the chosen leader, whose broker is active.
-pub(super) fn install(
-    image: &MetadataImage,
-    topic: &TopicImage,
-    old: &PartitionImage,
-    choice: &Choice,
-) -> PartitionImage {
-    decide(image, topic, old, old.clone(), Election::AsNeeded, Some(choice))
-}
-
-fn decide(
+/// The same, under the leader that `choice` names, if any. Its broker is active.
+pub(super) fn decide(
     image: &MetadataImage,
     topic: &TopicImage,
     old: &PartitionImage,

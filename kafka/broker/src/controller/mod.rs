@@ -19,6 +19,7 @@ pub use crate::random;
 use crate::io::ShardId;
 use crate::metadata::MetadataImage;
 use crate::metadata::batches::NO_TIMESTAMP;
+use crate::metadata::image::RECOVERING;
 use crate::metadata::record::{self, Record};
 use plan::Plan;
 use protocol::batch::BatchBuilder;
@@ -164,7 +165,8 @@ impl Controller {
         let (records, image) = plan.finish()?;
         let ticket = ChangeTicket(self.next_ticket);
         self.next_ticket += 1;
-        let is_unclean = |record: &&crate::metadata::record::Record| matches!(record, crate::metadata::record::Record::PartitionChange(it) if it.leader_recovery_state == crate::metadata::image::RECOVERING);
+        let is_unclean =
+            |record: &&Record| matches!(record, Record::PartitionChange(it) if it.leader_recovery_state == RECOVERING);
         self.unclean_elections += records.iter().filter(is_unclean).count() as u64;
         let batch = encode_batch(&self.newest, &records);
         self.newest = Arc::new(image);

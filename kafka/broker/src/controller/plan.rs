@@ -304,26 +304,26 @@ impl Plan {
         let partitions =
             partitions.or(self.image.brokers_setting(ensemble::PARTITIONS)).unwrap_or(settings.num_partitions);
         let brokers = self.image.brokers().len();
-        let bad_factor = |message: String| Err(Rejection::new(ErrorCode::InvalidReplicationFactor, message));
-        match usize::try_from(factor) {
-            Err(_) | Ok(0) => {
-                bad_factor("Replication factor must be larger than 0, or -1 to use the default value.".to_owned())
-            }
-            Ok(factor) if factor > brokers => bad_factor(format!(
+
+        let Ok(factor @ 1..) = usize::try_from(factor) else {
+            let message = "Replication factor must be larger than 0, or -1 to use the default value.";
+            return Err(Rejection::new(ErrorCode::InvalidReplicationFactor, message));
+        };
+        if factor > brokers {
+            let message = format!(
                 "Unable to replicate the partition {factor} time(s): The target replication factor of {factor} cannot be \
                  reached because only {brokers} broker(s) are registered."
-            )),
-            Ok(factor) => match usize::try_from(partitions) {
-                Err(_) | Ok(0) => {
-                    let message = "Number of partitions was set to an invalid non-positive value.";
-                    Err(Rejection::new(ErrorCode::InvalidPartitions, message))
-                }
-                Ok(partitions) if partitions > PARTITIONS_PER_REQUEST_MAX => {
-                    Err(Rejection::new(ErrorCode::PolicyViolation, TOO_MANY_PARTITIONS))
-                }
-                Ok(partitions) => self.placer.place(&self.image, factor, 0..partitions),
-            },
+            );
+            return Err(Rejection::new(ErrorCode::InvalidReplicationFactor, message));
         }
+        let Ok(partitions @ 1..) = usize::try_from(partitions) else {
+            let message = "Number of partitions was set to an invalid non-positive value.";
+            return Err(Rejection::new(ErrorCode::InvalidPartitions, message));
+        };
+        if partitions > PARTITIONS_PER_REQUEST_MAX {
+            return Err(Rejection::new(ErrorCode::PolicyViolation, TOO_MANY_PARTITIONS));
+        }
+        self.placer.place(&self.image, factor, 0..partitions)
     }
 
     /// Checks replicas that a client chose. Every partition of a topic has as many as the first, or as `factor` says.

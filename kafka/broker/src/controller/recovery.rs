@@ -4,13 +4,13 @@
 //! is given out again, and no ISR is believed where surviving logs can be compared instead.
 
 use crate::config::Values;
-use crate::metadata::batches::NO_TIMESTAMP;
+use crate::metadata::batches::{Batches, NO_TIMESTAMP};
 use crate::metadata::record::{self, Record};
 use crate::metadata::region::{first_epoch, generation_of};
 use crate::metadata::replay::Replay;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::settings::{BrokerSettings, ClusterSettings};
-use protocol::batch::{BatchBuilder, BatchView, Limits};
+use protocol::batch::{BatchView, Limits};
 use protocol::messages::AbortTransactionRecord;
 use protocol::metadata_record::MetadataRecord;
 use raft::OffsetAndEpoch;
@@ -57,15 +57,11 @@ pub fn batches(replay: &Replay, lost: &[i32], end: OffsetAndEpoch) -> Vec<u8> {
     }
     records.push(record::producer_ids(image.next_producer_id().saturating_add(PRODUCER_ID_GAP)));
 
-    let mut bytes = Vec::new();
-    for (records, offset) in records.chunks(BATCH_RECORDS).zip((end.offset..).step_by(BATCH_RECORDS)) {
-        let mut builder = BatchBuilder::new().position(offset, end.epoch);
-        for record in records {
-            builder.append(NO_TIMESTAMP, None, Some(&record::encode(record, image.metadata_version())), &[]);
-        }
-        bytes.extend(builder.build());
+    let mut out = Batches::new(end.offset, end.epoch, NO_TIMESTAMP);
+    for records in records.chunks(BATCH_RECORDS) {
+        out.data(records.iter().cloned(), image.metadata_version());
     }
-    bytes
+    out.bytes
 }
 
 /// The surviving replicas whose logs must all be [compared](super::compare) before one leads, in ascending order.

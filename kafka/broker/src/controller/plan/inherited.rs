@@ -19,6 +19,15 @@ impl Dropped {
         *self.0.entry(setting).or_default() += 1;
     }
 
+    /// Returns the valid settings, and notes the others.
+    fn keep_valid(&mut self, values: Option<&Values>, is_valid: impl Fn(&str, &str) -> bool) -> Values {
+        let mut values = values.cloned().unwrap_or_default();
+        for (key, value) in values.extract_if(.., |key, value| !is_valid(key, value)) {
+            self.note(format!("{key}={value}"));
+        }
+        values
+    }
+
     /// For people; `None` where everything counts.
     pub(super) fn text(&self) -> Option<String> {
         let one = |(setting, count): (&String, &usize)| match count {
@@ -32,15 +41,7 @@ impl Dropped {
 
 /// What a topic of Kafka's gets here of its own settings.
 pub(super) fn of_topic(kafka: &MetadataImage, name: &str, dropped: &mut Dropped) -> Values {
-    let mut values = kafka.configs(ResourceType::Topic, name).cloned().unwrap_or_default();
-    values.retain(|key, value| {
-        let counts = topic::validate(key, value).is_ok();
-        if !counts {
-            dropped.note(format!("{key}={value}"));
-        }
-        counts
-    });
-    values
+    dropped.keep_valid(kafka.configs(ResourceType::Topic, name), |key, value| topic::validate(key, value).is_ok())
 }
 
 /// What was set for one broker, or for all where `broker` is empty. Values are not shown: some are secrets.
@@ -60,15 +61,9 @@ pub(super) fn of_broker(kafka: &MetadataImage, broker: &str, dropped: &mut Dropp
 
 /// What was set for a group.
 pub(super) fn of_group(kafka: &MetadataImage, name: &str, layers: Layers<'_>, dropped: &mut Dropped) -> Values {
-    let mut values = kafka.configs(ResourceType::Group, name).cloned().unwrap_or_default();
-    values.retain(|key, value| {
-        let counts = group::validate(layers, &Values::from([(key.clone(), value.clone())])).is_ok();
-        if !counts {
-            dropped.note(format!("{key}={value}"));
-        }
-        counts
-    });
-    values
+    dropped.keep_valid(kafka.configs(ResourceType::Group, name), |key, value| {
+        group::validate(layers, &Values::from([(key.to_owned(), value.to_owned())])).is_ok()
+    })
 }
 
 /// What a subscription to metrics of clients was.

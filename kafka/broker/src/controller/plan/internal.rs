@@ -8,55 +8,48 @@ use super::{Plan, Rejection};
 use crate::config::resource::ResourceType;
 use crate::config::{TopicSettings, Values};
 use crate::metadata::record;
-use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
+use crate::metadata::{INTERNAL_TOPICS, MetadataImage, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 
 /// Whether an internal topic is compacted; `None` for all others, which may be as they like.
 fn must_compact(name: &str) -> Option<bool> {
-    let [offsets, transactions, shares] = INTERNAL_TOPICS else { return None };
     match name {
-        _ if name == *offsets || name == *transactions => Some(true),
-        _ if name == *shares => Some(false),
+        OFFSETS_TOPIC | TRANSACTIONS_TOPIC => Some(true),
+        SHARE_STATE_TOPIC => Some(false),
         _ => None,
     }
 }
 
 /// What an internal topic gets when it is made; nothing for all others.
 pub(crate) fn defaults(image: &MetadataImage, name: &str) -> Values {
-    let own = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+    let fixed = |value: &str| Some(value.to_owned());
     let broker = |key: &'static str| image.layers().broker_value(key).map(|(value, _)| value.into_owned());
-    let taken = |key: &str, from| broker(from).map(|value| (key.to_owned(), value));
-    let [offsets, transactions, shares] = INTERNAL_TOPICS else { return Values::new() };
-    if name == *offsets {
-        let segment_bytes = image.settings().offsets_topic_segment_bytes.max(1 << 20).to_string();
-        let policy = own("cleanup.policy", "compact");
-        Values::from([policy, own("compression.type", "producer"), own("segment.bytes", &segment_bytes)])
-    } else if name == *transactions {
-        let fixed = [
-            own("cleanup.policy", "compact"),
-            own("compression.type", "uncompressed"),
-            own("unclean.leader.election.enable", "false"),
-        ];
-        let isr = taken("min.insync.replicas", "transaction.state.log.min.isr");
-        fixed.into_iter().chain(isr).chain(taken("segment.bytes", "transaction.state.log.segment.bytes")).collect_map()
-    } else if name == *shares {
+    let configs = match name {
+        OFFSETS_TOPIC => vec![
+            ("cleanup.policy", fixed("compact")),
+            ("compression.type", fixed("producer")),
+            ("segment.bytes", Some(image.settings().offsets_topic_segment_bytes.max(1 << 20).to_string())),
+        ],
+        TRANSACTIONS_TOPIC => vec![
+            ("cleanup.policy", fixed("compact")),
+            ("compression.type", fixed("uncompressed")),
+            ("unclean.leader.election.enable", fixed("false")),
+            ("min.insync.replicas", broker("transaction.state.log.min.isr")),
+            ("segment.bytes", broker("transaction.state.log.segment.bytes")),
+        ],
         // Kafka leaves `retention.bytes` to the broker default, which could delete a snapshot that is still needed.
-        let fixed = [
-            own("cleanup.policy", "delete"),
-            own("compression.type", "producer"),
-            own("retention.ms", "-1"),
-            own("retention.bytes", "-1"),
-        ];
-        let isr = taken("min.insync.replicas", "share.coordinator.state.topic.min.isr");
-        fixed
-            .into_iter()
-            .chain(isr)
-            .chain(taken("segment.bytes", "share.coordinator.state.topic.segment.bytes"))
-            .collect_map()
-    } else {
-        Values::new()
-    }
+        SHARE_STATE_TOPIC => vec![
+            ("cleanup.policy", fixed("delete")),
+            ("compression.type", fixed("producer")),
+            ("retention.ms", fixed("-1")),
+            ("retention.bytes", fixed("-1")),
+            ("min.insync.replicas", broker("share.coordinator.state.topic.min.isr")),
+            ("segment.bytes", broker("share.coordinator.state.topic.segment.bytes")),
+        ],
+        _ => Vec::new(),
+    };
+    configs.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect_map()
 }
 
 /// Refuses values of its own that would cost an internal topic what is in it.

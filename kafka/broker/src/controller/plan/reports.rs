@@ -65,32 +65,13 @@ impl Plan {
             let policy = if topic.settings.unclean_leader_election_enable { Policy::Unclean } else { Policy::Clean };
             match compare::choose(&self.replicas(&old, Some(round), sessions, now_ms), policy) {
                 Ok(choice) => self.install(&old, &choice),
-                Err(Wait::SecondCopy(id)) if !std::mem::replace(&mut round.has_warned, true) => tracing::warn!(
-                    "{}-{} stays offline: the log on broker {id} may have lost its last records in a crash. Start another of \
-                     its replicas {:?}, or run an unclean leader election",
-                    topic.name,
-                    key.index,
-                    old.eligible_leader_replicas.iter().flatten().collect::<Vec<_>>()
-                ),
-                Err(Wait::Repair(id)) if !std::mem::replace(&mut round.has_warned, true) => tracing::warn!(
-                    "{}-{} stays offline: its most complete log, on broker {id}, is damaged. Start any of its replicas that are \
-                     down, or run an unclean leader election, which gives up only the unreadable records",
-                    topic.name,
-                    key.index
-                ),
-                Err(Wait::Source(id)) if !std::mem::replace(&mut round.has_warned, true) => tracing::warn!(
-                    "{}-{} stays offline: broker {id} has set its log aside, and has not finished the new copy. Start one of its \
-                     replicas {:?}, or run an unclean leader election",
-                    topic.name,
-                    key.index,
-                    old.eligible_leader_replicas.iter().flatten().collect::<Vec<_>>()
-                ),
-                Err(Wait::Survivor(id)) if !std::mem::replace(&mut round.has_warned, true) => tracing::warn!(
-                    "{}-{} stays offline: the quorum was recovered, and broker {id} may have its newest records. Start or repair that broker, \
-                     unregister it if it is lost, or run an unclean leader election",
-                    topic.name,
-                    key.index
-                ),
+                Err(wait)
+                    if !round.has_warned
+                        && let Some(reason) = offline_reason(wait, &old) =>
+                {
+                    round.has_warned = true;
+                    tracing::warn!("{}-{} stays offline: {reason}", topic.name, key.index);
+                }
                 Err(_) => {}
             }
             true
@@ -161,7 +142,31 @@ impl Plan {
 
     fn install(&mut self, old: &PartitionImage, choice: &Choice) {
         let Some(topic) = self.image.topic_by_id(old.topic_id) else { return };
-        let new = elect::install(&self.image, topic, old, choice);
+        let new = elect::decide(&self.image, topic, old, old.clone(), Election::AsNeeded, Some(choice));
         self.push_partition(old, &new);
     }
+}
+
+/// What the operator is told about a wait that may not end by itself.
+fn offline_reason(wait: Wait, partition: &PartitionImage) -> Option<String> {
+    let eligible = partition.eligible_leader_replicas.as_deref().unwrap_or_default();
+    Some(match wait {
+        Wait::Replicas => return None,
+        Wait::SecondCopy(id) => format!(
+            "the log on broker {id} may have lost its last records in a crash. Start another of its replicas {eligible:?}, \
+             or run an unclean leader election"
+        ),
+        Wait::Repair(id) => format!(
+            "its most complete log, on broker {id}, is damaged. Start any of its replicas that are down, or run an unclean \
+             leader election, which gives up only the unreadable records"
+        ),
+        Wait::Source(id) => format!(
+            "broker {id} has set its log aside, and has not finished the new copy. Start one of its replicas {eligible:?}, \
+             or run an unclean leader election"
+        ),
+        Wait::Survivor(id) => format!(
+            "the quorum was recovered, and broker {id} may have its newest records. Start or repair that broker, \
+             unregister it if it is lost, or run an unclean leader election"
+        ),
+    })
 }

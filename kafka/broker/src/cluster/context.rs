@@ -1,11 +1,10 @@
 //! What a state machine that talks to other nodes borrows from its shard for the duration of one call.
 
-use super::links::{Call, Lane, Links};
+use super::links::{Call, Lane};
 use crate::io::Now;
 use crate::limits::CONTROLLER_WAIT_MS;
 use crate::metadata::MetadataImage;
 use crate::settings::BrokerSettings;
-use crate::store::Chunk;
 use raft::Address;
 
 /// `P` is the machine's own record of what a request is for. It comes back with the response.
@@ -35,7 +34,7 @@ impl<P> Context<'_, P> {
     }
 }
 
-/// The sending side of the shard's [`Links`]. Machines share connections through it without knowing of each other.
+/// The sending side of the shard's [`Links`](super::links::Links). Machines share connections through it without knowing of each other.
 pub(crate) trait Outbound<P> {
     fn call(&mut self, to: &Address, lane: Lane, call: Call, purpose: P, deadline_ms: u64);
     fn refuse(&mut self, purpose: P);
@@ -43,30 +42,4 @@ pub(crate) trait Outbound<P> {
     fn fault(&self, to: &Address) -> Option<&str>;
     fn is_rejected(&self, to: &Address, since_ms: u64) -> bool;
     fn is_refused(&self, to: &Address) -> bool;
-}
-
-impl<P, Any: From<P>, C: Chunk> Outbound<P> for Links<Any, C> {
-    fn call(&mut self, to: &Address, lane: Lane, call: Call, purpose: P, deadline_ms: u64) {
-        Links::call(self, to, lane, call, purpose.into(), deadline_ms);
-    }
-
-    fn refuse(&mut self, purpose: P) {
-        Links::refuse(self, purpose.into());
-    }
-
-    fn hang_up(&mut self, unwanted: &dyn Fn(&Address, Lane) -> bool) {
-        Links::hang_up(self, unwanted);
-    }
-
-    fn fault(&self, to: &Address) -> Option<&str> {
-        Links::fault(self, to)
-    }
-
-    fn is_rejected(&self, to: &Address, since_ms: u64) -> bool {
-        Links::is_rejected(self, to, since_ms)
-    }
-
-    fn is_refused(&self, to: &Address) -> bool {
-        Links::is_refused(self, to)
-    }
 }

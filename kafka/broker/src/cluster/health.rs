@@ -45,7 +45,7 @@ pub(crate) struct Watchdog {
     pub(crate) flushed_ms: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Watched {
     path: String,
     health: DirHealth,
@@ -69,14 +69,9 @@ impl Watchdog {
     pub(crate) fn new(dirs: &[LogDir], now_ms: u64) -> Watchdog {
         let watched = |dir: &LogDir| Watched {
             path: dir.path.clone(),
-            health: DirHealth::Healthy,
             due_ms: if dir.is_offline { u64::MAX } else { now_ms },
-            began_ms: None,
-            latency_ms: 0,
-            slow_count: 0,
-            warn_ms: 0,
             last_free: (0, now_ms),
-            failing_since_ms: None,
+            ..Watched::default()
         };
         Watchdog { dirs: dirs.iter().map(watched).collect(), flushed_ms: 0 }
     }

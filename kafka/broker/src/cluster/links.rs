@@ -1,6 +1,7 @@
 //! Requests to other nodes: one connection for each address and lane, made when it is needed, with versions negotiated and a login made first. Each
 //! call ends exactly once. Trying again is the caller's business.
 
+use super::context::Outbound;
 use super::{ClusterEffect, Destination, LinkId};
 use crate::io::Timer;
 use crate::limits::RELOGIN_MS_MIN;
@@ -281,11 +282,6 @@ impl<P, C: Chunk> Links<P, C> {
         self.ended.push_back((purpose, Outcome(body.map_err(|_| CallError::Broken))));
     }
 
-    /// Ends a call for which there is no address.
-    pub(crate) fn refuse(&mut self, purpose: P) {
-        self.ended.push_back((purpose, Outcome(Err(CallError::Refused))));
-    }
-
     fn send(&mut self, id: LinkId) {
         let Some(Link { versions: Some(theirs), login: None, unsent, sent, correlation_id, .. }) =
             self.by_id.get_mut(&id)
@@ -389,15 +385,8 @@ impl<P, C: Chunk> Links<P, C> {
                 ),
             }
         }
-        self.close(
-            id,
-            if error.kind() == io::ErrorKind::ConnectionRefused { CallError::Refused } else { CallError::Broken },
-        );
-    }
-
-    /// What has kept connections to an address from being made for some seconds, if waiting will not mend it.
-    pub(crate) fn fault(&self, to: &Address) -> Option<&str> {
-        self.failing.get(to).filter(|it| it.last_ms >= it.since_ms + WARN_MS)?.fault.as_deref()
+        let error = if failing.is_refused { CallError::Refused } else { CallError::Broken };
+        self.close(id, error);
     }
 
     /// The peer has responded to a step of the handshake.
@@ -409,17 +398,6 @@ impl<P, C: Chunk> Links<P, C> {
         if link.versions.is_some() && link.login.is_none() {
             handshakes.completed_ms = Some(now_ms);
         }
-    }
-
-    /// Whether a broker of another region has responded since `since_ms`, but has admitted no connection. It need not have sent an
-    /// error: after repeated authentication failures, that is delayed for longer than a call waits.
-    pub(crate) fn is_rejected(&self, to: &Address, since_ms: u64) -> bool {
-        self.handshakes.get(to).is_some_and(|it| it.responded_ms >= since_ms && it.completed_ms < Some(since_ms))
-    }
-
-    /// Whether the last attempt to connect to an address found its port closed.
-    pub(crate) fn is_refused(&self, to: &Address) -> bool {
-        self.failing.get(to).is_some_and(|it| it.is_refused)
     }
 
     /// Gives up the connections on which an answer is overdue, and logs in again where a session is about to end.
@@ -449,5 +427,36 @@ impl<P, C: Chunk> Links<P, C> {
         self.effects.push_back(ClusterEffect::Close(id));
         let purposes = link.sent.into_iter().map(|it| it.1).chain(link.unsent.into_iter().map(|it| it.1));
         self.ended.extend(purposes.map(|purpose| (purpose, Outcome(Err(error)))));
+    }
+}
+
+impl<P, Any: From<P>, C: Chunk> Outbound<P> for Links<Any, C> {
+    fn call(&mut self, to: &Address, lane: Lane, call: Call, purpose: P, deadline_ms: u64) {
+        Links::call(self, to, lane, call, purpose.into(), deadline_ms);
+    }
+
+    fn hang_up(&mut self, unwanted: &dyn Fn(&Address, Lane) -> bool) {
+        Links::hang_up(self, unwanted);
+    }
+
+    /// Ends a call for which there is no address.
+    fn refuse(&mut self, purpose: P) {
+        self.ended.push_back((purpose.into(), Outcome(Err(CallError::Refused))));
+    }
+
+    /// What has kept connections to an address from being made for some seconds, if waiting will not mend it.
+    fn fault(&self, to: &Address) -> Option<&str> {
+        self.failing.get(to).filter(|it| it.last_ms >= it.since_ms + WARN_MS)?.fault.as_deref()
+    }
+
+    /// Whether a broker of another region has responded since `since_ms`, but has admitted no connection. It need not have sent an
+    /// error: after repeated authentication failures, that is delayed for longer than a call waits.
+    fn is_rejected(&self, to: &Address, since_ms: u64) -> bool {
+        self.handshakes.get(to).is_some_and(|it| it.responded_ms >= since_ms && it.completed_ms < Some(since_ms))
+    }
+
+    /// Whether the last attempt to connect to an address found its port closed.
+    fn is_refused(&self, to: &Address) -> bool {
+        self.failing.get(to).is_some_and(|it| it.is_refused)
     }
 }

@@ -29,7 +29,7 @@ const LEAVE_SILENCE_MS: u64 = 2_000;
 const LEAVE_MS_MAX: u64 = 20_000;
 
 /// The broker's standing with the controller. On shard 0.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Member {
     pub(crate) incarnation: Uuid,
     past: Predecessors,
@@ -51,18 +51,7 @@ pub(crate) struct Member {
 
 impl Member {
     pub(crate) fn new(settings: &BrokerSettings, past: Predecessors) -> Member {
-        Member {
-            incarnation: incarnation_id(settings),
-            past,
-            epoch: None,
-            unanswered: 0,
-            sent_ms: None,
-            has_failed: false,
-            heard_ms: None,
-            is_fenced: false,
-            duplicate: None,
-            leaving: None,
-        }
+        Member { incarnation: incarnation_id(settings), past, ..Member::default() }
     }
 
     /// Looks for the registration in the committed metadata. The error says why the broker cannot go on.

@@ -92,7 +92,8 @@ impl Review {
             self.propose(cx, partitions, &me, cluster);
         }
         partitions.salvage_elected(cx.image);
-        self.report(cx, partitions, &me, cluster, timer);
+        let reports = partitions.reports(cx.image, cluster);
+        self.report(cx, reports, &me, timer.now_ms);
         let care = partitions.care(cx.image, &cluster.directory_ids);
         partitions.settle(cx.image, cluster);
         (timer.now_ms >= self.assign_ms && cx.image.metadata_version() >= DIRECTORIES_SINCE).then_some(care)
@@ -156,19 +157,11 @@ impl Review {
         }
     }
 
-    fn report(
-        &mut self,
-        cx: &mut Context<'_>,
-        partitions: &mut Partitions<impl Store>,
-        me: &BrokerState,
-        cluster: &ClusterSettings,
-        timer: &mut Timer,
-    ) {
-        let reports = partitions.reports(cx.image, cluster);
-        if self.reporting > 0 || (reports == self.reported && timer.now_ms < self.report_again_ms) {
+    fn report(&mut self, cx: &mut Context<'_>, reports: Vec<report::Report>, me: &BrokerState, now_ms: u64) {
+        if self.reporting > 0 || (reports == self.reported && now_ms < self.report_again_ms) {
             return;
         }
-        (self.reported, self.report_again_ms) = (reports.clone(), timer.now_ms + REVIEW_MS / 2);
+        (self.reported, self.report_again_ms) = (reports.clone(), now_ms + REVIEW_MS / 2);
 
         let BrokerState { broker_id, broker_epoch } = *me;
         for reports in reports.chunks(PARTITIONS_MAX).map(<[_]>::to_vec) {

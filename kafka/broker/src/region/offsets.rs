@@ -16,8 +16,8 @@ use super::{Duty, Region, error_name, share_offsets};
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::controller::plan::auto_topic;
 use crate::io::Timer;
+use crate::metadata::OFFSETS_TOPIC;
 use crate::metadata::shadow::{BASELINE_GROUP, BASELINES, SHADOW_TRANSACTIONS, SHADOWS, WAIVED};
-use crate::metadata::{Coordinated, OFFSETS_TOPIC};
 use crate::partition::lookup::EARLIEST;
 use crate::{Chunk, PartitionKey};
 use protocol::ErrorCode;
@@ -180,11 +180,9 @@ impl Region {
     fn request_positions(&mut self, cx: &mut Context<'_>) {
         for (leader, partitions) in cx.local_leaders(&|_| true) {
             let request = list_ends(&partitions, &|id| cx.image.topic_name(id));
-            let mut starts = request.clone();
-            starts.topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|it| it.timestamp = EARLIEST);
             // Tails first: one that is truncated meanwhile must not count as replicated records.
             self.call_local(cx, leader, Call::of(DescribeLogDirsRequest { topics: None }), Asked::Tails);
-            self.call_local(cx, leader, Call::of(starts), Asked::LogStarts);
+            self.call_local(cx, leader, cx.list_call(&partitions, EARLIEST), Asked::LogStarts);
             self.call_local(cx, leader, Call::of(request.clone()), Asked::HighWatermarks);
             self.call_local(
                 cx,
@@ -208,9 +206,7 @@ impl Region {
     fn request_local_offsets(&mut self, cx: &mut Context<'_>, groups: BTreeSet<&String>) {
         let mut by_leader: BTreeMap<i32, Vec<String>> = BTreeMap::new();
         for group in groups {
-            if let Some(home) = Coordinated::Groups.home(cx.image, group) {
-                by_leader.entry(home.leader).or_default().push(group.clone());
-            }
+            by_leader.entry(cx.group_coordinator(group)).or_default().push(group.clone());
         }
         for (leader, groups) in by_leader {
             let (share_groups, groups): (Vec<_>, Vec<_>) =

@@ -147,8 +147,7 @@ fn offsets(evidence: &Evidence, revoked: &Revoked<'_>) -> GroupOffsets {
         }
 
         // Without an offset in range, `auto.offset.reset=latest` would skip input.
-        let at_start = Committed { offset: log.start, leader_epoch: -1, metadata: Some(String::new()) };
-        let mut committed = last.cloned().unwrap_or(at_start);
+        let mut committed = last.cloned().unwrap_or(Committed::at(log.start));
         let in_range = committed.offset.min(log.copied_end).max(log.start);
         if in_range != committed.offset {
             (committed.offset, committed.leader_epoch) = (in_range, -1);

@@ -14,10 +14,11 @@ use crate::config::topic;
 use crate::controller::plan::passed_over;
 use crate::metadata::batches::Batches;
 use crate::metadata::features::RINGLOG_VERSION;
+use crate::metadata::image::UNASSIGNED_DIRECTORY;
 use crate::metadata::quorum::QuorumState;
 use crate::metadata::record::{self, METADATA_VERSION, Record, broker_version, partition_version};
 use crate::metadata::snapshot::SnapshotId;
-use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
+use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use protocol::Uuid;
 use protocol::messages::*;
 use protocol::metadata_record::{MetadataRecord, QuorumRecord};
@@ -36,8 +37,6 @@ const FEATURES: [(&str, i16); 6] = [
 /// in sync, and that broker as eligible.
 const ELIGIBLE: &str = "eligible.leader.replicas.version";
 const MIN_IN_SYNC: &str = "min.insync.replicas";
-/// Stands for a folder that Kafka chooses itself.
-const UNASSIGNED: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
 
 /// Where a partition lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,7 +151,7 @@ impl HandBack<'_> {
     fn partition(&self, own: &PartitionRecord, level: i16, has_eligible: bool) -> PartitionRecord {
         let node = vec![self.image.settings().node_id];
         let lies = self.logs.get(&(own.topic_id, own.partition_id));
-        let only = if let [one] = self.directories { *one } else { UNASSIGNED };
+        let only = if let [one] = self.directories { *one } else { UNASSIGNED_DIRECTORY };
         let directory = lies.map_or(only, |lies| lies.directory);
         let version = partition_version(level);
         let eligible = (has_eligible && version >= 2).then(|| node.clone());
@@ -174,8 +173,7 @@ impl HandBack<'_> {
     /// Settings that Kafka must have and that we can do without.
     fn needed(&self, has_eligible: bool) -> Vec<Record> {
         let mut needed = Vec::new();
-        let [offsets, transactions, ..] = INTERNAL_TOPICS else { return needed };
-        for name in [*offsets, *transactions] {
+        for name in [OFFSETS_TOPIC, TRANSACTIONS_TOPIC] {
             let policy = self.image.topic(name).map(|topic| topic.overrides.get("cleanup.policy"));
             // Retention would take the offsets of all groups.
             if policy.is_some_and(|policy| policy.is_none_or(|policy| !policy.contains("compact"))) {

@@ -108,16 +108,8 @@ impl Loggers {
 
     /// The level that counts for a logger: its own, or that of the module around it, or the root's.
     fn level(&self, name: &str) -> Level {
-        let mut around = name;
-        loop {
-            if let Some(level) = self.set.get(around) {
-                return *level;
-            }
-            match around.rsplit_once("::") {
-                Some((outer, _)) => around = outer,
-                None => return self.root,
-            }
-        }
+        let mut scopes = std::iter::successors(Some(name), |&scope| scope.rsplit_once("::").map(|(outer, _)| outer));
+        scopes.find_map(|scope| self.set.get(scope)).copied().unwrap_or(self.root)
     }
 
     /// With this level for that logger.

@@ -195,9 +195,13 @@ impl BrokerSettings {
 
     /// The name of the listener that a client reached at `local`.
     pub(crate) fn listener_at(&self, local: SocketAddr) -> &str {
-        let ports_of = |at: usize| self.core_ports.get(at).map_or(&[][..], Vec::as_slice);
-        let found = self.listeners.iter().enumerate().find(|(at, listener)| listener.took(local, ports_of(*at)));
-        found.map_or("", |(_, listener)| &listener.name)
+        self.find_listener(local).map_or("", |(listener, _)| &listener.name)
+    }
+
+    /// That listener, with the ports of its cores.
+    fn find_listener(&self, local: SocketAddr) -> Option<(&ListenerSettings, &[u16])> {
+        let ports = (0..).map(|at: usize| self.core_ports.get(at).map_or(&[][..], Vec::as_slice));
+        self.listeners.iter().zip(ports).find(|(listener, ports)| listener.took(local, ports))
     }
 
     /// Host and port that a client which reached us at `local` should be told.
@@ -208,13 +212,11 @@ impl BrokerSettings {
     /// Host and port that a client which reached us at `local` should be told of a core; where cores have none of their own,
     /// of all of them.
     pub(crate) fn endpoint_of_core(&self, local: SocketAddr, core: u16) -> (String, u16) {
-        let ports_of = |at: usize| self.core_ports.get(at).map_or(&[][..], Vec::as_slice);
-        let took = |(at, listener): &(usize, &ListenerSettings)| listener.took(local, ports_of(*at));
-        let Some((at, listener)) = self.listeners.iter().enumerate().find(took) else {
+        let Some((listener, ports)) = self.find_listener(local) else {
             return (local.ip().to_canonical().to_string(), local.port());
         };
         let (host, port) = listener.endpoint(local);
-        match (ports_of(at).get(usize::from(core)), &listener.advertised) {
+        match (ports.get(usize::from(core)), &listener.advertised) {
             (None, _) => (host, port),
             (Some(_), Some((_, told))) if *told != 0 => (host, port.saturating_add(core)),
             (Some(own), _) => (host, *own),
@@ -235,7 +237,7 @@ struct Typed<'a>(&'a Values);
 
 impl Typed<'_> {
     fn number<T: std::str::FromStr>(&self, key: &str) -> T {
-        self.0.get(key).and_then(|text| text.trim().parse().ok()).unwrap_or_else(|| default(key))
+        self.explicit(key).unwrap_or_else(|| default(key))
     }
 
     /// Only what was set.

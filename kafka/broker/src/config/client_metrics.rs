@@ -1,7 +1,7 @@
 //! The configuration keys of a subscription to metrics of clients (KIP-714): which metrics, from which clients, how often.
 
 use super::layers::Values;
-use super::value::{InvalidValue, Kind, Rule, check};
+use super::value::{InvalidValue, Kind, Rule, check, words_of};
 
 /// One key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,8 +97,7 @@ fn check_interval(name: &str, value: &str) -> Result<(), InvalidValue> {
 }
 
 fn check_match(name: &str, value: &str) -> Result<(), InvalidValue> {
-    let pairs = value.split(',').map(str::trim).filter(|pair| !pair.is_empty());
-    for pair in pairs {
+    for pair in words_of(value) {
         let fits = pair.split_once('=').is_some_and(|(selector, pattern)| {
             SELECTORS.contains(&selector.trim()) && !pattern.trim().is_empty() && is_pattern(pattern.trim())
         });

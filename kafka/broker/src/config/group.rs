@@ -66,10 +66,7 @@ pub fn validate(layers: Layers<'_>, values: &Values) -> Result<(), InvalidValue>
 
 fn check_bounds(layers: Layers<'_>, key: &GroupKey, value: &str) -> Result<(), InvalidValue> {
     let Ok(number) = value.trim().parse::<i64>() else { return Ok(()) };
-    let bound = |(name, default): (&'static str, i64)| {
-        let said = layers.said([name].into_iter()).next();
-        (name, said.and_then(|(_, value, _)| value.trim().parse().ok()).unwrap_or(default))
-    };
+    let bound = |(name, default): (&'static str, i64)| (name, layers.broker_parsed(name).unwrap_or(default));
     let refused = |than: &str, name: &str, bound: i64| {
         let message = format!("{} must be {than} than or equal to {name}", key.name);
         Err(InvalidValue::saying(

@@ -107,40 +107,40 @@ impl TopicSettings {
         Self {
             cleanup_policy: cleanup(&look.text("cleanup.policy")),
             compression_type: compression(&look.text("compression.type")),
-            compression_gzip_level: look.int("compression.gzip.level"),
-            compression_lz4_level: look.int("compression.lz4.level"),
-            compression_zstd_level: look.int("compression.zstd.level"),
-            delete_retention_ms: look.long("delete.retention.ms"),
-            file_delete_delay_ms: look.long("file.delete.delay.ms"),
-            flush_messages: look.long("flush.messages"),
-            flush_ms: look.long("flush.ms"),
+            compression_gzip_level: look.parsed("compression.gzip.level"),
+            compression_lz4_level: look.parsed("compression.lz4.level"),
+            compression_zstd_level: look.parsed("compression.zstd.level"),
+            delete_retention_ms: look.parsed("delete.retention.ms"),
+            file_delete_delay_ms: look.parsed("file.delete.delay.ms"),
+            flush_messages: look.parsed("flush.messages"),
+            flush_ms: look.parsed("flush.ms"),
             follower_throttled_replicas: replicas(&look.text("follower.replication.throttled.replicas")),
             leader_throttled_replicas: replicas(&look.text("leader.replication.throttled.replicas")),
-            index_interval_bytes: look.int("index.interval.bytes"),
-            local_retention_bytes: look.long("local.retention.bytes"),
-            local_retention_ms: look.long("local.retention.ms"),
-            max_compaction_lag_ms: look.long("max.compaction.lag.ms"),
-            max_message_bytes: look.int("max.message.bytes"),
-            message_timestamp_after_max_ms: look.long("message.timestamp.after.max.ms"),
-            message_timestamp_before_max_ms: look.long("message.timestamp.before.max.ms"),
+            index_interval_bytes: look.parsed("index.interval.bytes"),
+            local_retention_bytes: look.parsed("local.retention.bytes"),
+            local_retention_ms: look.parsed("local.retention.ms"),
+            max_compaction_lag_ms: look.parsed("max.compaction.lag.ms"),
+            max_message_bytes: look.parsed("max.message.bytes"),
+            message_timestamp_after_max_ms: look.parsed("message.timestamp.after.max.ms"),
+            message_timestamp_before_max_ms: look.parsed("message.timestamp.before.max.ms"),
             message_timestamp_type: timestamp(&look.text("message.timestamp.type")),
             min_cleanable_dirty_ratio: look.decimal("min.cleanable.dirty.ratio"),
-            min_compaction_lag_ms: look.long("min.compaction.lag.ms"),
-            min_insync_replicas: look.int("min.insync.replicas"),
+            min_compaction_lag_ms: look.parsed("min.compaction.lag.ms"),
+            min_insync_replicas: look.parsed("min.insync.replicas"),
             is_mirrored: !look.text("mirror.source").is_empty(),
             preallocate: look.flag("preallocate"),
             remote_log_copy_disable: look.flag("remote.log.copy.disable"),
             remote_log_delete_on_disable: look.flag("remote.log.delete.on.disable"),
             remote_storage_enable: look.flag("remote.storage.enable"),
-            retention_bytes: look.long("retention.bytes"),
-            retention_ms: look.long("retention.ms"),
+            retention_bytes: look.parsed("retention.bytes"),
+            retention_ms: look.parsed("retention.ms"),
             segment_bytes: look
                 .explicit(topic::INTERNAL_SEGMENT_BYTES.name)
                 .and_then(|bytes| bytes.parse().ok())
-                .unwrap_or_else(|| look.int("segment.bytes")),
-            segment_index_bytes: look.int("segment.index.bytes"),
-            segment_jitter_ms: look.long("segment.jitter.ms"),
-            segment_ms: look.long("segment.ms"),
+                .unwrap_or_else(|| look.parsed("segment.bytes")),
+            segment_index_bytes: look.parsed("segment.index.bytes"),
+            segment_jitter_ms: look.parsed("segment.jitter.ms"),
+            segment_ms: look.parsed("segment.ms"),
             unclean_leader_election_enable: look.flag("unclean.leader.election.enable"),
             durability: durability::choose(look.wishes(internal)),
             is_cleaned: internal || !is_cleaner_off(layers.statics),
@@ -173,9 +173,7 @@ impl TopicSettings {
             durability: self.durability,
         }
     }
-}
 
-impl TopicSettings {
     /// What waits in the active segment cannot be compacted, so a compacted log rolls within its longest lag.
     fn roll_ms(&self) -> i64 {
         if self.cleanup_policy.compact { self.segment_ms.min(self.max_compaction_lag_ms) } else { self.segment_ms }
@@ -209,14 +207,6 @@ impl Look<'_> {
             Some(value) => value,
             None => unreachable!("{name} was checked against its type"),
         }
-    }
-
-    fn int(&self, name: &str) -> i32 {
-        self.parsed(name)
-    }
-
-    fn long(&self, name: &str) -> i64 {
-        self.parsed(name)
     }
 
     fn flag(&self, name: &str) -> bool {

@@ -6,7 +6,7 @@
 
 use super::{BrokerKey, Scope, Standing, base, find, is_of_protection, judge};
 use crate::config::layers::Values;
-use crate::config::value::InvalidValue;
+use crate::config::value::{InvalidValue, words_of};
 use std::net::IpAddr;
 
 /// For whom values are set.
@@ -65,24 +65,18 @@ fn refuse_all<'a>(keys: impl Iterator<Item = &'a BrokerKey>, why: &str) -> Resul
 
 fn validate_one(name: &str, value: &str) -> Result<(), InvalidValue> {
     let refused = |why: &str| {
-        Err(InvalidValue::saying(
-            name,
-            value,
-            format!("Configuration {name} cannot be changed at run time: {why}"),
-            why,
-        ))
+        let message = format!("Configuration {name} cannot be changed at run time: {why}");
+        Err(InvalidValue::saying(name, value, message, why))
     };
+    let is_read_at_start = AT_START.contains(&name)
+        || name.starts_with("config.providers")
+        || base(name).is_some_and(|key| is_of_protection(key.name));
     match judge(name, value)? {
         Standing::Refused(why) => refused(why),
         Standing::Notice(why) if find(name).is_none() && base(name).is_some() => refused(why),
         Standing::Unknown | Standing::Historic(_) => Ok(()),
         Standing::Used if is_of_stores(name) => Ok(()),
-        Standing::Used
-            if base(name).is_some_and(|key| is_of_protection(key.name)) || name.starts_with("config.providers") =>
-        {
-            refused("it is read when the broker starts")
-        }
-        Standing::Used if AT_START.contains(&name) => refused("it is read when the broker starts"),
+        Standing::Used if is_read_at_start => refused("it is read when the broker starts"),
         Standing::Used if name == PER_IP_OVERRIDES => per_ip_overrides(value).map(drop),
         Standing::Used | Standing::Notice(_) => Ok(()),
     }
@@ -108,8 +102,7 @@ pub fn per_ip_overrides(value: &str) -> Result<Vec<(String, usize)>, InvalidValu
         let is_host = host.parse::<IpAddr>().is_ok() || !host.is_empty() && !host.contains([' ', ':', '/']);
         is_host.then_some((host.to_owned(), count.trim().parse().ok()?))
     };
-    let pairs: Option<Vec<(String, usize)>> =
-        value.split(',').map(str::trim).filter(|text| !text.is_empty()).map(pair).collect();
+    let pairs: Option<Vec<(String, usize)>> = words_of(value).map(pair).collect();
     pairs
         .ok_or_else(|| InvalidValue::new(PER_IP_OVERRIDES, value, "a list of ADDRESS:NUMBER or NAME:NUMBER is allowed"))
 }
@@ -119,8 +112,7 @@ mod tests {
     use super::*;
 
     fn check(whose: Whose, pairs: &[(&str, &str)], expect: Result<(), &str>) {
-        let values: Values = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        let got = validate(&values, whose).map_err(|refusal| refusal.message);
+        let got = validate(&crate::testing::values(pairs), whose).map_err(|refusal| refusal.message);
         assert_eq!(got, expect.map_err(str::to_owned), "{pairs:?}");
     }
 

@@ -247,21 +247,19 @@ mod tests {
         MetadataImage::new(Arc::new(settings)).with(&records, 12).expect("they fit")
     }
 
+    fn hand_back<'a>(image: &'a MetadataImage, before: &'a MetadataImage) -> HandBack<'a> {
+        static NO_LOGS: BTreeMap<(Uuid, i32), Lies> = BTreeMap::new();
+        HandBack { image, before, quorum: before.quorum(), directories: &[FOLDER], logs: &NO_LOGS, end: 12, now_ms: 77 }
+    }
+
     /// What a log of Kafka's comes to when the folder goes back after `before`.
     fn handed_back(before: &Replay) -> (Checkpoint, Replay) {
         let logs = BTreeMap::from([((ID, 0), Lies { directory: FOLDER, leader_epoch: 4 })]);
-        let hand_back = HandBack {
-            image: &image().with(&Vec::from_iter(before.image().clients().records()), 12).expect("they fit"),
-            before: before.image(),
-            quorum: before.image().quorum(),
-            directories: &[FOLDER],
-            logs: &logs,
-            end: before.next_offset().max(1),
-            now_ms: 77,
-        };
-        let checkpoint = hand_back.checkpoint();
+        let image = image().with(&Vec::from_iter(before.image().clients().records()), 12).expect("they fit");
+        let end = before.next_offset().max(1);
+        let checkpoint = HandBack { logs: &logs, end, ..hand_back(&image, before.image()) }.checkpoint();
         let mut log = Replay::default();
-        log.restore(hand_back.end, &checkpoint.bytes).expect("Kafka reads it, too");
+        log.restore(end, &checkpoint.bytes).expect("Kafka reads it, too");
         (checkpoint, log)
     }
 
@@ -331,33 +329,18 @@ mod tests {
         let with = |levels: [(&str, i16); 2]| {
             image().with(&levels.map(|(name, level)| record::feature(name, level)), 12).expect("they fit")
         };
-        let hand_back = HandBack {
-            image: &with([(METADATA_VERSION, 33), ("share.version", 2)]),
-            before: &with([(METADATA_VERSION, 30), (RINGLOG_VERSION, 1)]),
-            quorum: &QuorumState::default(),
-            directories: &[FOLDER],
-            logs: &BTreeMap::new(),
-            end: 12,
-            now_ms: 77,
-        };
-        assert_eq!(hand_back.features(), [(METADATA_VERSION, 33), ("share.version", 2)]);
+        let ours = with([(METADATA_VERSION, 33), ("share.version", 2)]);
+        let before = with([(METADATA_VERSION, 30), (RINGLOG_VERSION, 1)]);
+        assert_eq!(hand_back(&ours, &before).features(), [(METADATA_VERSION, 33), ("share.version", 2)]);
     }
 
     #[test]
     fn a_voter_in_the_log_stays_there() {
         let fresh = QuorumState::alone(1, FOLDER, "CONTROLLER", "localhost", 9093);
         assert_eq!(fresh.voters(), [(1, FOLDER)]);
-        let hand_back = HandBack {
-            image: &image(),
-            before: &MetadataImage::default(),
-            quorum: &fresh,
-            directories: &[FOLDER],
-            logs: &BTreeMap::new(),
-            end: 12,
-            now_ms: 77,
-        };
+        let checkpoint = hand_back(&image(), &MetadataImage::default().with_quorum(fresh)).checkpoint();
         let mut log = Replay::default();
-        log.restore(12, &hand_back.checkpoint().bytes).expect("sound");
+        log.restore(12, &checkpoint.bytes).expect("sound");
         assert_eq!((log.image().quorum().voters(), log.image().quorum().epoch), (vec![(1, FOLDER)], 1));
     }
 }

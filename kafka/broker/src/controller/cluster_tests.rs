@@ -1,11 +1,12 @@
 //! The controller's rules for brokers and leaders, on one partition with the replicas 1, 2 and 3 and `min.insync.replicas=2`.
 
+use super::Controller;
 use super::compare::LogReports;
 use super::limits::COMPARE_WAIT_MS;
 use super::plan::{How, Layout, NewTopic, Plan, Target};
 use super::random::Random;
 use super::sessions::Sessions;
-use super::{Controller, ControllerOutput};
+use super::tests::settle;
 use crate::config::Values;
 use crate::controller::disk_report::DiskReport;
 use crate::metadata::image::{LOST_DIRECTORY, RECOVERING};
@@ -479,17 +480,7 @@ fn changes_that_wait_for_a_commit_share_the_next() {
         controller.stage(plan).unwrap()
     });
 
-    let (mut batch_counts, mut done) = (Vec::new(), Vec::new());
-    while let Some(output) = controller.poll() {
-        match output {
-            ControllerOutput::Append { ticket, batch } => {
-                batch_counts.push(protocol::batch::iter_batches(&batch).count());
-                controller.appended(ticket, Ok(()));
-            }
-            ControllerOutput::Publish(image) => controller.applied(super::CONTROLLER, image.version()),
-            ControllerOutput::Done { ticket, result } => done.push(result.map(|()| ticket)),
-        }
-    }
-    assert_eq!(batch_counts, [1, 2]);
-    assert_eq!(done, tickets.map(Ok));
+    let (done, log) = settle(&mut controller, 1);
+    assert_eq!(Vec::from_iter(log.iter().map(|batches| protocol::batch::iter_batches(batches).count())), [1, 2]);
+    assert_eq!(done, tickets.map(|ticket| (ticket, Ok(()))));
 }

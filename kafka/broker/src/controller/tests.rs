@@ -31,7 +31,7 @@ fn started(shards: u16) -> Controller {
 type Ended = (ChangeTicket, Result<(), ErrorCode>);
 
 /// Makes every append durable and every shard follow; returns what was done, and the log.
-fn settle(controller: &mut Controller, shards: u16) -> (Vec<Ended>, Vec<Vec<u8>>) {
+pub(super) fn settle(controller: &mut Controller, shards: u16) -> (Vec<Ended>, Vec<Vec<u8>>) {
     let mut done = Vec::new();
     let mut log = Vec::new();
     while let Some(output) = controller.poll() {

@@ -224,25 +224,19 @@ impl Replay {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::batches::Batches;
     use protocol::messages::*;
-    use protocol::{Writer, batch::BatchBuilder};
 
     fn batch(at: i64, records: &[MetadataRecord<'_>]) -> Vec<u8> {
-        let mut builder = BatchBuilder::new().position(at, 1);
-        for record in records {
-            let mut w = Writer::new();
-            record.encode(&mut w, 0).expect("version 0 has it");
-            builder.append(0, None, Some(&w.into_bytes().expect("no external bytes")), &[]);
-        }
-        builder.build()
+        let mut out = Batches::new(at, 1, 0);
+        out.data(records.iter().cloned(), 0);
+        out.bytes
     }
 
     fn control(at: i64, record: &QuorumRecord<'_>) -> Vec<u8> {
-        let mut w = Writer::new();
-        record.encode(&mut w).expect("its own version");
-        let mut builder = BatchBuilder::new().position(at, 1).control();
-        builder.append(0, Some(&record.key()), Some(&w.into_bytes().expect("no external bytes")), &[]);
-        builder.build()
+        let mut out = Batches::new(at, 1, 0);
+        out.control(std::slice::from_ref(record));
+        out.bytes
     }
 
     fn topic(name: &'static str, id: u8) -> MetadataRecord<'static> {

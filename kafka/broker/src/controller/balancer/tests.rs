@@ -6,7 +6,7 @@ use crate::config::alter::{Operation, Step};
 use crate::controller::plan::{How, Layout, NewTopic, Rejection, Target};
 use crate::controller::random::Random;
 use crate::controller::sessions::Sessions;
-use crate::controller::{CONTROLLER, ControllerOutput};
+use crate::controller::tests::settle;
 use crate::io::{ConnId, Now};
 use crate::metadata::features;
 use crate::testing::cluster_image;
@@ -41,13 +41,7 @@ impl Rig {
         let mut plan = self.controller.plan();
         let result = change(&mut plan);
         self.controller.stage(plan);
-        while let Some(output) = self.controller.poll() {
-            match output {
-                ControllerOutput::Append { ticket, .. } => self.controller.appended(ticket, Ok(())),
-                ControllerOutput::Publish(image) => self.controller.applied(CONTROLLER, image.version()),
-                ControllerOutput::Done { .. } => {}
-            }
-        }
+        settle(&mut self.controller, 1);
         result
     }
 

@@ -65,14 +65,13 @@ impl Plan {
             let policy = if topic.settings.unclean_leader_election_enable { Policy::Unclean } else { Policy::Clean };
             match compare::choose(&self.replicas(&old, Some(round), sessions, now_ms), policy) {
                 Ok(choice) => self.install(&old, &choice),
-                Err(wait)
-                    if !round.has_warned
-                        && let Some(reason) = offline_reason(wait, &old) =>
-                {
-                    round.has_warned = true;
-                    tracing::warn!("{}-{} stays offline: {reason}", topic.name, key.index);
+                Err(_) if round.has_warned => {}
+                Err(wait) => {
+                    if let Some(reason) = offline_reason(wait, &old) {
+                        round.has_warned = true;
+                        tracing::warn!("{}-{} stays offline: {reason}", topic.name, key.index);
+                    }
                 }
-                Err(_) => {}
             }
             true
         });

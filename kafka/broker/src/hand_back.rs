@@ -14,10 +14,11 @@ use crate::config::topic;
 use crate::controller::plan::passed_over;
 use crate::metadata::batches::Batches;
 use crate::metadata::features::RINGLOG_VERSION;
+use crate::metadata::image::UNASSIGNED_DIRECTORY;
 use crate::metadata::quorum::QuorumState;
 use crate::metadata::record::{self, METADATA_VERSION, Record, broker_version, partition_version};
 use crate::metadata::snapshot::SnapshotId;
-use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
+use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use protocol::Uuid;
 use protocol::messages::*;
 use protocol::metadata_record::{MetadataRecord, QuorumRecord};
@@ -36,8 +37,6 @@ const FEATURES: [(&str, i16); 6] = [
 /// in sync, and that broker as eligible.
 const ELIGIBLE: &str = "eligible.leader.replicas.version";
 const MIN_IN_SYNC: &str = "min.insync.replicas";
-/// Stands for a folder that Kafka chooses itself.
-const UNASSIGNED: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
 
 /// Where a partition lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,7 +151,7 @@ impl HandBack<'_> {
     fn partition(&self, own: &PartitionRecord, level: i16, has_eligible: bool) -> PartitionRecord {
         let node = vec![self.image.settings().node_id];
         let lies = self.logs.get(&(own.topic_id, own.partition_id));
-        let only = if let [one] = self.directories { *one } else { UNASSIGNED };
+        let only = if let [one] = self.directories { *one } else { UNASSIGNED_DIRECTORY };
         let directory = lies.map_or(only, |lies| lies.directory);
         let version = partition_version(level);
         let eligible = (has_eligible && version >= 2).then(|| node.clone());
@@ -174,8 +173,7 @@ impl HandBack<'_> {
     /// Settings that Kafka must have and that we can do without.
     fn needed(&self, has_eligible: bool) -> Vec<Record> {
         let mut needed = Vec::new();
-        let [offsets, transactions, ..] = INTERNAL_TOPICS else { return needed };
-        for name in [*offsets, *transactions] {
+        for name in [OFFSETS_TOPIC, TRANSACTIONS_TOPIC] {
             let policy = self.image.topic(name).map(|topic| topic.overrides.get("cleanup.policy"));
             // Retention would take the offsets of all groups.
             if policy.is_some_and(|policy| policy.is_none_or(|policy| !policy.contains("compact"))) {
@@ -249,21 +247,19 @@ mod tests {
         MetadataImage::new(Arc::new(settings)).with(&records, 12).expect("they fit")
     }
 
+    fn hand_back<'a>(image: &'a MetadataImage, before: &'a MetadataImage) -> HandBack<'a> {
+        static NO_LOGS: BTreeMap<(Uuid, i32), Lies> = BTreeMap::new();
+        HandBack { image, before, quorum: before.quorum(), directories: &[FOLDER], logs: &NO_LOGS, end: 12, now_ms: 77 }
+    }
+
     /// What a log of Kafka's comes to when the folder goes back after `before`.
     fn handed_back(before: &Replay) -> (Checkpoint, Replay) {
         let logs = BTreeMap::from([((ID, 0), Lies { directory: FOLDER, leader_epoch: 4 })]);
-        let hand_back = HandBack {
-            image: &image().with(&Vec::from_iter(before.image().clients().records()), 12).expect("they fit"),
-            before: before.image(),
-            quorum: before.image().quorum(),
-            directories: &[FOLDER],
-            logs: &logs,
-            end: before.next_offset().max(1),
-            now_ms: 77,
-        };
-        let checkpoint = hand_back.checkpoint();
+        let image = image().with(&Vec::from_iter(before.image().clients().records()), 12).expect("they fit");
+        let end = before.next_offset().max(1);
+        let checkpoint = HandBack { logs: &logs, end, ..hand_back(&image, before.image()) }.checkpoint();
         let mut log = Replay::default();
-        log.restore(hand_back.end, &checkpoint.bytes).expect("Kafka reads it, too");
+        log.restore(end, &checkpoint.bytes).expect("Kafka reads it, too");
         (checkpoint, log)
     }
 
@@ -333,33 +329,18 @@ mod tests {
         let with = |levels: [(&str, i16); 2]| {
             image().with(&levels.map(|(name, level)| record::feature(name, level)), 12).expect("they fit")
         };
-        let hand_back = HandBack {
-            image: &with([(METADATA_VERSION, 33), ("share.version", 2)]),
-            before: &with([(METADATA_VERSION, 30), (RINGLOG_VERSION, 1)]),
-            quorum: &QuorumState::default(),
-            directories: &[FOLDER],
-            logs: &BTreeMap::new(),
-            end: 12,
-            now_ms: 77,
-        };
-        assert_eq!(hand_back.features(), [(METADATA_VERSION, 33), ("share.version", 2)]);
+        let ours = with([(METADATA_VERSION, 33), ("share.version", 2)]);
+        let before = with([(METADATA_VERSION, 30), (RINGLOG_VERSION, 1)]);
+        assert_eq!(hand_back(&ours, &before).features(), [(METADATA_VERSION, 33), ("share.version", 2)]);
     }
 
     #[test]
     fn a_voter_in_the_log_stays_there() {
         let fresh = QuorumState::alone(1, FOLDER, "CONTROLLER", "localhost", 9093);
         assert_eq!(fresh.voters(), [(1, FOLDER)]);
-        let hand_back = HandBack {
-            image: &image(),
-            before: &MetadataImage::default(),
-            quorum: &fresh,
-            directories: &[FOLDER],
-            logs: &BTreeMap::new(),
-            end: 12,
-            now_ms: 77,
-        };
+        let checkpoint = hand_back(&image(), &MetadataImage::default().with_quorum(fresh)).checkpoint();
         let mut log = Replay::default();
-        log.restore(12, &hand_back.checkpoint().bytes).expect("sound");
+        log.restore(12, &checkpoint.bytes).expect("sound");
         assert_eq!((log.image().quorum().voters(), log.image().quorum().epoch), (vec![(1, FOLDER)], 1));
     }
 }

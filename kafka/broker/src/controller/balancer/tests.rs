@@ -6,7 +6,7 @@ use crate::config::alter::{Operation, Step};
 use crate::controller::plan::{How, Layout, NewTopic, Rejection, Target};
 use crate::controller::random::Random;
 use crate::controller::sessions::Sessions;
-use crate::controller::{CONTROLLER, ControllerOutput};
+use crate::controller::tests::settle;
 use crate::io::{ConnId, Now};
 use crate::metadata::features;
 use crate::testing::cluster_image;
@@ -41,13 +41,7 @@ impl Rig {
         let mut plan = self.controller.plan();
         let result = change(&mut plan);
         self.controller.stage(plan);
-        while let Some(output) = self.controller.poll() {
-            match output {
-                ControllerOutput::Append { ticket, .. } => self.controller.appended(ticket, Ok(())),
-                ControllerOutput::Publish(image) => self.controller.applied(CONTROLLER, image.version()),
-                ControllerOutput::Done { .. } => {}
-            }
-        }
+        settle(&mut self.controller, 1);
         result
     }
 
@@ -87,7 +81,7 @@ impl Rig {
 
     fn by_broker(&self, counts: impl Fn(&PartitionImage, i32) -> bool) -> Vec<usize> {
         let image = self.controller.newest();
-        image.brokers().into_iter().map(|id| partitions(image).filter(|it| counts(it, id)).count()).collect()
+        image.brokers().into_iter().map(|id| image.partitions().filter(|it| counts(it, id)).count()).collect()
     }
 
     fn replicas(&self) -> Vec<usize> {
@@ -121,7 +115,7 @@ fn register(plan: &mut Plan, broker_id: i32, rack: char) {
 
 fn catch_up(plan: &mut Plan, slow: &[i32]) {
     let image = plan.image().clone();
-    for state in partitions(&image) {
+    for state in image.partitions() {
         let is_in_sync = |id: &i32| state.isr.contains(id) || (image.is_active(*id) && !slow.contains(id));
         let proposal = PartitionData {
             partition_index: state.partition_id,
@@ -195,7 +189,7 @@ fn racks_are_repaired() {
     let mut rig = Rig::new("aabb", vec![vec![1, 2], vec![3, 4]]);
     rig.set("balancer.enable", "true").unwrap();
     rig.run(3);
-    assert!(partitions(rig.controller.newest()).all(|it| (it.replicas[0] <= 2) != (it.replicas[1] <= 2)));
+    assert!(rig.controller.newest().partitions().all(|it| (it.replicas[0] <= 2) != (it.replicas[1] <= 2)));
 }
 
 #[test]

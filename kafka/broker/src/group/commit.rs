@@ -111,7 +111,7 @@ impl Coordinator {
             Ok(()) => {
                 let mut group = self.take_or_new(&request.group);
                 group.commit(&mut self.fx, to, request, reply, written);
-                self.groups.insert(request.group.clone(), group);
+                self.groups.insert(group.id.clone(), group);
             }
             Err(error) => {
                 reply.fail(error);

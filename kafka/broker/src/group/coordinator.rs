@@ -222,7 +222,7 @@ impl Coordinator {
     #[expect(clippy::expect_used, reason = "an active group has a partition")]
     pub(super) fn new_group(&mut self, id: GroupId) -> Group {
         let partition = self.partition_of(&id).expect("checked to be active");
-        Group::new(id, self.next_incarnation(), partition)
+        Group::new(id, self.next_incarnation(), partition, &self.fx.long_ids)
     }
 
     /// Takes a group out of the map, or a new one; put it back.

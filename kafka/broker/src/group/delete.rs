@@ -64,7 +64,7 @@ impl Coordinator {
             GroupKind::Modern(state) => tombstones.extend(state.all_tombstones(id)),
             GroupKind::OffsetsOnly | GroupKind::Classic(_) => tombstones.push(records::group_tombstone(id)),
         }
-        for member in group.classic().iter().flat_map(|classic| &classic.expected) {
+        for member in group.classic().iter().flat_map(|classic| classic.expected.keys()) {
             self.fx.timers.cancel(Timer::Session(id.clone(), member.clone()));
         }
         let mut batches = records::batches(tombstones, self.fx.settings.batch_bytes_max);
@@ -92,9 +92,7 @@ impl Coordinator {
             group.forget_offsets(removed, result);
             if result.is_ok() && !group.offsets.is_empty() {
                 result = Err(ErrorCode::CoordinatorNotAvailable);
-                let mut left = Group::new(group.id, group.incarnation, group.partition);
-                left.offsets = group.offsets;
-                return left;
+                group.kind = GroupKind::OffsetsOnly;
             }
             group
         });

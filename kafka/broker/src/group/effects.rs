@@ -7,7 +7,7 @@ use super::commit::{CommitReply, Written};
 use super::consumer::heartbeat::HeartbeatReply;
 use super::delete::OffsetDeleteReply;
 use super::ids::{AppendToken, GroupId, Incarnation, MemberId, MemberIds, RequestTicket};
-use super::memory::{Charge, MemberMemory};
+use super::memory::{Charge, LongIds, MemberMemory};
 use super::modern::{Held, Refused};
 use super::offsets::TopicPartition;
 use super::records::GroupRecord;
@@ -148,6 +148,8 @@ pub(crate) struct Effects {
     pub(crate) memory: MemberMemory,
     /// What share groups cost without their members.
     pub(crate) share_memory: MemberMemory,
+    /// What groups cost for their ids and protocol types.
+    pub(crate) long_ids: LongIds,
     /// Topics, and configurations of groups.
     pub(crate) image: Arc<MetadataImage>,
     /// Grows whenever topics change.
@@ -165,6 +167,7 @@ impl Effects {
         Self {
             memory: MemberMemory::new(settings.member_bytes_max),
             share_memory: MemberMemory::new(settings.member_bytes_max / super::limits::SHARE_MEMORY_DIVISOR),
+            long_ids: LongIds::default(),
             settings,
             now: Now::default(),
             timers: Timers::default(),

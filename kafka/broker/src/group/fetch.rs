@@ -44,9 +44,11 @@ impl Coordinator {
     /// Whether requests for the group can be served here and now.
     ///
     /// NOT_COORDINATOR when its partition of `__consumer_offsets` is elsewhere, COORDINATOR_LOAD_IN_PROGRESS while that is
-    /// being read.
+    /// being read. INVALID_GROUP_ID for an unknown group whose id is too long for the memory that is left.
     pub(crate) fn check_active(&self, group: &GroupId) -> Result<(), ErrorCode> {
-        self.check_partition(self.partition_of(group))
+        self.check_partition(self.partition_of(group))?;
+        let fits = self.fx.long_ids.has_room_for(group.as_str()) || self.groups.contains_key(group);
+        if fits { Ok(()) } else { Err(ErrorCode::InvalidGroupId) }
     }
 
     /// As [`Coordinator::check_active`]; a group that is about members needs a name.

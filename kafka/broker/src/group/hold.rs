@@ -13,8 +13,8 @@ use super::classic::state::State;
 use super::consumer::heartbeat::ConsumerHeartbeat;
 use super::coordinator::Coordinator;
 use super::effects::Reply;
-use super::ids::{GroupId, MemberId, RequestTicket};
-use super::limits::{HOLD_MARGIN_MS_MIN, HOLD_MS_MIN};
+use super::ids::{GroupId, InstanceId, MemberId, RequestTicket};
+use super::limits::{HOLD_IDS_BYTES_MAX, HOLD_MARGIN_MS_MIN, HOLD_MS_MIN};
 use super::modern::{Held, Progress};
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
@@ -142,7 +142,7 @@ fn sooner_than(interval_ms: u64) -> u64 {
 impl Coordinator {
     /// How long the answer to a heartbeat of the classic protocol may wait that has nothing to tell.
     pub(crate) fn hold_ms(&mut self, request: &HeartbeatRequest, heartbeat_wait: HeartbeatWait) -> Option<u64> {
-        let limit_ms = self.hold_limit_ms(heartbeat_wait)?;
+        let limit_ms = self.hold_limit_ms(heartbeat_wait, &[request.group.as_str(), request.member.as_str()])?;
         self.check_active(&request.group).ok()?;
         let session_ms = self.groups.get(&request.group)?.waiting_session_ms(&request.member)?;
         let known = self.holds.known(&request.group, &request.member);
@@ -153,8 +153,11 @@ impl Coordinator {
     /// As [`Coordinator::hold_ms`], in the consumer protocol. A member that has to give partitions up says so with its next
     /// heartbeat, and must be free to send it.
     pub(super) fn consumer_hold_ms(&mut self, request: &ConsumerHeartbeat) -> Option<u64> {
-        let limit_ms =
-            self.hold_limit_ms(request.heartbeat_wait).filter(|_| request.heartbeat_wait == HeartbeatWait::Both)?;
+        let instance = request.instance.as_ref().map_or("", InstanceId::as_str);
+        let ids = [request.group.as_str(), request.member.as_str(), instance, &*request.client_id];
+        let limit_ms = self
+            .hold_limit_ms(request.heartbeat_wait, &ids)
+            .filter(|_| request.heartbeat_wait == HeartbeatWait::Both)?;
         let session_ms = self.fx.group_number(&request.group, "consumer.session.timeout.ms");
         let state = self.groups.get(&request.group)?.consumer()?;
         state.members.get(&request.member).filter(|member| member.progress != Progress::Unrevoked)?;
@@ -164,9 +167,10 @@ impl Coordinator {
         Some(ms).filter(|ms| !known.is_hasty && *ms >= HOLD_MS_MIN)
     }
 
-    /// How long an answer may wait; none where such a client is not to wait.
-    fn hold_limit_ms(&self, heartbeat_wait: HeartbeatWait) -> Option<u64> {
-        if heartbeat_wait == HeartbeatWait::None || self.holds.is_over {
+    /// How long an answer may wait; none where such a client is not to wait. The heartbeat keeps `ids` meanwhile.
+    fn hold_limit_ms(&self, heartbeat_wait: HeartbeatWait, ids: &[&str]) -> Option<u64> {
+        let ids_bytes: usize = ids.iter().map(|id| id.len()).sum();
+        if heartbeat_wait == HeartbeatWait::None || self.holds.is_over || ids_bytes > HOLD_IDS_BYTES_MAX {
             return None;
         }
         self.fx.hold_limit_ms()

@@ -10,6 +10,18 @@ pub(crate) const MEMBER_OVERHEAD_BYTES: usize = 1 << 10;
 /// Each heartbeat allocates its member id anew. The member table, the index of holders and the timers may each keep another copy.
 pub(crate) const MEMBER_ID_COPIES: usize = 4;
 
+/// Bytes in memory of one protocol of a classic member, besides its name and metadata.
+pub(crate) const PROTOCOL_OVERHEAD_BYTES: usize = 64;
+
+/// A group id, protocol type or transactional id of more bytes than this is long.
+pub(crate) const SHORT_ID_BYTES_MAX: usize = 512;
+
+/// Memory for the long ids of one coordinator. Beyond it, new groups and producers need short ids.
+pub(crate) const LONG_IDS_BYTES_MAX: usize = 32 << 20;
+
+/// Bytes of all ids of a held heartbeat, whose copies are not charged. A heartbeat with more is answered at once.
+pub(crate) const HOLD_IDS_BYTES_MAX: usize = 1 << 10;
+
 /// Member ids handed out by MEMBER_ID_REQUIRED that have not joined yet, a group. Each lives one session timeout.
 pub(crate) const PENDING_MEMBERS_MAX: usize = 10_000;
 

@@ -66,7 +66,7 @@ impl Coordinator {
 
     pub(super) fn replayed_group(&mut self, id: &GroupId, partition: i32) -> &mut Group {
         let incarnation = self.next_incarnation();
-        let new = || Group::new(id.clone(), incarnation, partition);
+        let new = || Group::new(id.clone(), incarnation, partition, &self.fx.long_ids);
         self.groups.entry(id.clone()).or_insert_with(new)
     }
 
@@ -110,7 +110,7 @@ impl Coordinator {
             match &group.kind {
                 GroupKind::OffsetsOnly => {}
                 GroupKind::Classic(classic) => {
-                    for member in classic.members.keys().chain(&classic.expected) {
+                    for member in classic.members.keys().chain(classic.expected.keys()) {
                         self.fx.timers.cancel(Timer::Session(id.clone(), member.clone()));
                     }
                     for (member, state) in &classic.members {

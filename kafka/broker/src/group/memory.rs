@@ -1,7 +1,7 @@
 //! How much members may say about themselves, all groups of a shard together: what they sent stays in memory as long as they are
 //! members, and neither `group.max.size` nor the bound of one member holds the sum.
 
-use super::limits::MEMBER_OVERHEAD_BYTES;
+use super::limits::{LONG_IDS_BYTES_MAX, MEMBER_OVERHEAD_BYTES, SHORT_ID_BYTES_MAX};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -47,6 +47,28 @@ impl MemberMemory {
             self.warned_ms = Some(now_ms);
         }
         is_due
+    }
+}
+
+/// The budget for long group ids, protocol types or transactional ids, which outlive their clients. Short ones are not charged, so a
+/// client that uses the budget up locks out no ordinary one.
+#[derive(Debug)]
+pub(crate) struct LongIds(MemberMemory);
+
+impl Default for LongIds {
+    fn default() -> Self {
+        LongIds(MemberMemory::new(LONG_IDS_BYTES_MAX))
+    }
+}
+
+impl LongIds {
+    pub(crate) fn has_room_for(&self, id: &str) -> bool {
+        id.len() <= SHORT_ID_BYTES_MAX || self.0.has_room_for(id.len(), None)
+    }
+
+    /// An id that is loaded from the log is charged even beyond the budget.
+    pub(crate) fn charge(&self, id: &str) -> Charge {
+        if id.len() <= SHORT_ID_BYTES_MAX { Charge::default() } else { self.0.charge(id.len()) }
     }
 }
 

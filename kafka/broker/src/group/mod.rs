@@ -15,7 +15,7 @@ mod hold;
 pub(crate) mod ids;
 pub(crate) mod limits;
 mod load;
-mod memory;
+pub(crate) mod memory;
 pub(crate) mod modern;
 pub(crate) mod offsets;
 pub(crate) mod records;

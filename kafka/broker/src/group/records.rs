@@ -361,7 +361,7 @@ mod tests {
     }
 
     fn group() -> ClassicGroup {
-        let mut group = ClassicGroup::new(&Group::new("g".into(), Incarnation(1), 0), Some(3));
+        let mut group = ClassicGroup::new(&Group::new("g".into(), Incarnation(1), 0, &Default::default()), Some(3));
         let member = Member {
             instance: Some("i".into()),
             client_id: "c".into(),
@@ -392,7 +392,7 @@ mod tests {
 
     #[test]
     fn a_group_without_members_byte_for_byte() {
-        let empty = ClassicGroup::new(&Group::new("g".into(), Incarnation(1), 0), None);
+        let empty = ClassicGroup::new(&Group::new("g".into(), Incarnation(1), 0, &Default::default()), None);
         let record = group_metadata(&empty, &BTreeMap::new());
         let value = b"\0\x03\0\0\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\0\0\0\0";
         assert_eq!(record.value.as_deref(), Some(&value[..]));

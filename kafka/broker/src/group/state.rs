@@ -6,7 +6,7 @@ use super::classic::state::ClassicGroup;
 use super::consumer::state::ConsumerGroup;
 use super::effects::{Pending, Then};
 use super::ids::{GroupId, Incarnation, InstanceId, MemberId};
-use super::memory::{Charge, MemberMemory};
+use super::memory::{Charge, LongIds, MemberMemory};
 use super::modern::ModernGroup;
 use super::offsets::Offsets;
 use std::sync::Arc;
@@ -27,6 +27,7 @@ pub(crate) struct Group {
     pub(crate) offsets: Offsets,
     /// What its members speak.
     pub(crate) kind: GroupKind,
+    _id_charge: Charge,
 }
 
 /// The kinds of groups.
@@ -42,8 +43,15 @@ pub(crate) enum GroupKind {
 
 impl Group {
     /// A group without members and offsets.
-    pub(crate) fn new(id: GroupId, incarnation: Incarnation, partition: i32) -> Self {
-        Self { id, incarnation, partition, offsets: Offsets::default(), kind: GroupKind::OffsetsOnly }
+    pub(crate) fn new(id: GroupId, incarnation: Incarnation, partition: i32, long_ids: &LongIds) -> Self {
+        Self {
+            _id_charge: long_ids.charge(id.as_str()),
+            id,
+            incarnation,
+            partition,
+            offsets: Offsets::default(),
+            kind: GroupKind::OffsetsOnly,
+        }
     }
 
     /// Its part of the classic protocol, if that is its own.
@@ -98,8 +106,7 @@ impl Group {
         match &self.kind {
             GroupKind::OffsetsOnly => None,
             GroupKind::Classic(classic) => {
-                let id = instance.and_then(|instance| classic.statics.get(instance)).unwrap_or(id);
-                classic.members.get(id).map(|member| &member.charge)
+                classic.member_for(id, instance).map(|member| &member.charge).or_else(|| classic.expected.get(id))
             }
             GroupKind::Modern(state) => state.charge_of(id, instance),
         }
@@ -109,7 +116,9 @@ impl Group {
     pub(crate) fn charge_all_to(&mut self, memory: &MemberMemory) {
         match &mut self.kind {
             GroupKind::OffsetsOnly => {}
-            GroupKind::Classic(classic) => classic.members.values_mut().for_each(|member| member.charge_to(memory)),
+            GroupKind::Classic(classic) => {
+                classic.members.iter_mut().for_each(|(id, member)| member.charge_to(id, memory))
+            }
             GroupKind::Modern(state) => state.charge_all_to(memory),
         }
     }

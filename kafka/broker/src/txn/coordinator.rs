@@ -13,6 +13,7 @@ use super::state::{State, Transaction, TxnId, assert_transition};
 use crate::Now;
 use crate::controller::producer_ids::Block;
 use crate::group::effects::append_error;
+use crate::group::memory::{Charge, LongIds};
 use crate::group::offsets::TopicPartition;
 use crate::metadata::hash;
 use crate::partition::ask::PartTicket;
@@ -75,7 +76,7 @@ struct Write {
 }
 
 /// One id.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Entry {
     pub(super) partition: i32,
     pub(super) durable: Option<Transaction>,
@@ -85,9 +86,14 @@ pub(super) struct Entry {
     pub(super) abort_ms: u64,
     /// While the durable state is a prepared one.
     pub(super) marking: Option<Box<Marking>>,
+    _id_charge: Charge,
 }
 
 impl Entry {
+    fn new(partition: i32, durable: Option<Transaction>, id_charge: Charge) -> Self {
+        Entry { partition, durable, writes: VecDeque::new(), abort_ms: 0, marking: None, _id_charge: id_charge }
+    }
+
     pub(super) fn newest(&self) -> Option<&Transaction> {
         self.writes.back().map_or(&self.durable, |write| &write.state).as_ref()
     }
@@ -119,6 +125,7 @@ pub(crate) struct TxnCoordinator {
     pub(super) now: Now,
     pub(super) partitions: BTreeMap<i32, Load>,
     pub(super) entries: BTreeMap<TxnId, Entry>,
+    long_ids: LongIds,
     pub(super) held: BTreeMap<TxnId, VecDeque<Held>>,
     /// When an id may have something to do, in monotonic milliseconds.
     pub(super) timers: BTreeSet<(u64, TxnId)>,
@@ -149,6 +156,7 @@ impl TxnCoordinator {
             now: Now::default(),
             partitions: BTreeMap::new(),
             entries: BTreeMap::new(),
+            long_ids: LongIds::default(),
             held: BTreeMap::new(),
             timers: BTreeSet::new(),
             sweeps_ms: (0, 0),
@@ -181,7 +189,8 @@ impl TxnCoordinator {
                 match record::decode(found.key.unwrap_or_default(), found.value)? {
                     Some((id, None)) => drop(self.entries.remove(&id)),
                     Some((id, durable)) => {
-                        drop(self.entries.insert(id, Entry { partition, durable, ..Entry::default() }))
+                        let entry = Entry::new(partition, durable, self.long_ids.charge(&id));
+                        self.entries.insert(id, entry);
                     }
                     None => {}
                 }
@@ -279,10 +288,11 @@ impl TxnCoordinator {
     }
 
     fn serve(&mut self, id: &TxnId, asked: Held) {
-        let is_one_too_many = self.entries.len() >= IDS_MAX && !self.entries.contains_key(id);
+        let is_full = self.entries.len() >= IDS_MAX || !self.long_ids.has_room_for(id);
+        let is_one_too_many = is_full && !self.entries.contains_key(id);
         if is_one_too_many && !std::mem::replace(&mut self.has_warned, true) {
             tracing::warn!(
-                "this core has {IDS_MAX} transactional ids and accepts no more; lower transactional.id.expiration.ms, or reuse ids"
+                "this core has {IDS_MAX} transactional ids, or too many long ones, and accepts no more; lower transactional.id.expiration.ms, or reuse ids"
             );
         }
         let oldest = self.entries.get(id).and_then(|entry| entry.writes.front()?.token);
@@ -387,7 +397,8 @@ impl TxnCoordinator {
 
     fn stage(&mut self, id: &TxnId, state: Option<Transaction>, due_ms: u64) {
         let Ok(partition) = self.home_of(id) else { return };
-        let entry = self.entries.entry(id.clone()).or_insert_with(|| Entry { partition, ..Entry::default() });
+        let entry =
+            self.entries.entry(id.clone()).or_insert_with(|| Entry::new(partition, None, self.long_ids.charge(id)));
         assert_transition(entry.newest(), state.as_ref());
         let is_open = |state: &&Transaction| state.state == State::Ongoing;
         if let Some(begun) = state.as_ref().filter(is_open).filter(|_| entry.newest().filter(is_open).is_none()) {
@@ -490,6 +501,36 @@ mod tests {
             it.appended(now, token, appended);
             assert!(matches!(it.poll(), Some(TxnOutput::Answer(_, Err(code))) if code == told), "{appended:?}");
         }
+    }
+
+    #[test]
+    fn long_ids_have_a_memory_limit_that_short_ones_ignore() {
+        let settings = TxnSettings::of(&BrokerSettings::default());
+        let mut it = TxnCoordinator { partition_count: 1, ..TxnCoordinator::new(settings) };
+        let now = Now::default();
+        it.begin_load(0);
+        it.finish_load(now, 0);
+        let init = |it: &mut TxnCoordinator, id: &str| {
+            it.ids = Block::starting(0);
+            let request = TxnQuestion::Request(id.into(), TxnRequest::Init { timeout_ms: 1_000, current: None });
+            it.ask(now, PartTicket { shard: ShardId(0), gather: 0, slot: 0 }, request);
+            loop {
+                match it.poll() {
+                    Some(TxnOutput::Append { token, .. }) => it.appended(now, token, Ok(())),
+                    Some(TxnOutput::Answer(_, answer)) => return answer.err(),
+                    other => panic!("{other:?}"),
+                }
+            }
+        };
+
+        let long = |number: usize| format!("{number:x<30000}");
+        let refused = (0..2_000).find_map(|number| init(&mut it, &long(number)));
+        assert_eq!(refused, Some(ErrorCode::CoordinatorNotAvailable));
+        assert_eq!(init(&mut it, &long(0)), None, "a known id");
+        assert_eq!(init(&mut it, "short"), None);
+
+        it.unload(0);
+        assert!(it.long_ids.has_room_for(&long(0)));
     }
 
     #[test]

@@ -33,7 +33,7 @@ impl Coordinator {
                 GroupKind::Classic(classic) => classic.restart_session(&mut self.fx, &request.member),
                 GroupKind::Modern(_) => {
                     if let Some(state) = group.consumer() {
-                        state.restart_session(&mut self.fx, &request.group, &request.member);
+                        state.restart_session(&mut self.fx, &group.id, &request.member);
                     }
                 }
             }

@@ -1,6 +1,6 @@
 //! JoinGroup: who is let in, under which id, and what a member that is already in may do with it.
 
-use super::member::{Awaiting, Member, Protocol, bytes_of};
+use super::member::{Awaiting, Member, Protocol, bytes_of, memory_of};
 use super::rebalance::refuse_awaiting;
 use super::state::{ClassicGroup, State};
 use crate::Now;
@@ -8,8 +8,8 @@ use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply, Then, append_error, timeout_ms};
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::limits::{
-    MEMBER_ID_SUFFIX_BYTES, MEMBER_PROTOCOLS_BYTES_MAX, NEW_MEMBER_JOIN_TIMEOUT_MS, PENDING_MEMBERS_MAX,
-    RECORD_TEXT_BYTES_MAX,
+    MEMBER_ID_COPIES, MEMBER_ID_SUFFIX_BYTES, MEMBER_PROTOCOLS_BYTES_MAX, NEW_MEMBER_JOIN_TIMEOUT_MS,
+    PENDING_MEMBERS_MAX, RECORD_TEXT_BYTES_MAX,
 };
 use crate::group::memory::Charge;
 use crate::group::records;
@@ -53,10 +53,25 @@ impl JoinRequest {
     fn fits_records(&self) -> bool {
         let name_max = RECORD_TEXT_BYTES_MAX - MEMBER_ID_SUFFIX_BYTES;
         let names = [Some(&*self.client_id), self.instance.as_ref().map(InstanceId::as_str)];
-        let mut texts = self.protocols.iter().map(|protocol| &*protocol.name).chain([&*self.protocol_type]);
         names.into_iter().flatten().all(|name| name.len() <= name_max)
             && self.member.as_str().len() <= RECORD_TEXT_BYTES_MAX
-            && texts.all(|text| text.len() <= RECORD_TEXT_BYTES_MAX)
+            && self.protocols.iter().all(|protocol| protocol.name.len() <= RECORD_TEXT_BYTES_MAX)
+            && self.protocol_type.len() <= RECORD_TEXT_BYTES_MAX
+    }
+
+    /// What a new member id begins with.
+    pub(crate) fn id_prefix(&self) -> &str {
+        self.instance.as_ref().map_or(&*self.client_id, InstanceId::as_str)
+    }
+
+    /// Estimated bytes in memory of its member once it has joined. `before` is that member now.
+    fn member_bytes(&self, before: Option<&Member>) -> usize {
+        let id_bytes = match self.member.as_str() {
+            "" => self.id_prefix().len() + MEMBER_ID_SUFFIX_BYTES,
+            id => id.len(),
+        };
+        let new_bytes = self.instance.as_ref().map_or(0, |instance| instance.as_str().len()) + self.client_id.len();
+        id_bytes * MEMBER_ID_COPIES + before.map_or(new_bytes, Member::kept_bytes) + memory_of(&self.protocols)
     }
 }
 
@@ -162,9 +177,13 @@ impl Coordinator {
     /// error to be tried again would have them wait in silence.
     fn check_memory(&mut self, request: &JoinRequest) -> Result<(), ErrorCode> {
         let group = self.groups.get(&request.group);
-        let charge = group.and_then(|group| group.charge_of(&request.member, request.instance.as_ref()));
-        let has_room = self.fx.memory.has_room_for(bytes_of(&request.protocols), charge);
-        if has_room { Ok(()) } else { Err(self.fx.refuse_for_memory(&request.group)) }
+        let (id, instance) = (&request.member, request.instance.as_ref());
+        let before = group.and_then(Group::classic).and_then(|classic| classic.member_for(id, instance));
+        let charge = group.and_then(|group| group.charge_of(id, instance));
+        let has_room = self.fx.memory.has_room_for(request.member_bytes(before), charge);
+        let type_fits = self.fx.long_ids.has_room_for(&request.protocol_type)
+            || group.is_some_and(|group| group.protocol_type() == request.protocol_type);
+        if has_room && type_fits { Ok(()) } else { Err(self.fx.refuse_for_memory(&request.group)) }
     }
 }
 
@@ -191,7 +210,7 @@ impl ClassicGroup {
             fx.reply(to, Reply::Join(JoinReply::error(told_id, ErrorCode::InconsistentGroupProtocol)));
         } else if told_id.is_empty() {
             self.join_unnamed(fx, to, request);
-        } else if request.instance.is_none() && self.expected.contains(&request.member) {
+        } else if request.instance.is_none() && self.expected.contains_key(&request.member) {
             let id = request.member.clone();
             self.admit(fx, to, request, id);
         } else if let Err(error) = self.check_member(&request.member, request.instance.as_ref()) {
@@ -218,8 +237,7 @@ impl ClassicGroup {
     /// A member without an id: a static one is known by its instance, a dynamic one is first told its id where the
     /// version knows that, so that a lost answer leaves no ghost behind.
     fn join_unnamed(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest) {
-        let prefix = request.instance.as_ref().map_or(&*request.client_id, InstanceId::as_str);
-        let id = fx.ids.next(prefix);
+        let id = fx.ids.next(request.id_prefix());
         let known = request.instance.as_ref().and_then(|i| self.statics.get(i)).cloned();
         match (known, &request.instance) {
             (Some(old), Some(_)) => self.replace_static(fx, to, request, &old, id),
@@ -234,7 +252,8 @@ impl ClassicGroup {
         }
         fx.reply(to, Reply::Join(JoinReply::error(id.as_str(), ErrorCode::MemberIdRequired)));
         fx.set_timer(Timer::Session(self.id.clone(), id.clone()), timeout_ms(request.session_timeout_ms));
-        self.expected.insert(id);
+        let charge = fx.memory.charge(id.as_str().len() * MEMBER_ID_COPIES);
+        self.expected.insert(id, charge);
     }
 
     /// Lets a new member in.
@@ -254,8 +273,9 @@ impl ClassicGroup {
             awaiting: Awaiting::Join(to),
             charge: Charge::default(),
         };
-        member.charge_to(&fx.memory);
+        member.charge_to(&id, &fx.memory);
         self.add(id.clone(), member, &request.protocol_type);
+        self.charge_protocol_type(&fx.long_ids);
         fx.set_timer(Timer::Session(self.id.clone(), id), NEW_MEMBER_JOIN_TIMEOUT_MS);
         self.rebalance(fx, "a member joined");
     }
@@ -288,7 +308,7 @@ impl ClassicGroup {
         member.protocols.clone_from(&request.protocols);
         member.rebalance_timeout_ms = request.rebalance_timeout_ms;
         member.session_timeout_ms = request.session_timeout_ms;
-        member.charge_to(&fx.memory);
+        member.charge_to(id, &fx.memory);
     }
 
     /// A static member comes back without its id, after a restart: it gets a new id and the old one is fenced (KIP-345).

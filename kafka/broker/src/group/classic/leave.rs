@@ -58,7 +58,7 @@ impl ClassicGroup {
             let known = leaving.instance.as_ref().and_then(|i| self.statics.get(i));
             let id = known.cloned().ok_or(ErrorCode::UnknownMemberId)?;
             self.dismiss(fx, &id);
-        } else if self.expected.remove(&leaving.member) {
+        } else if self.expected.remove(&leaving.member).is_some() {
             fx.timers.cancel(Timer::Session(self.id.clone(), leaving.member.clone()));
         } else {
             self.check_member(&leaving.member, leaving.instance.as_ref())?;

@@ -1,6 +1,7 @@
 //! One member of a group: what it supports, what it was assigned, and which request of it waits.
 
-use crate::group::ids::{InstanceId, RequestTicket};
+use crate::group::ids::{InstanceId, MemberId, RequestTicket};
+use crate::group::limits::{MEMBER_ID_COPIES, PROTOCOL_OVERHEAD_BYTES};
 use crate::group::memory::{Charge, MemberMemory};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -55,10 +56,23 @@ pub(crate) fn bytes_of(protocols: &[Protocol]) -> usize {
     protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len()).sum()
 }
 
+/// Estimated bytes in memory of what a member supports.
+pub(crate) fn memory_of(protocols: &[Protocol]) -> usize {
+    bytes_of(protocols) + protocols.len() * PROTOCOL_OVERHEAD_BYTES
+}
+
 impl Member {
+    /// Bytes of what a JoinGroup does not replace.
+    pub(crate) fn kept_bytes(&self) -> usize {
+        self.instance.as_ref().map_or(0, |instance| instance.as_str().len())
+            + self.client_id.len()
+            + self.assignment.len()
+    }
+
     /// It costs what it says now.
-    pub(crate) fn charge_to(&mut self, memory: &MemberMemory) {
-        self.charge = memory.charge(bytes_of(&self.protocols) + self.assignment.len());
+    pub(crate) fn charge_to(&mut self, id: &MemberId, memory: &MemberMemory) {
+        self.charge =
+            memory.charge(id.as_str().len() * MEMBER_ID_COPIES + self.kept_bytes() + memory_of(&self.protocols));
     }
 
     /// Whether its JoinGroup waits.

@@ -203,7 +203,7 @@ impl ClassicGroup {
 
     /// The member was not heard of for its session timeout.
     pub(crate) fn on_session_timeout(&mut self, fx: &mut Effects, id: &MemberId) {
-        if !self.expected.contains(id) && self.members.get(id).is_none_or(Member::is_excused) {
+        if !self.expected.contains_key(id) && self.members.get(id).is_none_or(Member::is_excused) {
             return;
         }
         tracing::info!(group = %self.id, member = %id, "member timed out");

@@ -33,6 +33,7 @@ impl ClassicGroup {
 
     /// All records were read: sessions begin anew.
     pub(crate) fn finish_replay(&mut self, fx: &mut Effects) {
+        self.charge_protocol_type(&fx.long_ids);
         self.members.keys().for_each(|id| self.restart_session(fx, id));
         if self.members.len() > fx.settings.members_max {
             self.prepare_rebalance(fx, "the group is larger than group.max.size");

@@ -13,6 +13,7 @@
 use super::member::{Member, Protocol};
 use crate::group::effects::{Pending, Then, timeout_ms};
 use crate::group::ids::{GroupId, Incarnation, InstanceId, MemberId};
+use crate::group::memory::{Charge, LongIds};
 use crate::group::state::{CONSUMER, Group};
 use crate::group::subscription::topics_of;
 use protocol::ErrorCode;
@@ -72,6 +73,7 @@ pub(crate) struct ClassicGroup {
     pub(crate) partition: i32,
     /// Of the first member; none while nobody was one.
     pub(crate) protocol_type: Option<Arc<str>>,
+    _protocol_type_charge: Charge,
     /// Grows with every completed join phase, also the one that empties the group.
     pub(crate) generation: i32,
     /// Who joined. Ordered, so that every choice among members is reproducible.
@@ -79,7 +81,7 @@ pub(crate) struct ClassicGroup {
     /// Invariant: exactly the members with an instance, by it.
     pub(crate) statics: HashMap<InstanceId, MemberId>,
     /// Ids handed out with MEMBER_ID_REQUIRED. Invariant: disjoint from `members`.
-    pub(crate) expected: BTreeSet<MemberId>,
+    pub(crate) expected: BTreeMap<MemberId, Charge>,
     /// Invariant: a member, unless there is none.
     pub(crate) leader: Option<MemberId>,
     /// Where it is.
@@ -96,10 +98,11 @@ impl ClassicGroup {
             incarnation: group.incarnation,
             partition: group.partition,
             protocol_type: None,
+            _protocol_type_charge: Charge::default(),
             generation: 0,
             members: BTreeMap::new(),
             statics: HashMap::new(),
-            expected: BTreeSet::new(),
+            expected: BTreeMap::new(),
             leader: None,
             state: State::Empty,
             since_wall_ms,
@@ -152,6 +155,11 @@ impl ClassicGroup {
         self.members.insert(id, member);
     }
 
+    /// The protocol type is charged to the group, which keeps it after its last member has left.
+    pub(crate) fn charge_protocol_type(&mut self, long_ids: &LongIds) {
+        self._protocol_type_charge = long_ids.charge(self.protocol_type.as_deref().unwrap_or_default());
+    }
+
     /// Takes a member, or an expected one, out. A lost leader is replaced by any other member.
     pub(crate) fn remove(&mut self, id: &MemberId) -> Option<Member> {
         self.expected.remove(id);
@@ -166,6 +174,11 @@ impl ClassicGroup {
             self.leader = self.members.keys().next().cloned();
         }
         Some(member)
+    }
+
+    /// The member with this instance id, or else this member id: the one whose metadata a JoinGroup would replace.
+    pub(crate) fn member_for(&self, id: &MemberId, instance: Option<&InstanceId>) -> Option<&Member> {
+        self.members.get(instance.and_then(|instance| self.statics.get(instance)).unwrap_or(id))
     }
 
     /// Checks that a request is from a member of the group (KIP-345 for those with an instance).

@@ -167,7 +167,7 @@ impl ClassicGroup {
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             let Some(member) = self.members.get_mut(&id) else { continue };
             member.assignment = assignment.get(&id).unwrap_or(&nothing).clone();
-            member.charge_to(&fx.memory);
+            member.charge_to(&id, &fx.memory);
             if let Awaiting::Sync(ticket) = member.awaiting {
                 member.awaiting = Awaiting::Nothing;
                 fx.reply(ticket, Reply::Sync(self.assignment_of(&id)));

@@ -10,7 +10,7 @@ use super::state::ConsumerGroup;
 use crate::group::classic::heartbeat::HeartbeatRequest;
 use crate::group::classic::join::{JoinReply, JoinRequest, MEMBER_ID_REQUIRED_SINCE};
 use crate::group::classic::leave::Leaving;
-use crate::group::classic::member::Protocol;
+use crate::group::classic::member::{Protocol, bytes_of};
 use crate::group::classic::sync::{SyncReply, SyncRequest};
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply, timeout_ms};
@@ -71,8 +71,7 @@ impl ConsumerGroup {
         if &*request.protocol_type != CONSUMER || !self.supports(&request.member, &request.protocols) {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        let bytes: usize = request.protocols.iter().map(|p| p.name.len() + p.metadata.len()).sum();
-        if bytes > SUBSCRIPTION_BYTES_MAX {
+        if bytes_of(&request.protocols) > SUBSCRIPTION_BYTES_MAX {
             return Err(ErrorCode::InvalidRequest);
         }
         if is_unnamed && request.instance.is_none() && request.version >= MEMBER_ID_REQUIRED_SINCE {
@@ -85,8 +84,7 @@ impl ConsumerGroup {
         if !is_unnamed && request.instance.is_some() {
             self.find(&request.group, &request.member, request.instance.as_ref()).map_err(|refused| refused.error)?;
         }
-        let prefix = request.instance.as_ref().map_or(&*request.client_id, InstanceId::as_str);
-        let id = if is_unnamed { fx.ids.next(prefix) } else { request.member.clone() };
+        let id = if is_unnamed { fx.ids.next(request.id_prefix()) } else { request.member.clone() };
         let place = self.place_for(&id, request.instance.as_ref(), true).map_err(|refused| refused.error)?;
         let is_more = place == Place::Own && !self.members.contains_key(&id);
         if is_more && self.members.len() >= fx.settings.consumer.members_max {

@@ -126,7 +126,9 @@ impl ConsumerHeartbeat {
                 "the subscription has {names} bytes of topic names; at most {SUBSCRIPTION_BYTES_MAX} are allowed"
             ));
         }
-        Ok(())
+
+        // Kafka could not load a record with a longer topic name.
+        modern::check_id_lengths(self.names.iter().flatten().map(|name| &**name))
     }
 
     fn check_join(&self) -> Result<(), Refused> {

@@ -1,7 +1,7 @@
 //! One member of a consumer group: what it said about itself, and how far it is on the way to its target.
 
 use super::partitions::{self, PartitionSet};
-use crate::group::classic::member::{Protocol, bytes_of};
+use crate::group::classic::member::{Protocol, memory_of};
 use crate::group::ids::{InstanceId, MemberId};
 use crate::group::limits::MEMBER_ID_COPIES;
 use crate::group::memory::{Charge, MemberMemory};
@@ -66,7 +66,7 @@ impl Facts {
         let strings = [instance, self.rack.as_deref(), Some(&*self.client_id), self.regex.as_deref()];
         let strings: usize = strings.into_iter().flatten().map(str::len).sum();
         let names: usize = self.names.iter().map(|name| name.len() + NAME_OVERHEAD_BYTES).sum();
-        let classic = self.classic.as_ref().map_or(0, |classic| bytes_of(&classic.protocols));
+        let classic = self.classic.as_ref().map_or(0, |classic| memory_of(&classic.protocols));
         id.as_str().len() * MEMBER_ID_COPIES + strings + names + classic
     }
 

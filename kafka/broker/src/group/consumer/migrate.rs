@@ -107,7 +107,7 @@ impl Coordinator {
             }
         }
         group.store(fx, records, Some(held));
-        self.groups.insert(id.clone(), group);
+        self.groups.insert(group.id.clone(), group);
     }
 }
 
@@ -182,7 +182,7 @@ impl ClassicGroup {
         for timer in [Timer::Join(self.id.clone()), Timer::Sync(self.id.clone())] {
             fx.timers.cancel(timer);
         }
-        for member in self.members.keys().chain(&self.expected) {
+        for member in self.members.keys().chain(self.expected.keys()) {
             fx.timers.cancel(Timer::Session(self.id.clone(), member.clone()));
         }
         for (id, member) in std::mem::take(&mut self.members) {
@@ -224,7 +224,7 @@ impl Group {
             cancel_timers(fx, &self.id, id);
             if let Some(spoken) = &member.facts.classic {
                 let mut member = classic_member(member, spoken, &fx.image);
-                member.charge_to(&fx.memory);
+                member.charge_to(id, &fx.memory);
                 classic.add(id.clone(), member, &CONSUMER.into());
             }
         }

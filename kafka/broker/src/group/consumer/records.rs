@@ -236,6 +236,9 @@ pub(crate) fn decode(
 fn decode_facts(value: &ConsumerGroupMemberMetadataValue<'_>) -> Result<Facts, DecodeError> {
     let ids = [value.instance_id.as_deref(), Some(&*value.client_id), Some(&*value.client_host)];
     ids.into_iter().flatten().try_for_each(check_text)?;
+    let mut supported = value.classic_member_metadata.iter().flat_map(|classic| &classic.supported_protocols);
+    supported.try_for_each(|protocol| check_text(&protocol.name))?;
+
     let protocols = |classic: &ClassicMemberMetadata<'_>| Classic {
         session_timeout_ms: classic.session_timeout_ms,
         protocols: classic

@@ -162,7 +162,7 @@ impl Coordinator {
             state.recharge(&self.fx, id);
         }
         group.store(&mut self.fx, records, held);
-        self.groups.insert(id.clone(), group);
+        self.groups.insert(group.id.clone(), group);
     }
 }
 

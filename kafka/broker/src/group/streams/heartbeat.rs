@@ -117,7 +117,7 @@ impl Coordinator {
             classic.end(&mut self.fx);
         }
         group.kind = GroupKind::Modern(Box::new(StreamsGroup::initial()));
-        self.groups.insert(id.clone(), group);
+        self.groups.insert(group.id.clone(), group);
         records
     }
 }

@@ -175,6 +175,23 @@ fn a_client_that_cannot_leave_meanwhile_waits_in_the_classic_protocol_only() {
 }
 
 #[test]
+fn a_heartbeat_with_long_ids_is_not_held() {
+    let long: Arc<str> = "c".repeat(2_000).into();
+    let mut s = Scene::new();
+    let id = s.join_alone(Join(JoinRequest { client_id: long.clone(), ..Join::new().0 })).member;
+    s.sync_now(&id, 1, &[]);
+    assert_eq!(s.waiting_heartbeat(&id, 1, HeartbeatWait::Both), Err(ErrorCode::None));
+
+    // The first heartbeat stores the new client id; the second has no news.
+    let mut s = Scene::with_topics(&[("t", 2)]);
+    let clients = s.settled(&["a"]);
+    for _ in 0..2 {
+        let ticket = s.beat(patient(Beat(ConsumerHeartbeat { client_id: long.clone(), ..clients[0].beat().0 })));
+        assert!(!s.is_waiting(ticket));
+    }
+}
+
+#[test]
 fn a_wait_does_not_lengthen_a_session() {
     let mut s = Scene::new();
     let ids = s.stable(2);

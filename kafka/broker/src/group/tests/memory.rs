@@ -4,7 +4,9 @@
 use super::consumers::Beat;
 use super::*;
 use crate::group::consumer::heartbeat::ConsumerHeartbeat;
-use crate::group::limits::MEMBER_OVERHEAD_BYTES;
+use crate::group::limits::{
+    MEMBER_ID_COPIES, MEMBER_ID_SUFFIX_BYTES, MEMBER_OVERHEAD_BYTES, PROTOCOL_OVERHEAD_BYTES, RECORD_TEXT_BYTES_MAX,
+};
 
 const MAX: usize = 1 << 20;
 
@@ -35,7 +37,9 @@ fn ten_thousand_members_with_large_metadata_are_held_to_the_bound() {
         }
         assert!(used(&s) <= MAX, "{} bytes after {n} members", used(&s));
     }
-    assert_eq!(10_000 - refused, MAX / (20_000 + "range".len() + MEMBER_OVERHEAD_BYTES));
+    let ids = "client".len() + ("client".len() + MEMBER_ID_SUFFIX_BYTES) * MEMBER_ID_COPIES;
+    let protocol = 20_000 + "range".len() + PROTOCOL_OVERHEAD_BYTES;
+    assert_eq!(10_000 - refused, MAX / (ids + protocol + MEMBER_OVERHEAD_BYTES));
     // They time out, as nobody sends SyncGroup, and all of it is given back.
     s.wait(3_600_000);
     assert_eq!(used(&s), 0);
@@ -151,4 +155,73 @@ fn a_consumer_is_charged_for_ids_that_it_sends_after_joining() {
     assert_eq!(s.ask(with_rack(&long(0))), Err(ErrorCode::GroupMaxSizeReached));
     assert_eq!(s.ask(with_rack("stranger")), Err(ErrorCode::UnknownMemberId));
     assert!(s.ask(Beat::at(&long(0), epoch)).is_ok());
+}
+
+#[test]
+fn classic_members_and_pending_members_are_charged_for_their_ids() {
+    let joins: [fn(usize) -> Join; 4] = [
+        |n| Join(JoinRequest { client_id: long(n).into(), ..Join::new().version(3).0 }),
+        |n| Join(JoinRequest { client_id: long(n).into(), ..Join::new().0 }),
+        |n| Join::new().instance(&long(n)),
+        |_| Join::new().version(3).protocols(&vec![("", &b""[..]); 1_000]),
+    ];
+    for (row, join) in joins.into_iter().enumerate() {
+        let mut s = small();
+        let is_refused = (0..100).any(|n| {
+            let ticket = s.join(join(n));
+            !s.is_waiting(ticket) && s.joined(ticket).error == ErrorCode::GroupMaxSizeReached
+        });
+        assert!(is_refused, "row {row}");
+        assert!(used(&s) <= MAX, "row {row}");
+
+        s.wait(3_600_000);
+        assert_eq!(used(&s), 0, "row {row}");
+    }
+}
+
+#[test]
+fn a_classic_member_cannot_trade_a_client_id_that_is_kept_for_metadata() {
+    let mut s = small();
+    let id = s.join_alone(Join(JoinRequest { client_id: long(0).into(), ..Join::new().0 })).member;
+    let filler = s.join(talker(1, MAX - used(&s) - 2 * MEMBER_OVERHEAD_BYTES));
+    assert!(s.is_waiting(filler));
+
+    let larger = Join::new().member(&id).protocols(&[("range", &[b'x'; 20_000])]);
+    assert_eq!(s.join_now(larger).error, ErrorCode::GroupMaxSizeReached);
+}
+
+#[test]
+fn long_group_ids_have_a_memory_limit_that_short_ones_ignore() {
+    let commit = |s: &mut Scene, group: &str| {
+        s.commit_with_now(CommitRequest { group: group.into(), ..commit_request("", -1, &[("t", 0, 1)]) })
+    };
+    let mut s = small();
+    let refused = (0..2_000).map(|n| commit(&mut s, &long(n))).find(|error| *error != ErrorCode::None);
+    assert_eq!(refused, Some(ErrorCode::InvalidGroupId));
+
+    s.restart();
+    assert_eq!(commit(&mut s, &long(2_000)), ErrorCode::InvalidGroupId);
+    assert_eq!(commit(&mut s, &long(0)), ErrorCode::None, "a known group");
+    assert_eq!(commit(&mut s, "short"), ErrorCode::None);
+
+    s.coordinator.unload(s.now, 0);
+    assert!(s.coordinator.fx.long_ids.has_room_for(&long(2_000)));
+}
+
+#[test]
+fn long_protocol_types_have_a_memory_limit_that_short_ones_ignore() {
+    let mut s = Scene::new();
+    let refused = (0..2_000).find_map(|n| {
+        let ticket = s.join(talker(n, 0).protocol_type(&long(n)));
+        (!s.is_waiting(ticket)).then(|| s.joined(ticket).error)
+    });
+    assert_eq!(refused, Some(ErrorCode::GroupMaxSizeReached));
+    assert_eq!(s.join_alone(Join::new()).error, ErrorCode::None);
+}
+
+#[test]
+fn a_topic_name_that_kafka_could_not_load_is_refused() {
+    let mut s = small();
+    let name = "t".repeat(RECORD_TEXT_BYTES_MAX + 1);
+    assert_eq!(s.ask(Beat::join("a").names(&[name.as_str()])), Err(ErrorCode::InvalidRequest));
 }

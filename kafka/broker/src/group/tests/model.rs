@@ -243,7 +243,7 @@ impl Model {
         assert!(group.leader.as_ref().is_none_or(|leader| group.members.contains_key(leader)));
         let statics = group.members.values().filter(|m| m.instance.is_some()).count();
         assert_eq!(statics, group.statics.len());
-        assert!(group.expected.iter().all(|id| !group.members.contains_key(id)));
+        assert!(group.expected.keys().all(|id| !group.members.contains_key(id)));
         if let State::Stable(_) = group.state {
             self.stable += 1;
             for (id, member) in &group.members {

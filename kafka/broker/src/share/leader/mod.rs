@@ -9,6 +9,7 @@ use super::dead_letters::{DeadLetters, Letter};
 use super::limits::SHARE_PARTITIONS_MAX;
 use super::message::{Failure, Outbox, RequestId, ShareMessage, Visit};
 use crate::counters::ShareCounters;
+use crate::group::memory::LongIds;
 use crate::metadata::MetadataImage;
 use crate::partition::Partitions;
 use crate::partition::ask::{Ask, FetchAsk, Fetched, PartTicket, Tell};
@@ -39,6 +40,8 @@ pub(crate) struct Context<'a, S: Store> {
 pub(crate) struct Leader<C> {
     /// An entry stays while it has an operation in flight, so a result never meets a successor.
     table: BTreeMap<ShareKey, Box<SharePartition>>,
+    /// For the group ids in `table`, which need not be those of existing groups.
+    long_ids: LongIds,
     /// One for each entry, in monotonic milliseconds. It may be early.
     timers: BTreeSet<(u64, ShareKey)>,
     /// The queues that each waiting fetch is in.
@@ -58,8 +61,8 @@ enum Read<C> {
 
 impl<C: Chunk> Leader<C> {
     pub(super) fn new() -> Self {
-        let (table, timers, queued, reads) = Default::default();
-        Leader { table, timers, queued, reads, next_ticket: 0 }
+        let (table, long_ids, timers, queued, reads) = Default::default();
+        Leader { table, long_ids, timers, queued, reads, next_ticket: 0 }
     }
 
     pub(crate) fn partition_count(&self) -> usize {
@@ -243,13 +246,15 @@ impl<C: Chunk> Leader<C> {
         cx: &Context<'_, S>,
         key: &ShareKey,
     ) -> Result<&mut SharePartition, Failure> {
-        if self.table.len() >= SHARE_PARTITIONS_MAX && !self.table.contains_key(key) {
+        let is_full = self.table.len() >= SHARE_PARTITIONS_MAX || !self.long_ids.has_room_for(&key.group);
+        if is_full && !self.table.contains_key(key) {
             return Err(Failure::new(
                 ErrorCode::ReplicaNotAvailable,
                 "The broker has too many share partitions in use.",
             ));
         }
-        Ok(self.table.entry(key.clone()).or_insert_with(|| Box::new(SharePartition::new(key.clone(), cx.image))))
+        let new = || Box::new(SharePartition::new(key.clone(), self.long_ids.charge(&key.group), cx.image));
+        Ok(self.table.entry(key.clone()).or_insert_with(new))
     }
 
     fn read<S: Store<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, key: &ShareKey, ask: Ask<C>, read: Read<C>) {

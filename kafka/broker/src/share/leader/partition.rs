@@ -3,6 +3,7 @@
 use super::Context;
 use super::load::{Load, Log, Step};
 use crate::Store;
+use crate::group::memory::Charge;
 use crate::metadata::MetadataImage;
 use crate::partition::ask::{FetchAsk, Fetched, ListAsk, Listed, PartTicket};
 use crate::partition::shared::LeaderView;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(super) struct SharePartition {
     key: ShareKey,
+    _key_charge: Charge,
     config: ShareConfig,
     phase: Phase,
     /// The epochs in which the state was loaded.
@@ -68,10 +70,11 @@ pub(super) enum Attempt<C> {
 }
 
 impl SharePartition {
-    pub(super) fn new(key: ShareKey, image: &MetadataImage) -> Self {
+    pub(super) fn new(key: ShareKey, key_charge: Charge, image: &MetadataImage) -> Self {
         SharePartition {
             config: ShareConfig::of(image, &key.group),
             key,
+            _key_charge: key_charge,
             phase: Phase::Unloaded,
             leader_epoch: -1,
             state_epoch: -1,

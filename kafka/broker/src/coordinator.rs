@@ -38,6 +38,29 @@ pub(crate) trait Coordinator {
     fn on_time(&mut self, now: Now);
 }
 
+/// The load state of a partition that the shard leads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Load {
+    /// Its records are being replayed.
+    #[default]
+    Reading,
+    /// Its keys are served.
+    Done,
+    /// It cannot be read, so its state is unknown, not empty.
+    Failed,
+}
+
+impl Load {
+    /// Whether requests for the partition's keys can be served.
+    pub(crate) fn check(self) -> Result<(), ErrorCode> {
+        match self {
+            Load::Reading => Err(ErrorCode::CoordinatorLoadInProgress),
+            Load::Done => Ok(()),
+            Load::Failed => Err(ErrorCode::CoordinatorNotAvailable),
+        }
+    }
+}
+
 /// A batch for a partition of the coordinator's topic.
 #[derive(Debug)]
 pub(crate) struct Append {

@@ -4,13 +4,13 @@
 use super::coordinator::Coordinator;
 use super::effects::{Effects, Reply, Then, append_error};
 use super::ids::{GroupId, RequestTicket};
-use super::load::Load;
 use super::offsets::TopicPartition;
 use super::records;
 use super::share::state::ShareGroup;
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
 use crate::Now;
+use crate::coordinator::Load;
 use protocol::ErrorCode;
 use std::sync::Arc;
 

@@ -91,7 +91,7 @@ impl Coordinator {
     ///
     /// COORDINATOR_LOAD_IN_PROGRESS while any partition is being read: the list would have gaps.
     pub(crate) fn list(&self, states: &[&str], types: &[&str]) -> Result<Vec<ListedGroup>, ErrorCode> {
-        self.check_all_loaded()?;
+        self.partitions.values().try_for_each(|load| load.check())?;
         // Kafka's filter knows the state that it lists as NotReady by another name.
         let states: Vec<&str> =
             states.iter().map(|it| if it.eq_ignore_ascii_case("not_ready") { "NotReady" } else { it }).collect();

@@ -9,16 +9,8 @@ use super::records::{self, Fact};
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
 use crate::Now;
+use crate::coordinator::Load;
 use protocol::{DecodeError, ErrorCode};
-
-/// How far a partition of `__consumer_offsets` on this shard is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Load {
-    /// Its records are being read; its groups cannot be used.
-    Reading,
-    /// Its groups are served.
-    Done,
-}
 
 impl Coordinator {
     /// How many partitions `__consumer_offsets` has; 0 as long as it does not exist.
@@ -30,11 +22,6 @@ impl Coordinator {
     pub(crate) fn begin_load(&mut self, partition: i32) {
         let early = marks::planted!("broker: serve groups while they are read");
         self.partitions.insert(partition, if early { Load::Done } else { Load::Reading });
-    }
-
-    /// How far a partition is; `None` when it is not ours.
-    pub(crate) fn load_state(&self, partition: i32) -> Option<Load> {
-        self.partitions.get(&partition).copied()
     }
 
     /// Takes over one record of a partition that is being read, in log order.
@@ -130,21 +117,9 @@ impl Coordinator {
             self.unload(now, partition);
         }
     }
-}
 
-impl Coordinator {
     /// Whether a partition is ours and was read.
     pub(crate) fn check_partition(&self, partition: Option<i32>) -> Result<(), ErrorCode> {
-        match partition.and_then(|p| self.load_state(p)) {
-            Some(Load::Done) => Ok(()),
-            Some(Load::Reading) => Err(ErrorCode::CoordinatorLoadInProgress),
-            None => Err(ErrorCode::NotCoordinator),
-        }
-    }
-
-    /// Whether all partitions here were read.
-    pub(crate) fn check_all_loaded(&self) -> Result<(), ErrorCode> {
-        let reads = self.partitions.values().any(|load| *load == Load::Reading);
-        if reads { Err(ErrorCode::CoordinatorLoadInProgress) } else { Ok(()) }
+        partition.and_then(|partition| self.partitions.get(&partition)).ok_or(ErrorCode::NotCoordinator)?.check()
     }
 }

@@ -5,7 +5,7 @@ use super::limits::ENTRIES_BYTES_MAX;
 use super::log::StateLog;
 use super::persister::Job;
 use super::{Operation, StateResult, has_exact_epochs};
-use crate::coordinator::{Append, Coordinator};
+use crate::coordinator::{Append, Coordinator, Load};
 use crate::io::{Now, ReadFault, Timer};
 use crate::metadata::region::RegionRole;
 use crate::metadata::{MetadataImage, SHARE_STATE_TOPIC};
@@ -27,14 +27,6 @@ pub(crate) enum Output {
         partition: i32,
         offset: i64,
     },
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Load {
-    #[default]
-    Reading,
-    Done,
-    Failed,
 }
 
 /// A result that waits for the commit of the record with this sequence number.
@@ -133,11 +125,7 @@ impl ShareCoordinator {
 
     fn check(&self, Job { home, key, operation, .. }: &Job) -> Result<(), ErrorCode> {
         let partition = self.partitions.get(home).ok_or(ErrorCode::NotCoordinator)?;
-        match partition.load {
-            Load::Reading => return Err(ErrorCode::CoordinatorLoadInProgress),
-            Load::Failed => return Err(ErrorCode::CoordinatorNotAvailable),
-            Load::Done => {}
-        }
+        partition.load.check()?;
 
         if key.partition.index < 0 || !(1..=CLASSIC_STRING_BYTES_MAX).contains(&key.group.len()) {
             return Err(ErrorCode::InvalidRequest);

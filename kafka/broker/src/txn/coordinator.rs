@@ -12,6 +12,7 @@ use super::settings::TxnSettings;
 use super::state::{State, Transaction, TxnId, assert_transition};
 use crate::Now;
 use crate::controller::producer_ids::Block;
+use crate::coordinator::Load;
 use crate::group::effects::append_error;
 use crate::group::memory::{Charge, LongIds};
 use crate::group::offsets::TopicPartition;
@@ -52,15 +53,6 @@ pub(crate) struct Markers {
     pub(crate) decided_ms: i64,
     pub(crate) version: i16,
     pub(crate) partitions: Vec<TopicPartition>,
-}
-
-/// How far a partition of `__transaction_state` on this shard is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Load {
-    Reading,
-    Done,
-    /// What it says is unknown, not absent.
-    Unreadable,
 }
 
 /// A record on its way.
@@ -116,7 +108,7 @@ pub(super) struct Held {
 /// Tell it which partitions are its own ([`TxnCoordinator::begin_load`], `replay`, `finish_load`), then for every turn: hand in
 /// questions, call [`TxnCoordinator::on_time`] when [`TxnCoordinator::next_deadline`] has passed, and drain [`TxnCoordinator::poll`].
 /// Every question is answered exactly once.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct TxnCoordinator {
     pub(crate) settings: TxnSettings,
     /// Of `__transaction_state`; 0 without that topic.
@@ -150,26 +142,7 @@ pub(crate) struct TxnCoordinator {
 impl TxnCoordinator {
     /// A coordinator of nothing.
     pub(crate) fn new(settings: TxnSettings) -> TxnCoordinator {
-        TxnCoordinator {
-            settings,
-            partition_count: 0,
-            now: Now::default(),
-            partitions: BTreeMap::new(),
-            entries: BTreeMap::new(),
-            long_ids: LongIds::default(),
-            held: BTreeMap::new(),
-            timers: BTreeSet::new(),
-            sweeps_ms: (0, 0),
-            ids: Block::default(),
-            wants_ids: false,
-            unwritten: VecDeque::new(),
-            deferred: VecDeque::new(),
-            appends: BTreeMap::new(),
-            awaited: BTreeMap::new(),
-            serial: 0,
-            has_warned: false,
-            outputs: VecDeque::new(),
-        }
+        TxnCoordinator { settings, ..TxnCoordinator::default() }
     }
 
     /// A partition is ours: [`TxnCoordinator::replay`] all of it, then [`TxnCoordinator::finish_load`].
@@ -221,7 +194,7 @@ impl TxnCoordinator {
     /// A partition cannot be read, and is not served.
     pub(crate) fn fail_load(&mut self, partition: i32) {
         self.unload(partition);
-        self.partitions.insert(partition, Load::Unreadable);
+        self.partitions.insert(partition, Load::Failed);
     }
 
     /// A partition is not ours any more: who waits is told to look elsewhere.
@@ -238,12 +211,9 @@ impl TxnCoordinator {
     /// The partition of an id that is served here and now.
     fn home_of(&self, id: &str) -> Result<i32, ErrorCode> {
         let partition = (self.partition_count > 0).then(|| hash::partition_of(id, self.partition_count));
-        match partition.and_then(|partition| Some((partition, self.partitions.get(&partition)?))) {
-            Some((partition, Load::Done)) => Ok(partition),
-            Some((_, Load::Reading)) => Err(ErrorCode::CoordinatorLoadInProgress),
-            Some((_, Load::Unreadable)) => Err(ErrorCode::CoordinatorNotAvailable),
-            None => Err(ErrorCode::NotCoordinator),
-        }
+        let (&partition, load) =
+            partition.and_then(|it| self.partitions.get_key_value(&it)).ok_or(ErrorCode::NotCoordinator)?;
+        load.check().map(|()| partition)
     }
 
     /// Takes a question; its answer comes as [`TxnOutput::Answer`].
@@ -271,11 +241,7 @@ impl TxnCoordinator {
     }
 
     fn list(&self, filter: &Filter) -> TxnAnswer {
-        match self.partitions.values().find(|load| **load != Load::Done) {
-            Some(Load::Reading) => return Err(ErrorCode::CoordinatorLoadInProgress),
-            Some(_) => return Err(ErrorCode::CoordinatorNotAvailable),
-            None => {}
-        }
+        self.partitions.values().try_for_each(|load| load.check())?;
         let producer_ids: BTreeSet<i64> = filter.producer_ids.iter().copied().collect_set();
         let known = self.entries.iter().filter_map(|(id, entry)| Some((id, entry.durable.as_ref()?)));
         let wanted = known.filter(|(id, it)| {

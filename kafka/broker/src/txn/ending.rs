@@ -1,11 +1,12 @@
 //! What the coordinator does by itself: a decided transaction gets its markers, again and again until every partition has committed
 //! one, and is then complete. One whose time is over is aborted, and an id that was silent for long is forgotten.
 
-use super::coordinator::{Load, Markers, TxnCoordinator, TxnOutput};
+use super::coordinator::{Markers, TxnCoordinator, TxnOutput};
 use super::decide::{Means, fence};
 use super::limits::{RETRY_MS_MAX, RETRY_MS_MIN};
 use super::state::{State, TxnId};
 use crate::Now;
+use crate::coordinator::Load;
 use crate::group::offsets::TopicPartition;
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;

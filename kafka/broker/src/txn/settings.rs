@@ -3,7 +3,7 @@
 use crate::settings::BrokerSettings;
 
 /// All times are milliseconds.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct TxnSettings {
     /// `transaction.max.timeout.ms`.
     pub(crate) timeout_ms_max: i32,

@@ -13,7 +13,7 @@ use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
 use crate::group::hold::Beat;
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
-use crate::group::limits::{PATTERNS_MAX, SUBSCRIPTION_BYTES_MAX};
+use crate::group::limits::PATTERNS_MAX;
 use crate::group::modern::{self, Held, JOINS, LEAVES, LEFT_FOR_NOW, Progress, Refused, Turn, newer};
 use crate::group::records::GroupRecord;
 use crate::group::state::Group;
@@ -71,16 +71,11 @@ pub(crate) struct HeartbeatReply {
 impl ConsumerHeartbeat {
     fn check(&self, effects: &Effects) -> Result<(), Refused> {
         self.check_texts()?;
-        let member_epoch = self.epoch;
-        let invalid = |message: String| Err(Refused::new(ErrorCode::InvalidRequest, message));
-        match member_epoch {
+        match self.epoch {
             JOINS => self.check_join()?,
-            LEFT_FOR_NOW if self.instance.is_none() => {
-                return invalid("InstanceId can't be null.".to_owned());
-            }
-            LEFT_FOR_NOW | LEAVES => {}
-            1.. => {}
-            _ => return invalid("MemberEpoch is invalid.".to_owned()),
+            LEFT_FOR_NOW if self.instance.is_none() => return Err(Refused::invalid("InstanceId can't be null.")),
+            LEFT_FOR_NOW | LEAVES | 1.. => {}
+            _ => return Err(Refused::invalid("MemberEpoch is invalid.")),
         }
         let settings = &effects.settings.consumer;
         if let Some(name) = &self.assignor
@@ -97,42 +92,19 @@ impl ConsumerHeartbeat {
     }
 
     fn check_texts(&self) -> Result<(), Refused> {
-        let invalid = |message: String| Err(Refused::new(ErrorCode::InvalidRequest, message));
-        let is_unnamed = self.member.as_str().is_empty();
-        if self.group.as_str().trim().is_empty() {
-            return invalid("GroupId can't be empty.".to_owned());
+        let (group, member) = (self.group.as_str(), self.member.as_str());
+        let (instance, rack) = (self.instance.as_ref().map(InstanceId::as_str), self.rack.as_deref());
+        modern::check_not_blank(&[("GroupId", Some(group))])?;
+        if member.is_empty() && (self.version > 0 || self.epoch != JOINS) {
+            return Err(Refused::invalid("MemberId can't be empty."));
         }
-        if is_unnamed && (self.version > 0 || self.epoch != JOINS) {
-            return invalid("MemberId can't be empty.".to_owned());
-        }
-        for (what, text) in
-            [("InstanceId", self.instance.as_ref().map(InstanceId::as_str)), ("RackId", self.rack.as_deref())]
-        {
-            if text.is_some_and(|text| text.trim().is_empty()) {
-                return invalid(format!("{what} can't be empty."));
-            }
-        }
-        let texts = [
-            self.group.as_str(),
-            self.member.as_str(),
-            &self.client_id,
-            self.instance.as_ref().map_or("", InstanceId::as_str),
-            self.rack.as_deref().unwrap_or_default(),
-        ];
-        modern::check_id_lengths(texts)?;
-        let names = self.names.iter().flatten().map(|name| name.len() + 4).sum::<usize>();
-        if names > SUBSCRIPTION_BYTES_MAX {
-            return invalid(format!(
-                "the subscription has {names} bytes of topic names; at most {SUBSCRIPTION_BYTES_MAX} are allowed"
-            ));
-        }
-
-        // Kafka could not load a record with a longer topic name.
-        modern::check_id_lengths(self.names.iter().flatten().map(|name| &**name))
+        modern::check_not_blank(&[("InstanceId", instance), ("RackId", rack)])?;
+        modern::check_id_lengths([group, member, &*self.client_id].into_iter().chain(instance).chain(rack))?;
+        modern::check_subscription(self.names.as_deref().unwrap_or_default())
     }
 
     fn check_join(&self) -> Result<(), Refused> {
-        let invalid = |message: &str| Err(Refused::new(ErrorCode::InvalidRequest, message));
+        let invalid = |message: &str| Err(Refused::invalid(message));
         if self.rebalance_timeout_ms == -1 {
             invalid("RebalanceTimeoutMs must be provided in first request.")
         } else if self.owned.as_ref().is_none_or(|owned| !owned.is_empty()) {

@@ -3,7 +3,7 @@
 use crate::group::commit::{CommitRequest, CommitTopic};
 use crate::group::effects::Effects;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
-use crate::group::limits::RECORD_TEXT_BYTES_MAX;
+use crate::group::limits::{RECORD_TEXT_BYTES_MAX, SUBSCRIPTION_BYTES_MAX};
 use crate::group::timers::Timer;
 use protocol::ErrorCode;
 use protocol::types::Str;
@@ -61,6 +61,11 @@ impl Refused {
     /// With words.
     pub(crate) fn new(error: ErrorCode, message: impl Into<String>) -> Self {
         Refused { error, message: Some(message.into()) }
+    }
+
+    /// INVALID_REQUEST.
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+        Refused::new(ErrorCode::InvalidRequest, message)
     }
 
     /// The error code and message of a response. The message defaults to that of the code.
@@ -166,8 +171,28 @@ pub(crate) fn check_size(group_type: &str, members: usize, members_max: usize) -
 /// Refuses ids that do not fit a record.
 pub(crate) fn check_id_lengths<'a>(ids: impl IntoIterator<Item = &'a str>) -> Result<(), Refused> {
     let Some(long) = ids.into_iter().map(str::len).find(|len| *len > RECORD_TEXT_BYTES_MAX) else { return Ok(()) };
-    let message = format!("an id has {long} bytes; at most {RECORD_TEXT_BYTES_MAX} are allowed");
-    Err(Refused::new(ErrorCode::InvalidRequest, message))
+    Err(Refused::invalid(format!("an id has {long} bytes; at most {RECORD_TEXT_BYTES_MAX} are allowed")))
+}
+
+/// Refuses the first of the named fields that is present but blank.
+pub(crate) fn check_not_blank(fields: &[(&str, Option<&str>)]) -> Result<(), Refused> {
+    match fields.iter().find(|(_, text)| text.is_some_and(|text| text.trim().is_empty())) {
+        Some((name, _)) => Err(Refused::invalid(format!("{name} can't be empty."))),
+        None => Ok(()),
+    }
+}
+
+/// Refuses topic names that do not fit a member's record.
+pub(crate) fn check_subscription(names: &[Arc<str>]) -> Result<(), Refused> {
+    let bytes: usize = names.iter().map(|name| name.len() + 4).sum();
+    if bytes > SUBSCRIPTION_BYTES_MAX {
+        return Err(Refused::invalid(format!(
+            "the subscription has {bytes} bytes of topic names; at most {SUBSCRIPTION_BYTES_MAX} are allowed"
+        )));
+    }
+
+    // Kafka could not load a record with a longer topic name.
+    check_id_lengths(names.iter().map(|name| &**name))
 }
 
 /// Ends whatever is being waited for of a member.

@@ -9,9 +9,10 @@ use crate::group::consumer::heartbeat::HeartbeatReply;
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::Reply;
 use crate::group::ids::{GroupId, MemberId, RequestTicket};
-use crate::group::limits::{SHARE_MEMBER_ID_CHARS_MAX, SUBSCRIPTION_BYTES_MAX};
+use crate::group::limits::SHARE_MEMBER_ID_CHARS_MAX;
 use crate::group::modern::{
-    Held, JOINS, LEAVES, ModernGroup, Refused, Turn, check_epoch, check_id_lengths, check_size, newer,
+    Held, JOINS, LEAVES, ModernGroup, Refused, Turn, check_epoch, check_id_lengths, check_not_blank, check_size,
+    check_subscription, newer,
 };
 use crate::group::state::GroupKind;
 use crate::io::PartitionKey;
@@ -33,28 +34,20 @@ pub(crate) struct ShareHeartbeat {
 
 impl ShareHeartbeat {
     fn validate(&self) -> Result<(), Refused> {
-        let invalid = |message: &str| Err(Refused::new(ErrorCode::InvalidRequest, message));
         let (group, member, rack) = (self.group.as_str(), self.member.as_str(), self.rack.as_deref());
         if !(1..=SHARE_MEMBER_ID_CHARS_MAX).contains(&member.chars().count()) {
-            return invalid("Invalid member id in the request.");
+            return Err(Refused::invalid("Invalid member id in the request."));
         }
-        for (name, text) in [("MemberId", Some(member)), ("GroupId", Some(group)), ("RackId", rack)] {
-            if text.is_some_and(|text| text.trim().is_empty()) {
-                return invalid(&format!("{name} can't be empty."));
-            }
-        }
+        check_not_blank(&[("MemberId", Some(member)), ("GroupId", Some(group)), ("RackId", rack)])?;
 
         let topics = self.topics.as_deref().unwrap_or_default();
-        match (self.epoch, topics.iter().map(|name| name.len() + 4).sum()) {
-            (epoch, _) if epoch < LEAVES => invalid("MemberEpoch is invalid."),
-            (JOINS, 0) => invalid("SubscribedTopicNames must be set in first request."),
-            (_, 0..=SUBSCRIPTION_BYTES_MAX) => {
-                check_id_lengths(topics.iter().map(|name| &**name).chain([group, &*self.client_id]).chain(rack))
-            }
-            (_, bytes) => invalid(&format!(
-                "the subscription has {bytes} bytes of topic names; at most {SUBSCRIPTION_BYTES_MAX} are allowed"
-            )),
+        if self.epoch < LEAVES {
+            return Err(Refused::invalid("MemberEpoch is invalid."));
+        } else if self.epoch == JOINS && topics.is_empty() {
+            return Err(Refused::invalid("SubscribedTopicNames must be set in first request."));
         }
+        check_subscription(topics)?;
+        check_id_lengths([group, &*self.client_id].into_iter().chain(rack))
     }
 
     fn metadata(&self, before: &MemberMetadata) -> MemberMetadata {

@@ -2,7 +2,7 @@
 
 use super::layout::Layout;
 use super::member::{StreamsMember, TaskOffsets};
-use super::request::{StreamsHeartbeat, check_limit, invalid};
+use super::request::{StreamsHeartbeat, check_limit};
 use super::state::{AssignmentConfig, StreamsGroup, group_bytes};
 use super::tasks::{Task, Tasks};
 use super::topology::Topology;
@@ -94,7 +94,9 @@ impl StreamsGroup {
         } else if self.members[holder].current.epoch != LEFT_FOR_NOW {
             Err(modern::unreleased_instance(id, instance, holder))
         } else if is_member {
-            Err(invalid(format!("Member {id} is already in the group and cannot take over instance id {instance}.")))
+            Err(Refused::invalid(format!(
+                "Member {id} is already in the group and cannot take over instance id {instance}."
+            )))
         } else {
             Ok(Some(holder.clone()))
         }
@@ -103,7 +105,7 @@ impl StreamsGroup {
     /// The group's topology after this heartbeat.
     fn check_topology(&self, fx: &Effects, request: &StreamsHeartbeat<'_>) -> Result<Arc<Topology>, Refused> {
         match (&self.topology, &request.topology) {
-            (Some(known), Some(sent)) if sent.epoch >= known.epoch && sent != known => Err(invalid(
+            (Some(known), Some(sent)) if sent.epoch >= known.epoch && sent != known => Err(Refused::invalid(
                 "Topology updates are not supported yet. Use a new application.id, or stop the application and delete its \
                  group, which also deletes its committed offsets.",
             )),
@@ -128,11 +130,11 @@ fn check_owned(owned: &Tasks, member: &StreamsMember, topology: &Topology, layou
         |task: &Task| member.current.assigned.contains_key(task) || member.current.revoking.contains_key(task);
     for Task { subtopology, partition } in owned.keys().filter(|task| !is_held(task)) {
         let Some(&index) = topology.by_id.get(subtopology) else {
-            return Err(invalid(format!("Subtopology {subtopology} does not exist in the topology.")));
+            return Err(Refused::invalid(format!("Subtopology {subtopology} does not exist in the topology.")));
         };
         let count = layout.task_counts[index];
         if !(0..count).contains(partition) {
-            return Err(invalid(format!(
+            return Err(Refused::invalid(format!(
                 "Task {partition} for subtopology {subtopology} is invalid. Number of tasks for this subtopology: {count}"
             )));
         }

@@ -10,7 +10,7 @@ use crate::group::limits::{
     CLIENT_TAGS_BYTES_MAX, RECORD_TEXT_BYTES_MAX, STREAMS_TASKS_MAX, SUBTOPOLOGIES_MAX, SUBTOPOLOGY_ID_BYTES_MAX,
     TOPOLOGY_ENTRIES_MAX,
 };
-use crate::group::modern::{JOINS, LEFT_FOR_NOW, Refused, check_id_lengths, newer};
+use crate::group::modern::{JOINS, LEFT_FOR_NOW, Refused, check_id_lengths, check_not_blank, newer};
 use crate::metadata::INTERNAL_TOPICS;
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
@@ -52,7 +52,7 @@ impl<'a> StreamsHeartbeat<'a> {
                 Some(tasks::from_lists([&active[..], standby, warmup], |it| (&it.subtopology_id, &it.partitions)))
             }
             (None, None, None) => None,
-            _ => return Err(invalid("If one task-type is non-null, all must be non-null.")),
+            _ => return Err(Refused::invalid("If one task-type is non-null, all must be non-null.")),
         };
         Ok(StreamsHeartbeat {
             group: GroupId::from(&*body.group_id),
@@ -104,10 +104,6 @@ fn task_offsets(list: &[wire::TaskOffset<'_>]) -> TaskOffsets {
     list.iter().map(|it| (task(it), it.offset)).collect_map().into_iter().collect()
 }
 
-pub(super) fn invalid(message: impl Into<String>) -> Refused {
-    Refused::new(ErrorCode::InvalidRequest, message)
-}
-
 fn invalid_topology(message: String) -> Refused {
     Refused::new(ErrorCode::StreamsInvalidTopology, message)
 }
@@ -127,9 +123,7 @@ fn check_texts(sender: &Sender, body: &StreamsGroupHeartbeatRequest<'_>) -> Resu
         ("InstanceId", body.instance_id.as_deref()),
         ("RackId", body.rack_id.as_deref()),
     ];
-    if let Some((name, _)) = ids.iter().find(|(_, id)| id.is_some_and(|id| id.trim().is_empty())) {
-        return Err(invalid(format!("{name} can't be empty.")));
-    }
+    check_not_blank(&ids)?;
 
     let others =
         [Some(&*sender.client_id), body.process_id.as_deref(), body.user_endpoint.as_ref().map(|it| &*it.host)];
@@ -143,19 +137,21 @@ fn check_texts(sender: &Sender, body: &StreamsGroupHeartbeatRequest<'_>) -> Resu
 fn check_fields(body: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refused> {
     let is_empty = |list: &Option<Vec<wire::TaskIds<'_>>>| list.as_ref().is_some_and(Vec::is_empty);
     let has_regex = body.topology.iter().flat_map(|it| &it.subtopologies).any(|it| !it.source_topic_regex.is_empty());
-    Err(match body.member_epoch {
-        _ if has_regex => invalid("Regular expressions for source topics are not supported yet."),
-        JOINS if body.rebalance_timeout_ms == -1 => invalid("RebalanceTimeoutMs must be provided in first request."),
-        JOINS if !is_empty(&body.active_tasks) => invalid("ActiveTasks must be empty when (re-)joining."),
-        JOINS if !is_empty(&body.standby_tasks) => invalid("StandbyTasks must be empty when (re-)joining."),
-        JOINS if !is_empty(&body.warmup_tasks) => invalid("WarmupTasks must be empty when (re-)joining."),
-        JOINS if body.topology.is_none() => invalid("Topology must be non-null when (re-)joining."),
+    Err(Refused::invalid(match body.member_epoch {
+        _ if has_regex => "Regular expressions for source topics are not supported yet.",
+        JOINS if body.rebalance_timeout_ms == -1 => "RebalanceTimeoutMs must be provided in first request.",
+        JOINS if !is_empty(&body.active_tasks) => "ActiveTasks must be empty when (re-)joining.",
+        JOINS if !is_empty(&body.standby_tasks) => "StandbyTasks must be empty when (re-)joining.",
+        JOINS if !is_empty(&body.warmup_tasks) => "WarmupTasks must be empty when (re-)joining.",
+        JOINS if body.topology.is_none() => "Topology must be non-null when (re-)joining.",
         JOINS => return Ok(()),
-        LEFT_FOR_NOW if body.instance_id.is_none() => invalid("InstanceId can't be null."),
-        epoch @ ..LEFT_FOR_NOW => invalid(format!("MemberEpoch is {epoch}, but must be greater than or equal to -2.")),
-        _ if body.topology.is_some() => invalid("Topology can only be provided when (re-)joining."),
+        LEFT_FOR_NOW if body.instance_id.is_none() => "InstanceId can't be null.",
+        epoch @ ..LEFT_FOR_NOW => {
+            return Err(Refused::invalid(format!("MemberEpoch is {epoch}, but must be greater than or equal to -2.")));
+        }
+        _ if body.topology.is_some() => "Topology can only be provided when (re-)joining.",
         _ => return Ok(()),
-    })
+    }))
 }
 
 fn check_task_counts(body: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refused> {

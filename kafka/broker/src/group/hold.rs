@@ -78,11 +78,7 @@ impl Holds {
     }
 
     fn known(&mut self, group: &GroupId, member: &MemberId) -> &mut Known {
-        if !self.groups.contains_key(group) {
-            self.groups.insert(group.clone(), BTreeMap::new());
-        }
-        let Some(members) = self.groups.get_mut(group) else { unreachable!("it was put there") };
-        members.entry(member.clone()).or_default()
+        self.groups.entry(group.clone()).or_default().entry(member.clone()).or_default()
     }
 
     fn waiting(&self, group: &GroupId) -> Vec<Beat> {
@@ -237,7 +233,9 @@ impl Coordinator {
             for beat in self.holds.waiting(&id) {
                 let news = match &beat {
                     Beat::Classic(beat) => self.verdict(beat).err().map(Reply::Heartbeat),
-                    Beat::Consumer(beat) => self.consumer_news(beat, &mut records).map(Reply::ConsumerHeartbeat),
+                    Beat::Consumer(beat) => {
+                        self.consumer_news(beat, &mut records).transpose().map(Reply::ConsumerHeartbeat)
+                    }
                 };
                 let (_, member) = beat.place();
                 if let Some(reply) = news

@@ -18,6 +18,7 @@ use crate::group::modern::{self, Held, JOINS, LEAVES, LEFT_FOR_NOW, Progress, Re
 use crate::group::records::GroupRecord;
 use crate::group::state::Group;
 use protocol::ErrorCode;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// A ConsumerGroupHeartbeat request. `None` stands for "as before".
@@ -199,10 +200,8 @@ impl Coordinator {
     }
 
     fn consumer_beat(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
-        let group = find_consumer(self.groups.get_mut(&request.group), &request.group)?;
-        let (Some(state), id) = (group.kind.of_mut::<ConsumerGroup>(), &group.id) else {
-            return Err(no_such_group(&request.group));
-        };
+        let group = find_group(&mut self.groups, &request.group)?;
+        let (id, state) = group.as_consumer_mut()?;
         let member = state.find(id, &request.member, request.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, request.epoch, request.owned.as_ref())?;
         state.check_pattern(request)?;
@@ -219,8 +218,7 @@ impl Coordinator {
             self.holds.stir(&request.group);
         }
         let held = Held { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
-        let group = find_consumer(self.groups.get_mut(&request.group), &request.group)?;
-        group.store(&mut self.fx, records, Some(held));
+        find_group(&mut self.groups, &request.group)?.store(&mut self.fx, records, Some(held));
         Ok(())
     }
 
@@ -253,10 +251,8 @@ impl Coordinator {
 
     fn consumer_leave(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
         self.holds.stir(&request.group);
-        let group = find_consumer(self.groups.get_mut(&request.group), &request.group)?;
-        let (Some(state), id) = (group.kind.of_mut::<ConsumerGroup>(), &group.id) else {
-            return Err(no_such_group(&request.group));
-        };
+        let group = find_group(&mut self.groups, &request.group)?;
+        let (id, state) = group.as_consumer_mut()?;
         state.find(id, &request.member, request.instance.as_ref())?;
         let reply =
             HeartbeatReply { member: request.member.clone(), epoch: request.epoch, interval_ms: 0, assignment: None };
@@ -281,20 +277,10 @@ impl Coordinator {
         &mut self,
         waiting: &ConsumerHeartbeat,
         records: &mut Vec<GroupRecord>,
-    ) -> Option<Result<HeartbeatReply, Refused>> {
-        self.try_consumer_news(waiting, records).transpose()
-    }
-
-    fn try_consumer_news(
-        &mut self,
-        waiting: &ConsumerHeartbeat,
-        records: &mut Vec<GroupRecord>,
     ) -> Result<Option<HeartbeatReply>, Refused> {
         self.check_active(&waiting.group)?;
-        let group = find_consumer(self.groups.get_mut(&waiting.group), &waiting.group)?;
-        let (Some(state), id) = (group.kind.of_mut::<ConsumerGroup>(), &group.id) else {
-            return Err(no_such_group(&waiting.group));
-        };
+        let group = find_group(&mut self.groups, &waiting.group)?;
+        let (id, state) = group.as_consumer_mut()?;
         let member = state.find(id, &waiting.member, waiting.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, waiting.epoch, None)?;
         let mut turn = Turn::new(&mut self.fx, id);
@@ -375,15 +361,17 @@ impl ConsumerGroup {
     }
 }
 
-/// The group, if it is one of the new protocol.
-pub(super) fn find_consumer<'a>(group: Option<&'a mut Group>, id: &GroupId) -> Result<&'a mut Group, Refused> {
-    match group {
-        Some(group) if group.consumer().is_some() => Ok(group),
-        Some(_) => Err(Refused::new(ErrorCode::GroupIdNotFound, format!("Group {id} is not a consumer group."))),
-        None => Err(no_such_group(id)),
+impl Group {
+    /// Its id and state, if it is a group of the new protocol.
+    fn as_consumer_mut(&mut self) -> Result<(&GroupId, &mut ConsumerGroup), Refused> {
+        let id = &self.id;
+        let other_type = || Refused::new(ErrorCode::GroupIdNotFound, format!("Group {id} is not a consumer group."));
+        Ok((id, self.kind.of_mut().ok_or_else(other_type)?))
     }
 }
 
-fn no_such_group(id: &GroupId) -> Refused {
-    Refused::new(ErrorCode::GroupIdNotFound, format!("Consumer group {id} not found."))
+fn find_group<'a>(groups: &'a mut HashMap<GroupId, Group>, id: &GroupId) -> Result<&'a mut Group, Refused> {
+    groups
+        .get_mut(id)
+        .ok_or_else(|| Refused::new(ErrorCode::GroupIdNotFound, format!("Consumer group {id} not found.")))
 }

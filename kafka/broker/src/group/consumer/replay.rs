@@ -56,7 +56,7 @@ impl ConsumerGroup {
             ConsumerFact::Target(id, Some(partitions)) => _ = self.targets.insert(id, Arc::new(partitions)),
             ConsumerFact::Target(id, None) => _ = self.targets.remove(&id),
             ConsumerFact::Current(id, Some(current)) => self.replay_current(&id, current),
-            ConsumerFact::Current(id, None) => self.replay_nothing(&id),
+            ConsumerFact::Current(id, None) => self.hold(&id, PartitionSet::new(), PartitionSet::new()),
             ConsumerFact::Pattern(text, Some(resolved)) => _ = self.patterns.insert(text, resolved),
             ConsumerFact::Pattern(text, None) => _ = self.patterns.remove(&text),
             ConsumerFact::TopicMetadata => {}
@@ -64,25 +64,17 @@ impl ConsumerGroup {
     }
 
     fn replay_current(&mut self, id: &MemberId, current: Current) {
-        let mut member = match self.members.get(id) {
-            Some(member) => member.clone(),
-            None => ConsumerMember::new(Facts::unknown()),
-        };
-        member.held().for_each(|at| _ = self.owners.remove(&at));
+        self.hold(id, PartitionSet::new(), PartitionSet::new());
+        for &(at, since) in current.assigned.iter().chain(&current.revoking) {
+            self.replay_held(id, at, since);
+        }
+
+        let member = self.members.entry(id.clone()).or_insert_with(|| ConsumerMember::new(Facts::unknown()));
         member.epoch = current.epoch;
         member.previous_epoch = current.previous_epoch;
         member.progress = current.progress;
-        member.assigned = PartitionSet::new();
-        member.revoking = PartitionSet::new();
-        for (at, since) in current.assigned {
-            self.replay_held(id, at, since);
-            partitions::insert(&mut member.assigned, at.0, at.1);
-        }
-        for (at, since) in current.revoking {
-            self.replay_held(id, at, since);
-            partitions::insert(&mut member.revoking, at.0, at.1);
-        }
-        self.members.insert(id.clone(), member);
+        member.assigned = partitions::collect(current.assigned.into_iter().map(|(at, _)| at));
+        member.revoking = partitions::collect(current.revoking.into_iter().map(|(at, _)| at));
     }
 
     /// The later record is right where two members hold a partition: one in between, in which the first gave it up, was refused.
@@ -99,21 +91,12 @@ impl ConsumerGroup {
         }
     }
 
-    fn replay_nothing(&mut self, id: &MemberId) {
-        let Some(member) = self.members.get_mut(id) else { return };
-        let held: Vec<(Uuid, i32)> = member.held().collect();
-        member.assigned = PartitionSet::new();
-        member.revoking = PartitionSet::new();
-        held.iter().for_each(|at| _ = self.owners.remove(at));
-    }
-
     /// All records were read: sessions begin anew, and so do waits that were under way. What only half of a group tells, because
     /// the rest was lost or is in another's hands, goes.
     pub(crate) fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId) {
         self.targets.retain(|id, _| self.members.contains_key(id));
         let has = |text: &Arc<str>| self.members.values().any(|member| member.facts.pattern() == Some(text));
-        let unused: Vec<Arc<str>> = self.patterns.keys().filter(|text| !has(text)).cloned().collect();
-        unused.iter().for_each(|text| _ = self.patterns.remove(text));
+        self.patterns.retain(|text, _| has(text));
         for text in self.members.values().filter_map(|member| member.facts.pattern()) {
             self.patterns.entry(text.clone()).or_default();
         }

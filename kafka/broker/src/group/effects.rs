@@ -186,6 +186,11 @@ impl Effects {
         self.out.push_back(GroupOutput::Reply { to, reply });
     }
 
+    /// Answers a JoinGroup with an error, and with the member id that the client is to use.
+    pub(crate) fn refuse_join(&mut self, to: RequestTicket, member: &str, error: ErrorCode) {
+        self.reply(to, Reply::Join(JoinReply::error(member, error)));
+    }
+
     /// What a member is told for which there is no memory. Whoever runs the broker is told which bound that is.
     pub(crate) fn refuse_for_memory(&mut self, group: &GroupId) -> ErrorCode {
         if self.memory.is_to_warn(self.now.mono_ms) {

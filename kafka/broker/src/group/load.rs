@@ -1,6 +1,5 @@
 //! Partitions of `__consumer_offsets` come and go, and what their records say becomes groups again.
 
-use super::classic::rebalance::refuse_awaiting;
 use super::classic::state::ClassicGroup;
 use super::coordinator::Coordinator;
 use super::ids::GroupId;
@@ -94,16 +93,9 @@ impl Coordinator {
             for timer in [Timer::Join(id.clone()), Timer::Sync(id.clone()), Timer::Assign(id.clone())] {
                 self.fx.timers.cancel(timer);
             }
-            match &group.kind {
+            match group.kind {
                 GroupKind::OffsetsOnly => {}
-                GroupKind::Classic(classic) => {
-                    for member in classic.members.keys().chain(classic.expected.keys()) {
-                        self.fx.timers.cancel(Timer::Session(id.clone(), member.clone()));
-                    }
-                    for (member, state) in &classic.members {
-                        refuse_awaiting(&mut self.fx, state.awaiting, member.as_str(), ErrorCode::NotCoordinator);
-                    }
-                }
+                GroupKind::Classic(mut classic) => classic.end(&mut self.fx, ErrorCode::NotCoordinator),
                 GroupKind::Modern(state) => {
                     state.member_ids().for_each(|member| cancel_timers(&mut self.fx, &id, member));
                 }

@@ -28,14 +28,10 @@ impl Coordinator {
         if matches!(verdict, Ok(()) | Err(ErrorCode::RebalanceInProgress))
             && let Some(group) = self.groups.get(&request.group)
         {
-            match &group.kind {
-                GroupKind::OffsetsOnly => {}
-                GroupKind::Classic(classic) => classic.restart_session(&mut self.fx, &request.member),
-                GroupKind::Modern(_) => {
-                    if let Some(state) = group.consumer() {
-                        state.restart_session(&mut self.fx, &group.id, &request.member);
-                    }
-                }
+            if let Some(classic) = group.classic() {
+                classic.restart_session(&mut self.fx, &request.member);
+            } else if let Some(state) = group.consumer() {
+                state.restart_session(&mut self.fx, &group.id, &request.member);
             }
         }
         verdict

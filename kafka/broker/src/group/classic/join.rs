@@ -128,7 +128,7 @@ impl Coordinator {
     pub(crate) fn join(&mut self, now: Now, to: RequestTicket, request: JoinRequest) {
         self.fx.now = now;
         if let Err(error) = self.check_join(&request).and_then(|()| self.check_memory(&request)) {
-            return self.fx.reply(to, Reply::Join(JoinReply::error(request.member.as_str(), error)));
+            return self.fx.refuse_join(to, request.member.as_str(), error);
         }
         self.holds.stir(&request.group);
         if self.join_consumer_group(to, &request) {
@@ -139,15 +139,13 @@ impl Coordinator {
             return group.join(&mut self.fx, to, request);
         }
         if !is_unnamed {
-            return self
-                .fx
-                .reply(to, Reply::Join(JoinReply::error(request.member.as_str(), ErrorCode::UnknownMemberId)));
+            return self.fx.refuse_join(to, request.member.as_str(), ErrorCode::UnknownMemberId);
         }
         let mut group = self.new_group(request.group.clone());
         let mut classic = ClassicGroup::new(&group, Some(now.wall_ms));
         if !classic.accepts(&request.protocol_type, &request.protocols) {
             // Kafka makes the group all the same; an empty one is of no use to anybody.
-            return self.fx.reply(to, Reply::Join(JoinReply::error("", ErrorCode::InconsistentGroupProtocol)));
+            return self.fx.refuse_join(to, "", ErrorCode::InconsistentGroupProtocol);
         }
         let record = records::group_metadata(&classic, &Default::default());
         self.fx.append(classic.partition, vec![record], classic.pending(Then::Nothing));
@@ -170,9 +168,7 @@ impl Coordinator {
             self.check_active(&request.group)
         }
     }
-}
 
-impl Coordinator {
     /// Whether there is memory for what a member says. Clients give up with GROUP_MAX_SIZE_REACHED, and say so to people; an
     /// error to be tried again would have them wait in silence.
     fn check_memory(&mut self, request: &JoinRequest) -> Result<(), ErrorCode> {
@@ -195,7 +191,7 @@ impl Group {
         }
         match self.classic_mut() {
             Some(classic) => classic.join(fx, to, request),
-            None => fx.reply(to, Reply::Join(JoinReply::error("", ErrorCode::InconsistentGroupProtocol))),
+            None => fx.refuse_join(to, "", ErrorCode::InconsistentGroupProtocol),
         }
     }
 }
@@ -205,16 +201,16 @@ impl ClassicGroup {
         let told_id = request.member.as_str();
         if !self.has_room_for(&request.member, fx.settings.members_max) {
             self.dismiss(fx, &request.member);
-            fx.reply(to, Reply::Join(JoinReply::error("", ErrorCode::GroupMaxSizeReached)));
+            fx.refuse_join(to, "", ErrorCode::GroupMaxSizeReached);
         } else if !self.accepts(&request.protocol_type, &request.protocols) {
-            fx.reply(to, Reply::Join(JoinReply::error(told_id, ErrorCode::InconsistentGroupProtocol)));
+            fx.refuse_join(to, told_id, ErrorCode::InconsistentGroupProtocol);
         } else if told_id.is_empty() {
             self.join_unnamed(fx, to, request);
         } else if request.instance.is_none() && self.expected.contains_key(&request.member) {
             let id = request.member.clone();
             self.admit(fx, to, request, id);
         } else if let Err(error) = self.check_member(&request.member, request.instance.as_ref()) {
-            fx.reply(to, Reply::Join(JoinReply::error(told_id, error)));
+            fx.refuse_join(to, told_id, error);
         } else {
             self.rejoin(fx, to, request);
         }
@@ -248,9 +244,9 @@ impl ClassicGroup {
 
     fn hand_out_id(&mut self, fx: &mut Effects, to: RequestTicket, request: &JoinRequest, id: MemberId) {
         if self.expected.len() >= PENDING_MEMBERS_MAX {
-            return fx.reply(to, Reply::Join(JoinReply::error("", ErrorCode::GroupMaxSizeReached)));
+            return fx.refuse_join(to, "", ErrorCode::GroupMaxSizeReached);
         }
-        fx.reply(to, Reply::Join(JoinReply::error(id.as_str(), ErrorCode::MemberIdRequired)));
+        fx.refuse_join(to, id.as_str(), ErrorCode::MemberIdRequired);
         fx.set_timer(Timer::Session(self.id.clone(), id.clone()), timeout_ms(request.session_timeout_ms));
         let charge = fx.memory.charge(id.as_str().len() * MEMBER_ID_COPIES);
         self.expected.insert(id, charge);
@@ -286,7 +282,7 @@ impl ClassicGroup {
         let is_same = self.members.get(id).is_some_and(|m| m.matches(&request.protocols));
         let is_news = match &self.state {
             State::Empty => {
-                return fx.reply(to, Reply::Join(JoinReply::error(id.as_str(), ErrorCode::UnknownMemberId)));
+                return fx.refuse_join(to, id.as_str(), ErrorCode::UnknownMemberId);
             }
             State::PreparingRebalance { .. } => true,
             State::CompletingRebalance { .. } => !is_same,

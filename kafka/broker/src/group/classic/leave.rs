@@ -8,7 +8,6 @@ use crate::Now;
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::Effects;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
-use crate::group::state::GroupKind;
 use crate::group::timers::Timer;
 use protocol::ErrorCode;
 
@@ -32,15 +31,13 @@ impl Coordinator {
         self.fx.now = now;
         self.check_named_and_active(group)?;
         self.holds.stir(group);
-        let nobody = vec![Err(ErrorCode::UnknownMemberId); leaving.len()];
-        match self.groups.get_mut(group) {
-            Some(group) => match &mut group.kind {
-                GroupKind::OffsetsOnly => Ok(nobody),
-                GroupKind::Classic(classic) => Ok(classic.leave(&mut self.fx, leaving)),
-                GroupKind::Modern(_) => Ok(group.leave_consumer(&mut self.fx, leaving)),
-            },
-            None => Ok(nobody),
-        }
+        let Some(group) = self.groups.get_mut(group) else {
+            return Ok(vec![Err(ErrorCode::UnknownMemberId); leaving.len()]);
+        };
+        Ok(match group.classic_mut() {
+            Some(classic) => classic.leave(&mut self.fx, leaving),
+            None => group.leave_consumer(&mut self.fx, leaving),
+        })
     }
 }
 

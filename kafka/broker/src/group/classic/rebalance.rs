@@ -193,6 +193,19 @@ impl ClassicGroup {
         }
     }
 
+    /// The group ends here. After `error`, waiting members join again, and find another protocol or another coordinator.
+    pub(crate) fn end(&mut self, fx: &mut Effects, error: ErrorCode) {
+        for timer in [Timer::Join(self.id.clone()), Timer::Sync(self.id.clone())] {
+            fx.timers.cancel(timer);
+        }
+        for member in self.members.keys().chain(self.expected.keys()) {
+            fx.timers.cancel(Timer::Session(self.id.clone(), member.clone()));
+        }
+        for (id, member) in std::mem::take(&mut self.members) {
+            refuse_awaiting(fx, member.awaiting, id.as_str(), error);
+        }
+    }
+
     /// The member was heard of.
     pub(crate) fn restart_session(&self, fx: &mut Effects, id: &MemberId) {
         if let Some(member) = self.members.get(id) {
@@ -237,7 +250,7 @@ impl ClassicGroup {
 pub(crate) fn refuse_awaiting(fx: &mut Effects, awaiting: Awaiting, told_id: &str, error: ErrorCode) {
     match awaiting {
         Awaiting::Nothing => {}
-        Awaiting::Join(ticket) => fx.reply(ticket, Reply::Join(JoinReply::error(told_id, error))),
+        Awaiting::Join(ticket) => fx.refuse_join(ticket, told_id, error),
         Awaiting::Sync(ticket) => fx.reply(ticket, Reply::Sync(SyncReply::error(error))),
     }
 }

@@ -32,12 +32,11 @@ impl Coordinator {
             Ok(admitted) => admitted,
             Err(ErrorCode::MemberIdRequired) => {
                 let id = self.fx.ids.next(&request.client_id);
-                let reply = JoinReply::error(id.as_str(), ErrorCode::MemberIdRequired);
-                self.fx.reply(to, Reply::Join(reply));
+                self.fx.refuse_join(to, id.as_str(), ErrorCode::MemberIdRequired);
                 return true;
             }
             Err(error) => {
-                self.fx.reply(to, Reply::Join(JoinReply::error("", error)));
+                self.fx.refuse_join(to, "", error);
                 return true;
             }
         };

@@ -10,7 +10,6 @@ use super::partitions::{self, PartitionSet};
 use super::records;
 use super::state::ConsumerGroup;
 use crate::group::classic::member::{Awaiting, Member};
-use crate::group::classic::rebalance::refuse_awaiting;
 use crate::group::classic::state::{ClassicGroup, Formed, State};
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
@@ -95,7 +94,7 @@ impl Coordinator {
                 let members = classic.members.len();
                 tracing::info!(group = %id, members, "the group changes to the consumer protocol");
             }
-            classic.end(fx);
+            classic.end(fx, ErrorCode::RebalanceInProgress);
         }
         group.kind = GroupKind::Modern(entry.state);
         if entry.origin != Origin::Own {
@@ -175,19 +174,6 @@ impl ClassicGroup {
             }),
         };
         Ok((facts, held))
-    }
-
-    /// It ends: who waits joins again, and finds the other protocol.
-    pub(crate) fn end(&mut self, fx: &mut Effects) {
-        for timer in [Timer::Join(self.id.clone()), Timer::Sync(self.id.clone())] {
-            fx.timers.cancel(timer);
-        }
-        for member in self.members.keys().chain(self.expected.keys()) {
-            fx.timers.cancel(Timer::Session(self.id.clone(), member.clone()));
-        }
-        for (id, member) in std::mem::take(&mut self.members) {
-            refuse_awaiting(fx, member.awaiting, id.as_str(), ErrorCode::RebalanceInProgress);
-        }
     }
 }
 

@@ -114,7 +114,7 @@ impl Coordinator {
         let records = if self.groups.contains_key(id) { vec![group_tombstone(id)] } else { Vec::new() };
         let mut group = self.take_or_new(id);
         if let Some(classic) = group.classic_mut() {
-            classic.end(&mut self.fx);
+            classic.end(&mut self.fx, ErrorCode::RebalanceInProgress);
         }
         group.kind = GroupKind::Modern(Box::new(StreamsGroup::initial()));
         self.groups.insert(group.id.clone(), group);

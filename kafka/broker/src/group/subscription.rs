@@ -1,5 +1,7 @@
 //! The one thing the coordinator reads inside a consumer's metadata: the topics it subscribes to.
 
+use protocol::Reader;
+
 /// Topics of a `ConsumerProtocolSubscription`, any version: version 0 is a prefix of all of them. `None` when the bytes are
 /// not one.
 ///
@@ -7,24 +9,16 @@
 /// version i16 │ count i32 │ (length i16, UTF-8) × count │ … later fields, not looked at
 /// ```
 pub(crate) fn topics_of(metadata: &[u8]) -> Option<Vec<String>> {
-    let (version, rest) = metadata.split_first_chunk::<2>()?;
-    let (count, mut rest) = rest.split_first_chunk::<4>()?;
-    if i16::from_be_bytes(*version) < 0 {
+    let mut reader = Reader::new(metadata);
+    if reader.i16().ok()? < 0 {
         return None;
     }
-    let count = usize::try_from(i32::from_be_bytes(*count)).ok()?;
+    let count = usize::try_from(reader.i32().ok()?).ok()?;
     // A topic takes at least its length field, so that a false count ends here and not in an allocation.
-    if count > rest.len() / 2 {
+    if count > reader.remaining() / 2 {
         return None;
     }
-    let mut topics = Vec::new();
-    for _ in 0..count {
-        let (length, tail) = rest.split_first_chunk::<2>()?;
-        let (name, tail) = tail.split_at_checked(usize::try_from(i16::from_be_bytes(*length)).ok()?)?;
-        topics.push(std::str::from_utf8(name).ok()?.to_owned());
-        rest = tail;
-    }
-    Some(topics)
+    (0..count).map(|_| reader.string(false).ok().map(String::from)).collect()
 }
 
 #[cfg(test)]

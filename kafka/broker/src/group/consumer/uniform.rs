@@ -57,22 +57,12 @@ fn homogeneous(spec: &Spec) -> Vec<PartitionSet> {
     for own in kept.iter_mut().filter(|own| own.len() == quota) {
         own.extend(free.by_ref().take(1));
     }
-    collect(kept)
+    kept.into_iter().map(|own| partitions::collect(own.into_iter())).collect()
 }
 
 fn free<'a>(spec: &'a Spec, taken: &'a HashSet<(Uuid, i32)>) -> impl Iterator<Item = (Uuid, i32)> + 'a {
     let all = spec.topics.iter().flat_map(|(topic, count)| (0..*count).map(move |partition| (*topic, partition)));
     all.filter(|at| !taken.contains(at))
-}
-
-fn collect(all: Vec<Vec<(Uuid, i32)>>) -> Vec<PartitionSet> {
-    let gather = |own: Vec<(Uuid, i32)>| {
-        own.into_iter().fold(PartitionSet::new(), |mut all, (topic, partition)| {
-            partitions::insert(&mut all, topic, partition);
-            all
-        })
-    };
-    all.into_iter().map(gather).collect()
 }
 
 /// A topic with those who subscribe to it, and what each of them has of it.

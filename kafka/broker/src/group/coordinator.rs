@@ -5,13 +5,13 @@ use super::commit;
 use super::effects::{Effects, GroupOutput, Pending, Reply, Then};
 use super::hold::Holds;
 use super::ids::{AppendToken, GroupId, Incarnation};
-use super::load::Load;
 use super::offsets::TopicPartition;
 use super::settings::GroupSettings;
 use super::share::change::Changes;
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
 use crate::Now;
+use crate::coordinator::Load;
 use crate::metadata::MetadataImage;
 use crate::metadata::OFFSETS_TOPIC;
 use crate::metadata::hash;
@@ -222,7 +222,7 @@ impl Coordinator {
     #[expect(clippy::expect_used, reason = "an active group has a partition")]
     pub(super) fn new_group(&mut self, id: GroupId) -> Group {
         let partition = self.partition_of(&id).expect("checked to be active");
-        Group::new(id, self.next_incarnation(), partition)
+        Group::new(id, self.next_incarnation(), partition, &self.fx.long_ids)
     }
 
     /// Takes a group out of the map, or a new one; put it back.

@@ -7,7 +7,7 @@ use super::commit::{CommitReply, Written};
 use super::consumer::heartbeat::HeartbeatReply;
 use super::delete::OffsetDeleteReply;
 use super::ids::{AppendToken, GroupId, Incarnation, MemberId, MemberIds, RequestTicket};
-use super::memory::{Charge, MemberMemory};
+use super::memory::{Charge, LongIds, MemberMemory};
 use super::modern::{Held, Refused};
 use super::offsets::TopicPartition;
 use super::records::GroupRecord;
@@ -148,6 +148,8 @@ pub(crate) struct Effects {
     pub(crate) memory: MemberMemory,
     /// What share groups cost without their members.
     pub(crate) share_memory: MemberMemory,
+    /// What groups cost for their ids and protocol types.
+    pub(crate) long_ids: LongIds,
     /// Topics, and configurations of groups.
     pub(crate) image: Arc<MetadataImage>,
     /// Grows whenever topics change.
@@ -165,6 +167,7 @@ impl Effects {
         Self {
             memory: MemberMemory::new(settings.member_bytes_max),
             share_memory: MemberMemory::new(settings.member_bytes_max / super::limits::SHARE_MEMORY_DIVISOR),
+            long_ids: LongIds::default(),
             settings,
             now: Now::default(),
             timers: Timers::default(),
@@ -181,6 +184,11 @@ impl Effects {
     /// Answers a request.
     pub(crate) fn reply(&mut self, to: RequestTicket, reply: Reply) {
         self.out.push_back(GroupOutput::Reply { to, reply });
+    }
+
+    /// Answers a JoinGroup with an error, and with the member id that the client is to use.
+    pub(crate) fn refuse_join(&mut self, to: RequestTicket, member: &str, error: ErrorCode) {
+        self.reply(to, Reply::Join(JoinReply::error(member, error)));
     }
 
     /// What a member is told for which there is no memory. Whoever runs the broker is told which bound that is.

@@ -1,6 +1,5 @@
 //! Partitions of `__consumer_offsets` come and go, and what their records say becomes groups again.
 
-use super::classic::rebalance::refuse_awaiting;
 use super::classic::state::ClassicGroup;
 use super::coordinator::Coordinator;
 use super::ids::GroupId;
@@ -9,16 +8,8 @@ use super::records::{self, Fact};
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
 use crate::Now;
+use crate::coordinator::Load;
 use protocol::{DecodeError, ErrorCode};
-
-/// How far a partition of `__consumer_offsets` on this shard is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Load {
-    /// Its records are being read; its groups cannot be used.
-    Reading,
-    /// Its groups are served.
-    Done,
-}
 
 impl Coordinator {
     /// How many partitions `__consumer_offsets` has; 0 as long as it does not exist.
@@ -30,11 +21,6 @@ impl Coordinator {
     pub(crate) fn begin_load(&mut self, partition: i32) {
         let early = marks::planted!("broker: serve groups while they are read");
         self.partitions.insert(partition, if early { Load::Done } else { Load::Reading });
-    }
-
-    /// How far a partition is; `None` when it is not ours.
-    pub(crate) fn load_state(&self, partition: i32) -> Option<Load> {
-        self.partitions.get(&partition).copied()
     }
 
     /// Takes over one record of a partition that is being read, in log order.
@@ -66,7 +52,7 @@ impl Coordinator {
 
     pub(super) fn replayed_group(&mut self, id: &GroupId, partition: i32) -> &mut Group {
         let incarnation = self.next_incarnation();
-        let new = || Group::new(id.clone(), incarnation, partition);
+        let new = || Group::new(id.clone(), incarnation, partition, &self.fx.long_ids);
         self.groups.entry(id.clone()).or_insert_with(new)
     }
 
@@ -107,16 +93,9 @@ impl Coordinator {
             for timer in [Timer::Join(id.clone()), Timer::Sync(id.clone()), Timer::Assign(id.clone())] {
                 self.fx.timers.cancel(timer);
             }
-            match &group.kind {
+            match group.kind {
                 GroupKind::OffsetsOnly => {}
-                GroupKind::Classic(classic) => {
-                    for member in classic.members.keys().chain(&classic.expected) {
-                        self.fx.timers.cancel(Timer::Session(id.clone(), member.clone()));
-                    }
-                    for (member, state) in &classic.members {
-                        refuse_awaiting(&mut self.fx, state.awaiting, member.as_str(), ErrorCode::NotCoordinator);
-                    }
-                }
+                GroupKind::Classic(mut classic) => classic.end(&mut self.fx, ErrorCode::NotCoordinator),
                 GroupKind::Modern(state) => {
                     state.member_ids().for_each(|member| cancel_timers(&mut self.fx, &id, member));
                 }
@@ -130,21 +109,9 @@ impl Coordinator {
             self.unload(now, partition);
         }
     }
-}
 
-impl Coordinator {
     /// Whether a partition is ours and was read.
     pub(crate) fn check_partition(&self, partition: Option<i32>) -> Result<(), ErrorCode> {
-        match partition.and_then(|p| self.load_state(p)) {
-            Some(Load::Done) => Ok(()),
-            Some(Load::Reading) => Err(ErrorCode::CoordinatorLoadInProgress),
-            None => Err(ErrorCode::NotCoordinator),
-        }
-    }
-
-    /// Whether all partitions here were read.
-    pub(crate) fn check_all_loaded(&self) -> Result<(), ErrorCode> {
-        let reads = self.partitions.values().any(|load| *load == Load::Reading);
-        if reads { Err(ErrorCode::CoordinatorLoadInProgress) } else { Ok(()) }
+        partition.and_then(|partition| self.partitions.get(&partition)).ok_or(ErrorCode::NotCoordinator)?.check()
     }
 }

@@ -12,7 +12,9 @@ use super::settings::TxnSettings;
 use super::state::{State, Transaction, TxnId, assert_transition};
 use crate::Now;
 use crate::controller::producer_ids::Block;
+use crate::coordinator::Load;
 use crate::group::effects::append_error;
+use crate::group::memory::{Charge, LongIds};
 use crate::group::offsets::TopicPartition;
 use crate::metadata::hash;
 use crate::partition::ask::PartTicket;
@@ -53,15 +55,6 @@ pub(crate) struct Markers {
     pub(crate) partitions: Vec<TopicPartition>,
 }
 
-/// How far a partition of `__transaction_state` on this shard is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Load {
-    Reading,
-    Done,
-    /// What it says is unknown, not absent.
-    Unreadable,
-}
-
 /// A record on its way.
 #[derive(Debug)]
 struct Write {
@@ -75,7 +68,7 @@ struct Write {
 }
 
 /// One id.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Entry {
     pub(super) partition: i32,
     pub(super) durable: Option<Transaction>,
@@ -85,9 +78,14 @@ pub(super) struct Entry {
     pub(super) abort_ms: u64,
     /// While the durable state is a prepared one.
     pub(super) marking: Option<Box<Marking>>,
+    _id_charge: Charge,
 }
 
 impl Entry {
+    fn new(partition: i32, durable: Option<Transaction>, id_charge: Charge) -> Self {
+        Entry { partition, durable, writes: VecDeque::new(), abort_ms: 0, marking: None, _id_charge: id_charge }
+    }
+
     pub(super) fn newest(&self) -> Option<&Transaction> {
         self.writes.back().map_or(&self.durable, |write| &write.state).as_ref()
     }
@@ -110,7 +108,7 @@ pub(super) struct Held {
 /// Tell it which partitions are its own ([`TxnCoordinator::begin_load`], `replay`, `finish_load`), then for every turn: hand in
 /// questions, call [`TxnCoordinator::on_time`] when [`TxnCoordinator::next_deadline`] has passed, and drain [`TxnCoordinator::poll`].
 /// Every question is answered exactly once.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct TxnCoordinator {
     pub(crate) settings: TxnSettings,
     /// Of `__transaction_state`; 0 without that topic.
@@ -119,6 +117,7 @@ pub(crate) struct TxnCoordinator {
     pub(super) now: Now,
     pub(super) partitions: BTreeMap<i32, Load>,
     pub(super) entries: BTreeMap<TxnId, Entry>,
+    long_ids: LongIds,
     pub(super) held: BTreeMap<TxnId, VecDeque<Held>>,
     /// When an id may have something to do, in monotonic milliseconds.
     pub(super) timers: BTreeSet<(u64, TxnId)>,
@@ -143,25 +142,7 @@ pub(crate) struct TxnCoordinator {
 impl TxnCoordinator {
     /// A coordinator of nothing.
     pub(crate) fn new(settings: TxnSettings) -> TxnCoordinator {
-        TxnCoordinator {
-            settings,
-            partition_count: 0,
-            now: Now::default(),
-            partitions: BTreeMap::new(),
-            entries: BTreeMap::new(),
-            held: BTreeMap::new(),
-            timers: BTreeSet::new(),
-            sweeps_ms: (0, 0),
-            ids: Block::default(),
-            wants_ids: false,
-            unwritten: VecDeque::new(),
-            deferred: VecDeque::new(),
-            appends: BTreeMap::new(),
-            awaited: BTreeMap::new(),
-            serial: 0,
-            has_warned: false,
-            outputs: VecDeque::new(),
-        }
+        TxnCoordinator { settings, ..TxnCoordinator::default() }
     }
 
     /// A partition is ours: [`TxnCoordinator::replay`] all of it, then [`TxnCoordinator::finish_load`].
@@ -181,7 +162,8 @@ impl TxnCoordinator {
                 match record::decode(found.key.unwrap_or_default(), found.value)? {
                     Some((id, None)) => drop(self.entries.remove(&id)),
                     Some((id, durable)) => {
-                        drop(self.entries.insert(id, Entry { partition, durable, ..Entry::default() }))
+                        let entry = Entry::new(partition, durable, self.long_ids.charge(&id));
+                        self.entries.insert(id, entry);
                     }
                     None => {}
                 }
@@ -212,7 +194,7 @@ impl TxnCoordinator {
     /// A partition cannot be read, and is not served.
     pub(crate) fn fail_load(&mut self, partition: i32) {
         self.unload(partition);
-        self.partitions.insert(partition, Load::Unreadable);
+        self.partitions.insert(partition, Load::Failed);
     }
 
     /// A partition is not ours any more: who waits is told to look elsewhere.
@@ -229,12 +211,9 @@ impl TxnCoordinator {
     /// The partition of an id that is served here and now.
     fn home_of(&self, id: &str) -> Result<i32, ErrorCode> {
         let partition = (self.partition_count > 0).then(|| hash::partition_of(id, self.partition_count));
-        match partition.and_then(|partition| Some((partition, self.partitions.get(&partition)?))) {
-            Some((partition, Load::Done)) => Ok(partition),
-            Some((_, Load::Reading)) => Err(ErrorCode::CoordinatorLoadInProgress),
-            Some((_, Load::Unreadable)) => Err(ErrorCode::CoordinatorNotAvailable),
-            None => Err(ErrorCode::NotCoordinator),
-        }
+        let (&partition, load) =
+            partition.and_then(|it| self.partitions.get_key_value(&it)).ok_or(ErrorCode::NotCoordinator)?;
+        load.check().map(|()| partition)
     }
 
     /// Takes a question; its answer comes as [`TxnOutput::Answer`].
@@ -262,11 +241,7 @@ impl TxnCoordinator {
     }
 
     fn list(&self, filter: &Filter) -> TxnAnswer {
-        match self.partitions.values().find(|load| **load != Load::Done) {
-            Some(Load::Reading) => return Err(ErrorCode::CoordinatorLoadInProgress),
-            Some(_) => return Err(ErrorCode::CoordinatorNotAvailable),
-            None => {}
-        }
+        self.partitions.values().try_for_each(|load| load.check())?;
         let producer_ids: BTreeSet<i64> = filter.producer_ids.iter().copied().collect_set();
         let known = self.entries.iter().filter_map(|(id, entry)| Some((id, entry.durable.as_ref()?)));
         let wanted = known.filter(|(id, it)| {
@@ -279,10 +254,11 @@ impl TxnCoordinator {
     }
 
     fn serve(&mut self, id: &TxnId, asked: Held) {
-        let is_one_too_many = self.entries.len() >= IDS_MAX && !self.entries.contains_key(id);
+        let is_full = self.entries.len() >= IDS_MAX || !self.long_ids.has_room_for(id);
+        let is_one_too_many = is_full && !self.entries.contains_key(id);
         if is_one_too_many && !std::mem::replace(&mut self.has_warned, true) {
             tracing::warn!(
-                "this core has {IDS_MAX} transactional ids and accepts no more; lower transactional.id.expiration.ms, or reuse ids"
+                "this core has {IDS_MAX} transactional ids, or too many long ones, and accepts no more; lower transactional.id.expiration.ms, or reuse ids"
             );
         }
         let oldest = self.entries.get(id).and_then(|entry| entry.writes.front()?.token);
@@ -387,7 +363,8 @@ impl TxnCoordinator {
 
     fn stage(&mut self, id: &TxnId, state: Option<Transaction>, due_ms: u64) {
         let Ok(partition) = self.home_of(id) else { return };
-        let entry = self.entries.entry(id.clone()).or_insert_with(|| Entry { partition, ..Entry::default() });
+        let entry =
+            self.entries.entry(id.clone()).or_insert_with(|| Entry::new(partition, None, self.long_ids.charge(id)));
         assert_transition(entry.newest(), state.as_ref());
         let is_open = |state: &&Transaction| state.state == State::Ongoing;
         if let Some(begun) = state.as_ref().filter(is_open).filter(|_| entry.newest().filter(is_open).is_none()) {
@@ -490,6 +467,36 @@ mod tests {
             it.appended(now, token, appended);
             assert!(matches!(it.poll(), Some(TxnOutput::Answer(_, Err(code))) if code == told), "{appended:?}");
         }
+    }
+
+    #[test]
+    fn long_ids_have_a_memory_limit_that_short_ones_ignore() {
+        let settings = TxnSettings::of(&BrokerSettings::default());
+        let mut it = TxnCoordinator { partition_count: 1, ..TxnCoordinator::new(settings) };
+        let now = Now::default();
+        it.begin_load(0);
+        it.finish_load(now, 0);
+        let init = |it: &mut TxnCoordinator, id: &str| {
+            it.ids = Block::starting(0);
+            let request = TxnQuestion::Request(id.into(), TxnRequest::Init { timeout_ms: 1_000, current: None });
+            it.ask(now, PartTicket { shard: ShardId(0), gather: 0, slot: 0 }, request);
+            loop {
+                match it.poll() {
+                    Some(TxnOutput::Append { token, .. }) => it.appended(now, token, Ok(())),
+                    Some(TxnOutput::Answer(_, answer)) => return answer.err(),
+                    other => panic!("{other:?}"),
+                }
+            }
+        };
+
+        let long = |number: usize| format!("{number:x<30000}");
+        let refused = (0..2_000).find_map(|number| init(&mut it, &long(number)));
+        assert_eq!(refused, Some(ErrorCode::CoordinatorNotAvailable));
+        assert_eq!(init(&mut it, &long(0)), None, "a known id");
+        assert_eq!(init(&mut it, "short"), None);
+
+        it.unload(0);
+        assert!(it.long_ids.has_room_for(&long(0)));
     }
 
     #[test]

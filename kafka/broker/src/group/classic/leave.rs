@@ -8,7 +8,6 @@ use crate::Now;
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::Effects;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
-use crate::group::state::GroupKind;
 use crate::group::timers::Timer;
 use protocol::ErrorCode;
 
@@ -32,15 +31,13 @@ impl Coordinator {
         self.fx.now = now;
         self.check_named_and_active(group)?;
         self.holds.stir(group);
-        let nobody = vec![Err(ErrorCode::UnknownMemberId); leaving.len()];
-        match self.groups.get_mut(group) {
-            Some(group) => match &mut group.kind {
-                GroupKind::OffsetsOnly => Ok(nobody),
-                GroupKind::Classic(classic) => Ok(classic.leave(&mut self.fx, leaving)),
-                GroupKind::Modern(_) => Ok(group.leave_consumer(&mut self.fx, leaving)),
-            },
-            None => Ok(nobody),
-        }
+        let Some(group) = self.groups.get_mut(group) else {
+            return Ok(vec![Err(ErrorCode::UnknownMemberId); leaving.len()]);
+        };
+        Ok(match group.classic_mut() {
+            Some(classic) => classic.leave(&mut self.fx, leaving),
+            None => group.leave_consumer(&mut self.fx, leaving),
+        })
     }
 }
 
@@ -58,7 +55,7 @@ impl ClassicGroup {
             let known = leaving.instance.as_ref().and_then(|i| self.statics.get(i));
             let id = known.cloned().ok_or(ErrorCode::UnknownMemberId)?;
             self.dismiss(fx, &id);
-        } else if self.expected.remove(&leaving.member) {
+        } else if self.expected.remove(&leaving.member).is_some() {
             fx.timers.cancel(Timer::Session(self.id.clone(), leaving.member.clone()));
         } else {
             self.check_member(&leaving.member, leaving.instance.as_ref())?;

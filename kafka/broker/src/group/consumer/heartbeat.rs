@@ -13,11 +13,12 @@ use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
 use crate::group::hold::Beat;
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
-use crate::group::limits::{PATTERNS_MAX, SUBSCRIPTION_BYTES_MAX};
+use crate::group::limits::PATTERNS_MAX;
 use crate::group::modern::{self, Held, JOINS, LEAVES, LEFT_FOR_NOW, Progress, Refused, Turn, newer};
 use crate::group::records::GroupRecord;
 use crate::group::state::Group;
 use protocol::ErrorCode;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// A ConsumerGroupHeartbeat request. `None` stands for "as before".
@@ -71,16 +72,11 @@ pub(crate) struct HeartbeatReply {
 impl ConsumerHeartbeat {
     fn check(&self, effects: &Effects) -> Result<(), Refused> {
         self.check_texts()?;
-        let member_epoch = self.epoch;
-        let invalid = |message: String| Err(Refused::new(ErrorCode::InvalidRequest, message));
-        match member_epoch {
+        match self.epoch {
             JOINS => self.check_join()?,
-            LEFT_FOR_NOW if self.instance.is_none() => {
-                return invalid("InstanceId can't be null.".to_owned());
-            }
-            LEFT_FOR_NOW | LEAVES => {}
-            1.. => {}
-            _ => return invalid("MemberEpoch is invalid.".to_owned()),
+            LEFT_FOR_NOW if self.instance.is_none() => return Err(Refused::invalid("InstanceId can't be null.")),
+            LEFT_FOR_NOW | LEAVES | 1.. => {}
+            _ => return Err(Refused::invalid("MemberEpoch is invalid.")),
         }
         let settings = &effects.settings.consumer;
         if let Some(name) = &self.assignor
@@ -97,40 +93,19 @@ impl ConsumerHeartbeat {
     }
 
     fn check_texts(&self) -> Result<(), Refused> {
-        let invalid = |message: String| Err(Refused::new(ErrorCode::InvalidRequest, message));
-        let is_unnamed = self.member.as_str().is_empty();
-        if self.group.as_str().trim().is_empty() {
-            return invalid("GroupId can't be empty.".to_owned());
+        let (group, member) = (self.group.as_str(), self.member.as_str());
+        let (instance, rack) = (self.instance.as_ref().map(InstanceId::as_str), self.rack.as_deref());
+        modern::check_not_blank(&[("GroupId", Some(group))])?;
+        if member.is_empty() && (self.version > 0 || self.epoch != JOINS) {
+            return Err(Refused::invalid("MemberId can't be empty."));
         }
-        if is_unnamed && (self.version > 0 || self.epoch != JOINS) {
-            return invalid("MemberId can't be empty.".to_owned());
-        }
-        for (what, text) in
-            [("InstanceId", self.instance.as_ref().map(InstanceId::as_str)), ("RackId", self.rack.as_deref())]
-        {
-            if text.is_some_and(|text| text.trim().is_empty()) {
-                return invalid(format!("{what} can't be empty."));
-            }
-        }
-        let texts = [
-            self.group.as_str(),
-            self.member.as_str(),
-            &self.client_id,
-            self.instance.as_ref().map_or("", InstanceId::as_str),
-            self.rack.as_deref().unwrap_or_default(),
-        ];
-        modern::check_id_lengths(texts)?;
-        let names = self.names.iter().flatten().map(|name| name.len() + 4).sum::<usize>();
-        if names > SUBSCRIPTION_BYTES_MAX {
-            return invalid(format!(
-                "the subscription has {names} bytes of topic names; at most {SUBSCRIPTION_BYTES_MAX} are allowed"
-            ));
-        }
-        Ok(())
+        modern::check_not_blank(&[("InstanceId", instance), ("RackId", rack)])?;
+        modern::check_id_lengths([group, member, &*self.client_id].into_iter().chain(instance).chain(rack))?;
+        modern::check_subscription(self.names.as_deref().unwrap_or_default())
     }
 
     fn check_join(&self) -> Result<(), Refused> {
-        let invalid = |message: &str| Err(Refused::new(ErrorCode::InvalidRequest, message));
+        let invalid = |message: &str| Err(Refused::invalid(message));
         if self.rebalance_timeout_ms == -1 {
             invalid("RebalanceTimeoutMs must be provided in first request.")
         } else if self.owned.as_ref().is_none_or(|owned| !owned.is_empty()) {
@@ -225,10 +200,8 @@ impl Coordinator {
     }
 
     fn consumer_beat(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
-        let group = find_consumer(self.groups.get_mut(&request.group), &request.group)?;
-        let (Some(state), id) = (group.kind.of_mut::<ConsumerGroup>(), &group.id) else {
-            return Err(no_such_group(&request.group));
-        };
+        let group = find_group(&mut self.groups, &request.group)?;
+        let (id, state) = group.as_consumer_mut()?;
         let member = state.find(id, &request.member, request.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, request.epoch, request.owned.as_ref())?;
         state.check_pattern(request)?;
@@ -245,8 +218,7 @@ impl Coordinator {
             self.holds.stir(&request.group);
         }
         let held = Held { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
-        let group = find_consumer(self.groups.get_mut(&request.group), &request.group)?;
-        group.store(&mut self.fx, records, Some(held));
+        find_group(&mut self.groups, &request.group)?.store(&mut self.fx, records, Some(held));
         Ok(())
     }
 
@@ -279,10 +251,8 @@ impl Coordinator {
 
     fn consumer_leave(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
         self.holds.stir(&request.group);
-        let group = find_consumer(self.groups.get_mut(&request.group), &request.group)?;
-        let (Some(state), id) = (group.kind.of_mut::<ConsumerGroup>(), &group.id) else {
-            return Err(no_such_group(&request.group));
-        };
+        let group = find_group(&mut self.groups, &request.group)?;
+        let (id, state) = group.as_consumer_mut()?;
         state.find(id, &request.member, request.instance.as_ref())?;
         let reply =
             HeartbeatReply { member: request.member.clone(), epoch: request.epoch, interval_ms: 0, assignment: None };
@@ -307,20 +277,10 @@ impl Coordinator {
         &mut self,
         waiting: &ConsumerHeartbeat,
         records: &mut Vec<GroupRecord>,
-    ) -> Option<Result<HeartbeatReply, Refused>> {
-        self.try_consumer_news(waiting, records).transpose()
-    }
-
-    fn try_consumer_news(
-        &mut self,
-        waiting: &ConsumerHeartbeat,
-        records: &mut Vec<GroupRecord>,
     ) -> Result<Option<HeartbeatReply>, Refused> {
         self.check_active(&waiting.group)?;
-        let group = find_consumer(self.groups.get_mut(&waiting.group), &waiting.group)?;
-        let (Some(state), id) = (group.kind.of_mut::<ConsumerGroup>(), &group.id) else {
-            return Err(no_such_group(&waiting.group));
-        };
+        let group = find_group(&mut self.groups, &waiting.group)?;
+        let (id, state) = group.as_consumer_mut()?;
         let member = state.find(id, &waiting.member, waiting.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, waiting.epoch, None)?;
         let mut turn = Turn::new(&mut self.fx, id);
@@ -401,15 +361,17 @@ impl ConsumerGroup {
     }
 }
 
-/// The group, if it is one of the new protocol.
-pub(super) fn find_consumer<'a>(group: Option<&'a mut Group>, id: &GroupId) -> Result<&'a mut Group, Refused> {
-    match group {
-        Some(group) if group.consumer().is_some() => Ok(group),
-        Some(_) => Err(Refused::new(ErrorCode::GroupIdNotFound, format!("Group {id} is not a consumer group."))),
-        None => Err(no_such_group(id)),
+impl Group {
+    /// Its id and state, if it is a group of the new protocol.
+    fn as_consumer_mut(&mut self) -> Result<(&GroupId, &mut ConsumerGroup), Refused> {
+        let id = &self.id;
+        let other_type = || Refused::new(ErrorCode::GroupIdNotFound, format!("Group {id} is not a consumer group."));
+        Ok((id, self.kind.of_mut().ok_or_else(other_type)?))
     }
 }
 
-fn no_such_group(id: &GroupId) -> Refused {
-    Refused::new(ErrorCode::GroupIdNotFound, format!("Consumer group {id} not found."))
+fn find_group<'a>(groups: &'a mut HashMap<GroupId, Group>, id: &GroupId) -> Result<&'a mut Group, Refused> {
+    groups
+        .get_mut(id)
+        .ok_or_else(|| Refused::new(ErrorCode::GroupIdNotFound, format!("Consumer group {id} not found.")))
 }

@@ -8,7 +8,6 @@ use super::header::{Attributes, BatchHeader};
 use super::layout::{self, HEADER_LEN};
 use super::records::Header;
 use super::varint::{put_varint, put_varlong, varlong_len};
-use super::{MAGIC, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP};
 
 /// A batch in the making: describe it, [`append`](Self::append) the records, [`build`](Self::build).
 ///
@@ -39,22 +38,7 @@ impl BatchBuilder {
     /// An uncompressed batch at offset 0 without a producer id.
     #[must_use]
     pub fn new() -> Self {
-        let header = BatchHeader {
-            base_offset: 0,
-            batch_length: 0,
-            leader_epoch: NO_LEADER_EPOCH,
-            magic: MAGIC,
-            crc: 0,
-            attributes: Attributes::default(),
-            last_offset_delta: -1,
-            base_timestamp: NO_TIMESTAMP,
-            max_timestamp: NO_TIMESTAMP,
-            producer_id: NO_PRODUCER_ID,
-            producer_epoch: NO_PRODUCER_EPOCH,
-            base_sequence: NO_SEQUENCE,
-            record_count: 0,
-        };
-        BatchBuilder { header, codec: Codec::None, level: None, bytes: vec![0; HEADER_LEN] }
+        BatchBuilder { header: BatchHeader::EMPTY, codec: Codec::None, level: None, bytes: vec![0; HEADER_LEN] }
     }
 
     /// Allocates room for `bytes` of encoded records at once, so that appending does not move them.
@@ -208,7 +192,8 @@ fn put_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     }
 }
 
-fn nullable_len(bytes: Option<&[u8]>) -> usize {
+/// Bytes that a key or a value takes in a record, with its length.
+pub(super) fn nullable_len(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |bytes| varlong_len(bytes.len() as i64) + bytes.len())
 }
 

@@ -15,7 +15,7 @@ const OFFSET_REASON: &str = "its offset delta is not its index";
 const TRAILING_REASON: &str = "bytes follow the last record";
 
 /// Decompressed bytes held at a time.
-const BUFFER_BYTES: usize = 16 * 1024;
+pub(super) const BUFFER_BYTES: usize = 16 * 1024;
 
 /// Shows every record to `visit` with its index; the batch has to hold exactly its count, with offsets 0, 1, 2 and so on.
 pub(super) fn each_record(
@@ -42,10 +42,7 @@ pub(super) fn each_timestamp(
         visit(base_offset.wrapping_add(i64::from(fields.offset_delta)), timestamp);
     };
     let codec = batch.codec();
-    let mut cursor = {
-        let decoder = plain(batch, limits)?;
-        Cursor::new(BufReader::with_capacity(BUFFER_BYTES, decoder))
-    };
+    let mut cursor = Cursor::new(BufReader::with_capacity(BUFFER_BYTES, plain(batch, limits)?));
     for index in 0..batch.record_count() {
         show(&record(&mut cursor).map_err(|flaw| flaw.at(index, codec))?);
     }

@@ -51,6 +51,13 @@ pub fn set_producer_id(batch: &mut [u8], producer_id: i64) {
     seal(batch);
 }
 
+/// Writes the length and the checksum of a batch whose records were replaced.
+pub(super) fn finish(batch: &mut [u8]) {
+    let length = (batch.len() - layout::LENGTH_PREFIX_LEN) as i32;
+    put(batch, layout::BATCH_LENGTH, length.to_be_bytes());
+    seal(batch);
+}
+
 /// Writes the checksum of the bytes as they are now.
 pub fn seal(batch: &mut [u8]) {
     let crc = crc32c(&batch[layout::ATTRIBUTES..]);

@@ -8,11 +8,11 @@ use crate::compress::CompressError;
 use super::layout::HEADER_LEN;
 
 const UNKNOWN_SERVER_ERROR: i16 = -1;
-const CORRUPT_MESSAGE: i16 = 2;
-const MESSAGE_TOO_LARGE: i16 = 10;
-const INVALID_TIMESTAMP: i16 = 32;
-const UNSUPPORTED_COMPRESSION_TYPE: i16 = 76;
-const INVALID_RECORD: i16 = 87;
+pub(super) const CORRUPT_MESSAGE: i16 = 2;
+pub(super) const MESSAGE_TOO_LARGE: i16 = 10;
+pub(super) const INVALID_TIMESTAMP: i16 = 32;
+pub(super) const UNSUPPORTED_COMPRESSION_TYPE: i16 = 76;
+pub(super) const INVALID_RECORD: i16 = 87;
 
 /// Why bytes are not an acceptable record batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -6,6 +6,7 @@
 use crate::compress::Codec;
 
 use super::layout::{self, HEADER_LEN};
+use super::{MAGIC, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP};
 
 /// Who chose the timestamps of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -89,6 +90,23 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
+    /// A new batch at offset 0, without records or a producer.
+    pub(super) const EMPTY: BatchHeader = BatchHeader {
+        base_offset: 0,
+        batch_length: 0,
+        leader_epoch: NO_LEADER_EPOCH,
+        magic: MAGIC,
+        crc: 0,
+        attributes: Attributes(0),
+        last_offset_delta: -1,
+        base_timestamp: NO_TIMESTAMP,
+        max_timestamp: NO_TIMESTAMP,
+        producer_id: NO_PRODUCER_ID,
+        producer_epoch: NO_PRODUCER_EPOCH,
+        base_sequence: NO_SEQUENCE,
+        record_count: 0,
+    };
+
     /// Reads the fields; every value of every byte has a reading.
     #[must_use]
     #[inline]

@@ -1,9 +1,9 @@
 //! The same records in another codec (`compression.type`): the header stays, the stream of records is decompressed and
 //! compressed again without being there as a whole.
 
-use super::edit::seal;
+use super::edit::finish;
 use super::header::put;
-use super::layout::{self, HEADER_LEN, LENGTH_PREFIX_LEN};
+use super::layout::{self, HEADER_LEN};
 use super::{BatchError, BatchView, Limits, check};
 use crate::compress::{self, Codec, CompressError, transcode};
 
@@ -27,12 +27,9 @@ pub fn recompress(
     let room = batch_bytes_max.min(i32::MAX as usize).saturating_sub(HEADER_LEN);
     let body = transcode(records, codec, level, room).map_err(too_large)?;
     let mut bytes = [&batch.bytes()[..HEADER_LEN], &body].concat();
-    let length = (bytes.len() - LENGTH_PREFIX_LEN) as i32;
-    put(&mut bytes, layout::BATCH_LENGTH, length.to_be_bytes());
     put(&mut bytes, layout::MAX_TIMESTAMP, max_timestamp.to_be_bytes());
-    let flags = bytes[layout::ATTRIBUTES + 1];
-    bytes[layout::ATTRIBUTES + 1] = flags & !CODEC_BITS | codec.id();
-    seal(&mut bytes);
+    put(&mut bytes, layout::ATTRIBUTES, batch.attributes().with_codec(codec).0.to_be_bytes());
+    finish(&mut bytes);
     Ok(bytes)
 }
 
@@ -47,6 +44,3 @@ pub fn for_consumers(batch: &BatchView<'_>, limits: &Limits) -> Result<Option<Ve
     }
     recompress(batch, batch.codec(), None, batch.max_timestamp(), usize::MAX, limits).map(Some)
 }
-
-/// The codec's bits in the low byte of the attributes.
-const CODEC_BITS: u8 = 7;

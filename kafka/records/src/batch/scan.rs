@@ -6,7 +6,7 @@ use super::{BatchError, BatchView};
 /// item: [`BatchError::is_partial`] tells a batch that continues elsewhere from damage. Checksums are not looked at.
 #[must_use]
 pub fn iter_batches(bytes: &[u8]) -> Batches<'_> {
-    Batches { rest: bytes, position: 0, stopped: false }
+    Batches { rest: bytes, position: 0 }
 }
 
 /// See [`iter_batches`].
@@ -14,7 +14,6 @@ pub fn iter_batches(bytes: &[u8]) -> Batches<'_> {
 pub struct Batches<'a> {
     rest: &'a [u8],
     position: usize,
-    stopped: bool,
 }
 
 impl<'a> Batches<'a> {
@@ -29,7 +28,7 @@ impl<'a> Iterator for Batches<'a> {
     type Item = Result<BatchView<'a>, BatchError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.stopped || self.rest.is_empty() {
+        if self.rest.is_empty() {
             return None;
         }
         match BatchView::parse(self.rest) {
@@ -39,7 +38,7 @@ impl<'a> Iterator for Batches<'a> {
                 Some(Ok(batch))
             }
             Err(error) => {
-                self.stopped = true;
+                self.rest = &[];
                 Some(Err(error))
             }
         }

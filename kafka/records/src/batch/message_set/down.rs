@@ -6,7 +6,7 @@
 
 use super::Magic;
 use super::message::{self, LOG_APPEND_TIME, Message, PREFIX_LEN};
-use crate::batch::check;
+use crate::batch::check::{self, BUFFER_BYTES};
 use crate::batch::error::BatchError;
 use crate::batch::fields::{self, Flaw};
 use crate::batch::varint::Cursor;
@@ -215,9 +215,6 @@ impl Inner<'_> {
         Ok(Some(Compressed { set, last_offset: batch.base_offset().wrapping_add(last_delta) }))
     }
 }
-
-/// Decompressed bytes held at a time.
-const BUFFER_BYTES: usize = 16 * 1024;
 
 /// A key or value: null, its bytes, or `None` where there was no room for them.
 fn held(bytes: &Option<Option<Vec<u8>>>) -> Option<Option<&[u8]>> {

@@ -1,13 +1,10 @@
 //! What can be wrong with a message set, by cause, and the error code that Kafka 3.9 answers for it.
 
 use super::message::Magic;
+use crate::batch::error::{
+    CORRUPT_MESSAGE, INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE,
+};
 use crate::compress::CompressError;
-
-const CORRUPT_MESSAGE: i16 = 2;
-const MESSAGE_TOO_LARGE: i16 = 10;
-const INVALID_TIMESTAMP: i16 = 32;
-const UNSUPPORTED_COMPRESSION_TYPE: i16 = 76;
-const INVALID_RECORD: i16 = 87;
 
 /// Why bytes are not an acceptable message set. `index` counts messages from 0, those inside a wrapper where there is one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -2,6 +2,7 @@
 
 use super::MessageSetError;
 use crate::batch::{NO_TIMESTAMP, layout};
+use crate::compress::{Codec, Decoder};
 use crate::crc::{Crc32, crc32};
 use std::fmt;
 
@@ -31,7 +32,7 @@ impl fmt::Display for Magic {
 }
 
 impl Magic {
-    fn from_byte(byte: u8) -> Option<Magic> {
+    pub(super) fn from_byte(byte: u8) -> Option<Magic> {
         [Magic::V0, Magic::V1].into_iter().find(|magic| *magic as u8 == byte)
     }
 
@@ -82,6 +83,23 @@ impl<'a> Message<'a> {
     #[must_use]
     pub fn has_append_time(&self) -> bool {
         self.magic == Magic::V1 && self.attributes & LOG_APPEND_TIME != 0
+    }
+
+    /// The codec of a wrapper.
+    pub(super) fn wrapper_codec(&self) -> Result<Codec, MessageSetError> {
+        match Codec::from_id(self.codec()) {
+            Some(codec @ (Codec::Gzip | Codec::Snappy | Codec::Lz4)) => Ok(codec),
+            _ => Err(MessageSetError::Codec { index: 0, got: self.codec() }),
+        }
+    }
+
+    /// Decompresses the set in a wrapper, up to `cap_bytes`.
+    pub(super) fn decoder(&self, codec: Codec, cap_bytes: usize) -> Result<Decoder<'a>, MessageSetError> {
+        let set = self.value.ok_or(MessageSetError::EmptyWrapper)?;
+        Ok(match self.magic {
+            Magic::V0 => Decoder::for_magic_0(codec, set, cap_bytes)?,
+            Magic::V1 => Decoder::new(codec, set, cap_bytes)?,
+        })
     }
 
     /// Reads the message that is all of `bytes`, the `index`th; `set` is the magic that it must have.

@@ -7,7 +7,7 @@
 use super::message::{self, Message, PREFIX_LEN};
 use super::{Magic, MessageSetError, messages};
 use crate::batch::{BatchBuilder, BatchView, Limits, layout, set_log_append_time};
-use crate::compress::{Codec, Decoder};
+use crate::compress::Codec;
 use std::borrow::Cow;
 use std::io::Read;
 
@@ -28,7 +28,7 @@ pub struct StoredFront {
 /// What begins at the front of `bytes`, if it can be a message of format 0 or 1.
 #[must_use]
 pub fn front_of_stored(bytes: &[u8]) -> Option<StoredFront> {
-    let magic = [Magic::V0, Magic::V1].into_iter().find(|magic| bytes.get(layout::MAGIC) == Some(&(*magic as u8)))?;
+    let magic = Magic::from_byte(*bytes.get(layout::MAGIC)?)?;
     let offset = i64::from_be_bytes(*bytes.first_chunk()?);
     let size_bytes = message::len_by_prefix(bytes.first_chunk()?, 0).ok()?;
     (size_bytes >= PREFIX_LEN + magic.size_min()).then_some(StoredFront { offset, magic, size_bytes })
@@ -126,16 +126,8 @@ impl Upgrade {
 
     /// What is in a wrapper: with absolute offsets, or such as count from the first, the last of which is the wrapper's (KIP-31).
     fn unwrap(&mut self, wrapper: &Message<'_>, put: &mut dyn FnMut(&[u8])) -> Result<(), MessageSetError> {
-        let codec = match Codec::from_id(wrapper.codec()) {
-            Some(codec @ (Codec::Gzip | Codec::Snappy | Codec::Lz4)) => codec,
-            _ => return Err(MessageSetError::Codec { index: 0, got: wrapper.codec() }),
-        };
-        let packed = wrapper.value.ok_or(MessageSetError::EmptyWrapper)?;
-        let most = Limits::default().decompressed_bytes_max;
-        let mut decoder = match wrapper.magic {
-            Magic::V0 => Decoder::for_magic_0(codec, packed, most)?,
-            Magic::V1 => Decoder::new(codec, packed, most)?,
-        };
+        let codec = wrapper.wrapper_codec()?;
+        let mut decoder = wrapper.decoder(codec, Limits::default().decompressed_bytes_max)?;
         let mut plain = Vec::new();
         decoder.read_to_end(&mut plain).map_err(|error| crate::compress::CompressError::from_io(codec, error))?;
         let last = messages(&plain).last().ok_or(MessageSetError::EmptyWrapper)??;

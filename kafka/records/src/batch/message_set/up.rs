@@ -6,11 +6,10 @@
 
 use super::message::{self, Message, PREFIX_LEN};
 use super::{Magic, MessageSetError, messages};
-use crate::batch::edit::seal;
-use crate::batch::header::BatchHeader;
-use crate::batch::layout::{HEADER_LEN, LENGTH_PREFIX_LEN};
+use crate::batch::builder::nullable_len;
+use crate::batch::edit::finish;
 use crate::batch::varint::{put_varint, put_varlong, varlong_len};
-use crate::batch::{Attributes, MAGIC, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP};
+use crate::batch::{Attributes, BatchHeader, HEADER_LEN};
 use crate::compress::{Codec, CompressError, Decoder, Encoder};
 use std::io::Read;
 
@@ -51,18 +50,11 @@ pub fn up(set: &[u8], rules: &UpRules) -> Result<Vec<u8>, MessageSetError> {
 
 /// The batch of what is in a wrapper.
 fn unwrap(wrapper: &Message<'_>, rules: &UpRules) -> Result<Vec<u8>, MessageSetError> {
-    let codec = match Codec::from_id(wrapper.codec()) {
-        Some(codec @ (Codec::Gzip | Codec::Snappy | Codec::Lz4)) => codec,
-        _ => return Err(MessageSetError::Codec { index: 0, got: wrapper.codec() }),
-    };
+    let codec = wrapper.wrapper_codec()?;
     if wrapper.has_append_time() {
         return Err(MessageSetError::LogAppendTimeFromClient { index: 0 });
     }
-    let set = wrapper.value.ok_or(MessageSetError::EmptyWrapper)?;
-    let plain = match wrapper.magic {
-        Magic::V0 => Decoder::for_magic_0(codec, set, rules.plain_bytes_max)?,
-        Magic::V1 => Decoder::new(codec, set, rules.plain_bytes_max)?,
-    };
+    let plain = wrapper.decoder(codec, rules.plain_bytes_max)?;
     let mut inner = Inner { plain, codec, magic: wrapper.magic, message_bytes_max: rules.message_bytes_max, index: 0 };
     let mut batch = BatchWriter::new(codec, rules);
     let mut bytes = Vec::new();
@@ -85,7 +77,8 @@ impl Inner<'_> {
     /// Reads the next message into `bytes`; `None` at the end.
     fn next_into<'b>(&mut self, bytes: &'b mut Vec<u8>) -> Result<Option<Message<'b>>, MessageSetError> {
         let index = self.index;
-        self.fill(bytes, PREFIX_LEN)?;
+        bytes.clear();
+        self.append(bytes, PREFIX_LEN)?;
         if bytes.is_empty() {
             return Ok(None);
         }
@@ -96,9 +89,7 @@ impl Inner<'_> {
         if needed > self.message_bytes_max {
             return Err(MessageSetError::TooLarge { max_bytes: self.message_bytes_max });
         }
-        let mut rest = std::mem::take(bytes);
-        self.append(&mut rest, needed - PREFIX_LEN)?;
-        *bytes = rest;
+        self.append(bytes, needed - PREFIX_LEN)?;
         if bytes.len() < needed {
             return Err(short(needed, bytes.len()));
         }
@@ -108,11 +99,6 @@ impl Inner<'_> {
         }
         self.index += 1;
         Ok(Some(message))
-    }
-
-    fn fill(&mut self, bytes: &mut Vec<u8>, count: usize) -> Result<(), CompressError> {
-        bytes.clear();
-        self.append(bytes, count)
     }
 
     /// Reads `count` bytes, or fewer at the end; memory grows with what is really there.
@@ -135,23 +121,8 @@ struct BatchWriter {
 impl BatchWriter {
     fn new(codec: Codec, rules: &UpRules) -> BatchWriter {
         let (codec, level) = rules.codec.unwrap_or((codec, None));
-        let header = BatchHeader {
-            base_offset: 0,
-            batch_length: 0,
-            leader_epoch: NO_LEADER_EPOCH,
-            magic: MAGIC,
-            crc: 0,
-            attributes: Attributes::default().with_codec(codec),
-            last_offset_delta: -1,
-            base_timestamp: NO_TIMESTAMP,
-            max_timestamp: NO_TIMESTAMP,
-            producer_id: NO_PRODUCER_ID,
-            producer_epoch: NO_PRODUCER_EPOCH,
-            base_sequence: NO_SEQUENCE,
-            record_count: 0,
-        };
         BatchWriter {
-            header,
+            header: BatchHeader { attributes: Attributes::default().with_codec(codec), ..BatchHeader::EMPTY },
             body: Encoder::new(codec, level),
             body_bytes_max: rules.batch_bytes_max.min(i32::MAX as usize).saturating_sub(HEADER_LEN),
             batch_bytes_max: rules.batch_bytes_max,
@@ -201,21 +172,16 @@ impl BatchWriter {
         self.body.write(&NO_HEADERS);
     }
 
-    fn finish(mut self) -> Result<Vec<u8>, MessageSetError> {
+    fn finish(self) -> Result<Vec<u8>, MessageSetError> {
         let body = self.body.finish();
         if body.len() > self.body_bytes_max {
             return Err(MessageSetError::TooLarge { max_bytes: self.batch_bytes_max });
         }
-        self.header.batch_length = (HEADER_LEN + body.len() - LENGTH_PREFIX_LEN) as i32;
         let mut batch = [&self.header.encode()[..], &body].concat();
-        seal(&mut batch);
+        finish(&mut batch);
         Ok(batch)
     }
 }
 
 /// A record's count of headers, a varint.
 const NO_HEADERS: [u8; 1] = [0];
-
-fn nullable_len(bytes: Option<&[u8]>) -> usize {
-    bytes.map_or(1, |bytes| varlong_len(bytes.len() as i64) + bytes.len())
-}

@@ -17,9 +17,9 @@ mod write;
 
 pub use walk::{RawRecord, Walk};
 
-use super::edit::seal;
+use super::edit::finish;
 use super::header::put;
-use super::layout::{self, HEADER_LEN, LENGTH_PREFIX_LEN};
+use super::layout::{self, HEADER_LEN};
 use super::{Attributes, BatchError, BatchView, Limits, NO_TIMESTAMP, TimestampType, check};
 use crate::compress::{self, Codec, Codecs, CompressError, Decoder};
 use std::io::Read;
@@ -210,12 +210,6 @@ impl Thinner {
         put(out, layout::RECORD_COUNT, 0_i32.to_be_bytes());
         finish(out);
     }
-}
-
-fn finish(bytes: &mut [u8]) {
-    let length = (bytes.len() - LENGTH_PREFIX_LEN) as i32;
-    put(bytes, layout::BATCH_LENGTH, length.to_be_bytes());
-    seal(bytes);
 }
 
 #[cfg(test)]

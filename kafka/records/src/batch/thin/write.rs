@@ -1,7 +1,7 @@
 //! The records that stay, written one behind the other a piece at a time, and compressed again where they were.
 
 use super::super::BatchView;
-use super::super::varint::{put_varint, put_varlong};
+use super::super::varint::{put_varint, put_varlong, varlong_len};
 use super::PIECE_BYTES;
 use super::walk::Place;
 use crate::compress::{Codec, Codecs, Encoder};
@@ -88,11 +88,7 @@ fn put_records(
 fn put_moved(out: &mut Vec<u8>, body: &[u8], place: &Place, base: i64, horizon: i64) {
     let delta = base.wrapping_add(place.timestamp_delta).wrapping_sub(horizon);
     let rest = &body[place.rest..place.end];
-    let before = out.len();
-    put_varlong(out, delta);
-    let delta_len = out.len() - before;
-    out.truncate(before);
-    put_varint(out, (1 + delta_len + rest.len()) as i32);
+    put_varint(out, (1 + varlong_len(delta) + rest.len()) as i32);
     // The attributes of a record have no meaning yet.
     out.push(0);
     put_varlong(out, delta);

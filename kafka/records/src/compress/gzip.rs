@@ -1,7 +1,7 @@
 //! gzip (RFC 1952) by flate2: several members in a row are one stream, and bytes behind the last that begin no other are passed
 //! over, as Java's `GZIPInputStream` has it.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 
 use flate2::Compression;
 use flate2::bufread::GzDecoder;
@@ -40,11 +40,4 @@ pub(super) fn writer(level: Option<i32>) -> GzEncoder<Vec<u8>> {
     // A negative level is zlib's way to ask for the default.
     let level = level.and_then(|level| u32::try_from(level).ok()).unwrap_or(LEVEL_DEFAULT).min(LEVEL_MAX);
     GzEncoder::new(Vec::new(), Compression::new(level))
-}
-
-#[expect(clippy::expect_used, reason = "writing to a vector cannot fail")]
-pub(super) fn compress(level: Option<i32>, input: &[u8]) -> Vec<u8> {
-    let mut encoder = writer(level);
-    encoder.write_all(input).expect("a vector takes every byte");
-    encoder.finish().expect("a vector takes every byte")
 }

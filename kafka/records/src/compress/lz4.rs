@@ -88,13 +88,6 @@ impl Writer {
     }
 }
 
-#[expect(clippy::expect_used, reason = "a vector takes every byte")]
-pub(super) fn compress(level: Option<i32>, input: &[u8]) -> Vec<u8> {
-    let mut writer = Writer::new(level);
-    writer.write_all(input).expect("a vector takes every byte");
-    writer.finish().expect("a vector takes every byte")
-}
-
 /// Makes the header checksum of a frame that [`writer`] wrote what messages of magic 0 have: Kafka's first lz4 stream
 /// hashed the magic number as well, and clients of that time insist on it (KAFKA-3160).
 pub(crate) fn break_header_checksum(frame: &mut [u8]) {
@@ -365,7 +358,7 @@ const HEADER: [u8; PLAIN_HEADER_LEN + 1] = [0x04, 0x22, 0x4D, 0x18, 0x60, 0x40, 
 /// Bytes of a block that [`writer`] writes.
 const BLOCK_BYTES: usize = 64 * 1024;
 
-/// As [`compress`], behind `out` and with the hash table of an earlier call.
+/// As [`compress`](super::compress), behind `out` and with the hash table of an earlier call.
 pub(super) fn pack(input: &[u8], out: &mut Vec<u8>, table: &mut CompressTable) {
     out.extend_from_slice(&HEADER);
     for chunk in input.chunks(BLOCK_BYTES) {

@@ -121,14 +121,11 @@ impl From<CompressError> for io::Error {
 /// Compresses `input`. `level` is the codec's own scale and is clamped into its range: gzip 0 to 9, zstd as the library
 /// has it (-131072 to 22), lz4 1 to 12; snappy has none and ignores it. `None` is Kafka's default: gzip 6, zstd 3, lz4's fast way.
 #[must_use]
+#[expect(clippy::expect_used, reason = "a vector takes every byte")]
 pub fn compress(codec: Codec, level: Option<i32>, input: &[u8]) -> Vec<u8> {
-    match codec {
-        Codec::None => input.to_vec(),
-        Codec::Gzip => gzip::compress(level, input),
-        Codec::Snappy => snappy::compress(input),
-        Codec::Lz4 => lz4::compress(level, input),
-        Codec::Zstd => zstd::compress(level, input),
-    }
+    let mut sink = transcode::Sink::new(codec, level);
+    sink.write(input).expect("a vector takes every byte");
+    sink.finish().expect("a vector takes every byte")
 }
 
 /// Decompresses all of `input`, or fails once the plain bytes pass `cap_bytes`.

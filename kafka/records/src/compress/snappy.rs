@@ -20,12 +20,6 @@ pub(super) const BLOCK_BYTES: usize = 32 * 1024;
 /// The densest element, a copy of 64 bytes, takes 3: no block expands beyond 64/3.
 const EXPANSION_MAX: usize = 22;
 
-pub(super) fn compress(input: &[u8]) -> Vec<u8> {
-    let mut writer = Writer::new();
-    input.chunks(BLOCK_BYTES).for_each(|chunk| writer.block(chunk));
-    writer.out
-}
-
 /// Writes the framing, block by block.
 pub(super) struct Writer {
     pub(super) out: Vec<u8>,

@@ -87,7 +87,7 @@ impl<'a> LargeBlock<'a> {
     }
 
     fn element(&mut self) -> Result<(), CompressError> {
-        let [tag] = self.array()?;
+        let tag = self.take(1)?[0];
         let upper = usize::from(tag >> 2);
         let (len, offset) = match tag & 3 {
             0 => {
@@ -119,12 +119,6 @@ impl<'a> LargeBlock<'a> {
     /// An integer of `len` bytes.
     fn number(&mut self, len: usize) -> Result<usize, CompressError> {
         Ok(self.take(len)?.iter().rev().fold(0, |number, byte| number << 8 | usize::from(*byte)))
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], CompressError> {
-        let (array, rest) = self.rest.split_first_chunk().ok_or(TRUNCATED)?;
-        self.rest = rest;
-        Ok(*array)
     }
 
     fn take(&mut self, len: usize) -> Result<&'a [u8], CompressError> {

@@ -92,7 +92,8 @@ impl Encoder {
     }
 }
 
-enum Sink {
+/// Each codec's writer, into a vector.
+pub(super) enum Sink {
     None(Vec<u8>),
     Gzip(Box<GzEncoder<Vec<u8>>>),
     Snappy(Box<snappy::Writer>),
@@ -101,7 +102,7 @@ enum Sink {
 }
 
 impl Sink {
-    fn new(codec: Codec, level: Option<i32>) -> Sink {
+    pub(super) fn new(codec: Codec, level: Option<i32>) -> Sink {
         match codec {
             Codec::None => Sink::None(Vec::new()),
             Codec::Gzip => Sink::Gzip(Box::new(gzip::writer(level))),
@@ -111,12 +112,12 @@ impl Sink {
         }
     }
 
-    fn write(&mut self, plain: &[u8]) -> io::Result<()> {
+    pub(super) fn write(&mut self, plain: &[u8]) -> io::Result<()> {
         match self {
             Sink::None(out) => out.write_all(plain),
             Sink::Gzip(encoder) => encoder.write_all(plain),
             Sink::Snappy(writer) => {
-                writer.block(plain);
+                plain.chunks(snappy::BLOCK_BYTES).for_each(|chunk| writer.block(chunk));
                 Ok(())
             }
             Sink::Lz4(writer) => writer.write_all(plain),
@@ -135,7 +136,7 @@ impl Sink {
         }
     }
 
-    fn finish(self) -> io::Result<Vec<u8>> {
+    pub(super) fn finish(self) -> io::Result<Vec<u8>> {
         match self {
             Sink::None(out) => Ok(out),
             Sink::Gzip(encoder) => encoder.finish(),

@@ -6,8 +6,6 @@
 //! more than the plain bytes handed out. Where the window is larger than decompression may hold, those are capped instead: such
 //! a batch is fine as long as it is not large. The frames behind the first may then have no larger window than it.
 
-use std::io::Write;
-
 use ::zstd::zstd_safe::{self, CCtx};
 
 use super::{Codec, CompressError, held_bytes_max};
@@ -57,18 +55,11 @@ pub(super) fn writer(level: Option<i32>) -> Writer {
     Writer::new(Vec::new(), level).expect("the level is in range")
 }
 
-/// As [`compress`] without a level, behind `out` and with the context of an earlier call.
+/// As [`compress`](super::compress) without a level, behind `out` and with the context of an earlier call.
 #[expect(clippy::expect_used, reason = "the room is what the library asks for")]
 pub(super) fn pack(input: &[u8], out: &mut Vec<u8>, context: &mut CCtx<'static>) {
     let at = out.len();
     out.resize(at + zstd_safe::compress_bound(input.len()), 0);
     let len = context.compress(&mut out[at..], input, LEVEL_DEFAULT).expect("the room is what the library asks for");
     out.truncate(at + len);
-}
-
-#[expect(clippy::expect_used, reason = "a vector takes every byte")]
-pub(super) fn compress(level: Option<i32>, input: &[u8]) -> Vec<u8> {
-    let mut encoder = writer(level);
-    encoder.write_all(input).expect("a vector takes every byte");
-    encoder.finish().expect("a vector takes every byte")
 }

@@ -1,12 +1,11 @@
 //! Damaged and hostile batches: every flipped byte is noticed, every truncation is told apart, nothing panics.
 //!
 //! If this breaks, a torn write or a bad client reaches a consumer, or takes the broker down.
-#![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
 use crate::batch_support::Rng;
 use records::batch::{
     BatchBuilder, BatchError, BatchHeader, BatchView, Depth, HEADER_LEN, Header, Limits, ProduceRules, iter_batches,
-    layout, patch, set_log_append_time, validate_produce,
+    layout, patch, seal, set_log_append_time, validate_produce,
 };
 use records::compress::Codec;
 
@@ -95,8 +94,7 @@ fn no_input_panics() {
             set_log_append_time(&mut bytes, 5);
             let attributes = layout::ATTRIBUTES + 1;
             bytes[attributes] &= !8;
-            let crc = records::crc::crc32c(&bytes[layout::ATTRIBUTES..]);
-            bytes[layout::CRC..layout::ATTRIBUTES].copy_from_slice(&crc.to_be_bytes());
+            seal(&mut bytes);
         }
         let deep = validate_produce(&bytes, &rules);
         let Ok((view, _)) = BatchView::parse(&bytes) else { continue };

@@ -1,8 +1,7 @@
 //! What Kafka's consumers can read of a batch. If this breaks, a batch is acknowledged that Java's consumers never get past, or one
 //! that the first release stored stays in their way.
-#![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
-use crate::batch_support::Rng;
+use crate::batch_support::{Rng, read};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use records::batch::{
     Attributes, BatchBuilder, BatchView, Depth, Limits, ProduceRules, for_consumers, layout, set_log_append_time,
@@ -44,14 +43,6 @@ fn frame(plain: &[u8], mode: BlockMode) -> Vec<u8> {
 fn code_of(batch: &[u8]) -> i16 {
     let verdict = validate_produce(batch, &ProduceRules::new(1 << 20, Depth::Deep));
     verdict.map_or_else(|error| error.kafka_error(), |_| 0)
-}
-
-fn read(batch: &[u8]) -> Vec<(i64, i64, Vec<u8>)> {
-    let (view, rest) = BatchView::parse(batch).unwrap();
-    assert!(rest.is_empty());
-    view.check_crc().unwrap();
-    let records = view.records(&Limits::default()).unwrap();
-    records.iter().map(|r| r.unwrap()).map(|r| (r.offset, r.timestamp, r.value.unwrap().to_vec())).collect()
 }
 
 #[test]

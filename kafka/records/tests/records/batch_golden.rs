@@ -1,7 +1,6 @@
 //! Batches byte for byte as the Java client 4.3.1 writes them, one for each codec and one commit marker.
 //!
 //! If these break, no Kafka client reads what we build, or we misread what all of them send.
-#![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
 use crate::batch_support::hex;
 use records::batch::{BatchBuilder, BatchView, ControlRecord, EndTxnMarker, Header, Limits, TimestampType};

@@ -1,11 +1,10 @@
 //! What a Produce request's record set must be, and the error code for each way of being something else.
 //!
 //! If this breaks, clients retry what can never succeed or give up on what would, or a bad batch is appended.
-#![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
 use crate::batch_support::Rng;
 use records::batch::{
-    Attributes, BatchBuilder, BatchError, Depth, Limits, ProduceRules, TimestampWindow, layout, patch,
+    Attributes, BatchBuilder, BatchError, Depth, Limits, ProduceRules, TimestampWindow, layout, patch, seal,
     set_log_append_time, validate_produce,
 };
 use records::compress::Codec;
@@ -29,12 +28,7 @@ fn good() -> Vec<u8> {
 fn with(at: usize, field: &[u8]) -> Vec<u8> {
     let mut bytes = good();
     bytes[at..at + field.len()].copy_from_slice(field);
-    sealed(bytes)
-}
-
-fn sealed(mut bytes: Vec<u8>) -> Vec<u8> {
-    let crc = records::crc::crc32c(&bytes[layout::ATTRIBUTES..]);
-    bytes[layout::CRC..layout::ATTRIBUTES].copy_from_slice(&crc.to_be_bytes());
+    seal(&mut bytes);
     bytes
 }
 
@@ -177,11 +171,11 @@ fn compressed_records() {
         }
         let batch = builder.build();
         check(&batch, &deep, NONE);
-        let mut cut = batch.clone();
-        cut.truncate(batch.len() - 5);
+        let mut cut = batch[..batch.len() - 5].to_vec();
         let length = (cut.len() - layout::LENGTH_PREFIX_LEN) as i32;
         cut[layout::BATCH_LENGTH..layout::LEADER_EPOCH].copy_from_slice(&length.to_be_bytes());
-        check(&sealed(cut), &deep, UNKNOWN_SERVER_ERROR);
+        seal(&mut cut);
+        check(&cut, &deep, UNKNOWN_SERVER_ERROR);
         // About 100 KB of records: a cap below them stops the stream.
         let limits = Limits { decompressed_bytes_max: 50_000 };
         check(&batch, &ProduceRules { limits, ..deep }, MESSAGE_TOO_LARGE);

@@ -1,8 +1,8 @@
 //! Thinning against a list: whatever is taken from a batch in however many steps, what stays is what the list says, with its
 //! offsets, timestamps and headers, and the batch still tells producer, sequence and end. Broken, this means compaction that
 //! loses a last value or a sequence number, or dates tombstones wrongly.
-#![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
+use crate::batch_support::{OwnedRecord, read};
 use records::batch::{
     BatchBuilder, BatchView, Header, Limits, NO_TIMESTAMP, Thinned, Thinner, Walk, set_log_append_time,
 };
@@ -22,16 +22,6 @@ impl Dice {
     }
 }
 
-/// One record as it is expected.
-#[derive(Clone, Debug, PartialEq)]
-struct Known {
-    offset: i64,
-    timestamp: i64,
-    key: Option<Vec<u8>>,
-    value: Option<Vec<u8>>,
-    headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-}
-
 fn timestamp(dice: &mut Dice) -> i64 {
     match dice.below(8) {
         0 => NO_TIMESTAMP,
@@ -46,7 +36,7 @@ fn bytes(dice: &mut Dice, max: u64) -> Option<Vec<u8>> {
     (dice.below(4) > 0).then(|| (0..len).map(|_| dice.below(7) as u8).collect())
 }
 
-fn made(dice: &mut Dice) -> (Vec<u8>, Vec<Known>) {
+fn made(dice: &mut Dice) -> (Vec<u8>, Vec<OwnedRecord>) {
     let codec = Codec::ALL[dice.below(Codec::ALL.len() as u64) as usize];
     let base = dice.below(1 << 40) as i64;
     let mut builder = BatchBuilder::new().compression(codec, None).producer(7, 3, 42).position(base, 5);
@@ -56,7 +46,7 @@ fn made(dice: &mut Dice) -> (Vec<u8>, Vec<Known>) {
         let headers: Vec<_> = (0..dice.below(3)).map(|n| (vec![b'h', n as u8], bytes(dice, 9))).collect();
         let lent: Vec<_> = headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect();
         builder.append(at, key.as_deref(), value.as_deref(), &lent);
-        known.push(Known { offset: base + delta, timestamp: at, key, value, headers });
+        known.push(OwnedRecord { offset: base + delta, timestamp: at, key, value, headers });
     }
     let mut batch = builder.build();
     if dice.below(4) == 0 {
@@ -65,22 +55,6 @@ fn made(dice: &mut Dice) -> (Vec<u8>, Vec<Known>) {
         known.iter_mut().for_each(|record| record.timestamp = now);
     }
     (batch, known)
-}
-
-fn read(batch: &BatchView<'_>) -> Vec<Known> {
-    let records = batch.records(&Limits::default()).unwrap();
-    let read = records.iter().map(|record| {
-        let record = record.unwrap();
-        let headers = record.headers().map(|header| (header.key.to_vec(), header.value.map(<[u8]>::to_vec)));
-        Known {
-            offset: record.offset,
-            timestamp: record.timestamp,
-            key: record.key.map(<[u8]>::to_vec),
-            value: record.value.map(<[u8]>::to_vec),
-            headers: headers.collect(),
-        }
-    });
-    read.collect()
 }
 
 /// Thins a batch in pieces of three records.
@@ -133,7 +107,7 @@ fn whatever_goes_what_stays_is_as_it_was() {
             after.check_crc().unwrap();
             assert!(rest.is_empty(), "{label}");
             assert_eq!(fixed(&after), before, "{label}");
-            assert_eq!((read(&after), after.record_count() as usize), (known.clone(), known.len()), "{label}");
+            assert_eq!((read(&batch), after.record_count() as usize), (known.clone(), known.len()), "{label}");
             assert_eq!(after.delete_horizon_ms(), horizon, "{label}");
             let newest = known.iter().map(|record| record.timestamp).max();
             assert!(newest.is_none_or(|newest| after.max_timestamp() == newest), "{label}");

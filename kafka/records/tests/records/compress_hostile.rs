@@ -1,7 +1,6 @@
 //! Compressed bytes from someone who means harm: bombs stop at the cap, lengths are not believed, nothing panics.
 //!
 //! If this breaks, a few bytes on the wire take memory or time far beyond what they are worth.
-#![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
 use crate::batch_support::{Rng, hex};
 use records::compress::{Codec, CompressError, compress, decompress_capped};

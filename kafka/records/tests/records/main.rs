@@ -1,4 +1,5 @@
 //! Record batches, legacy message sets and compression. Requests and responses are tested in `protocol`.
+#![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
 mod batch_compacted;
 mod batch_damage;

@@ -1,9 +1,7 @@
 //! Message sets of magic 0 and 1, made into batches and back, against frames of kafka-python 1.4.7's own encoder. If this
 //! breaks, clients before 0.11 write or read other records than they should, or a broker takes damage for records.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
-
-use crate::batch_support::hex;
+use crate::batch_support::{OwnedRecord, hex, read};
 use records::batch::message_set::{Down, DownRules, First, Magic, Message, UpRules, down, messages, up};
 use records::batch::{BatchBuilder, BatchError, BatchView, Header, Limits, set_log_append_time};
 use records::compress::{Codec, Decoder, compress};
@@ -70,20 +68,6 @@ fn down_rules(magic: Magic) -> DownRules {
     DownRules { magic, from: 0, bytes_max: 1 << 20, first: First::Cut, room_bytes: 4 << 20, limits }
 }
 
-/// Offset, timestamp, key and value.
-type Shown = (i64, i64, Option<Vec<u8>>, Option<Vec<u8>>);
-
-/// Every record of one batch.
-fn records(batch: &[u8]) -> Vec<Shown> {
-    let (view, rest) = BatchView::parse(batch).unwrap();
-    assert!(rest.is_empty());
-    view.check_crc().unwrap();
-    let records = view.records(&Limits::default()).unwrap();
-    let row =
-        |r: records::batch::Record<'_>| (r.offset, r.timestamp, r.key.map(<[u8]>::to_vec), r.value.map(<[u8]>::to_vec));
-    records.iter().map(|record| row(record.unwrap())).collect()
-}
-
 fn batch(codec: Codec, base_offset: i64) -> Vec<u8> {
     let mut builder = BatchBuilder::new().compression(codec, None).position(base_offset, 3).producer(9, 1, 5);
     for (timestamp, key, value) in ROWS {
@@ -118,9 +102,10 @@ fn kafka_pythons_sets_become_batches() {
         let (view, _) = BatchView::parse(&batch).unwrap();
         assert_eq!((view.codec(), view.base_offset(), view.has_producer_id()), (codec, 0, false), "{magic} {codec:?}");
         let expect = (0..).zip(ROWS).map(|(offset, (timestamp, key, value))| {
-            (offset, if magic == 0 { -1 } else { timestamp }, key.map(<[u8]>::to_vec), value.map(<[u8]>::to_vec))
+            let (key, value) = (key.map(<[u8]>::to_vec), value.map(<[u8]>::to_vec));
+            OwnedRecord { offset, timestamp: if magic == 0 { -1 } else { timestamp }, key, value, headers: Vec::new() }
         });
-        assert_eq!(records(&batch), expect.collect::<Vec<_>>(), "{magic} {codec:?}");
+        assert_eq!(read(&batch), expect.collect::<Vec<_>>(), "{magic} {codec:?}");
         assert_eq!(view.max_timestamp(), if magic == 0 { -1 } else { 1002 });
     }
 }
@@ -337,7 +322,7 @@ fn bad_sets() {
 fn offsets_of_producers_mean_nothing() {
     let inner: Vec<u8> = [7, 7, 3, -1].map(|offset| message(1, 0, offset, None, Some(b"v"))).concat();
     let stored = up(&wrapper(1, Codec::Snappy, &inner), &up_rules()).unwrap();
-    assert_eq!(records(&stored).iter().map(|record| record.0).collect::<Vec<_>>(), [0, 1, 2, 3]);
+    assert_eq!(read(&stored).iter().map(|record| record.offset).collect::<Vec<_>>(), [0, 1, 2, 3]);
 }
 
 #[test]
@@ -346,7 +331,7 @@ fn a_topics_own_codec_is_applied_at_once() {
         let rules = UpRules { codec: Some((codec, None)), ..up_rules() };
         let stored = up(&golden(1, Codec::Gzip), &rules).unwrap();
         assert_eq!(BatchView::parse(&stored).unwrap().0.codec(), codec);
-        assert_eq!(records(&stored).len(), 3);
+        assert_eq!(read(&stored).len(), 3);
     }
 }
 
@@ -371,7 +356,7 @@ fn there_and_back() {
         let stored = builder.build();
         let set = convert(&stored, &down_rules(magic)).set;
         let again = up(&set, &up_rules()).unwrap();
-        assert_eq!(records(&again), records(&stored), "round {round}");
+        assert_eq!(read(&again), read(&stored), "round {round}");
         let shown: Vec<Message<'_>> = messages(&set).map(Result::unwrap).collect();
         assert!(shown.iter().all(|message| message.magic == magic));
     }

@@ -1,5 +1,34 @@
-//! What the batch and codec tests share: seeded randomness and plain data of several natures.
-#![allow(dead_code, reason = "each test binary uses a part")]
+//! What the batch and codec tests share: seeded randomness, plain data of several natures, and reading a batch back.
+
+use records::batch::{BatchView, Header, Limits, Record};
+
+/// A record that owns its bytes.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct OwnedRecord {
+    pub(crate) offset: i64,
+    pub(crate) timestamp: i64,
+    pub(crate) key: Option<Vec<u8>>,
+    pub(crate) value: Option<Vec<u8>>,
+    pub(crate) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+/// The records of `batch`, which must be exactly one batch with a valid checksum.
+pub(crate) fn read(batch: &[u8]) -> Vec<OwnedRecord> {
+    let (view, rest) = BatchView::parse(batch).unwrap();
+    assert!(rest.is_empty());
+    view.check_crc().unwrap();
+
+    let header = |header: Header<'_>| (header.key.to_vec(), header.value.map(<[u8]>::to_vec));
+    let owned = |record: Record<'_>| OwnedRecord {
+        offset: record.offset,
+        timestamp: record.timestamp,
+        key: record.key.map(<[u8]>::to_vec),
+        value: record.value.map(<[u8]>::to_vec),
+        headers: record.headers().map(header).collect(),
+    };
+    let records = view.records(&Limits::default()).unwrap();
+    records.iter().map(|record| owned(record.unwrap())).collect()
+}
 
 /// SplitMix64: one seed reproduces a test.
 pub(crate) struct Rng(pub(crate) u64);

@@ -9,9 +9,6 @@ use crate::types::Str;
 use crate::uuid::Uuid;
 use std::ops::Range;
 
-/// First version whose encoding is flexible (KIP-482).
-const FLEXIBLE_FROM: i16 = 9;
-
 /// Most bytes behind the record set: tagged fields of partition, topic and request, of which Kafka has none.
 const REST_MAX: usize = 64;
 
@@ -54,7 +51,7 @@ impl<'a> LargeProduce<'a> {
         if header.api_key != ApiKey::Produce as i16 || !supported(ApiKey::Produce)?.contains(version) {
             return None;
         }
-        let is_flexible = version >= FLEXIBLE_FROM;
+        let is_flexible = ApiKey::Produce.is_flexible(version);
         let transactional_id = reader.string_opt(is_flexible).ok()?;
         reader.take(ACKS_AND_TIMEOUT_BYTES).ok()?;
         if transactional_id.is_some() || !is_one(&mut reader, is_flexible)? {

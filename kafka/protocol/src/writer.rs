@@ -304,9 +304,6 @@ pub(crate) trait Sink {
     /// Bytes written so far, external ones aside.
     fn own_bytes(&self) -> usize;
 
-    /// Puts the size of what was written since `start` in front of it.
-    fn insert_size(&mut self, start: usize) -> Result<(), EncodeError>;
-
     /// Begins the value of tagged field `tag`; [`Sink::end_tag`] ends it.
     #[inline]
     fn begin_tag(&mut self, tag: u32) -> usize {
@@ -314,11 +311,8 @@ pub(crate) trait Sink {
         self.own_bytes()
     }
 
-    /// Ends the tagged field whose value began at `start`.
-    #[inline]
-    fn end_tag(&mut self, start: usize) -> Result<(), EncodeError> {
-        self.insert_size(start)
-    }
+    /// Ends the tagged field whose value began at `start`, by putting its size in front of it.
+    fn end_tag(&mut self, start: usize) -> Result<(), EncodeError>;
 }
 
 impl Sink for Writer {
@@ -343,7 +337,7 @@ impl Sink for Writer {
         self.bytes.len()
     }
 
-    fn insert_size(&mut self, start: usize) -> Result<(), EncodeError> {
+    fn end_tag(&mut self, start: usize) -> Result<(), EncodeError> {
         let end = self.bytes.len();
         // The size goes behind the value, then both change places: tagged values are short and rare.
         self.varint(tagged_size(end - start)?);
@@ -365,7 +359,7 @@ impl Sink for Measure {
         self.own
     }
 
-    fn insert_size(&mut self, start: usize) -> Result<(), EncodeError> {
+    fn end_tag(&mut self, start: usize) -> Result<(), EncodeError> {
         self.varint(tagged_size(self.own - start)?);
         Ok(())
     }

@@ -20,7 +20,11 @@ const CLIENTS: [&str; 6] = ["aiokafka", "java", "kafka-python", "kafkajs", "kcat
 
 /// Decodes and encodes one side of an exchange; what is behind the message is an error.
 macro_rules! codec {
-    ($side:ident: $($key:ident => $message:ident,)*) => {
+    ($($key:ident => $request:ident, $response:ident;)*) => {
+        codec! { @request: $($key => $request,)* }
+        codec! { @response: $($key => $response,)* }
+    };
+    (@$side:ident: $($key:ident => $message:ident,)*) => {
         fn $side(key: ApiKey, version: i16, mut r: Reader<'_>, w: &mut Writer) -> Result<(), DecodeError> {
             match key {
                 $(ApiKey::$key => {
@@ -34,54 +38,29 @@ macro_rules! codec {
     };
 }
 
-codec! { request:
-    Produce => ProduceRequest,
-    Fetch => FetchRequest,
-    ListOffsets => ListOffsetsRequest,
-    Metadata => MetadataRequest,
-    OffsetCommit => OffsetCommitRequest,
-    OffsetFetch => OffsetFetchRequest,
-    FindCoordinator => FindCoordinatorRequest,
-    JoinGroup => JoinGroupRequest,
-    Heartbeat => HeartbeatRequest,
-    LeaveGroup => LeaveGroupRequest,
-    SyncGroup => SyncGroupRequest,
-    DescribeGroups => DescribeGroupsRequest,
-    ListGroups => ListGroupsRequest,
-    ApiVersions => ApiVersionsRequest,
-    CreateTopics => CreateTopicsRequest,
-    DeleteTopics => DeleteTopicsRequest,
-    InitProducerId => InitProducerIdRequest,
-    DescribeConfigs => DescribeConfigsRequest,
-    CreatePartitions => CreatePartitionsRequest,
-    DeleteGroups => DeleteGroupsRequest,
-    DescribeCluster => DescribeClusterRequest,
-    DescribeTopicPartitions => DescribeTopicPartitionsRequest,
-}
-
-codec! { response:
-    Produce => ProduceResponse,
-    Fetch => FetchResponse,
-    ListOffsets => ListOffsetsResponse,
-    Metadata => MetadataResponse,
-    OffsetCommit => OffsetCommitResponse,
-    OffsetFetch => OffsetFetchResponse,
-    FindCoordinator => FindCoordinatorResponse,
-    JoinGroup => JoinGroupResponse,
-    Heartbeat => HeartbeatResponse,
-    LeaveGroup => LeaveGroupResponse,
-    SyncGroup => SyncGroupResponse,
-    DescribeGroups => DescribeGroupsResponse,
-    ListGroups => ListGroupsResponse,
-    ApiVersions => ApiVersionsResponse,
-    CreateTopics => CreateTopicsResponse,
-    DeleteTopics => DeleteTopicsResponse,
-    InitProducerId => InitProducerIdResponse,
-    DescribeConfigs => DescribeConfigsResponse,
-    CreatePartitions => CreatePartitionsResponse,
-    DeleteGroups => DeleteGroupsResponse,
-    DescribeCluster => DescribeClusterResponse,
-    DescribeTopicPartitions => DescribeTopicPartitionsResponse,
+codec! {
+    Produce => ProduceRequest, ProduceResponse;
+    Fetch => FetchRequest, FetchResponse;
+    ListOffsets => ListOffsetsRequest, ListOffsetsResponse;
+    Metadata => MetadataRequest, MetadataResponse;
+    OffsetCommit => OffsetCommitRequest, OffsetCommitResponse;
+    OffsetFetch => OffsetFetchRequest, OffsetFetchResponse;
+    FindCoordinator => FindCoordinatorRequest, FindCoordinatorResponse;
+    JoinGroup => JoinGroupRequest, JoinGroupResponse;
+    Heartbeat => HeartbeatRequest, HeartbeatResponse;
+    LeaveGroup => LeaveGroupRequest, LeaveGroupResponse;
+    SyncGroup => SyncGroupRequest, SyncGroupResponse;
+    DescribeGroups => DescribeGroupsRequest, DescribeGroupsResponse;
+    ListGroups => ListGroupsRequest, ListGroupsResponse;
+    ApiVersions => ApiVersionsRequest, ApiVersionsResponse;
+    CreateTopics => CreateTopicsRequest, CreateTopicsResponse;
+    DeleteTopics => DeleteTopicsRequest, DeleteTopicsResponse;
+    InitProducerId => InitProducerIdRequest, InitProducerIdResponse;
+    DescribeConfigs => DescribeConfigsRequest, DescribeConfigsResponse;
+    CreatePartitions => CreatePartitionsRequest, CreatePartitionsResponse;
+    DeleteGroups => DeleteGroupsRequest, DeleteGroupsResponse;
+    DescribeCluster => DescribeClusterRequest, DescribeClusterResponse;
+    DescribeTopicPartitions => DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
 }
 
 /// The request as we would have sent it.

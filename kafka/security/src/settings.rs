@@ -64,9 +64,14 @@ impl<'a> Keys<'a> {
         self.values.keys().rfind(|set| set.eq_ignore_ascii_case(&own)).map_or(own, String::clone)
     }
 
+    /// The listener's own form of `key` for one SASL mechanism.
+    pub(crate) fn own_for(self, mechanism: Mechanism, key: &str) -> String {
+        self.own(&format!("{}.{key}", mechanism.name().to_ascii_lowercase()))
+    }
+
     /// The form of `key` that counts.
     pub fn name(self, key: &str) -> String {
-        let of_mechanism = self.mechanism.map(|it| self.own(&format!("{}.{key}", it.name().to_ascii_lowercase())));
+        let of_mechanism = self.mechanism.map(|it| self.own_for(it, key));
         let mut forms = of_mechanism.into_iter().chain([self.own(key)]);
         forms.find(|form| self.values.contains_key(form)).unwrap_or_else(|| key.to_owned())
     }

@@ -61,12 +61,7 @@ impl Credentials {
     pub fn of_node(keys: Keys<'_>, key: &str, jaas_file: Option<&str>) -> Result<Credentials, SettingError> {
         let mechanism = keys.get(key).and_then(Mechanism::named).ok_or_else(|| keys.error(key, SPOKEN))?;
         let options = jaas::of_listener(keys, mechanism, jaas_file)?.unwrap_or_default();
-        Credentials::new(
-            keys,
-            mechanism,
-            &options,
-            &keys.own(&format!("{}.{}", mechanism.name().to_ascii_lowercase(), jaas::KEY)),
-        )
+        Credentials::new(keys, mechanism, &options, &keys.own_for(mechanism, jaas::KEY))
     }
 
     fn new(keys: Keys<'_>, mechanism: Mechanism, options: &Options, key: &str) -> Result<Credentials, SettingError> {

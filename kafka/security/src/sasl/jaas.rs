@@ -63,7 +63,7 @@ pub(super) fn of_listener(
     mechanism: Mechanism,
     file: Option<&str>,
 ) -> Result<Option<Options>, SettingError> {
-    let key = keys.own(&format!("{}.{KEY}", mechanism.name().to_ascii_lowercase()));
+    let key = keys.own_for(mechanism, KEY);
     let Some(file) = file.filter(|_| keys.get(&key).is_none()) else { return of_line(keys, &key, mechanism) };
     let wrong = |why| SettingError { key: "java.security.auth.login.config".to_owned(), why };
     let mut sections = sections(file).map_err(wrong)?;

@@ -296,9 +296,7 @@ mod tests {
 
     #[test]
     fn only_a_signed_token_for_us_and_for_now_is_taken() {
-        let values = [(URL, "file:/none"), (AUDIENCE, "kafka,other"), (ISSUER, "idp")];
-        let values = BTreeMap::from(values.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        let validator = Validator::read(Keys::new(&values), Keys::new(&values), &mut Vec::new()).unwrap();
+        let validator = validator_with(&[(AUDIENCE, "kafka,other"), (ISSUER, "idp")]);
         let (key, encode) = (Ed25519KeyPair::generate().unwrap(), |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes));
         let token = |header: Value, changes: Value| {
             let mut claims = json!({ "sub": "alice", "iat": 900, "exp": 1_000, "iss": "idp", "aud": ["x", "kafka"] });
@@ -342,8 +340,7 @@ mod tests {
 
     /// The subject of a token for `subject`, by a provider whose P-256 key is published after a `change`.
     fn subject_of(subject: &str, change: impl Fn(&mut Value)) -> Option<String> {
-        let values = BTreeMap::from([(URL.to_owned(), "file:/none".to_owned())]);
-        let validator = Validator::read(Keys::new(&values), Keys::new(&values), &mut Vec::new()).unwrap();
+        let validator = validator_with(&[]);
         let key = signature::EcdsaKeyPair::generate(&signature::ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
         let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
         let (x, y) = key.public_key().as_ref()[1..].split_at(32);

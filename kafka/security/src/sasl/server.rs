@@ -100,7 +100,6 @@ impl Offer {
     ) -> Result<Vec<Offer>, SettingError> {
         let (asked, mut offers) = (keys.list(MECHANISMS), Vec::new());
         for mechanism in asked.iter().filter_map(|name| Mechanism::named(name)) {
-            let own = |key: &str| keys.own(&format!("{}.{key}", mechanism.name().to_ascii_lowercase()));
             let options = jaas::of_listener(keys, mechanism, jaas_file)?.unwrap_or_default();
             let check = match mechanism {
                 Mechanism::Scram(hash) => Check::Scram(hash),
@@ -119,12 +118,12 @@ impl Offer {
                             "PLAIN has no user; expected {} required user_NAME=\"PASSWORD\";",
                             mechanism.module()
                         );
-                        return Err(keys.error(&own(jaas::KEY), why));
+                        return Err(keys.error(&keys.own_for(mechanism, jaas::KEY), why));
                     }
                     Check::Plain(Secret(users))
                 }
             };
-            let reauth_ms: i64 = keys.number(&own(REAUTH), keys.number(REAUTH, 0)?)?;
+            let reauth_ms: i64 = keys.number(&keys.own_for(mechanism, REAUTH), keys.number(REAUTH, 0)?)?;
             offers.push(Offer { check, reauth_ms: u64::try_from(reauth_ms).ok().filter(|ms| *ms > 0) });
         }
         if offers.is_empty() {

@@ -3,34 +3,31 @@
 //! Bytes that are overwritten or cut off are kept until the next sync, so that a sync that loses its data and a power cut
 //! can put them back. Names have no such memory: they are durable at once.
 
+use crate::{errno, lock};
 use std::fs::{File, Metadata, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 /// Free bytes that a test allows; `None` is what the folder underneath has.
 #[derive(Default)]
 pub(crate) struct Room(Mutex<Option<u64>>);
 
 impl Room {
-    fn lock(&self) -> MutexGuard<'_, Option<u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn set(&self, bytes: Option<u64>) {
-        *self.lock() = bytes;
+        *lock(&self.0) = bytes;
     }
 
     pub(crate) fn left(&self) -> Option<u64> {
-        *self.lock()
+        *lock(&self.0)
     }
 
     /// Bytes that a file wants to grow by: ENOSPC if they are not there.
     pub(crate) fn take(&self, bytes: u64) -> io::Result<()> {
-        let mut left = self.lock();
+        let mut left = lock(&self.0);
         match *left {
-            Some(free) if free < bytes => return Err(io::Error::from_raw_os_error(libc::ENOSPC)),
+            Some(free) if free < bytes => return Err(errno(libc::ENOSPC)),
             Some(free) => *left = Some(free - bytes),
             None => {}
         }
@@ -38,7 +35,7 @@ impl Room {
     }
 
     pub(crate) fn give(&self, bytes: u64) {
-        let mut left = self.lock();
+        let mut left = lock(&self.0);
         *left = left.map(|free| free + bytes);
     }
 }
@@ -64,10 +61,6 @@ impl Backed {
         Ok(Backed { file: options.open(path)?, unsynced: Mutex::default() })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Undo>> {
-        self.unsynced.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn metadata(&self) -> io::Result<Metadata> {
         self.file.metadata()
     }
@@ -91,7 +84,7 @@ impl Backed {
     }
 
     pub(crate) fn write(&self, at: u64, data: &[u8], room: &Room) -> io::Result<()> {
-        let mut unsynced = self.lock();
+        let mut unsynced = lock(&self.unsynced);
         let undo = self.remember(at, data.len() as u64)?;
         room.take((at + data.len() as u64).saturating_sub(undo.len))?;
         unsynced.push(undo);
@@ -99,7 +92,7 @@ impl Backed {
     }
 
     pub(crate) fn allocate(&self, at: u64, len: u64, mode: i32, room: &Room) -> io::Result<()> {
-        let mut unsynced = self.lock();
+        let mut unsynced = lock(&self.unsynced);
         let undo = self.remember(at, 0)?;
         room.take((at + len).saturating_sub(undo.len))?;
         unsynced.push(undo);
@@ -108,7 +101,7 @@ impl Backed {
     }
 
     pub(crate) fn set_len(&self, len: u64, room: &Room) -> io::Result<()> {
-        let mut unsynced = self.lock();
+        let mut unsynced = lock(&self.unsynced);
         let now = self.file.metadata()?.len();
         room.take(len.saturating_sub(now))?;
         unsynced.push(self.remember(len, now.saturating_sub(len))?);
@@ -119,12 +112,12 @@ impl Backed {
 
     /// Everything written so far is durable. The folder underneath is not synced: this file system decides what lasts.
     pub(crate) fn sync(&self) {
-        self.lock().clear();
+        lock(&self.unsynced).clear();
     }
 
     /// Takes back everything since the last sync.
     pub(crate) fn lose_unsynced(&self, room: &Room) -> io::Result<()> {
-        let mut unsynced = self.lock();
+        let mut unsynced = lock(&self.unsynced);
         let before = self.file.metadata()?.len();
         for undo in std::mem::take(&mut *unsynced).into_iter().rev() {
             self.file.write_all_at(&undo.bytes, undo.at)?;

@@ -19,7 +19,7 @@ pub use rules::{Fault, OpKind, RuleId};
 use serve::{Core, Served};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// A mounted file system; unmounted when dropped.
 pub struct FaultFs {
@@ -108,4 +108,12 @@ impl Drop for FaultFs {
             let _ = std::process::Command::new("umount").arg("-l").arg(&self.point).status();
         }
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn errno(code: i32) -> io::Error {
+    io::Error::from_raw_os_error(code)
 }

@@ -1,8 +1,9 @@
 //! What goes wrong, where, and how often: the rules that a test adds and lifts while a program runs on the file system.
 //! What a fault does to a file is the business of `serve` and `file`.
 
+use crate::lock;
 use std::path::Path;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
 /// Longest that an operation is stuck.
@@ -59,7 +60,7 @@ pub enum Fault {
 
 /// Names a rule until it is lifted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RuleId(u64);
+pub struct RuleId(usize);
 
 struct Rule {
     id: RuleId,
@@ -90,8 +91,8 @@ impl Strike {
 #[derive(Default)]
 struct Book {
     rules: Vec<Rule>,
-    struck: Vec<(RuleId, u64)>,
-    last: u64,
+    /// Indexed by [`RuleId`].
+    struck: Vec<u64>,
 }
 
 /// All rules of one file system.
@@ -102,40 +103,35 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
-    fn lock(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn add(&self, kind: OpKind, pattern: &str, fault: Fault, times: Option<u32>) -> RuleId {
-        let mut book = self.lock();
-        book.last += 1;
-        let id = RuleId(book.last);
+        let mut book = lock(&self.book);
+        let id = RuleId(book.struck.len());
         book.rules.push(Rule { id, kind, pattern: pattern.to_owned(), fault, left: times });
-        book.struck.push((id, 0));
+        book.struck.push(0);
         id
     }
 
     pub(crate) fn lift(&self, id: RuleId) {
-        self.lock().rules.retain(|rule| rule.id != id);
+        lock(&self.book).rules.retain(|rule| rule.id != id);
         self.changed.notify_all();
     }
 
     pub(crate) fn lift_all(&self) {
-        self.lock().rules.clear();
+        lock(&self.book).rules.clear();
         self.changed.notify_all();
     }
 
     /// How many operations a rule has struck, also after it was lifted.
     pub(crate) fn struck(&self, id: RuleId) -> u64 {
-        self.lock().struck.iter().find(|entry| entry.0 == id).map_or(0, |entry| entry.1)
+        lock(&self.book).struck.get(id.0).copied().unwrap_or(0)
     }
 
     /// What the rules have for an operation on `path`: one delay and one other fault, each the oldest that fits.
     pub(crate) fn strike(&self, kind: OpKind, path: &Path) -> Strike {
-        let mut book = self.lock();
+        let mut book = lock(&self.book);
+        let Book { rules, struck } = &mut *book;
         let mut strike = Strike::default();
-        let mut hits = Vec::new();
-        for rule in &mut book.rules {
+        for rule in rules {
             if rule.kind != kind || rule.left == Some(0) || !matches(&rule.pattern, &path.to_string_lossy()) {
                 continue;
             }
@@ -147,9 +143,8 @@ impl Rules {
                 _ => continue,
             }
             rule.left = rule.left.map(|left| left - 1);
-            hits.push(rule.id);
+            struck[rule.id.0] += 1;
         }
-        book.struck.iter_mut().filter(|entry| hits.contains(&entry.0)).for_each(|entry| entry.1 += 1);
         strike
     }
 
@@ -157,7 +152,7 @@ impl Rules {
     pub(crate) fn wait_until_lifted(&self, id: RuleId) {
         let is_there = |book: &mut Book| book.rules.iter().any(|rule| rule.id == id);
         // Either way the operation goes on, so there is nothing to tell the two ends apart for.
-        drop(self.changed.wait_timeout_while(self.lock(), STUCK_MAX, is_there));
+        drop(self.changed.wait_timeout_while(lock(&self.book), STUCK_MAX, is_there));
     }
 }
 

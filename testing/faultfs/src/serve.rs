@@ -3,6 +3,7 @@
 use crate::file::{Backed, Room};
 use crate::rules::{Fault, OpKind, Rules, Strike};
 use crate::tree::{Tree, free_space_of};
+use crate::{errno, lock};
 use fuser::{
     Errno, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig, LockOwner,
     OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen,
@@ -14,7 +15,7 @@ use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 /// The kernel asks again each time: files change underneath when a sync loses its data.
@@ -44,10 +45,6 @@ struct Listings {
 /// What the kernel's thread holds.
 pub(crate) struct Served(pub(crate) Arc<Core>);
 
-fn errno(code: i32) -> io::Error {
-    io::Error::from_raw_os_error(code)
-}
-
 impl Core {
     pub(crate) fn new(backing: PathBuf) -> Core {
         let (rules, room, listings) = (Rules::default(), Room::default(), Mutex::default());
@@ -55,7 +52,7 @@ impl Core {
     }
 
     fn tree(&self) -> MutexGuard<'_, Tree> {
-        self.tree.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.tree)
     }
 
     pub(crate) fn cut_power(&self) -> io::Result<()> {
@@ -195,19 +192,15 @@ impl Core {
         Ok(())
     }
 
-    fn listings(&self) -> MutexGuard<'_, Listings> {
-        self.listings.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// What the folder behind a handle held when it was read from its start.
     fn listing(&self, handle: u64, number: u64, from_start: bool, strike: Strike) -> io::Result<Arc<Vec<Entry>>> {
         fails(strike)?;
-        let known = self.listings().open.get(&handle).filter(|_| !from_start).cloned();
+        let known = lock(&self.listings).open.get(&handle).filter(|_| !from_start).cloned();
         match known {
             Some(entries) => Ok(entries),
             None => {
                 let entries = Arc::new(self.list(number)?);
-                self.listings().open.insert(handle, Arc::clone(&entries));
+                lock(&self.listings).open.insert(handle, Arc::clone(&entries));
                 Ok(entries)
             }
         }
@@ -480,13 +473,13 @@ impl fuser::Filesystem for Served {
     }
 
     fn opendir(&self, _req: &Request, _ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
-        let mut listings = self.0.listings();
+        let mut listings = lock(&self.0.listings);
         listings.last += 1;
         reply.opened(FileHandle(listings.last), FopenFlags::empty());
     }
 
     fn releasedir(&self, _req: &Request, _ino: INodeNo, fh: FileHandle, _flags: OpenFlags, reply: ReplyEmpty) {
-        self.0.listings().open.remove(&fh.0);
+        lock(&self.0.listings).open.remove(&fh.0);
         reply.ok();
     }
 

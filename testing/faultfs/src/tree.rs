@@ -1,6 +1,7 @@
 //! Which number the kernel knows a name by, and the files that were opened. Numbers are never used twice, so nothing that
 //! the kernel still remembers of a removed file can mean a later one; its `forget` is ignored.
 
+use crate::errno;
 use crate::file::{Backed, Room};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -19,10 +20,6 @@ pub(crate) struct Tree {
     /// Handles of each file that the kernel holds.
     handles: HashMap<u64, u32>,
     last: u64,
-}
-
-fn errno(code: i32) -> io::Error {
-    io::Error::from_raw_os_error(code)
 }
 
 impl Tree {

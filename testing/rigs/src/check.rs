@@ -189,8 +189,7 @@ pub fn check(
     found: &Found,
     is_idempotent: impl Fn(u32) -> bool,
 ) -> Vec<Violation> {
-    let name = format!("{}-{}", place.topic, place.partition);
-    let mut check = Check { name, number, place, history, found, violations: Vec::new() };
+    let mut check = Check { number, place, history, found, violations: Vec::new() };
     check.offsets();
     check.identities();
     check.order(is_idempotent);
@@ -203,7 +202,7 @@ pub fn check(
 /// Records that a node without power acknowledged to nobody, and that are not there: no violation, but good to know of.
 pub fn late_and_gone(number: usize, place: &Place, history: &PlaceHistory, found: &Found) -> u64 {
     let late = PlaceHistory { acked: history.late.clone(), ..PlaceHistory::default() };
-    let mut check = Check { name: String::new(), number, place, history: &late, found, violations: Vec::new() };
+    let mut check = Check { number, place, history: &late, found, violations: Vec::new() };
     check.acknowledged();
     let missing =
         check.violations.iter().map(|wrong| if let Violation::Lost { missing, .. } = wrong { *missing } else { 0 });
@@ -211,7 +210,6 @@ pub fn late_and_gone(number: usize, place: &Place, history: &PlaceHistory, found
 }
 
 struct Check<'a> {
-    name: String,
     number: usize,
     place: &'a Place,
     history: &'a PlaceHistory,
@@ -224,12 +222,12 @@ impl Check<'_> {
         let mut expected = self.found.start;
         for &(got, _) in &self.found.records {
             if got != expected {
-                self.violations.push(Violation::Hole { place: self.name.clone(), got, expected });
+                self.violations.push(Violation::Hole { place: self.place.to_string(), got, expected });
             }
             expected = got + 1;
         }
         if expected != self.found.end {
-            self.violations.push(Violation::Hole { place: self.name.clone(), got: self.found.end, expected });
+            self.violations.push(Violation::Hole { place: self.place.to_string(), got: self.found.end, expected });
         }
     }
 
@@ -240,7 +238,7 @@ impl Check<'_> {
                     && self.history.sent.get(&identity.producer).is_some_and(|&next| identity.sequence < next)
             };
             if !identity.is_some_and(was_sent) {
-                self.violations.push(Violation::Phantom { place: self.name.clone(), at, identity });
+                self.violations.push(Violation::Phantom { place: self.place.to_string(), at, identity });
             }
         }
     }
@@ -263,7 +261,7 @@ impl Check<'_> {
         }
         for (at, identity, before) in wrong {
             let first = self.position_of(identity);
-            let place = self.name.clone();
+            let place = self.place.to_string();
             self.violations.push(match first {
                 Some(first) if first < at => Violation::Duplicated { place, identity, at },
                 _ => Violation::Reordered { place, identity, at, before },
@@ -294,7 +292,7 @@ impl Check<'_> {
     fn acknowledged_somewhere(&mut self, acked: &Acked) {
         let found: Vec<i64> = (0..acked.count).filter_map(|n| self.position_of(self.identity(acked, n))).collect();
         let missing = acked.count - found.len() as u32;
-        let (place, acked) = (self.name.clone(), *acked);
+        let (place, acked) = (self.place.to_string(), *acked);
         if missing > 0 {
             let Found { start, end, .. } = *self.found;
             self.violations.push(Violation::Lost { place, acked, missing, start, end });
@@ -306,14 +304,14 @@ impl Check<'_> {
     fn seen(&mut self) {
         let PlaceHistory { seen, seen_end, .. } = self.history;
         if *seen_end > self.found.end {
-            let (reached, now) = (*seen_end, self.found.end);
-            self.violations.push(Violation::Regressed { place: self.name.clone(), what: "a consumer", reached, now });
+            let (place, reached, now) = (self.place.to_string(), *seen_end, self.found.end);
+            self.violations.push(Violation::Regressed { place, what: "a consumer", reached, now });
         }
         let there: BTreeMap<i64, (i64, u32)> =
             self.found.batches.iter().map(|&(base, next, crc)| (base, (next, crc))).collect();
         for (&base, seen) in seen.range(self.found.start..self.found.end.max(self.found.start)) {
             if there.get(&base) != Some(&(seen.next, seen.crc)) {
-                self.violations.push(Violation::Changed { place: self.name.clone(), base });
+                self.violations.push(Violation::Changed { place: self.place.to_string(), base });
             }
         }
     }
@@ -323,7 +321,7 @@ impl Check<'_> {
         let left_min = self.place.retained_bytes.map(|bytes| bytes.saturating_sub(TORN_BYTES_MAX));
         let Found { start, bytes, .. } = *self.found;
         if start > 0 && left_min.is_none_or(|min| bytes < min) {
-            self.violations.push(Violation::Deleted { place: self.name.clone(), start, bytes });
+            self.violations.push(Violation::Deleted { place: self.place.to_string(), start, bytes });
         }
     }
 

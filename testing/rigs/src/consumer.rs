@@ -5,7 +5,7 @@ use crate::history::{History, Seen, TopicState};
 use crate::places::Place;
 use crate::producer::Target;
 use crate::random::Random;
-use crate::requests::{self, Edge, Fetched};
+use crate::requests::{self, Edge};
 use crate::wire::{Connection, WireError};
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
@@ -23,20 +23,12 @@ const ADMIN_PAUSE: Duration = Duration::from_millis(10);
 
 /// Follows every partition and commits how far it has come.
 pub fn consume(target: Target<'_>, seed: u64) {
-    report_wrong(target.history, try_consume(target, &mut Random::new(seed)));
+    target.history.report_wrong(try_consume(target, &mut Random::new(seed)));
 }
 
 /// Makes and deletes topics and asks for producer ids.
 pub fn administer(target: Target<'_>, seed: u64) {
-    report_wrong(target.history, try_administer(target, &mut Random::new(seed)));
-}
-
-fn report_wrong(history: &History, result: Result<(), WireError>) {
-    if let Err(error) = result
-        && error.is_wrong()
-    {
-        history.report(Violation::Node(error.to_string()));
-    }
+    target.history.report_wrong(try_administer(target, &mut Random::new(seed)));
 }
 
 fn try_consume(target: Target<'_>, random: &mut Random) -> Result<(), WireError> {
@@ -55,23 +47,22 @@ fn follow(connection: &mut Connection, target: Target<'_>) -> Result<(), WireErr
     let wanted: Vec<(&Place, i64)> =
         places.iter().enumerate().map(|(at, place)| (place, history.place(at).seen_end)).collect();
     let mut passed = Vec::new();
-    requests::fetch(connection, &wanted, FETCH_BYTES_MAX, FETCH_WAIT_MS, |at, fetched| {
-        if fetched.code == ErrorCode::OffsetOutOfRange.code() {
+    requests::fetch(connection, &wanted, FETCH_BYTES_MAX, FETCH_WAIT_MS, |at, code, records| {
+        if code == ErrorCode::OffsetOutOfRange.code() {
             passed.push(at);
         } else if !history.is_dark() {
-            see(history, at, &places[at], &fetched);
+            see(history, at, &places[at], records);
         }
     })?;
     passed.into_iter().try_for_each(|at| overtaken(connection, target, at))
 }
 
-fn see(history: &History, at: usize, place: &Place, fetched: &Fetched<'_>) {
+fn see(history: &History, at: usize, place: &Place, records: &[u8]) {
     let mut known = history.place(at);
-    for batch in iter_batches(fetched.records).map_while(Result::ok) {
+    for batch in iter_batches(records).map_while(Result::ok) {
         let (base, next) = (batch.base_offset(), batch.next_offset());
         if base > known.seen_end {
-            let place = format!("{}-{}", place.topic, place.partition);
-            history.report(Violation::Hole { place, got: base, expected: known.seen_end });
+            history.report(Violation::Hole { place: place.to_string(), got: base, expected: known.seen_end });
         }
         known.seen.insert(base, Seen { next, crc: batch.crc() });
         known.seen_end = known.seen_end.max(next);
@@ -84,7 +75,7 @@ fn overtaken(connection: &mut Connection, target: Target<'_>, at: usize) -> Resu
     let start = requests::edge(connection, place, Edge::Start)?;
     let mut known = target.history.place(at);
     if start <= known.seen_end {
-        let (name, reached) = (format!("{}-{}", place.topic, place.partition), known.seen_end);
+        let (name, reached) = (place.to_string(), known.seen_end);
         target.history.report(Violation::Regressed { place: name, what: "a running consumer", reached, now: start });
     }
     known.seen_end = known.seen_end.max(start);

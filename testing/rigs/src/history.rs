@@ -2,6 +2,7 @@
 //! touch it; [`check`](crate::check) holds the log against it.
 
 use crate::check::Violation;
+use crate::wire::WireError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -117,6 +118,15 @@ impl History {
     /// Something that a client saw and must not have seen.
     pub fn report(&self, violation: Violation) {
         self.shared().violations.push(violation);
+    }
+
+    /// Reports the error that ended a client, unless a fault explains it.
+    pub fn report_wrong(&self, result: Result<(), WireError>) {
+        if let Err(error) = result
+            && error.is_wrong()
+        {
+            self.report(Violation::Node(error.to_string()));
+        }
     }
 
     /// Everything reported since the last call.

@@ -1,5 +1,7 @@
 //! The topics that a life has, and their partitions as one numbered list of places.
 
+use std::fmt;
+
 /// One partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
@@ -9,6 +11,12 @@ pub struct Place {
     pub partition: i32,
     /// What retention leaves at least, in bytes; `None` where everything is kept.
     pub retained_bytes: Option<u64>,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.topic, self.partition)
+    }
 }
 
 /// A topic and its configuration.

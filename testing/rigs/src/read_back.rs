@@ -63,10 +63,10 @@ fn try_look(address: SocketAddr, places: &[Place], history: &History, look: &mut
         known.checked = known.acked.len();
         let committed = committed(&mut connection, place)?;
         if committed < known.committed {
-            let (place, reached) = (format!("{}-{}", place.topic, place.partition), known.committed);
+            let (place, reached) = (place.to_string(), known.committed);
             look.violations.push(Violation::Regressed { place, what: "a commit", reached, now: committed });
         } else if committed > known.commit_asked {
-            let place = format!("{}-{}, committed offset", place.topic, place.partition);
+            let place = format!("{place}, committed offset");
             look.violations.push(Violation::Phantom { place, at: committed, identity: None });
         }
     }
@@ -83,14 +83,14 @@ fn read(connection: &mut Connection, place: &Place, salt: u64) -> Result<Found, 
     let until = Instant::now() + PATIENCE;
     while next < end && Instant::now() < until {
         let mut code = 0;
-        requests::fetch(connection, &[(place, next)], FETCH_BYTES_MAX, FETCH_WAIT_MS, |_, fetched| {
-            code = fetched.code;
-            next = take(&mut found, fetched.records, salt).unwrap_or(next);
+        requests::fetch(connection, &[(place, next)], FETCH_BYTES_MAX, FETCH_WAIT_MS, |_, error_code, records| {
+            code = error_code;
+            next = take(&mut found, records, salt).unwrap_or(next);
         })?;
         if code == ErrorCode::OffsetOutOfRange.code() && place.retained_bytes.is_some() {
             return read(connection, place, salt);
         }
-        expect_ok(&format!("Fetch of {}-{} at {next}", place.topic, place.partition), code)?;
+        expect_ok(&format!("Fetch of {place} at {next}"), code)?;
     }
     // Recovery may have found records behind the last acknowledged one; they are read with the others.
     found.end = found.end.max(next);

@@ -7,7 +7,6 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.Properties;
 import java.util.Set;
 import java.util.TreeMap;
 import org.apache.kafka.clients.admin.*;
@@ -70,10 +69,7 @@ public final class AdminCalls {
     /** The last step: Kafka is of no use afterwards. */
     private static void unregisterTheBrokerItself(String address) {
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", address))) {
-            Transcript.step("unregister the broker itself", () -> {
-                Transcript.get(admin.unregisterBroker(1).all());
-                return "ok";
-            });
+            Transcript.ok("unregister the broker itself", () -> admin.unregisterBroker(1).all());
         }
     }
 
@@ -201,10 +197,8 @@ public final class AdminCalls {
     }
 
     private void increase(String step, String topic, NewPartitions to, boolean validateOnly) {
-        Transcript.step("create partitions " + step, () -> {
-            Transcript.get(admin.createPartitions(Map.of(topic, to), new CreatePartitionsOptions().validateOnly(validateOnly)).all());
-            return "ok";
-        });
+        Transcript.ok("create partitions " + step, () ->
+            admin.createPartitions(Map.of(topic, to), new CreatePartitionsOptions().validateOnly(validateOnly)).all());
     }
 
     private void createPartitions() {
@@ -228,11 +222,8 @@ public final class AdminCalls {
 
     private void records() {
         Transcript.step("produce ten records", () -> {
-            Properties properties = new Properties();
-            properties.put("bootstrap.servers", address);
-            properties.put("enable.idempotence", "true");
-            try (KafkaProducer<byte[], byte[]> producer =
-                    new KafkaProducer<>(properties, new ByteArraySerializer(), new ByteArraySerializer())) {
+            Map<String, Object> settings = Map.of("bootstrap.servers", address, "enable.idempotence", "true");
+            try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
                 for (int n = 0; n < 10; n++) {
                     // One by one, so that each is a batch; the seventh is the latest by its time.
                     long at = 1_700_000_000_000L + (n == 6 ? 1_000 : n);
@@ -347,12 +338,8 @@ public final class AdminCalls {
     }
 
     private void alter(String step, ConfigResource resource, boolean validateOnly, AlterConfigOp... ops) {
-        Transcript.step("alter configs " + step, () -> {
-            Map<ConfigResource, Collection<AlterConfigOp>> all = new HashMap<>();
-            all.put(resource, List.of(ops));
-            Transcript.get(admin.incrementalAlterConfigs(all, new AlterConfigsOptions().validateOnly(validateOnly).timeoutMs(5_000)).all());
-            return "ok";
-        });
+        Transcript.ok("alter configs " + step, () -> admin.incrementalAlterConfigs(Map.of(resource, List.of(ops)),
+            new AlterConfigsOptions().validateOnly(validateOnly).timeoutMs(5_000)).all());
     }
 
     /**
@@ -490,15 +477,10 @@ public final class AdminCalls {
             FeatureMetadata features = Transcript.get(admin.describeFeatures().featureMetadata());
             return new TreeMap<>(features.supportedFeatures()) + " finalized " + new TreeMap<>(features.finalizedFeatures());
         });
-        Transcript.step("update a feature that is none", () -> {
-            Transcript.get(admin.updateFeatures(Map.of("no.such.feature", new FeatureUpdate((short) 1, FeatureUpdate.UpgradeType.UPGRADE)),
+        Transcript.ok("update a feature that is none", () ->
+            admin.updateFeatures(Map.of("no.such.feature", new FeatureUpdate((short) 1, FeatureUpdate.UpgradeType.UPGRADE)),
                 new UpdateFeaturesOptions().validateOnly(true)).all());
-            return "ok";
-        });
-        Transcript.step("unregister an unknown broker", () -> {
-            Transcript.get(admin.unregisterBroker(9).all());
-            return "ok";
-        });
+        Transcript.ok("unregister an unknown broker", () -> admin.unregisterBroker(9).all());
         Transcript.step("describe the quorum", () -> {
             QuorumInfo quorum = Transcript.get(admin.describeMetadataQuorum().quorumInfo());
             return "leader " + quorum.leaderId() + " voters " + quorum.voters().stream().map(v -> v.replicaId()).toList()
@@ -527,10 +509,8 @@ public final class AdminCalls {
             return "current " + (info.getCurrentReplicaLogDir() != null) + " future " + info.getFutureReplicaLogDir();
         });
         for (TopicPartitionReplica replica : List.of(known, new TopicPartitionReplica("no-such-topic", 0, 1))) {
-            Transcript.step("move " + replica + " to a folder that is none", () -> {
-                Transcript.get(admin.alterReplicaLogDirs(Map.of(replica, "/no/such/folder")).values().get(replica));
-                return "ok";
-            });
+            Transcript.ok("move " + replica + " to a folder that is none", () ->
+                admin.alterReplicaLogDirs(Map.of(replica, "/no/such/folder")).values().get(replica));
         }
     }
 
@@ -579,10 +559,8 @@ public final class AdminCalls {
     }
 
     private void commit(String step, String group, Map<TopicPartition, OffsetAndMetadata> offsets) {
-        Transcript.step("commit " + step, () -> {
-            Transcript.get(admin.alterConsumerGroupOffsets(group, offsets, new AlterConsumerGroupOffsetsOptions().timeoutMs(6_000)).all());
-            return "ok";
-        });
+        Transcript.ok("commit " + step, () ->
+            admin.alterConsumerGroupOffsets(group, offsets, new AlterConsumerGroupOffsetsOptions().timeoutMs(6_000)).all());
     }
 
     private static Map<String, String> offsets(Map<TopicPartition, OffsetAndMetadata> of) {
@@ -597,17 +575,11 @@ public final class AdminCalls {
     }
 
     private void forget(String step, String group, Set<TopicPartition> partitions) {
-        Transcript.step("delete offsets, " + step, () -> {
-            Transcript.get(admin.deleteConsumerGroupOffsets(group, partitions).all());
-            return "ok";
-        });
+        Transcript.ok("delete offsets, " + step, () -> admin.deleteConsumerGroupOffsets(group, partitions).all());
     }
 
     private void remove(String step, String group, RemoveMembersFromConsumerGroupOptions options) {
-        Transcript.step("remove members, " + step, () -> {
-            Transcript.get(admin.removeMembersFromConsumerGroup(group, options).all());
-            return "ok";
-        });
+        Transcript.ok("remove members, " + step, () -> admin.removeMembersFromConsumerGroup(group, options).all());
     }
 
     /** A group with a member, and what may not be done to it meanwhile. */
@@ -666,14 +638,9 @@ public final class AdminCalls {
             return shown;
         });
         Transcript.step("list reassignments", () -> Transcript.get(admin.listPartitionReassignments().reassignments()));
-        Transcript.step("reassign to nobody known", () -> {
-            Transcript.get(admin.alterPartitionReassignments(Map.of(t0, Optional.of(new NewPartitionReassignment(List.of(9))))).all());
-            return "ok";
-        });
-        Transcript.step("cancel no reassignment", () -> {
-            Transcript.get(admin.alterPartitionReassignments(Map.of(t0, Optional.empty())).all());
-            return "ok";
-        });
+        Transcript.ok("reassign to nobody known", () ->
+            admin.alterPartitionReassignments(Map.of(t0, Optional.of(new NewPartitionReassignment(List.of(9))))).all());
+        Transcript.ok("cancel no reassignment", () -> admin.alterPartitionReassignments(Map.of(t0, Optional.empty())).all());
         Transcript.step("describe ACLs", () -> Transcript.get(admin.describeAcls(AclBindingFilter.ANY).values()));
         Transcript.step("describe quotas", () -> Transcript.get(admin.describeClientQuotas(ClientQuotaFilter.all()).entities()));
         Transcript.step("describe SCRAM users", () -> Transcript.get(admin.describeUserScramCredentials().all()));

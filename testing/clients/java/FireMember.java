@@ -67,15 +67,10 @@ public final class FireMember implements ConsumerRebalanceListener {
                 uncommitted = false;
             } catch (KafkaException refused) {
                 // Somebody else has them now, or it is tried again: at least once.
-                say("E " + refused.getClass().getSimpleName());
+                System.out.println("E " + refused.getClass().getSimpleName());
             }
         }
         consumer.close();
-    }
-
-    private static void say(String line) {
-        System.out.println(line);
-        System.out.flush();
     }
 
     private static String of(Collection<TopicPartition> partitions) {
@@ -85,16 +80,16 @@ public final class FireMember implements ConsumerRebalanceListener {
 
     @Override
     public void onPartitionsAssigned(Collection<TopicPartition> partitions) {
-        say("A " + System.nanoTime() / 1_000 + " " + consumer.groupMetadata().generationId() + " " + of(partitions));
+        System.out.println("A " + System.nanoTime() / 1_000 + " " + consumer.groupMetadata().generationId() + " " + of(partitions));
     }
 
     @Override
     public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
-        say("R " + System.nanoTime() / 1_000 + " " + of(partitions));
+        System.out.println("R " + System.nanoTime() / 1_000 + " " + of(partitions));
     }
 
     @Override
     public void onPartitionsLost(Collection<TopicPartition> partitions) {
-        say("L " + System.nanoTime() / 1_000 + " " + of(partitions));
+        System.out.println("L " + System.nanoTime() / 1_000 + " " + of(partitions));
     }
 }

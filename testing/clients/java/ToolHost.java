@@ -48,7 +48,6 @@ public class ToolHost {
             System.setOut(answers);
             System.setErr(console);
             answers.println(code + "\t" + encode(out) + "\t" + encode(err));
-            answers.flush();
         }
     }
 

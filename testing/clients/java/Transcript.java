@@ -1,10 +1,10 @@
-import java.util.Arrays;
 import java.util.Collection;
 import java.util.Map;
 import java.util.TreeMap;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
+import java.util.stream.Collectors;
 import org.apache.kafka.common.KafkaFuture;
 
 /**
@@ -24,6 +24,14 @@ final class Transcript {
         } catch (Exception error) {
             System.out.println(name + ": " + named(error));
         }
+    }
+
+    /** One step whose response has no value: its outcome is "ok", or its error. */
+    static void ok(String name, Callable<KafkaFuture<Void>> what) {
+        step(name, () -> {
+            get(what.call());
+            return "ok";
+        });
     }
 
     /** One line for each future of an answer, in the order of their names. */
@@ -58,8 +66,6 @@ final class Transcript {
 
     /** Sorted, with commas. */
     static String sorted(Collection<?> values) {
-        String[] words = values.stream().map(String::valueOf).toArray(String[]::new);
-        Arrays.sort(words);
-        return String.join(",", words);
+        return values.stream().map(String::valueOf).sorted().collect(Collectors.joining(","));
     }
 }

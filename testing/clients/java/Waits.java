@@ -70,7 +70,7 @@ public class Waits {
             }
         }
 
-        void ask(Runnable what) {
+        void ask(Runnable what) throws InterruptedException {
             wish = what;
             until(() -> wish == null, "the member's thread");
         }
@@ -101,15 +101,11 @@ public class Waits {
         return (System.nanoTime() - begin) / 1_000_000;
     }
 
-    static void until(BooleanSupplier is, String what) {
+    static void until(BooleanSupplier is, String what) throws InterruptedException {
         long end = System.nanoTime() + 60_000_000_000L;
         while (!is.getAsBoolean()) {
             if (System.nanoTime() > end) throw new IllegalStateException("60 s were not enough for " + what);
-            try {
-                Thread.sleep(2);
-            } catch (InterruptedException e) {
-                throw new IllegalStateException(e);
-            }
+            Thread.sleep(2);
         }
     }
 

@@ -50,21 +50,16 @@ public final class WordCount {
             .to(args[4], Produced.with(Serdes.String(), Serdes.Long()));
 
         KafkaStreams streams = new KafkaStreams(builder.build(), settings);
-        streams.setStateListener((now, before) -> say("state " + now));
+        streams.setStateListener((now, before) -> System.out.println("state " + now));
         streams.setGlobalStateRestoreListener(new Restored());
         CountDownLatch closed = new CountDownLatch(1);
         Runtime.getRuntime().addShutdownHook(new Thread(() -> {
             streams.close(Duration.ofSeconds(20));
-            say("closed");
+            System.out.println("closed");
             closed.countDown();
         }));
         streams.start();
         closed.await();
-    }
-
-    private static synchronized void say(String line) {
-        System.out.println(line);
-        System.out.flush();
     }
 
     private static final class Restored implements StateRestoreListener {
@@ -76,7 +71,7 @@ public final class WordCount {
 
         @Override
         public void onRestoreEnd(TopicPartition partition, String store, long total) {
-            say("restored " + total + " of " + partition);
+            System.out.println("restored " + total + " of " + partition);
         }
     }
 }

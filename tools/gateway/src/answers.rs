@@ -13,6 +13,7 @@ use crate::requests::Asked;
 use crate::rewrite::{self, RewriteError, ToLocal, is_looked_into};
 use bytes::{Bytes, BytesMut};
 use protocol::ApiKey;
+use protocol::client::InFlight;
 use std::collections::VecDeque;
 
 /// A frame's length and its correlation id.
@@ -46,7 +47,7 @@ enum State {
     /// As `Pass`, with an eye on addresses.
     Walk { left: usize, walk: FetchWalk },
     /// Inside an answer of `len` bytes that is waited for.
-    Hold { len: usize, key: ApiKey, asked: Asked, seen: BytesMut },
+    Hold { len: usize, request: InFlight, seen: BytesMut },
 }
 
 impl Default for State {
@@ -111,7 +112,7 @@ impl Answers {
                 }
                 *left == 0
             }
-            State::Hold { len, key, asked, seen } => {
+            State::Hold { len, request, seen } => {
                 // Most answers come in one piece, which needs no copy.
                 let whole = if piece.len() == *len {
                     piece
@@ -122,7 +123,7 @@ impl Answers {
                     }
                     seen.split().freeze()
                 };
-                let changed = rewrite::rewritten(*key, asked, &whole[4..], to_local)?;
+                let changed = rewrite::rewritten(request, &whole[4..], to_local)?;
                 out.push(changed.map_or(whole, Bytes::from));
                 true
             }
@@ -143,15 +144,15 @@ impl State {
         // The correlation id is the least that an answer has.
         let Some(len) = usize::try_from(length).ok().filter(|len| *len >= 4) else { return Err(wrong) };
         let expected = asked.pop_front();
-        let Some(asked) = expected.filter(|asked| asked.correlation_id == got) else {
+        let Some(Asked { key, version, correlation_id }) = expected.filter(|asked| asked.correlation_id == got) else {
             return Err(Broken::Order { got, expected: expected.map(|asked| asked.correlation_id) });
         };
         let left = len + 4;
-        match ApiKey::try_from(asked.key) {
-            Ok(key) if is_looked_into(key, asked.version) => match key {
+        match ApiKey::try_from(key).map(|key| InFlight { key, version, correlation_id }) {
+            Ok(request) if is_looked_into(request.key, version) => match request.key {
                 ApiKey::Fetch if left > FETCH_HELD_MAX => Ok(State::Walk { left, walk: FetchWalk::new() }),
                 _ if left > HELD_MAX => Err(wrong),
-                _ => Ok(State::Hold { len: left, key, asked, seen: BytesMut::new() }),
+                _ => Ok(State::Hold { len: left, request, seen: BytesMut::new() }),
             },
             _ => Ok(State::Pass { left }),
         }
@@ -164,16 +165,11 @@ mod tests {
     use crate::rewrite::Local;
     use protocol::messages::fetch::{FetchableTopicResponse, NodeEndpoint, PartitionData};
     use protocol::messages::{FetchResponse, HeartbeatResponse, MetadataResponse, metadata::MetadataResponseBroker};
-    use protocol::{EncodeError, Reader, Records, ResponseHeader, Writer};
+    use protocol::{EncodeError, Reader, Records, Writer};
 
     fn frame(asked: &Asked, body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> Vec<u8> {
-        let mut writer = Writer::new();
-        let start = writer.begin_frame();
-        let key = ApiKey::try_from(asked.key).unwrap();
-        ResponseHeader { correlation_id: asked.correlation_id }.encode(&mut writer, key, asked.version).unwrap();
-        body(&mut writer).unwrap();
-        writer.end_frame(start).unwrap();
-        writer.into_bytes().unwrap()
+        let (key, version) = (ApiKey::try_from(asked.key).unwrap(), asked.version);
+        rewrite::framed(&InFlight { key, version, correlation_id: asked.correlation_id }, body).unwrap()
     }
 
     fn fetched(records: &[u8]) -> FetchResponse<'_> {
@@ -197,19 +193,14 @@ mod tests {
 
     #[test]
     fn each_answer_is_treated_by_what_was_asked() {
+        let request = |correlation_id, key: ApiKey, version| Asked { key: key as i16, version, correlation_id };
         let asked = [
-            (ApiKey::Metadata, 9),
-            (ApiKey::Heartbeat, 4),
-            (ApiKey::Fetch, 17),
-            (ApiKey::Fetch, 17),
-            (ApiKey::Fetch, 15),
+            request(0, ApiKey::Metadata, 9),
+            request(1, ApiKey::Heartbeat, 4),
+            request(2, ApiKey::Fetch, 17),
+            request(3, ApiKey::Fetch, 17),
+            request(4, ApiKey::Fetch, 15),
         ];
-        let number = |(at, (key, version)): (usize, &(ApiKey, i16))| Asked {
-            key: *key as i16,
-            version: *version,
-            correlation_id: at as i32,
-        };
-        let asked: Vec<Asked> = asked.iter().enumerate().map(number).collect();
         let brokers = vec![MetadataResponseBroker { node_id: 1, host: "far".into(), port: 1, rack: None }];
         let metadata = MetadataResponse { brokers, ..Default::default() };
         let (small, large) = (vec![1; 1000], vec![2; 100_000]);

@@ -3,6 +3,7 @@
 use crate::identity::Identity;
 use crate::limits::{LEARN_AGAIN, LEARN_AGAIN_MAX};
 use crate::link::{Dialer, Link, LinkError, Stream};
+use crate::lock;
 use crate::nodes::{NodeError, Nodes};
 use crate::upstream::{Address, Upstream};
 use protocol::ApiKey;
@@ -10,7 +11,7 @@ use protocol::client::{Answer, InFlight};
 use protocol::messages::MetadataRequest;
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{sleep, timeout};
 
@@ -71,11 +72,11 @@ impl Cluster {
 
     /// A client may never bootstrap again, so a failure here must find out whether the broker or the upstream has moved.
     async fn open_node(&self, id: i32) -> Result<Stream, LinkError> {
-        let link = self.nodes().link(id).ok_or(LinkError::Unknown { id })?;
+        let link = lock(&self.nodes).link(id).ok_or(LinkError::Unknown { id })?;
         let opened = link.open().await;
-        if !opened.as_ref().is_ok_and(|stream| self.identity().admit(&stream.line).is_ok()) {
+        if !opened.as_ref().is_ok_and(|stream| lock(&self.identity).admit(&stream.line).is_ok()) {
             let _ = self.learn_once().await;
-            let moved = self.nodes().link(id).filter(|current| !Arc::ptr_eq(current, &link));
+            let moved = lock(&self.nodes).link(id).filter(|current| !Arc::ptr_eq(current, &link));
             if let Some(moved) = moved {
                 return self.admit(&moved, moved.open().await?);
             }
@@ -94,7 +95,7 @@ impl Cluster {
                 Ok(stream) => reached.push((at, stream)),
                 Err(error) => outcome = Err(error),
             }
-            if self.identity().current().is_none() {
+            if lock(&self.identity).current().is_none() {
                 self.switch_to_first(&reached);
             }
             if self.has_current(&reached) {
@@ -113,12 +114,12 @@ impl Cluster {
     }
 
     fn has_current(&self, reached: &[(usize, Stream)]) -> bool {
-        reached.iter().any(|(_, stream)| self.identity().admit(&stream.line).is_ok())
+        reached.iter().any(|(_, stream)| lock(&self.identity).admit(&stream.line).is_ok())
     }
 
     /// Makes the first allowed cluster among `reached` the current one.
     fn switch_to_first(&self, reached: &[(usize, Stream)]) {
-        let mut identity = self.identity();
+        let mut identity = lock(&self.identity);
         // Another client may have rejected a connection meanwhile.
         let open = reached.iter().filter(|(_, stream)| stream.refusal().is_none());
         let mut clusters =
@@ -126,8 +127,8 @@ impl Cluster {
         let Some((address, id)) = clusters.find(|(_, id)| identity.allows(id)) else { return };
 
         // --cluster-id may have ruled out the recorded cluster, whose ports were reopened.
-        if identity.current().is_some() || self.nodes().recorded_cluster().is_some_and(|recorded| recorded != id) {
-            self.nodes().redirect_all(|| Link::new(address.clone(), &self.dialer));
+        if identity.current().is_some() || lock(&self.nodes).recorded_cluster().is_some_and(|recorded| recorded != id) {
+            lock(&self.nodes).redirect_all(|| Link::new(address.clone(), &self.dialer));
         }
         match identity.switch(id) {
             Some(previous) => {
@@ -138,11 +139,11 @@ impl Cluster {
             }
             None => tracing::info!("serving cluster {id}"),
         }
-        self.nodes().record_cluster(id);
+        lock(&self.nodes).record_cluster(id);
     }
 
     fn admit(&self, link: &Link, stream: Stream) -> Result<Stream, LinkError> {
-        let admission = self.identity().admit(&stream.line);
+        let admission = lock(&self.identity).admit(&stream.line);
         link.enforce(stream, admission)
     }
 
@@ -153,11 +154,11 @@ impl Cluster {
 
     /// The broker that has `port` here.
     pub(crate) fn broker_at(&self, port: u16) -> Option<Address> {
-        self.nodes().at(port).map(|link| link.address.clone())
+        lock(&self.nodes).at(port).map(|link| link.address.clone())
     }
 
     pub(crate) fn failure_at(&self, port: u16) -> Option<LinkError> {
-        self.nodes().at(port)?.failure()
+        lock(&self.nodes).at(port)?.failure()
     }
 
     /// The port here for a broker that an answer names. It is open when this returns.
@@ -165,7 +166,7 @@ impl Cluster {
         // A port that is none leads nowhere, which shows when a client wants to go there.
         let address = Address { host: host.to_owned(), port: u16::try_from(port).unwrap_or(0) };
         let port = self.open_port(id, &address)?;
-        self.nodes().renew(id);
+        lock(&self.nodes).renew(id);
         Ok(port)
     }
 
@@ -174,7 +175,7 @@ impl Cluster {
             let given = self.given.iter().find(|link| link.leads_to(&address));
             given.map_or_else(|| Arc::new(Link::new(address, &self.dialer)), Arc::clone)
         };
-        let (port, listener) = self.nodes().meet(id, address.clone(), link)?;
+        let (port, listener) = lock(&self.nodes).meet(id, address.clone(), link)?;
         if let Some(listener) = listener {
             tracing::info!("broker {id} ({}) has port {port} here", address.to_string().trim_start_matches("quic://"));
             // Nobody takes it when the gateway stops.
@@ -226,7 +227,7 @@ impl Cluster {
 
     /// Ends all connections, and waits a moment until brokers have been told.
     pub(crate) async fn close(&self, within: std::time::Duration) {
-        let links: Vec<Arc<Link>> = self.given.iter().chain(self.nodes().links()).cloned().collect();
+        let links: Vec<Arc<Link>> = self.given.iter().chain(lock(&self.nodes).links()).cloned().collect();
         let told = async {
             let mut closed = Vec::new();
             for link in links {
@@ -238,13 +239,5 @@ impl Cluster {
         };
         // Who has not heard it by then learns it by hearing nothing.
         let _ = timeout(within, told).await;
-    }
-
-    fn identity(&self) -> MutexGuard<'_, Identity> {
-        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn nodes(&self) -> MutexGuard<'_, Nodes> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -34,3 +34,7 @@ pub use socket::endpoint_to;
 pub use start::{Gateway, Listen, ListenError, Settings, StartError};
 pub use trust::TrustError;
 pub use upstream::{Address, DEFAULT_PORT, Fingerprint, Upstream, UpstreamError, parse_list};
+
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

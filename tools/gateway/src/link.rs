@@ -4,6 +4,7 @@
 
 use crate::identity;
 use crate::limits::{ADDRESSES_MAX, CONNECTIONS_MAX, KEEP_ALIVE, REFUSAL_GRACE};
+use crate::lock;
 use crate::socket::{endpoint_on, socket_to};
 use crate::trust::Trust;
 use crate::udp::Udp;
@@ -12,9 +13,9 @@ use quinn::{ClientConfig, ConnectionError, Endpoint, RecvStream, SendStream, Tra
 use std::io;
 use std::mem::discriminant;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, sleep, timeout};
 use transport_quic::congestion::Congestion;
@@ -153,32 +154,26 @@ impl Link {
     /// Connects when the first client comes.
     pub(crate) fn new(address: Address, dialer: &Dialer) -> Link {
         let config = Config::new(&address, dialer);
-        Link {
-            address,
-            config,
-            lines: Mutex::default(),
-            reached: std::sync::Mutex::default(),
-            rejected: std::sync::Mutex::default(),
-        }
+        Link { address, config, lines: Mutex::default(), reached: None.into(), rejected: None.into() }
     }
 
     /// Whether `named` is this broker. One without advertised.listeners names itself by the IP address that was reached, which its
     /// certificate need not have.
     pub(crate) fn leads_to(&self, named: &Address) -> bool {
-        let reached = *self.reached.lock().unwrap_or_else(PoisonError::into_inner);
+        let reached = *lock(&self.reached);
         *named == self.address || named.host.parse().is_ok_and(|ip| reached == Some(SocketAddr::new(ip, named.port)))
     }
 
     /// Why the last attempt to connect failed, unless another is in progress.
     pub(crate) fn failure(&self) -> Option<LinkError> {
         let failed = self.lines.try_lock().ok()?.failed.as_ref().map(|(_, error)| error.clone());
-        let rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let rejected = lock(&self.rejected).clone();
         failed.or(rejected.map(|why| LinkError::Refused { address: self.address.clone(), why }))
     }
 
     /// Returns `stream` if it is admitted. Otherwise closes its connection, so that the next one resolves the name again.
     pub(crate) fn enforce(&self, stream: Stream, admission: Result<(), String>) -> Result<Stream, LinkError> {
-        let mut rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rejected = lock(&self.rejected);
         let previous = std::mem::replace(&mut *rejected, admission.err());
         let Some(why) = rejected.clone() else { return Ok(stream) };
 
@@ -209,7 +204,7 @@ impl Link {
         let made = self.connect().await.and_then(|line| line.refusal(&self.address).map_or(Ok(line), Err));
         self.tell(&mut lines, &made);
         let line = Arc::new(made?);
-        *self.reached.lock().unwrap_or_else(PoisonError::into_inner) = Some(line.connection.remote_address());
+        *lock(&self.reached) = Some(line.connection.remote_address());
         let free = line.free_stream().await;
         let (send, recv) = free.ok_or_else(|| LinkError::Full { address: self.address.clone() })?;
         lines.open.push(Arc::clone(&line));
@@ -217,7 +212,7 @@ impl Link {
     }
 
     /// Says how a try ended where that is news.
-    fn tell(&self, lines: &mut MutexGuard<'_, Lines>, made: &Result<Line, LinkError>) {
+    fn tell(&self, lines: &mut Lines, made: &Result<Line, LinkError>) {
         match made {
             Ok(line) => {
                 // One that refused our certificate may be about to do so again.
@@ -240,7 +235,7 @@ impl Link {
         let Config { mut quic, congestion, is_only_local, within } = self.config.clone()?;
         let Address { host, port } = &self.address;
         let mut error = LinkError::NoAnswer { within, address: self.address.clone() };
-        let reached = *self.reached.lock().unwrap_or_else(PoisonError::into_inner);
+        let reached = *lock(&self.reached);
         let mut tries = JoinSet::new();
         let first = async {
             let found = tokio::net::lookup_host((host.as_str(), *port)).await;

@@ -9,7 +9,6 @@
 //! | DescribeQuorum, DescribeCluster about controllers | stay: clients show them and do not connect there |
 
 use crate::nodes::NodeError;
-use crate::requests::Asked;
 use protocol::client::{AnswerError, InFlight};
 use protocol::messages::{
     ApiVersionsResponse, DescribeClusterResponse, FetchResponse, FindCoordinatorResponse, MetadataResponse,
@@ -79,20 +78,18 @@ macro_rules! turn {
 /// The frame, length included, that a client gets in place of `frame` (the bytes behind the length); `None` if nothing is to be
 /// changed.
 pub(crate) fn rewritten(
-    key: ApiKey,
-    asked: &Asked,
+    request: &InFlight,
     frame: &[u8],
     to_local: &mut ToLocal<'_>,
 ) -> Result<Option<Vec<u8>>, RewriteError> {
-    let request = InFlight { key, version: asked.version, correlation_id: asked.correlation_id };
     let mut r = Reader::new(request.body(frame)?);
-    let (r, version) = (&mut r, asked.version);
-    match key {
-        ApiKey::ApiVersions => return lowered(&request, r),
+    let (r, version) = (&mut r, request.version);
+    match request.key {
+        ApiKey::ApiVersions => return lowered(request, r),
         ApiKey::Metadata => {
             let mut answer = MetadataResponse::decode(r, version)?;
             turn!(to_local, answer.brokers, node_id);
-            framed(&request, |w| answer.encode(w, version))
+            framed(request, |w| answer.encode(w, version))
         }
         ApiKey::DescribeCluster => {
             let mut answer = DescribeClusterResponse::decode(r, version)?;
@@ -100,7 +97,7 @@ pub(crate) fn rewritten(
                 return Ok(None);
             }
             turn!(to_local, answer.brokers, broker_id);
-            framed(&request, |w| answer.encode(w, version))
+            framed(request, |w| answer.encode(w, version))
         }
         ApiKey::FindCoordinator => {
             let mut answer = FindCoordinatorResponse::decode(r, version)?;
@@ -110,7 +107,7 @@ pub(crate) fn rewritten(
             for found in answer.coordinators.iter_mut().filter(|found| found.error_code == 0) {
                 turn(to_local, found.node_id, &mut found.host, &mut found.port)?;
             }
-            framed(&request, |w| answer.encode(w, version))
+            framed(request, |w| answer.encode(w, version))
         }
         ApiKey::Produce => {
             let mut answer = ProduceResponse::decode(r, version)?;
@@ -118,7 +115,7 @@ pub(crate) fn rewritten(
                 return Ok(None);
             }
             turn!(to_local, answer.node_endpoints, node_id);
-            framed(&request, |w| answer.encode(w, version))
+            framed(request, |w| answer.encode(w, version))
         }
         ApiKey::Fetch => {
             let mut answer = FetchResponse::decode(r, version)?;
@@ -126,7 +123,7 @@ pub(crate) fn rewritten(
                 return Ok(None);
             }
             turn!(to_local, answer.node_endpoints, node_id);
-            framed(&request, |w| answer.encode(w, version))
+            framed(request, |w| answer.encode(w, version))
         }
         ApiKey::ShareFetch => {
             let mut answer = ShareFetchResponse::decode(r, version)?;
@@ -134,7 +131,7 @@ pub(crate) fn rewritten(
                 return Ok(None);
             }
             turn!(to_local, answer.node_endpoints, node_id);
-            framed(&request, |w| answer.encode(w, version))
+            framed(request, |w| answer.encode(w, version))
         }
         ApiKey::ShareAcknowledge => {
             let mut answer = ShareAcknowledgeResponse::decode(r, version)?;
@@ -142,7 +139,7 @@ pub(crate) fn rewritten(
                 return Ok(None);
             }
             turn!(to_local, answer.node_endpoints, node_id);
-            framed(&request, |w| answer.encode(w, version))
+            framed(request, |w| answer.encode(w, version))
         }
         _ => return Ok(None),
     }
@@ -177,7 +174,7 @@ fn lowered(request: &InFlight, r: &mut Reader<'_>) -> Result<Option<Vec<u8>>, Re
     framed(request, |w| answer.encode(w, version)).map(Some)
 }
 
-fn framed(
+pub(crate) fn framed(
     request: &InFlight,
     body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
 ) -> Result<Vec<u8>, RewriteError> {

@@ -2,6 +2,7 @@
 //! these, here and again at the broker. So sends that follow each other are joined.
 
 use crate::limits::{JOINED_BYTES_MAX, QUINN_DATAGRAMS, SOCKET_BUFFER};
+use crate::lock;
 use crate::udp::Udp;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, Endpoint, EndpointConfig, TokioRuntime, UdpPoller};
@@ -9,7 +10,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use std::io::{self, IoSliceMut};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
+use std::sync::{Arc, Mutex, Once};
 use std::task::{Context, Poll};
 
 /// An endpoint for one connection to `peer`, on the present runtime. Only this machine hears one for a broker on this machine.
@@ -57,10 +58,6 @@ struct Held {
 }
 
 impl Joining {
-    fn held(&self) -> MutexGuard<'_, Held> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Fails while the kernel has no room. After other errors the datagrams are lost, as on any way.
     fn flush(&self, held: &mut Held) -> io::Result<()> {
         let Some(envelope) = &held.envelope else { return Ok(()) };
@@ -77,7 +74,7 @@ impl Joining {
         loop {
             tokio::task::yield_now().await;
             let is_broken = std::future::poll_fn(|context| poller.as_mut().poll_writable(context)).await.is_err();
-            let mut held = self.held();
+            let mut held = lock(&self.held);
             if is_broken || (!std::mem::take(&mut held.has_grown) && self.flush(&mut held).is_ok()) {
                 held.has_task = false;
                 return;
@@ -93,7 +90,7 @@ impl AsyncUdpSocket for Joining {
         let is_alike = |to: &Transmit<'_>| {
             (to.destination, to.ecn, to.segment_size, to.src_ip) == (destination, ecn, segment_size, src_ip)
         };
-        let mut held = self.held();
+        let mut held = lock(&self.held);
         if !is_full
             || !held.envelope.as_ref().is_some_and(is_alike)
             || held.bytes.len() + contents.len() > JOINED_BYTES_MAX
@@ -154,15 +151,8 @@ mod tests {
         std::future::poll_fn(|context| poller.as_mut().poll_writable(context)).await.unwrap();
         let (destination, bytes) = (peer.local_addr().unwrap(), [7; 14_000]);
         for len in [14_000, 14_000, 14_000, 14_000, 14_000, 2_000, 14_000] {
-            socket
-                .try_send(&Transmit {
-                    destination,
-                    ecn: None,
-                    contents: &bytes[..len],
-                    segment_size: Some(1_400),
-                    src_ip: None,
-                })
-                .unwrap();
+            let (contents, segment_size) = (&bytes[..len], Some(1_400));
+            socket.try_send(&Transmit { destination, ecn: None, contents, segment_size, src_ip: None }).unwrap();
         }
         for len in [56_000, 14_000, 2_000, 14_000] {
             let (mut room, mut meta) = (vec![0; 1 << 16], [RecvMeta::default()]);

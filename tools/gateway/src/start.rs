@@ -250,22 +250,18 @@ impl Gateway {
     }
 
     /// Ends it: requests that are on their way are answered, brokers are told.
-    pub fn stop(mut self) {
-        self.end();
-    }
-
-    fn end(&mut self) {
-        // An error means that it has ended.
-        let _ = self.stop.send(true);
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
+    pub fn stop(self) {
+        drop(self);
     }
 }
 
 impl Drop for Gateway {
     fn drop(&mut self) {
-        self.end();
+        // An error means that it has ended.
+        let _ = self.stop.send(true);
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
     }
 }
 

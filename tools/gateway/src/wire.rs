@@ -13,13 +13,14 @@ use crate::answers::{Answers, Broken};
 use crate::cluster::{Cluster, Target};
 use crate::limits::{ASKED_MAX, PIECES, READ_MAX, READ_MIN};
 use crate::link::{Stream, code};
+use crate::lock;
 use crate::requests::{Asked, Refused, Requests};
 use crate::rewrite::{Local, RewriteError};
 use bytes::{Buf, Bytes, BytesMut};
 use quinn::{ConnectionError, ReadError, RecvStream, SendStream, WriteError};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
@@ -56,12 +57,6 @@ struct State {
     is_stopped: bool,
     /// The broker gives no more answers.
     is_finished: bool,
-}
-
-impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// Serves one client until one of the three ends it. `stopping` asks it to end with the request that is under way.
@@ -137,14 +132,14 @@ async fn requests(
             };
         }
         room = if got >= room { (2 * room).min(READ_MAX) } else { got.clamp(READ_MIN, room) };
-        let now = requests.pass(&mut waiting, &mut shared.state().asked)?;
+        let now = requests.pass(&mut waiting, &mut lock(&shared.state).asked)?;
         if now > 0
             && let Err(error) = broker.write_chunk(waiting.split_to(now).freeze()).await
         {
             return stopped(error, client, shared).await;
         }
-        while shared.state().asked.len() >= ASKED_MAX {
-            if shared.state().is_finished {
+        while lock(&shared.state).asked.len() >= ASKED_MAX {
+            if lock(&shared.state).is_finished {
                 return Err(End::Broker);
             }
             shared.room.notified().await;
@@ -159,7 +154,7 @@ async fn stopped(error: WriteError, mut client: ReadHalf<'_>, shared: &Shared) -
         WriteError::Stopped(_) | WriteError::ClosedStream | WriteError::ZeroRttRejected => {}
     }
     {
-        let mut state = shared.state();
+        let mut state = lock(&shared.state);
         state.is_stopped = true;
         if state.is_finished {
             return Err(End::Broker);
@@ -186,7 +181,7 @@ async fn answers(
     };
     while let Some(count) = broker.read_chunks(&mut pieces).await.map_err(unread)? {
         {
-            let mut state = shared.state();
+            let mut state = lock(&shared.state);
             let was_full = state.asked.len() >= ASKED_MAX;
             for piece in &mut pieces[..count] {
                 answers.push(std::mem::take(piece), &mut state.asked, &mut to_local, &mut out)?;
@@ -201,7 +196,7 @@ async fn answers(
     }
     let _ = client.shutdown().await;
     shared.room.notify_one();
-    let mut state = shared.state();
+    let mut state = lock(&shared.state);
     state.is_finished = true;
     if state.is_stopped { Err(End::Broker) } else { Ok(()) }
 }

@@ -16,28 +16,27 @@ fn check(
     see: impl Fn(&[u8], i16) -> Vec<(String, i32)>,
 ) {
     for version in readable(key).unwrap().iter().filter(|version| *version >= from) {
-        let asked = Asked { key: key as i16, version, correlation_id: 9 };
         let request = InFlight { key, version, correlation_id: 9 };
         let frame = framed(&request, |w| encode(w, version)).unwrap();
         let mut same = |_: i32, host: &str, port: i32| Ok(Local { host: host.to_owned(), port: port as u16 });
-        let got = rewritten(key, &asked, &frame[4..], &mut same).unwrap();
+        let got = rewritten(&request, &frame[4..], &mut same).unwrap();
         assert_eq!(got, Some(frame.clone()), "{key:?} {version}");
 
         let mut here = |id: i32, host: &str, port: i32| {
             assert_eq!((host, port), ("far", 1));
             Ok(Local { host: "a.longer.host".to_owned(), port: 100 + id as u16 })
         };
-        let got = rewritten(key, &asked, &frame[4..], &mut here).unwrap().unwrap();
+        let got = rewritten(&request, &frame[4..], &mut here).unwrap().unwrap();
         let seen = see(request.body(&got[4..]).unwrap(), version);
         assert_eq!(seen, [("a.longer.host".to_owned(), 102)], "{key:?} {version}");
     }
 }
 
 fn unchanged(key: ApiKey, version: i16, encode: impl Fn(&mut Writer) -> Result<(), EncodeError>) {
-    let asked = Asked { key: key as i16, version, correlation_id: 9 };
-    let frame = framed(&InFlight { key, version, correlation_id: 9 }, encode).unwrap();
+    let request = InFlight { key, version, correlation_id: 9 };
+    let frame = framed(&request, encode).unwrap();
     let mut nobody = |id: i32, _: &str, _: i32| panic!("{key:?}: broker {id}");
-    let got = rewritten(key, &asked, &frame[4..], &mut nobody).unwrap();
+    let got = rewritten(&request, &frame[4..], &mut nobody).unwrap();
     assert!(got.is_none_or(|got| got == frame), "{key:?} {version}");
 }
 
@@ -115,11 +114,10 @@ fn versions_that_the_gateway_cannot_read_are_not_offered() {
     let row = |key, min_version, max_version| ApiVersion { api_key: key, min_version, max_version };
     let answer = |error_code, api_keys| ApiVersionsResponse { error_code, api_keys, ..Default::default() };
     let lowered = |version: i16, said: i16, answer: &ApiVersionsResponse<'_>| {
-        let asked = Asked { key: 18, version, correlation_id: 9 };
         let request = InFlight { key: ApiKey::ApiVersions, version, correlation_id: 9 };
         let frame = framed(&request, |w| answer.encode(w, said)).unwrap();
         let mut nobody = |_: i32, _: &str, _: i32| panic!("there are no brokers in it");
-        let got = rewritten(ApiKey::ApiVersions, &asked, &frame[4..], &mut nobody).unwrap();
+        let got = rewritten(&request, &frame[4..], &mut nobody).unwrap();
         got.map(|got| {
             let answer = ApiVersionsResponse::decode(&mut Reader::new(&got[8..]), said).unwrap();
             answer.api_keys.iter().map(|row| (row.api_key, row.min_version, row.max_version)).collect::<Vec<_>>()

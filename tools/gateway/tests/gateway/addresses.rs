@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 #[test]
 fn every_broker_has_an_address_of_its_own_and_keeps_it() {
     let peers = Peers::default();
-    let start = |id| Plan { peers: peers.clone(), ..Plan::new(id) }.start();
+    let start = |id| peers.plan(id).start();
     let brokers = [start(1), start(2), start(3)];
     let gateway = gateway(&brokers.each_ref());
     let (_, named) = Client::to(gateway.address()).cluster();
@@ -33,10 +33,10 @@ fn every_broker_has_an_address_of_its_own_and_keeps_it() {
 #[test]
 fn a_broker_that_moves_keeps_its_address_at_the_gateway() {
     let peers = Peers::default();
-    let start = |id| Plan { peers: peers.clone(), ..Plan::new(id) }.start();
+    let start = |id| peers.plan(id).start();
     let (first, second) = (start(1), start(2));
     // Both fingerprints would be needed for a new certificate; on this machine none is.
-    let gateway = crate::started(&format!("quic://{}", first.address)).unwrap();
+    let gateway = crate::started(&first.url()).unwrap();
     let (_, named) = Client::to(gateway.address()).cluster();
     assert_eq!(Client::to(named[1].1).cluster().0, 2);
     drop(second);
@@ -49,31 +49,30 @@ fn a_broker_that_moves_keeps_its_address_at_the_gateway() {
 #[test]
 fn a_moved_broker_is_found_without_a_bootstrap_once_the_upstream_serves_metadata() {
     let peers = Peers::default();
-    let plan = |id| Plan { peers: peers.clone(), ..Plan::new(id) };
     let rejected = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&rejected);
-    let first = plan(1).answering(move |request| {
+    let first = peers.plan(1).answering(move |request| {
         let is_gateway = request.frame[10..].starts_with(b"ringlog-gateway");
         (is_gateway && request.is::<MetadataRequest<'_>>()).then(|| {
             count.fetch_add(1, Ordering::Relaxed);
             Reply::Reset
         })
     });
-    let (first, second) = (first.start(), plan(2).start());
-    let gateway = crate::started(&format!("quic://{}", first.address)).unwrap();
+    let (first, second) = (first.start(), peers.plan(2).start());
+    let gateway = crate::started(&first.url()).unwrap();
     let mut client = Client::to(gateway.address());
     let port = client.cluster().1[1].1;
 
     let unavailable = Plan { port: second.address.port(), alpn: b"other", ..Plan::new(2) };
     drop(second);
-    let (_unavailable, _moved) = (unavailable.start(), plan(2).start());
+    let (_unavailable, _moved) = (unavailable.start(), peers.plan(2).start());
     for _ in 0..5 {
         let _ = Client::to(port).end();
     }
     // The request at startup may overlap the first client's.
     assert!((1..=2).contains(&rejected.load(Ordering::Relaxed)));
 
-    let restarted = Plan { port: first.address.port(), ..plan(1) };
+    let restarted = Plan { port: first.address.port(), ..peers.plan(1) };
     drop(first);
     let _restarted = restarted.start();
     client.end().unwrap();

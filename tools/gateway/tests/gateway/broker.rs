@@ -9,10 +9,9 @@ use protocol::messages::{
 use protocol::{ApiKey, EncodeError, Reader, RequestHeader, ResponseHeader, Writer};
 use quinn::AckFrequencyConfig;
 use quinn::crypto::rustls::QuicServerConfig;
-use quinn::{
-    Connection, Endpoint, EndpointConfig, RecvStream, SendStream, ServerConfig, TokioRuntime, TransportConfig,
-};
+use quinn::{Endpoint, EndpointConfig, Incoming, RecvStream, SendStream, ServerConfig, TokioRuntime, TransportConfig};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use std::error::Error;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -68,6 +67,11 @@ type Answer = Arc<dyn Fn(&Request) -> Option<Reply> + Send + Sync>;
 pub(crate) struct Peers(Arc<Mutex<Vec<(i32, SocketAddr)>>>);
 
 impl Peers {
+    /// A broker of this cluster.
+    pub(crate) fn plan(&self, id: i32) -> Plan {
+        Plan { peers: self.clone(), ..Plan::new(id) }
+    }
+
     fn put(&self, id: i32, address: SocketAddr) {
         let mut peers = self.0.lock().unwrap();
         peers.retain(|peer| peer.0 != id);
@@ -127,7 +131,7 @@ impl Plan {
                 let endpoint =
                     Endpoint::new(EndpointConfig::default(), Some(config), socket, Arc::new(TokioRuntime)).unwrap();
                 tokio::select! {
-                    () = serve(&endpoint, &self) => {}
+                    () = serve(&endpoint, Arc::new(self)) => {}
                     _ = stopped => {}
                 }
                 endpoint.close(5u32.into(), b"going away");
@@ -148,12 +152,20 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// Its address and what it is known by.
-    pub(crate) fn pinned(&self) -> String {
+    pub(crate) fn url(&self) -> String {
+        format!("quic://{}", self.address)
+    }
+
+    pub(crate) fn fingerprint(&self) -> String {
         let suite = rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256.tls13().unwrap();
         let hash = suite.common.hash_provider.hash(&self.certificate);
         let digits: String = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-        format!("quic://{}#sha256:{digits}", self.address)
+        format!("sha256:{digits}")
+    }
+
+    /// Its address and what it is known by.
+    pub(crate) fn pinned(&self) -> String {
+        format!("{}#{}", self.url(), self.fingerprint())
     }
 }
 
@@ -183,34 +195,21 @@ fn config(plan: &Plan, certificate: CertificateDer<'static>, key: Vec<u8>) -> Se
     config
 }
 
-async fn serve(endpoint: &Endpoint, plan: &Plan) {
+async fn serve(endpoint: &Endpoint, plan: Arc<Plan>) {
     while let Some(incoming) = endpoint.accept().await {
-        let answer = Arc::clone(&plan.answer);
-        let (id, cluster_id, peers) = (plan.id, plan.cluster_id, plan.peers.clone());
-        tokio::spawn(async move {
-            let Ok(connection) = incoming.await else { return };
-            streams(connection, id, cluster_id, peers, answer).await;
-        });
+        tokio::spawn(streams(incoming, Arc::clone(&plan)));
     }
 }
 
-async fn streams(connection: Connection, id: i32, cluster_id: Option<&'static str>, peers: Peers, answer: Answer) {
+async fn streams(incoming: Incoming, plan: Arc<Plan>) {
+    let Ok(connection) = incoming.await else { return };
     while let Ok((send, recv)) = connection.accept_bi().await {
-        let (answer, peers) = (Arc::clone(&answer), peers.clone());
-        tokio::spawn(async move {
-            // An error is the client's end.
-            let _ =
-                wire(send, recv, |request| answer(request).unwrap_or_else(|| usual(request, id, cluster_id, &peers)))
-                    .await;
-        });
+        // An error is the client's end.
+        tokio::spawn(wire(send, recv, Arc::clone(&plan)));
     }
 }
 
-async fn wire(
-    mut send: SendStream,
-    mut recv: RecvStream,
-    answer: impl Fn(&Request) -> Reply,
-) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+async fn wire(mut send: SendStream, mut recv: RecvStream, plan: Arc<Plan>) -> Result<(), Box<dyn Error + Send + Sync>> {
     loop {
         let mut len = [0; 4];
         if recv.read_exact(&mut len).await.is_err() {
@@ -218,7 +217,8 @@ async fn wire(
         }
         let mut frame = vec![0; u32::from_be_bytes(len) as usize];
         recv.read_exact(&mut frame).await?;
-        match answer(&Request::new(frame)) {
+        let request = Request::new(frame);
+        match (plan.answer)(&request).unwrap_or_else(|| usual(&request, &plan)) {
             Reply::Frame(bytes) => send.write_chunk(Bytes::from(bytes)).await?,
             Reply::Nothing => {}
             Reply::Reset => return Ok(send.reset(3u32.into())?),
@@ -232,19 +232,19 @@ async fn wire(
 }
 
 /// What every broker can say.
-fn usual(request: &Request, id: i32, cluster_id: Option<&'static str>, peers: &Peers) -> Reply {
+fn usual(request: &Request, plan: &Plan) -> Reply {
     if request.is::<MetadataRequest<'_>>() {
-        let brokers = peers.list().into_iter().map(|(node_id, address)| MetadataResponseBroker {
+        let brokers = plan.peers.list().into_iter().map(|(node_id, address)| MetadataResponseBroker {
             node_id,
             host: address.ip().to_string().into(),
             port: address.port().into(),
             rack: None,
         });
         // The controller is whoever answers, so that clients of a test see whom they have reached.
-        let answer = MetadataResponse { brokers: brokers.collect(), controller_id: id, ..Default::default() };
+        let answer = MetadataResponse { brokers: brokers.collect(), controller_id: plan.id, ..Default::default() };
         request.answer(|w, version| answer.encode(w, version))
     } else if request.is::<ApiVersionsRequest<'_>>() {
-        let supported_features = cluster_id.map(protocol::cluster_probe::encode).into_iter().collect();
+        let supported_features = plan.cluster_id.map(protocol::cluster_probe::encode).into_iter().collect();
         request.answer(|w, version| ApiVersionsResponse { supported_features, ..Default::default() }.encode(w, version))
     } else if request.is::<HeartbeatRequest<'_>>() {
         request.answer(|w, version| HeartbeatResponse::default().encode(w, version))

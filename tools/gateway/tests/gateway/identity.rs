@@ -8,7 +8,7 @@ use transport_quic::tls::Policy;
 
 fn east() -> [Broker; 2] {
     let peers = Peers::default();
-    [1, 2].map(|id| Plan { peers: peers.clone(), ..Plan::new(id) }.start())
+    [1, 2].map(|id| peers.plan(id).start())
 }
 
 /// Broker 7 of the cluster "west" takes over the address.
@@ -20,7 +20,7 @@ pub(crate) fn replace(old: Broker) -> Broker {
 
 fn restricted(broker: &Broker, ids: &[&str]) -> Gateway {
     log::keep();
-    let settings = Settings::new(gateway::parse_list(&format!("quic://{}", broker.address)).unwrap());
+    let settings = Settings::new(gateway::parse_list(&broker.url()).unwrap());
     let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
     Gateway::start_for_clusters(settings, Policy::default(), None, &ids).unwrap()
 }

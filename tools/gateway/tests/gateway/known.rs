@@ -10,19 +10,19 @@ use transport_quic::tls::{Stores, Trusted};
 #[test]
 fn another_certificate_is_refused_with_both_fingerprints() {
     let (meant, other) = (Plan::new(1).start(), Plan::new(2).start());
-    let (_, hash) = meant.pinned().split_once('#').map(|(a, b)| (a.to_owned(), b.to_owned())).unwrap();
+    let hash = meant.fingerprint();
     let gateway = started(&format!("quic://{}#{hash}", other.address)).unwrap();
     let mut client = Client::to(gateway.address());
     client.end().unwrap();
-    let lines = log::wait_for(&format!("quic://{}", other.address), 1);
-    let (_, got) = other.pinned().split_once('#').map(|(a, b)| (a.to_owned(), b.to_owned())).unwrap();
+    let lines = log::wait_for(&other.url(), 1);
+    let got = other.fingerprint();
     assert!(lines[0].contains(&format!("its certificate is {got}, expected {hash}")), "{lines:?}");
 }
 
 #[test]
 fn a_broker_whose_fingerprint_is_not_listed_is_refused_with_advice() {
     let peers = Peers::default();
-    let brokers = [1, 2].map(|id| Plan { peers: peers.clone(), ..Plan::new(id) }.start());
+    let brokers = [1, 2].map(|id| peers.plan(id).start());
     let gateway = crate::gateway(&[&brokers[0]]);
     let (_, unlisted) = Client::to(gateway.address()).cluster().1[1];
     Client::to(unlisted).end().unwrap();
@@ -35,7 +35,7 @@ fn an_authority_answers_for_names() {
     log::keep();
     for (name, is_meant) in [("127.0.0.1", true), ("broker.example", false)] {
         let broker = Plan { name, ..Plan::new(1) }.start();
-        let upstream = gateway::parse_list(&format!("quic://{}", broker.address)).unwrap();
+        let upstream = gateway::parse_list(&broker.url()).unwrap();
         let stores = Stores { identity: None, trusted: Some(Trusted::from_pem(broker.pem.as_bytes()).unwrap()) };
         let gateway =
             Gateway::start(Settings { listen: "localhost:0".parse().unwrap(), stores, ..Settings::new(upstream) })
@@ -47,7 +47,7 @@ fn an_authority_answers_for_names() {
             assert_eq!(answer.read().brokers[0].host, "localhost");
         } else {
             client.end().unwrap();
-            let lines = log::wait_for(&format!("quic://{}", broker.address), 1);
+            let lines = log::wait_for(&broker.url(), 1);
             assert!(lines[0].contains("not valid for name"), "{lines:?}");
         }
     }
@@ -58,6 +58,6 @@ fn what_speaks_something_else_is_named() {
     let broker = Plan { alpn: b"h3", ..Plan::new(1) }.start();
     let gateway = crate::gateway(&[&broker]);
     Client::to(gateway.address()).end().unwrap();
-    let lines = log::wait_for(&format!("quic://{}", broker.address), 1);
+    let lines = log::wait_for(&broker.url(), 1);
     assert!(lines[0].contains("does not speak Kafka over QUIC"), "{lines:?}");
 }

@@ -27,11 +27,7 @@ impl Host {
         Host { state: tempfile::tempdir().unwrap(), ip }
     }
 
-    fn start(&self, port: u16, broker: &Broker) -> Result<Gateway, StartError> {
-        self.start_to(port, &format!("quic://{}", broker.address))
-    }
-
-    fn start_to(&self, port: u16, upstream: &str) -> Result<Gateway, StartError> {
+    fn start(&self, port: u16, upstream: &str) -> Result<Gateway, StartError> {
         let upstream = gateway::parse_list(upstream)?;
         let settings = Settings { listen: format!("{}:{port}", self.ip).parse().unwrap(), ..Settings::new(upstream) };
         Gateway::start_with_state(settings, Policy::default(), Some(self.state.path()))
@@ -41,8 +37,7 @@ impl Host {
 /// Brokers 1 and 2. Like brokers with SASL, they refuse the gateway's own Metadata request, which has version 1.
 fn cluster() -> [Broker; 2] {
     let peers = Peers::default();
-    let plan = |id| Plan { peers: peers.clone(), ..Plan::new(id) };
-    [1, 2].map(|id| plan(id).answering(|request| (request.version == 1).then_some(Reply::Reset)).start())
+    [1, 2].map(|id| peers.plan(id).answering(|request| (request.version == 1).then_some(Reply::Reset)).start())
 }
 
 fn bootstrap(gateway: &Gateway) -> Vec<(i32, SocketAddr)> {
@@ -59,7 +54,7 @@ fn check_ports(known: &[(i32, SocketAddr)]) {
 #[test]
 fn neighbours_reopen_their_own_ports_in_any_order() {
     let (host, clusters) = (Host::new(), [cluster(), cluster()]);
-    let start = |index: usize| host.start(PORT + index as u16, &clusters[index][0]).unwrap();
+    let start = |index: usize| host.start(PORT + index as u16, &clusters[index][0].url()).unwrap();
     let known = [0, 1].map(start).each_ref().map(bootstrap);
     let _restarted = [1, 0].map(|index| (start(index), check_ports(&known[index])));
 }
@@ -67,18 +62,18 @@ fn neighbours_reopen_their_own_ports_in_any_order() {
 #[test]
 fn a_new_gateway_avoids_the_ports_of_a_stopped_one() {
     let (host, old, new) = (Host::new(), cluster(), cluster());
-    let known = bootstrap(&host.start(PORT + 2, &old[0]).unwrap());
-    let newcomer = host.start(PORT, &new[0]).unwrap();
+    let known = bootstrap(&host.start(PORT + 2, &old[0].url()).unwrap());
+    let newcomer = host.start(PORT, &new[0].url()).unwrap();
     assert_eq!(bootstrap(&newcomer).iter().map(|(_, address)| address.port() - PORT).collect::<Vec<_>>(), [3, 6]);
-    let _restarted = host.start(PORT + 2, &old[0]).unwrap();
+    let _restarted = host.start(PORT + 2, &old[0].url()).unwrap();
     check_ports(&known);
 }
 
 #[test]
 fn another_upstream_does_not_reopen_ports_to_the_old_cluster() {
     let (host, old, new) = (Host::new(), cluster(), cluster());
-    let known = bootstrap(&host.start(PORT, &old[0]).unwrap());
-    let gateway = host.start(PORT, &new[0]).unwrap();
+    let known = bootstrap(&host.start(PORT, &old[0].url()).unwrap());
+    let gateway = host.start(PORT, &new[0].url()).unwrap();
     assert!(TcpStream::connect(known[0].1).is_err());
     assert_eq!(bootstrap(&gateway), known);
     assert_eq!(gateway.broker_at(known[1].1.port()).unwrap().port, new[1].address.port());
@@ -88,9 +83,9 @@ fn another_upstream_does_not_reopen_ports_to_the_old_cluster() {
 fn reopened_ports_lead_only_to_the_recorded_cluster() {
     let (host, [first, second]) = (Host::new(), cluster());
     let upstream = format!("quic://{},quic://{}", first.address, second.address);
-    let known = bootstrap(&host.start_to(PORT, &upstream).unwrap());
+    let known = bootstrap(&host.start(PORT, &upstream).unwrap());
     let _stranger = crate::identity::replace(first);
-    let _restarted = host.start_to(PORT, &upstream).unwrap();
+    let _restarted = host.start(PORT, &upstream).unwrap();
     assert_eq!([0, 1].map(|index| Client::to(known[index].1).is_served()), [false, true]);
 }
 
@@ -98,7 +93,7 @@ fn reopened_ports_lead_only_to_the_recorded_cluster() {
 fn a_port_is_not_moved_unless_that_can_be_recorded() {
     let (host, brokers) = (Host::new(), cluster());
     let _taken = TcpListener::bind((host.ip, PORT + 3)).unwrap();
-    let gateway = host.start(PORT, &brokers[0]).unwrap();
+    let gateway = host.start(PORT, &brokers[0].url()).unwrap();
     host.state.close().unwrap();
     let mut client = Client::to(gateway.address());
     client.send(&protocol::messages::MetadataRequest::default(), 9);
@@ -111,6 +106,6 @@ fn a_corrupt_state_file_is_named() {
     let host = Host::new();
     let file = host.state.path().join(format!("{}:{PORT}.ports", host.ip));
     std::fs::write(&file, "upstream quic://a:1\nbroker 1\n").unwrap();
-    let error = host.start(PORT, &Plan::new(1).start()).unwrap_err().to_string();
+    let error = host.start(PORT, &Plan::new(1).start().url()).unwrap_err().to_string();
     assert!(error.contains(&format!("{}: the file is corrupt", file.display())), "{error}");
 }

@@ -4,15 +4,13 @@
 
 use crate::Outcome;
 use cli::progress::{Progress, Signs};
-use engine::io::posix::PosixDriver;
 use engine::log::{Advice, Finding, TopicSeal, Verified, accept_loss, log_of_folder, verify};
-use engine::shard::Io;
 use node_storage::data_dir;
 use node_storage::log_dirs;
 use node_storage::member::MEMBER;
 use node_storage::metadata_log;
 use node_storage::quorum_log::FLUSHED;
-use node_storage::stopped::{inspect_member, metadata, missing_folders};
+use node_storage::stopped::{self, inspect_member, metadata, missing_folders};
 use node_storage::sys;
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
@@ -45,12 +43,9 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
     let begin = Instant::now();
     let signs = if io::stderr().is_terminal() { Signs::Terminal } else { Signs::None };
     let progress = Progress::begin(signs, format!("reading every byte of {}", dir.display()));
-    let driver = PosixDriver::new().map_err(|error| error.to_string())?;
-    let (io, path) = (Io::new(Box::new(driver)), dir.to_owned());
-    let task_io = io.clone();
-    let (verified, of_metadata) = io
-        .block_on(async move { (verify(&task_io, &path).await, metadata_log::verify(&task_io, &path).await) }, |_| {});
-    io.abandon_tasks();
+    let path = dir.to_owned();
+    let read = stopped::run(async move |io| Ok((verify(io, &path).await, metadata_log::verify(io, &path).await)));
+    let (verified, of_metadata) = read.map_err(|error| error.to_string())?;
     let mut verified = verified.map_err(|error| format!("cannot be listed: {error}"))?;
     // `accept-loss` is no way on for these.
     let is_metadata =
@@ -66,20 +61,14 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
         verified.findings.retain(|finding| !finding.file.starts_with(&log));
         verified.unreadable &= verified.findings.iter().any(|finding| finding.advice == Advice::CheckDevice);
     }
+    let whole_file = |file, what, advice| Finding { file, position: 0, offsets: None, what, advice };
     if !is_member {
         verified.findings.extend(of_metadata);
     } else {
         match inspect_member(dir) {
             Ok(inspected) => verified.findings.extend(inspected.findings()),
             Err(error) => {
-                let what = format!("cannot be read: {error}");
-                verified.findings.push(Finding {
-                    file: log,
-                    position: 0,
-                    offsets: None,
-                    what,
-                    advice: Advice::CheckDevice,
-                });
+                verified.findings.push(whole_file(log, format!("cannot be read: {error}"), Advice::CheckDevice));
                 verified.unreadable = true;
             }
         }
@@ -87,13 +76,8 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
     verified.findings.extend(missing_folders(dir, &verified.unclaimed));
     let orphans = data_dir::orphans(dir).map_err(|error| format!("cannot be listed: {error}"))?;
     if let Some(log) = orphans.first() {
-        verified.findings.push(Finding {
-            file: dir.join(".ringlog"),
-            position: 0,
-            offsets: None,
-            what: format!("missing, and {log} was written by ringlog: what was acknowledged is in it"),
-            advice: Advice::RestoreFile,
-        });
+        let what = format!("missing, and {log} was written by ringlog: what was acknowledged is in it");
+        verified.findings.push(whole_file(dir.join(".ringlog"), what, Advice::RestoreFile));
     }
     drop(progress);
     // A reader that has seen enough, such as head, is no failure.
@@ -132,10 +116,8 @@ fn accept_one(folder: &Path) -> Result<(), String> {
     let sealed = sealed.and_then(|file| TopicSeal::from_file(&file).ok().flatten()).map(|seal| seal.topic_id());
     let listed = || metadata(data)?.topic(topic).map(|topic| topic.id.0);
     let uid = sealed.or_else(listed).ok_or("the metadata knows no such partition")?;
-    let io = Io::new(Box::new(PosixDriver::new().map_err(|error| error.to_string())?));
-    let (task_io, path) = (io.clone(), folder.clone());
-    let given_up = io.block_on(async move { accept_loss(&task_io, &path, uid, partition).await }, |_| {});
-    io.abandon_tasks();
+    let path = folder.clone();
+    let given_up = stopped::run(async move |io| accept_loss(io, &path, uid, partition).await);
     let given_up = given_up.map_err(|error| error.to_string())?;
     let mut out = io::stdout().lock();
     if given_up.is_empty() {

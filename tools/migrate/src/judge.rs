@@ -24,6 +24,11 @@ fn named(names: impl IntoIterator<Item = String>) -> Option<String> {
     (!names.is_empty()).then(|| names[..names.len().min(NAMES_MAX)].join(", ") + &more)
 }
 
+/// The topics that match, for a message.
+fn named_topics(survey: &Survey, matches: impl Fn(&Topic) -> bool) -> Option<String> {
+    named(survey.topics.iter().filter(|topic| matches(topic)).map(|topic| topic.name.clone()))
+}
+
 fn partitions(survey: &Survey) -> impl Iterator<Item = (&Topic, &Partition)> {
     survey.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
 }
@@ -51,7 +56,7 @@ pub(super) fn blockers(survey: &Survey, inventory: &Inventory, to: Program) -> V
 
 /// The topics for which a Ringlog does not wait for the disk.
 pub(super) fn lazy(survey: &Survey) -> Option<String> {
-    named(survey.topics.iter().filter(|topic| topic.is_lazy).map(|topic| topic.name.clone()))
+    named_topics(survey, |topic| topic.is_lazy)
 }
 
 fn of_versions(survey: &Survey) -> Vec<Failure> {
@@ -81,10 +86,10 @@ fn of_versions(survey: &Survey) -> Vec<Failure> {
 }
 
 fn of_tiers(survey: &Survey) -> Vec<Failure> {
-    let is_tiered = |topic: &&Topic| {
+    let is_tiered = |topic: &Topic| {
         topic.own.get("remote.storage.enable").is_some_and(|word| word.trim().eq_ignore_ascii_case("true"))
     };
-    let tiered = named(survey.topics.iter().filter(is_tiered).map(|topic| topic.name.clone())).map(|topics| {
+    let tiered = named_topics(survey, is_tiered).map(|topics| {
         Failure::failed(format!("these topics have records in tiered storage, which Ringlog does not read: {topics}"))
             .hint("`ringlog mirror` copies them whole. remote.storage.enable=false with remote.log.delete.on.disable=true DELETES those records")
     });
@@ -134,16 +139,12 @@ fn of_own_level(survey: &Survey) -> Option<Failure> {
 /// What was begun here and Kafka does not know.
 fn of_ours(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
     let with = |key: &&str| {
-        let topics =
-            named(survey.topics.iter().filter(|topic| topic.own.contains_key(*key)).map(|topic| topic.name.clone()))?;
-        Some(Failure::failed(format!("Kafka does not know {key}, which these topics have: {topics}")).hint(
-            match *key {
-                "mirror.source" => "end the mirror with `ringlog mirror cutover`".to_owned(),
-                _ => {
-                    format!("kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic NAME --delete-config {key}")
-                }
-            },
-        ))
+        let topics = named_topics(survey, |topic| topic.own.contains_key(*key))?;
+        let hint = match *key {
+            "mirror.source" => "end the mirror with `ringlog mirror cutover`".to_owned(),
+            _ => format!("kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic NAME --delete-config {key}"),
+        };
+        Some(Failure::failed(format!("Kafka does not know {key}, which these topics have: {topics}")).hint(hint))
     };
     let is_region =
         inventory.settings.values().any(|settings| settings.get("region.role").is_some_and(|role| !role.is_empty()));
@@ -224,13 +225,10 @@ pub(super) fn order(survey: &Survey, to: Program) -> Vec<i32> {
 
 /// How many partitions have only Kafkas in sync, both kinds, and only Ringlogs.
 pub(super) fn mixtures(survey: &Survey) -> [usize; 3] {
+    let is_ringlog = |id: &&i32| survey.nodes.get(id).and_then(Node::program) == Some(Program::Ringlog);
     let mut counts = [0; 3];
     for (_, partition) in partitions(survey) {
-        let ours = partition
-            .isr
-            .iter()
-            .filter(|id| survey.nodes.get(id).and_then(Node::program) == Some(Program::Ringlog))
-            .count();
+        let ours = partition.isr.iter().filter(is_ringlog).count();
         counts[usize::from(ours > 0) + usize::from(ours > 0 && ours == partition.isr.len())] += 1;
     }
     counts

@@ -154,17 +154,13 @@ impl Local {
     fn ringlog(&self) -> Result<Command, Failure> {
         let failed = |error| Failure::failed(format!("this program cannot be started: {error}"));
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
-        let (folder, me) =
-            (fs::metadata(&self.facts.log_dirs[0]).map_err(failed)?, fs::metadata("/proc/self").map_err(failed)?.uid());
+        let dir = &self.facts.log_dirs[0];
+        let (folder, me) = (fs::metadata(dir).map_err(failed)?, fs::metadata("/proc/self").map_err(failed)?.uid());
         if me == 0 && folder.uid() != 0 {
             command.uid(folder.uid()).gid(folder.gid());
         } else if me != folder.uid() {
-            return Err(Failure::failed(format!(
-                "{} belongs to user {}",
-                self.facts.log_dirs[0].display(),
-                folder.uid()
-            ))
-            .hint("run this as that user, or as root"));
+            return Err(Failure::failed(format!("{} belongs to user {}", dir.display(), folder.uid()))
+                .hint("run this as that user, or as root"));
         }
         command.stdin(Stdio::null());
         Ok(command)

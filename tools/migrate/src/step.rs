@@ -121,17 +121,13 @@ pub fn replace(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> Out
         // It is down, and its folders change hands. If no broker answers, the cluster may be waiting for this very node.
         let blockers = connected(&mut surveyor, args, &local, io).and_then(|surveyor| {
             let survey = surveyor.survey()?;
-            Ok([
-                Vec::from_iter(local.misfit(&survey).err()),
-                judge::blockers(&survey, &surveyor.inventory(&survey)?, to),
-            ]
-            .concat())
+            let blockers = judge::blockers(&survey, &surveyor.inventory(&survey)?, to);
+            Ok(Vec::from_iter(local.misfit(&survey).err().into_iter().chain(blockers)))
         });
-        failure::all(
-            blockers
-                .inspect_err(|failure| io.notice(format!("cannot check for blockers: {failure}")))
-                .unwrap_or_default(),
-        )?;
+        match blockers {
+            Ok(blockers) => failure::all(blockers)?,
+            Err(failure) => io.notice(format!("cannot check for blockers: {failure}")),
+        }
     }
     let mut child = None;
     if local.holder()?.is_none() {
@@ -155,14 +151,8 @@ pub fn replace(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> Out
             (None, log) => {
                 let (path, log) = log.map_or_else(|| local.open_log(), Ok)?;
                 let started = local.start(&log).map_err(way_out)?;
-                say(
-                    io,
-                    format_args!(
-                        "node {id}: starting Ringlog as process {}, with its log in {}",
-                        started.id(),
-                        path.display()
-                    ),
-                );
+                let (pid, file) = (started.id(), path.display());
+                say(io, format_args!("node {id}: starting Ringlog as process {pid}, with its log in {file}"));
                 child = Some((started, path));
             }
         }
@@ -177,14 +167,8 @@ pub fn replace(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> Out
         Ok(count) => say(io, format_args!("node {id}: leads {} again", counted(count as u64, "partition"))),
         Err(error) => io.notice(format!("node {id} regains its leaderships later: {error}")),
     }
-    say(
-        io,
-        format_args!(
-            "Node {id} runs {to} and is in sync, after {:.0} s. {}",
-            begun.elapsed().as_secs_f64(),
-            show::next(&survey, to)
-        ),
-    );
+    let (seconds, next) = (begun.elapsed().as_secs_f64(), show::next(&survey, to));
+    say(io, format_args!("Node {id} runs {to} and is in sync, after {seconds:.0} s. {next}"));
     Ok(())
 }
 

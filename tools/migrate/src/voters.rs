@@ -103,15 +103,8 @@ mod tests {
             let (program, finalized) =
                 (if id < 4 { Program::Kafka } else { Program::Ringlog }, [(KRAFT_VERSION.to_owned(), 1)].into());
             let hello = Some(Hello { program, is_joining: false, supported: Default::default(), finalized });
-            (
-                id,
-                Node {
-                    controller: Some((String::new(), Address::new("h", 1))),
-                    votes: id < 4,
-                    hello,
-                    ..Node::default()
-                },
-            )
+            let controller = Some((String::new(), Address::new("h", 1)));
+            (id, Node { controller, votes: id < 4, hello, ..Node::default() })
         };
         let too_few = Survey { nodes: (1..=5).map(node).collect(), ..Survey::default() };
         assert!(next(&too_few, Program::Ringlog, false).is_err());

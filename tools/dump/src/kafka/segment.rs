@@ -1,12 +1,12 @@
 //! Batches and records of a segment, or of a snapshot of Kafka's metadata.
 
 use super::findings::{Findings, Kind};
-use super::{DumpLogArgs, decode, json};
+use super::{DumpLogArgs, json};
 use protocol::batch::layout::HEADER_LEN;
 use protocol::batch::message_set::front_of_stored;
 use protocol::batch::{BatchView, ControlRecord, EndTxnMarker, Limits, Record, TimestampType};
 use protocol::messages::shapes::QUORUM_RECORDS;
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -33,16 +33,7 @@ pub(super) fn show(
 ) -> io::Result<Option<String>> {
     let segment = File::open(path)?;
     let (mut window, mut position, mut left) = (Vec::new(), 0_u64, args.max_bytes.unwrap_or(u64::MAX));
-    let mut printer = Printer {
-        args,
-        path,
-        prints_data: args.prints_data(),
-        decoder: args.decoder(),
-        findings,
-        offset_before: -1,
-        bad: None,
-        out,
-    };
+    let mut printer = Printer { args, path, findings, offset_before: -1, bad: None, out };
     // Behind the last batch: its bytes, and whether all are zeros.
     let (mut behind, mut is_clear) = (0, true);
     loop {
@@ -83,8 +74,6 @@ pub(super) fn show(
 struct Printer<'a, W> {
     args: &'a DumpLogArgs,
     path: &'a Path,
-    prints_data: bool,
-    decoder: decode::Decoder,
     findings: &'a mut Findings,
     /// That of the last record.
     offset_before: i64,
@@ -133,30 +122,25 @@ impl<W: Write> Printer<'_, W> {
             batch.crc(),
             batch.check_crc().is_ok(),
         )?;
-        if !self.args.deep_iteration && !self.prints_data {
+        if !self.args.deep_iteration && !self.args.prints_data() {
             return Ok(());
         }
         let records = match batch.records(&Limits::default()) {
             Ok(records) => records,
-            Err(error) => {
-                self.unreadable(position);
-                return writeln!(self.out, "| {error}");
-            }
+            Err(error) => return self.unreadable(position, error),
         };
         for record in records.iter() {
             match record {
                 Ok(record) => self.record(batch, &record)?,
-                Err(error) => {
-                    self.unreadable(position);
-                    return writeln!(self.out, "| {error}");
-                }
+                Err(error) => return self.unreadable(position, error),
             }
         }
         Ok(())
     }
 
-    fn unreadable(&mut self, position: u64) {
+    fn unreadable(&mut self, position: u64, error: impl Display) -> io::Result<()> {
         self.bad.get_or_insert_with(|| format!("the records of the batch at {position} cannot be read"));
+        writeln!(self.out, "| {error}")
     }
 
     fn record(&mut self, batch: &BatchView<'_>, record: &Record<'_>) -> io::Result<()> {
@@ -165,8 +149,8 @@ impl<W: Write> Printer<'_, W> {
         }
         self.offset_before = record.offset;
         let mut line = if self.args.skip_record_metadata { String::new() } else { metadata(batch, record) };
-        if self.prints_data && !batch.is_control() {
-            let (key, payload) = self.decoder.parse(record);
+        if self.args.prints_data() && !batch.is_control() {
+            let (key, payload) = self.args.decoder().parse(record);
             for (name, text) in [("key", key), ("payload", payload)] {
                 if let Some(text) = text {
                     let begin = if line.is_empty() { "|" } else { "" };

@@ -10,13 +10,13 @@ use broker::BrokerSettings;
 use broker::config::Values;
 use broker::metadata::quorum::QuorumState;
 use dump::Outcome;
-use engine::io::posix::PosixDriver;
 use engine::shard::Io;
 use node_storage::data_dir::{self, DataDirError};
 use node_storage::identity;
 use node_storage::log_dirs::{LogDirsError, Places};
 use node_storage::member::MEMBER;
 use node_storage::metadata_log::{has_kafkas, released};
+use node_storage::stopped;
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
 use std::fmt::Display;
@@ -101,20 +101,16 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
     } else {
         None
     };
-    let driver = PosixDriver::new().map_err(Trouble::unusable)?;
-    let io = Io::new(Box::new(driver));
-    let task_io = io.clone();
-    let task = async move {
-        match &job {
-            Some(job) if is_member => member::go_through(&task_io, job, target.voters.is_some(), dry_run, &shown).await,
-            Some(job) => go_through(&task_io, job, dry_run, &shown).await,
-            None => leave(&task_io, &dirs, dry_run, &shown).await,
-        }
-    };
-    let ended = io.block_on(task, |_| {});
-    io.abandon_tasks();
+    let has_file = target.voters.is_some();
+    let ended = stopped::run(async move |io| {
+        Ok(match &job {
+            Some(job) if is_member => member::go_through(io, job, has_file, dry_run, &shown).await,
+            Some(job) => go_through(io, job, dry_run, &shown).await,
+            None => leave(io, &dirs, dry_run, &shown).await,
+        })
+    });
     drop(places);
-    match ended? {
+    match ended.map_err(Trouble::unusable)?? {
         None => say("Nothing was changed."),
         Some(done) => {
             tell(&done);

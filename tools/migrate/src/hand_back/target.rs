@@ -20,7 +20,7 @@ const STATICS: [&str; 5] = [
 ];
 
 /// What to hand back to whom.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Target {
     /// The folders of `log.dirs`.
     pub dirs: Vec<PathBuf>,
@@ -58,13 +58,7 @@ impl Target {
                     Err(format!("{} is a file: name it alone, or log directories without a file", file.display()))
                 }
                 Some(missing) => Err(format!("{} does not exist", missing.display())),
-                None => Ok(Target {
-                    dirs: dirs.to_vec(),
-                    metadata_dir: None,
-                    node_id: None,
-                    statics: BTreeMap::new(),
-                    voters: None,
-                }),
+                None => Ok(Target { dirs: dirs.to_vec(), ..Target::default() }),
             },
         }
     }
@@ -188,11 +182,9 @@ impl<'a> File<'a> {
                 let (name, others) =
                     (name.unwrap_or("CONTROLLER"), self.get("listeners").unwrap_or("PLAINTEXT://:9092"));
                 lines.push(format!("listeners={others},{name}://localhost:{CONTROLLER_PORT}"));
-                if self.get("listener.security.protocol.map").is_some_and(|map| !map.contains(&format!("{name}:"))) {
-                    lines.push(format!(
-                        "listener.security.protocol.map={},{name}:PLAINTEXT",
-                        self.get("listener.security.protocol.map").unwrap_or_default()
-                    ));
+                let protocols = self.get("listener.security.protocol.map");
+                if let Some(map) = protocols.filter(|map| !map.contains(&format!("{name}:"))) {
+                    lines.push(format!("listener.security.protocol.map={map},{name}:PLAINTEXT"));
                 }
                 CONTROLLER_PORT
             }

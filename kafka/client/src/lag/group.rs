@@ -28,12 +28,8 @@ pub fn judge_group(partitions: &[(String, i32, Partition)], now_ms: i64, toleran
         .collect();
     let worst = verdicts.iter().map(|(_, _, verdict)| verdict.status).max().unwrap_or(Status::Ok);
     let full = partitions.iter().filter(|(_, _, partition)| partition.window.complete() >= 1.0).count();
-    let mut max_lag: Option<&(String, i32, Partition)> = None;
-    for entry in partitions {
-        if max_lag.is_none_or(|best| entry.2.current_lag > best.2.current_lag) {
-            max_lag = Some(entry);
-        }
-    }
+    // Reversed, because `max_by_key` returns the last of equal ones.
+    let max_lag = partitions.iter().rev().max_by_key(|(_, _, partition)| partition.current_lag);
     GroupVerdict {
         status: worst.min(Status::Err),
         complete: if partitions.is_empty() { 0.0 } else { full as f32 / partitions.len() as f32 },

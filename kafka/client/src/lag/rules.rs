@@ -3,6 +3,7 @@
 //! A deviation: Burrow's clock has seconds, ours milliseconds, so that a verdict does not jump at a second's end.
 
 use super::window::{Commit, Partition};
+use crate::text::counted;
 use std::fmt;
 
 /// How a partition or a group is doing; the numbers are Burrow's, and a higher one is worse.
@@ -91,14 +92,7 @@ pub fn judge(partition: &Partition, now_ms: i64, tolerance: Tolerance) -> Verdic
     let (status, reason) = if commits.is_empty() {
         (Status::Ok, Reason::NoCommits)
     } else if complete < tolerance.minimum_complete {
-        #[expect(
-            clippy::cast_possible_truncation,
-            clippy::cast_sign_loss,
-            clippy::cast_precision_loss,
-            reason = "slots"
-        )]
-        let slots = (commits.len() as f32 / complete).round() as usize;
-        (Status::Ok, Reason::TooFewCommits { have: commits.len(), slots })
+        (Status::Ok, Reason::TooFewCommits { have: commits.len(), slots: partition.window.slots })
     } else {
         let ago_ms = now_ms - commits[0].timestamp_ms;
         match decide(commits, &partition.broker_offsets, partition.current_lag, now_ms, tolerance.allowed_lag) {
@@ -187,68 +181,60 @@ impl fmt::Display for Reason {
         match self {
             Reason::NoCommits => write!(f, "nothing was committed yet"),
             Reason::JustBegun { ago_ms, lag } => {
-                write!(f, "the first commit is {} old, too young to judge; {}", Time(*ago_ms), Waiting(*lag))
+                write!(f, "the first commit is {} old, too young to judge; {}", Time(*ago_ms), waiting(*lag))
             }
             Reason::TooFewCommits { have, slots } => write!(f, "only {have} of {slots} commits are known"),
             Reason::CaughtUp { lag: 0 } => write!(f, "everything is read"),
-            Reason::CaughtUp { lag } => write!(f, "{} left to read, which is allowed", Records(*lag)),
+            Reason::CaughtUp { lag } => write!(f, "{} left to read, which is allowed", records(*lag)),
             Reason::Stopped { silent_ms, span_ms, lag } => write!(
                 f,
                 "no commit for {}, longer than the {} that the window spans, while {}",
                 Time(*silent_ms),
                 Time(*span_ms),
-                Waiting(*lag)
+                waiting(*lag)
             ),
             Reason::Rewound { from, to, ago_ms, lag } => write!(
                 f,
                 "the committed offset went back from {from} to {to} {} ago and has not reached {from} again; {}",
                 Time(*ago_ms),
-                Waiting(*lag)
+                waiting(*lag)
             ),
             Reason::WasCaughtUp { ago_ms, lag } => {
-                write!(f, "everything was read {} ago; {} came since", Time(*ago_ms), Records(*lag))
+                write!(f, "everything was read {} ago; {} came since", Time(*ago_ms), records(*lag))
             }
             Reason::Stalled { offset, commits: 1, lag, .. } => {
-                write!(f, "the only commit known is of offset {offset}, while {}", Waiting(*lag))
+                write!(f, "the only commit known is of offset {offset}, while {}", waiting(*lag))
             }
             Reason::Stalled { offset, commits, span_ms, arrived, lag } => {
                 write!(f, "offset {offset} was committed {commits} times over {} and did not move", Time(*span_ms))?;
                 match arrived {
-                    Some(arrived) if *arrived > 0 => write!(f, " while {} arrived", Records(*arrived))?,
+                    Some(arrived) if *arrived > 0 => write!(f, " while {} arrived", records(*arrived))?,
                     _ => {}
                 }
-                write!(f, "; {}", Waiting(*lag))
+                write!(f, "; {}", waiting(*lag))
             }
             Reason::FallingBehind { first_lag, last_lag, span_ms, read, lag } => {
-                write!(f, "{} read in {}, but the lag never fell", Records(read.unsigned_abs()), Time(*span_ms))?;
+                write!(f, "{} read in {}, but the lag never fell", records(read.unsigned_abs()), Time(*span_ms))?;
                 if let (Some(first), Some(last)) = (first_lag, last_lag) {
                     write!(f, " (from {first} to {last})")?;
                 }
-                write!(f, "; {}", Waiting(*lag))
+                write!(f, "; {}", waiting(*lag))
             }
             Reason::Progress { read, span_ms, lag } => {
-                write!(f, "{} read in {}, {}", Records(read.unsigned_abs()), Time(*span_ms), Waiting(*lag))
+                write!(f, "{} read in {}, {}", records(read.unsigned_abs()), Time(*span_ms), waiting(*lag))
             }
         }
     }
 }
 
 /// A count of records in words.
-struct Records(u64);
-
-impl fmt::Display for Records {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0 == 1 { write!(f, "1 record") } else { write!(f, "{} records", self.0) }
-    }
+fn records(count: u64) -> String {
+    counted(count, "record")
 }
 
 /// Records that are not read yet.
-struct Waiting(u64);
-
-impl fmt::Display for Waiting {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} wait{}", Records(self.0), if self.0 == 1 { "s" } else { "" })
-    }
+fn waiting(lag: u64) -> String {
+    format!("{} wait{}", records(lag), if lag == 1 { "s" } else { "" })
 }
 
 /// A time in the unit a person would use.

@@ -4,49 +4,36 @@
 use super::*;
 use crate::lag::window::Window;
 
-/// What each rule says by itself, and the verdict of all in order.
-struct Expect {
-    caught_up_once: bool,
-    rewind: Option<usize>,
-    stopped: bool,
-    stalled: bool,
-    never_falls: bool,
-    zero_lately: bool,
-    status: Status,
-}
+/// What each rule says by itself, and the verdict of all in order. First come the first letters of the rules that say yes: `c`aught up
+/// once, `s`topped, s`t`alled, `n`ever falls, `z`ero lately. Then comes the index of the commit that rewinds.
+type Expect = (&'static str, Option<usize>, Status);
 
 /// `(offset, time in ms, lag)`, a negative lag being an unknown one.
 type Row = (i64, i64, i64);
 
-struct Vector {
-    commits: Vec<Row>,
-    broker_offsets: &'static [i64],
-    current_lag: u64,
-    now_s: i64,
-    allowed_lag: u64,
-    expect: Expect,
+fn window(slots: usize, rows: &[Row]) -> Window {
+    let mut window = Window::new(slots, 0);
+    for &(offset, timestamp_ms, lag) in rows {
+        window.push(Commit { offset, timestamp_ms, lag: u64::try_from(lag).ok() });
+    }
+    window
 }
 
-fn check(number: usize, vector: &Vector) {
-    let lag = |lag: i64| u64::try_from(lag).ok();
-    let commits: Vec<_> =
-        vector.commits.iter().map(|&(offset, timestamp_ms, l)| Commit { offset, timestamp_ms, lag: lag(l) }).collect();
-    let expect = &vector.expect;
-    let now_ms = vector.now_s * 1000;
-    let caught_up_once = commits.iter().any(|commit| is_caught_up(commit, vector.allowed_lag));
-    assert_eq!(caught_up_once, expect.caught_up_once, "{number}: rule 1");
-    assert_eq!(rewind(&commits), expect.rewind, "{number}: rule 2");
-    assert_eq!(is_stopped(&commits, now_ms), expect.stopped, "{number}: rule 3");
-    assert_eq!(is_stalled(&commits), expect.stalled, "{number}: rule 4");
-    assert_eq!(never_falls(&commits), expect.never_falls, "{number}: rule 5");
-    assert_eq!(was_lag_zero_lately(&commits, vector.broker_offsets), expect.zero_lately, "{number}: recent lag");
-    let mut window = Window::new(commits.len(), 0);
-    commits.iter().for_each(|&commit| window.push(commit));
-    let partition =
-        Partition { window, broker_offsets: vector.broker_offsets.to_vec(), current_lag: vector.current_lag };
-    let tolerance = Tolerance { allowed_lag: vector.allowed_lag, ..Tolerance::default() };
-    let verdict = judge(&partition, now_ms, tolerance);
-    assert_eq!(verdict.status, expect.status, "{number}: {}", verdict.reason);
+#[track_caller]
+fn check(rows: &[Row], broker_offsets: &[i64], current_lag: u64, now_s: i64, allowed_lag: u64, expect: Expect) {
+    let (yes, rewound_at, status) = expect;
+    let (window, now_ms) = (window(rows.len(), rows), now_s * 1000);
+    let commits = window.commits();
+    assert_eq!(commits.iter().any(|commit| is_caught_up(commit, allowed_lag)), yes.contains('c'), "rule 1");
+    assert_eq!(rewind(commits), rewound_at, "rule 2");
+    assert_eq!(is_stopped(commits, now_ms), yes.contains('s'), "rule 3");
+    assert_eq!(is_stalled(commits), yes.contains('t'), "rule 4");
+    assert_eq!(never_falls(commits), yes.contains('n'), "rule 5");
+    assert_eq!(was_lag_zero_lately(commits, broker_offsets), yes.contains('z'), "recent lag");
+
+    let partition = Partition { window, broker_offsets: broker_offsets.to_vec(), current_lag };
+    let verdict = judge(&partition, now_ms, Tolerance { allowed_lag, ..Tolerance::default() });
+    assert_eq!(verdict.status, status, "{}", verdict.reason);
 }
 
 /// Five commits of 1000 records each, 100 s apart, with these lags.
@@ -71,96 +58,41 @@ fn busy() -> Vec<Row> {
     times.iter().zip(792_748_079..).map(|(ms, offset)| (offset, 1_512_224_600_000 + ms, 0)).collect()
 }
 
-/// A rule's answers, written as the first letters of those that say yes: `c`aught up once, `s`topped, s`t`alled,
-/// `n`ever falls, `z`ero lately.
-fn expect(yes: &str, rewind: Option<usize>, status: Status) -> Expect {
-    Expect {
-        caught_up_once: yes.contains('c'),
-        rewind,
-        stopped: yes.contains('s'),
-        stalled: yes.contains('t'),
-        never_falls: yes.contains('n'),
-        zero_lately: yes.contains('z'),
-        status,
-    }
-}
-
 #[test]
 fn burrows_sixteen_windows() {
     let from_zero = [0, 50, 100, 150, 200];
     let from_fifty = [50, 100, 150, 200, 250];
     let with_unknown =
         (2..=11).map(|n| (n * 500, n * 50_000, if n % 2 == 0 { (n - 2) * 25 } else { -1 })).collect::<Vec<_>>();
-    let vector = |commits, broker_offsets, current_lag, now_s, allowed_lag, expect| Vector {
-        commits,
-        broker_offsets,
-        current_lag,
-        now_s,
-        allowed_lag,
-        expect,
-    };
-    let vectors = [
-        vector(steps(from_zero), &[5200], 200, 600, 0, expect("cn", None, Status::Ok)),
-        vector(steps(from_zero), &[5200], 200, 900, 0, expect("cn", None, Status::Ok)),
-        vector(steps(from_zero), &[5200], 200, 1000, 0, expect("csn", None, Status::Stop)),
-        vector(steps(from_fifty), &[5250], 250, 1000, 0, expect("sn", None, Status::Stop)),
-        vector(same(from_zero), &[1200], 200, 600, 0, expect("ctn", None, Status::Ok)),
-        vector(same([100, 150, 200, 250, 300]), &[1300], 300, 600, 0, expect("tn", None, Status::Stall)),
-        vector(same([100; 5]), &[1100], 100, 600, 0, expect("tn", None, Status::Stall)),
-        vector(back(4000), &[4300], 300, 600, 0, expect("", Some(3), Status::Ok)),
-        vector(steps(from_fifty), &[5250], 0, 1000, 0, expect("sn", None, Status::Ok)),
-        vector(
-            busy(),
-            &[792_749_024, 792_749_000, 792_748_800, 792_748_600, 792_748_500],
-            931,
-            1_512_224_650,
-            0,
-            expect("csn", None, Status::Stop),
-        ),
-        vector(
-            busy(),
-            &[792_748_094, 792_748_093, 792_748_093, 792_748_093],
-            1,
-            1_512_224_650,
-            0,
-            expect("csnz", None, Status::Ok),
-        ),
-        vector(with_unknown, &[5700], 200, 600, 0, expect("cn", None, Status::Ok)),
-        vector(
-            vec![(1000, 100_000, 2), (2000, 200_000, 1), (2000, 300_000, 1)],
-            &[2001],
-            1,
-            550,
-            1,
-            expect("cs", None, Status::Ok),
-        ),
-        vector(same([100, 150, 200, 250, 300]), &[1300], 300, 600, 99, expect("tn", None, Status::Stall)),
-        vector(back(4000), &[4300], 300, 600, 99, expect("", Some(3), Status::Ok)),
-        vector(back(2500), &[4300], 300, 600, 0, expect("", Some(3), Status::Rewind)),
-    ];
-    vectors.iter().enumerate().for_each(|(number, vector)| check(number, vector));
+    let far_ahead = [792_749_024, 792_749_000, 792_748_800, 792_748_600, 792_748_500];
+    let one_ahead = [792_748_094, 792_748_093, 792_748_093, 792_748_093];
+
+    check(&steps(from_zero), &[5200], 200, 600, 0, ("cn", None, Status::Ok));
+    check(&steps(from_zero), &[5200], 200, 900, 0, ("cn", None, Status::Ok));
+    check(&steps(from_zero), &[5200], 200, 1000, 0, ("csn", None, Status::Stop));
+    check(&steps(from_fifty), &[5250], 250, 1000, 0, ("sn", None, Status::Stop));
+    check(&same(from_zero), &[1200], 200, 600, 0, ("ctn", None, Status::Ok));
+    check(&same([100, 150, 200, 250, 300]), &[1300], 300, 600, 0, ("tn", None, Status::Stall));
+    check(&same([100; 5]), &[1100], 100, 600, 0, ("tn", None, Status::Stall));
+    check(&back(4000), &[4300], 300, 600, 0, ("", Some(3), Status::Ok));
+    check(&steps(from_fifty), &[5250], 0, 1000, 0, ("sn", None, Status::Ok));
+    check(&busy(), &far_ahead, 931, 1_512_224_650, 0, ("csn", None, Status::Stop));
+    check(&busy(), &one_ahead, 1, 1_512_224_650, 0, ("csnz", None, Status::Ok));
+    check(&with_unknown, &[5700], 200, 600, 0, ("cn", None, Status::Ok));
+    check(&[(1000, 100_000, 2), (2000, 200_000, 1), (2000, 300_000, 1)], &[2001], 1, 550, 1, ("cs", None, Status::Ok));
+    check(&same([100, 150, 200, 250, 300]), &[1300], 300, 600, 99, ("tn", None, Status::Stall));
+    check(&back(4000), &[4300], 300, 600, 99, ("", Some(3), Status::Ok));
+    check(&back(2500), &[4300], 300, 600, 0, ("", Some(3), Status::Rewind));
 }
 
 /// The same steps with a lag that never falls and was never zero: rule 5, which none of the sixteen reaches.
 #[test]
 fn a_lag_that_never_falls_is_a_warning() {
-    let vector = Vector {
-        commits: steps([50, 100, 150, 200, 250]),
-        broker_offsets: &[5250],
-        current_lag: 250,
-        now_s: 600,
-        allowed_lag: 0,
-        expect: expect("n", None, Status::Warn),
-    };
-    check(16, &vector);
+    check(&steps([50, 100, 150, 200, 250]), &[5250], 250, 600, 0, ("n", None, Status::Warn));
 }
 
 fn say(commits: &[Row], current_lag: u64, now_ms: i64) -> String {
-    let mut window = Window::new(10, 0);
-    commits.iter().for_each(|&(offset, timestamp_ms, lag)| {
-        window.push(Commit { offset, timestamp_ms, lag: u64::try_from(lag).ok() });
-    });
-    let partition = Partition { window, broker_offsets: vec![i64::MAX], current_lag };
+    let partition = Partition { window: window(10, commits), broker_offsets: vec![i64::MAX], current_lag };
     let verdict = judge(&partition, now_ms, Tolerance::default());
     format!("{}: {}", verdict.status, verdict.reason)
 }
@@ -199,9 +131,7 @@ fn each_verdict_says_why() {
 
 #[test]
 fn a_window_that_is_too_empty_is_not_judged() {
-    let mut window = Window::new(10, 0);
-    window.push(Commit { offset: 1, timestamp_ms: 0, lag: Some(9) });
-    let partition = Partition { window, broker_offsets: vec![10], current_lag: 9 };
+    let partition = Partition { window: window(10, &[(1, 0, 9)]), broker_offsets: vec![10], current_lag: 9 };
     let strict = Tolerance { minimum_complete: 0.5, ..Tolerance::default() };
     let verdict = judge(&partition, 1_000_000, strict);
     assert_eq!((verdict.status, verdict.reason), (Status::Ok, Reason::TooFewCommits { have: 1, slots: 10 }));

@@ -16,7 +16,7 @@ pub struct Commit {
 pub struct Window {
     /// Oldest first; never more than `slots`.
     commits: Vec<Commit>,
-    slots: usize,
+    pub(super) slots: usize,
     min_distance_ms: i64,
 }
 

@@ -3,6 +3,7 @@
 use super::summary::Row;
 use super::svg::{Anchor, Scale, Svg};
 use super::{number, table::interval};
+use crate::estimate::Estimate;
 use crate::goal::{Bound, Goal, Verdict};
 use crate::scenario::{SWEEP_STEPS, SweepStep, Work};
 use crate::stats::WINDOW_S;
@@ -16,9 +17,7 @@ const MARGINS: (f64, f64, f64, f64) = (56.0, 14.0, 26.0, 34.0);
 /// One line of the ratio chart.
 struct Bar {
     label: String,
-    median: f64,
-    low: f64,
-    high: f64,
+    ratio: Estimate,
     goal: f64,
     verdict: Verdict,
     more_is_better: bool,
@@ -33,8 +32,8 @@ pub(super) fn ratios(rows: &[Row<'_>]) -> String {
     let (width, left, line) = (940.0, 330.0, 22.0);
     let height = bars.len() as f64 * line + 56.0;
     let mut svg = Svg::new(width, height, "ratios of ours to theirs, with 95 % intervals and goals");
-    let low = bars.iter().map(|b| b.low.min(b.goal)).fold(1.0, f64::min) / 1.3;
-    let high = bars.iter().map(|b| b.high.max(b.goal)).fold(1.0, f64::max) * 1.3;
+    let low = bars.iter().map(|b| b.ratio.low.min(b.goal)).fold(1.0, f64::min) / 1.3;
+    let high = bars.iter().map(|b| b.ratio.high.max(b.goal)).fold(1.0, f64::max) * 1.3;
     let x = Scale::log(low, high, left, width - 150.0);
     for tick in x.ticks() {
         svg.line("grid", (x.at(tick), 18.0), (x.at(tick), height - 28.0));
@@ -48,14 +47,14 @@ pub(super) fn ratios(rows: &[Row<'_>]) -> String {
             Verdict::Unsure | Verdict::Shortened => "unsure",
             Verdict::Missed(_) | Verdict::NotMeasured => "missed",
         };
-        let (from, to) = (x.at(b.median.min(1.0)), x.at(b.median.max(1.0)));
-        let hint = format!("{}: {} ({})", b.label, number(b.median), b.verdict);
+        let (from, to) = (x.at(b.ratio.median.min(1.0)), x.at(b.ratio.median.max(1.0)));
+        let hint = format!("{}: {} ({})", b.label, number(b.ratio.median), b.verdict);
         svg.rect(class, (from, y), (to - from, 12.0), &hint);
-        svg.line("whisker", (x.at(b.low), y + 6.0), (x.at(b.high), y + 6.0));
+        svg.line("whisker", (x.at(b.ratio.low), y + 6.0), (x.at(b.ratio.high), y + 6.0));
         svg.line("goal", (x.at(b.goal), y - 2.0), (x.at(b.goal), y + 14.0));
         svg.text("label", (left - 10.0, y + 10.0), Anchor::End, &b.label);
         let sense = if b.more_is_better { "≥" } else { "≤" };
-        let text = format!("{} × (goal {sense} {})", number(b.median), number(b.goal));
+        let text = format!("{} × (goal {sense} {})", number(b.ratio.median), number(b.goal));
         svg.text("value", (width - 142.0, y + 10.0), Anchor::Start, &text);
     }
     svg.finish()
@@ -69,15 +68,8 @@ fn bar(row: &Row<'_>, judged: &super::summary::Judged) -> Option<Bar> {
         Bound::RatioMax(v) => (v, false),
         Bound::AtMost(_) | Bound::AtLeast(_) | Bound::MoreMax(_) | Bound::Never => return None,
     };
-    Some(Bar {
-        label: format!("{} {}: {}", row.scenario.row, row.scenario.name, metric.title),
-        median: ratio.median,
-        low: ratio.low,
-        high: ratio.high,
-        goal,
-        verdict: judged.verdict,
-        more_is_better,
-    })
+    let label = format!("{} {}: {}", row.scenario.row, row.scenario.name, metric.title);
+    Some(Bar { label, ratio, goal, verdict: judged.verdict, more_is_better })
 }
 
 /// The curves of a typical pair: latency at each percentile.

@@ -131,45 +131,39 @@ fn set_level(console: &Console, told: Told<'_>) -> Response {
 
 fn of_cluster(console: &Console, told: Told<'_>, cluster: &str, view: Option<&View>, path: &[&str]) -> Response {
     let group = |name: &str| view?.groups.get(name);
-    let (found, missing) = match *path {
-        ["topic"] => (
-            view.map(|it| ("topic list returned", "topics", texts(it.cluster.topics.iter().map(|it| &it.name)))),
-            "cluster",
-        ),
+    let respond = |message: &str, key: &str, value: Option<String>, missing: &str| match value {
+        Some(value) => told.with(200, message, &format!(r#""{key}":{value},"#)),
+        None => told.error(404, &format!("{missing} not found")),
+    };
+    match *path {
+        ["topic"] => {
+            let topics = view.map(|it| texts(it.cluster.topics.iter().map(|it| &it.name)));
+            respond("topic list returned", "topics", topics, "cluster")
+        }
         ["topic", name] => {
             let ends = |all: &[Option<(i64, i64)>]| list(all.iter().flatten().map(|(_, end)| end.to_string()));
-            (
-                view.and_then(|it| it.offsets_of(name)).map(|all| ("topic offsets returned", "offsets", ends(all))),
-                "cluster or topic",
-            )
+            let offsets = view.and_then(|it| it.offsets_of(name)).map(ends);
+            respond("topic offsets returned", "offsets", offsets, "cluster or topic")
         }
         ["topic", name, "consumers"] => {
             let readers = |view: &View| {
                 texts(view.groups.iter().filter(|(_, it)| it.rows.iter().any(|row| *row.topic == *name)).map(|it| it.0))
             };
-            (view.map(|view| ("consumers of topic returned", "consumers", readers(view))), "cluster")
+            respond("consumers of topic returned", "consumers", view.map(readers), "cluster")
         }
-        ["consumer"] => (view.map(|it| ("consumer list returned", "consumers", texts(it.groups.keys()))), "cluster"),
+        ["consumer"] => {
+            respond("consumer list returned", "consumers", view.map(|it| texts(it.groups.keys())), "cluster")
+        }
         ["consumer", name] => {
-            let slots = console.settings.judging.intervals;
-            (
-                view.zip(group(name)).map(|(view, it)| ("consumer detail returned", "topics", detail(view, it, slots))),
-                "cluster or consumer",
-            )
+            let topics = view.zip(group(name)).map(|(view, it)| detail(view, it, console.settings.judging.intervals));
+            respond("consumer detail returned", "topics", topics, "cluster or consumer")
         }
         ["consumer", name, which @ ("status" | "lag")] => {
             let status = status(cluster, name, view.zip(group(name)), which == "lag");
-            return told.with(
-                if group(name).is_some() { 200 } else { 404 },
-                "consumer status returned",
-                &format!(r#""status":{status},"#),
-            );
+            let code = if group(name).is_some() { 200 } else { 404 };
+            told.with(code, "consumer status returned", &format!(r#""status":{status},"#))
         }
-        _ => return unknown(),
-    };
-    match found {
-        Some((message, key, value)) => told.with(200, message, &format!(r#""{key}":{value},"#)),
-        None => told.error(404, &format!("{missing} not found")),
+        _ => unknown(),
     }
 }
 

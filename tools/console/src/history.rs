@@ -72,12 +72,7 @@ impl History {
         let series = |at: usize| {
             together.clone().map(move |all| json!([all[0].0, all.iter().map(|it| it.1[at]).fold(0.0, f32::max)]))
         };
-        NAMES
-            .iter()
-            .enumerate()
-            .map(|(at, name)| ((*name).to_owned(), Value::from_iter(series(at))))
-            .collect::<serde_json::Map<_, _>>()
-            .into()
+        NAMES.iter().enumerate().map(|(at, name)| (*name, Value::from_iter(series(at)))).collect()
     }
 }
 

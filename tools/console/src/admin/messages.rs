@@ -148,19 +148,12 @@ impl Scan {
         // Asked again, for what came between the two questions waits behind nothing.
         let stable = self.offsets(&partitions, At::Latest, Isolation::ReadCommitted)?;
         let held: i64 = written.values().zip(stable.values()).map(|(written, stable)| (written - stable).max(0)).sum();
+        let mut note = |text: String| writeln!(out, "{}", json!({ "note": text }));
         if let Some(first) = offline.first() {
-            writeln!(
-                out,
-                "{}",
-                json!({ "note": format!("Partitions without a leader are left out: {}, such as {first}.", offline.len()) })
-            )?;
+            note(format!("Partitions without a leader are left out: {}, such as {first}.", offline.len()))?;
         }
         if held > 0 {
-            writeln!(
-                out,
-                "{}",
-                json!({ "note": format!("Offsets that wait behind an open transaction are left out: {held}.") })
-            )?;
+            note(format!("Offsets that wait behind an open transaction are left out: {held}."))?;
         }
         if start == Start::Live {
             return self.follow(ends, is_all, out);
@@ -387,14 +380,11 @@ fn document(record: &Consumed<'_>) -> Value {
 /// As text if it is UTF-8, else as base64; cut after `most` bytes.
 fn shown(bytes: Option<&[u8]>, most: usize) -> Value {
     let Some(bytes) = bytes else { return Value::Null };
-    match str::from_utf8(bytes) {
-        Ok(text) => {
-            json!({ "text": text[..text.floor_char_boundary(most)], "bytes": bytes.len(), "cut": bytes.len() > most })
-        }
-        Err(_) => {
-            json!({ "base64": BASE64_STANDARD.encode(&bytes[..bytes.len().min(most)]), "bytes": bytes.len(), "cut": bytes.len() > most })
-        }
-    }
+    let (encoding, content) = match str::from_utf8(bytes) {
+        Ok(text) => ("text", text[..text.floor_char_boundary(most)].to_owned()),
+        Err(_) => ("base64", BASE64_STANDARD.encode(&bytes[..bytes.len().min(most)])),
+    };
+    json!({ encoding: content, "bytes": bytes.len(), "cut": bytes.len() > most })
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ const RETRY_MS: i64 = 5_000;
 /// Of a group's name, so many characters stand in the text.
 const NAME_MAX: usize = 200;
 
+#[derive(Default)]
 pub(super) struct Webhook {
     url: String,
     cluster: String,
@@ -27,14 +28,7 @@ pub(super) struct Webhook {
 
 impl Webhook {
     pub(super) fn new(url: String, cluster: &str) -> Webhook {
-        Webhook {
-            url,
-            cluster: cluster.to_owned(),
-            told: BTreeMap::new(),
-            posting: None,
-            refused: String::new(),
-            retry_at_ms: 0,
-        }
+        Webhook { url, cluster: cluster.to_owned(), ..Webhook::default() }
     }
 
     /// In its own cluster, `node` speaks for the groups that it coordinates: so one node does for each.

@@ -258,7 +258,7 @@ def test_a_hostile_group_name_stays_text_in_lists_addresses_and_the_log(console)
     console.open("groups", token=True).page.get_by_role("link", name=HOSTILE).click()
     expect(console.page.locator("h1")).to_have_text(f"Group {HOSTILE}")
     console.set(Reset_to="Shift by", Number=0).press("Preview the reset").press("Set these offsets").says("The offsets are set")
-    console.open("log").set(Search="onerror").says("console: who has the token: POST /api/reset")
+    console.open("log").set(Search="onerror").says("console: token holder: POST /api/reset")
 
 
 def test_a_change_asks_for_the_token_and_the_record_is_seen(console):
@@ -276,7 +276,7 @@ def test_the_printed_address_unlocks_and_leaves_no_token_in_the_history(console)
     console.open("topics").page.goto(f"{console.broker.console}/#token={console.broker.token()}")
     expect(console.page).to_have_url(f"{console.broker.console}/#/")
     console.page.goto(f"{console.broker.console}/#/topic?name=topic-1&tab=Produce")
-    console.page.get_by_label("A tombstone").check()
+    console.page.get_by_label("Tombstone").check()
     console.set(Partition=1).press("Send").says("Written to partition 1").set(Partition=5).press("Send").says("UNKNOWN_TOPIC_OR_PARTITION")
 
 

@@ -13,7 +13,7 @@ function verdict(problems, healthy) {
   const title = { bad: "Clients are affected", warn: "Needs attention", good: claim("Healthy", "Health unknown") }[kind];
   const items = problems.map(({ text, href }) => h("li", {}, h("a", { href }, text)));
   const reasons = items.length ? h("ul", {}, items) : h("p", {}, claim(healthy, "There is no current data."));
-  return h("section", { class: `card verdict ${kind}`, "aria-label": "Verdict" }, h("h2", {}, title), reasons);
+  return h("section", { class: `card verdict ${kind}`, "aria-label": "Health" }, h("h2", {}, title), reasons);
 }
 
 export function overview(/** @type {AbortSignal} */ signal) {
@@ -48,7 +48,7 @@ export const unhealthyTable = (/** @type {UnhealthyPartition[]} */ rows) => tabl
   { title: "Topic", key: (it) => it.topic, cell: (it) => h("a", { href: address("topic", { name: it.topic, tab: "Partitions" }) }, it.topic) },
   numeric("Partition", (it) => it.partition, String),
   status("State", (it) => it.state),
-  textual("Why", (it) => it.why),
+  textual("Reason", (it) => it.why),
 ]);
 
 export function cluster(/** @type {AbortSignal} */ signal) {

@@ -23,7 +23,7 @@ export function configs(signal, kind, name) {
     { title: "Name", key: (it) => it.name, cell: (it) => h(differs(it) ? "b" : "span", {}, it.name) },
     { title: "Value", cell: (it) => h("code", {}, text(it, it)) },
     { title: "Default", cell: (it) => differs(it) && h("code", {}, text(it, it.synonyms.find((other) => other.source === DEFAULT))) },
-    textual("Set by", (it) => it.source.replace("_CONFIG", "").replaceAll("_", " ").toLowerCase()),
+    textual("Source", (it) => it.source.replace("_CONFIG", "").replaceAll("_", " ").toLowerCase()),
     { title: "Change", cell: (it) => (it.read_only ? h("span", { class: "faint" }, "requires a restart") : editButton(it)) },
   ]));
   const show = () => list.set([...all.filter(differs), ...all.filter((it) => !differing.checked && !differs(it))]);

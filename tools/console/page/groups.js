@@ -14,8 +14,8 @@ export function groups(/** @type {AbortSignal} */ signal) {
     textual("State", (it) => it.state),
     numeric("Members", (it) => it.verdict?.members),
     numeric("Lag", (it) => it.verdict?.lag),
-    numeric("Behind", (it) => it.verdict?.lag_ms, duration),
-    textual("Why", (it) => it.verdict?.reason),
+    numeric("Lag in time", (it) => it.verdict?.lag_ms, duration),
+    textual("Reason", (it) => it.verdict?.reason),
   ], { empty: "There is no group yet. One appears when a consumer joins or commits." }));
   const bar = h("div", { class: "bar" }, list.box);
   poll(signal, bar, 3, async () => list.set((await get("groups", {}, signal)).groups));
@@ -48,11 +48,11 @@ export function group(signal, parameters) {
       chart("Lag in records", it.lags, number), h("h2", {}, "Offsets"), table("Offsets", it.offsets, [
         linked("Topic", "topic", (row) => row.topic),
         numeric("Partition", (row) => row.partition, String),
-        numeric(isShare ? "Start offset" : "Committed", (row) => row.offset),
-        numeric("End", (row) => row.end),
+        numeric(isShare ? "Start offset" : "Committed offset", (row) => row.offset),
+        numeric("End offset", (row) => row.end),
         numeric("Lag", (row) => row.lag),
         status("Status", (row) => judged.get(place(row))?.status),
-        textual("Why", (row) => judged.get(place(row))?.reason),
+        textual("Reason", (row) => judged.get(place(row))?.reason),
         isShare
           ? numeric("Members", (row) => assigned.filter((own) => own.has(place(row))).length)
           : { title: "Owner", key: (row) => row.member, cell: (row) => h("span", { title: row.member }, owners.get(row.member ?? "") ?? "–") },

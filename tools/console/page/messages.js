@@ -111,5 +111,5 @@ export function produce(/** @type {string} */ topic) {
     const written = await post("produce", record);
     return `Written to partition ${written.partition} at offset ${written.offset}.`;
   }
-  return [form("Send", [field("Key", key), field("Value", value), field("A tombstone", isNull), field("Headers", headers), field("Partition", partition)], send, "tall")];
+  return [form("Send", [field("Key", key), field("Value", value), field("Tombstone", isNull), field("Headers", headers), field("Partition", partition)], send, "tall")];
 }

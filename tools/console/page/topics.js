@@ -33,7 +33,7 @@ export function topics(/** @type {AbortSignal} */ signal) {
     linked("Topic", "topic", (it) => it.name),
     status("State", worst),
     numeric("Partitions", (it) => it.partitions.length),
-    numeric("Replicas", (it) => it.partitions[0]?.[1].length),
+    numeric("Replication factor", (it) => it.partitions[0]?.[1].length),
     numeric("Messages", (it) => it.records),
     numeric("Size", size, bytes),
     numeric("Size with replicas", (it) => sizes.get(it.name)?.disk_bytes, bytes),
@@ -52,7 +52,7 @@ async function create() {
   const name = h("input", { required: true });
   const [partitions, replicas] = [0, 1].map(() => h("input", { type: "number", min: 1, placeholder: "default" }));
   const submit = () => post("create-topic", { name: name.value, partitions: partitions.value, "replication-factor": replicas.value });
-  if (await ask("Create a topic", "Create", [field("Name", name), field("Partitions", partitions), field("Replicas", replicas)], submit)) {
+  if (await ask("Create a topic", "Create", [field("Name", name), field("Partitions", partitions), field("Replication factor", replicas)], submit)) {
     location.hash = address("topic", { name: name.value });
   }
 }
@@ -76,7 +76,7 @@ function partitions(signal, name) {
       status("State", (it) => state([it.leader, it.replicas, it.isr])),
       linked("Leader", "broker", (it) => it.leader),
       textual("Replicas", (it) => it.replicas.join(", ")),
-      textual("In sync", (it) => it.isr.join(", ")),
+      textual("ISR", (it) => it.isr.join(", ")),
       numeric("Start offset", (it) => it.start),
       numeric("End offset", (it) => it.end),
       numeric("Size", (it) => sizes.topics[0]?.partitions[it.partition], bytes),
@@ -93,7 +93,7 @@ function consumers(signal, name) {
     status("Status", (it) => it.status),
     numeric("Assigned partitions", (it) => it.assigned),
     numeric("Lag", (it) => it.lag),
-    numeric("Behind", (it) => it.lag_ms, duration),
+    numeric("Lag in time", (it) => it.lag_ms, duration),
   ], { empty: "No group consumes this topic." })));
   return region;
 }
@@ -118,7 +118,7 @@ export function map(/** @type {AbortSignal} */ signal) {
   /** @param {Placement} row @param {number} at */
   function cell(row, at) {
     const [word, broker] = [state(row), by.value === "0" ? row[0] : row[1][0]];
-    const title = `partition ${at}: ${word === "OK" && isStale() ? "unknown" : word}, leader ${row[0] ?? "none"}, replicas ${row[1].join(" ")}, in sync ${row[2].join(" ")}`;
+    const title = `partition ${at}: ${word === "OK" && isStale() ? "unknown" : word}, leader ${row[0] ?? "none"}, replicas ${row[1].join(" ")}, ISR ${row[2].join(" ")}`;
     const element = h("span", { class: `cell ${{ OK: "", offline: "bad", "under-replicated": "warn" }[word]}`, title, role: "img", "aria-label": title }, broker ?? "×");
     element.style.setProperty("--hue", String(70 + (((broker ?? 0) * 137) % 220)));
     return element;
@@ -126,5 +126,5 @@ export function map(/** @type {AbortSignal} */ signal) {
   const cells = (/** @type {Topic} */ it) => h("div", { class: "cells" }, it.partitions.slice(0, CELLS_MAX).map(cell), it.partitions.length > CELLS_MAX && `and ${it.partitions.length - CELLS_MAX} more`);
   const { bar, body, show } = listed(signal, (rows) => table("Map of partitions", rows, [linked("Topic", "topic", (it) => it.name), { title: "Partitions", cell: cells }]));
   bar.append(field("Number and colour", by));
-  return [h("p", { class: "faint" }, "A square for each partition, with its broker's id. Dashed: a replica is out of sync. Red: it has no leader."), bar, body];
+  return [h("p", { class: "faint" }, "A square for each partition, with its broker's id. Dashed: under-replicated. Red: offline."), bar, body];
 }

@@ -120,7 +120,7 @@ impl Sessions {
                 Err(failure) if failure.exit == Exit::Denied => continue,
                 connected => drop(connected?),
             }
-            tracing::info!(peer = %request.peer, "console: User:{} has logged in", security::printable(user));
+            tracing::info!(peer = %request.peer, "console: User:{} authenticated", security::printable(user));
             let (token, mut open) = (new_token(), lock(&self.open));
             let ended = (open.len() + 1).saturating_sub(SESSIONS_MAX);
             open.drain(..ended);
@@ -258,7 +258,7 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
     };
     if !request.is_reading() && name != "api/plan-reset" {
         let (who, outcome) = (
-            person.user.as_deref().unwrap_or("who has the token"),
+            person.user.as_deref().unwrap_or("token holder"),
             if response.as_ref().is_ok_and(|it| it.status == 200) { "done" } else { "refused" },
         );
         let what = security::printable(&format!("{} {} {}", request.method, request.path, changes::subject(request)));

@@ -228,7 +228,7 @@ impl Environment {
     /// The warning that a compose file for Bitnami's image may rely on that image's default for mTLS.
     pub(super) fn bitnami_default(&self, from: &Gathered, security: &Security) -> Option<Notice> {
         let is_bitnami = self.settings.iter().any(|variable| variable.name.starts_with(PREFIX_CFG));
-        let is_unset = |name: &str| !from.is_set(&super::tls::key_of(from, name, "ssl.client.auth"));
+        let is_unset = |name: &str| !from.is_set(&from.key_of(name, "ssl.client.auth"));
         let (name, _) = security.listeners.iter().find(|(name, it)| it.protocol == Protocol::Ssl && is_unset(name))?;
         let text = format!(
             "not set, so {name} accepts clients without a certificate. Bitnami's image defaults to required; set \

@@ -3,7 +3,7 @@
 
 use super::listeners::{self, Listener};
 use super::protection::{AUTHORIZER, REGION_JAAS, REGION_MECHANISM, Security};
-use super::{Gathered, Level, Notice, console, tls};
+use super::{Gathered, Level, Notice, console};
 use broker::config::broker::{self as table, Standing};
 use broker::config::topic;
 use broker::config::value::words_of;
@@ -260,7 +260,7 @@ impl Node<'_> {
     fn partly_ignored(&self, key: &str, value: &str) -> Option<String> {
         let base = table::base(key)?.name;
         let lists = |word: &str| words_of(value).any(|it| it == word);
-        let applies_to = |name: &str| tls::key_of(self.from, name, base) == key;
+        let applies_to = |name: &str| self.from.key_of(name, base) == key;
         let over_quic = || self.security.listeners.keys().filter(|name| applies_to(name) && self.has_quic(name, base));
         match base {
             "ssl.cipher.suites" if !QUIC_SUITES.into_iter().any(lists) => over_quic()

@@ -536,6 +536,12 @@ impl Gathered {
         self.value(key).is_some_and(|text| !text.is_empty())
     }
 
+    /// The listener's own form of `key`, if that is set. Kafka passes over a name that is not in lower case, and leaves the listener open.
+    fn key_of(&self, listener: &str, key: &str) -> String {
+        let own = format!("listener.name.{listener}.{key}");
+        self.settings.keys().rfind(|set| set.eq_ignore_ascii_case(&own)).map_or_else(|| key.to_owned(), String::clone)
+    }
+
     fn place(&self, key: &str) -> Place {
         self.settings.get(key).map_or(Place::Default, |(_, place)| place.clone())
     }

@@ -49,12 +49,12 @@ pub(super) fn of_links(
         };
         identity
             .check_version()
-            .map_err(|why| from.unfit(&key_of(from, name, "ssl.keystore.location"), why.to_string()))?;
+            .map_err(|why| from.unfit(&from.key_of(name, "ssl.keystore.location"), why.to_string()))?;
         if let Some(when) = identity.untimely() {
             return Err(from.unfit(LINKS, format!("the certificate of {name} {when}, so no node would accept it")));
         }
         let checks_names =
-            from.value(&key_of(from, name, "ssl.endpoint.identification.algorithm")).is_none_or(|it| !it.is_empty());
+            from.value(&from.key_of(name, "ssl.endpoint.identification.algorithm")).is_none_or(|it| !it.is_empty());
         let tls = NodeTls { identity, trusted, checks_names };
         let policy = Policy::read(Keys::of_listener(&values, name));
         if let Some(host) = host.filter(|host| tls.is_misnamed_with(host, &policy)) {
@@ -73,15 +73,9 @@ pub(super) fn of_links(
     Ok(Some(LinkTls { brokers, controllers: of(&cluster.controller_listener_name, voter.map(|at| at.host.as_str()))? }))
 }
 
-/// The listener's own form of `key`, if that is set. Kafka passes over a name that is not in lower case, and leaves the listener open.
-pub(super) fn key_of(from: &Gathered, listener: &str, key: &str) -> String {
-    let own = format!("listener.name.{listener}.{key}");
-    from.settings.keys().rfind(|set| set.eq_ignore_ascii_case(&own)).map_or_else(|| key.to_owned(), String::clone)
-}
-
 fn stores(from: &Gathered, listener: &str) -> Result<Stores, ConfigError> {
-    Stores::read(|key| from.value(&key_of(from, listener, key)))
-        .map_err(|StoreError { key, why }| from.unfit(&key_of(from, listener, key), why.to_string()))
+    Stores::read(|key| from.value(&from.key_of(listener, key)))
+        .map_err(|StoreError { key, why }| from.unfit(&from.key_of(listener, key), why.to_string()))
 }
 
 /// Reads the stores of each listener.
@@ -94,7 +88,7 @@ pub(super) fn plan(
 }
 
 fn of_listener(from: &Gathered, listener: &Listener, notices: &mut Vec<Notice>) -> Result<Tls, ConfigError> {
-    let key_of = |key: &str| key_of(from, &listener.name, key);
+    let key_of = |key: &str| from.key_of(&listener.name, key);
     let Stores { identity, trusted } = stores(from, &listener.name)?;
     if let Some(Err(why)) = identity.as_ref().map(Identity::check_version) {
         return Err(from.unfit(&key_of("ssl.keystore.location"), why.to_string()));

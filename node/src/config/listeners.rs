@@ -110,7 +110,7 @@ pub(super) fn protocols(from: &Gathered) -> Vec<(String, Protocol)> {
 }
 
 /// What the listener of that name speaks. One of the controllers that the map leaves out is plaintext.
-pub(super) fn protocol(from: &Gathered, name: &str) -> Result<Protocol, ConfigError> {
+pub(crate) fn protocol(from: &Gathered, name: &str) -> Result<Protocol, ConfigError> {
     let is_of_controllers = controller_names(from).iter().any(|it| it == name);
     let known = protocol_map(from)?
         .get(name)

@@ -16,8 +16,8 @@ pub mod listeners;
 pub mod notice;
 pub mod protection;
 pub(crate) mod providers;
-pub mod tls;
 pub(crate) mod zookeeper;
+pub use crate::transports::quic_tls as tls;
 pub use cli::properties;
 pub use environment::Environment;
 pub use folders::read_by_kafka;
@@ -384,9 +384,9 @@ const SAME: [&[&str]; 2] = [&["log.dirs", "log.dir"], &["node.id", "broker.id"]]
 
 /// Settings of all sources, the strongest for each key, with the place where it was made.
 #[derive(Debug, Default)]
-struct Gathered {
+pub(crate) struct Gathered {
     settings: BTreeMap<String, (String, Place)>,
-    transports: Transports,
+    pub(crate) transports: Transports,
 }
 
 impl Gathered {
@@ -514,7 +514,7 @@ impl Gathered {
         Ok(())
     }
 
-    fn value(&self, key: &str) -> Option<&str> {
+    pub(crate) fn value(&self, key: &str) -> Option<&str> {
         self.settings.get(key).map(|(value, _)| value.as_str())
     }
 
@@ -523,21 +523,21 @@ impl Gathered {
         words_of(self.value(key).unwrap_or_default()).collect()
     }
 
-    fn values(&self) -> Values {
+    pub(crate) fn values(&self) -> Values {
         self.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect_map()
     }
 
-    fn has_quic_links(&self) -> bool {
+    pub(crate) fn has_quic_links(&self) -> bool {
         self.value(tls::LINKS).is_some_and(|word| word.trim() == "quic")
     }
 
     /// Whether it has a value that says something.
-    fn is_set(&self, key: &str) -> bool {
+    pub(crate) fn is_set(&self, key: &str) -> bool {
         self.value(key).is_some_and(|text| !text.is_empty())
     }
 
     /// The listener's own form of `key`, if that is set. Kafka passes over a name that is not in lower case, and leaves the listener open.
-    fn key_of(&self, listener: &str, key: &str) -> String {
+    pub(crate) fn key_of(&self, listener: &str, key: &str) -> String {
         let own = format!("listener.name.{listener}.{key}");
         self.settings.keys().rfind(|set| set.eq_ignore_ascii_case(&own)).map_or_else(|| key.to_owned(), String::clone)
     }
@@ -555,12 +555,12 @@ impl Gathered {
         self.value(key).and_then(|text| text.parse().ok())
     }
 
-    fn unexpected(&self, key: &str, expected: impl Into<String>) -> ConfigError {
+    pub(crate) fn unexpected(&self, key: &str, expected: impl Into<String>) -> ConfigError {
         let value = shown(key, self.value(key).unwrap_or_default()).to_owned();
         ConfigError::Value { place: self.place(key), key: key.to_owned(), value, expected: expected.into() }
     }
 
-    fn unfit(&self, key: &str, why: impl Into<String>) -> ConfigError {
+    pub(crate) fn unfit(&self, key: &str, why: impl Into<String>) -> ConfigError {
         if self.value(key).is_none() && is_of_protected_listeners(key) {
             return ConfigError::Unset { key: key.to_owned(), why: why.into() };
         }
@@ -568,12 +568,12 @@ impl Gathered {
         ConfigError::Unfit { place: self.place(key), key: key.to_owned(), value, why: why.into() }
     }
 
-    fn refused(&self, key: &str, why: impl Into<String>) -> ConfigError {
+    pub(crate) fn refused(&self, key: &str, why: impl Into<String>) -> ConfigError {
         let value = shown(key, self.value(key).unwrap_or_default()).to_owned();
         ConfigError::Refused { place: self.place(key), key: key.to_owned(), value, why: why.into() }
     }
 
-    fn warning(&self, key: &str, text: impl Into<String>) -> Notice {
+    pub(crate) fn warning(&self, key: &str, text: impl Into<String>) -> Notice {
         Notice { level: Level::Warning, place: self.place(key), key: key.to_owned(), text: text.into() }
     }
 }

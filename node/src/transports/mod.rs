@@ -6,6 +6,7 @@ mod adopted;
 pub mod endpoints;
 pub mod listen;
 pub mod quic;
+pub mod quic_tls;
 
 pub use adopted::ControllerQuic;
 pub use transport_quic::{QuicLinks, refusals};

@@ -1,7 +1,7 @@
 //! What Kafka's `ssl.*` keys come to for listeners and links over QUIC. A listener's own (`listener.name.NAME.ssl.…`) come before those of all.
 
-use super::listeners::Listener;
-use super::{ConfigError, Gathered, Notice};
+use crate::config::listeners::{self, Listener};
+use crate::config::{ConfigError, Gathered, Notice};
 use broker::settings::ClusterSettings;
 use security::Keys;
 use transport_quic::tls::{ClientAuth, Identity, NodeTls, Policy, StoreError, Stores};
@@ -28,7 +28,7 @@ pub struct LinkTls {
 }
 
 /// Reads the stores of the listeners that nodes reach each other at, if they do that over QUIC.
-pub(super) fn of_links(
+pub(crate) fn of_links(
     from: &Gathered,
     cluster: Option<&ClusterSettings>,
     listeners: &[Listener],
@@ -79,7 +79,7 @@ fn stores(from: &Gathered, listener: &str) -> Result<Stores, ConfigError> {
 }
 
 /// Reads the stores of each listener.
-pub(super) fn plan(
+pub(crate) fn plan(
     from: &Gathered,
     listeners: &[Listener],
     notices: &mut Vec<Notice>,
@@ -98,7 +98,7 @@ fn of_listener(from: &Gathered, listener: &Listener, notices: &mut Vec<Notice>) 
         let text = format!("the certificate {when}; only clients that pin its fingerprint can connect");
         notices.extend(keys.iter().find(|key| from.is_set(key)).map(|key| from.warning(key, text)));
     }
-    let (auth, protocol) = (key_of("ssl.client.auth"), super::listeners::protocol(from, &listener.name)?);
+    let (auth, protocol) = (key_of("ssl.client.auth"), listeners::protocol(from, &listener.name)?);
     let is_heeded = !protocol.has_sasl() || auth.starts_with("listener.name.");
     let clients = match (
         from.value(&auth).filter(|_| is_heeded).unwrap_or("none").trim().to_ascii_lowercase().as_str(),

@@ -6,7 +6,6 @@ use crate::scripts::{self, Script};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
-use transport_quic::congestion::Congestion;
 
 /// Ringlog: a log broker that speaks the Apache Kafka protocol.
 ///
@@ -183,15 +182,6 @@ pub enum CongestionChoice {
     Rate,
     /// CUBIC, TCP's default: backs off on packet loss.
     Cubic,
-}
-
-impl From<CongestionChoice> for Congestion {
-    fn from(choice: CongestionChoice) -> Congestion {
-        match choice {
-            CongestionChoice::Rate => Congestion::Rate,
-            CongestionChoice::Cubic => Congestion::Cubic,
-        }
-    }
 }
 
 /// Which driver is asked for.

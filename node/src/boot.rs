@@ -16,13 +16,12 @@ use crate::logging;
 use crate::machine::Machine;
 use crate::metadata_log;
 use crate::output;
-use crate::quic::{Quic, QuicError};
 use crate::renewal::Renewal;
 use crate::report::Report;
 use crate::service::{self, State};
 use crate::shards::{ShardSettings, Shards, ShardsError};
 use crate::sys::{self, Signals};
-use crate::transports;
+use crate::transports::{self, PrepareError, Prepared};
 use crate::zookeeper::{ZooKeeper, ZooKeeperError};
 use broker::BrokerSettings;
 use broker::config::resource::ResourceType;
@@ -54,9 +53,9 @@ pub enum StartError {
     /// The broker's identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The certificate for QUIC.
+    /// A transport's certificate.
     #[error(transparent)]
-    Quic(#[from] QuicError),
+    Quic(#[from] PrepareError),
     /// `zookeeper.listener`.
     #[error(transparent)]
     ZooKeeper(#[from] ZooKeeperError),
@@ -223,11 +222,11 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     settings.live.renewal = renewal;
     settings.pushes.clone_from(&observed.pushes);
     let durability = durability_line(&config);
-    let quic = Quic::prepare(&config, &sockets, &paths, &identity, shards, args.congestion.into())?;
-    settings.live.renewal.iter().for_each(|renewal| renewal.add(&quic.renewables));
+    let prepared = Prepared::prepare(&config, &sockets, &paths, &identity, shards, args.congestion.into())?;
+    settings.live.renewal.iter().for_each(|renewal| renewal.add(&prepared.renewables));
     endpoints::tell_limits(&sockets);
     let bindings =
-        transports::bindings(&settings, &sockets, controller_socket, &quic, plugins).map_err(system("listen"))?;
+        transports::bindings(&settings, &sockets, controller_socket, &prepared, plugins).map_err(system("listen"))?;
     let spawned = Shards::spawn(&settings, bindings, signals)?;
 
     // Up to here a failed start removes a new log directory again, so the others must not list it any earlier.
@@ -244,7 +243,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
         zookeeper: zookeeper.as_ref().map(|started| started.address.as_str()),
         for_operators: &observed.addresses,
         transports: config.transports,
-        quic: &quic,
+        quic: &prepared,
         data_dirs: &settings.data_dirs,
         cluster_id: &identity.cluster_id,
         node_id: identity.node_id,

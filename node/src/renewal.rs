@@ -3,8 +3,8 @@
 
 use crate::config::protection::{Certified, Security};
 use crate::config::providers::{self, PROVIDERS};
-use crate::quic::Renewable;
 use crate::sys;
+use crate::transports::Renewable;
 use broker::config::broker::dynamic::is_of_stores;
 use broker::config::{Layers, Values};
 use protocol::btree::CollectBTree;
@@ -109,9 +109,7 @@ impl Renewal {
                 ));
             }
 
-            let verifies_peers = listener.certificates != Certificates::None
-                || listener.connector.is_some()
-                || listener.over_quic.iter().any(|side| side.is_of_nodes);
+            let verifies_peers = listener.certificates != Certificates::None || listener.secures_links();
             let prefix = dynamic.own("ssl.truststore.");
             let is_replaced = |(key, value): (&String, &String)| {
                 key.to_ascii_lowercase().starts_with(&prefix) && of_file.get(key) != Some(value)
@@ -144,11 +142,7 @@ impl Renewal {
 
     /// Keeps these up to date too.
     pub fn add(&self, sides: &[Renewable]) {
-        for (listener, _) in &mut self.watched().listeners {
-            listener.over_quic.extend(sides.iter().filter(|side| side.listener == listener.name).cloned());
-            // A node may have waited long for its cluster.
-            listener.over_quic.iter().flat_map(|side| (side.remake)(&listener.stores)).for_each(|change| change());
-        }
+        self.watched().listeners.iter_mut().for_each(|(listener, _)| listener.attach(sides));
     }
 
     /// Whether the listeners that the `named` keys are about could change to what `dynamic` values say. Nothing changes.
@@ -272,11 +266,10 @@ fn prepare(listener: &Certified, keys: Keys<'_>, stores: &Stores) -> Result<Vec<
             return refuse(format!("the new certificate {when}"));
         }
     }
-    if listener.connector.is_some() || listener.over_quic.iter().any(|side| side.is_of_nodes) {
+    if listener.secures_links() {
         stores.check_mutual(keys)?;
     }
-    let of_quic: Result<Vec<_>, _> = listener.over_quic.iter().map(|side| (side.remake)(stores)).collect();
-    let mut changes = of_quic.map_err(|why| keys.error(Stores::FILES[0], why))?;
+    let mut changes = listener.remake_attached(stores).map_err(|why| keys.error(Stores::FILES[0], why))?;
     if let Some(old) = listener.acceptor.clone() {
         let new = Acceptor::read(keys, stores, listener.certificates, &mut Vec::new())?;
         changes.push(Box::new(move || old.renew(&new)));

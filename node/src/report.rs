@@ -3,8 +3,8 @@
 
 use crate::config::Transports;
 use crate::driver::Choice;
-use crate::quic::Quic;
 use crate::shards::Contents;
+use crate::transports::{self, Prepared};
 use std::fmt::Write;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -21,8 +21,8 @@ pub struct Report<'a> {
     pub for_operators: &'a [(&'static str, String)],
     /// Over what.
     pub transports: Transports,
-    /// How the broker is known over QUIC.
-    pub quic: &'a Quic,
+    /// The addresses and certificates that the transports add.
+    pub quic: &'a Prepared,
     /// Data folders.
     pub data_dirs: &'a [PathBuf],
     /// The cluster's id.
@@ -61,8 +61,8 @@ impl Report<'_> {
         if let Some(address) = self.controller {
             line("controller", address.to_string());
         }
-        if self.quic.links.is_some() {
-            line("links", "QUIC to other nodes, with certificates on both sides".to_owned());
+        if let Some(links) = self.quic.links_line() {
+            line("links", links.to_owned());
         }
         if let Some(address) = self.zookeeper {
             line("ZooKeeper", format!("{address}, for reading only"));
@@ -87,11 +87,7 @@ impl Report<'_> {
             return format!("ready: brokers can connect to the controller at {address}");
         }
         let way = if self.transports.tcp { "" } else { " through `ringlog gateway`" };
-        let named = |address: &SocketAddr| match self.transports.tcp {
-            true => address.to_string(),
-            false if address.ip().is_unspecified() => format!("quic://127.0.0.1:{}", address.port()),
-            false => format!("quic://{address}"),
-        };
+        let named = |address: &SocketAddr| transports::client_address(self.transports, *address);
         let addresses: Vec<String> = self.listeners.iter().map(|(_, address)| named(address)).collect();
         let (topics, partitions) = (counted(contents.topics, "topic"), counted(contents.partitions, "partition"));
         format!("ready: Kafka clients can connect{way} to {} ({topics}, {partitions})", addresses.join(", "))
@@ -145,7 +141,7 @@ mod tests {
             zookeeper: None,
             listeners: &[("PLAINTEXT".into(), ([127, 0, 0, 1], 9092).into())],
             transports: Transports { tcp: true, quic: false },
-            quic: &Quic::default(),
+            quic: &Prepared::default(),
             data_dirs: &["/data".into()],
             cluster_id: "c",
             node_id: 1,

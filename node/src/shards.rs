@@ -13,13 +13,12 @@ use crate::links::{self, Links};
 use crate::live::{Live, Outside};
 use crate::metrics::{Probe, SupplementSlot};
 use crate::output;
-use crate::quic::Quic;
 use crate::recover::{self, Found, RecoverError};
 use crate::service::{self, State};
 use crate::shard::Shard;
 use crate::stages::{DRAIN_MS, STUCK_MS, Stages};
 use crate::sys::{self, Signal, Signals};
-use crate::transports::{self, Bindings};
+use crate::transports::{self, Bindings, Prepared};
 use broker::{BrokerSettings, ShardId};
 use engine::io::{Caps, Waker};
 use engine::log::{LogLimits, ShutdownError};
@@ -194,10 +193,10 @@ impl Shards {
         settings: &ShardSettings,
         sockets: &[Bound],
         controller: Option<ControllerSockets>,
-        quic: &Quic,
+        prepared: &Prepared,
         signals: Signals,
     ) -> Result<Shards, ShardsError> {
-        let bindings = transports::bindings(settings, sockets, controller, quic, &[]).map_err(system("listen"))?;
+        let bindings = transports::bindings(settings, sockets, controller, prepared, &[]).map_err(system("listen"))?;
         Shards::spawn(settings, bindings, signals)?.open_logs()
     }
 

@@ -11,7 +11,7 @@ use protocol::ErrorCode;
 use protocol::client::{Answer, Api, InFlight, Incoming};
 use protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
 use security::client::{Protection, Stream};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 use std::time::Duration;
@@ -168,8 +168,7 @@ fn warn_once(address: SocketAddr, why: &dyn fmt::Display) {
 }
 
 fn connect(address: SocketAddr, host: &str, protection: &Protection) -> Option<Stream> {
-    let socket = TcpStream::connect_timeout(&address, PATIENCE).ok()?;
-    socket.set_read_timeout(Some(PATIENCE)).ok()?;
+    let socket = crate::transports::connect_blocking(address, PATIENCE).ok()?;
     protection.open(socket, host).inspect_err(|error| warn_once(address, error)).ok()
 }
 

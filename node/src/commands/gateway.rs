@@ -72,6 +72,7 @@ pub fn lend_to_commands() -> Option<cli::client::quic::Gateways> {
 #[cfg(feature = "gateway")]
 mod with_quic {
     use super::GatewayArgs;
+    use crate::quic::Policy;
     use crate::service::{self, State};
     use crate::sys::{self, Signal, Signals};
     use cli::client::{Address, quic};
@@ -83,10 +84,10 @@ mod with_quic {
     use protocol::btree::CollectBTree;
     use security::Keys;
     use security::tls::config::{PROTOCOLS, SUITES};
+    use security::tls::{self, Stores, Trusted};
     use std::io::Write;
     use std::net::SocketAddr;
     use std::time::Duration;
-    use transport_quic::tls::{self, Policy, Stores, Trusted};
 
     pub(super) fn serve(args: &GatewayArgs, io: &mut Io<'_>) -> Outcome {
         let listen: Listen = args.listen.parse().map_err(|error| Failure::usage(format!("--listen: {error}")))?;

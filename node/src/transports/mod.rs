@@ -1,6 +1,7 @@
 //! Turns the configuration into each shard's [`Binding`]s. The rest of a running node knows only the `transport` interface.
 //!
-//! TCP and QUIC share port numbers, so [`endpoints`] binds them together, through [`listen`]. [`quic`] loads the certificates.
+//! TCP and QUIC share port numbers, so [`endpoints`] binds them together, through [`listen`]. [`quic_tls`] reads QUIC's
+//! TLS settings, and [`quic`] loads the certificates.
 
 mod adopted;
 pub mod endpoints;
@@ -9,15 +10,17 @@ pub mod quic;
 pub mod quic_tls;
 
 pub use adopted::ControllerQuic;
+pub use quic::{QuicError as PrepareError, Renewable};
 pub use transport_quic::{QuicLinks, refusals};
 
-use crate::config::Config;
+use crate::config::{Config, Transports};
 use crate::shards::ShardSettings;
 use endpoints::{Bound, ControllerSockets, ShardSockets};
 use engine::shard::Io;
-use quic::Quic;
 use std::io;
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
+use std::time::Duration;
 use transport::{Binding, Dialer, ListenContext, Listener, Plugin, Role, TransportSet};
 use transport_quic::QuicBinding;
 use transport_tcp::{TcpBinding, TcpDialer, TcpTransport};
@@ -25,12 +28,15 @@ use transport_tcp::{TcpBinding, TcpDialer, TcpTransport};
 /// One shard's bindings. TCP's is the first.
 pub(crate) type Bindings = Vec<Box<dyn Binding>>;
 
+/// The certificates and keys that the built-in transports need before the shards start. TCP's are part of the configuration.
+pub(crate) type Prepared = quic::Quic;
+
 /// The bindings of each shard: TCP, QUIC, then the `plugins`.
 pub(crate) fn bindings(
     settings: &ShardSettings,
     sockets: &[Bound],
     mut controller: Option<ControllerSockets>,
-    quic: &Quic,
+    quic: &Prepared,
     plugins: &[&dyn Plugin],
 ) -> io::Result<Vec<Bindings>> {
     let tls = |name: &str| settings.security.acceptor(name);
@@ -97,6 +103,22 @@ pub(crate) fn dialer(bindings: &mut Bindings, io: &Io) -> io::Result<Option<Box<
 
 pub(crate) fn default_dialer(io: &Io) -> Box<dyn Dialer> {
     Box::new(TcpDialer::new(io.clone()))
+}
+
+/// A blocking connection to a controller, for a node that has no shards yet. Every controller listens on TCP.
+pub(crate) fn connect_blocking(address: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
+    let socket = TcpStream::connect_timeout(&address, timeout)?;
+    socket.set_read_timeout(Some(timeout))?;
+    Ok(socket)
+}
+
+/// What a client is given to reach the listener at `address`.
+pub(crate) fn client_address(transports: Transports, address: SocketAddr) -> String {
+    match transports.tcp {
+        true => address.to_string(),
+        false if address.ip().is_unspecified() => format!("quic://127.0.0.1:{}", address.port()),
+        false => format!("quic://{address}"),
+    }
 }
 
 #[cfg(test)]

@@ -2,9 +2,12 @@
 //! sockets that are listened at are [`endpoints`](crate::endpoints)'.
 
 pub use transport_quic::Linking;
+pub use transport_quic::tls::Policy;
 
+use super::quic_tls::LinkTls;
+use crate::args::CongestionChoice;
 use crate::config::Config;
-use crate::config::tls::LinkTls;
+use crate::config::protection::Certified;
 use crate::endpoints::Bound;
 use crate::identity;
 use security::Keys;
@@ -12,7 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use transport_quic::congestion::Congestion;
-use transport_quic::tls::{self, ClientAuth, Identity, NodeTls, Policy, Renewed, Stores, TlsError};
+use transport_quic::tls::{self, ClientAuth, Identity, NodeTls, Renewed, Stores, TlsError};
 use transport_quic::{Greeting, Handshake, Server};
 
 /// In a data folder: the key and certificate of a broker that was given none.
@@ -40,6 +43,15 @@ pub enum QuicError {
     /// TLS does not take what it was given.
     #[error("the certificate for QUIC: {0}")]
     Tls(#[from] TlsError),
+}
+
+impl From<CongestionChoice> for Congestion {
+    fn from(choice: CongestionChoice) -> Congestion {
+        match choice {
+            CongestionChoice::Rate => Congestion::Rate,
+            CongestionChoice::Cubic => Congestion::Cubic,
+        }
+    }
 }
 
 /// QUIC, ready for the shards.
@@ -73,6 +85,25 @@ pub struct Renewable {
 impl std::fmt::Debug for Renewable {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.listener)
+    }
+}
+
+impl Certified {
+    /// Whether links between nodes use its certificates, over any transport.
+    pub(crate) fn secures_links(&self) -> bool {
+        self.connector.is_some() || self.over_quic.iter().any(|side| side.is_of_nodes)
+    }
+
+    /// Takes those of `sides` that belong to this listener, and gives them its current certificates.
+    pub(crate) fn attach(&mut self, sides: &[Renewable]) {
+        self.over_quic.extend(sides.iter().filter(|side| side.listener == self.name).cloned());
+        // A node may have waited long for its cluster.
+        self.over_quic.iter().flat_map(|side| (side.remake)(&self.stores)).for_each(|change| change());
+    }
+
+    /// The calls that switch the attached sides to `stores`.
+    pub(crate) fn remake_attached(&self, stores: &Stores) -> Result<Vec<Box<dyn FnOnce()>>, TlsError> {
+        self.over_quic.iter().map(|side| (side.remake)(stores)).collect()
     }
 }
 
@@ -145,6 +176,11 @@ impl Quic {
             std::iter::repeat_n(server(0, shards), shards).zip(0..).collect()
         };
         Ok(quic)
+    }
+
+    /// What the links run over, for the start-up report, unless that is TCP.
+    pub(crate) fn links_line(&self) -> Option<&'static str> {
+        self.links.as_ref().map(|_| "QUIC to other nodes, with certificates on both sides")
     }
 
     /// Both sides of the links at a listener.

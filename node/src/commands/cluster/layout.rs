@@ -23,7 +23,6 @@ use std::io;
 use std::net::{IpAddr, TcpListener};
 use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
-use transport_quic::tls;
 
 /// More processes than one machine has use for.
 pub(super) const NODES_MAX: u16 = 64;
@@ -140,7 +139,7 @@ impl Layout {
                 .try_for_each(|data| first_users::write(&data, &secured.users).map_err(at(&data)))?;
         }
         if needs_pem && !pem.exists() {
-            let made = tls::self_signed(&["localhost".to_owned()]).map_err(at(&pem))?;
+            let made = security::tls::self_signed(&["localhost".to_owned()]).map_err(at(&pem))?;
             identity::replace_with_mode(&pem, made.as_bytes(), 0o600).map_err(at(&pem))?;
         }
         files.iter().try_for_each(|(path, text)| replace(path, text).map_err(at(path)))?;

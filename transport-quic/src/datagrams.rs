@@ -42,7 +42,7 @@ impl QuicTransport {
             }
         }
         batches.into_iter().for_each(|batch| self.take(batch));
-        self.watch_budget();
+        self.shared.budget.watch(now);
     }
 
     /// The next datagrams that another shard is to have, and its number.
@@ -54,7 +54,7 @@ impl QuicTransport {
     pub fn take_stray(&mut self, stray: Stray, now: Mono) {
         self.shared.now = now;
         self.take(stray.open());
-        self.watch_budget();
+        self.shared.budget.watch(now);
     }
 
     /// Datagrams to their connections, or to new ones.

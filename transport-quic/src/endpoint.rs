@@ -3,7 +3,7 @@
 use crate::NAMESPACE;
 use crate::clock::Clock;
 use crate::connection::Connection;
-use crate::limits::{DATAGRAM_BYTES, PLACED_MAX, SEND_DATAGRAMS, STALLED_CHECK_MS};
+use crate::limits::{DATAGRAM_BYTES, SEND_DATAGRAMS};
 use crate::refusals::Refusals;
 use crate::server::Server;
 use crate::shared::Shared;
@@ -18,6 +18,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
+use transport::limits::PLACED_MAX;
 use transport::replies::Answer;
 use transport::{Admission, CloseReason, ConnId, Control, Event, Limits, Namespace, Stray, Tally, Transport};
 
@@ -45,8 +46,6 @@ pub struct QuicTransport {
     /// These wait until a socket has room.
     pub(crate) blocked: Vec<usize>,
     timers: BTreeSet<(Mono, usize)>,
-    /// When to look for peers that take nothing; only while the budget is spent.
-    pub(crate) stalled_check_at: Option<Mono>,
     pub(crate) strays: VecDeque<(usize, Stray)>,
     /// Packets are written here first.
     pub(crate) packets: Vec<u8>,
@@ -77,7 +76,6 @@ impl QuicTransport {
             paused: Vec::new(),
             blocked: Vec::new(),
             timers: BTreeSet::new(),
-            stalled_check_at: None,
             strays: VecDeque::new(),
             packets: Vec::new(),
         }
@@ -152,7 +150,7 @@ impl Transport for QuicTransport {
         let is_due = !self.shared.events.is_empty() || !self.touched.is_empty();
         let timer = self.timers.first().map(|(at, _)| *at);
         let now = is_due.then_some(self.shared.now);
-        [now, timer, self.stalled_check_at, self.sockets.retry_at()].into_iter().flatten().min()
+        [now, timer, self.shared.budget.stalled_check_at, self.sockets.retry_at()].into_iter().flatten().min()
     }
 
     fn tick(&mut self, now: Mono) {
@@ -171,7 +169,7 @@ impl Transport for QuicTransport {
             }
             self.touch(slot);
         }
-        if self.stalled_check_at.is_some_and(|at| at <= now) {
+        if self.shared.budget.take_stalled_check(now) {
             self.end_stalled(now);
         }
     }
@@ -258,7 +256,7 @@ impl Transport for QuicTransport {
 
     fn set_wanted(&mut self, bytes: usize) {
         self.shared.budget.wanted_bytes = bytes;
-        self.watch_budget();
+        self.shared.budget.watch(self.shared.now);
     }
 
     fn stop(&mut self) {
@@ -301,12 +299,6 @@ impl Transport for QuicTransport {
 impl QuicTransport {
     pub(crate) fn instant(&self) -> Instant {
         self.clock.instant(self.shared.now)
-    }
-
-    pub(crate) fn watch_budget(&mut self) {
-        if self.stalled_check_at.is_none() && self.shared.budget.over_bytes() > 0 {
-            self.stalled_check_at = Some(self.shared.now.plus_millis(STALLED_CHECK_MS));
-        }
     }
 
     fn settle(&mut self, slot: usize) {

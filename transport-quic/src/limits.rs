@@ -107,9 +107,6 @@ pub(crate) const SEND_BYTES_SOFT: usize = 1 << 20;
 /// Most bytes that are cut into frames at a time; between two such parts we look at the limits.
 pub(crate) const READ_BYTES_MAX: usize = 16 << 10;
 
-/// A frame out of no more bytes than this gets memory of its own if it may stay: a page for each would be much more.
-pub(crate) const SPARSE_MAX: usize = 4 << 10;
-
 /// Receives that wait on a socket, each with room for a whole batch of datagrams.
 pub(crate) const RECEIVES: usize = 4;
 
@@ -137,14 +134,8 @@ pub(crate) const DATAGRAM_BYTES_MIN: usize = 1200;
 /// Batches of datagrams that wait to be carried to other shards; those beyond are lost, as on any way.
 pub(crate) const STRAYS_MAX: usize = 1024;
 
-/// Milliseconds between two looks for peers that take or bring nothing while memory is short.
-pub(crate) const STALLED_CHECK_MS: u64 = 500;
-
 /// Pause after a receive that failed, in milliseconds.
 pub(crate) const RECEIVE_RETRY_MS: u64 = 100;
-
-/// Most frames of a shard in places of somebody else's at a time: they pin memory that we cannot count.
-pub(crate) const PLACED_MAX: usize = 16;
 
 const _: () = assert!(KEEP_ALIVE_MS * 3 < CLIENT_SILENCE_MS, "two lost pings do not end a connection");
 const _: () = assert!(ACK_THRESHOLD as u64 + 2 < FLIGHT_PACKETS_MIN, "a full window is acknowledged at once");

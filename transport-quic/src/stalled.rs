@@ -1,9 +1,7 @@
 //! Short memory keeps everybody waiting: those who take nothing of what they asked for, or do not finish what they began, give theirs
 //! back, the largest first.
 
-use crate::connection::Connection;
 use crate::endpoint::QuicTransport;
-use crate::limits::STALLED_CHECK_MS;
 use engine::time::Mono;
 use transport::CloseReason;
 use transport::limits::STALLED_MS;
@@ -19,22 +17,15 @@ pub(crate) enum Stalled {
 
 impl QuicTransport {
     pub(crate) fn end_stalled(&mut self, now: Mono) {
-        self.stalled_check_at = None;
-        let mut over_bytes = self.shared.budget.over_bytes();
-        if over_bytes == 0 {
-            return;
+        let mut stalled = Vec::new();
+        for (slot, connection) in self.connections.iter_mut().enumerate() {
+            let Some(connection) = connection else { continue };
+            stalled.push((connection.unacknowledged_bytes(now), (slot, Stalled::Connection)));
+            for (index, stream) in connection.wires.iter_mut().enumerate() {
+                stalled.extend(stream.as_mut().map(|it| (it.stalled_bytes(now), (slot, Stalled::Wire(index)))));
+            }
         }
-        self.stalled_check_at = Some(now.plus_millis(STALLED_CHECK_MS));
-        let connections = self.connections.iter_mut().enumerate();
-        let looked = connections.filter_map(|(slot, connection)| Some((slot, connection.as_mut()?.look(now))));
-        let of_slot = |(slot, found): (usize, Vec<(usize, Stalled)>)| {
-            found.into_iter().map(move |(bytes, who)| (bytes, slot, who))
-        };
-        let mut stalled: Vec<(usize, usize, Stalled)> = looked.flat_map(of_slot).collect();
-        stalled.sort_unstable();
-        while over_bytes > 0 {
-            let Some((bytes, slot, who)) = stalled.pop() else { return };
-            over_bytes = over_bytes.saturating_sub(bytes);
+        for (bytes, (slot, who)) in self.shared.budget.to_evict(stalled.into_iter()) {
             self.end_one(slot, who, bytes);
         }
     }
@@ -57,16 +48,5 @@ impl QuicTransport {
             }
         }
         self.mark(slot);
-    }
-}
-
-impl Connection {
-    /// What of it keeps memory from others, in bytes. Calls must come more often than a peer may take.
-    fn look(&mut self, now: Mono) -> Vec<(usize, Stalled)> {
-        let kept_bytes = self.unacknowledged_bytes(now);
-        let wires = self.wires.iter_mut().enumerate();
-        let wires =
-            wires.filter_map(|(index, stream)| Some((stream.as_mut()?.stalled_bytes(now), Stalled::Wire(index))));
-        wires.chain([(kept_bytes, Stalled::Connection)]).filter(|(bytes, _)| *bytes > 0).collect()
     }
 }

@@ -2,14 +2,14 @@
 //! them. What its end means for the peer is `crate::connection`'s.
 
 use crate::close::CloseCode;
-use crate::limits::{LAST_ANSWER_MS, PIECES_MAX, READ_BYTES_MAX, SEND_BYTES_SOFT, SPARSE_MAX};
+use crate::limits::{LAST_ANSWER_MS, PIECES_MAX, READ_BYTES_MAX, SEND_BYTES_SOFT};
 use crate::pins::Pins;
 use crate::shared::Shared;
 use bytes::Bytes;
 use engine::time::Mono;
 use quinn_proto::{Connection, ReadError, StreamId, WriteError};
 use transport::inbound::{Inbound, Whole};
-use transport::limits::FRAME_GRACE_MS;
+use transport::limits::SPARSE_MAX;
 use transport::pace::Pace;
 use transport::replies::Answer;
 use transport::wire::Wire;
@@ -239,16 +239,8 @@ impl Stream {
     /// When to look at it again, or why it ends: nothing moves, or a frame does not come on.
     pub(crate) fn check(&self, shared: &Shared) -> Result<Option<Mono>, CloseReason> {
         let now = shared.now;
-        let pace = self.wire.pace.begun_at().filter(|_| self.phase == Phase::Open).map(|begun_at| {
-            // While we do not read, it is not the peer's fault.
-            let is_awaited = self.unread == Unread::Nothing;
-            (begun_at, if is_awaited { self.wire.pace.deadline() } else { now.plus_millis(FRAME_GRACE_MS) })
-        });
-        if let Some((begun_at, _)) = pace.filter(|(_, at)| *at <= now) {
-            let (arrived, len) = self.wire.inbound.progress();
-            let ms = u64::try_from(now.since(begun_at).as_millis()).unwrap_or(u64::MAX);
-            return Err(CloseReason::Slow { arrived, len, ms });
-        }
+        let pace =
+            if self.phase == Phase::Open { self.wire.check_pace(self.unread == Unread::Nothing, now)? } else { None };
         let idle = shared.limits.idle_ms.map(|ms| {
             // A request that waits for us is not the peer's idleness.
             let waits_for_us = self.is_open() && self.wire.waiting() > 0 && self.is_flushed();
@@ -259,15 +251,12 @@ impl Stream {
         match idle {
             _ if last.is_some_and(|at| at <= now) => Err(CloseReason::PeerClosed),
             Some((ms, at)) if at <= now => Err(CloseReason::Idle { ms }),
-            _ => Ok([pace.map(|(_, at)| at), idle.map(|(_, at)| at), last].into_iter().flatten().min()),
+            _ => Ok([pace, idle.map(|(_, at)| at), last].into_iter().flatten().min()),
         }
     }
 
-    /// Bytes by which the peer keeps memory from others: answers that it does not take, or a frame that it does not finish. Calls must
-    /// come more often than it may take.
+    /// See [`Wire::blocking_bytes`].
     pub(crate) fn stalled_bytes(&mut self, now: Mono) -> usize {
-        let is_stalled = self.unread == Unread::Nothing && self.wire.pace.is_stalled(now);
-        let unfinished_bytes = if is_stalled { self.wire.inbound.held_bytes() } else { 0 };
-        self.wire.stalled_bytes(now).unwrap_or(unfinished_bytes)
+        self.wire.blocking_bytes(self.unread == Unread::Nothing, now)
     }
 }

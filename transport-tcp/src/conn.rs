@@ -91,14 +91,6 @@ impl Conn {
         }
     }
 
-    /// Looks whether the peer keeps memory from others: bytes that it does not take, or whose frame it does not finish.
-    /// Calls must come more often than it may take.
-    pub(crate) fn look(&mut self, now: Mono) -> usize {
-        let is_stalled = self.recv_pending && self.wire.pace.is_stalled(now);
-        let unfinished_bytes = if is_stalled { self.wire.inbound.held_bytes() } else { 0 };
-        self.wire.stalled_bytes(now).unwrap_or(unfinished_bytes)
-    }
-
     /// When its handshake has taken too long. Until that is over, nobody is told of the connection.
     pub(crate) fn handshake_until(&self) -> Option<Mono> {
         self.tls.as_ref()?.handshake_until

@@ -8,7 +8,7 @@ mod tls;
 
 use crate::NAMESPACE;
 use crate::conn::{Conn, Phase};
-use crate::limits::{ACCEPT_RETRY_MS, PLACED_MAX, SEND_BYTES_SOFT, SEND_PIECES_MAX, SLOT_BITS, STALLED_CHECK_MS};
+use crate::limits::{ACCEPT_RETRY_MS, SEND_BYTES_SOFT, SEND_PIECES_MAX, SLOT_BITS};
 use crate::moving::Detached;
 use engine::io::{ConnId as Socket, Done, ListenerId, Op, Token};
 use engine::mem::{Buf, Slice};
@@ -21,6 +21,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
 use transport::inbound::Whole;
+use transport::limits::PLACED_MAX;
 use transport::replies::Answer;
 use transport::wire::Wire;
 use transport::{
@@ -83,8 +84,6 @@ pub struct TcpTransport {
     timed: BinaryHeap<Reverse<(Mono, ConnId)>>,
     /// The latest time that was told.
     now: Mono,
-    /// When to look for peers that take nothing; only while the budget is spent.
-    stalled_check_at: Option<Mono>,
     events: VecDeque<Event>,
     ops: VecDeque<(Token, Op)>,
     frames: Vec<Whole>,
@@ -125,7 +124,6 @@ impl TcpTransport {
             idle: BinaryHeap::new(),
             timed: BinaryHeap::new(),
             now: Mono(0),
-            stalled_check_at: None,
             events: VecDeque::new(),
             ops: VecDeque::new(),
             frames: Vec::new(),
@@ -181,15 +179,13 @@ impl Transport for TcpTransport {
             (Kind::Refuse | Kind::Cancel, _) => {}
             (kind, op) => unreachable!("a {kind:?} token came back with {op:?}"),
         }
-        if self.stalled_check_at.is_none() && self.budget.over_bytes() > 0 {
-            self.stalled_check_at = Some(now.plus_millis(STALLED_CHECK_MS));
-        }
+        self.budget.watch(now);
     }
 
     fn next_deadline(&self) -> Option<Mono> {
         let first = |heap: &BinaryHeap<Reverse<(Mono, ConnId)>>| heap.peek().map(|Reverse((at, _))| *at);
         let events = (!self.events.is_empty()).then_some(self.now);
-        let checks = [first(&self.idle), first(&self.timed), self.stalled_check_at, self.handshake_at(), events];
+        let checks = [first(&self.idle), first(&self.timed), self.budget.stalled_check_at, self.handshake_at(), events];
         self.listeners.iter().map(|listener| listener.retry_at).chain(checks).flatten().min()
     }
 
@@ -213,7 +209,7 @@ impl Transport for TcpTransport {
             self.timed.pop();
             self.check_pace(id, now);
         }
-        if self.stalled_check_at.is_some_and(|at| at <= now) {
+        if self.budget.take_stalled_check(now) {
             self.end_stalled(now);
         }
         self.next_handshake(now);
@@ -294,8 +290,8 @@ impl Transport for TcpTransport {
 
     fn set_wanted(&mut self, bytes: usize) {
         self.budget.wanted_bytes = bytes;
-        if bytes > 0 && self.stalled_check_at.is_none() {
-            self.stalled_check_at = Some(self.now.plus_millis(STALLED_CHECK_MS));
+        if bytes > 0 {
+            self.budget.watch(self.now);
         }
     }
 

@@ -3,13 +3,6 @@
 /// Most connections that wait for the head of a large frame, each with a page of memory; the others wait without.
 pub(crate) const HEADS_MAX: usize = 1024;
 
-/// A frame in a receive buffer that holds no more than this, in bytes, gets memory of its own if it may stay: otherwise it
-/// would keep the whole buffer, which is sixteen times as large.
-pub(crate) const SPARSE_MAX: usize = 4 << 10;
-
-/// Most frames of a shard in places of somebody else's at a time: they pin memory that we cannot count.
-pub(crate) const PLACED_MAX: usize = 16;
-
 /// Most pieces in one vectored send: the kernel's `IOV_MAX`.
 pub(crate) const SEND_PIECES_MAX: usize = 1024;
 
@@ -18,9 +11,6 @@ pub(crate) const SEND_BYTES_SOFT: usize = 4 << 20;
 
 /// Pause after a failed accept (out of descriptors, mostly), in milliseconds.
 pub(crate) const ACCEPT_RETRY_MS: u64 = 100;
-
-/// Milliseconds between two looks for peers that take or bring nothing while memory is short.
-pub(crate) const STALLED_CHECK_MS: u64 = 500;
 
 /// Times to look at connections that may stay after those are gone, beside twice as many as there are connections.
 pub(crate) const TIMES_KEPT: usize = 1024;

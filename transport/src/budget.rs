@@ -2,6 +2,9 @@
 
 use crate::event::ConnId;
 use crate::inbound::Inbound;
+use crate::limits::STALLED_CHECK_MS;
+use engine::time::Mono;
+use std::collections::BinaryHeap;
 
 /// The memory of all wires of a shard against what they may hold, in bytes: frames that are not whole, requests without an answer,
 /// answers that were not taken.
@@ -13,6 +16,8 @@ pub struct Budget {
     pub is_pressed: bool,
     /// What others wait for that may be held by answers of ours, in bytes.
     pub wanted_bytes: usize,
+    /// When to look for stalled peers; only while memory is short.
+    pub stalled_check_at: Option<Mono>,
     max_bytes: usize,
     spent_bytes: usize,
     /// Requests that were handed out and have no answer: each gives memory back some time.
@@ -24,7 +29,15 @@ pub struct Budget {
 impl Budget {
     /// Of so many bytes.
     pub fn new(max_bytes: usize) -> Budget {
-        Budget { is_pressed: false, wanted_bytes: 0, max_bytes, spent_bytes: 0, asked: 0, favoured: None }
+        Budget {
+            is_pressed: false,
+            wanted_bytes: 0,
+            stalled_check_at: None,
+            max_bytes,
+            spent_bytes: 0,
+            asked: 0,
+            favoured: None,
+        }
     }
 
     /// Bytes that all wires hold.
@@ -92,6 +105,37 @@ impl Budget {
     /// What must be given back for everybody to go on, in bytes.
     pub fn over_bytes(&self) -> usize {
         (self.spent_bytes + 1).saturating_sub(self.max_bytes).max(self.wanted_bytes)
+    }
+
+    /// Schedules a check for stalled peers if memory is short.
+    #[inline]
+    pub fn watch(&mut self, now: Mono) {
+        if self.stalled_check_at.is_none() && self.over_bytes() > 0 {
+            self.stalled_check_at = Some(now.plus_millis(STALLED_CHECK_MS));
+        }
+    }
+
+    /// Whether that check is due and memory is still short. Schedules the next one.
+    #[inline]
+    pub fn take_stalled_check(&mut self, now: Mono) -> bool {
+        let is_due = self.stalled_check_at.take_if(|at| *at <= now).is_some();
+        if is_due {
+            self.watch(now);
+        }
+        is_due && self.over_bytes() > 0
+    }
+
+    /// Of the `stalled`, each with the bytes that it holds, those to end: the largest first, until enough is freed.
+    pub fn to_evict<T: Ord>(&self, stalled: impl Iterator<Item = (usize, T)>) -> Vec<(usize, T)> {
+        let mut stalled: BinaryHeap<_> = stalled.filter(|(bytes, _)| *bytes > 0).collect();
+        let (mut evicted, mut over_bytes) = (Vec::new(), self.over_bytes());
+        while over_bytes > 0
+            && let Some(largest) = stalled.pop()
+        {
+            over_bytes = over_bytes.saturating_sub(largest.0);
+            evicted.push(largest);
+        }
+        evicted
     }
 }
 

@@ -22,12 +22,22 @@ pub const HEAD_MAX: usize = 512;
 /// limit would look idle.
 pub const FILL_MAX: usize = 4 << 20;
 
+/// A frame in a receive buffer that holds no more than this, in bytes, gets memory of its own if it may stay: otherwise it
+/// would keep the whole buffer, which is many times as large.
+pub const SPARSE_MAX: usize = 4 << 10;
+
+/// Most frames of a shard in places of somebody else's at a time: they pin memory that we cannot count.
+pub const PLACED_MAX: usize = 16;
+
 /// Small responses are coalesced into pieces of up to this many bytes, so that a slow peer's backlog is not one huge send.
 pub(crate) const COALESCED_BYTES_SOFT: usize = 64 << 10;
 
 /// While the budget is spent, a peer that finished taking no part of its answers for this long is let go, in milliseconds:
 /// shorter than clients wait for an answer, long enough for 4 MiB at 3 Mbit/s.
 pub const STALLED_MS: u64 = 10_000;
+
+/// Milliseconds between two looks for peers that take or bring nothing while memory is short.
+pub(crate) const STALLED_CHECK_MS: u64 = 500;
 
 /// As [`STALLED_MS`], for a frame that fills a room, in bytes a millisecond.
 pub const STALLED_BYTES_PER_MS: u64 = 400;

@@ -7,7 +7,7 @@
 
 use crate::event::CloseReason;
 use crate::inbound::{Inbound, Whole};
-use crate::limits::{COALESCED_BYTES_SOFT, EARNED_AT, Limits, STALLED_MS};
+use crate::limits::{COALESCED_BYTES_SOFT, EARNED_AT, FRAME_GRACE_MS, Limits, STALLED_MS};
 use crate::pace::Pace;
 use crate::replies::{Answer, Replies};
 use crate::tally::Tally;
@@ -274,6 +274,26 @@ impl Wire {
         }
         let since = *self.stalled_since.get_or_insert(now);
         Some(if since.plus_millis(STALLED_MS) <= now { self.unsent_bytes } else { 0 })
+    }
+
+    /// Bytes by which the peer keeps memory from others: responses that it does not take, or a frame that it does not finish while the
+    /// transport `is_reading`. Calls must come more often than it may take.
+    pub fn blocking_bytes(&mut self, is_reading: bool, now: Mono) -> usize {
+        let unfinished_bytes = if is_reading && self.pace.is_stalled(now) { self.inbound.held_bytes() } else { 0 };
+        self.stalled_bytes(now).unwrap_or(unfinished_bytes)
+    }
+
+    /// When to check an unfinished frame again, if there is one. Fails if it is overdue; unless the transport `is_reading`, that is not
+    /// the peer's fault.
+    pub fn check_pace(&self, is_reading: bool, now: Mono) -> Result<Option<Mono>, CloseReason> {
+        let Some(begun_at) = self.pace.begun_at() else { return Ok(None) };
+        let at = if is_reading { self.pace.deadline() } else { now.plus_millis(FRAME_GRACE_MS) };
+        if at > now {
+            return Ok(Some(at));
+        }
+        let (arrived, len) = self.inbound.progress();
+        let ms = u64::try_from(now.since(begun_at).as_millis()).unwrap_or(u64::MAX);
+        Err(CloseReason::Slow { arrived, len, ms })
     }
 
     /// Every request has its answer, and that was given to [`Wire::next_send`].

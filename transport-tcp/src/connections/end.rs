@@ -2,11 +2,11 @@
 
 use super::{Kind, TcpTransport, slot_in, token};
 use crate::conn::Phase;
-use crate::limits::{HANDSHAKE_MS, STALLED_CHECK_MS, TIMES_KEPT};
+use crate::limits::{HANDSHAKE_MS, TIMES_KEPT};
 use engine::io::Op;
 use engine::time::Mono;
 use std::cmp::Reverse;
-use transport::limits::{FRAME_GRACE_MS, STALLED_MS};
+use transport::limits::STALLED_MS;
 use transport::{CloseReason, ConnId, Event, Transport};
 
 impl TcpTransport {
@@ -33,36 +33,21 @@ impl TcpTransport {
         if conn.handshake_until().is_some() {
             return self.end(slot, CloseReason::Tls(format!("its TLS handshake timed out after {HANDSHAKE_MS} ms")));
         }
-        let Some(begun_at) = conn.wire.pace.begun_at() else {
-            conn.is_timed = false;
-            return;
-        };
-        let at = if conn.recv_pending { conn.wire.pace.deadline() } else { now.plus_millis(FRAME_GRACE_MS) };
-        if at > now {
-            return self.timed.push(Reverse((at, id)));
+        match conn.wire.check_pace(conn.recv_pending, now) {
+            Ok(None) => conn.is_timed = false,
+            Ok(Some(at)) => self.timed.push(Reverse((at, id))),
+            Err(reason) => self.end(slot, reason),
         }
-        let (arrived, len) = conn.wire.inbound.progress();
-        let ms = u64::try_from(now.since(begun_at).as_millis()).unwrap_or(u64::MAX);
-        self.end(slot, CloseReason::Slow { arrived, len, ms });
     }
 
     /// Short memory keeps everybody waiting: those who take nothing of what they asked for, or do not finish what they
     /// began, give theirs back, the largest first.
     pub(super) fn end_stalled(&mut self, now: Mono) {
-        self.stalled_check_at = None;
-        let mut over_bytes = self.budget.over_bytes();
-        if over_bytes == 0 {
-            return;
-        }
-        self.stalled_check_at = Some(now.plus_millis(STALLED_CHECK_MS));
-        let looked =
-            self.conns.iter_mut().enumerate().filter_map(|(slot, conn)| Some((conn.as_mut()?.look(now), slot)));
-        let mut stalled: Vec<(usize, usize)> = looked.filter(|(bytes, _)| *bytes > 0).collect();
-        stalled.sort_unstable();
+        let stalled = self.conns.iter_mut().enumerate().filter_map(|(slot, conn)| {
+            conn.as_mut().map(|conn| (conn.wire.blocking_bytes(conn.recv_pending, now), slot))
+        });
         // What a receive holds comes back a moment after its connection ended.
-        while over_bytes > 0 {
-            let Some((bytes, slot)) = stalled.pop() else { return };
-            over_bytes = over_bytes.saturating_sub(bytes);
+        for (bytes, slot) in self.budget.to_evict(stalled) {
             let why = if self.conn(slot).is_flushed() {
                 format!("memory is short, and a frame that holds {bytes} bytes has stalled")
             } else {

@@ -2,13 +2,14 @@
 
 use super::{Kind, TcpTransport, token};
 use crate::conn::{Phase, Tls};
-use crate::limits::{HEADS_MAX, SEALED_RECEIVE_BYTES, SPARSE_MAX};
+use crate::limits::{HEADS_MAX, SEALED_RECEIVE_BYTES};
 use engine::io::{Op, RecvInto};
 use engine::mem::Buf;
 use engine::time::Mono;
 use std::cmp::Reverse;
 use std::io;
 use transport::inbound::{Inbound, Whole};
+use transport::limits::SPARSE_MAX;
 use transport::{CloseReason, Event};
 
 impl TcpTransport {

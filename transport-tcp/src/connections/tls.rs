@@ -3,10 +3,11 @@
 
 use super::TcpTransport;
 use crate::conn::{Conn, Phase};
-use crate::limits::{HANDSHAKE_PAUSE_US, SEAL_BYTES_SOFT, SEND_PIECES_MAX, SPARE_BYTES_MAX, SPARSE_MAX};
+use crate::limits::{HANDSHAKE_PAUSE_US, SEAL_BYTES_SOFT, SEND_PIECES_MAX, SPARE_BYTES_MAX};
 use engine::mem::Slice;
 use engine::time::Mono;
 use security::tls::session::SessionError;
+use transport::limits::SPARSE_MAX;
 use transport::{CloseReason, Sniffed};
 
 /// The fatal alert `protocol_version`. A client that speaks TLS to a plaintext port then says so, and does not try for ever.

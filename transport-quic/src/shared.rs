@@ -9,6 +9,7 @@ use transport::inbound::Whole;
 use transport::{Admission, Budget, CloseReason, ConnId, Event, Limits, Tally};
 
 /// Passed to whatever a connection does.
+#[derive(Default)]
 pub(crate) struct Shared {
     pub(crate) limits: Limits,
     pub(crate) admission: Arc<Admission>,
@@ -35,21 +36,7 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn new(limits: Limits, admission: Arc<Admission>) -> Shared {
-        Shared {
-            budget: Budget::new(limits.budget_bytes),
-            limits,
-            admission,
-            admitted: 0,
-            handshakes: Handshakes::default(),
-            tally: Tally::default(),
-            events: VecDeque::new(),
-            now: Mono(0),
-            is_stopping: false,
-            opened: 0,
-            large: VecDeque::new(),
-            placed: 0,
-            frames: Vec::new(),
-        }
+        Shared { budget: Budget::new(limits.budget_bytes), limits, admission, ..Shared::default() }
     }
 
     /// One more place for `ip` on the listener at `local`, or why there is none.

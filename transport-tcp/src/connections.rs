@@ -65,7 +65,7 @@ struct Listener {
 }
 
 /// The connections of one shard. [`Transport`] has the calling order.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct TcpTransport {
     limits: Limits,
     admission: Arc<Admission>,
@@ -110,34 +110,7 @@ pub struct TcpTransport {
 impl TcpTransport {
     /// A transport without listeners.
     pub fn new(limits: Limits, admission: Arc<Admission>) -> TcpTransport {
-        TcpTransport {
-            budget: Budget::new(limits.budget_bytes),
-            limits,
-            admission,
-            listeners: Vec::new(),
-            conns: Vec::new(),
-            free: Vec::new(),
-            opened: 0,
-            is_stopping: false,
-            dirty: Vec::new(),
-            paused: VecDeque::new(),
-            idle: BinaryHeap::new(),
-            timed: BinaryHeap::new(),
-            now: Mono(0),
-            events: VecDeque::new(),
-            ops: VecDeque::new(),
-            frames: Vec::new(),
-            large: VecDeque::new(),
-            placed: 0,
-            heads: 0,
-            tally: Tally::default(),
-            me: None,
-            leaving: VecDeque::new(),
-            handshakes: VecDeque::new(),
-            served_receives: 0,
-            last_handshake: (Mono(0), 0),
-            spare: Vec::new(),
-        }
+        TcpTransport { budget: Budget::new(limits.budget_bytes), limits, admission, ..TcpTransport::default() }
     }
 
     /// Accepts connections of `listener` from now on.

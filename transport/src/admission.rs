@@ -63,6 +63,12 @@ impl Open {
     }
 }
 
+impl Default for Admission {
+    fn default() -> Admission {
+        Admission::unlimited()
+    }
+}
+
 impl Admission {
     /// Nothing open yet.
     pub fn new(max: usize, per_ip_max: usize, overrides: HashMap<IpAddr, usize>) -> Admission {

@@ -2,7 +2,7 @@
 
 use crate::event::ConnId;
 use crate::inbound::Inbound;
-use crate::limits::STALLED_CHECK_MS;
+use crate::limits::{Limits, STALLED_CHECK_MS};
 use engine::time::Mono;
 use std::collections::BinaryHeap;
 
@@ -24,6 +24,12 @@ pub struct Budget {
     asked: usize,
     /// The one wire that may grow its frame past the budget, so that a budget spent on halves of frames frees itself.
     favoured: Option<ConnId>,
+}
+
+impl Default for Budget {
+    fn default() -> Budget {
+        Budget::new(Limits::default().budget_bytes)
+    }
 }
 
 impl Budget {

@@ -109,13 +109,7 @@ impl QuicTransport {
 
     /// The machine at `peer` has said that nothing listens there: its connections have ended.
     pub fn refused(&mut self, peer: SocketAddr) {
-        let now = self.instant();
-        for slot in 0..self.connections.len() {
-            if let Some(connection) = self.connections[slot].as_mut().filter(|it| it.quic.remote_address() == peer) {
-                connection.end_all(&CloseReason::PeerClosed, &mut self.shared, now);
-                self.mark(slot);
-            }
-        }
+        self.end_where(&CloseReason::PeerClosed, |connection| connection.quic.remote_address() == peer);
     }
 
     /// Gives the sockets back. Only once no connection is left that matters.
@@ -265,13 +259,7 @@ impl Transport for QuicTransport {
     }
 
     fn close_all(&mut self) {
-        let now = self.instant();
-        for slot in 0..self.connections.len() {
-            if let Some(connection) = self.connections[slot].as_mut() {
-                connection.end_all(&CloseReason::Stopping, &mut self.shared, now);
-                self.mark(slot);
-            }
-        }
+        self.end_where(&CloseReason::Stopping, |_| true);
     }
 
     fn connection_count(&self) -> usize {
@@ -299,6 +287,16 @@ impl Transport for QuicTransport {
 impl QuicTransport {
     pub(crate) fn instant(&self) -> Instant {
         self.clock.instant(self.shared.now)
+    }
+
+    fn end_where(&mut self, reason: &CloseReason, is_affected: impl Fn(&Connection) -> bool) {
+        let now = self.instant();
+        for slot in 0..self.connections.len() {
+            if let Some(connection) = self.connections[slot].as_deref_mut().filter(|it| is_affected(it)) {
+                connection.end_all(reason, &mut self.shared, now);
+                self.mark(slot);
+            }
+        }
     }
 
     fn settle(&mut self, slot: usize) {

@@ -187,16 +187,14 @@ impl Inbound {
 
     /// The rest of the frame from byte `at` on goes into `place`, which has room for just that.
     pub fn place(&mut self, at: usize, mut place: Buf) {
-        let (head, rest, len) = match std::mem::replace(&mut self.state, BETWEEN) {
-            State::Begun { len, seen } => (seen.slice(0..at), seen.slice(at..seen.len()), len - at),
-            State::Body { len, buf } => {
-                let seen = buf.freeze();
-                (seen.slice(0..at), seen.slice(at..seen.len()), len - at)
-            }
+        let (seen, len) = match std::mem::replace(&mut self.state, BETWEEN) {
+            State::Begun { len, seen } => (seen, len),
+            State::Body { len, buf } => (buf.freeze(), len),
             State::Prefix { .. } | State::Early { .. } | State::Away { .. } => {
                 unreachable!("only a large frame at rest is placed")
             }
         };
+        let (head, rest, len) = (seen.slice(0..at), seen.slice(at..seen.len()), len - at);
         assert!(place.is_empty() && place.capacity() == len, "room for {} of {len} bytes", place.capacity());
         place.extend_from_slice(&rest);
         self.moved_bytes += rest.len() as u64;

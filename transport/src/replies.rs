@@ -76,9 +76,9 @@ impl Replies {
 
     fn fill(&mut self, seq: u64, known: Slot) -> usize {
         let index = usize::try_from(seq.wrapping_sub(self.first)).unwrap_or(usize::MAX);
-        let slot = self.slots.get_mut(index);
-        assert!(matches!(slot, Some((Slot::Waiting, _))), "request {seq} is answered exactly once");
-        let Some((slot, bytes)) = slot else { return 0 };
+        let Some((slot @ Slot::Waiting, bytes)) = self.slots.get_mut(index) else {
+            panic!("request {seq} is answered exactly once")
+        };
         *slot = known;
         self.waiting_bytes -= *bytes;
         self.waiting -= 1;

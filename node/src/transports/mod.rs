@@ -10,7 +10,7 @@ pub mod quic;
 pub mod quic_tls;
 
 pub use adopted::ControllerQuic;
-pub use quic::{QuicError as PrepareError, Renewable};
+pub(crate) use quic::{QuicError as PrepareError, Renewable};
 pub use transport_quic::{QuicLinks, refusals};
 
 use crate::config::{Config, Transports};

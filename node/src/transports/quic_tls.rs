@@ -1,7 +1,7 @@
 //! What Kafka's `ssl.*` keys come to for listeners and links over QUIC. A listener's own (`listener.name.NAME.ssl.…`) come before those of all.
 
-use super::listeners::Listener;
-use super::{ConfigError, Gathered, Notice};
+use crate::config::listeners::{self, Listener};
+use crate::config::{ConfigError, Gathered, Notice};
 use broker::settings::ClusterSettings;
 use security::Keys;
 use transport_quic::tls::{ClientAuth, Identity, NodeTls, Policy, StoreError, Stores};
@@ -28,7 +28,7 @@ pub struct LinkTls {
 }
 
 /// Reads the stores of the listeners that nodes reach each other at, if they do that over QUIC.
-pub(super) fn of_links(
+pub(crate) fn of_links(
     from: &Gathered,
     cluster: Option<&ClusterSettings>,
     listeners: &[Listener],
@@ -49,12 +49,12 @@ pub(super) fn of_links(
         };
         identity
             .check_version()
-            .map_err(|why| from.unfit(&key_of(from, name, "ssl.keystore.location"), why.to_string()))?;
+            .map_err(|why| from.unfit(&from.key_of(name, "ssl.keystore.location"), why.to_string()))?;
         if let Some(when) = identity.untimely() {
             return Err(from.unfit(LINKS, format!("the certificate of {name} {when}, so no node would accept it")));
         }
         let checks_names =
-            from.value(&key_of(from, name, "ssl.endpoint.identification.algorithm")).is_none_or(|it| !it.is_empty());
+            from.value(&from.key_of(name, "ssl.endpoint.identification.algorithm")).is_none_or(|it| !it.is_empty());
         let tls = NodeTls { identity, trusted, checks_names };
         let policy = Policy::read(Keys::of_listener(&values, name));
         if let Some(host) = host.filter(|host| tls.is_misnamed_with(host, &policy)) {
@@ -73,19 +73,13 @@ pub(super) fn of_links(
     Ok(Some(LinkTls { brokers, controllers: of(&cluster.controller_listener_name, voter.map(|at| at.host.as_str()))? }))
 }
 
-/// The listener's own form of `key`, if that is set. Kafka passes over a name that is not in lower case, and leaves the listener open.
-pub(super) fn key_of(from: &Gathered, listener: &str, key: &str) -> String {
-    let own = format!("listener.name.{listener}.{key}");
-    from.settings.keys().rfind(|set| set.eq_ignore_ascii_case(&own)).map_or_else(|| key.to_owned(), String::clone)
-}
-
 fn stores(from: &Gathered, listener: &str) -> Result<Stores, ConfigError> {
-    Stores::read(|key| from.value(&key_of(from, listener, key)))
-        .map_err(|StoreError { key, why }| from.unfit(&key_of(from, listener, key), why.to_string()))
+    Stores::read(|key| from.value(&from.key_of(listener, key)))
+        .map_err(|StoreError { key, why }| from.unfit(&from.key_of(listener, key), why.to_string()))
 }
 
 /// Reads the stores of each listener.
-pub(super) fn plan(
+pub(crate) fn plan(
     from: &Gathered,
     listeners: &[Listener],
     notices: &mut Vec<Notice>,
@@ -94,7 +88,7 @@ pub(super) fn plan(
 }
 
 fn of_listener(from: &Gathered, listener: &Listener, notices: &mut Vec<Notice>) -> Result<Tls, ConfigError> {
-    let key_of = |key: &str| key_of(from, &listener.name, key);
+    let key_of = |key: &str| from.key_of(&listener.name, key);
     let Stores { identity, trusted } = stores(from, &listener.name)?;
     if let Some(Err(why)) = identity.as_ref().map(Identity::check_version) {
         return Err(from.unfit(&key_of("ssl.keystore.location"), why.to_string()));
@@ -104,7 +98,7 @@ fn of_listener(from: &Gathered, listener: &Listener, notices: &mut Vec<Notice>) 
         let text = format!("the certificate {when}; only clients that pin its fingerprint can connect");
         notices.extend(keys.iter().find(|key| from.is_set(key)).map(|key| from.warning(key, text)));
     }
-    let (auth, protocol) = (key_of("ssl.client.auth"), super::listeners::protocol(from, &listener.name)?);
+    let (auth, protocol) = (key_of("ssl.client.auth"), listeners::protocol(from, &listener.name)?);
     let is_heeded = !protocol.has_sasl() || auth.starts_with("listener.name.");
     let clients = match (
         from.value(&auth).filter(|_| is_heeded).unwrap_or("none").trim().to_ascii_lowercase().as_str(),

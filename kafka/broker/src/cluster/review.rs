@@ -3,7 +3,7 @@
 
 use crate::cluster::ClusterEffect;
 use crate::cluster::links::{Call, Outcome};
-use crate::io::Timer;
+use crate::io::{PartitionEpoch, Timer};
 use crate::limits::{CONTROLLER_RETRY_MS, REVIEW_MS};
 use crate::metadata::features::DIRECTORIES_SINCE;
 use crate::partition::Partitions;
@@ -31,7 +31,7 @@ type Context<'a> = super::context::Context<'a, ReviewCall>;
 #[derive(Debug)]
 pub(crate) enum ReviewCall {
     /// ISRs, each on top of that partition epoch.
-    Proposals(BTreeMap<PartitionKey, i32>),
+    Proposals(BTreeMap<PartitionKey, PartitionEpoch>),
     Directories,
     Reports,
 }
@@ -143,7 +143,8 @@ impl Review {
         cluster: &ClusterSettings,
     ) {
         for proposals in partitions.propose(me, cluster).chunks(PARTITIONS_MAX) {
-            let epochs = proposals.iter().map(|(key, proposal)| (*key, proposal.partition_epoch)).collect_map();
+            let epochs =
+                proposals.iter().map(|(key, proposal)| (*key, PartitionEpoch(proposal.partition_epoch))).collect_map();
             let topics = by_topic(proposals.iter().cloned(), |topic_id, partitions| TopicData { topic_id, partitions });
             let request = AlterPartitionRequest { broker_id: me.broker_id, broker_epoch: me.broker_epoch, topics };
             let call = Call::fitted(request, |request, version| {
@@ -184,7 +185,7 @@ impl Review {
     fn proposals_answered(
         &mut self,
         partitions: &mut Partitions<impl Store>,
-        epochs: &BTreeMap<PartitionKey, i32>,
+        epochs: &BTreeMap<PartitionKey, PartitionEpoch>,
         outcome: &Outcome<impl Chunk>,
     ) {
         self.proposing -= 1;

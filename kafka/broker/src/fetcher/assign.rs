@@ -1,7 +1,8 @@
 //! Moves partitions between a shard's fetchers as their leaders and ISRs change.
 
-use super::{Context, FetcherKey, Fetchers, Step};
+use super::{AssignedEpoch, Context, FetcherKey, Fetchers, Step};
 use crate::cluster::links::Lane;
+use crate::io::{BrokerEpoch, LeaderEpoch, PartitionEpoch};
 use crate::partition::Partitions;
 use crate::region::Peer;
 use crate::settings::ClusterSettings;
@@ -10,7 +11,7 @@ use raft::Address;
 use std::collections::BTreeMap;
 
 /// A partition's fetcher, and its value in `Fetcher::partitions`.
-type Assignment = (FetcherKey, i32);
+type Assignment = (FetcherKey, AssignedEpoch);
 
 impl Fetchers {
     /// The metadata of a partition of this shard has changed.
@@ -86,19 +87,20 @@ impl Fetchers {
             };
             partitions.observe(&key, epoch);
             let queue = self.schedulers.entry(leader).or_default().queue(&key);
-            return Some(((leader, Lane::Observing(queue)), epoch));
+            return Some(((leader, Lane::Observing(queue)), AssignedEpoch::Leader(epoch)));
         }
 
         let topic = image.topic_by_id(key.topic)?;
         let state = topic.partition(key.index)?;
         let number = self.numbers.assign(key, leader, cluster.fetchers_from(image.layers(), image.is_ringlog(leader)));
+        let partition_epoch = AssignedEpoch::Partition(PartitionEpoch(state.partition_epoch));
         Some(if state.isr.contains(&me) {
-            ((leader, Lane::InSync(number)), state.leader_epoch)
+            ((leader, Lane::InSync(number)), AssignedEpoch::Leader(LeaderEpoch(state.leader_epoch)))
         } else if topic.settings.follower_throttled_replicas.has(key.index, me) || image.is_throttled_by_job(state, me)
         {
-            ((leader, Lane::Throttled), state.partition_epoch)
+            ((leader, Lane::Throttled), partition_epoch)
         } else {
-            ((leader, Lane::CatchingUp(number)), state.partition_epoch)
+            ((leader, Lane::CatchingUp(number)), partition_epoch)
         })
     }
 
@@ -125,7 +127,7 @@ impl Fetchers {
         let to = leader_address(cx, peer, key).unwrap_or_default();
         let Some(fetcher) = self.by_key.get_mut(&key) else { return };
         let is_observing = matches!(lane, Lane::Observing(_));
-        let broker_epoch = if is_observing { 0 } else { cx.image.broker_epoch(leader) };
+        let broker_epoch = BrokerEpoch(if is_observing { 0 } else { cx.image.broker_epoch(leader) });
 
         // A machine that lost its power closes no connection.
         let is_gone =
@@ -177,7 +179,7 @@ fn followed_leader(cx: &Context<'_>, key: PartitionKey) -> Option<i32> {
 }
 
 /// The leader and leader epoch in the other region, if this broker copies the partition from there.
-fn observed_leader(cx: &Context<'_>, peer: Option<&Peer>, key: PartitionKey) -> Option<(i32, i32)> {
+fn observed_leader(cx: &Context<'_>, peer: Option<&Peer>, key: PartitionKey) -> Option<(i32, LeaderEpoch)> {
     peer?.leader(key).filter(|_| leader_of_replica(cx, key) == Some(cx.settings.node_id))
 }
 

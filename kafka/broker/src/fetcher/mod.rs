@@ -11,7 +11,7 @@ mod wan;
 use crate::cluster::health::DirHealth;
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::connections::sender::{OBSERVER, QUIET_RACK, REPLICA_STATE_SINCE};
-use crate::io::Timer;
+use crate::io::{BrokerEpoch, LeaderEpoch, Offset, PartitionEpoch, Timer};
 use crate::limits::{FETCH_PAUSE_MS, FETCHES_IN_FLIGHT, KAFKA_ANSWERS_MS, OBSERVING_IN_FLIGHT, QUIET_BYTES};
 use crate::metadata::MetadataImage;
 use crate::metadata::shadow::{SHADOWS, name_in_primary};
@@ -64,14 +64,21 @@ enum Step {
     Hurried,
 }
 
+/// The epoch that a leader must hear of at once when it changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum AssignedEpoch {
+    Leader(LeaderEpoch),
+    /// For a replica outside the ISR, which a leader admits only by a fetch from the current partition epoch.
+    Partition(PartitionEpoch),
+}
+
 /// One run of fetches.
 #[derive(Debug, Default)]
 struct Fetcher {
     to: Address,
     /// Of the leader's process.
-    broker_epoch: i64,
-    /// With the epoch that the leader must hear of at once: outside the ISR the partition epoch, else the leader epoch.
-    partitions: BTreeMap<PartitionKey, i32>,
+    broker_epoch: BrokerEpoch,
+    partitions: BTreeMap<PartitionKey, AssignedEpoch>,
     /// Those whose position in `session` may be outdated.
     stale: BTreeSet<PartitionKey>,
     session: Session,
@@ -443,7 +450,7 @@ impl Fetchers {
         self.acknowledging.remove(&leader);
         for (key, answer) in answers(&outcome.read(FetchResponse::decode).unwrap_or_default()) {
             if let Some(at) = session::find(asked, &key) {
-                partitions.hear_committed(key, at.current_leader_epoch, at.fetch_offset, answer);
+                partitions.hear_committed(key, LeaderEpoch(at.current_leader_epoch), Offset(at.fetch_offset), answer);
             }
         }
     }
@@ -463,9 +470,9 @@ impl Fetchers {
             let Some(id) = ids.find(|id| asked.iter().any(|(key, _)| key.topic == *id)) else { continue };
             for answer in topic.partitions.iter().filter(|it| it.error_code == ErrorCode::None.code()) {
                 let key = PartitionKey { topic: id, index: answer.partition_index };
-                session::find(asked, &key)
-                    .into_iter()
-                    .for_each(|at| partitions.leader_starts_at(key, at, answer.offset));
+                if let Some(at) = session::find(asked, &key) {
+                    partitions.leader_starts_at(key, at, Offset(answer.offset));
+                }
             }
         }
     }

@@ -13,7 +13,7 @@ use crate::cluster::metadata_replica::MetadataReplica;
 use crate::cluster::neighbours::{Neighbours, Peer};
 use crate::cluster::{ClusterInput, FoundMetadata};
 use crate::controller::ChangeTicket;
-use crate::io::Now;
+use crate::io::{LeaderEpoch, Now, Offset};
 use crate::limits::CONTROLLER_WAIT_MS;
 use crate::request::Header;
 use crate::settings::{BrokerSettings, ClusterSettings};
@@ -41,7 +41,7 @@ pub(crate) enum MemberEvent {
     Respond(Origin, Header, raft::Reply),
     Disk(raft::DiskOp),
     /// If there is a controller, pass this offset to [`Membership::commit`].
-    Committed(i64),
+    Committed(Offset),
     /// Replace the controller with the result of [`Membership::leader_changed`].
     Leader(LeaderAndEpoch),
     /// The node has handed over what it could, and may stop.
@@ -63,10 +63,10 @@ pub(crate) struct Membership {
     asked: BTreeMap<ReplyTo, (Origin, Header)>,
     asked_count: u64,
     /// The quorum's epoch, as of the last effect that was acted on, and the last leader that was known.
-    epoch: i32,
+    epoch: LeaderEpoch,
     last_leader: Option<i32>,
     /// The controller's change that is in the log, and where it ends.
-    uncommitted: Option<(ChangeTicket, i64)>,
+    uncommitted: Option<(ChangeTicket, Offset)>,
     /// Why the log cannot be written any more.
     log_failure: Option<String>,
     /// The log has found its disk full, and no probe has found space since.
@@ -101,7 +101,7 @@ impl Membership {
             lost,
             asked: BTreeMap::new(),
             asked_count: 0,
-            epoch: 0,
+            epoch: LeaderEpoch(0),
             last_leader: None,
             uncommitted: None,
             log_failure: None,

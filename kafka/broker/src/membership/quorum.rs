@@ -7,7 +7,7 @@ use crate::cluster::links::{Call, CallError, Lane, Outcome};
 use crate::controller::sessions::Sessions;
 use crate::controller::{ChangeTicket, Controller};
 use crate::cores::Endpoint;
-use crate::io::{Now, Timer};
+use crate::io::{LeaderEpoch, Now, Offset, Timer};
 use crate::metadata::MetadataImage;
 use crate::metadata::features::{self, KRAFT_VERSION, RINGLOG_REPLICATION};
 use crate::request::Request;
@@ -102,9 +102,9 @@ impl Membership {
         let (quorum, now) = (&mut self.replica.quorum, cx.now.into());
         match iter_batches(batches)
             .flatten()
-            .try_fold(0, |_, batch| quorum.append(now, self.epoch, batch.bytes().to_vec()))
+            .try_fold(0, |_, batch| quorum.append(now, self.epoch.0, batch.bytes().to_vec()))
         {
-            Ok(end) => self.uncommitted = Some((ticket, end)),
+            Ok(end) => self.uncommitted = Some((ticket, Offset(end))),
             Err(raft::AppendError::NotLeader(_)) => {}
             Err(error) => {
                 tracing::error!("a change of the metadata cannot be written: {error}");
@@ -166,7 +166,7 @@ impl Membership {
     }
 
     /// Passes on to the controller that the log is committed up to `offset`.
-    pub(crate) fn commit(&mut self, controller: &mut Controller, offset: i64) {
+    pub(crate) fn commit(&mut self, controller: &mut Controller, offset: Offset) {
         if let Some((ticket, _)) = self.uncommitted.take_if(|(_, end)| *end <= offset) {
             controller.appended(ticket, Ok(()));
         }
@@ -212,7 +212,7 @@ impl Membership {
                     return Some(MemberEvent::Respond(origin, header, reply));
                 }
                 raft::Effect::Disk(op) => return Some(MemberEvent::Disk(op)),
-                raft::Effect::Committed(offset) => return Some(MemberEvent::Committed(offset)),
+                raft::Effect::Committed(offset) => return Some(MemberEvent::Committed(Offset(offset))),
                 raft::Effect::LoadSnapshot(_) => {}
                 raft::Effect::Leader(leader) => return Some(MemberEvent::Leader(leader)),
                 raft::Effect::Alarm(Alarm::Refused(at, ErrorCode::InconsistentClusterId)) => tracing::error!(
@@ -240,7 +240,7 @@ impl Membership {
         LeaderAndEpoch { leader_id, epoch }: LeaderAndEpoch,
         cluster: &ClusterSettings,
     ) -> Option<Controller> {
-        (self.epoch, self.uncommitted) = (epoch, None);
+        (self.epoch, self.uncommitted) = (LeaderEpoch(epoch), None);
         cx.wake();
         let leader = leader_id?;
         let predecessor = self.last_leader.replace(leader);

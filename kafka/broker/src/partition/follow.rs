@@ -6,7 +6,7 @@ use super::producers::Producers;
 use super::state::{Health, Partition, Role};
 use super::table::Subscriber;
 use super::{PartitionKey, Partitions};
-use crate::io::{Now, Timer};
+use crate::io::{LeaderEpoch, Now, Offset, Timer};
 use crate::limits::{CLOCK_SKEW_MS, COPY_PAUSE_MS_MIN, FETCH_PAUSE_MS};
 use crate::metadata::region::{first_epoch, generation_of};
 use crate::replication::report::Condition;
@@ -127,7 +127,7 @@ impl<S: Store> Partitions<S> {
         if partition.observer.is_some() {
             self.hear_observed(key, answer);
         } else {
-            self.hear_committed(key, asked.current_leader_epoch, i64::MAX, answer);
+            self.hear_committed(key, LeaderEpoch(asked.current_leader_epoch), Offset(i64::MAX), answer);
         }
         self.note_outcome(key, outcome);
         true
@@ -137,8 +137,8 @@ impl<S: Store> Partitions<S> {
     pub(crate) fn hear_committed(
         &mut self,
         key: PartitionKey,
-        leader_epoch: i32,
-        upto: i64,
+        LeaderEpoch(leader_epoch): LeaderEpoch,
+        Offset(upto): Offset,
         answer: &PartitionData<'_>,
     ) {
         let Some(partition) = self.by_key.get_mut(&key).filter(|it| it.leader_epoch == leader_epoch && it.is_serving())
@@ -178,7 +178,7 @@ impl<S: Store> Partitions<S> {
     }
 
     /// The leader, for which `asked` was out of range, starts at `start`. A log that has nothing in common with it begins again there.
-    pub(crate) fn leader_starts_at(&mut self, key: PartitionKey, asked: &FetchPartition, start: i64) {
+    pub(crate) fn leader_starts_at(&mut self, key: PartitionKey, asked: &FetchPartition, Offset(start): Offset) {
         let is_apart = start > asked.fetch_offset || (asked.last_fetched_epoch < 0 && start != asked.fetch_offset);
         if start >= 0
             && is_apart

@@ -5,6 +5,7 @@ use super::ask::{FetchAsk, Fetcher, ReplicaFetch, Tell};
 use super::read::diverging;
 use super::state::Role;
 use super::{PartitionKey, Partitions};
+use crate::io::PartitionEpoch;
 use crate::limits::REVIEW_MS;
 use crate::replication::repair::REPAIRING_REPLICA;
 use crate::settings::ClusterSettings;
@@ -101,7 +102,7 @@ impl<S: Store> Partitions<S> {
             let proposal = PartitionData {
                 partition_index: key.index,
                 leader_epoch: partition.leader_epoch,
-                partition_epoch: leader.partition_epoch,
+                partition_epoch: leader.partition_epoch.0,
                 new_isr_with_epochs: std::iter::once(me.clone()).chain(followers).collect(),
                 ..PartitionData::default()
             };
@@ -119,7 +120,7 @@ impl<S: Store> Partitions<S> {
     }
 
     /// The controller has refused for good what was proposed on top of that epoch.
-    pub(crate) fn proposal_refused(&mut self, key: PartitionKey, partition_epoch: i32) {
+    pub(crate) fn proposal_refused(&mut self, key: PartitionKey, partition_epoch: PartitionEpoch) {
         if let Some(Role::Leader(leader)) = self.by_key.get_mut(&key).map(|partition| &mut partition.role)
             && leader.partition_epoch == partition_epoch
         {

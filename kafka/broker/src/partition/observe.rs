@@ -6,6 +6,7 @@ use super::holdback::Holdback;
 use super::state::{Partition, Role};
 use super::transactions::Open;
 use super::{PartitionKey, Partitions};
+use crate::io::LeaderEpoch;
 use crate::log_dirs::Observed;
 use crate::metadata::region::{RegionRole, first_epoch, generation_of};
 use crate::metadata::shadow::is_shadow_name;
@@ -138,7 +139,7 @@ impl<S: Store> Partitions<S> {
     }
 
     /// The partition has this leader epoch in the other region.
-    pub(crate) fn observe(&mut self, key: &PartitionKey, peer_epoch: i32) {
+    pub(crate) fn observe(&mut self, key: &PartitionKey, LeaderEpoch(peer_epoch): LeaderEpoch) {
         let observer = self.by_key.get_mut(key).and_then(|partition| partition.observer.as_mut());
         if let Some(observer) = observer.filter(|observer| observer.peer_epoch != Some(peer_epoch)) {
             // Another leader there may have what its predecessor lacked.

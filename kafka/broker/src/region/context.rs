@@ -8,7 +8,7 @@ use crate::cluster::context::Outbound;
 use crate::cluster::links::{Call, Lane};
 use crate::controller::Controller;
 use crate::controller::plan::Plan;
-use crate::io::Now;
+use crate::io::{LeaderEpoch, Now};
 use crate::metadata::region::{RegionRole, TROUBLE};
 use crate::metadata::{Coordinated, MetadataImage};
 use crate::replication::session::by_topic;
@@ -54,12 +54,12 @@ impl Context<'_> {
     pub(super) fn local_leaders(
         &self,
         is_wanted: &dyn Fn(PartitionKey) -> bool,
-    ) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
+    ) -> BTreeMap<i32, Vec<(PartitionKey, LeaderEpoch)>> {
         let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
         for topic in self.image.topics().filter(|topic| !topic.internal) {
             let keys = (0..).map(|index| PartitionKey { topic: topic.id, index });
             for (key, state) in keys.zip(&topic.partitions).filter(|(key, _)| is_wanted(*key)) {
-                by_leader.entry(state.leader).or_default().push((key, state.leader_epoch));
+                by_leader.entry(state.leader).or_default().push((key, LeaderEpoch(state.leader_epoch)));
             }
         }
         by_leader
@@ -90,14 +90,14 @@ impl Context<'_> {
         Call { versions: BY_NAME, ..call }
     }
 
-    pub(super) fn producers_call(&self, partitions: &[(PartitionKey, i32)]) -> Call {
+    pub(super) fn producers_call(&self, partitions: &[(PartitionKey, LeaderEpoch)]) -> Call {
         let topics = by_topic(partitions.iter().map(|(key, _)| (*key, key.index)), |id, partition_indexes| {
             TopicRequest { name: self.image.topic_name(id).into(), partition_indexes }
         });
         Call::of(DescribeProducersRequest { topics })
     }
 
-    pub(super) fn list_call(&self, partitions: &[(PartitionKey, i32)], timestamp: i64) -> Call {
+    pub(super) fn list_call(&self, partitions: &[(PartitionKey, LeaderEpoch)], timestamp: i64) -> Call {
         let mut request = list_ends(partitions, &|id| self.image.topic_name(id));
         request.topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|it| it.timestamp = timestamp);
         Call::of(request)

@@ -19,7 +19,7 @@ mod stalls;
 mod topics;
 
 use crate::cluster::links::{Call, Lane, Outcome};
-use crate::io::Timer;
+use crate::io::{LeaderEpoch, Timer};
 use crate::metadata::region::{self, PEER, PEER_ID, RegionRole, TROUBLE};
 use crate::metadata::shadow::{SHADOWS, is_shadow_name};
 use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
@@ -87,7 +87,7 @@ struct Duties {
     /// Counts restarts. Responses to an earlier run are dropped.
     run: u64,
     started_ms: u64,
-    controller_epoch: Option<i32>,
+    controller_epoch: Option<LeaderEpoch>,
     /// The restart waits for the next turn, because a duty's own change can be what outdates it.
     is_outdated: bool,
     fault_stale_ms: u64,
@@ -125,7 +125,7 @@ struct PeerTopic {
     name: String,
     replication_factor: usize,
     /// Id and epoch of each partition's leader.
-    leaders: Vec<(i32, i32)>,
+    leaders: Vec<(i32, LeaderEpoch)>,
 }
 
 /// One shard's link to the other region.
@@ -155,10 +155,10 @@ impl Peer {
         let topics = answer.topics.iter().filter(|topic| topic.error_code == 0).filter_map(|topic| {
             let name =
                 topic.name.as_deref().filter(|name| !is_shadow_name(name) && !topic.topic_id.is_zero())?.to_owned();
-            let mut leaders = vec![(-1, -1); topic.partitions.len()];
+            let mut leaders = vec![(-1, LeaderEpoch::NONE); topic.partitions.len()];
             for partition in &topic.partitions {
                 *leaders.get_mut(usize::try_from(partition.partition_index).ok()?)? =
-                    (partition.leader_id, partition.leader_epoch);
+                    (partition.leader_id, LeaderEpoch(partition.leader_epoch));
             }
             Some((
                 topic.topic_id,
@@ -178,7 +178,7 @@ impl Peer {
     }
 
     /// Id and epoch of a partition's leader there.
-    pub(crate) fn leader(&self, key: PartitionKey) -> Option<(i32, i32)> {
+    pub(crate) fn leader(&self, key: PartitionKey) -> Option<(i32, LeaderEpoch)> {
         let leader = self.topic(key.topic)?.leaders.get(usize::try_from(key.index).ok()?)?;
         Some(*leader).filter(|(id, _)| self.brokers.contains_key(id))
     }
@@ -278,7 +278,7 @@ impl Region {
     }
 
     /// Does what is due. `controller_epoch` is the epoch in which this node leads the quorum, if it does.
-    pub(crate) fn drive(&mut self, cx: &mut Context<'_>, controller_epoch: Option<i32>, timer: &mut Timer) {
+    pub(crate) fn drive(&mut self, cx: &mut Context<'_>, controller_epoch: Option<LeaderEpoch>, timer: &mut Timer) {
         let role = cx.image.region_role();
         let leads = cx.controller.is_some();
         let (controller_epoch, duties) = (controller_epoch.filter(|_| leads), &mut self.duties);

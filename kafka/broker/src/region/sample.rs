@@ -9,7 +9,7 @@ use super::context::Context;
 use super::{Duty, Peer, Region, error_name, metadata_call, partitions_of, share_offsets};
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::group::share;
-use crate::io::Timer;
+use crate::io::{LeaderEpoch, Timer};
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC};
 use crate::partition::lookup::LATEST;
 use crate::replication::session::by_topic;
@@ -211,7 +211,7 @@ impl Sampler {
 
     fn request_ends(&mut self, image: &MetadataImage) -> Vec<(Address, Call, Asked)> {
         let Some(primary) = &self.primary else { return Vec::new() };
-        let mut by_leader: BTreeMap<i32, Vec<(PartitionKey, i32)>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<i32, Vec<(PartitionKey, LeaderEpoch)>> = BTreeMap::new();
         let shadowed = partitions_of(&primary.logs).filter(|_| image.baselines().is_some());
         for key in primary.partitions().chain(shadowed) {
             self.checkpoint.ends.insert(key, None);
@@ -231,10 +231,10 @@ impl Sampler {
 
 /// Requests the high watermarks of partitions at these leader epochs.
 pub(crate) fn list_ends(
-    partitions: &[(PartitionKey, i32)],
+    partitions: &[(PartitionKey, LeaderEpoch)],
     name: &dyn Fn(Uuid) -> String,
 ) -> ListOffsetsRequest<'static> {
-    let latest = partitions.iter().map(|&(key, current_leader_epoch)| {
+    let latest = partitions.iter().map(|&(key, LeaderEpoch(current_leader_epoch))| {
         let partition_index = key.index;
         (key, ListOffsetsPartition { partition_index, current_leader_epoch, timestamp: LATEST, ..Default::default() })
     });

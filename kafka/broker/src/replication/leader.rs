@@ -3,6 +3,7 @@
 //! The ISR is taken from the metadata alone, never from the controller's answer: so the leader always sees it together with the
 //! `min.insync.replicas` that the controller saw.
 
+use crate::io::PartitionEpoch;
 use crate::limits::{JOINING_MS, PROPOSAL_RETRY_MS};
 use crate::metadata::PartitionImage;
 use crate::metadata::image::{LOST_DIRECTORY, RECOVERING, directory_of};
@@ -61,7 +62,7 @@ struct Progress {
 pub(crate) struct Leader {
     /// Where the log ended when the epoch began. An earlier leader may have committed all of that.
     pub(crate) epoch_start: i64,
-    pub(crate) partition_epoch: i32,
+    pub(crate) partition_epoch: PartitionEpoch,
     /// Its coordinator could not read the log.
     pub(crate) wants_successor: bool,
     min_isr: usize,
@@ -78,8 +79,8 @@ impl Progress {
         self.fetch.map_or(-1, |fetch| fetch.flushed)
     }
 
-    fn may_join(&self, committed: i64, partition_epoch: i32, now_ms: u64) -> bool {
-        let is_stale = self.fetch.is_some_and(|fetch| (0..partition_epoch).contains(&fetch.partition_epoch));
+    fn may_join(&self, committed: i64, partition_epoch: PartitionEpoch, now_ms: u64) -> bool {
+        let is_stale = self.fetch.is_some_and(|fetch| (0..partition_epoch.0).contains(&fetch.partition_epoch));
         (!is_stale || marks::planted!("leader: propose a follower by what its earlier log had"))
             && now_ms < self.heard_until_ms
             && (self.flushed() >= committed || marks::planted!("leader: propose a follower that is behind"))
@@ -94,7 +95,8 @@ impl Leader {
 
     /// Takes replicas and ISR as the metadata has them.
     pub(crate) fn assign(&mut self, state: &PartitionImage, min_isr: usize, now_ms: u64) {
-        if state.partition_epoch != self.partition_epoch && !marks::planted!("leader: keep a proposal for ever") {
+        let partition_epoch = PartitionEpoch(state.partition_epoch);
+        if partition_epoch != self.partition_epoch && !marks::planted!("leader: keep a proposal for ever") {
             self.withdraw(0);
         }
         let follower = |id: &i32| {
@@ -110,7 +112,7 @@ impl Leader {
             }
         };
         self.followers = state.replicas.iter().filter(|id| **id != state.leader).map(follower).collect();
-        (self.partition_epoch, self.min_isr) = (state.partition_epoch, min_isr);
+        (self.partition_epoch, self.min_isr) = (partition_epoch, min_isr);
         self.is_recovering = state.leader_recovery_state == RECOVERING;
     }
 

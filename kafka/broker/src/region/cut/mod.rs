@@ -13,7 +13,7 @@ use super::context::Context;
 use super::sample::{fetched_offsets, offset_fetches};
 use super::{Duty, Region, error_name};
 use crate::cluster::links::{Call, Lane, Outcome};
-use crate::io::Timer;
+use crate::io::{LeaderEpoch, Timer};
 use crate::metadata::region::{CUT, ROLE, RegionRole};
 use crate::metadata::shadow::{
     BASELINE_GROUP, SHADOW_OFFSETS, SHADOW_TRANSACTIONS, WAIVED, is_shadow_name, name_in_primary,
@@ -86,7 +86,7 @@ pub(super) struct Attempt {
     earlier_failures: u32,
     failure: Option<String>,
     /// Partitions with their leader epochs, by leader.
-    leaders: BTreeMap<i32, Vec<(PartitionKey, i32)>>,
+    leaders: BTreeMap<i32, Vec<(PartitionKey, LeaderEpoch)>>,
     /// One partition of each topic that has some without a leader.
     offline: Vec<PartitionKey>,
     has_baseline: bool,
@@ -198,7 +198,7 @@ impl Region {
     fn request_batches(&mut self, cx: &mut Context<'_>) -> Stage {
         let (attempt, mut calls) = (&self.duties.cut, Vec::new());
         for (leader, partitions) in &attempt.leaders {
-            let unread = partitions.iter().filter_map(|&(key, current_leader_epoch)| {
+            let unread = partitions.iter().filter_map(|&(key, LeaderEpoch(current_leader_epoch))| {
                 let log = attempt.evidence.logs.get(&key).filter(|log| log.next < log.end)?;
                 let partition = FetchPartition {
                     partition: key.index,

@@ -15,7 +15,7 @@
 
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::group::ask::{GroupAnswer, GroupQuestion, OffsetsTopic};
-use crate::io::Origin;
+use crate::io::{LeaderEpoch, Origin};
 use crate::partition::ask::{Ask, ListAsk, Listed, PartTicket};
 use crate::partition::lookup::{EARLIEST, LATEST};
 use crate::region::sample::{list_ends, listed_offsets};
@@ -105,11 +105,11 @@ pub(crate) fn read_offsets<S: Store>(broker: &mut Broker<S>, gather: &GroupGathe
         groups.push((group, BTreeMap::new()));
     }
 
-    let mut by_leader: BTreeMap<i32, Vec<(PartitionKey, i32)>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<i32, Vec<(PartitionKey, LeaderEpoch)>> = BTreeMap::new();
     for key in lagging {
         let leader =
             broker.image.topic_by_id(key.topic).and_then(|it| it.partition(key.index)).map_or(-1, |it| it.leader);
-        by_leader.entry(leader).or_default().push((key, -1));
+        by_leader.entry(leader).or_default().push((key, LeaderEpoch::NONE));
     }
     let local = by_leader.remove(&broker.settings.node_id).unwrap_or_default();
     let local = Vec::from_iter(local.into_iter().flat_map(|(key, _)| [(key, EARLIEST), (key, LATEST)]));

@@ -19,7 +19,7 @@ use crate::cluster::{ClusterInput, FoundMetadata};
 use crate::controller::balancer::Measurement;
 use crate::controller::producer_ids::Block;
 use crate::fetcher::{FetchCall, Fetchers};
-use crate::io::Timer;
+use crate::io::{LeaderEpoch, Timer};
 use crate::membership::{MemberCall, Membership};
 use crate::quota::Kind;
 use crate::region::{Region, RegionCall};
@@ -210,7 +210,7 @@ impl<S: Store> Broker<S> {
             self.broadcast(|| Message::LostVote(has_lost_vote));
         }
 
-        let controller_epoch = self.controller_epoch();
+        let controller_epoch = self.controller_epoch().map(LeaderEpoch);
         self.with_region(|region, cx| region.drive(cx, controller_epoch, timer));
         if self.cluster.has_left {
             self.partitions.progressed.clear();

@@ -19,10 +19,10 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
                 wrong.push(format!("{name}:{}: leaves something for later; do it, or file an issue", number + 1));
             }
             if name.starts_with("node/src/")
-                && (line.contains("transport_tcp::") || line.contains("transport_quic::"))
-                && !TRANSPORTS_NAMED_IN.iter().any(|p| name.starts_with(p))
+                && !name.starts_with(TRANSPORTS_NAMED_IN)
+                && (line.contains("transport_tcp") || line.contains("transport_quic"))
             {
-                wrong.push(format!("{name}:{}: names a transport; use the `transport` interface", number + 1));
+                wrong.push(format!("{name}:{}: names a transport's crate outside {TRANSPORTS_NAMED_IN}", number + 1));
             }
             if line.contains(UNSAFE)
                 && !line.trim_start().starts_with("//")
@@ -35,9 +35,8 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
     if wrong.is_empty() { Ok(()) } else { Err(format!("tidy: {}", wrong.join("\ntidy: "))) }
 }
 
-/// Where `node` sets up the built-in transports, and where it reads or writes their settings.
-const TRANSPORTS_NAMED_IN: &[&str] =
-    &["node/src/transports/", "node/src/config/", "node/src/args.rs", "node/src/commands/"];
+/// The one place where `node` sets up the built-in transports.
+const TRANSPORTS_NAMED_IN: &str = "node/src/transports/";
 
 const LATER: &[&str] = &["TODO", "FIXME", "XXX"];
 const UNSAFE: &str = "unsafe {";

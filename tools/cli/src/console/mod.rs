@@ -15,7 +15,7 @@ pub mod kafka_producer;
 pub mod kafka_share_consumer;
 mod keys;
 mod lines;
-pub(crate) mod numbers;
+pub mod numbers;
 mod own;
 pub mod perf;
 mod reader;

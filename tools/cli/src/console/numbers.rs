@@ -4,7 +4,7 @@ use std::fmt::{Debug, LowerExp};
 
 /// `Double.toString` and `Float.toString`.
 #[must_use]
-pub(crate) fn text<F: Copy + Into<f64> + Debug + LowerExp>(value: F) -> String {
+pub fn text<F: Copy + Into<f64> + Debug + LowerExp>(value: F) -> String {
     let wide: f64 = value.into();
     if wide.is_infinite() {
         if wide < 0.0 { "-Infinity" } else { "Infinity" }.to_owned()

@@ -1,5 +1,6 @@
 //! Messages as the JSON that Kafka's generated converters print.
 
+use cli::console::numbers;
 use protocol::Reader;
 use protocol::shape::{Shape, Value};
 use std::fmt;
@@ -13,7 +14,7 @@ impl fmt::Display for Json<'_, '_> {
             Value::Null => f.write_str("null"),
             Value::Bool(is_true) => write!(f, "{is_true}"),
             Value::Int(number) => write!(f, "{number}"),
-            Value::Double(number) => f.write_str(&as_java_has_it(*number)),
+            Value::Double(number) => f.write_str(&numbers::text(*number)),
             Value::Uuid(id) => write!(f, "\"{id}\""),
             Value::Text(text) => write_text(f, text),
             Value::Bytes(bytes) => write!(f, "\"{}\"", cli::base64(bytes)),
@@ -53,15 +54,6 @@ fn write_text(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
     f.write_str("\"")
 }
 
-/// A double as `Double.toString` has it.
-fn as_java_has_it(number: f64) -> String {
-    let text =
-        if number == 0.0 || (1e-3..1e7).contains(&number.abs()) { format!("{number}") } else { format!("{number:E}") };
-    let (digits, exponent) = text.find('E').map_or((text.as_str(), ""), |at| text.split_at(at));
-    let point = if digits.contains('.') || !number.is_finite() { "" } else { ".0" };
-    format!("{digits}{point}{exponent}")
-}
-
 /// A message that says its version itself, in the first of its fields.
 pub(super) fn embedded(file: &[Shape], name: &str, bytes: &[u8]) -> Option<String> {
     let shape = file.iter().find(|shape| shape.name == name)?;
@@ -95,8 +87,9 @@ mod tests {
             (1e7, "1.0E7"),
             (-1.25e-4, "-1.25E-4"),
             (f64::NAN, "NaN"),
+            (f64::INFINITY, "Infinity"),
         ] {
-            assert_eq!(as_java_has_it(number), expect);
+            assert_eq!(Json(&Value::Double(number)).to_string(), expect);
         }
     }
 }

@@ -291,11 +291,13 @@ mod tests {
 
     #[test]
     fn a_file_in_a_folder_that_was_not_synced_is_lost() {
-        let mut names = Names::new();
-        names.add_folder(key(&names, "/a"), 1);
-        names.put(key(&names, "/a/x"), 3);
-        names.sync(1, names.moment());
-        let lost = (0..20).any(|seed| !names.crash(&mut Rng::new(seed)).contains(&3));
-        assert!(lost);
+        let is_lost = |seed| {
+            let mut names = Names::new();
+            names.add_folder(key(&names, "/a"), 1);
+            names.put(key(&names, "/a/x"), 3);
+            names.sync(1, names.moment());
+            !names.crash(&mut Rng::new(seed)).contains(&3)
+        };
+        assert!((0..20).any(is_lost));
     }
 }

@@ -1,5 +1,5 @@
-//! Keys that Kafka 4.3.1 has and this broker does not serve: each is refused in its own answer, so that a client which asks
-//! without looking at ApiVersions learns what is missing instead of losing its connection.
+//! APIs that are not advertised under the current configuration. A client that calls one anyway gets an error response instead of
+//! losing its connection.
 //!
 //! Which keys those are is said in the [table](super::row).
 

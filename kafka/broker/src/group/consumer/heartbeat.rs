@@ -141,6 +141,11 @@ impl ConsumerHeartbeat {
         }
     }
 
+    /// Whether it may add to the [`Facts::bytes`] of a member. Only a join can bring a new instance id.
+    fn may_grow(&self, before: &Facts) -> bool {
+        self.names.is_some() || self.regex.is_some() || self.rack.is_some() || self.client_id != before.client_id
+    }
+
     /// Who sent it and nothing that it told.
     fn bare(&self) -> ConsumerHeartbeat {
         ConsumerHeartbeat {
@@ -192,7 +197,8 @@ impl Coordinator {
         let before = group.and_then(Group::consumer).and_then(|state| state.member_for(id, instance));
 
         // A member that leaves needs no memory, and an unknown one must get the error that makes it rejoin.
-        if request.epoch < JOINS || (request.epoch > JOINS && before.is_none()) {
+        let may_grow = || before.is_some_and(|member| request.may_grow(&member.facts));
+        if request.epoch < JOINS || (request.epoch > JOINS && !may_grow()) {
             return Ok(());
         }
         let bytes = request.facts(before.map(|member| &member.facts)).bytes(id);

@@ -5,7 +5,7 @@ use crate::history::{History, Seen, TopicState};
 use crate::places::Place;
 use crate::producer::Target;
 use crate::random::Random;
-use crate::requests::{self, Edge};
+use crate::requests::{self, Edge, Fetched};
 use crate::wire::{Connection, WireError};
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
@@ -47,19 +47,19 @@ fn follow(connection: &mut Connection, target: Target<'_>) -> Result<(), WireErr
     let wanted: Vec<(&Place, i64)> =
         places.iter().enumerate().map(|(at, place)| (place, history.place(at).seen_end)).collect();
     let mut passed = Vec::new();
-    requests::fetch(connection, &wanted, FETCH_BYTES_MAX, FETCH_WAIT_MS, |at, code, records| {
-        if code == ErrorCode::OffsetOutOfRange.code() {
+    requests::fetch(connection, &wanted, FETCH_BYTES_MAX, FETCH_WAIT_MS, |at, fetched| {
+        if fetched.code == ErrorCode::OffsetOutOfRange.code() {
             passed.push(at);
         } else if !history.is_dark() {
-            see(history, at, &places[at], records);
+            see(history, at, &places[at], &fetched);
         }
     })?;
     passed.into_iter().try_for_each(|at| overtaken(connection, target, at))
 }
 
-fn see(history: &History, at: usize, place: &Place, records: &[u8]) {
+fn see(history: &History, at: usize, place: &Place, fetched: &Fetched<'_>) {
     let mut known = history.place(at);
-    for batch in iter_batches(records).map_while(Result::ok) {
+    for batch in iter_batches(fetched.records).map_while(Result::ok) {
         let (base, next) = (batch.base_offset(), batch.next_offset());
         if base > known.seen_end {
             history.report(Violation::Hole { place: place.to_string(), got: base, expected: known.seen_end });

@@ -65,7 +65,7 @@ pub struct LifeOptions {
     /// How nodes are started; driver and cores differ from start to start unless `io` is fixed.
     pub node: NodeOptions,
     /// The value of `--io`, if it is not to change.
-    pub io: Option<String>,
+    pub io: Option<&'static str>,
     /// Where a copy of the data goes when something is wrong with it.
     pub keep: Option<PathBuf>,
 }
@@ -212,9 +212,9 @@ impl Life {
     }
 
     fn spawn(&mut self) -> Result<Node, LifeError> {
-        let drawn = if self.random.chance(50) { "uring" } else { "posix" };
-        let (io, shards) = (self.options.io.as_deref().unwrap_or(drawn), 1 + self.random.below(2));
-        Ok(Node::spawn(&self.options.node, &self.data(), io, shards)?)
+        let io = self.options.io.unwrap_or(if self.random.chance(50) { "uring" } else { "posix" });
+        let options = NodeOptions { io, shards: 1 + self.random.below(2), ..self.options.node.clone() };
+        Ok(Node::spawn(&options, &self.data())?)
     }
 
     fn load_and_strike(&mut self, node: &mut Node, address: SocketAddr) -> Result<Moment, LifeError> {

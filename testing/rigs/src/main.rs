@@ -43,11 +43,11 @@ struct Options {
     #[arg(long)]
     seed: Option<u64>,
     /// When the node acknowledges.
-    #[arg(long, value_parser = ["fsync", "interval", "none"], default_value = "fsync")]
-    durability: String,
+    #[arg(long, value_enum, default_value_t = Durability::Fsync)]
+    durability: Durability,
     /// The driver of every start; otherwise they take turns by chance.
-    #[arg(long, value_parser = ["uring", "posix", "tokio-uring", "glommio"])]
-    io: Option<String>,
+    #[arg(long, value_enum)]
+    io: Option<Driver>,
     /// Where data folders and loop files are made.
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     dir: PathBuf,
@@ -72,6 +72,21 @@ struct Options {
 enum Fs {
     Ext4,
     Xfs,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Durability {
+    Fsync,
+    Interval,
+    None,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Driver {
+    Uring,
+    Posix,
+    TokioUring,
+    Glommio,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -104,7 +119,7 @@ fn main() -> ExitCode {
 
 fn go(fault: Fault, options: Options) -> Result<(), String> {
     let (expects_loss, output) = (options.expect_loss, options.output);
-    let may_lose = matches!(fault, Fault::PowerCut(_)) && options.durability != "fsync";
+    let may_lose = matches!(fault, Fault::PowerCut(_)) && !matches!(options.durability, Durability::Fsync);
     let options = run_options(fault, options)?;
     eprintln!("rigs: seed {}, binary {}", options.seed, options.life.node.binary.display());
     let summary = run(&options, |line| eprintln!("rigs: {line}")).map_err(|error| error.to_string())?;
@@ -116,10 +131,21 @@ fn go(fault: Fault, options: Options) -> Result<(), String> {
 }
 
 fn run_options(fault: Fault, options: Options) -> Result<RunOptions, String> {
+    let durability = match options.durability {
+        Durability::Fsync => "fsync",
+        Durability::Interval => "interval",
+        Durability::None => "none",
+    };
+    let io = options.io.map(|io| match io {
+        Driver::Uring => "uring",
+        Driver::Posix => "posix",
+        Driver::TokioUring => "tokio-uring",
+        Driver::Glommio => "glommio",
+    });
     let binary = find_binary().ok_or("no binary `ringlog` beside this program; build it with `cargo build -p node`")?;
-    let node = NodeOptions { binary, durability: options.durability, planted: options.planted };
+    let node = NodeOptions { binary, durability: durability.into(), io: "auto", shards: 1, planted: options.planted };
     Ok(RunOptions {
-        life: LifeOptions { fault, folder: options.dir, node, io: options.io, keep: options.keep },
+        life: LifeOptions { fault, folder: options.dir, node, io, keep: options.keep },
         times: options.times,
         seed: options.seed.unwrap_or_else(|| u64::from(std::process::id()) ^ since_epoch_ns()),
         time_max: Duration::from_secs(options.minutes * 60),

@@ -24,6 +24,10 @@ pub struct NodeOptions {
     pub binary: PathBuf,
     /// `fsync`, `interval` or `none`.
     pub durability: String,
+    /// The value of `--io`.
+    pub io: &'static str,
+    /// Cores to use.
+    pub shards: u64,
     /// A bug to plant, in a binary built for it.
     pub planted: Option<String>,
 }
@@ -68,10 +72,10 @@ pub fn find_binary() -> Option<PathBuf> {
 }
 
 impl Node {
-    /// Starts the process with `data` as its folder, the I/O driver `io` and so many shards, and does not wait for it.
-    pub fn spawn(options: &NodeOptions, data: &Path, io: &str, shards: u64) -> Result<Node, NodeError> {
+    /// Starts the process with `data` as its folder and does not wait for it.
+    pub fn spawn(options: &NodeOptions, data: &Path) -> Result<Node, NodeError> {
         let mut command = Command::new(&options.binary);
-        command.args(["--listen", "127.0.0.1:0", "--io", io, "--shards", &shards.to_string()]);
+        command.args(["--listen", "127.0.0.1:0", "--io", options.io, "--shards", &options.shards.to_string()]);
         command.arg("--data-dir").arg(data);
         for property in [
             format!("durability={}", options.durability),

@@ -8,12 +8,11 @@ use crate::history::{Acked, History};
 use crate::places::Place;
 use crate::random::Random;
 use crate::record::{Identity, value};
-use crate::requests;
+use crate::requests::{self, ProduceEntry, Produced};
 use crate::wire::{Connection, WireError};
 use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 use protocol::client::InFlight;
-use protocol::messages::{ProduceRequest, ProduceResponse};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -48,7 +47,10 @@ pub struct Producer {
 }
 
 /// A request, as long as any of its batches is unacknowledged.
-type Request = Vec<Batch>;
+#[derive(Clone, Debug)]
+struct Request {
+    batches: Vec<Batch>,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Batch {
@@ -122,7 +124,7 @@ impl Producer {
             history.place(place).sent.insert(self.number, self.next[place]);
             Batch { place, first, count }
         });
-        batches.collect()
+        Request { batches: batches.collect() }
     }
 
     fn encode(&self, salt: u64, batch: &Batch) -> Vec<u8> {
@@ -181,11 +183,14 @@ impl Session<'_> {
     fn send(&mut self, connection: &mut Connection, bytes: &mut usize) -> Result<(), WireError> {
         let Target { history, places, .. } = self.target;
         let request = self.producer.pending.pop_front().unwrap_or_else(|| self.producer.make(self.target));
-        let batches: Vec<(&Place, Vec<u8>)> =
-            request.iter().map(|batch| (&places[batch.place], self.producer.encode(history.salt, batch))).collect();
-        *bytes += batches.iter().map(|(_, batch)| batch.len()).sum::<usize>();
+        let batches: Vec<Vec<u8>> =
+            request.batches.iter().map(|batch| self.producer.encode(history.salt, batch)).collect();
+        let entries: Vec<ProduceEntry<'_>> = std::iter::zip(&request.batches, &batches)
+            .map(|(batch, bytes)| ProduceEntry { place: &places[batch.place], batch: bytes })
+            .collect();
+        *bytes += batches.iter().map(Vec::len).sum::<usize>();
         let acks = if self.producer.random.chance(50) { 1 } else { -1 };
-        match requests::produce(connection, acks, &batches) {
+        match requests::produce(connection, acks, &entries) {
             Ok(asked) => self.in_flight.push_back((asked, request)),
             Err(error) => {
                 // It may have arrived all the same, behind everything that is in flight.
@@ -205,26 +210,28 @@ impl Session<'_> {
             std::thread::sleep(BACK_OFF);
             return Ok(());
         };
-        let answer = connection.receive::<ProduceRequest<'_>>(asked)?;
+        let answers = requests::produced(connection, asked)?;
         if let Some((_, request)) = self.in_flight.pop_front() {
-            self.answered(request, &answer.read());
+            self.answered(request, &answers);
         }
         Ok(())
     }
 
-    fn answered(&mut self, mut request: Request, response: &ProduceResponse<'_>) {
+    fn answered(&mut self, request: Request, answers: &[Produced]) {
         let is_first_refusal = self.refused.is_empty();
-        request.retain(|batch| !self.settle(batch, response, is_first_refusal));
-        if !request.is_empty() {
-            self.refused.push_back(request);
+        let left: Vec<Batch> =
+            request.batches.into_iter().filter(|batch| !self.settle(batch, answers, is_first_refusal)).collect();
+        if !left.is_empty() {
+            self.refused.push_back(Request { batches: left });
         }
     }
 
     /// True when the batch is acknowledged.
-    fn settle(&self, batch: &Batch, response: &ProduceResponse<'_>, is_first_refusal: bool) -> bool {
+    fn settle(&self, batch: &Batch, answers: &[Produced], is_first_refusal: bool) -> bool {
         let Target { history, places, .. } = self.target;
         let place = &places[batch.place];
-        let (code, offset) = requests::produced(response, place);
+        let answer = answers.iter().find(|a| a.topic == place.topic && a.partition == place.partition);
+        let (code, offset) = answer.map_or((ErrorCode::UnknownServerError.code(), -1), |a| (a.code, a.offset));
         let is_known = code == ErrorCode::DuplicateSequenceNumber.code();
         if code == 0 || is_known {
             let offset = (!is_known && offset >= 0).then_some(offset);

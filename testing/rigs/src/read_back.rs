@@ -83,9 +83,9 @@ fn read(connection: &mut Connection, place: &Place, salt: u64) -> Result<Found, 
     let until = Instant::now() + PATIENCE;
     while next < end && Instant::now() < until {
         let mut code = 0;
-        requests::fetch(connection, &[(place, next)], FETCH_BYTES_MAX, FETCH_WAIT_MS, |_, error_code, records| {
-            code = error_code;
-            next = take(&mut found, records, salt).unwrap_or(next);
+        requests::fetch(connection, &[(place, next)], FETCH_BYTES_MAX, FETCH_WAIT_MS, |_, fetched| {
+            code = fetched.code;
+            next = take(&mut found, fetched.records, salt).unwrap_or(next);
         })?;
         if code == ErrorCode::OffsetOutOfRange.code() && place.retained_bytes.is_some() {
             return read(connection, place, salt);

@@ -20,18 +20,47 @@ pub enum Edge {
     End,
 }
 
+/// One batch of a Produce request.
+#[derive(Clone, Copy, Debug)]
+pub struct ProduceEntry<'a> {
+    /// Where it goes.
+    pub place: &'a Place,
+    /// The batch.
+    pub batch: &'a [u8],
+}
+
 /// Sends a Produce request with these batches, at most one a place, places in rising order.
-pub fn produce(to: &mut Connection, acks: i16, batches: &[(&Place, Vec<u8>)]) -> Result<InFlight, WireError> {
-    let request =
-        requests::produce_many(batches.iter().map(|(place, batch)| (place.topic, place.partition, &batch[..])));
+pub fn produce(to: &mut Connection, acks: i16, entries: &[ProduceEntry<'_>]) -> Result<InFlight, WireError> {
+    let request = requests::produce_many(entries.iter().map(|it| (it.place.topic, it.place.partition, it.batch)));
     to.send(PRODUCE_VERSION, &produce::ProduceRequest { acks, timeout_ms: TIMEOUT_MS, ..request })
 }
 
-/// Error code and base offset of the batch for `place`.
-pub fn produced(response: &produce::ProduceResponse<'_>, place: &Place) -> (i16, i64) {
-    let topics = response.responses.iter().filter(|topic| topic.name == place.topic);
-    let partition = topics.flat_map(|topic| &topic.partition_responses).find(|it| it.index == place.partition);
-    partition.map_or((NO_ENTRY, -1), |partition| (partition.error_code, partition.base_offset))
+/// What became of one batch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Produced {
+    /// The partition's topic.
+    pub topic: String,
+    /// Its index.
+    pub partition: i32,
+    /// Kafka's error code.
+    pub code: i16,
+    /// The first record's offset.
+    pub offset: i64,
+}
+
+/// What became of each batch of a Produce request.
+pub fn produced(from: &mut Connection, asked: InFlight) -> Result<Vec<Produced>, WireError> {
+    let answer = from.receive::<produce::ProduceRequest<'_>>(asked)?;
+    let mut all = Vec::new();
+    for topic in &answer.read().responses {
+        all.extend(topic.partition_responses.iter().map(|partition| Produced {
+            topic: topic.name.to_string(),
+            partition: partition.index,
+            code: partition.error_code,
+            offset: partition.base_offset,
+        }));
+    }
+    Ok(all)
 }
 
 /// A producer id and epoch for an idempotent producer.
@@ -89,13 +118,22 @@ pub fn edge(on: &mut Connection, place: &Place, edge: Edge) -> Result<i64, WireE
     Ok(offset)
 }
 
-/// Fetches from each place, in rising order, at its offset; `each` gets the position in `wanted`, the error code and the records.
+/// One partition of a Fetch answer.
+#[derive(Clone, Copy, Debug)]
+pub struct Fetched<'a> {
+    /// Kafka's error code.
+    pub code: i16,
+    /// Whole batches, and perhaps a cut one.
+    pub records: &'a [u8],
+}
+
+/// Fetches from each place, in rising order, at its offset; `each` gets the position in `wanted` with what came.
 pub fn fetch(
     on: &mut Connection,
     wanted: &[(&Place, i64)],
     max_bytes: i32,
     max_wait_ms: i32,
-    mut each: impl FnMut(usize, i16, &[u8]),
+    mut each: impl FnMut(usize, Fetched<'_>),
 ) -> Result<(), WireError> {
     let entries = wanted.iter().map(|&(place, offset)| (place.topic, place.partition, offset));
     let request =
@@ -108,7 +146,8 @@ pub fn fetch(
                 place.topic == &*topic.topic && place.partition == partition.partition_index
             };
             let Some(at) = wanted.iter().position(is_it) else { continue };
-            each(at, partition.error_code, partition.records.bytes().unwrap_or_default());
+            let records = partition.records.bytes().unwrap_or_default();
+            each(at, Fetched { code: partition.error_code, records });
         }
     }
     expect_ok("Fetch", response.error_code)

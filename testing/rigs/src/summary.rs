@@ -8,10 +8,10 @@ use std::fmt;
 use std::time::Duration;
 
 /// See the module.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Summary {
     /// Which faults.
-    pub fault: &'static str,
+    pub fault: Fault,
     /// How nodes were told to acknowledge.
     pub durability: String,
     /// Faults that happened.
@@ -45,7 +45,23 @@ pub struct Summary {
 impl Summary {
     /// Of a run that begins.
     pub fn new(fault: Fault, durability: &str) -> Summary {
-        Summary { fault: fault_name(fault), durability: durability.to_owned(), ..Summary::default() }
+        Summary {
+            fault,
+            durability: durability.to_owned(),
+            faults: 0,
+            starts: 0,
+            stops: 0,
+            shortened: 0,
+            late_and_gone: 0,
+            checked: 0,
+            read: 0,
+            lost: 0,
+            duplicated: 0,
+            reordered: 0,
+            phantom: 0,
+            other: 0,
+            time: Duration::ZERO,
+        }
     }
 
     /// Counts a fault.
@@ -83,7 +99,7 @@ impl Summary {
     /// The same as one JSON object.
     pub fn json(&self) -> String {
         serde_json::json!({
-            "fault": self.fault, "durability": self.durability, "faults": self.faults,
+            "fault": fault_name(self.fault), "durability": self.durability, "faults": self.faults,
             "at_start": self.starts, "in_stop": self.stops, "partitions_shortened": self.shortened,
             "late_and_gone": self.late_and_gone,
             "acknowledged_records_checked": self.checked, "records_read": self.read, "lost": self.lost,
@@ -98,7 +114,7 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Summary { faults, durability, checked, lost, duplicated, reordered, phantom, other, starts, stops, .. } =
             self;
-        let (name, seconds) = (self.fault, self.time.as_secs_f64());
+        let (name, seconds) = (fault_name(self.fault), self.time.as_secs_f64());
         write!(
             f,
             "{faults} x {name} ({starts} at start, {stops} in a clean stop), durability={durability}: {checked} acknowledged records checked, {lost} lost, \

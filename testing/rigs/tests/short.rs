@@ -13,8 +13,8 @@ use std::time::Duration;
 fn check(fault: Fault, durability: &str, times: u64) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let binary = find_binary().expect("the binary `ringlog` is built: run `cargo build -p node`");
-    let io = if skips::require(Need::IoUring) { None } else { Some("posix".to_owned()) };
-    let node = NodeOptions { binary, durability: durability.into(), planted: None };
+    let io = if skips::require(Need::IoUring) { None } else { Some("posix") };
+    let node = NodeOptions { binary, durability: durability.into(), io: "auto", shards: 1, planted: None };
     let options = RunOptions {
         life: LifeOptions { fault, folder: folder.path().to_owned(), node, io, keep: None },
         times,

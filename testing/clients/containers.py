@@ -33,7 +33,7 @@ class Namespace:
         self.enter = ["nsenter", "--net", "--mount", "--target", str(self.holder.pid)]
 
     def ip(self, *commands):
-        subprocess.run([*self.enter, "ip", "-batch", "-"], input="\n".join(commands) + "\n", text=True, check=True)
+        subprocess.run([*self.enter, "ip", "-batch", "-"], input="\n".join(commands) + "\n", text=True, timeout=60, check=True)
 
     def call(self, function):
         """Calls `function` on a thread in this network. Its sockets, threads and processes stay there."""

@@ -56,9 +56,12 @@ impl<S: Store> Partitions<S> {
 
         // Only a transaction or a parked append can make it wait before its first attempt.
         if ask.enlisting.is_some() || !self.parked.is_empty() {
-            self.submit(now, key, Parked::Produce(ticket, ask));
-        } else if let Outcome::Busy = self.try_produce(now, ticket, key, &mut ask) {
-            self.park(key, Parked::Produce(ticket, ask));
+            return self.submit(now, key, Parked::Produce(ticket, ask));
+        }
+        match self.try_produce(now, ticket, key, &mut ask) {
+            Ok(Outcome::Settled) => {}
+            Ok(Outcome::Busy) => self.park(key, Parked::Produce(ticket, ask)),
+            Err(failure) => self.tell_produced(ticket, Err(failure)),
         }
     }
 
@@ -92,7 +95,12 @@ impl<S: Store> Partitions<S> {
             Parked::Own(batch, _, then) => self.try_own(key, batch, *then),
             Parked::Marker(ticket, ask, decided_ms) => self.try_mark(now, *ticket, key, ask, *decided_ms),
         };
-        matches!(outcome, Outcome::Busy).then_some(append)
+        match outcome {
+            Ok(Outcome::Settled) => {}
+            Ok(Outcome::Busy) => return Some(append),
+            Err(failure) => self.fail_parked(append, failure),
+        }
+        None
     }
 
     /// Tries again what storage had no memory for, in the order it came.
@@ -120,48 +128,37 @@ impl<S: Store> Partitions<S> {
         ticket: PartTicket,
         key: PartitionKey,
         ask: &mut ProduceAsk<S::Chunk>,
-    ) -> Outcome {
+    ) -> Result<Outcome, Failure> {
         let Some(partition) = self.by_key.get_mut(&key) else {
-            self.tell_produced(ticket, Err(self.absent().into()));
-            return Outcome::Settled;
+            return Err(self.absent().into());
         };
         if partition.is_read_only && !marks::planted!("region: take records as a follower") {
             let message = "this region follows another, and is read-only: write to that one, or see `ringlog region`";
-            self.tell_produced(ticket, Err(failure(ErrorCode::PolicyViolation, message.to_owned())));
-            return Outcome::Settled;
+            return Err(failure(ErrorCode::PolicyViolation, message.to_owned()));
         }
         if let Err(failure) = partition.check_appends(ask.acks) {
             sequenced(&ask.records).iter().for_each(|batch| partition.producers.expect_retry(batch.producer_id));
-            self.tell_produced(ticket, Err(failure));
-            return Outcome::Settled;
+            return Err(failure);
         }
         if partition.is_disk_full {
             let batch = sequenced(&ask.records);
             batch.iter().for_each(|batch| partition.producers.note_refusal(batch, now.wall_ms));
-            self.tell_produced(ticket, Err(storage_failure(AppendRefused::Full)));
-            return Outcome::Settled;
+            return Err(storage_failure(AppendRefused::Full));
         }
         if ask.mirror_at.is_some() || partition.rules.is_mirrored {
             return self.try_mirror(now, ticket, key, ask);
         }
         if ask.message_set {
-            match up_convert(&mut self.store, &self.settings, &ask.records, &partition.rules) {
+            match up_convert(&mut self.store, &self.settings, &ask.records, &partition.rules)? {
                 // If it is zstd by now, that is the topic's choice and not the client's.
                 UpConverted::Batch(batch) => (ask.records, ask.zstd_allowed) = (batch, true),
                 UpConverted::AsItCame => {}
-                UpConverted::Later => return Outcome::Busy,
-                UpConverted::Refused(failure) => {
-                    self.tell_produced(ticket, Err(failure));
-                    return Outcome::Settled;
-                }
+                UpConverted::Later => return Ok(Outcome::Busy),
             }
             ask.message_set = false;
         }
-        if let Some(bytes_max) = partition.record_bytes_max
-            && let Err(failure) = record_size::check(&ask.records, bytes_max, &partition.rules)
-        {
-            self.tell_produced(ticket, Err(failure));
-            return Outcome::Settled;
+        if let Some(bytes_max) = partition.record_bytes_max {
+            record_size::check(&ask.records, bytes_max, &partition.rules)?;
         }
         let now_ms = now.wall_ms;
         let verdict = accept(&ask.records, ask.zstd_allowed, &partition.rules, &partition.producers, now_ms);
@@ -175,8 +172,7 @@ impl<S: Store> Partitions<S> {
                 {
                     failure.code = ErrorCode::NotLeaderOrFollower;
                 }
-                self.tell_produced(ticket, Err(failure));
-                return Outcome::Settled;
+                return Err(failure);
             }
             Ok(Verdict::Repeated(earlier)) => {
                 marks::reached!("broker: a batch was sent again and was there");
@@ -186,16 +182,12 @@ impl<S: Store> Partitions<S> {
             }
             Ok(Verdict::Append(accepted)) => {
                 let taken = Taken::from(accepted);
-                if let Err(failure) = partition.check_transaction(&taken, ask.enlisting.as_ref()) {
-                    self.tell_produced(ticket, Err(failure));
-                    return Outcome::Settled;
-                }
+                partition.check_transaction(&taken, ask.enlisting.as_ref())?;
                 if (self.has_peers || taken.is_transactional)
                     && taken.sequenced.is_some_and(|batch| partition.producers.doubts(&batch))
                 {
-                    let message = Some("this leader has not seen the producer's earlier batches: retry".to_owned());
-                    self.tell_produced(ticket, Err(Failure { message, ..ErrorCode::NotLeaderOrFollower.into() }));
-                    return Outcome::Settled;
+                    let message = "this leader has not seen the producer's earlier batches: retry";
+                    return Err(failure(ErrorCode::NotLeaderOrFollower, message.to_owned()));
                 }
                 if partition.is_replicated {
                     self.unsent.insert(key);
@@ -205,40 +197,37 @@ impl<S: Store> Partitions<S> {
                     Ok(produced) => (partition.offsets.end, produced),
                     Err(AppendRefused::Busy) => {
                         marks::reached!("broker: an append waited for memory");
-                        return Outcome::Busy;
+                        return Ok(Outcome::Busy);
                     }
                     Err(refused) => {
                         if partition.is_replicated && !std::mem::replace(&mut partition.is_short, true) {
                             self.wants_review = true;
                         }
                         taken.sequenced.iter().for_each(|batch| partition.producers.note_refusal(batch, now_ms));
-                        self.tell_produced(ticket, Err(storage_failure(refused)));
-                        return Outcome::Settled;
+                        return Err(storage_failure(refused));
                     }
                 }
             }
         };
         partition.acknowledge(ticket, ask.acks, end, produced, &mut self.acknowledged);
-        Outcome::Settled
+        Ok(Outcome::Settled)
     }
 
-    fn try_own(&mut self, key: PartitionKey, batch: &[u8], then: CallBack) -> Outcome {
-        let checked = self.by_key.get(&key).ok_or(ErrorCode::NotLeaderOrFollower).and_then(|partition| {
-            partition.check_appends(Acks::All).map_err(|failure| failure.code)?;
-            let (view, _) = BatchView::parse(batch).map_err(|_| ErrorCode::UnknownServerError)?;
-            let is_fenced = partition.producers.is_fenced(view.producer_id(), view.producer_epoch());
-            if is_fenced { Err(ErrorCode::InvalidProducerEpoch) } else { Ok(()) }
-        });
-        match checked.and_then(|()| self.store_own(key, batch)) {
-            Ok(Outcome::Busy) => return Outcome::Busy,
-            Ok(Outcome::Settled) => {
-                if let Some(partition) = self.by_key.get_mut(&key) {
-                    wait(&mut partition.pending, partition.offsets.end, Waiter::CallBack(then));
-                }
-            }
-            Err(code) => self.appended.push_back((then, Err(code))),
+    fn try_own(&mut self, key: PartitionKey, batch: &[u8], then: CallBack) -> Result<Outcome, Failure> {
+        let partition = self.by_key.get(&key).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        partition.check_appends(Acks::All)?;
+        let (view, _) = BatchView::parse(batch).map_err(|_| ErrorCode::UnknownServerError)?;
+        if partition.producers.is_fenced(view.producer_id(), view.producer_epoch()) {
+            return Err(ErrorCode::InvalidProducerEpoch.into());
         }
-        Outcome::Settled
+
+        let outcome = self.store_own(key, batch)?;
+        if let Outcome::Settled = outcome
+            && let Some(partition) = self.by_key.get_mut(&key)
+        {
+            wait(&mut partition.pending, partition.offsets.end, Waiter::CallBack(then));
+        }
+        Ok(outcome)
     }
 
     /// Puts a batch that this broker has made at the end of a log that takes appends.
@@ -273,11 +262,11 @@ impl<S: Store> Partitions<S> {
     }
 
     /// Ends a parked append that will not be tried again.
-    pub(super) fn fail_parked(&mut self, parked: Parked<S::Chunk>, code: ErrorCode) {
+    pub(super) fn fail_parked(&mut self, parked: Parked<S::Chunk>, failure: Failure) {
         match parked {
-            Parked::Produce(ticket, _) => self.tell_produced(ticket, Err(code.into())),
-            Parked::Own(_, _, then) => self.appended.push_back((then, Err(code))),
-            Parked::Marker(ticket, ..) => self.tell(ticket, Tell::Marked(Err(code))),
+            Parked::Produce(ticket, _) => self.tell_produced(ticket, Err(failure)),
+            Parked::Own(_, _, then) => self.appended.push_back((then, Err(failure.code))),
+            Parked::Marker(ticket, ..) => self.tell(ticket, Tell::Marked(Err(failure.code))),
         }
     }
 
@@ -295,10 +284,7 @@ impl<S: Store> Partitions<S> {
             return;
         }
         (partition.offsets.durable, partition.is_short) = (upto, false);
-        if let Some((covers, state)) = partition.snapshots.taken.take_if(|(covers, _)| *covers <= upto) {
-            partition.snapshots.kept = Some(covers);
-            self.store.put_snapshot(partition.log, covers, state);
-        }
+        partition.keep_snapshot(&mut self.store);
         if let Role::Follower(_) = partition.role {
             self.progressed.insert(key);
         }
@@ -418,7 +404,7 @@ fn store_taken<S: Store>(
 }
 
 pub(super) fn storage_failure(refused: AppendRefused) -> Failure {
-    Failure { code: ErrorCode::KafkaStorageError, message: Some(refused.to_string()), records: Vec::new() }
+    failure(ErrorCode::KafkaStorageError, refused.to_string())
 }
 
 impl<C> Partition<C> {
@@ -449,13 +435,10 @@ impl<C> Partition<C> {
         let leader = self.leader()?;
         self.check_online()?;
         if acks == Acks::All && !leader.has_min_isr() {
-            return Err(Failure { message: Some(leader.shortfall()), ..ErrorCode::NotEnoughReplicas.into() });
+            return Err(failure(ErrorCode::NotEnoughReplicas, leader.shortfall()));
         }
         if self.is_replicated && self.pending.len() >= PENDING_APPENDS_MAX {
-            return Err(Failure {
-                message: Some("an in-sync replica is not responding".to_owned()),
-                ..ErrorCode::NotEnoughReplicas.into()
-            });
+            return Err(failure(ErrorCode::NotEnoughReplicas, "an in-sync replica is not responding".to_owned()));
         }
         Ok(())
     }
@@ -515,5 +498,13 @@ impl<C> Partition<C> {
         let state = snapshot::encode(&self.producers);
         (self.snapshots.bytes_since, self.snapshots.size_bytes) = (0, state.len() as u64);
         self.snapshots.taken = (state.len() <= SNAPSHOT_BYTES_MAX).then_some((self.offsets.end, state));
+    }
+
+    /// Stores the snapshot that was taken, if all that it covers is durable.
+    pub(super) fn keep_snapshot(&mut self, store: &mut impl Store) {
+        if let Some((covers, state)) = self.snapshots.taken.take_if(|(covers, _)| *covers <= self.offsets.durable) {
+            self.snapshots.kept = Some(covers);
+            store.put_snapshot(self.log, covers, state);
+        }
     }
 }

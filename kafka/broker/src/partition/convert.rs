@@ -4,7 +4,7 @@
 //! Beside compaction this is the only place that rebuilds batches. It has a budget of its own: [`room`] says what a conversion
 //! may take of it, and what it made counts ([`Store::hold_rebuilt`]) until its last holder lets go, be that a socket.
 
-use super::accept::AppendRules;
+use super::accept::{AppendRules, failure};
 use super::ask::{Failure, Fetched};
 use crate::settings::BrokerSettings;
 use crate::store::Store;
@@ -38,8 +38,6 @@ pub(crate) enum UpConverted<C> {
     AsItCame,
     /// There is no memory now; there will be.
     Later,
-    /// It is none that can be taken.
-    Refused(Failure),
 }
 
 /// Makes a produced message set one batch.
@@ -48,14 +46,14 @@ pub(crate) fn up_convert<S: Store>(
     settings: &BrokerSettings,
     set: &[u8],
     rules: &AppendRules,
-) -> UpConverted<S::Chunk> {
+) -> Result<UpConverted<S::Chunk>, Failure> {
     if magic_of(set) == Some(MAGIC) {
-        return UpConverted::AsItCame;
+        return Ok(UpConverted::AsItCame);
     }
     let room = room(store, settings);
     // One may always be under way, and with the whole budget for itself it must be enough.
     if store.rebuilt_bytes() > 0 && room < rules.batch_bytes_max.min(settings.legacy_bytes_max / SIDE_BY_SIDE / 2) {
-        return UpConverted::Later;
+        return Ok(UpConverted::Later);
     }
     let limits = Limits::for_batches_of(rules.batch_bytes_max);
     let up_rules = UpRules {
@@ -64,13 +62,10 @@ pub(crate) fn up_convert<S: Store>(
         message_bytes_max: room,
         codec: rules.codec,
     };
-    match up(set, &up_rules) {
-        Ok(batch) => UpConverted::Batch(store.hold_rebuilt(batch)),
-        Err(error) => {
-            let code = ErrorCode::try_from(error.kafka_error()).unwrap_or(ErrorCode::CorruptMessage);
-            UpConverted::Refused(Failure { code, message: Some(error.to_string()), records: Vec::new() })
-        }
-    }
+    let batch = up(set, &up_rules).map_err(|error| {
+        failure(ErrorCode::try_from(error.kafka_error()).unwrap_or(ErrorCode::CorruptMessage), error.to_string())
+    })?;
+    Ok(UpConverted::Batch(store.hold_rebuilt(batch)))
 }
 
 /// What became of one partition's batches.

@@ -277,7 +277,7 @@ impl<S: Store> Partitions<S> {
         }
         partition.take_snapshot();
         if end <= partition.offsets.durable {
-            self.keep_snapshot(key);
+            partition.keep_snapshot(&mut self.store);
         }
     }
 
@@ -295,14 +295,6 @@ impl<S: Store> Partitions<S> {
         let upto = partition.compactable_end(&self.baselines, self.now_ms);
         self.store.set_peers_first_dirty(partition.log, peers_first_dirty);
         self.store.compact(partition.log, CompactionTerms { upto, last_batches, aborted });
-    }
-
-    fn keep_snapshot(&mut self, key: PartitionKey) {
-        let Some(partition) = self.by_key.get_mut(&key) else { return };
-        if let Some((covers, state)) = partition.snapshots.taken.take() {
-            partition.snapshots.kept = Some(covers);
-            self.store.put_snapshot(partition.log, covers, state);
-        }
     }
 
     /// Keeps every partition's producer state, so that the next start need not read the logs.

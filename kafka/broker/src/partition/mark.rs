@@ -2,7 +2,7 @@
 
 use super::append::Outcome;
 use super::append_then::CallBack;
-use super::ask::{Acks, MarkAsk, PartTicket, Tell};
+use super::ask::{Acks, Failure, MarkAsk, PartTicket, Tell};
 use super::state::{Partition, Role, Waiter, wait};
 use super::transactions::Open;
 use super::{PartitionKey, Partitions};
@@ -21,44 +21,39 @@ impl<S: Store> Partitions<S> {
         key: PartitionKey,
         ask: &MarkAsk,
         decided_ms: Option<i64>,
-    ) -> Outcome {
+    ) -> Result<Outcome, Failure> {
         let MarkAsk { producer_id, epoch, marker, .. } = *ask;
         let is_revocation = revoked_from(marker, 0).is_some();
         let timestamp_ms = decided_ms.filter(|_| marker.is_commit).unwrap_or(now.wall_ms);
+        let partition = self.partition(&key)?;
+        let open = partition.producers.transactions.open_of(producer_id);
         // A region that has become a follower ends the transactions that it has begun, for as long as the log is its own.
-        if let Some(partition) = self.by_key.get(&key).filter(|it| it.is_read_only && it.leader().is_ok())
+        if partition.is_read_only
+            && partition.leader().is_ok()
             && !is_revocation
-            && partition
-                .producers
-                .transactions
-                .open_of(producer_id)
-                .is_none_or(|open| open.first < partition.own_start(&self.store))
+            && open.is_none_or(|open| open.first < partition.own_start(&self.store))
         {
             self.tell(ticket, Tell::Marked(Ok(())));
-            return Outcome::Settled;
+            return Ok(Outcome::Settled);
         }
-        let checked = self.by_key.get(&key).ok_or(self.absent()).and_then(|partition| {
-            partition.check_appends(Acks::All).map_err(|failure| failure.code)?;
-            // The groups of a partition that is being read would not hear of it.
-            let is_unread = || partition.pending.iter().any(|it| matches!(it.waiter, Waiter::Replay(_)));
-            if &*partition.name == OFFSETS_TOPIC && (self.replays.contains_key(&partition.log) || is_unread()) {
-                return Err(ErrorCode::NotLeaderOrFollower);
-            }
-            if is_revocation {
-                partition.place_revocation(&self.store, marker)
-            } else {
-                partition.check_marker(ask).map(|()| marker)
-            }
-        });
-        match checked.and_then(|marker| self.store_own(key, &marker.to_batch(producer_id, epoch, timestamp_ms))) {
-            Ok(Outcome::Busy) => return Outcome::Busy,
-            Ok(Outcome::Settled) => {}
-            Err(code) => {
-                self.tell(ticket, Tell::Marked(Err(code)));
-                return Outcome::Settled;
-            }
+
+        partition.check_appends(Acks::All)?;
+        // The groups of a partition that is being read would not hear of it.
+        let is_unread = || partition.pending.iter().any(|it| matches!(it.waiter, Waiter::Replay(_)));
+        if &*partition.name == OFFSETS_TOPIC && (self.replays.contains_key(&partition.log) || is_unread()) {
+            return Err(ErrorCode::NotLeaderOrFollower.into());
         }
-        let Some(partition) = self.by_key.get_mut(&key) else { return Outcome::Settled };
+        let placed = if is_revocation {
+            partition.place_revocation(&self.store, marker)?
+        } else {
+            partition.check_marker(ask)?;
+            marker
+        };
+        if let Outcome::Busy = self.store_own(key, &placed.to_batch(producer_id, epoch, timestamp_ms))? {
+            return Ok(Outcome::Busy);
+        }
+
+        let Some(partition) = self.by_key.get_mut(&key) else { return Ok(Outcome::Settled) };
         if let Some(verifying) = partition.verifying.get_mut(&producer_id) {
             // The epoch of such a marker is that of the next transaction.
             verifying.is_overtaken |= !(ask.bumps_epoch && verifying.epoch == epoch);
@@ -69,7 +64,7 @@ impl<S: Store> Partitions<S> {
             wait(&mut partition.pending, end, Waiter::CallBack(then));
         }
         wait(&mut partition.pending, end, Waiter::Marker(ticket));
-        Outcome::Settled
+        Ok(Outcome::Settled)
     }
 
     /// Tells the operator of transactions that their coordinators should have ended long ago. One line speaks for all.

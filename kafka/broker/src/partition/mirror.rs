@@ -24,25 +24,18 @@ impl<S: Store> Partitions<S> {
         ticket: PartTicket,
         key: PartitionKey,
         ask: &mut ProduceAsk<S::Chunk>,
-    ) -> Outcome {
-        let Some(partition) = self.by_key.get_mut(&key) else { return Outcome::Settled };
+    ) -> Result<Outcome, Failure> {
+        let Some(partition) = self.by_key.get_mut(&key) else { return Ok(Outcome::Settled) };
         if partition.is_replicated {
             self.unsent.insert(key);
         }
         let (base_offset, log_start) = (partition.offsets.end, partition.offsets.start);
-        match append(&mut self.store, partition, ask, now) {
-            Ok(Outcome::Busy) => Outcome::Busy,
-            Ok(Outcome::Settled) => {
-                let (end, produced) =
-                    (partition.offsets.end, Produced { base_offset, append_time_ms: NO_TIMESTAMP, log_start });
-                partition.acknowledge(ticket, ask.acks, end, produced, &mut self.acknowledged);
-                Outcome::Settled
-            }
-            Err(failure) => {
-                self.tell_produced(ticket, Err(failure));
-                Outcome::Settled
-            }
+        let outcome = append(&mut self.store, partition, ask, now)?;
+        if let Outcome::Settled = outcome {
+            let produced = Produced { base_offset, append_time_ms: NO_TIMESTAMP, log_start };
+            partition.acknowledge(ticket, ask.acks, partition.offsets.end, produced, &mut self.acknowledged);
         }
+        Ok(outcome)
     }
 }
 

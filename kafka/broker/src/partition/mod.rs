@@ -69,7 +69,7 @@ use lifecycle::Adopted;
 use protocol::{ErrorCode, Uuid};
 use replay::{Replay, ReplayOf};
 use smallvec::SmallVec;
-use state::Parked;
+use state::{Parked, Partition};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use table::PartitionTable;
@@ -323,6 +323,16 @@ impl<S: Store> Partitions<S> {
             }
         }
         self.fetch(&fetches);
+    }
+
+    fn partition(&self, key: &PartitionKey) -> Result<&Partition<S::Chunk>, ErrorCode> {
+        self.by_key.get(key).ok_or(self.absent())
+    }
+
+    /// A partition that this broker can lead now; see [`Partition::check_leader`].
+    fn led(&self, key: &PartitionKey, current_epoch: i32) -> Result<&Partition<S::Chunk>, ErrorCode> {
+        let partition = self.partition(key)?;
+        partition.check_leader(current_epoch).map(|_| partition)
     }
 
     /// What is said of a partition that is not open here.

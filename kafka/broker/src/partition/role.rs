@@ -1,6 +1,7 @@
 //! What a replica is to its partition as the metadata changes, and what becomes of one that is not well.
 
-use super::ask::{Failure, Fetched, Tell};
+use super::accept::failure;
+use super::ask::{Fetched, Tell};
 use super::follow::Follower;
 use super::repair::isr_can_spare;
 use super::state::{Health, Role, Waiter};
@@ -108,10 +109,7 @@ impl<S: Store> Partitions<S> {
         partition.role = Role::Leader(leader);
         partition.take_region(self.region);
         for (ticket, message) in refused {
-            self.tell_produced(
-                ticket,
-                Err(Failure { message: Some(message), ..ErrorCode::NotEnoughReplicasAfterAppend.into() }),
-            );
+            self.tell_produced(ticket, Err(failure(ErrorCode::NotEnoughReplicasAfterAppend, message)));
         }
         if is_new_epoch {
             self.wake(key);
@@ -135,7 +133,7 @@ impl<S: Store> Partitions<S> {
         parked.extend(std::mem::take(&mut partition.verifying).into_values().flat_map(|verifying| verifying.waiting));
         let (watches, deleting) = (std::mem::take(&mut partition.watches), std::mem::take(&mut partition.deleting));
         waiters.into_iter().for_each(|waiter| self.fail_waiter(waiter, code));
-        parked.into_iter().for_each(|parked| self.fail_parked(parked, code));
+        parked.into_iter().for_each(|parked| self.fail_parked(parked, code.into()));
         watches.into_keys().for_each(|ticket| self.tell(ticket, Tell::Fetched(Fetched::failed(code))));
         deleting.into_iter().for_each(|(ticket, _)| self.tell(ticket, Tell::Deleted(Err(code))));
     }

@@ -127,6 +127,6 @@ impl<S: Store> Partitions<S> {
             | ErrorCode::InvalidRequest => code,
             _ => ErrorCode::NotEnoughReplicas,
         };
-        self.fail_parked(append, code);
+        self.fail_parked(append, code.into());
     }
 }

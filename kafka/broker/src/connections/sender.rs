@@ -90,11 +90,6 @@ impl Sender {
     }
 }
 
-/// Whether a follower asks, or an observer in another region.
-pub(crate) fn is_of_a_node(body: &FetchRequest<'_>, version: i16) -> bool {
-    Sender::of(body, version).is_node()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -170,7 +170,7 @@ impl Fetchers {
 
 /// The leader of a partition that has a replica here.
 fn leader_of_replica(cx: &Context<'_>, key: PartitionKey) -> Option<i32> {
-    let state = cx.image.topic_by_id(key.topic)?.partition(key.index)?;
+    let state = cx.image.partition(key)?;
     (state.leader >= 0 && state.replicas.contains(&cx.settings.node_id)).then_some(state.leader)
 }
 

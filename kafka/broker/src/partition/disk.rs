@@ -69,10 +69,6 @@ impl<C> Disk<C> {
             self.logged.push(message);
         }
     }
-
-    fn close(&mut self, ticket: u64) -> Option<DiskWait<C>> {
-        self.waits.remove(&ticket)
-    }
 }
 
 impl<S: Store> Partitions<S> {
@@ -95,7 +91,7 @@ impl<S: Store> Partitions<S> {
     /// The disk answered [`PartitionOutput::ReadDisk`].
     pub(crate) fn read_done(&mut self, ticket: u64, result: Result<Vec<S::Chunk>, ReadFault>) {
         let result = result.inspect_err(|fault| self.disk.log_error(fault, self.now_ms));
-        match self.disk.close(ticket) {
+        match self.disk.waits.remove(&ticket) {
             Some(DiskWait::Fetch { ticket, key, ask, fetched, .. }) => {
                 self.fetched_from_disk(ticket, key, &ask, fetched, result);
             }
@@ -108,7 +104,7 @@ impl<S: Store> Partitions<S> {
     /// The disk answered [`PartitionOutput::FindTime`].
     pub(crate) fn time_found(&mut self, ticket: u64, result: Result<Option<S::Chunk>, ReadFault>) {
         let result = result.inspect_err(|fault| self.disk.log_error(fault, self.now_ms));
-        if let Some(DiskWait::Lookup { ticket, key, ask }) = self.disk.close(ticket) {
+        if let Some(DiskWait::Lookup { ticket, key, ask }) = self.disk.waits.remove(&ticket) {
             self.looked_up(ticket, key, &ask, result.map(|batch| batch.into_iter().collect()));
         }
     }

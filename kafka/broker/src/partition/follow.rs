@@ -71,7 +71,7 @@ impl<S: Store> Partitions<S> {
     /// What a follower would ask for now, but for how much; `None` while it cannot take an answer.
     pub(crate) fn position(&self, key: &PartitionKey, timer: &mut Timer) -> Option<FetchPartition> {
         let partition = self.by_key.get(key).filter(|partition| partition.is_serving())?;
-        let last_fetched_epoch = self.store.end_of_epoch(partition.log, i32::MAX).map_or(-1, |(epoch, _)| epoch);
+        let last_fetched_epoch = partition.last_epoch(&self.store);
         let (follower, current_leader_epoch) = match (&partition.role, &partition.observer) {
             (Role::Follower(follower), _) => (follower, partition.leader_epoch),
             (_, Some(observer)) => (&observer.copy, observer.epoch_to_ask(last_fetched_epoch)?),
@@ -303,7 +303,8 @@ fn take<S: Store>(
     records_set_aside: &mut u64,
 ) -> Result<(), Setback> {
     assert!(partition.is_serving(), "{}: a replica that is out of service fetches nothing", partition.name);
-    let last_epoch = store.end_of_epoch(partition.log, i32::MAX).map_or(-1, |(epoch, _)| epoch);
+    let (index, leader_start) = (answer.partition_index, answer.log_start_offset.max(0));
+    let last_epoch = partition.last_epoch(store);
     // What a later generation than the other region's has written, that one knows nothing of.
     let outrun = partition.observer.and_then(|it| it.peer_epoch).filter(|epoch| *epoch < last_epoch);
     if outrun.is_none() && answer.error_code != ErrorCode::None.code() {
@@ -318,19 +319,16 @@ fn take<S: Store>(
         return Err(Setback::Leader(ErrorCode::UnknownLeaderEpoch));
     } else if epoch >= 0 {
         let own_end = store.end_of_epoch(partition.log, epoch).map_or(0, |(_, end)| end);
-        if partition.keeps_tail(answer.partition_index, end.min(own_end)) {
+        if partition.keeps_tail(index, end.min(own_end)) {
             return Ok(());
         }
-        let may_be_compacted_below = store.first_dirty(partition.log).max(if partition.rules.keys_required {
-            partition.high_watermark
-        } else {
-            0
-        });
+        let compactable_end = if partition.rules.keys_required { partition.high_watermark } else { 0 };
+        let may_be_compacted_below = store.first_dirty(partition.log).max(compactable_end);
         let cut = end.min(own_end).max(partition.offsets.start);
         if generation_of(partition.leader_epoch) > 0
             && (partition.offsets.start + 1..may_be_compacted_below).contains(&cut)
         {
-            let (name, index) = (&partition.name, answer.partition_index);
+            let name = &partition.name;
             tracing::warn!(
                 "{name}-{index} is re-replicated: compaction may have removed records that its divergent tail superseded"
             );
@@ -341,7 +339,7 @@ fn take<S: Store>(
             && cut < partition.high_watermark
             && !partition.producers.transactions.touching(cut, cut).is_empty()
         {
-            let (name, index) = (&partition.name, answer.partition_index);
+            let name = &partition.name;
             tracing::warn!("{name}-{index} is re-replicated: its tail has aborted transactions of the other region");
             return begin_again(store, partition, partition.offsets.start, 0);
         }
@@ -357,7 +355,7 @@ fn take<S: Store>(
         // After a restart the high watermark is seconds old, and a follower's is always a fetch behind.
         let has_restarted = partition.condition != Condition::Verified && cut < partition.inherited_end;
         if (cut < partition.high_watermark || has_restarted || partition.allows_unclean) && !is_between_regions {
-            *records_set_aside += set_aside(store, partition, answer.partition_index, cut);
+            *records_set_aside += set_aside(store, partition, index, cut);
         }
         partition.copy_mut().into_iter().for_each(|copy| copy.copied_ms = None);
         partition.is_truncating = true;
@@ -369,10 +367,9 @@ fn take<S: Store>(
     let is_comparable = partition.observer.is_none() && (salvage_epoch.is_some() || partition.has_reports);
     if is_comparable && !partition.adopt_salvage_epoch(salvage_epoch, last_epoch) {
         tracing::error!(
-            "{}-{} differs from its leader's log, because an unclean election gave up unreadable batches. It is set aside with \
+            "{}-{index} differs from its leader's log, because an unclean election gave up unreadable batches. It is set aside with \
              whatever it has of them, in a directory that ends in -stray",
-            partition.name,
-            answer.partition_index
+            partition.name
         );
         return Err(Setback::Outdated);
     }
@@ -388,23 +385,15 @@ fn take<S: Store>(
         };
         let offsets = partition.offsets;
         // An observer's own epochs are of a later generation than all that it copies.
-        let epoch_max = if partition.observer.is_some() {
-            first_epoch(generation_of(partition.leader_epoch)) - 1
-        } else {
-            partition.leader_epoch
-        };
-        if batch.leader_epoch() > epoch_max {
-            return Err(if partition.observer.is_some() {
-                Setback::Generation
-            } else {
-                Setback::Leader(ErrorCode::FencedLeaderEpoch)
-            });
+        if partition.observer.is_some() && batch.leader_epoch() >= first_epoch(generation_of(partition.leader_epoch)) {
+            return Err(Setback::Generation);
+        } else if partition.observer.is_none() && batch.leader_epoch() > partition.leader_epoch {
+            return Err(Setback::Leader(ErrorCode::FencedLeaderEpoch));
         } else if offsets.start == offsets.end && (0..offsets.end).contains(&batch.base_offset()) {
             return begin_again(store, partition, batch.base_offset(), offsets.end);
         } else if batch.leader_epoch() < 0 && (batch.base_offset() + 1..batch.next_offset()).contains(&offsets.end) {
             // Each replica makes its own batches of old messages, and this copy was begun from another.
-            let start = answer.log_start_offset.max(0);
-            return begin_again(store, partition, start, start);
+            return begin_again(store, partition, leader_start, leader_start);
         }
         // What a mirror brings has the gaps of its source, which all replicas in sync get alike.
         let is_live_mirror = partition.rules.is_mirrored && offsets.end >= answer.high_watermark;
@@ -415,19 +404,19 @@ fn take<S: Store>(
             && batch.base_offset() < answer.high_watermark
             && noted.as_ref().is_some_and(|it| partition.has_misjudged(store, it))
         {
-            let (name, index, start) = (&partition.name, answer.partition_index, answer.log_start_offset.max(0));
+            let name = &partition.name;
             tracing::warn!(
                 "{name}-{index} is re-replicated: the other region has aborted a transaction that was committed here"
             );
-            return begin_again(store, partition, start, start);
+            return begin_again(store, partition, leader_start, leader_start);
         } else if !is_fresh && !is_live_mirror && may_miss_removals(store, partition, last_epoch, &batch, now) {
             marks::reached!("follower: a log was too old to go on from");
-            let (name, index, start) = (partition.name.clone(), answer.partition_index, answer.log_start_offset.max(0));
+            let name = partition.name.clone();
             // The leader's disk may be damaged where nobody has looked, so the last other copy is put aside, not emptied.
             let outcome = if partition.is_last_reserve && partition.observer.is_none() {
                 Err(Setback::Outdated)
             } else {
-                Ok(begin_again(store, partition, start, start)?)
+                Ok(begin_again(store, partition, leader_start, leader_start)?)
             };
             tracing::warn!(
                 "{name}-{index} is re-replicated: it ends at offset {}, and after that its leader may have \

@@ -6,8 +6,14 @@ use crate::config::topic::MAX_DECOMPRESSED_MESSAGE_BYTES;
 use crate::config::{CleanerSettings, cordon};
 use crate::log_dirs::DirId;
 use crate::metadata::health::DirHealth;
-use crate::metadata::{MetadataImage, TopicImage};
+use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 use crate::store::{LogSettings, Store};
+
+impl MetadataImage {
+    pub(crate) fn partition(&self, key: PartitionKey) -> Option<&PartitionImage> {
+        self.topic_by_id(key.topic)?.partition(key.index)
+    }
+}
 
 impl<S: Store> Partitions<S> {
     /// Whether this broker is to have a replica of the partition.
@@ -30,7 +36,7 @@ impl<S: Store> Partitions<S> {
 
     /// Removes a partition that was deleted or reassigned.
     pub(crate) fn follow_removal(&mut self, image: &MetadataImage, key: PartitionKey) {
-        match image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index)) {
+        match image.partition(key) {
             Some(state) => self.remove_reassigned(key, state.leader_epoch),
             None => self.remove(&key),
         };

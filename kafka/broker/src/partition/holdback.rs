@@ -71,13 +71,13 @@ impl<S: Store> Partitions<S> {
         }
         // What was released in another role may have been truncated since.
         if (stored.is_some(), round.is_some()) != (old.stored.is_some(), old.round.is_some()) {
-            self.by_key.update_all(|_, partition| partition.compaction_holdback = Holdback::default());
+            self.by_key.update_all(|partition| partition.compaction_holdback = Holdback::default());
         }
         let has_risen = [(old.stored, stored), (old.round, round)].iter().any(|(old, new)| old.is_some() && new > old);
         self.baselines = Baselines { stored, round, seen: old.seen + u64::from(has_risen), source_yields, ..*old };
         for (key, (epoch, offset)) in std::mem::take(&mut self.held_deletions) {
             let is_writable = !image.region_role().is_read_only();
-            if is_writable && self.by_key.get(&key).is_some_and(|it| it.check_leader(epoch).is_ok()) {
+            if is_writable && self.led(&key, epoch).is_ok() {
                 let to = self.deletable_end(key, offset);
                 self.raise_start(key, to);
             }

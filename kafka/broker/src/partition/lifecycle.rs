@@ -193,7 +193,7 @@ impl<S: Store> Partitions<S> {
 
     /// Whether a partition is open.
     pub(crate) fn has(&self, key: &PartitionKey) -> bool {
-        self.by_key.contains_key(key)
+        self.by_key.get(key).is_some()
     }
 
     /// Deletes a partition with its log, which is returned: it leaves its name later ([`StoreEvent::Left`]). Whoever waits is
@@ -318,7 +318,7 @@ impl<S: Store> Partitions<S> {
         self.producers_checked_ms = now.mono_ms;
         self.warn_of_late_transactions(now);
         let Some(expiration_ms) = expiration_ms().filter(|_| self.baselines.permits_expiry()) else { return };
-        self.by_key.update_all(|_, partition| partition.producers.expire(now.wall_ms, expiration_ms));
+        self.by_key.update_all(|partition| partition.producers.expire(now.wall_ms, expiration_ms));
     }
 }
 

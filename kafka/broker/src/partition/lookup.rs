@@ -3,6 +3,7 @@
 use super::ask::{Fetcher, ListAsk, Listed, PartTicket, Tell};
 use super::disk::DiskWait;
 use super::read::{end_of_epoch, fault_code};
+use super::replay::joined;
 use super::state::{Partition, Waiter, wait};
 use super::{PartitionKey, Partitions};
 use crate::io::ReadFault;
@@ -35,17 +36,11 @@ enum Look {
 impl<S: Store> Partitions<S> {
     /// Finds an offset; the ticket is told.
     pub(super) fn list_offset(&mut self, ticket: PartTicket, key: PartitionKey, ask: ListAsk) {
-        let listed = match self.by_key.get(&key) {
-            None => Err(self.absent()),
-            Some(partition) => match check_listing(partition, &ask) {
-                Err(code) => Err(code),
-                Ok(()) => match named(&self.store, partition, &ask) {
-                    Some(listed) => Ok(listed),
-                    None => return self.look_up(ticket, key, &ask),
-                },
-            },
-        };
-        self.tell(ticket, Tell::Listed(listed));
+        let known = self.partition(&key).and_then(|it| check_listing(it, &ask).map(|()| named(&self.store, it, &ask)));
+        match known.transpose() {
+            Some(listed) => self.tell(ticket, Tell::Listed(listed)),
+            None => self.look_up(ticket, key, &ask),
+        }
     }
 
     /// Asks storage for the batch that a look-up needs.
@@ -76,8 +71,7 @@ impl<S: Store> Partitions<S> {
             let look = match self.store.read(partition.log, range) {
                 StoreRead::Bytes(pieces) => look_into(partition, ask, &pieces),
                 StoreRead::Disk => {
-                    let log = partition.log;
-                    return self.read_disk(log, range, DiskWait::Lookup { ticket, key, ask: *ask });
+                    return self.read_disk(partition.log, range, DiskWait::Lookup { ticket, key, ask: *ask });
                 }
                 // The log's start was raised while the disk looked.
                 StoreRead::OutOfRange if offset < partition.offsets.start => Ok(Look::Onward(partition.offsets.start)),
@@ -99,11 +93,8 @@ impl<S: Store> Partitions<S> {
         ask: &ListAsk,
         result: Result<Vec<S::Chunk>, ReadFault>,
     ) {
-        let look = match (self.by_key.get(&key), result) {
-            (None, _) => Err(self.absent()),
-            (Some(partition), Ok(pieces)) => look_into(partition, ask, &pieces),
-            (Some(_), Err(fault)) => Err(fault_code(&fault)),
-        };
+        let pieces = result.map_err(|fault| fault_code(&fault));
+        let look = self.partition(&key).and_then(|partition| look_into(partition, ask, &pieces?));
         match look {
             Ok(Look::Onward(next)) => self.look_from(ticket, key, ask, next),
             Ok(Look::Found(listed)) => self.tell(ticket, Tell::Listed(Ok(listed))),
@@ -113,18 +104,10 @@ impl<S: Store> Partitions<S> {
 
     /// Lists where segments begin that had begun by a time, newest first, the end of what may be read as the newest of all.
     pub(super) fn list_segments(&mut self, ticket: PartTicket, key: PartitionKey, timestamp: i64, count_max: usize) {
-        let listed = match self.by_key.get(&key) {
-            None => Err(self.absent()),
-            Some(partition) => partition.check_leader(-1).map(|_| {
-                let segments = self.store.segments(partition.log);
-                segment_offsets(
-                    LogOffsets { durable: partition.high_watermark, ..partition.offsets },
-                    &segments,
-                    timestamp,
-                    count_max,
-                )
-            }),
-        };
+        let listed = self.led(&key, -1).map(|partition| {
+            let offsets = LogOffsets { durable: partition.high_watermark, ..partition.offsets };
+            segment_offsets(offsets, &self.store.segments(partition.log), timestamp, count_max)
+        });
         self.tell(ticket, Tell::Segments(listed));
     }
 
@@ -172,27 +155,21 @@ impl<S: Store> Partitions<S> {
 
     /// Finds where an epoch ended.
     pub(super) fn epoch_end(&mut self, ticket: PartTicket, key: PartitionKey, current_epoch: i32, epoch: i32) {
-        let result = match self.by_key.get(&key) {
-            None => Err(self.absent()),
-            Some(partition) => partition.check_leader(current_epoch).map(|_| {
-                if epoch == partition.leader_epoch {
-                    (epoch, partition.offsets.end)
-                } else if epoch > partition.leader_epoch || epoch < 0 {
-                    (-1, -1)
-                } else {
-                    end_of_epoch(&self.store, partition, epoch)
-                }
-            }),
-        };
+        let result = self.led(&key, current_epoch).map(|partition| {
+            if epoch == partition.leader_epoch {
+                (epoch, partition.offsets.end)
+            } else if epoch > partition.leader_epoch || epoch < 0 {
+                (-1, -1)
+            } else {
+                end_of_epoch(&self.store, partition, epoch)
+            }
+        });
         self.tell(ticket, Tell::EpochEnded(result));
     }
 
     /// Says what is remembered of a partition's producers.
     pub(super) fn describe_producers(&mut self, ticket: PartTicket, key: PartitionKey) {
-        let told = match self.by_key.get(&key) {
-            None => Err(self.absent()),
-            Some(partition) => partition.check_online().map(|()| partition.producers.active().collect()),
-        };
+        let told = self.partition(&key).and_then(|it| it.check_online().map(|()| it.producers.active().collect()));
         self.tell(ticket, Tell::Producers(told));
     }
 }
@@ -283,17 +260,12 @@ fn epoch_at<S: Store>(store: &S, partition: &Partition<S::Chunk>, offset: i64) -
 }
 
 fn look_into<C: Chunk>(partition: &Partition<C>, ask: &ListAsk, pieces: &[C]) -> Result<Look, ErrorCode> {
-    let joined;
-    let bytes: &[u8] = match pieces {
-        [] => return Ok(Look::Found(Listed::NONE)),
-        [one] => one,
-        more => {
-            joined = more.iter().map(|piece| &piece[..]).collect::<Vec<_>>().concat();
-            &joined
-        }
-    };
+    if pieces.is_empty() {
+        return Ok(Look::Found(Listed::NONE));
+    }
+    let bytes = joined(pieces);
     let damaged = |_| ErrorCode::CorruptMessage;
-    let (batch, _) = BatchView::parse(bytes).map_err(damaged)?;
+    let (batch, _) = BatchView::parse(&bytes).map_err(damaged)?;
     let (mut best, end) = (None::<Listed>, partition.readable_end(ask.read_committed));
     batch
         .each_timestamp(&Limits::default(), |offset, timestamp| {

@@ -134,7 +134,7 @@ impl<S: Store> Partitions<S> {
         let region = RegionMode { role: image.region_role(), is_frozen: image.is_region_frozen() };
         if std::mem::replace(&mut self.region, region) != region {
             self.wants_review = true;
-            self.by_key.update_all(|_, partition| partition.take_region(region));
+            self.by_key.update_all(|partition| partition.take_region(region));
         }
     }
 

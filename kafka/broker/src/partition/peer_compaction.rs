@@ -43,8 +43,7 @@ impl<S: Store> Partitions<S> {
         while let Some(at) = self.pending_passes.iter().position(|pass| pass.awaited == 0) {
             let pass = &mut self.pending_passes[at];
             let key = pass.key;
-            let state = image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index));
-            let replicas = state.iter().flat_map(|state| state.replicas.iter().copied());
+            let replicas = image.partition(key).into_iter().flat_map(|state| state.replicas.iter().copied());
             // Kafka and older releases take no part in repairs.
             for peer in replicas.filter(|id| *id != self.settings.node_id && image.sends_reports(*id)) {
                 if image.is_alive(peer) {

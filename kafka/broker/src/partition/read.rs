@@ -12,7 +12,7 @@ use protocol::ErrorCode;
 use protocol::batch::iter_batches;
 
 /// What the parts of one message may still take of the answer.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Budget {
     left: usize,
     /// Bytes found, and bytes asked of the disk, so far.
@@ -34,7 +34,7 @@ impl<S: Store> Partitions<S> {
     /// fetch wants, they are watched.
     pub(super) fn fetch(&mut self, parts: &[(PartTicket, PartitionKey, FetchAsk)]) {
         let Some((_, _, first)) = parts.first() else { return };
-        let mut budget = Budget { left: first.budget, found: 0, failed: false, reads_disk: false };
+        let mut budget = Budget { left: first.budget, ..Budget::default() };
         for (ticket, key, ask) in parts {
             if let Fetcher::Replica(fetch) = ask.fetcher
                 && let Err(code) = self.replica_fetched(*key, ask, fetch)
@@ -92,7 +92,7 @@ impl<S: Store> Partitions<S> {
 
     /// Reads at once; `None` if the records are not in memory.
     pub(crate) fn read_memory(&mut self, key: PartitionKey, ask: &FetchAsk) -> Option<Fetched<S::Chunk>> {
-        let budget = Budget { left: ask.budget, found: 0, failed: false, reads_disk: false };
+        let budget = Budget { left: ask.budget, ..Budget::default() };
         match self.by_key.get(&key).ok_or(self.absent()).and_then(|it| find(&mut self.store, it, ask, &budget)) {
             Ok(Found::Now(fetched)) => Some(fetched),
             Ok(Found::Disk(..)) => None,
@@ -175,7 +175,7 @@ impl<S: Store> Partitions<S> {
         let Some(ask) = self.by_key.get(&key).and_then(|partition| partition.watches.get(&ticket)).copied() else {
             return;
         };
-        let mut budget = Budget { left: ask.budget, found: 0, failed: false, reads_disk: false };
+        let mut budget = Budget { left: ask.budget, ..Budget::default() };
         self.read_part(ticket, key, &ask, &mut budget);
     }
 }
@@ -185,7 +185,7 @@ pub(super) fn peek<S: Store>(store: &mut S, partition: &Partition<S::Chunk>, ask
     if ask.offset < read_limit(partition, ask) || is_for_repair(ask) {
         return None;
     }
-    match find(store, partition, ask, &Budget { left: 0, found: 0, failed: false, reads_disk: false }) {
+    match find(store, partition, ask, &Budget::default()) {
         Ok(Found::Now(fetched)) if !is_trouble(&fetched) => Some(Told::of(&fetched)),
         _ => None,
     }

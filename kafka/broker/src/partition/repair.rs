@@ -62,18 +62,19 @@ impl<S: Store> Partitions<S> {
 
     /// Handles storage's events and begins the passes that are due. Returns the fetches to send.
     pub(crate) fn drive_repairs(&mut self, now: Now, image: &MetadataImage, timer: &mut Timer) -> Vec<RepairFetch> {
-        let state_of = |key: PartitionKey| image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index));
         while let Some((log, event)) = self.store.poll_repair() {
             let Some(key) = self.key_of(log) else { continue };
             match event {
                 RepairEvent::Wanted { offsets, next_epoch } => {
-                    self.repair_mut(key)
-                        .into_iter()
-                        .for_each(|it| it.want(Wanted { offsets: offsets.clone(), next_epoch }));
+                    if let Some(repair) = self.repair_mut(key) {
+                        repair.want(Wanted { offsets, next_epoch });
+                    }
                 }
                 RepairEvent::Reopened { snapshot, batches } => self.reopened(now, key, snapshot, batches),
                 RepairEvent::GaveUp(count) => self.records_set_aside += count,
-                RepairEvent::Ended(result) => self.repair_ended(key, state_of(key).map(|state| state.leader), &result),
+                RepairEvent::Ended(result) => {
+                    self.repair_ended(key, image.partition(key).map(|state| state.leader), &result)
+                }
             }
         }
 
@@ -81,7 +82,7 @@ impl<S: Store> Partitions<S> {
         let (mut running, mut fetches) = (repairs.filter(|repair| repair.due_ms.is_none()).count(), Vec::new());
         let me = self.settings.node_id;
         for &key in &self.repairing {
-            let Some(state) = state_of(key) else { continue };
+            let Some(state) = image.partition(key) else { continue };
             if self.by_key.get(&key).is_some_and(Partition::awaits_salvage_epoch) {
                 continue;
             }
@@ -157,7 +158,7 @@ impl<S: Store> Partitions<S> {
 
         let forgotten_below =
             self.store.first_dirty(partition.log).max(partition.offsets.start).min(wanted.offsets.end);
-        let last_epoch = self.store.end_of_epoch(partition.log, i32::MAX).map_or(-1, |(epoch, _)| epoch);
+        let last_epoch = partition.last_epoch(&self.store);
         let is_salvaged_since = response.preferred_read_replica > last_epoch.max(partition.salvage_epoch.unwrap_or(-1));
         let supplied = if is_salvaged_since && partition.health == Health::Fenced {
             Err("its log has been salvaged, so this replica has to be copied again".to_owned())

@@ -126,7 +126,7 @@ impl<S: Store> Partitions<S> {
 }
 
 /// The bytes of all pieces, copied only where there are several.
-fn joined<C: Chunk>(pieces: &[C]) -> C {
+pub(super) fn joined<C: Chunk>(pieces: &[C]) -> C {
     match pieces {
         [one] => one.clone(),
         several => C::from_vec(several.iter().map(|piece| &piece[..]).collect::<Vec<_>>().concat()),

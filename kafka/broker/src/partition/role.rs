@@ -152,9 +152,7 @@ impl<S: Store> Partitions<S> {
         let (me, mut care) = (self.settings.node_id, Care::default());
         let is_hasty = marks::planted!("follower: copy a damaged replica again instead of repairing it");
         for (key, partition) in self.unsettled() {
-            let Some(state) = image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index)) else {
-                continue;
-            };
+            let Some(state) = image.partition(*key) else { continue };
             let is_eligible =
                 state.isr.iter().chain(state.eligible_leader_replicas.iter().flatten()).any(|id| *id == me);
             let may_replace = match partition.health {

@@ -22,8 +22,7 @@ impl<S: Store> Partitions<S> {
     /// Turns the further repair passes of elected, damaged replicas into salvages.
     pub(crate) fn salvage_elected(&mut self, image: &MetadataImage) {
         for key in &self.repairing {
-            let state = image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index));
-            let (Some(state), Some(partition)) = (state, self.by_key.get_mut(key)) else { continue };
+            let (Some(state), Some(partition)) = (image.partition(*key), self.by_key.get_mut(key)) else { continue };
             let lost = unreadable_offsets(&self.store, partition).filter(|_| !partition.gives_up_batches());
             let Some(lost) = lost.filter(|_| is_elected_uncleanly(image, state, self.settings.node_id)) else {
                 continue;

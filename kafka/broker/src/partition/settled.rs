@@ -46,7 +46,7 @@ impl<S: Store> Partitions<S> {
 
     /// Brings all partitions back under review, after a change that may concern any of them.
     pub(crate) fn unsettle_all(&mut self) {
-        self.by_key.update_all(|_, _| {});
+        self.by_key.update_all(|_| {});
     }
 
     /// Keeps a partition under review, which reports its new directory to the controller.
@@ -88,9 +88,7 @@ impl<S: Store> Partitions<S> {
             return false;
         }
 
-        let Some(state) = image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index)) else {
-            return false;
-        };
+        let Some(state) = image.partition(key) else { return false };
         let place = self.store.place(partition.log);
         let directory = place.dir.and_then(|dir| cluster.directory_ids.get(usize::from(dir.0)));
         let is_directory_known = image.metadata_version() < DIRECTORIES_SINCE

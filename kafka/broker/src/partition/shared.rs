@@ -45,8 +45,7 @@ impl FetchAsk {
 
 impl<S: Store> Partitions<S> {
     pub(crate) fn leader_view(&self, key: PartitionKey) -> Result<LeaderView, ErrorCode> {
-        let partition = self.by_key.get(&key).ok_or(self.absent())?;
-        partition.check_leader(-1)?;
+        let partition = self.led(&key, -1)?;
         Ok(LeaderView {
             epoch: partition.leader_epoch,
             start: if partition.awaits_start() { partition.intended_start() } else { partition.offsets.start },

@@ -14,6 +14,7 @@
 use super::producers::{LastMarker, Producer, Producers, Remembered};
 use super::transactions::{Ended, Open, Transactions};
 use crate::limits::{PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
+use protocol::Reader;
 use protocol::batch::AbortedTransaction;
 use std::collections::VecDeque;
 
@@ -91,72 +92,73 @@ fn encode_transactions(transactions: &Transactions, out: &mut Vec<u8>) {
 /// The producers that `bytes` hold.
 pub fn decode(bytes: &[u8]) -> Result<Producers, SnapshotError> {
     let malformed = SnapshotError::Malformed { len: bytes.len() };
-    let (version, mut rest) = bytes.split_first().ok_or(malformed)?;
+    let (version, rest) = bytes.split_first().ok_or(malformed)?;
     if !(WITHOUT_TRANSACTIONS..=VERSION).contains(version) {
         return Err(SnapshotError::Version { got: *version });
     }
-    let mut producers = Producers::default();
-    let count = take(&mut rest).map(u32::from_be_bytes).ok_or(malformed)? as usize;
-    if count > PRODUCERS_PER_PARTITION_MAX || count > rest.len() / PRODUCER_BYTES {
+    let (mut reader, mut producers) = (Reader::new(rest), Producers::default());
+    let count = reader.i32().map_err(|_| malformed)?.cast_unsigned() as usize;
+    if count > PRODUCERS_PER_PARTITION_MAX || count > reader.remaining() / PRODUCER_BYTES {
         return Err(malformed);
     }
     for _ in 0..count {
-        let (id, producer) = decode_producer(&mut rest, *version).ok_or(malformed)?;
+        let (id, producer) = decode_producer(&mut reader, *version).ok_or(malformed)?;
         producers.put(id, producer);
     }
     if *version > WITHOUT_TRANSACTIONS {
-        producers.transactions = decode_transactions(&mut rest).ok_or(malformed)?;
+        producers.transactions = decode_transactions(&mut reader).ok_or(malformed)?;
     }
-    if rest.is_empty() && producers.len() == count { Ok(producers) } else { Err(malformed) }
+    if reader.remaining() == 0 && producers.len() == count { Ok(producers) } else { Err(malformed) }
 }
 
-fn decode_transactions(rest: &mut &[u8]) -> Option<Transactions> {
-    let number = |rest: &mut &[u8]| take(rest).map(i64::from_be_bytes);
-    let open =
-        |rest: &mut &[u8]| Some((number(rest)?, Open { epoch: i16::from_be_bytes(take(rest)?), first: number(rest)? }));
+fn decode_transactions(reader: &mut Reader<'_>) -> Option<Transactions> {
+    let open = |reader: &mut Reader<'_>| {
+        Some((reader.i64().ok()?, Open { epoch: reader.i16().ok()?, first: reader.i64().ok()? }))
+    };
     let mut transactions = Transactions::default();
-    transactions.first_dirty = number(rest)?;
-    for _ in 0..u32::from_be_bytes(take(rest)?) {
-        let (producer_id, open) = open(rest)?;
+    transactions.first_dirty = reader.i64().ok()?;
+    for _ in 0..reader.i32().ok()?.cast_unsigned() {
+        let (producer_id, open) = open(reader)?;
         transactions.add(producer_id, open.epoch, open.first);
     }
-    for _ in 0..u32::from_be_bytes(take(rest)?) {
-        let (producer_id, was) = open(rest)?;
-        transactions.put_ended(Ended { producer_id, was, last: number(rest)? });
+    for _ in 0..reader.i32().ok()?.cast_unsigned() {
+        let (producer_id, was) = open(reader)?;
+        transactions.put_ended(Ended { producer_id, was, last: reader.i64().ok()? });
     }
-    for _ in 0..u32::from_be_bytes(take(rest)?) {
-        let aborted = AbortedTransaction { producer_id: number(rest)?, first: number(rest)?, last: number(rest)? };
-        transactions.aborted.push_back((aborted, number(rest)?));
+    for _ in 0..reader.i32().ok()?.cast_unsigned() {
+        let aborted =
+            AbortedTransaction { producer_id: reader.i64().ok()?, first: reader.i64().ok()?, last: reader.i64().ok()? };
+        transactions.aborted.push_back((aborted, reader.i64().ok()?));
     }
     Some(transactions)
 }
 
-fn decode_producer(rest: &mut &[u8], version: u8) -> Option<(i64, Producer)> {
-    let id = i64::from_be_bytes(take(rest)?);
-    let epoch = i16::from_be_bytes(take(rest)?);
-    let seen_ms = i64::from_be_bytes(take(rest)?);
-    let [count] = take(rest)?;
+fn decode_producer(reader: &mut Reader<'_>, version: u8) -> Option<(i64, Producer)> {
+    let id = reader.i64().ok()?;
+    let epoch = reader.i16().ok()?;
+    let seen_ms = reader.i64().ok()?;
+    let count = reader.i8().ok()?.cast_unsigned();
     if usize::from(count) > PRODUCER_BATCHES_MAX {
         return None;
     }
-    let batches = (0..count).map(|_| decode_batch(rest)).collect::<Option<VecDeque<_>>>()?;
-    let marker = match if version > WITHOUT_TRANSACTIONS { take(rest)? } else { [0] } {
-        [0] if count > 0 => None,
-        [1] => Some(LastMarker {
-            offset: i64::from_be_bytes(take(rest)?),
-            timestamp: i64::from_be_bytes(take(rest)?),
-            coordinator_epoch: i32::from_be_bytes(take(rest)?),
+    let batches = (0..count).map(|_| decode_batch(reader)).collect::<Option<VecDeque<_>>>()?;
+    let marker = match if version > WITHOUT_TRANSACTIONS { reader.i8().ok()? } else { 0 } {
+        0 if count > 0 => None,
+        1 => Some(LastMarker {
+            offset: reader.i64().ok()?,
+            timestamp: reader.i64().ok()?,
+            coordinator_epoch: reader.i32().ok()?,
         }),
         _ => return None,
     };
     Some((id, Producer { epoch, seen_ms, batches, marker }))
 }
 
-fn decode_batch(rest: &mut &[u8]) -> Option<Remembered> {
-    let first = i32::from_be_bytes(take(rest)?);
-    let last = i32::from_be_bytes(take(rest)?);
-    let base_offset = i64::from_be_bytes(take(rest)?);
-    let timestamp = i64::from_be_bytes(take(rest)?);
+fn decode_batch(reader: &mut Reader<'_>) -> Option<Remembered> {
+    let first = reader.i32().ok()?;
+    let last = reader.i32().ok()?;
+    let base_offset = reader.i64().ok()?;
+    let timestamp = reader.i64().ok()?;
     let last_offset = base_offset.checked_add(i64::from(last.wrapping_sub(first) & i32::MAX))?;
     (first >= 0 && last >= 0 && base_offset >= 0).then_some(Remembered {
         first,
@@ -165,12 +167,6 @@ fn decode_batch(rest: &mut &[u8]) -> Option<Remembered> {
         last_offset,
         timestamp,
     })
-}
-
-fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
-    let (head, tail) = rest.split_first_chunk()?;
-    *rest = tail;
-    Some(*head)
 }
 
 #[cfg(test)]

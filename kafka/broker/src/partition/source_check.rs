@@ -27,7 +27,7 @@ pub(crate) struct SourceCheck {
 impl<S: Store> Partitions<S> {
     /// Whether setting the replica aside keeps a readable copy of its records in service. If not yet, the check continues.
     pub(crate) fn may_set_aside(&mut self, key: PartitionKey, image: &MetadataImage) -> bool {
-        let state = image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index));
+        let state = image.partition(key);
         let (Some(state), Some(partition)) = (state, self.by_key.get_mut(&key)) else { return false };
         let others = state.isr.iter().filter(|id| **id != self.settings.node_id).count();
         // Kafka and older releases do not repair themselves.

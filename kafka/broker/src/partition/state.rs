@@ -12,7 +12,7 @@ use super::verify::Verifying;
 use crate::replication::leader::Leader;
 use crate::replication::repair::Repair;
 use crate::replication::report::Condition;
-use crate::store::{LogId, LogOffsets};
+use crate::store::{LogId, LogOffsets, Store};
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -235,6 +235,11 @@ impl<C> Partition<C> {
             snapshots: SnapshotClock::default(),
             appended: Default::default(),
         }
+    }
+
+    /// The leader epoch of the last batch; -1 for an empty log.
+    pub(super) fn last_epoch(&self, store: &impl Store) -> i32 {
+        store.end_of_epoch(self.log, i32::MAX).map_or(-1, |(epoch, _)| epoch)
     }
 
     /// Exclusive end of what a reader of committed records may get.

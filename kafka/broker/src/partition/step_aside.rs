@@ -106,7 +106,7 @@ fn log_state<S: Store>(store: &S, partition: &Partition<S::Chunk>) -> LogState {
         } else {
             Condition::Unavailable
         },
-        last_epoch: store.end_of_epoch(partition.log, i32::MAX).map_or(-1, |(epoch, _)| epoch),
+        last_epoch: partition.last_epoch(store),
         end: partition.offsets.end,
         high_watermark: partition.high_watermark,
         lacks_start: partition.missing_start.is_some(),

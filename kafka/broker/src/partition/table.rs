@@ -49,10 +49,6 @@ impl<C> PartitionTable<C> {
         PartitionTable { entries, keys, changes, visits }
     }
 
-    pub(super) fn contains_key(&self, key: &PartitionKey) -> bool {
-        self.get(key).is_some()
-    }
-
     pub(super) fn get(&self, key: &PartitionKey) -> Option<&Partition<C>> {
         self.visits.set(self.visits.get() + 1);
         self.entries.get(key).map(|entry| &entry.partition)
@@ -112,9 +108,9 @@ impl<C> PartitionTable<C> {
     }
 
     /// Modifies every partition, in the order of their keys.
-    pub(super) fn update_all(&mut self, mut update: impl FnMut(PartitionKey, &mut Partition<C>)) {
+    pub(super) fn update_all(&mut self, mut update: impl FnMut(&mut Partition<C>)) {
         for key in Vec::from_iter(self.keys.iter().copied()) {
-            self.get_mut(&key).into_iter().for_each(|partition| update(key, partition));
+            self.get_mut(&key).into_iter().for_each(&mut update);
         }
     }
 

@@ -196,7 +196,7 @@ fn is_exempt<C: Chunk>(request: &Request<C>) -> bool {
         ApiKey::AddPartitionsToTxn => request.header.version >= crate::api::k24_add_partitions_to_txn::OF_BROKERS_SINCE,
         ApiKey::Fetch => request
             .body(FetchRequest::decode)
-            .is_ok_and(|it| crate::connections::sender::is_of_a_node(&it, request.header.version)),
+            .is_ok_and(|it| crate::connections::sender::Sender::of(&it, request.header.version).is_node()),
         _ => false,
     }
 }

@@ -107,8 +107,7 @@ pub(crate) fn read_offsets<S: Store>(broker: &mut Broker<S>, gather: &GroupGathe
 
     let mut by_leader: BTreeMap<i32, Vec<(PartitionKey, LeaderEpoch)>> = BTreeMap::new();
     for key in lagging {
-        let leader =
-            broker.image.topic_by_id(key.topic).and_then(|it| it.partition(key.index)).map_or(-1, |it| it.leader);
+        let leader = broker.image.partition(key).map_or(-1, |it| it.leader);
         by_leader.entry(leader).or_default().push((key, LeaderEpoch::NONE));
     }
     let local = by_leader.remove(&broker.settings.node_id).unwrap_or_default();

@@ -281,13 +281,8 @@ impl Fetchers {
                         rack_id: if is_quiet { QUIET_RACK } else { "" }.into(),
                         ..request
                     };
-                    cx.links.call(
-                        &fetcher.to,
-                        lane,
-                        fetch_call(request),
-                        FetchCall::Fetch((leader, lane), timer.now_ms),
-                        fetch_deadline_ms,
-                    );
+                    let purpose = FetchCall::Fetch((leader, lane), timer.now_ms);
+                    cx.links.call(&fetcher.to, lane, fetch_call(request), purpose, fetch_deadline_ms);
                 }
             }
             // What a fetch acknowledges counts only when its turn comes, which is at once for the first.
@@ -325,13 +320,8 @@ impl Fetchers {
                 topics: session::topics(asked.iter().cloned()),
                 ..FetchRequest::default()
             };
-            cx.links.call(
-                &to,
-                Lane::Acknowledgements,
-                fetch_call(request),
-                FetchCall::Acknowledgement(leader, asked),
-                deadline_ms,
-            );
+            let purpose = FetchCall::Acknowledgement(leader, asked);
+            cx.links.call(&to, Lane::Acknowledgements, fetch_call(request), purpose, deadline_ms);
         }
     }
 
@@ -406,37 +396,23 @@ impl Fetchers {
             return;
         };
         out_of_range.sort_by_key(|(key, _)| *key);
-        let earliest = |(key, at): &(PartitionKey, FetchPartition)| {
-            (
-                *key,
-                ListOffsetsPartition {
-                    partition_index: key.index,
-                    current_leader_epoch: at.current_leader_epoch,
-                    timestamp: EARLIEST,
-                    ..Default::default()
-                },
-            )
+        let earliest = |at: &FetchPartition| ListOffsetsPartition {
+            partition_index: at.partition,
+            current_leader_epoch: at.current_leader_epoch,
+            timestamp: EARLIEST,
+            ..Default::default()
         };
-        let (to, is_observing) = (fetcher.to.clone(), matches!(lane, Lane::Observing(_)));
-        let topics = by_topic(out_of_range.iter().map(earliest), |id, partitions| ListOffsetsTopic {
-            name: if is_observing {
-                name_in_primary(&cx.image.topic_name(id)).to_owned()
-            } else {
-                cx.image.topic_name(id)
-            }
-            .into(),
-            partitions,
+        let is_observing = matches!(lane, Lane::Observing(_));
+        let topics = by_topic(out_of_range.iter().map(|(key, at)| (*key, earliest(at))), |id, partitions| {
+            let name = cx.image.topic_name(id);
+            let name = if is_observing { name_in_primary(&name).to_owned() } else { name };
+            ListOffsetsTopic { name: name.into(), partitions }
         });
         let (replica_id, lane) =
             if is_observing { (-1, Lane::Region) } else { (cx.settings.node_id, Lane::Acknowledgements) };
         let call = Call::of(ListOffsetsRequest { replica_id, topics, ..Default::default() });
-        cx.links.call(
-            &to,
-            lane,
-            call,
-            FetchCall::LeaderStarts(out_of_range),
-            cx.now.mono_ms + cluster.replica_socket_timeout_ms,
-        );
+        let deadline_ms = cx.now.mono_ms + cluster.replica_socket_timeout_ms;
+        cx.links.call(&fetcher.to, lane, call, FetchCall::LeaderStarts(out_of_range), deadline_ms);
     }
 
     /// One that was lost is not sent again: the next fetch says the same.

@@ -82,13 +82,8 @@ impl Membership {
         if !needs_session {
             member.suspend_session();
         } else if member.epoch.is_some() && member.is_due(image, cluster, timer) {
-            cx.links.call(
-                to,
-                Lane::Heartbeats,
-                member.heartbeat(image, cluster, applied, health, self.watchdog.latency_ms(timer.now_ms)),
-                MemberCall::Heartbeat,
-                deadline_ms,
-            );
+            let heartbeat = member.heartbeat(image, cluster, applied, health, self.watchdog.latency_ms(timer.now_ms));
+            cx.links.call(to, Lane::Heartbeats, heartbeat, MemberCall::Heartbeat, deadline_ms);
         } else if member.epoch.is_none() && cluster.is_broker && has_caught_up && member.is_due(image, cluster, timer) {
             let registration = member.registration(image, cluster, self.replica.quorum.voters());
             cx.links.call(to, Lane::Heartbeats, registration, MemberCall::Registration, deadline_ms);

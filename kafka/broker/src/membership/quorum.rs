@@ -197,13 +197,9 @@ impl Membership {
                         encode: Box::new(|w, version| request.encode(w, version)),
                     };
                     let to = self.replica.route(&to, &cluster.controller_listener_name);
-                    cx.links.call(
-                        to,
-                        lane,
-                        call,
-                        MemberCall::Quorum(id, key),
-                        cx.now.mono_ms + cluster.quorum_timeouts.request_ms + self.replica.quorum.slack_ms(),
-                    );
+                    let deadline_ms =
+                        cx.now.mono_ms + cluster.quorum_timeouts.request_ms + self.replica.quorum.slack_ms();
+                    cx.links.call(to, lane, call, MemberCall::Quorum(id, key), deadline_ms);
                 }
                 raft::Effect::Reply(to, reply) => {
                     let Some((origin, header)) = self.asked.remove(&to) else {
@@ -287,10 +283,8 @@ fn may_name_disks(quorum: &Quorum, image: &MetadataImage) -> bool {
     quorum.kraft_version() == 0
         && quorum.voters().iter().all(|voter| is_ours(voter.key.id))
         && members.brokers.values().all(|broker| {
-            features::has(
-                broker.features.iter().map(|it| (&*it.name, it.min_supported_version, it.max_supported_version)),
-                KRAFT_VERSION,
-                1,
-            )
+            let ranges =
+                broker.features.iter().map(|it| (&*it.name, it.min_supported_version, it.max_supported_version));
+            features::has(ranges, KRAFT_VERSION, 1)
         })
 }

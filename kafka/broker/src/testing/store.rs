@@ -4,8 +4,8 @@ use crate::config::CleanerSettings;
 use crate::io::ReadFault;
 use crate::log_dirs::DirId;
 use crate::store::{
-    Append, AppendRefused, Chunk, CompactionTerms, Future, Home, LogId, LogOffsets, LogPlace, LogSettings, LogSpec,
-    MoveRefused, ReadRange, Store, StoreEvent, StoreRead, VerbatimRefused,
+    Append, AppendRefused, BatchFacts, Chunk, CompactionTerms, Future, Home, LogId, LogOffsets, LogPlace, LogSettings,
+    LogSpec, MoveRefused, ReadRange, Store, StoreEvent, StoreRead, VerbatimRefused,
 };
 use protocol::batch::{BatchView, ProducerBatch, patch};
 use std::collections::BTreeMap;
@@ -360,16 +360,8 @@ impl Store for Memory {
         if base_offset != self.offsets(id).end || batch.check_crc().is_err() {
             return Err(VerbatimRefused::Batch("damaged, or not at the end".to_owned()));
         }
-        Ok(self.append(
-            id,
-            Append {
-                bytes: batch.bytes(),
-                base_offset,
-                last_offset,
-                leader_epoch,
-                max_timestamp: batch.max_timestamp(),
-            },
-        )?)
+        let facts = BatchFacts { base_offset, last_offset, leader_epoch, max_timestamp: batch.max_timestamp() };
+        Ok(self.append(id, facts.with(batch.bytes()))?)
     }
 
     fn truncate_by_epoch(&mut self, id: LogId, epoch: i32, end: i64) -> Result<(), AppendRefused> {

@@ -6,7 +6,7 @@ use crate::cluster::health::Probed;
 use crate::cluster::{ClusterEffect, ClusterInput, FoundMetadata};
 use crate::config::resource::ResourceType;
 use crate::controller::plan::single_node::registration;
-use crate::io::{ConnId, Now, ReadFault, ReplyPart, ShardId};
+use crate::io::{ConnId, Now, ReplyPart, ShardId};
 use crate::log_dirs::Volume;
 use crate::loggers::Loggers;
 use crate::metadata::record::{self, Record};
@@ -93,7 +93,7 @@ impl World {
         let settings = Arc::new(BrokerSettings { cluster_id, ..settings });
         let empty = MetadataImage::new(Arc::clone(&settings));
         let image = Arc::new(empty.with(&[registration(&empty).into()], 0).expect("a broker can register"));
-        let stores = (0..shards).map(|_| Memory::default()).collect();
+
         let mut world = World {
             brokers: Vec::new(),
             now: Now { mono_ms: 1_000, wall_ms: 1_700_000_000_000 },
@@ -106,20 +106,21 @@ impl World {
             settings,
             image,
             mail: BTreeMap::new(),
-            events: (0..shards).map(|_| VecDeque::new()).collect(),
-            disk: (0..shards).map(|_| VecDeque::new()).collect(),
+            events: Vec::new(),
+            disk: Vec::new(),
             outcomes: BTreeMap::new(),
             conns: BTreeMap::new(),
             random: Random::new(seed),
         };
-        world.boot(stores);
+        world.boot(shards);
         world
     }
 
-    fn boot(&mut self, stores: Vec<Memory>) {
-        let shards = stores.len() as u16;
-        let start = |(shard, store)| Broker::new(store, ShardId(shard), shards, Arc::clone(&self.settings));
-        self.brokers = (0..shards).zip(stores).map(start).collect();
+    fn boot(&mut self, shards: u16) {
+        let start = |shard| Broker::new(Memory::default(), ShardId(shard), shards, Arc::clone(&self.settings));
+        self.brokers = (0..shards).map(start).collect();
+        self.events = (0..shards).map(|_| VecDeque::new()).collect();
+        self.disk = (0..shards).map(|_| VecDeque::new()).collect();
     }
 
     /// Makes a topic and waits until all shards have it.
@@ -208,16 +209,16 @@ impl World {
     pub fn advance(&mut self, ms: u64) {
         self.now.mono_ms += ms;
         self.now.wall_ms += ms as i64;
-        for shard in 0..self.brokers.len() {
-            self.brokers[shard].handle(Input::Tick, self.now);
+        for broker in &mut self.brokers {
+            broker.handle(Input::Tick, self.now);
         }
         self.run();
     }
 
     /// Tells every shard that the process stops.
     pub fn stop(&mut self) {
-        for shard in 0..self.brokers.len() {
-            self.brokers[shard].handle(Input::Stopping, self.now);
+        for broker in &mut self.brokers {
+            broker.handle(Input::Stopping, self.now);
         }
         self.run();
     }
@@ -305,9 +306,7 @@ impl World {
         self.unflushed = Default::default();
         self.outcomes.clear();
         self.conns.clear();
-        self.events = (0..shards).map(|_| VecDeque::new()).collect();
-        self.disk = (0..shards).map(|_| VecDeque::new()).collect();
-        self.boot((0..shards).map(|_| Memory::default()).collect());
+        self.boot(shards);
         for log in logs {
             let topic_id = Uuid(log.spec.topic_id);
             let partition = log.spec.partition;
@@ -372,8 +371,7 @@ impl World {
                         Input::DirsMeasured { ticket, volumes: volumes.map(|nth| Some(volume(nth << 30))).collect() }
                     }
                     Underway::Find { ticket, log, timestamp } => {
-                        let result: Result<Option<MemoryChunk>, ReadFault> = store.find_time(log, timestamp);
-                        Input::TimeFound { ticket, result }
+                        Input::TimeFound { ticket, result: store.find_time(log, timestamp) }
                     }
                 };
                 (shard, input)
@@ -385,13 +383,11 @@ impl World {
     fn drain(&mut self, shard: usize) {
         while let Some(effect) = self.brokers[shard].poll_effect() {
             match effect {
-                Effect::Reply { conn, seq, parts } => {
-                    self.end(conn, seq, Outcome::Reply(joined(parts)));
-                }
+                Effect::Reply { conn, seq, parts } => self.end(conn, seq, Outcome::Reply(joined(parts))),
                 Effect::NoReply { conn, seq } => self.end(conn, seq, Outcome::NoReply),
                 Effect::Close { conn, seq, reason } => self.end(conn, seq, Outcome::Close(reason)),
                 Effect::Control { conn, control } => self.controls.push((conn, control)),
-                Effect::Move { .. } | Effect::Published => {}
+                Effect::Move { .. } | Effect::Published | Effect::Telemetry(_) => {}
                 Effect::Cluster(effect) => self.act_on_files(effect),
                 Effect::Reconfigured => self.reconfigured += 1,
                 Effect::Loggers(loggers) => self.loggers = loggers,
@@ -403,7 +399,6 @@ impl World {
                 Effect::ReadDisk { ticket, log, range, .. } => {
                     self.disk[shard].push_back(Underway::Read { ticket, log, range });
                 }
-                Effect::Telemetry(_) => {}
                 Effect::TryStores { .. } => unreachable!("stores are files, which only tests of a whole node have"),
                 Effect::MeasureDirs { ticket } => self.disk[shard].push_back(Underway::Measure { ticket }),
                 Effect::FindTime { ticket, log, timestamp } => {

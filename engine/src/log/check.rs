@@ -257,14 +257,14 @@ pub(super) async fn check_segment(
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::log::index::Indexed;
     use records::batch::layout::{ATTRIBUTES, BASE_OFFSET, BATCH_LENGTH, CRC, LEADER_EPOCH, MAGIC};
 
     const BATCHES: i64 = 40;
 
-    fn batch(base: i64, epoch: i32, body: usize) -> Vec<u8> {
+    pub(in crate::log) fn batch(base: i64, epoch: i32, body: usize) -> Vec<u8> {
         let mut bytes = vec![base as u8 | 1; HEADER_LEN + body];
         let mut header = [0; HEADER_LEN];
         header[BASE_OFFSET..8].copy_from_slice(&base.to_be_bytes());

@@ -74,9 +74,9 @@ impl CheckpointFile {
     pub fn from_file(file: &[u8]) -> Result<(CheckpointFile, Option<(usize, String)>), EnvelopeError> {
         let (first, second) = file.split_at(file.len() / 2);
         let is_double = first.len() == second.len() && first.len().is_multiple_of(COPY_ALIGN);
-        let (Some(second), false) = (Some(second).filter(|_| is_double), first.is_empty()) else {
+        if !is_double || first.is_empty() {
             return CheckpointFile::from_copy(file).map(|checkpoint| (checkpoint, None));
-        };
+        }
         match (CheckpointFile::from_copy(first), CheckpointFile::from_copy(second)) {
             (Ok(checkpoint), Ok(_)) => {
                 Ok((checkpoint, first_difference(first, second).map(|at| (at, "padding".to_owned()))))
@@ -174,10 +174,7 @@ mod tests {
             payload.extend(field.to_le_bytes());
         }
         let mut file = envelope::seal(Kind::Checkpoint, &payload);
-        file[8] = 1;
-        let end = file.len() - 4;
-        let crc = records::crc::crc32c(&file[..end]);
-        file[end..].copy_from_slice(&crc.to_le_bytes());
+        envelope::set_version(&mut file, 1);
         let entries = vec![CheckpointEntry { header_proof: None, ..checkpoint.entries[0] }];
         assert_eq!(CheckpointFile::from_file(&file), Ok((CheckpointFile { entries, ..checkpoint }, None)));
     }

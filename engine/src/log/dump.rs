@@ -12,6 +12,7 @@ use records::batch::{BatchHeader, BatchView, Limits, ProducerBatch};
 use records::compress::Codec;
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
 use std::path::Path;
 
 /// Bytes of one read of a segment; a larger batch is read whole.
@@ -87,20 +88,15 @@ struct Tally {
 }
 
 impl Tally {
-    fn note(&mut self, view: &BatchView<'_>) {
+    /// A batch, or a message of format 0 or 1, which counts as one record even if it is compressed.
+    fn note(&mut self, offsets: Range<i64>, records: i32, size_bytes: usize, printed: Result<(), String>) {
+        if let Err(reason) = printed {
+            self.bad.get_or_insert((self.bytes, reason));
+        }
         self.batches += 1;
-        self.records += u64::try_from(view.header().record_count).unwrap_or(0);
-        let first = self.offsets.map_or(view.base_offset(), |(first, _)| first);
-        self.offsets = Some((first, view.next_offset()));
-        self.bytes += view.size_bytes() as u64;
-    }
-
-    /// A message of format 0 or 1. How many records a compressed one has is not looked at.
-    fn note_message(&mut self, offset: i64, size_bytes: usize) {
-        self.batches += 1;
-        self.records += 1;
-        let first = self.offsets.map_or(offset, |(first, _)| first);
-        self.offsets = Some((first, offset.saturating_add(1)));
+        self.records += u64::try_from(records).unwrap_or(0);
+        let first = self.offsets.map_or(offsets.start, |(first, _)| first);
+        self.offsets = Some((first, offsets.end));
         self.bytes += size_bytes as u64;
     }
 
@@ -125,30 +121,25 @@ fn dump_segment(path: &Path, base: i64, records: bool, out: &mut impl Write) -> 
         let mut at = 0;
         loop {
             let remaining = len.saturating_sub(tally.bytes);
-            let is_whole = |size: usize| size as u64 <= remaining;
             if let Some(front) = front_of_stored(&window[at..]).filter(|front| front.offset >= expected) {
                 let Some(message) = window.get(at..at + front.size_bytes) else {
-                    if !is_whole(front.size_bytes) {
+                    if front.size_bytes as u64 > remaining {
                         break 'walk Stop::Short;
                     }
                     wanted = front.size_bytes.max(WINDOW);
                     break;
                 };
-                if let Err(reason) = print_message(message, tally.bytes, records, out)? {
-                    tally.bad.get_or_insert((tally.bytes, reason));
-                }
-                tally.note_message(front.offset, front.size_bytes);
+                let printed = print_message(message, tally.bytes, records, out)?;
                 expected = front.offset.saturating_add(1);
+                tally.note(front.offset..expected, 1, front.size_bytes, printed);
                 at += front.size_bytes;
                 continue;
             }
             match judge(&window[at..], remaining, expected, true) {
                 Next::Batch(view) => {
-                    if let Err(reason) = print_batch(&view, tally.bytes, records, out)? {
-                        tally.bad.get_or_insert((tally.bytes, reason));
-                    }
-                    tally.note(&view);
+                    let printed = print_batch(&view, tally.bytes, records, out)?;
                     expected = view.next_offset();
+                    tally.note(view.base_offset()..expected, view.header().record_count, view.size_bytes(), printed);
                     at += view.size_bytes();
                 }
                 Next::Partial(needed) => {
@@ -170,8 +161,7 @@ fn dump_segment(path: &Path, base: i64, records: bool, out: &mut impl Write) -> 
 
 /// Zeros to the end of the file are space that was reserved; anything else is bad.
 fn end_of_segment(file: &mut File, position: u64, len: u64, stop: &Stop, out: &mut impl Write) -> io::Result<DumpEnd> {
-    let bad_at = first_non_zero(file, position)?;
-    match bad_at {
+    match first_non_zero(file, position)? {
         None if position == len => Ok(DumpEnd::Good),
         None => {
             writeln!(out, "{} bytes of reserved space follow the last batch at {position}", len - position)?;
@@ -362,17 +352,7 @@ fn dump_checkpoint(file: &[u8], out: &mut impl Write) -> io::Result<DumpEnd> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use records::batch::{HEADER_LEN, layout};
-
-    fn batch(base: i64) -> Vec<u8> {
-        let mut bytes = vec![0; HEADER_LEN];
-        bytes[layout::BASE_OFFSET..8].copy_from_slice(&base.to_be_bytes());
-        bytes[layout::BATCH_LENGTH..12].copy_from_slice(&((HEADER_LEN - 12) as i32).to_be_bytes());
-        bytes[layout::MAGIC] = 2;
-        let crc = records::crc::crc32c(&bytes[layout::ATTRIBUTES..]);
-        bytes[layout::CRC..layout::CRC + 4].copy_from_slice(&crc.to_be_bytes());
-        bytes
-    }
+    use crate::log::check::tests::batch;
 
     fn check(bytes: &[u8], expect: DumpEnd, lines: usize) {
         let folder = tempfile::tempdir().unwrap();
@@ -385,7 +365,7 @@ mod tests {
 
     #[test]
     fn batches_are_shown_up_to_the_first_bad_byte() {
-        let mut bytes = [batch(0), batch(1)].concat();
+        let mut bytes = [batch(0, 0, 0), batch(1, 0, 0)].concat();
         check(&bytes, DumpEnd::Good, 3);
         bytes.extend([0; 5000]);
         check(&bytes, DumpEnd::Good, 4);

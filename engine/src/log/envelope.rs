@@ -103,7 +103,7 @@ pub(super) fn seal(kind: Kind, payload: &[u8]) -> Vec<u8> {
 }
 
 /// Makes a sealed file one of another version.
-#[cfg(feature = "testing")]
+#[cfg(any(test, feature = "testing"))]
 pub(super) fn set_version(file: &mut [u8], version: u16) {
     file[VERSION_AT..VERSION_AT + 2].copy_from_slice(&version.to_le_bytes());
     let end = file.len() - CRC_LEN;

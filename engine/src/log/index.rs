@@ -391,10 +391,7 @@ mod tests {
         };
         let payload = rkyv::to_bytes::<rkyv::rancor::Error>(&old).unwrap();
         let mut file = envelope::seal(Kind::Index, &payload);
-        file[8] = 1;
-        let end = file.len() - 4;
-        let crc = crc32c(&file[..end]);
-        file[end..].copy_from_slice(&crc.to_le_bytes());
+        envelope::set_version(&mut file, 1);
         assert_eq!(SegmentIndex::from_file(&file), Ok(SegmentIndex { plain: false, ..index }));
     }
 

@@ -140,10 +140,7 @@ impl Reader {
     /// `None` when no batch of the segment reaches `plan.from`. One that does and is too large ends the read here: what
     /// follows it must not be handed out in its place.
     async fn read_segment(&self, plan: &ReadPlan, segment: &PlanSegment) -> Result<Option<Vec<Slice>>, ReadError> {
-        let start = match &segment.start {
-            Some(start) => start.clone(),
-            None => self.start(plan.id, segment, |index| index.start_before(plan.from)).await,
-        };
+        let start = self.start(plan.id, segment, |index| index.start_before(plan.from)).await;
         let mut walk = Walk::new(segment, start);
         walk.skip_holes(plan.from)?;
         let mut found: Vec<Slice> = Vec::new();
@@ -211,10 +208,7 @@ impl Reader {
         from: i64,
         timestamp: i64,
     ) -> Result<Option<TimeHit>, ReadError> {
-        let start = match &segment.start {
-            Some(start) => start.clone(),
-            None => self.start(id, segment, |index| index.start_before_time(timestamp)).await,
-        };
+        let start = self.start(id, segment, |index| index.start_before_time(timestamp)).await;
         let mut walk = Walk::new(segment, start);
         let mut hit = None;
         while hit.is_none() {
@@ -305,10 +299,12 @@ impl Reader {
         }
     }
 
-    /// Where to begin by the sealed index; at the first batch without one.
+    /// Where to begin by the plan, or else by the sealed index; at the first batch without one.
     async fn start(&self, id: LogId, segment: &PlanSegment, by: impl FnOnce(&SegmentIndex) -> Start) -> Start {
-        let first = || Start::loose(segment.base);
-        self.index(id, segment).await.map_or_else(first, |index| by(&index))
+        match &segment.start {
+            Some(start) => start.clone(),
+            None => self.index(id, segment).await.map_or_else(|| Start::loose(segment.base), |index| by(&index)),
+        }
     }
 
     /// The sealed index; `None` when it is missing or cannot be believed, and the segment is then walked from its start.

@@ -174,10 +174,7 @@ impl ReadyJob {
 }
 
 async fn has_gaps(io: &Io, dir: &Path) -> io::Result<bool> {
-    match OpenFile::open(io, &dir.join(names::GAPS), OpenMode::Read).await {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        opened => opened.map(|_| true),
-    }
+    Ok(tasks::if_exists(OpenFile::open(io, &dir.join(names::GAPS), OpenMode::Read).await)?.is_some())
 }
 
 /// The copy takes the log's place.

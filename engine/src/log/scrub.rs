@@ -94,15 +94,14 @@ impl Job {
             }
         }
         let check = match &index {
-            None => Check::new(known(&segment), segment.base, first(&segment)),
+            None => unindexed(&segment, segment.start.clone()),
             Some(path) => {
                 let _ = turns.turn(io, 0, FILE_COST_BYTES).await;
                 match load(io, path, &segment).await {
                     Ok(index) => Check::whole(&index),
                     Err(reason) => {
                         others.push((path.clone(), reason));
-                        let start = Start::loose(segment.base);
-                        Check::new(known(&segment), segment.base, start)
+                        unindexed(&segment, None)
                     }
                 }
             }
@@ -132,13 +131,10 @@ async fn read_patiently(io: &Io, path: &Path, max: u64) -> io::Result<Vec<u8>> {
     persist(io, SHORT_RETRY_MS, async || read_whole(io, path, max).await).await
 }
 
-fn known(segment: &PlanSegment) -> Known {
-    Known::part(segment.limit, segment.end)
-}
-
-fn first(segment: &PlanSegment) -> Start {
-    let first = || Start::loose(segment.base);
-    segment.start.clone().unwrap_or_else(first)
+/// A check without the sealed index, from `start` or else from the first batch.
+fn unindexed(segment: &PlanSegment, start: Option<Start>) -> Check {
+    let start = start.unwrap_or_else(|| Start::loose(segment.base));
+    Check::new(Known::part(segment.limit, segment.end), segment.base, start)
 }
 
 async fn load(io: &Io, path: &Path, segment: &PlanSegment) -> Result<SegmentIndex, String> {

@@ -380,8 +380,7 @@ impl Writer {
         let upto = if needs_flush { self.flushed() } else { self.written };
         let upto = if marks::planted!("engine: acknowledge before the write") { self.appended } else { upto };
         if !self.unnamed {
-            let below = self.marks.partition_point(|mark| mark.position <= upto);
-            self.durable = below.checked_sub(1).and_then(|last| self.marks.get(last)).copied().unwrap_or(self.durable);
+            self.durable = self.last_mark(upto).unwrap_or(self.durable);
             let settled = self.durable.position.min(self.written);
             while let Some(mark) = self.marks.pop_front_if(|mark| mark.position <= settled) {
                 (self.settled_from, self.settled, self.is_unchecked) = (Some(self.settled), mark, true);
@@ -404,8 +403,7 @@ impl Writer {
 
     /// The last batch end that is on the device.
     pub(super) fn last_written_mark(&self) -> Mark {
-        let written = self.marks.partition_point(|mark| mark.position <= self.written);
-        written.checked_sub(1).and_then(|at| self.marks.get(at)).copied().unwrap_or(self.settled)
+        self.last_mark(self.written).unwrap_or(self.settled)
     }
 
     /// Bytes that never became written and are not counted any more: the log is given up.
@@ -420,8 +418,13 @@ impl Writer {
         if self.appended <= self.reserved {
             return self.appended;
         }
-        let fit = self.marks.partition_point(|mark| mark.position <= self.reserved);
-        fit.checked_sub(1).and_then(|at| self.marks.get(at)).map_or(self.submitted, |mark| mark.position)
+        self.last_mark(self.reserved).map_or(self.submitted, |mark| mark.position)
+    }
+
+    /// The last of the marks at or below `position`.
+    fn last_mark(&self, position: u64) -> Option<Mark> {
+        let count = self.marks.partition_point(|mark| mark.position <= position);
+        self.marks.get(count.checked_sub(1)?).copied()
     }
 
     fn needs_stopper(&self, range: &Range<u64>) -> bool {

@@ -93,17 +93,12 @@ impl Host {
 
     /// Lets virtual time pass.
     pub fn run_for(&mut self, ms: u64) {
-        let end = self.world.now().plus_millis(ms);
-        self.run_to(end, |_| false);
+        self.run_until(ms, |_| false);
     }
 
     /// Lets virtual time pass until something is so; false when it did not come within `ms`.
-    pub fn run_until(&mut self, ms: u64, done: impl FnMut(&Host) -> bool) -> bool {
+    pub fn run_until(&mut self, ms: u64, mut done: impl FnMut(&Host) -> bool) -> bool {
         let end = self.world.now().plus_millis(ms);
-        self.run_to(end, done)
-    }
-
-    fn run_to(&mut self, end: Mono, mut done: impl FnMut(&Host) -> bool) -> bool {
         let mut turns = 0;
         loop {
             if done(self) {

@@ -8,6 +8,7 @@ use sim::{Feature, Links, Plan, logs, print_events, reach, simulate};
 use std::num::NonZero;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tracing::subscriber::NoSubscriber;
 
@@ -281,13 +282,11 @@ fn examine(name: &str, options: &Options) -> bool {
         return false;
     }
     let patience = Duration::from_secs(options.patience);
-    let next = std::sync::atomic::AtomicUsize::new(0);
-    let missed = std::sync::atomic::AtomicUsize::new(0);
-    let known = std::sync::atomic::AtomicUsize::new(0);
+    let (next, missed, known) = (AtomicUsize::new(0), AtomicUsize::new(0), AtomicUsize::new(0));
     std::thread::scope(|scope| {
         for _ in 0..threads(options) {
             scope.spawn(|| {
-                while let Some(bug) = bugs.get(next.fetch_add(1, std::sync::atomic::Ordering::Relaxed)) {
+                while let Some(bug) = bugs.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let is_known = options.runs.is_some() && planted::KNOWN_MISSES.contains(bug);
                     let verdict = match options.runs {
                         Some(runs) => planted::examine_runs(bug, if is_known { runs / 10 } else { runs }),
@@ -295,17 +294,16 @@ fn examine(name: &str, options: &Options) -> bool {
                     };
                     let hours = verdict.simulated.as_secs_f64() / 3600.0;
                     let (runs, real) = (verdict.runs, verdict.real.as_secs_f64());
+                    let effort = format!("{runs} runs, {hours:.2} simulated hours, {real:.0} s");
                     match verdict.found {
-                        Some(found) => {
-                            println!("caught  {bug}: {runs} runs, {hours:.2} simulated hours, {real:.0} s; {found}")
-                        }
+                        Some(found) => println!("caught  {bug}: {effort}; {found}"),
                         None if is_known => {
-                            known.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-                            println!("known miss  {bug}: {runs} runs, {hours:.2} simulated hours, {real:.0} s");
+                            known.fetch_add(1, Ordering::Relaxed);
+                            println!("known miss  {bug}: {effort}");
                         }
                         None => {
-                            missed.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-                            println!("MISSED  {bug}: {runs} runs, {hours:.2} simulated hours, {real:.0} s");
+                            missed.fetch_add(1, Ordering::Relaxed);
+                            println!("MISSED  {bug}: {effort}");
                         }
                     }
                 }

@@ -9,6 +9,7 @@ pub(crate) mod scripts;
 
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
+use crate::clients::offsets::fetch_one;
 use crate::cluster::process::PORT;
 use crate::faults::nemesis;
 use crate::scene::Scene;
@@ -19,7 +20,6 @@ use protocol::messages::FindCoordinatorRequest;
 use protocol::messages::create_topics::CreateTopicsRequest;
 use protocol::messages::fetch::FetchRequest;
 use protocol::messages::incremental_alter_configs::IncrementalAlterConfigsRequest;
-use protocol::messages::offset_fetch::OffsetFetchRequest;
 use protocol::messages::produce::ProduceRequest;
 use protocol::region::{CUT_CONSISTENT, CUT_PENDING, SHADOW_TRANSACTIONS};
 use std::cell::{Cell, RefCell};
@@ -297,34 +297,33 @@ async fn write(mut me: Actor, side: usize, shared: Rc<Shared>) -> Checked {
             break;
         }
         let index = me.rng.below(PARTITIONS as u64) as i32;
-        let Some(to) = leader(&me.scene, side, index).filter(|_| !shared.is_paused.get()) else { continue };
-        let mut builder = BatchBuilder::new();
-        builder.append(
-            me.scene.world.wall_ms(),
-            None,
-            Some(format!("{side} {serial:0>width$}", width = me.pick(&[1, 2_000])).as_bytes()),
-            &[],
-        );
-        let (batch, was_read_only) = (builder.build(), shared.is_read_only[side].get());
-        let request = ProduceRequest { timeout_ms: 2_000, ..requests::produce(TOPIC, index, &batch) };
+        let Some(to) = leader(&me.scene, side, (TOPIC, index)).filter(|_| !shared.is_paused.get()) else { continue };
+        let value = format!("{side} {serial:0>width$}", width = me.pick(&[1, 2_000]));
+        let batch = me.scene.batch(BatchBuilder::new(), None, Some(value.as_bytes()));
+        let was_read_only = shared.is_read_only[side].get();
         shared.writing.update(|count| count + 1);
-        if let Some(answer) = me.ask(to, 9, &request).await? {
-            let part = answer.read::<ProduceRequest<'_>>(WHO)?.responses[0].partition_responses[0].clone();
-            if part.error_code == 0 {
-                ensure!(
-                    !(was_read_only && shared.is_read_only[side].get()),
-                    "split: region {side} takes a record while it follows"
-                );
-                let crc = iter_batches(&batch).flatten().next().map_or(0, |batch| batch.crc());
-                shared.acknowledged[side].borrow_mut().insert((index, part.base_offset), crc);
-                if index == 0 {
-                    commit(&mut me, side, part.base_offset + 1).await?;
-                }
+        if let Some(offset) = send(&mut me, to, 9, requests::produce(TOPIC, index, &batch)).await? {
+            ensure!(
+                !(was_read_only && shared.is_read_only[side].get()),
+                "split: region {side} takes a record while it follows"
+            );
+            let crc = iter_batches(&batch).flatten().next().map_or(0, |batch| batch.crc());
+            shared.acknowledged[side].borrow_mut().insert((index, offset), crc);
+            if index == 0 {
+                commit(&mut me, side, offset + 1).await?;
             }
         }
         shared.writing.update(|count| count - 1);
     }
     Ok(())
+}
+
+/// Sends one batch, and returns its offset if it is acknowledged.
+async fn send(me: &mut Actor, to: i32, version: i16, request: ProduceRequest<'_>) -> Checked<Option<i64>> {
+    let request = ProduceRequest { timeout_ms: 2_000, ..request };
+    let Some(answer) = me.ask(to, version, &request).await? else { return Ok(None) };
+    let result = &answer.read::<ProduceRequest<'_>>(WHO)?.responses[0].partition_responses[0];
+    Ok((result.error_code == 0).then_some(result.base_offset))
 }
 
 fn ids(scene: &Scene, side: usize) -> Vec<i32> {
@@ -348,8 +347,8 @@ fn role(scene: &Scene, side: usize) -> Option<RegionRole> {
     image(scene, side).map(|image| image.region_role())
 }
 
-fn leader(scene: &Scene, side: usize, index: i32) -> Option<i32> {
-    Some(image(scene, side)?.topic(TOPIC)?.partition(index)?.leader).filter(|id| *id >= 0)
+fn leader(scene: &Scene, side: usize, (topic, index): (&str, i32)) -> Option<i32> {
+    Some(image(scene, side)?.topic(topic)?.partition(index)?.leader).filter(|id| *id >= 0)
 }
 
 /// Sets keys of a region until that is answered, and waits until its role `is_right`.
@@ -364,11 +363,8 @@ async fn set(me: &mut Actor, side: usize, values: &[(&str, &str)], is_right: fn(
     me.until(PATIENCE_MS, |scene| check_whole(scene, side)).await?;
     loop {
         let to = me.pick(&ids(&me.scene, side));
-        let answer = me.ask(to, 1, &request).await?;
-        if answer
-            .map(|it| it.read::<IncrementalAlterConfigsRequest<'_>>(WHO).map(|it| it.responses[0].error_code))
-            .transpose()?
-            == Some(0)
+        if let Some(answer) = me.ask(to, 1, &request).await?
+            && answer.read::<IncrementalAlterConfigsRequest<'_>>(WHO)?.responses[0].error_code == 0
         {
             break;
         }
@@ -483,7 +479,7 @@ async fn read(me: &mut Actor, side: usize) -> Checked<Option<Log>> {
     for partition in 0..PARTITIONS {
         let mut fetch_offset = 0;
         loop {
-            let Some(to) = leader(&me.scene, side, partition) else { return Ok(None) };
+            let Some(to) = leader(&me.scene, side, (TOPIC, partition)) else { return Ok(None) };
             let Some(answer) = me.ask(to, 12, &requests::fetch(TOPIC, partition, fetch_offset)).await? else {
                 return Ok(None);
             };
@@ -511,11 +507,8 @@ async fn read(me: &mut Actor, side: usize) -> Checked<Option<Log>> {
 
 async fn find_coordinator(me: &mut Actor, side: usize, key: &str, key_type: i8) -> Checked<Option<i32>> {
     let to = me.pick(&ids(&me.scene, side));
-    let Some(answer) =
-        me.ask(to, 3, &FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() }).await?
-    else {
-        return Ok(None);
-    };
+    let request = FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() };
+    let Some(answer) = me.ask(to, 3, &request).await? else { return Ok(None) };
     let found = answer.read::<FindCoordinatorRequest<'_>>(WHO)?;
     Ok((found.error_code == 0).then_some(found.node_id))
 }
@@ -528,8 +521,5 @@ async fn commit(me: &mut Actor, side: usize, committed_offset: i64) -> Checked {
 /// The group's offset in a region, if its coordinator says it.
 async fn committed(me: &mut Actor, side: usize) -> Checked<Option<i64>> {
     let Some(to) = find_coordinator(me, side, GROUP, 0).await? else { return Ok(None) };
-    let Some(answer) = me.ask(to, 7, &requests::offset_fetch(GROUP, TOPIC, 0)).await? else { return Ok(None) };
-    let answer = answer.read::<OffsetFetchRequest<'_>>(WHO)?;
-    let part = answer.topics.first().and_then(|topic| topic.partitions.first());
-    Ok(part.filter(|part| answer.error_code == 0 && part.error_code == 0).map(|part| part.committed_offset))
+    fetch_one(me, to, &requests::offset_fetch(GROUP, TOPIC, 0), WHO).await
 }

@@ -14,6 +14,7 @@ use broker::metadata::MetadataImage;
 use broker::partition::ReplicaState;
 use engine::io::sim::{SimLink, SimWorld};
 use engine::time::Mono;
+use protocol::batch::BatchBuilder;
 use std::cell::{Cell, RefCell, RefMut};
 use std::sync::Arc;
 
@@ -110,6 +111,12 @@ impl Scene {
             let is_current = || self.replica(id, key_of(state)).is_some_and(|it| it.leader_epoch == state.leader_epoch);
             state.leader == id && (self.plan.is_single() || is_current())
         })
+    }
+
+    /// A batch of one record that has the current time.
+    pub(crate) fn batch(&self, mut builder: BatchBuilder, key: Option<&[u8]>, value: Option<&[u8]>) -> Vec<u8> {
+        builder.append(self.world.wall_ms(), key, value, &[]);
+        builder.build()
     }
 
     pub(crate) fn count_fault(&self, name: String) {

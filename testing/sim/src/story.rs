@@ -12,8 +12,6 @@ use crate::node::{Backup, Node};
 use crate::plan::{Feature, Links};
 use crate::scene::Scene;
 use broker::cluster::health::DirHealth;
-use engine::log::is_log_folder;
-use protocol::batch::iter_batches;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -243,17 +241,11 @@ fn rot(me: &mut Actor, id: i32) -> Checked {
     let machine = me.scene.node(id).machine.clone();
     me.scene.node(id).may_be_damaged = true;
     let mut segments = machine.fs_list();
-    segments.retain(|(path, size_bytes)| {
-        let folder = path.parent().and_then(|folder| folder.file_name()?.to_str()).unwrap_or_default();
-        *size_bytes > 0
-            && path.extension().is_some_and(|kind| kind == "log")
-            && folder.starts_with('t')
-            && is_log_folder(folder)
-    });
+    segments.retain(|(path, size_bytes)| *size_bytes > 0 && disasters::is_plain_segment(path));
     if !segments.is_empty() {
         let (path, size_bytes) = me.pick(&segments);
         let position = me.rng.below(size_bytes);
-        if !is_read_for_sure(&me.scene, &path, &machine.read_file(&path)?, position as usize) {
+        if !is_read_for_sure(&me.scene, &path, &machine.read_file(&path)?, position) {
             return Ok(());
         }
         tracing::info!("byte {position} of {} rots", path.display());
@@ -264,21 +256,16 @@ fn rot(me: &mut Actor, id: i32) -> Checked {
 
 /// Whether a read finds rot at this position of a segment. Only the scrub finds it in a deleted batch, or in an offset that has moved
 /// within its gap.
-fn is_read_for_sure(scene: &Scene, path: &Path, segment: &[u8], position: usize) -> bool {
-    let (mut batches, mut begin) = (iter_batches(segment), 0);
-    while let Some(Ok(batch)) = batches.next() {
-        if position < batches.position() {
-            return scene.partitions().into_iter().any(|key| {
-                let mut truth = scene.truth.borrow_mut();
-                let log = truth.log(key);
-                path.parent().is_some_and(|folder| folder.ends_with(&log.name))
-                    && batch.next_offset() > log.start
-                    && !(log.compacts && position == begin + 7)
-            });
-        }
-        begin = batches.position();
-    }
-    true
+fn is_read_for_sure(scene: &Scene, path: &Path, segment: &[u8], position: u64) -> bool {
+    let Some((bytes, batch)) = disasters::placed_batches(segment).find(|(bytes, _)| position < bytes.end) else {
+        return true;
+    };
+    scene.partitions().into_iter().any(|key| {
+        let log = scene.log(key);
+        path.parent().is_some_and(|folder| folder.ends_with(&log.name))
+            && batch.next_offset() > log.start
+            && !(log.compacts && position == bytes.start + 7)
+    })
 }
 
 /// Every client gets its answers, every replica has and serves the whole log, and the nodes come to rest.
@@ -298,9 +285,8 @@ async fn finish(me: &mut Actor) -> Checked {
         );
         scene.check_whole()?;
         for key in scene.image().topics().flat_map(|topic| &topic.partitions).map(key_of) {
-            let mut truth = scene.truth.borrow_mut();
-            let (log, replicas): (_, Vec<_>) =
-                (truth.log(key), scene.nodes.borrow().iter().map(|node| node.replica(key)).collect());
+            let log = scene.log(key);
+            let replicas: Vec<_> = scene.nodes.borrow().iter().map(|node| node.replica(key)).collect();
             let are_level =
                 replicas.iter().flatten().all(|it| [it.offsets.end, it.high_watermark] == [log.committed; 2]);
             ensure!(

@@ -10,8 +10,9 @@ use protocol::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs, incremental_alter_configs as incremental,
 };
 
+/// Kinds of resources that have settings.
 pub(super) const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
+pub(super) const BROKER: i8 = 4;
 const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
 /// The type and name of other resources, and the source with which DescribeConfigs marks their own values.
@@ -171,13 +172,6 @@ fn is_weak(values: &Values) -> bool {
 }
 
 fn with_config<T>(me: &Actor, resource: &Resource, action: impl FnOnce(&mut Config) -> T) -> T {
-    action(
-        me.scene
-            .truth
-            .borrow_mut()
-            .catalog
-            .configs
-            .entry(resource.clone())
-            .or_insert_with(|| Config::new(Values::new())),
-    )
+    let configs = &mut me.scene.truth.borrow_mut().catalog.configs;
+    action(configs.entry(resource.clone()).or_insert_with(|| Config::new(Values::new())))
 }

@@ -41,6 +41,19 @@ pub(crate) async fn commit_and_delete(mut me: Actor) -> Checked {
     Ok(())
 }
 
+/// Sends an OffsetFetch for one partition. `None` after an error.
+pub(crate) async fn fetch_one(
+    me: &mut Actor,
+    to: i32,
+    request: &OffsetFetchRequest<'_>,
+    who: &str,
+) -> Checked<Option<i64>> {
+    let Some(answer) = me.ask(to, 7, request).await? else { return Ok(None) };
+    let response = answer.read::<OffsetFetchRequest<'_>>(who)?;
+    let found = response.topics.first().and_then(|topic| topic.partitions.first());
+    Ok(found.filter(|it| response.error_code == 0 && it.error_code == 0).map(|it| it.committed_offset))
+}
+
 impl Change {
     fn apply(self, offsets: &mut BTreeMap<PartitionKey, i64>) {
         match self {

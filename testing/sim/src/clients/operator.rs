@@ -1,6 +1,7 @@
 //! Changes topics and moves replicas through any node. What has come of a request, the metadata says.
 
 use super::admin::{self, PASSING_TOPIC};
+use super::configs::{BROKER, TOPIC};
 use super::log_dirs;
 use crate::actor::Actor;
 use crate::checks::{Checked, key_of};
@@ -18,9 +19,6 @@ use protocol::messages::incremental_alter_configs::{
 use protocol::messages::{DeleteTopicsRequest, ElectLeadersRequest};
 
 const TIMEOUT_MS: i32 = 2_000;
-/// Kinds of resources that have settings.
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
 
 pub(crate) async fn operate(mut me: Actor) -> Checked {
     let duties: Vec<_> = me.scene.plan.features.range(Feature::TopicChanges..=Feature::MinIsr).copied().collect();
@@ -61,9 +59,7 @@ async fn change(me: &mut Actor, duty: Feature) -> Checked {
                 (0..me.pick(&[2, 3, 3])).map(|_| ids.remove(me.rng.below(ids.len() as u64) as usize)).collect();
             let replicas = (state.adding_replicas.is_empty() || me.rng.coin()).then_some(target);
             tracing::info!("{name}-{partition_index} is to move to {replicas:?}");
-            let topics =
-                vec![ReassignableTopic { name, partitions: vec![ReassignablePartition { partition_index, replicas }] }];
-            me.send(to, 0, &AlterPartitionReassignmentsRequest { timeout_ms, topics, ..Default::default() });
+            me.send(to, 0, &reassignment(&topic.name, partition_index, replicas));
         }
         Feature::Elections => {
             me.send(to, 2, &ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms })
@@ -110,6 +106,17 @@ async fn delete_records(me: &mut Actor, leader: i32, key: PartitionKey) -> Check
         me.scene.log(key).starts_at(result.low_watermark, &known)?;
     }
     Ok(())
+}
+
+/// `None` cancels.
+pub(crate) fn reassignment(
+    topic: &str,
+    partition_index: i32,
+    replicas: Option<Vec<i32>>,
+) -> AlterPartitionReassignmentsRequest<'_> {
+    let partitions = vec![ReassignablePartition { partition_index, replicas }];
+    let topics = vec![ReassignableTopic { name: topic.into(), partitions }];
+    AlterPartitionReassignmentsRequest { timeout_ms: TIMEOUT_MS, topics, ..Default::default() }
 }
 
 fn setting<'a>((resource_type, resource_name): (i8, Str<'a>), key: String, value: &'a str) -> AlterConfigsResource<'a> {

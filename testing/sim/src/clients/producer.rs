@@ -5,11 +5,11 @@ use crate::actor::Actor;
 use crate::checks::{BatchKey, Checked, RecordId, Violation, ensure};
 use crate::plan::Feature;
 use broker::PartitionKey;
+use protocol::ErrorCode;
 use protocol::batch::{BatchBuilder, Header, NO_TIMESTAMP, set_max_timestamp};
 use protocol::compress::Codec;
 use protocol::messages::InitProducerIdRequest;
-use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use protocol::{ErrorCode, Records};
+use protocol::messages::produce::ProduceRequest;
 use std::collections::BTreeMap;
 
 /// The first version that addresses topics by id.
@@ -215,11 +215,9 @@ impl Session {
         let Session { key, acks, timeout_ms, version, .. } = *self;
         let mut was_current = true;
         for batch in batches {
-            let partition_data =
-                vec![PartitionProduceData { index: key.index, records: Records::Bytes(&batch.bytes), mirror_at: -1 }];
-            let name = me.scene.log(key).topic.clone().into();
-            let topic_data = vec![TopicProduceData { name, topic_id: key.topic, partition_data }];
-            let request = ProduceRequest { transactional_id: None, acks, timeout_ms, topic_data };
+            let topic = me.scene.log(key).topic.clone();
+            let mut request = ProduceRequest { acks, timeout_ms, ..requests::produce(&topic, key.index, &batch.bytes) };
+            request.topic_data[0].topic_id = key.topic;
             match me.link_to(to) {
                 Some(link) if acks == 0 => _ = link.tell(version, &request),
                 Some(link) => link.ask(version, &request),

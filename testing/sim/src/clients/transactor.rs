@@ -4,6 +4,7 @@ use crate::actor::Actor;
 use crate::checks::{Checked, ensure};
 use crate::clients::admin::LASTING_TOPIC;
 use crate::clients::ledger::{self, Attempt, BATCHES, LEDGER_TOPIC};
+use crate::clients::offsets::fetch_one;
 use crate::plan::Feature;
 use broker::PartitionKey;
 use protocol::ErrorCode;
@@ -89,12 +90,7 @@ async fn read_offset(me: &mut Actor, id: &'static str, topic: &'static str) -> C
     // As in Kafka, a coordinator that has not heard of its successor answers with what it has.
     let is_current = me.scene.node(from).version() >= me.scene.image().version();
     let request = OffsetFetchRequest { require_stable: true, ..requests::offset_fetch(id, topic, 0) };
-    let Some(answer) = me.ask(from, 7, &request).await? else { return Ok(None) };
-    let answer = answer.read::<OffsetFetchRequest<'_>>(WHO)?;
-    let part = answer.topics.first().and_then(|topic| topic.partitions.first());
-    Ok(part
-        .filter(|part| is_current && answer.error_code == 0 && part.error_code == 0)
-        .map(|part| part.committed_offset.max(0)))
+    Ok(fetch_one(me, from, &request, WHO).await?.filter(|_| is_current).map(|offset| offset.max(0)))
 }
 
 async fn find(me: &mut Actor, id: &'static str, to: To) -> Checked<Option<i32>> {

@@ -80,7 +80,8 @@ pub enum Phase {
     Ended,
 }
 
-type Slot<T> = Rc<RefCell<Option<T>>>;
+/// Where the value of a task will be.
+pub(crate) type Slot<T> = Rc<RefCell<Option<T>>>;
 type Opened = Result<Broker<EngineStore>, recover::RecoverError>;
 
 /// One shard of the process.
@@ -164,12 +165,8 @@ impl Process {
         for member in &members {
             member.io.with_driver(|driver| driver.set_peers(wakers.clone()));
         }
-        let scanned: Slot<_> = Rc::default();
-        let (io, scan_orders, slot) = (members[0].io.clone(), settings.clone(), Rc::clone(&scanned));
-        members[0].io.spawn(async move {
-            let found = recover::scan(&io, &scan_orders).await;
-            slot.replace(Some(found));
-        });
+        let (io, scan_orders) = (members[0].io.clone(), settings.clone());
+        let scanned = spawn(&members[0].io, async move { recover::scan(&io, &scan_orders).await });
         Process {
             settings,
             stages: Arc::new(Stages::new(wakers)),
@@ -259,13 +256,9 @@ impl Process {
             Some(Err(error)) => return self.failure = Some(error.to_string()),
             Some(Ok(found)) => found,
         };
-        for (at, (member, share)) in self.members.iter().zip(found.shares(self.settings.shards)).enumerate() {
-            let (io, settings, slot) = (member.io.clone(), self.settings.clone(), Rc::clone(&member.opening));
-            let me = ShardId(at as u16);
-            member.io.spawn(async move {
-                let opened = recover::open(&io, me, &settings, share).await;
-                slot.replace(Some(opened));
-            });
+        for (at, (member, share)) in self.members.iter_mut().zip(found.shares(self.settings.shards)).enumerate() {
+            let (io, settings, me) = (member.io.clone(), self.settings.clone(), ShardId(at as u16));
+            member.opening = spawn(&member.io, async move { recover::open(&io, me, &settings, share).await });
         }
         self.found = Some(found);
         self.wake_all();
@@ -407,6 +400,16 @@ impl Drop for Member {
     fn drop(&mut self) {
         self.io.abandon_tasks();
     }
+}
+
+pub(crate) fn spawn<T: 'static>(io: &Io, task: impl Future<Output = T> + 'static) -> Slot<T> {
+    let slot = Rc::new(RefCell::new(None));
+    let result = Rc::clone(&slot);
+    io.spawn(async move {
+        let value = task.await;
+        result.replace(Some(value));
+    });
+    slot
 }
 
 /// A transport for each shard, all at one port; `None` if the process ended meanwhile.

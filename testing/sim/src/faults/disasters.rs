@@ -8,7 +8,7 @@ use crate::faults::unlinking::files_of;
 use crate::scene::Scene;
 use engine::io::sim::SimWorld;
 use engine::log::is_log_folder;
-use protocol::batch::iter_batches;
+use protocol::batch::{BatchView, iter_batches};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ pub(crate) async fn corrupt_tails(me: &mut Actor) -> Checked {
 
     let machine = me.scene.node(victim).machine.clone();
     for last in segments(&machine).values().filter_map(|segments| segments.last()) {
-        let ends = batch_ends(&machine.read_file(last)?);
+        let ends = Vec::from_iter(placed_batches(&machine.read_file(last)?).map(|(bytes, _)| bytes.end));
         if !ends.is_empty() {
             let position = me.pick(&ends[ends.len().saturating_sub(3)..]) - 1;
             tracing::info!("byte {position} of {} is corrupt on node {victim}", last.display());
@@ -131,10 +131,9 @@ fn damage_segment(
     let machine = me.scene.node(id).machine.clone();
     let bytes = machine.read_file(path)?;
     let base: i64 = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default().parse()?;
-    let (mut batches, mut bounds) = (iter_batches(&bytes), vec![(0, base)]);
-    while let Some(Ok(batch)) = batches.next().filter(|batch| batch.as_ref().is_ok_and(|it| it.base_offset() >= base)) {
-        bounds.push((batches.position(), batch.next_offset()));
-    }
+    let batches = placed_batches(&bytes).take_while(|(_, batch)| batch.base_offset() >= base);
+    let mut bounds = vec![(0, base)];
+    bounds.extend(batches.map(|(place, batch)| (place.end as usize, batch.next_offset())));
     let count = bounds.len() - 1;
     if count == 0 {
         return Ok(None);
@@ -200,24 +199,26 @@ pub(crate) async fn blackout(me: &Actor) -> Checked {
     me.await_stop(&me.scene.ids()).await
 }
 
-/// The end position of each batch, up to the first that is invalid.
-pub(crate) fn batch_ends(bytes: &[u8]) -> Vec<u64> {
-    let (mut batches, mut ends) = (iter_batches(bytes), Vec::new());
-    while let Some(Ok(_)) = batches.next() {
-        ends.push(batches.position() as u64);
-    }
-    ends
+/// Each batch with its positions, up to the first that is invalid.
+pub(crate) fn placed_batches(bytes: &[u8]) -> impl Iterator<Item = (Range<u64>, BatchView<'_>)> {
+    iter_batches(bytes).map_while(Result::ok).scan(0_u64, |end, batch| {
+        let start = *end;
+        *end += batch.size_bytes() as u64;
+        Some((start..*end, batch))
+    })
+}
+
+/// Whether the file is a segment of one of the clients' plain topics.
+pub(crate) fn is_plain_segment(path: &Path) -> bool {
+    let folder = path.parent().and_then(|folder| folder.file_name()?.to_str()).unwrap_or_default();
+    folder.starts_with('t') && is_log_folder(folder) && path.extension().is_some_and(|kind| kind == "log")
 }
 
 /// The segment files of the clients' plain topics by partition directory, oldest first.
 pub(crate) fn segments(machine: &SimWorld) -> BTreeMap<PathBuf, Vec<PathBuf>> {
     let mut found: BTreeMap<PathBuf, Vec<PathBuf>> = BTreeMap::new();
-    for (path, _) in machine.fs_list() {
-        let directory = path.parent().unwrap_or(Path::new("")).to_owned();
-        let name = directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        if name.starts_with('t') && is_log_folder(name) && path.extension().is_some_and(|kind| kind == "log") {
-            found.entry(directory).or_default().push(path);
-        }
+    for (path, _) in machine.fs_list().into_iter().filter(|(path, _)| is_plain_segment(path)) {
+        found.entry(path.parent().unwrap_or(Path::new("")).to_owned()).or_default().push(path);
     }
     found.values_mut().for_each(|segments| segments.sort());
     found

@@ -4,18 +4,15 @@
 
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
-use crate::clients::consumer;
 use crate::clients::router::Router;
-use crate::faults::disasters::blackout;
+use crate::clients::{consumer, operator};
+use crate::faults::disasters::{blackout, placed_batches};
 use crate::faults::unlinking::files_of;
 use crate::scene::Scene;
 use broker::PartitionKey;
 use broker::metadata::{MetadataImage, PartitionImage};
 use protocol::batch::layout::MAGIC;
 use protocol::batch::{BatchView, iter_batches};
-use protocol::messages::alter_partition_reassignments::{
-    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
-};
 use protocol::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -149,8 +146,8 @@ pub(crate) async fn damage_last_copy(me: &mut Actor) -> Checked {
 /// A partition that keeps all its records until they are deleted by request, and its replicas.
 fn plain_partition(scene: &Scene) -> Option<(PartitionKey, Vec<i32>)> {
     let key = scene.partitions().into_iter().find(|key| {
-        let mut truth = scene.truth.borrow_mut();
-        !truth.log(*key).compacts && truth.log(*key).deletable < i64::MAX
+        let log = scene.log(*key);
+        !log.compacts && log.deletable < i64::MAX
     })?;
     Some((key, state(scene, key).ok()?.replicas))
 }
@@ -210,9 +207,8 @@ async fn elect_unclean(me: &mut Actor, key: PartitionKey) -> Checked {
 }
 
 async fn reassign(me: &mut Actor, key: PartitionKey, target: &[i32]) -> Checked {
-    let partitions = vec![ReassignablePartition { partition_index: key.index, replicas: Some(target.to_vec()) }];
-    let topics = vec![ReassignableTopic { name: topic_name(&me.scene, key)?.into(), partitions }];
-    let request = AlterPartitionReassignmentsRequest { timeout_ms: 2_000, topics, ..Default::default() };
+    let topic = topic_name(&me.scene, key)?;
+    let request = operator::reassignment(&topic, key.index, Some(target.to_vec()));
     let deadline = me.now().plus_millis(PATIENCE_MS);
     while state(&me.scene, key)?.replicas != target {
         ensure!(me.now() < deadline, "stuck: {:?} does not move to {target:?}", state(&me.scene, key)?);
@@ -237,12 +233,9 @@ fn find_batches(
 ) -> Checked<Vec<(PathBuf, Range<u64>, i64)>> {
     let mut found = Vec::new();
     for path in files(scene, id, key) {
-        let (bytes, mut position) = (scene.node(id).machine.read_file(&path)?, 0);
-        for batch in iter_batches(&bytes).map_while(Result::ok) {
-            let end = position + batch.size_bytes() as u64;
-            found.extend(is_wanted(&batch).then(|| (path.clone(), position..end, batch.base_offset())));
-            position = end;
-        }
+        let bytes = scene.node(id).machine.read_file(&path)?;
+        let wanted = placed_batches(&bytes).filter(|(_, batch)| is_wanted(batch));
+        found.extend(wanted.map(|(place, batch)| (path.clone(), place, batch.base_offset())));
     }
     Ok(found)
 }

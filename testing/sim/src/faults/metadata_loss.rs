@@ -5,18 +5,15 @@
 
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
-use crate::cluster::process::DATA;
-use crate::faults::disasters::{batch_ends, blackout};
+use crate::cluster::process::{DATA, spawn};
+use crate::faults::disasters::{blackout, placed_batches};
 use engine::io::sim::{End, SimWorld};
 use engine::shard::Io;
 use node::cluster::lost_quorum::Survivor;
 use node::cluster::quorum_log::Merged;
 use node::metadata_log::FOLDER;
-use protocol::batch::iter_batches;
 use raft::{Endpoints, KRAFT_VERSIONS, ReplicaKey, Voter};
-use std::cell::Cell;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 
 #[derive(Clone, Copy, Debug)]
 enum Damage {
@@ -102,11 +99,11 @@ pub(crate) async fn damage_all_logs(me: &mut Actor) -> Checked {
 
 /// A cleanup job removes the metadata log's segments, or all its files, on every node at once. They must be back before a power cut.
 pub(crate) async fn delete_while_running(me: &mut Actor) -> Checked {
-    let (dir, takes_all) = (Path::new(DATA[0]).join(FOLDER), me.rng.coin());
+    let takes_all = me.rng.coin();
     let machines: Vec<SimWorld> = me.scene.nodes.borrow().iter().map(|node| node.machine.clone()).collect();
     for _ in 0..me.pick(&[1, 2]) {
         for machine in &machines {
-            for (path, _) in machine.fs_list().into_iter().filter(|(path, _)| path.starts_with(&dir)) {
+            for (path, _) in log_files(machine) {
                 let kind = path.extension().unwrap_or_default();
                 if kind == "log" || (takes_all && (kind == "checkpoint" || path.ends_with("quorum-state"))) {
                     machine.remove_file(&path)?;
@@ -121,16 +118,20 @@ pub(crate) async fn delete_while_running(me: &mut Actor) -> Checked {
     await_registrations(me).await
 }
 
+/// The files in the metadata log's directory, with their sizes.
+fn log_files(machine: &SimWorld) -> Vec<(PathBuf, u64)> {
+    let dir = Path::new(DATA[0]).join(FOLDER);
+    machine.fs_list().into_iter().filter(|(path, _)| path.starts_with(&dir)).collect()
+}
+
 /// The file, end position and bytes of each batch in a stopped node's metadata log.
 fn batches(machine: &SimWorld) -> Checked<Vec<(PathBuf, u64, Vec<u8>)>> {
-    let (dir, mut found) = (Path::new(DATA[0]).join(FOLDER), Vec::new());
-    for (path, _) in machine.fs_list() {
-        if path.starts_with(&dir) && path.extension().is_some_and(|kind| kind == "log") {
-            let (bytes, mut end) = (machine.read_file(&path)?, 0);
-            for batch in iter_batches(&bytes).map_while(Result::ok) {
-                end += batch.size_bytes() as u64;
-                found.push((path.clone(), end, batch.bytes().to_vec()));
-            }
+    let mut found = Vec::new();
+    for (path, _) in log_files(machine) {
+        if path.extension().is_some_and(|kind| kind == "log") {
+            let bytes = machine.read_file(&path)?;
+            let placed = placed_batches(&bytes);
+            found.extend(placed.map(|(place, batch)| (path.clone(), place.end, batch.bytes().to_vec())));
         }
     }
     Ok(found)
@@ -203,9 +204,9 @@ async fn run_command(
     command: impl AsyncFnOnce(Io) -> std::io::Result<()> + 'static,
 ) -> Checked<bool> {
     let driver = machine.driver();
-    let (number, io, outcome) = (driver.number(), Io::new(Box::new(driver)), Rc::new(Cell::new(None)));
-    let (task_io, slot) = (io.clone(), Rc::clone(&outcome));
-    io.spawn(async move { slot.set(Some(command(task_io).await)) });
+    let (number, io) = (driver.number(), Io::new(Box::new(driver)));
+    let task_io = io.clone();
+    let outcome = spawn(&io, async move { command(task_io).await });
     while machine.is_alive(number) && io.tasks_running() > 0 {
         io.turn(&mut Vec::new());
         me.sleep(1).await;
@@ -219,9 +220,7 @@ async fn run_command(
 
 fn damage(me: &mut Actor, machine: &SimWorld) -> Checked {
     use Damage::*;
-    let dir = Path::new(DATA[0]).join(FOLDER);
-    let files: Vec<(PathBuf, u64)> =
-        machine.fs_list().into_iter().filter(|(path, size)| path.starts_with(&dir) && *size > 0).collect();
+    let files = Vec::from_iter(log_files(machine).into_iter().filter(|(_, size)| *size > 0));
     let (damage, (path, size_bytes)) =
         (me.pick(&[CorruptTail, CorruptFile, MissingFile, MissingDirectory]), me.pick(&files));
     tracing::info!("{damage:?} in the metadata log of {}, by choice {}", machine.address(), path.display());
@@ -230,7 +229,8 @@ fn damage(me: &mut Actor, machine: &SimWorld) -> Checked {
         CorruptTail => {
             let last = files.iter().rfind(|(path, _)| path.extension().is_some_and(|kind| kind == "log"));
             let path = last.map_or(&path, |(path, _)| path);
-            let ends = [vec![1], batch_ends(&machine.read_file(path)?)].concat();
+            let mut ends = vec![1_u64];
+            ends.extend(placed_batches(&machine.read_file(path)?).map(|(bytes, _)| bytes.end));
             machine.flip_bit(path, me.pick(&ends[ends.len().saturating_sub(3)..]) - 1, 0)?;
         }
         CorruptFile => machine.flip_bit(path, me.rng.below(size_bytes), me.rng.below(8) as u8)?,

@@ -5,7 +5,7 @@
 
 use super::limits::TURNS_MAX;
 use super::run::{Finding, Summary};
-use super::shard::{Found, Shard};
+use super::shard::{Found, Shard, end_process};
 use super::violation::Violation;
 use crate::checks::Checked;
 use broker::partition::lifecycle::recover_producers;
@@ -13,7 +13,7 @@ use broker::partition::producers::Producers;
 use broker::partition::snapshot;
 use broker::partition::transactions::Transactions;
 use engine::io::sim::{Rng, SimWorld};
-use engine::log::{Append, CompactionTerms, LogConfig, LogEvent, LogId, LogLimits, Read, ReadError, base64_url};
+use engine::log::{Append, CompactionTerms, LogConfig, LogEvent, LogId, LogLimits, ReadError, base64_url};
 use engine::mem::Slice;
 use protocol::batch::message_set::{Down, DownRules, First, Magic, down};
 use protocol::batch::{BatchBuilder, BatchView, ControlRecord, Limits, iter_batches, patch};
@@ -204,8 +204,7 @@ impl Run {
             drop(Shard::boot(&self.world, self.limits.clone(), 1, turns)?);
             self.crash();
         }
-        let booted = Shard::boot(&self.world, self.limits.clone(), 1, TURNS_MAX)?;
-        let Some((mut shard, found)) = booted else { return Err(Violation::Stuck("recovery".to_owned())) };
+        let (mut shard, found) = Shard::boot_fully(&self.world, &self.limits, 1)?;
         let Some(Found { recovered, log, .. }) = found.into_iter().find(|found| found.name == NAME) else {
             return Err(Violation::LogLost { log: NAME.to_owned(), durable: 0 });
         };
@@ -250,7 +249,7 @@ impl Run {
 
     fn crash(&mut self) {
         self.summary.crashes += 1;
-        if self.rng.coin() { self.world.crash() } else { self.world.kill() }
+        end_process(&self.world, self.rng.coin());
     }
 
     /// Appends a record and waits until it is durable.
@@ -308,10 +307,7 @@ impl Run {
         let newest: BTreeMap<&Vec<u8>, i64> = self.committed.iter().map(|(offset, (key, _))| (key, *offset)).collect();
         let must_be = |offset: &&i64, key: &Vec<u8>| !self.config.compact_policy || newest.get(key) == Some(*offset);
         let mut wanted = self.committed.range(from..).filter(|(offset, (key, _))| must_be(offset, key));
-        match wanted.find(|(offset, _)| !read.contains_key(*offset)) {
-            Some((offset, _)) => Err(changed(*offset)),
-            None => Ok(()),
-        }
+        wanted.find(|(offset, _)| !read.contains_key(*offset)).map_or(Ok(()), |(offset, _)| Err(changed(*offset)))
     }
 }
 
@@ -345,13 +341,7 @@ fn fetch(
     from: i64,
     most: usize,
 ) -> Result<Result<Vec<Slice>, ReadError>, Violation> {
-    let plan = match shard.set().read(id, from, most, i64::MAX, true) {
-        Read::Bytes(slices) => return Ok(Ok(slices)),
-        Read::End | Read::OutOfRange => return Ok(Ok(Vec::new())),
-        Read::Disk(plan) => plan,
-    };
-    let task = shard.set().read_disk(plan);
-    let slot = shard.start(task);
+    let slot = shard.read(id, from, most);
     for _ in 0..TURNS_MAX {
         if let Some(read) = slot.take() {
             return Ok(read);

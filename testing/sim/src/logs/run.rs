@@ -7,15 +7,14 @@ pub(crate) mod scripts;
 use super::batches::batch;
 use super::limits::{LOGS_MAX, READ_BYTES_MAX, RECOVERY_TURNS_MAX, TURNS_MAX};
 use super::model::{Ended, Model};
-use super::shard::{DATA, Found, Shard};
+use super::shard::{Found, Shard, end_process};
 use super::step::{Step, log_config, log_limits};
 use super::violation::Violation;
+use crate::cluster::process::{DATA, Slot, spawn};
 use engine::io::sim::{Rng, SimWorld};
-use engine::log::{AppendError, LogConfig, LogEvent, LogId, LogLimits, LogName, LogOffsets, Read, ReadError};
-use std::cell::RefCell;
+use engine::log::{AppendError, LogConfig, LogEvent, LogId, LogLimits, LogName, LogOffsets, ReadError};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 use std::time::Duration;
 
 /// What a run without a violation did.
@@ -156,22 +155,8 @@ impl Run {
         if folders > 1 && moves.coin() {
             limits.relocate_bytes_per_s = 1 << (12 + moves.below(10));
         }
-        let (logs, ids) = (BTreeMap::new(), BTreeMap::new());
-        let (shard, epoch, serial, summary) = (None, 0, 0, Summary::default());
-        Ok(Run {
-            world,
-            rng,
-            moves,
-            folders,
-            limits,
-            shard,
-            logs,
-            ids,
-            nameless: BTreeMap::new(),
-            epoch,
-            serial,
-            summary,
-        })
+        let (shard, logs, ids, nameless, summary) = Default::default();
+        Ok(Run { world, rng, moves, folders, limits, shard, logs, ids, nameless, epoch: 0, serial: 0, summary })
     }
 
     fn step(&mut self, tell: &mut dyn FnMut(&str)) -> Result<(), Violation> {
@@ -223,7 +208,7 @@ impl Run {
     }
 
     /// Turns until the slot is filled.
-    fn until<T>(&mut self, what: &str, slot: &Rc<RefCell<Option<T>>>) -> Result<T, Violation> {
+    fn until<T>(&mut self, what: &str, slot: &Slot<T>) -> Result<T, Violation> {
         for _ in 0..TURNS_MAX {
             if let Some(value) = slot.take() {
                 return Ok(value);
@@ -316,12 +301,9 @@ impl Run {
         if self.folders == 1 || self.moves.below(12) > 0 {
             return Ok(());
         }
-        let usable = |model: &Model| !model.deleting;
-        let names: Vec<String> =
-            self.logs.iter().filter(|(_, model)| usable(model)).map(|(name, _)| name.clone()).collect();
-        let Some(name) = names.get(self.moves.below(names.len().max(1) as u64) as usize).cloned() else {
-            return Ok(());
-        };
+        let names: Vec<&String> = self.logs.iter().filter(|(_, model)| !model.deleting).map(|(name, _)| name).collect();
+        let at = self.moves.below(names.len().max(1) as u64) as usize;
+        let Some(name) = names.get(at).copied().cloned() else { return Ok(()) };
         let (to, id) = (self.folder(), self.ids[&name]);
         let moved = self.shard().set().relocate(id, to);
         moved.map_err(|error| Violation::OutOfService { log: name, reason: error.to_string() })?;
@@ -373,17 +355,10 @@ impl Run {
 
     /// Reads and compares; returns the offset behind it, `None` when the log's start went past `from` meanwhile.
     fn read(&mut self, name: &str, id: LogId, from: i64, max_bytes: usize) -> Result<Option<i64>, Violation> {
-        let slices = match self.shard().set().read(id, from, max_bytes, i64::MAX, true) {
-            Read::Bytes(slices) => slices,
-            Read::Disk(plan) => {
-                let task = self.shard().set().read_disk(plan);
-                let slot = self.shard().start(task);
-                match self.until("a read", &slot)? {
-                    Err(ReadError::Gone) => return Ok(None),
-                    answer => answer.map_err(|error| self.model(name).read_error(from, &error))?,
-                }
-            }
-            Read::End | Read::OutOfRange => Vec::new(),
+        let slot = self.shard().read(id, from, max_bytes);
+        let slices = match self.until("a read", &slot)? {
+            Err(ReadError::Gone) => return Ok(None),
+            answer => answer.map_err(|error| self.model(name).read_error(from, &error))?,
         };
         if slices.is_empty() && self.shard().set().offsets(id).start > from {
             return Ok(None);
@@ -409,7 +384,7 @@ impl Run {
         let timestamp = self.shard().io.wall().0 - self.rng.below(5_000) as i64;
         let start = self.shard().set().offsets(id).start;
         let task = self.shard().set().lookup_time(id, timestamp);
-        let slot = self.shard().start(task);
+        let slot = spawn(&self.shard().io, task);
         let hit = match self.until("a search", &slot)? {
             Err(ReadError::Gone) => return Ok(()),
             hit => hit.map_err(|error| self.model(&name).read_error(start, &error))?,
@@ -451,9 +426,7 @@ impl Run {
     }
 
     fn wait(&mut self, ms: u64) -> Result<(), Violation> {
-        let io = self.shard().io.clone();
-        let until = io.now().plus_millis(ms);
-        let slot = self.shard().start(async move { io.sleep_until(until).await });
+        let slot = self.shard().timer(ms);
         self.until("a timer", &slot)
     }
 
@@ -461,19 +434,13 @@ impl Run {
         self.summary.stops += 1;
         self.shard.take().map_or(Ok(()), Shard::stop)?;
         self.logs.values_mut().filter(|model| !model.deleting).for_each(Model::was_stopped);
-        if then_power_fails {
-            self.world.crash();
-        } else {
-            self.world.kill();
-        }
+        end_process(&self.world, then_power_fails);
         self.boot(Ended::Cleanly)
     }
 
     fn crash(&mut self, power_fails: bool) -> Result<(), Violation> {
         self.end_life(power_fails);
-        let mut turns = self.rng.below(3);
-        while turns > 0 {
-            turns -= 1;
+        for _ in 0..self.rng.below(3) {
             let most = 1 + self.rng.below(RECOVERY_TURNS_MAX) as usize;
             if let Some(booted) = Shard::boot(&self.world, self.limits.clone(), self.folders, most)? {
                 return self.adopt(booted, Ended::Crashed);
@@ -486,19 +453,13 @@ impl Run {
 
     fn end_life(&mut self, power_fails: bool) {
         self.summary.crashes += 1;
-        if power_fails {
-            self.world.crash();
-        } else {
-            self.world.kill();
-        }
+        end_process(&self.world, power_fails);
         self.shard = None;
     }
 
     fn boot(&mut self, ended: Ended) -> Result<(), Violation> {
-        match Shard::boot(&self.world, self.limits.clone(), self.folders, TURNS_MAX)? {
-            Some(booted) => self.adopt(booted, ended),
-            None => Err(Violation::Stuck("recovery".to_owned())),
-        }
+        let booted = Shard::boot_fully(&self.world, &self.limits, self.folders)?;
+        self.adopt(booted, ended)
     }
 
     /// Holds everything that came back against the models, and goes on with it.

@@ -3,16 +3,17 @@
 use super::limits::{SHUTDOWN_MS, TURNS_MAX};
 use super::model::Recovered;
 use super::violation::Violation;
+use crate::cluster::process::{DATA, Slot, spawn};
 use engine::io::sim::SimWorld;
-use engine::log::{LogLimits, LogSet, RecoveredLog, ShardDir, ShutdownError, recover, scan_data_dir, settle_moves};
+use engine::log::{
+    LogId, LogLimits, LogSet, Read, ReadError, RecoveredLog, ShardDir, ShutdownError, recover, scan_data_dir,
+    settle_moves,
+};
+use engine::mem::Slice;
 use engine::shard::Io;
 use std::cell::RefCell;
-use std::future::Future;
 use std::path::Path;
 use std::rc::Rc;
-
-/// The data folders; most worlds have the first only.
-pub(crate) const DATA: [&str; 3] = ["/data", "/data2", "/data3"];
 
 /// A running shard. Dropping it is a process that ends without a word.
 pub(crate) struct Shard {
@@ -47,6 +48,15 @@ impl Shard {
         Ok(Some((Shard { io, set }, logs.into_iter().map(Found::new).collect())))
     }
 
+    /// As [`Shard::boot`], for a start that is not cut off.
+    pub(crate) fn boot_fully(
+        world: &SimWorld,
+        limits: &LogLimits,
+        folders: usize,
+    ) -> Result<(Shard, Vec<Found>), Violation> {
+        Shard::boot(world, limits.clone(), folders, TURNS_MAX)?.ok_or_else(|| Violation::Stuck("recovery".to_owned()))
+    }
+
     #[expect(clippy::expect_used, reason = "only stop takes the set, and it takes the shard too")]
     pub(crate) fn set(&mut self) -> &mut LogSet {
         self.set.as_mut().expect("a shard that runs has its set")
@@ -63,9 +73,22 @@ impl Shard {
         self.io.park(deadline);
     }
 
-    /// Starts a task, and returns where its value will be.
-    pub(crate) fn start<T: 'static>(&self, task: impl Future<Output = T> + 'static) -> Rc<RefCell<Option<T>>> {
-        start(&self.io, task)
+    /// Starts a read. Unless it needs the disk, the slot is filled at once.
+    pub(crate) fn read(&mut self, id: LogId, from: i64, max_bytes: usize) -> Slot<Result<Vec<Slice>, ReadError>> {
+        let slices = match self.set().read(id, from, max_bytes, i64::MAX, true) {
+            Read::Bytes(slices) => slices,
+            Read::End | Read::OutOfRange => Vec::new(),
+            Read::Disk(plan) => {
+                let task = self.set().read_disk(plan);
+                return spawn(&self.io, task);
+            }
+        };
+        Rc::new(RefCell::new(Some(Ok(slices))))
+    }
+
+    pub(crate) fn timer(&self, ms: u64) -> Slot<()> {
+        let (io, until) = (self.io.clone(), self.io.now().plus_millis(ms));
+        spawn(&self.io, async move { io.sleep_until(until).await })
     }
 
     /// Stops cleanly.
@@ -110,18 +133,13 @@ async fn open(io: Io, folders: &[&str]) -> Result<(Vec<ShardDir>, Vec<RecoveredL
     Ok((dirs, logs))
 }
 
-fn start<T: 'static>(io: &Io, task: impl Future<Output = T> + 'static) -> Rc<RefCell<Option<T>>> {
-    let slot = Rc::new(RefCell::new(None));
-    let result = Rc::clone(&slot);
-    io.spawn(async move {
-        let value = task.await;
-        slot.replace(Some(value));
-    });
-    result
+/// Ends the shard's process by a power cut or a kill.
+pub(crate) fn end_process(world: &SimWorld, power_fails: bool) {
+    if power_fails { world.crash() } else { world.kill() }
 }
 
 fn block_on<T: 'static>(io: &Io, turns: usize, task: impl Future<Output = T> + 'static) -> Option<T> {
-    let result = start(io, task);
+    let result = spawn(io, task);
     let mut dones = Vec::new();
     for _ in 0..turns.min(TURNS_MAX) {
         io.turn(&mut dones);

@@ -5,11 +5,12 @@ use super::batches::batch;
 use super::limits::TURNS_MAX;
 use super::model::{Ended, Model};
 use super::run::{Finding, Summary};
-use super::shard::{DATA, Found, Shard};
+use super::shard::{Found, Shard, end_process};
 use super::step::{log_config, log_limits};
 use super::violation::Violation;
+use crate::cluster::process::DATA;
 use engine::io::sim::{OpKind, Rng, SimWorld};
-use engine::log::{AppendError, LogEvent, LogId, LogLimits, LogName, LogOffsets, Read, ReadError};
+use engine::log::{AppendError, LogEvent, LogId, LogLimits, LogName, LogOffsets, ReadError};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -67,7 +68,7 @@ fn live(seed: u64, tell: &mut dyn FnMut(&str)) -> Result<Summary, Violation> {
     let mut rng = Rng::new(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ 2);
     // A few bytes of the tails' memory at a time, and segments that end often.
     let limits = LogLimits { idle_ms: 50 + rng.below(2_000), ..log_limits(&mut rng) };
-    let (shard, _) = boot(&world, &limits)?;
+    let (shard, _) = Shard::boot_fully(&world, &limits, 1)?;
     let (logs, unflushed, summary) = (BTreeMap::new(), BTreeMap::new(), Summary::default());
     if rng.below(3) == 0 {
         world.faults(|faults| faults.is_without_allocate = true);
@@ -93,11 +94,6 @@ fn live(seed: u64, tell: &mut dyn FnMut(&str)) -> Result<Summary, Violation> {
         run.restart()?;
     }
     Ok(Summary { time: Duration::from_nanos(run.world.now().0), trace: run.world.trace(), ..run.summary })
-}
-
-fn boot(world: &SimWorld, limits: &LogLimits) -> Result<(Shard, Vec<Found>), Violation> {
-    let booted = Shard::boot(world, limits.clone(), 1, TURNS_MAX)?;
-    booted.ok_or_else(|| Violation::Stuck("recovery".to_owned()))
 }
 
 impl World {
@@ -143,9 +139,7 @@ impl World {
 
     /// Lets `ms` pass, and learns what happens meanwhile.
     fn pass(&mut self, ms: u64) -> Result<(), Violation> {
-        let until = self.shard.io.now().plus_millis(ms);
-        let io = self.shard.io.clone();
-        let slot = self.shard.start(async move { io.sleep_until(until).await });
+        let slot = self.shard.timer(ms);
         for _ in 0..TURNS_MAX {
             self.turn()?;
             if slot.borrow().is_some() {
@@ -250,15 +244,11 @@ impl World {
     fn restart(&mut self) -> Result<(), Violation> {
         self.world.faults(|faults| faults.end_all());
         // What a failed flush covered is gone already.
-        if self.rng.coin() {
-            self.world.crash()
-        } else {
-            self.world.kill()
-        }
+        end_process(&self.world, self.rng.coin());
         self.world.take_unflushed();
         self.summary.crashes += 1;
         self.epoch += 1;
-        let (shard, found) = boot(&self.world, &self.limits)?;
+        let (shard, found) = Shard::boot_fully(&self.world, &self.limits, 1)?;
         self.shard = shard;
         self.unflushed.clear();
         let mut models: BTreeMap<String, Model> =
@@ -285,24 +275,17 @@ impl World {
         let LogOffsets { start, end, .. } = self.shard.set().offsets(id);
         let mut at = start;
         while at < end {
-            let slices = match self.shard.set().read(id, at, 40_000, i64::MAX, true) {
-                Read::Bytes(slices) => slices,
-                Read::Disk(plan) => {
-                    let task = self.shard.set().read_disk(plan);
-                    let slot = self.shard.start(task);
-                    while slot.borrow().is_none() {
-                        self.turn()?;
-                    }
-                    let read = slot.take().unwrap_or(Err(ReadError::Gone));
-                    // Retention took it meanwhile.
-                    if matches!(read, Err(ReadError::Gone)) {
-                        at = at.max(self.shard.set().offsets(id).start);
-                        continue;
-                    }
-                    read.map_err(|error| self.logs[&id].read_error(at, &error))?
-                }
-                Read::End | Read::OutOfRange => Vec::new(),
-            };
+            let slot = self.shard.read(id, at, 40_000);
+            while slot.borrow().is_none() {
+                self.turn()?;
+            }
+            let read = slot.take().unwrap_or(Err(ReadError::Gone));
+            // Retention took it meanwhile.
+            if matches!(read, Err(ReadError::Gone)) {
+                at = at.max(self.shard.set().offsets(id).start);
+                continue;
+            }
+            let slices = read.map_err(|error| self.logs[&id].read_error(at, &error))?;
             if slices.is_empty() && self.shard.set().offsets(id).start > at {
                 at = self.shard.set().offsets(id).start;
                 continue;

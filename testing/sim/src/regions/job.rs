@@ -1,7 +1,7 @@
 //! An exactly-once job in the primary, and an auditor of its follower. The job commits the position of its output as the metadata of
 //! a group offset, in the same transaction. Whenever the follower has that offset, it must have the output and its commit marker.
 
-use super::{PARTITIONS, Shared, TOPIC, WHO, find_coordinator, leader};
+use super::{PARTITIONS, Shared, TOPIC, WHO, find_coordinator, leader, send};
 use crate::actor::Actor;
 use crate::checks::{Checked, ensure};
 use protocol::batch::BatchBuilder;
@@ -38,7 +38,9 @@ pub(super) async fn audit(mut me: Actor, shared: Rc<Shared>) -> Checked {
 async fn transact(me: &mut Actor, side: usize) -> Checked {
     let (id, index) = (IDS[side], me.rng.below(PARTITIONS as u64) as i32);
     let nodes = (find_coordinator(me, side, id, 0).await?, find_coordinator(me, side, id, 1).await?);
-    let ((Some(groups), Some(to)), Some(leader)) = (nodes, leader(&me.scene, side, index)) else { return Ok(()) };
+    let ((Some(groups), Some(to)), Some(leader)) = (nodes, leader(&me.scene, side, (TOPIC, index))) else {
+        return Ok(());
+    };
     let Some(answer) = me.ask(to, 2, &requests::init_producer_id(id, 5_000)).await? else { return Ok(()) };
     let producer = answer.read::<InitProducerIdRequest<'_>>(WHO)?;
     let (0, producer_id, producer_epoch) = (producer.error_code, producer.producer_id, producer.producer_epoch) else {
@@ -50,19 +52,13 @@ async fn transact(me: &mut Actor, side: usize) -> Checked {
     me.ask(to, 3, &producer.add_partitions(&[(TOPIC, &[index])])).await?;
     me.ask(to, 3, &producer.add_offsets(id)).await?;
 
-    let mut builder = BatchBuilder::new().producer(producer_id, producer_epoch, 0).transactional();
-    builder.append(me.scene.world.wall_ms(), None, Some(b"output"), &[]);
-    let batch = builder.build();
-    let produce = requests::produce(TOPIC, index, &batch);
-    let produce = ProduceRequest { transactional_id: Some(id.into()), timeout_ms: 2_000, ..produce };
-    let Some(answer) = me.ask(leader, 9, &produce).await? else { return Ok(()) };
-    let output = &answer.read::<ProduceRequest<'_>>(WHO)?.responses[0].partition_responses[0];
-    if output.error_code != 0 {
-        return Ok(());
-    }
+    let builder = BatchBuilder::new().producer(producer_id, producer_epoch, 0).transactional();
+    let batch = me.scene.batch(builder, None, Some(b"output"));
+    let produce = ProduceRequest { transactional_id: Some(id.into()), ..requests::produce(TOPIC, index, &batch) };
+    let Some(output) = send(me, leader, 9, produce).await? else { return Ok(()) };
 
     let mut commit = producer.commit_offset(id, TOPIC, 0, 0);
-    commit.topics[0].partitions[0].committed_metadata = Some(format!("{index} {}", output.base_offset).into());
+    commit.topics[0].partitions[0].committed_metadata = Some(format!("{index} {output}").into());
     me.ask(groups, 3, &commit).await?;
     me.sleep_about(100).await;
     let committed = me.rng.below(5) > 0;
@@ -78,7 +74,7 @@ async fn check(me: &mut Actor, group: &str, side: usize) -> Checked {
     });
     let Some((partition_index, output)) = position else { return Ok(()) };
 
-    let Some(to) = leader(&me.scene, side, partition_index) else { return Ok(()) };
+    let Some(to) = leader(&me.scene, side, (TOPIC, partition_index)) else { return Ok(()) };
     let request = ListOffsetsRequest { isolation_level: 1, ..requests::list_offsets(TOPIC, partition_index, -1) };
     let Some(answer) = me.ask(to, 7, &request).await? else { return Ok(()) };
     let stable = &answer.read::<ListOffsetsRequest<'_>>(WHO)?.topics[0].partitions[0];

@@ -5,9 +5,10 @@
 //! 0 ─ a ─► 2 and 3        1 ─ b ─► 2 and 3        2 ─ c ─► 4 and 5
 //! ```
 
-use super::{Shared, WHO, find_coordinator, image};
+use super::{Shared, WHO, find_coordinator, image, leader, send};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
+use crate::clients::offsets::fetch_one;
 use protocol::batch::{BatchBuilder, Limits, Marker, iter_batches};
 use protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, FetchRequest, InitProducerIdRequest,
@@ -193,10 +194,6 @@ impl Session {
     }
 }
 
-fn leader(me: &Actor, side: usize, (topic, index): (&str, i32)) -> Option<i32> {
-    Some(image(&me.scene, side)?.topic(topic)?.partition(index)?.leader).filter(|id| *id >= 0)
-}
-
 async fn produce(
     me: &mut Actor,
     side: usize,
@@ -204,17 +201,14 @@ async fn produce(
     session: Option<&Session>,
     value: &str,
 ) -> Checked<bool> {
-    let (Some(to), id) = (leader(me, side, at), session.map(|it| it.job.id)) else { return Ok(false) };
-    let mut builder = session.map_or_else(BatchBuilder::new, |it| {
+    let (Some(to), id) = (leader(&me.scene, side, at), session.map(|it| it.job.id)) else { return Ok(false) };
+    let builder = session.map_or_else(BatchBuilder::new, |it| {
         BatchBuilder::new().producer(it.producer.0, it.producer.1, it.sequence).transactional()
     });
-    builder.append(me.scene.world.wall_ms(), id.map(str::as_bytes), Some(value.as_bytes()), &[]);
-    let batch = builder.build();
-    let request = requests::produce(at.0, at.1, &batch);
-    let request = ProduceRequest { transactional_id: id.map(Into::into), timeout_ms: 2_000, ..request };
+    let batch = me.scene.batch(builder, id.map(str::as_bytes), Some(value.as_bytes()));
+    let request = ProduceRequest { transactional_id: id.map(Into::into), ..requests::produce(at.0, at.1, &batch) };
     let version = if session.is_some_and(|it| it.bumps) { 12 } else { 9 };
-    let Some(answer) = me.ask(to, version, &request).await? else { return Ok(false) };
-    Ok(answer.read::<ProduceRequest<'_>>(WHO)?.responses[0].partition_responses[0].error_code == 0)
+    Ok(send(me, to, version, request).await?.is_some())
 }
 
 /// The job's stable offset, or 0.
@@ -224,10 +218,7 @@ async fn position(me: &mut Actor, side: usize, job: Job) -> Checked<Option<i64>>
     let home = image(&me.scene, side)
         .and_then(|image| Some(broker::metadata::Coordinated::Groups.home(&image, job.id)?.leader));
     let request = OffsetFetchRequest { require_stable: true, ..requests::offset_fetch(job.id, STREAM, job.input) };
-    let Some(answer) = me.ask(to, 7, &request).await?.filter(|_| home == Some(to)) else { return Ok(None) };
-    let response = answer.read::<OffsetFetchRequest<'_>>(WHO)?;
-    let found = response.topics.first().and_then(|topic| topic.partitions.first());
-    Ok(found.filter(|it| response.error_code == 0 && it.error_code == 0).map(|it| it.committed_offset.max(0)))
+    Ok(fetch_one(me, to, &request, WHO).await?.filter(|_| home == Some(to)).map(|offset| offset.max(0)))
 }
 
 /// `None` after an error, or while a transaction is open.
@@ -251,7 +242,7 @@ async fn read(
     at: (&str, i32),
     mut offset: i64,
 ) -> Checked<Option<(Vec<Record>, i64, i64)>> {
-    let Some(to) = leader(me, side, at) else { return Ok(None) };
+    let Some(to) = leader(&me.scene, side, at) else { return Ok(None) };
     let partition_max_bytes = me.pick(&[1 << 10, 1 << 20]);
     let request =
         FetchRequest { isolation_level: 1, ..requests::fetch_many([(at.0, at.1, offset)], partition_max_bytes) };

@@ -1,6 +1,6 @@
 //! Partitions without traffic, which fetches and reviews skip, and the shards that own partitions. Seeds keep their few partitions busy.
 
-use super::steps::{create, play, produce, state, until_exactly};
+use super::steps::{create, play, produce, rejoin, state, until_exactly};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use crate::scene::Scene;
@@ -107,8 +107,7 @@ fn a_lost_log_that_only_a_marker_names_is_opened_by_the_shard_that_recovered_it(
         let marker = format!("/data/.ringlog/new-segment-{:032x}-1-0", u128::from_be_bytes(topic.0));
         me.scene.node(1).machine.write_file(marker, b"")?;
         me.scene.node(1).setup.shards = 2;
-        me.start(&[1]);
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        rejoin(&me, 1).await?;
 
         let owner = me.scene.node(1).image().ok_or("no image")?.owner(topic, 1, 2);
         ensure!(owner == shard_of(topic, 1, 2), "the partition has moved to {owner:?}");

@@ -1,7 +1,7 @@
 //! Scripted repairs of a compacted partition whose replicas have compacted differently: node 1 leads and compacts, node 2 never
 //! compacts. Without these rules a deleted key would come back, or the only intact copy of a record would leave service.
 
-use super::steps::{create, play, produce};
+use super::steps::{COMPACTED, create, play, produce};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use crate::faults::unlinking::{base_of, delete_active_segments, files_of};
@@ -61,8 +61,7 @@ fn a_replica_whose_active_segment_is_deleted_is_restored() {
 }
 
 async fn fill(me: &mut Actor, replicas: &[i32]) -> Checked {
-    let configs = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01"), ("delete.retention.ms", "1")];
-    create(me, replicas, &configs).await?;
+    create(me, replicas, &COMPACTED).await?;
     for offset in 0..END {
         let key = if offset == TOMBSTONE { 0 } else { offset.min(UNIQUE_END) };
         produce(me, offset, key as u8, (offset != TOMBSTONE).then_some(&[7; 900][..])).await?;

@@ -1,8 +1,9 @@
 //! Scripted faults that need exact timing or an operator's steps, which seeds seldom draw. Node 1 leads partition `t0-0`.
 
-use super::steps::{create, play, play_with, produce, replica, state, until_exactly};
+use super::steps::{create, play, play_with, produce, rejoin, replica, state, until_exactly};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
+use crate::clients::operator::reassignment;
 use crate::faults::disasters::blackout;
 use crate::faults::sickness::{Sickness, switch, write_everywhere};
 use crate::faults::unlinking::files_of;
@@ -10,9 +11,6 @@ use crate::scene::Scene;
 use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 use protocol::messages::ElectLeadersRequest;
-use protocol::messages::alter_partition_reassignments::{
-    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
-};
 use protocol::messages::create_topics::CreateTopicsRequest;
 use protocol::messages::fetch::FetchRequest;
 use protocol::messages::produce::ProduceRequest;
@@ -90,8 +88,7 @@ fn repairs_do_not_use_up_the_replication_throttle() {
             let records = &response.read::<FetchRequest<'_>>("a test")?.responses[0].partitions[0].records;
             ensure!(records.bytes().is_some_and(|bytes| !bytes.is_empty()), "a repair gets no records");
         }
-        me.start(&[2]);
-        me.until(PATIENCE_MS, Scene::check_whole).await
+        rejoin(&me, 2).await
     });
 }
 
@@ -133,8 +130,7 @@ fn a_partial_copy_does_not_lead_while_its_source_is_down() {
             me.stop(&[2]).await?;
             me.start(&[2]);
         }
-        me.start(&[1]);
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        rejoin(&me, 1).await?;
         ensure!(replica(&me.scene, 2).is_some_and(|it| it.offsets.end == END), "records are lost");
         Ok(())
     });
@@ -147,12 +143,12 @@ fn only_a_verified_reassignment_deletes_a_replica() {
         play(async |mut me| {
             fill(&mut me, &[1], &[]).await?;
             me.stop(&[3]).await?;
-            reassign(&mut me, Some(vec![1, 2, 3])).await?;
+            me.ask(1, 0, &reassignment("t0", 0, Some(vec![1, 2, 3]))).await?;
             until_exactly(&me, |scene| state(scene).isr.contains(&2)).await?;
 
             let is_verified = plans.len() > 1;
             for plan in plans {
-                reassign(&mut me, plan.clone()).await?;
+                me.ask(1, 0, &reassignment("t0", 0, plan.clone())).await?;
                 let target = plan.unwrap_or(vec![1]);
                 until_exactly(&me, |scene| state(scene).replicas == target).await?;
                 me.sleep(2_000).await;
@@ -176,8 +172,7 @@ fn a_restart_removes_the_markers_of_deleted_logs_but_not_of_lost_ones() {
             me.scene.node(2).machine.write_file(marker, b"")?;
         }
 
-        me.start(&[2]);
-        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        rejoin(&me, 2).await?;
         ensure!(!has_file(&me.scene, 2, &deleted), "the marker of a deleted log stays");
         ensure!(has_file(&me.scene, 2, &lost), "a second restart would not know of the loss");
         Ok(())
@@ -271,13 +266,4 @@ async fn fill(me: &mut Actor, replicas: &[i32], configs: &[(&'static str, &'stat
 
 fn has_file(scene: &Scene, id: i32, part: &str) -> bool {
     scene.node(id).machine.fs_list().iter().any(|(path, _)| path.to_string_lossy().contains(part))
-}
-
-/// `None` cancels.
-async fn reassign(me: &mut Actor, replicas: Option<Vec<i32>>) -> Checked {
-    let partitions = vec![ReassignablePartition { partition_index: 0, replicas }];
-    let topics = vec![ReassignableTopic { name: "t0".into(), partitions }];
-    me.ask(1, 0, &AlterPartitionReassignmentsRequest { timeout_ms: 2_000, topics, ..Default::default() })
-        .await
-        .map(drop)
 }

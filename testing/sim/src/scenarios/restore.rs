@@ -1,9 +1,8 @@
 //! A follower's disk is restored from a copy that predates a tombstone, which the leader has compacted away since.
 
-use super::steps::{create, produce, run, until_exactly};
-use crate::actor::{Actor, PATIENCE_MS};
+use super::steps::{COMPACTED, create, produce, rejoin, run, until_exactly};
+use crate::actor::Actor;
 use crate::checks::{Checked, ensure};
-use crate::scene::Scene;
 use protocol::batch::iter_batches;
 use protocol::messages::fetch::FetchRequest;
 
@@ -12,15 +11,13 @@ const FOLLOWER: i32 = 3;
 
 pub(crate) fn deleted_key_stays_deleted() -> Checked {
     run(&[], async |mut me| {
-        let configs =
-            [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01"), ("delete.retention.ms", "1")];
-        create(&mut me, &[1, FOLLOWER], &configs).await?;
+        create(&mut me, &[1, FOLLOWER], &COMPACTED).await?;
         produce(&mut me, 0, 0, Some(b"deleted")).await?;
         fence(&me).await?;
         let backup = me.scene.node(FOLLOWER).back_up();
 
         // The leader keeps tombstones while a replica is out of sync.
-        rejoin(&me).await?;
+        rejoin(&me, FOLLOWER).await?;
         produce(&mut me, 1, 0, None).await?;
         let mut offset = 2;
         while first_offset(&mut me, 1).await? <= 1 {
@@ -31,7 +28,7 @@ pub(crate) fn deleted_key_stays_deleted() -> Checked {
 
         fence(&me).await?;
         me.scene.node(FOLLOWER).restore(&backup);
-        rejoin(&me).await?;
+        rejoin(&me, FOLLOWER).await?;
         ensure!(first_offset(&mut me, FOLLOWER).await? > 0, "the deleted key is back");
         Ok(())
     })
@@ -40,11 +37,6 @@ pub(crate) fn deleted_key_stays_deleted() -> Checked {
 async fn fence(me: &Actor) -> Checked {
     me.crash(FOLLOWER);
     until_exactly(me, |scene| !scene.image().is_alive(FOLLOWER)).await
-}
-
-async fn rejoin(me: &Actor) -> Checked {
-    me.start(&[FOLLOWER]);
-    me.until(PATIENCE_MS, Scene::check_whole).await
 }
 
 /// The offset of the first record that node `id` serves.

@@ -12,6 +12,10 @@ use protocol::messages::create_topics::CreateTopicsRequest;
 use protocol::messages::produce::ProduceRequest;
 use std::rc::Rc;
 
+/// A topic that is compacted, and loses its tombstones, as early as possible.
+pub(super) const COMPACTED: [(&str, &str); 3] =
+    [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01"), ("delete.retention.ms", "1")];
+
 #[cfg(test)]
 pub(super) fn play(script: impl AsyncFnOnce(Actor) -> Checked + 'static) {
     play_with(|_| {}, script);
@@ -57,16 +61,20 @@ pub(super) async fn create(me: &mut Actor, replicas: &[i32], configs: &[(&'stati
 
 /// Writes one record to node 1, which must get `offset`.
 pub(super) async fn produce(me: &mut Actor, offset: i64, key: u8, value: Option<&[u8]>) -> Checked {
-    let mut builder = BatchBuilder::new();
-    builder.append(me.scene.world.wall_ms(), Some(&[key]), value, &[]);
-    let (batch, topic_id) = (builder.build(), me.scene.partitions()[0].topic);
+    let batch = me.scene.batch(BatchBuilder::new(), Some(&[key]), value);
     let mut request = ProduceRequest { timeout_ms: 2_000, ..requests::produce("", 0, &batch) };
-    request.topic_data[0].topic_id = topic_id;
+    request.topic_data[0].topic_id = me.scene.partitions()[0].topic;
     let response = me.ask(1, 13, &request).await?.ok_or("no response")?;
     let base_offset = response.read::<ProduceRequest<'_>>("a test")?.responses[0].partition_responses[0].base_offset;
     ensure!(base_offset == offset, "offset {offset} is not written");
     me.sleep(50).await;
     Ok(())
+}
+
+/// Starts a node, and waits until every replica is in sync.
+pub(super) async fn rejoin(me: &Actor, id: i32) -> Checked {
+    me.start(&[id]);
+    me.until(PATIENCE_MS, Scene::check_whole).await
 }
 
 /// Returns within a millisecond of the condition coming true.

@@ -123,9 +123,8 @@ impl Transaction {
     }
 
     fn send_batch(self, me: &mut Actor, leader: i32) {
-        let mut builder = BatchBuilder::new().producer(self.producer_id, self.producer_epoch, 0).transactional();
-        builder.append(me.scene.world.wall_ms(), None, Some(b"v"), &[]);
-        let batch = builder.build();
+        let builder = BatchBuilder::new().producer(self.producer_id, self.producer_epoch, 0).transactional();
+        let batch = me.scene.batch(builder, None, Some(b"v"));
 
         let request = requests::produce("t0", 0, &batch);
         me.send(leader, 11, &ProduceRequest { transactional_id: Some(ID.into()), timeout_ms: 2_000, ..request });

@@ -198,9 +198,7 @@ async fn measure(me: &mut Actor, case: Case) -> Checked {
 }
 
 fn batch(me: &Actor, bytes: usize) -> Vec<u8> {
-    let mut builder = BatchBuilder::new();
-    builder.append(me.scene.world.wall_ms(), None, Some(&vec![7; bytes]), &[]);
-    builder.build()
+    me.scene.batch(BatchBuilder::new(), None, Some(&vec![7; bytes]))
 }
 
 /// Writes one batch to each of these partitions.

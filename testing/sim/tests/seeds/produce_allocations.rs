@@ -4,10 +4,10 @@
 #![allow(clippy::unwrap_used, reason = "a broken set-up should fail its test")]
 
 use crate::single_node::Node;
+use protocol::ApiKey;
 use protocol::batch::BatchBuilder;
 use protocol::client::{Answer, InFlight};
-use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use protocol::{ApiKey, Records};
+use protocol::messages::produce::ProduceRequest;
 
 const IN_FLIGHT: i32 = 200;
 const WARM_UP_ROUNDS: i32 = 2;
@@ -35,10 +35,8 @@ fn check(version: i16, partitions: i32, producer_id: Option<i64>) {
             producer_id.map_or_else(BatchBuilder::new, |id| BatchBuilder::new().producer(id, 0, sequence));
         builder.append(0, None, Some(b"v"), &[]);
         let batch = builder.build();
-        let partition = |index| PartitionProduceData { index, records: Records::Bytes(&batch), ..Default::default() };
-        let topic =
-            TopicProduceData { name: "t".into(), topic_id, partition_data: (0..partitions).map(partition).collect() };
-        let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 10_000, topic_data: vec![topic] };
+        let mut request = requests::produce_many((0..partitions).map(|index| ("t", index, &batch[..])));
+        (request.timeout_ms, request.topic_data[0].topic_id) = (10_000, topic_id);
         in_flight(sequence).frame("test", |writer| request.encode(writer, version)).unwrap()
     };
 

@@ -19,7 +19,7 @@ use super::record::METADATA_VERSION;
 use crate::config::resource::ResourceType;
 use crate::config::value::words_of;
 use crate::config::{Layers, TopicSettings, Values, group};
-use crate::io::ShardId;
+use crate::io::{PartitionKey, ShardId};
 use crate::settings::BrokerSettings;
 use protocol::Uuid;
 use rustc_hash::FxHashMap;
@@ -288,6 +288,10 @@ impl MetadataImage {
     /// All topics, by name.
     pub fn topics(&self) -> impl DoubleEndedIterator<Item = &Arc<TopicImage>> {
         self.topics.values()
+    }
+
+    pub(crate) fn partition(&self, key: PartitionKey) -> Option<&PartitionImage> {
+        self.topic_by_id(key.topic)?.partition(key.index)
     }
 
     /// All partitions, by topic name and index.

@@ -6,14 +6,8 @@ use crate::config::topic::MAX_DECOMPRESSED_MESSAGE_BYTES;
 use crate::config::{CleanerSettings, cordon};
 use crate::log_dirs::DirId;
 use crate::metadata::health::DirHealth;
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
+use crate::metadata::{MetadataImage, TopicImage};
 use crate::store::{LogSettings, Store};
-
-impl MetadataImage {
-    pub(crate) fn partition(&self, key: PartitionKey) -> Option<&PartitionImage> {
-        self.topic_by_id(key.topic)?.partition(key.index)
-    }
-}
 
 impl<S: Store> Partitions<S> {
     /// Whether this broker is to have a replica of the partition.

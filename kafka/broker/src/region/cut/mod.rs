@@ -295,7 +295,7 @@ impl Region {
         let revocations = std::mem::take(&mut self.duties.cut.revocations);
         let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
         for (Revocation { key, producer_id, epoch, first }, copied_end) in revocations {
-            let Some(state) = cx.image.topic_by_id(key.topic).and_then(|it| it.partition(key.index)) else {
+            let Some(state) = cx.image.partition(key) else {
                 continue;
             };
             let name = cx.image.topic_name(key.topic);

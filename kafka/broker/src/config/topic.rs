@@ -45,6 +45,10 @@ impl Synonym {
     }
 }
 
+/// The keys that can make a log retain more than it does by default.
+pub(crate) const RETENTION: [&str; 4] =
+    ["retention.ms", "cleanup.policy", "delete.retention.ms", "min.compaction.lag.ms"];
+
 /// One topic configuration key.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct TopicKey {

@@ -27,8 +27,7 @@ impl Plan {
     ) -> Result<i64, Rejection> {
         let id = new.broker_id;
         let old = self.image.broker(id);
-        let same = old.filter(|old| old.incarnation_id == new.incarnation_id);
-        if old.is_some() && same.is_none() && sessions.of(id).is_some() {
+        if old.is_some_and(|old| old.incarnation_id != new.incarnation_id) && sessions.of(id).is_some() {
             return Err(ErrorCode::DuplicateBrokerRegistration.into());
         }
         if new.is_migrating_zk_broker {
@@ -51,6 +50,12 @@ impl Plan {
             return Err(Rejection::new(ErrorCode::UnsupportedVersion, format!("it lacks {name}={}", self.level(name))));
         }
         drop(names);
+        if old.is_none() {
+            self.share_retention();
+        }
+
+        let old = self.image.broker(id);
+        let same = old.filter(|old| old.incarnation_id == new.incarnation_id);
         let has_all = same.is_some() || old.is_some_and(|old| old.broker_epoch == previous_epoch);
         new.cordoned_log_dirs = old.and_then(|old| old.cordoned_log_dirs.clone());
         (new.broker_epoch, new.fenced, new.in_controlled_shutdown) = same

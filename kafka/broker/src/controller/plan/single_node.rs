@@ -2,6 +2,7 @@
 
 use super::{Layout, Plan, auto_topic};
 use crate::config::resource::ResourceType;
+use crate::config::{Source, Values, topic};
 use crate::metadata::features::{self, DIRECTORIES_SINCE, ELR_SINCE, ELR_VERSION};
 use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY};
 use crate::metadata::quorum::QuorumState;
@@ -45,6 +46,32 @@ impl Plan {
                 ..PartitionChangeRecord::default()
             };
             self.push(change.into());
+        }
+    }
+
+    /// Makes the settings by which the only broker retains more than the default cluster-wide, before a second broker registers.
+    /// A new replica with default settings would delete those records, and have the others delete them once it leads.
+    pub(super) fn share_retention(&mut self) {
+        let before = self.image.clone();
+        if before.brokers() != [before.settings().node_id] || before.topics().all(|topic| topic.internal) {
+            return;
+        }
+
+        let no_overrides = Values::new();
+        for key in topic::RETENTION.iter().filter_map(|name| topic::find(name)) {
+            let (value, source) = before.layers().topic_value(key, &no_overrides);
+            let retains_more = match value.trim().parse::<i64>() {
+                Ok(ms) => ms < 0 || key.default.parse().is_ok_and(|default: i64| ms > default),
+                Err(_) => !value.contains("delete"),
+            };
+            if retains_more && matches!(source, Source::Static | Source::DynamicBroker) {
+                let name = key.synonyms[0].key;
+                self.push(record::config(ResourceType::Broker, "", name, Some(value.trim())));
+                self.warn(format!(
+                    "{name}={value} is now the cluster-wide default, so that new brokers retain this node's records. It overrides \
+                     their files. To undo that: ringlog configs unset broker default {name}"
+                ));
+            }
         }
     }
 

@@ -24,6 +24,7 @@ class FlagNode(Node):
     """Started without a file."""
 
     options = ()
+    own = ("log.retention.ms=-1",)
 
     @property
     def controller(self):
@@ -31,7 +32,7 @@ class FlagNode(Node):
 
     def arguments(self):
         overrides = [f"--override={key}={value}" for key, value in SETTINGS.items()]
-        overrides += ["--override=log.retention.ms=-1"] if self.id == 1 else []
+        overrides += [f"--override={it}" for it in self.own] if self.id == 1 else []
         return ["--listen", self.address, "--data-dir", self.data, "--shards", 1 + self.id % 2, *overrides]
 
     def line(self):
@@ -78,6 +79,8 @@ def test_one_restart_and_one_command_for_each_new_node(tmp_path):
         admin = AdminClient(cluster.client)
         [settings] = admin.describe_configs([ConfigResource("broker", "3")]).values()
         assert settings.result(60)["log.retention.ms"].value == "-1"
+        first.says("names no other controller")
+        assert "names no other controller" not in nodes[1].said()
         first.reassign("t", [1, 2, 3])
         for topic in ["t", *INTERNAL]:
             await_three_replicas(cluster, topic)
@@ -91,6 +94,26 @@ def test_one_restart_and_one_command_for_each_new_node(tmp_path):
         assert "--controller" in ours(*first.arguments(), code=None).err
         first.start().ready()
         cluster.settled("t")
+
+
+def test_a_new_broker_retains_what_the_first_one_does(tmp_path):
+    first, second = nodes = [FlagNode(tmp_path, node) for node in (1, 2)]
+    first.own = ["log.retention.hours=8760", "log.cleanup.policy=compact", "log.cleaner.delete.retention.ms=1000"]
+    with Cluster(nodes) as cluster:
+        first.start_with()
+        cluster.create("t", 1, 1)
+        first.kill()
+
+        grow(first, second)
+        first.says("log.retention.ms=31536000000 is now the cluster-wide default")
+        admin = AdminClient({"bootstrap.servers": second.address})
+        [settings] = admin.describe_configs([ConfigResource("broker", "2")]).values()
+        keys = ["log.retention.ms", "log.cleanup.policy", "log.cleaner.delete.retention.ms"]
+        assert [settings.result(60)[key].value for key in keys] == ["31536000000", "compact", "86400000"]
+
+        first.kill()
+        first.own = ["log.retention.hours=9000"]
+        first.start().says("log.retention.ms=32400000000 has no effect: the cluster has 31536000000")
 
 
 def test_internal_topics_are_replicated_after_a_rebalance_between_two_nodes(tmp_path):

@@ -6,6 +6,7 @@ use crate::cluster::NO_CONTROLLER;
 use crate::cluster::health::NodeHealth;
 use crate::cluster::links::Lane;
 use crate::cluster::member::check_levels;
+use crate::config::{Layers, Source, Values, topic};
 use crate::controller::Controller;
 use crate::io::Timer;
 use crate::limits::{CONTROLLER_WAIT_MS, PROPOSAL_RETRY_MS};
@@ -127,7 +128,7 @@ impl Membership {
             self.replica.quorum.rejoin(cx.now.into());
         }
         if is_first && cluster.is_broker {
-            warn_of_min_isr(&image);
+            warn_of_overridden_settings(&image);
             // Only now is it sure that no other process has this id, whose place among the voters this one would take.
             if may_vote {
                 self.replica.quorum.join(cx.now.into());
@@ -137,6 +138,12 @@ impl Membership {
             tracing::warn!(
                 "{ELR_VERSION} is 0, so a replica that has lost records can be elected, as in Kafka, and make the others truncate. \
                  See \"Enable log comparison\" in the manual's migration page"
+            );
+        }
+        if names_only_itself(&image, cluster) && (is_first || !names_only_itself(cx.image, cluster)) {
+            tracing::warn!(
+                "this node's configuration names no other controller, so after losing its disk it would create a second cluster. \
+                 List all controllers in controller.quorum.bootstrap.servers, or with --join, before its next start"
             );
         }
         tell_members(cx.image, &image);
@@ -157,16 +164,25 @@ fn voters_by_disk(voters: &VoterSet) -> String {
     )
 }
 
-/// The first controller wrote its own value down for all brokers, and that counts above their files.
-fn warn_of_min_isr(image: &MetadataImage) {
-    const KEY: &str = "min.insync.replicas";
-    if let (Some(own), Some(all)) = (image.layers().statics.get(KEY), image.layers().cluster.get(KEY))
-        && own.trim() != all
-    {
-        tracing::warn!(
-            "{KEY}={own} has no effect: the cluster has {all}. To change that: ringlog configs set broker default {KEY}={own}"
-        );
+/// The controller sets some cluster-wide defaults by itself, and those override the brokers' files.
+fn warn_of_overridden_settings(image: &MetadataImage) {
+    let (layers, none) = (image.layers(), Values::new());
+    for key in ["min.insync.replicas"].iter().chain(&topic::RETENTION).filter_map(|name| topic::find(name)) {
+        let (own, source) = Layers { broker: &none, cluster: &none, ..layers }.topic_value(key, &none);
+        let (name, own) = (key.synonyms[0].key, own.trim());
+        if let Some(all) = layers.cluster.get(name).filter(|all| source == Source::Static && *all != own) {
+            tracing::warn!(
+                "{name}={own} has no effect: the cluster has {all}. To change that: ringlog configs set broker default {name}={own}"
+            );
+        }
     }
+}
+
+/// Whether this node is one of several voters, but is configured as a single node that needs no format step.
+fn names_only_itself(image: &MetadataImage, cluster: &ClusterSettings) -> bool {
+    let mut named = cluster.voters.values().chain(&cluster.bootstrap_servers);
+    image.quorum().electorate().len() > 1
+        && cluster.controller.as_ref().is_some_and(|own| named.all(|at| *at == own.advertised))
 }
 
 /// Whether only the feature level keeps the controller from comparing logs. A cluster keeps Kafka's levels when it is migrated.

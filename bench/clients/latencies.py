@@ -116,9 +116,10 @@ def backoff(home: pathlib.Path) -> Rows:
     (home / "other").mkdir()
     with Region(home, "first", 1, **over_quic(home / "other")) as first, Region(home, "second", 1) as second:
         second.start().region("add", "--from", first.start().all, code=1)
-        before = first[1].said().count("connection refused")
+        refusal = re.compile("SSL handshake failed|connection refused")
+        before = len(refusal.findall(first[1].said()))
         time.sleep(1)
-        yield "a rejected region reconnects (per second)", first[1].said().count("connection refused") - before, 7
+        yield "a rejected region reconnects (per second)", len(refusal.findall(first[1].said())) - before, 7
 
 
 def main(names: list[str]) -> int:

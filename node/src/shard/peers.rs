@@ -109,6 +109,10 @@ impl Shard {
                 self.note_end("disconnected", peer, &reason);
                 Input::Closed { conn: broker::ConnId(conn.0) }
             }
+            // Kafka's wording, which operators search for. QUIC reports a failed handshake as an I/O error.
+            Event::Refused { peer, reason: reason @ (CloseReason::Tls(_) | CloseReason::Io(_)) } => {
+                return self.note_end("SSL handshake failed", peer, &reason);
+            }
             Event::Refused { peer, reason } => return self.note_end("connection refused", peer, &reason),
             Event::AcceptFailed(error) => return self.note_accept(&error),
         };

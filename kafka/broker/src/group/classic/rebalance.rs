@@ -28,7 +28,7 @@ impl ClassicGroup {
     /// Asks everybody to join again.
     pub(crate) fn prepare_rebalance(&mut self, fx: &mut Effects, reason: &str) {
         assert!(!self.is_preparing(), "a rebalance begins once");
-        tracing::info!(group = %self.id, generation = self.generation, from = self.state_name(), reason, "rebalance begins");
+        tracing::info!(group = %self.id, generation = self.generation, from = self.state_name(), reason, "Preparing to rebalance group");
         if matches!(self.state, State::CompletingRebalance { .. }) {
             self.refuse_syncs(fx, ErrorCode::RebalanceInProgress);
         }
@@ -127,7 +127,7 @@ impl ClassicGroup {
         if self.members.len() > 1 {
             marks::reached!("broker: a generation of several members formed");
         }
-        tracing::info!(group = %self.id, generation = self.generation, members = self.members.len(), "generation formed");
+        tracing::info!(group = %self.id, generation = self.generation, members = self.members.len(), "Stabilized group");
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             self.answer_join(fx, &id);
             self.restart_session(fx, &id);

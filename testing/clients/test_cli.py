@@ -112,6 +112,7 @@ def test_deleting_records_of_a_compacted_topic_names_cause_and_remedy(broker, to
     for command in (("delete-records", "--file", plan, *at), ("kafka-delete-records", "--offset-json-file", plan, "--bootstrap-server", broker.address)):
         error = run(*command, code=1)[1]
         assert "POLICY_VIOLATION" in error and remedy in error
+        assert "the topic's cleanup.policy is compact" in error and "region" not in error
     run(*remedy.split(), *at)
     run("delete-records", "--file", plan, *at)
 

@@ -43,7 +43,7 @@ pub fn run(args: &DeleteRecordsArgs, io: &mut Io<'_>) -> Outcome {
             Ok(first) => writeln!(io.out, "partition: {}-{}\tlow_watermark: {first}", row.topic, row.partition)?,
             Err(error) => {
                 writeln!(io.out, "partition: {}-{}\terror: {}", row.topic, row.partition, exception(&error))?;
-                failures.push(super::partition_failure(&row.topic, error));
+                failures.push(super::partition_failure(&mut client, &row.topic, error));
             }
         }
     }

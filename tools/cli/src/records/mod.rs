@@ -6,19 +6,36 @@ mod plan;
 
 pub use own::{DeleteRecordsArgs, run};
 
-use crate::client::Error;
+use crate::client::{Client, Error};
 use crate::failure::Failure;
+use client::admin::configs::resource::{Kind, Resource};
 use protocol::ErrorCode;
 
-/// The failure of one partition of `topic`. A DeleteRecords response has no error message, so the causes are named here.
-fn partition_failure(topic: &str, error: Error) -> Failure {
-    if !matches!(error, Error::Refused { code: ErrorCode::PolicyViolation, .. }) {
+/// The failure of one partition of `topic`. A DeleteRecords response has no error message, so the cause is looked up here.
+fn partition_failure(client: &mut Client, topic: &str, error: Error) -> Failure {
+    let Error::Refused { what, code: ErrorCode::PolicyViolation, .. } = &error else {
         return Failure::from(error);
+    };
+    let refused = |cause: &str| {
+        let message = Some(cause.to_owned());
+        Failure::from(Error::Refused { what: what.clone(), code: ErrorCode::PolicyViolation, message })
+    };
+    let enable_delete = format!(
+        "a compacted topic needs `delete` in cleanup.policy, which also enables retention: \
+         ringlog configs set topic {topic} cleanup.policy=compact,delete"
+    );
+    let use_primary = "a follower region is read-only: delete the records in the primary";
+
+    match is_compact_only(client, topic) {
+        Some(true) => refused("the topic's cleanup.policy is compact").hint(enable_delete),
+        Some(false) => refused("the topic is read-only").hint(use_primary),
+        None => refused("the topic is compacted or read-only").hint(enable_delete).hint(use_primary),
     }
-    Failure::from(error)
-        .hint(format!(
-            "a compacted topic needs `delete` in cleanup.policy, which also enables retention: \
-             ringlog configs set topic {topic} cleanup.policy=compact,delete"
-        ))
-        .hint("a follower region is read-only: delete the records in the primary")
+}
+
+/// Whether `cleanup.policy` has `compact` without `delete`. `None` if it cannot be read, as without the DESCRIBE_CONFIGS permission.
+fn is_compact_only(client: &mut Client, topic: &str) -> Option<bool> {
+    let entries = Resource::new(Kind::Topics, topic).read(client, true).ok()?;
+    let policy = entries.into_iter().find(|entry| entry.name == "cleanup.policy")?.value?;
+    Some(policy.contains("compact") && !policy.contains("delete"))
 }

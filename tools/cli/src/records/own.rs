@@ -49,7 +49,7 @@ pub fn run(args: &DeleteRecordsArgs, io: &mut Io<'_>) -> Outcome {
     for row in purge(&mut client, &plan)? {
         match row.result {
             Ok(first) => writeln!(io.out, "{}-{} begins at {first}.", row.topic, row.partition)?,
-            Err(error) => failures.push(super::partition_failure(&row.topic, error)),
+            Err(error) => failures.push(super::partition_failure(&mut client, &row.topic, error)),
         }
     }
     crate::failure::all(failures)

@@ -110,6 +110,20 @@ def test_internal_topics_are_replicated_after_a_rebalance_between_two_nodes(tmp_
         await_three_replicas(cluster, "__consumer_offsets")
 
 
+def test_the_quorum_is_recovered_without_a_file(tmp_path):
+    first, second = nodes = [FlagNode(tmp_path, node) for node in (1, 2)]
+    with Cluster(nodes) as cluster:
+        grow(*nodes)
+        first.kill()
+        recover = ("cluster", "recover", "--data-dir", first.data, "--controller", first.controller, "--yes")
+        assert "another controller is running" in ours(*recover, code=1).err
+
+        second.kill()
+        assert b"is now the only voter" in ours(*recover).out
+        first.start().ready()
+        cluster.create("t", 1, 1)
+
+
 def test_a_refused_start_leaves_a_single_node(tmp_path):
     node, other = FlagNode(tmp_path, 1), FlagNode(tmp_path, 2)
     with Cluster([node]) as cluster:

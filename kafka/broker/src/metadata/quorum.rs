@@ -44,6 +44,13 @@ impl QuorumState {
         voters.map(|voter| (voter.voter_id, voter.voter_directory_id)).collect()
     }
 
+    /// Host and port of each listener of the voters, where the log names them.
+    pub fn voter_endpoints(&self) -> Vec<(String, u16)> {
+        let record = VotersRecord::decode(&mut Reader::new(&self.voters), 0).ok();
+        let endpoints = record.into_iter().flat_map(|record| record.voters).flat_map(|voter| voter.endpoints);
+        endpoints.map(|endpoint| (endpoint.host.to_string(), endpoint.port)).collect()
+    }
+
     /// The level of `kraft.version`.
     pub fn kraft_version(&self) -> i16 {
         self.version

@@ -16,16 +16,31 @@ use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use cli::progress::counted;
 use protocol::btree::CollectBTree;
-use raft::{Endpoints, KRAFT_VERSIONS, OffsetAndEpoch, ReplicaKey, Voter};
+use raft::{Address, Endpoints, KRAFT_VERSIONS, OffsetAndEpoch, ReplicaKey, Voter};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The options of `ringlog cluster recover`.
 #[derive(Clone, Debug, Args)]
 pub struct RecoverArgs {
-    /// The server.properties of the surviving controller.
-    #[arg(value_name = "server.properties")]
-    file: PathBuf,
+    /// The server.properties of the surviving controller. For a node without one, give its --controller and --data-dir.
+    #[arg(value_name = "server.properties", required_unless_present = "controller")]
+    file: Option<PathBuf>,
+    /// The node's controller listener, as at its start.
+    #[arg(long, value_name = "HOST:PORT")]
+    controller: Option<String>,
+    /// The node's log directory, as at its start.
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// The node's id [default: that of the file, or with --controller that of the log directory].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
+    node_id: Option<i32>,
+    /// The cluster's controllers, as at the node's start.
+    #[arg(long, value_name = "HOST:PORT")]
+    join: Option<String>,
+    /// Override one property, as at the node's start; may be repeated.
+    #[arg(long = "override", value_name = "KEY=VALUE")]
+    overrides: Vec<String>,
     /// The nodes whose disks are lost; partitions wait for the others [default: all other voters].
     #[arg(long, value_name = "ID,…", value_delimiter = ',')]
     lost: Vec<i32>,
@@ -52,13 +67,23 @@ enum Fate {
 
 impl RecoverArgs {
     pub(super) fn run(&self, io: &mut Io<'_>) -> Outcome {
-        let args = StartArgs { properties: Some(self.file.clone()), is_member: true, ..StartArgs::default() };
+        let args = StartArgs {
+            properties: self.file.clone(),
+            controller: self.controller.clone(),
+            data_dir: self.data_dir.clone(),
+            node_id: self.node_id,
+            join: self.join.clone().map(Some),
+            overrides: self.overrides.clone(),
+            is_member: true,
+            ..StartArgs::default()
+        };
         let config = Config::load(&args).map_err(failed)?;
         let cluster = config.cluster.as_ref();
         let (Some(cluster), Some(listener), Some(id)) =
             (cluster, cluster.and_then(|it| it.controller.as_ref()), config.node_id)
         else {
-            return Err(failed(format!("{} does not configure a controller", self.file.display()))
+            let source = self.file.as_deref().map_or("the command line".into(), Path::to_string_lossy);
+            return Err(failed(format!("{source} does not configure a controller"))
                 .hint("run this on a surviving node that has `controller` in process.roles"));
         };
         if !matches!(Past::of(&config.data_dirs), Past::Member | Past::Joined) {
@@ -105,7 +130,14 @@ impl RecoverArgs {
         if self.dry_run {
             return Ok(writeln!(io.out, "Nothing was changed.")?);
         }
-        if join::ask_controllers(cluster, &config.security.to_controllers).is_some() {
+
+        // Options may name no other controller, so the voters in the metadata log are queried too.
+        let mut known = cluster.clone();
+        if self.controller.is_some() {
+            let endpoints = survivor.image().quorum().voter_endpoints();
+            known.bootstrap_servers.extend(endpoints.into_iter().map(|(host, port)| Address { host, port }));
+        }
+        if join::ask_controllers(&known, &config.security.to_controllers).is_some() {
             return Err(failed(
                 "another controller is running, so this could split the cluster in two; nothing was changed",
             )
@@ -182,7 +214,7 @@ fn own_key(home: &Path, id: i32) -> Result<ReplicaKey, Failure> {
     };
     if stored.node_id != id {
         return Err(failed(format!("{} belongs to node {}, but node.id is {id}", home.display(), stored.node_id))
-            .hint("use the server.properties of the surviving node"));
+            .hint("use the server.properties or the options of the surviving node"));
     }
     Ok(ReplicaKey { id, directory_id: directory_id.parse().map_err(failed)? })
 }

@@ -117,6 +117,9 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
         join::check_no_quorum(&config).map_err(|why| ShardsError::Cluster(format!("nothing was changed; {why}")))?;
         join::Past::Alone
     } else {
+        if args.join_address().is_some() {
+            join::waiting::for_controller(&config);
+        }
         let past = join::wait_for_cluster(&mut config, args.properties.as_deref())?;
         join::check_levels(&config)
             .and_then(|()| join::check_same_cluster(&config, args))

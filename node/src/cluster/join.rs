@@ -1,6 +1,8 @@
 //! How data folders without a cluster come to one at a start: the node asks the controllers that its file names, or waits until the
 //! operator has formatted. It never draws an id by itself, because nodes that cannot reach each other would each draw their own.
 
+pub(crate) mod waiting;
+
 use crate::args::StartArgs;
 use crate::config::Config;
 use crate::identity::{self, Identity, IdentityError};
@@ -103,11 +105,12 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
         } else if !std::mem::replace(&mut is_told, true) {
             let own = file.filter(|_| cluster.controller.is_some());
             tracing::warn!(
-                "{} belongs to no cluster yet, and no controller responds: this node waits, and joins when one does. \
+                "{} belongs to no cluster yet, and no controller responds: this node waits, and joins when one does ({}). \
                  If most controllers have lost their disks, see `ringlog cluster recover --help`, and do not format. \
                  To create a new cluster, which has no topics, run this for ONE of its controllers: ringlog format \
                  {}{}",
                 config.data_dirs[0].display(),
+                waiting::causes(cluster, &config.security.to_controllers),
                 if cluster.voters.is_empty() { "--standalone " } else { "" },
                 own.unwrap_or(Path::new("FILE")).display()
             );

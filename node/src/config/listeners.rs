@@ -241,7 +241,8 @@ fn own_name(endpoint: &Endpoint) -> Option<(String, u16)> {
     is_name.then(|| (endpoint.host.clone(), endpoint.port))
 }
 
-fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
+/// Whether the two addresses cannot both be bound.
+pub(crate) fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     let all = one.ip().is_unspecified() || other.ip().is_unspecified();
     one.port() != 0 && one.port() == other.port() && (all || one.ip() == other.ip())
 }

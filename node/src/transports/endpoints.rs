@@ -2,7 +2,7 @@
 //! clients are told of them is the broker's ([`broker::cores`]).
 
 use crate::config::Config;
-use crate::config::listeners::Listener;
+use crate::config::listeners::{Listener, overlap};
 use crate::listen::{self, ListenError};
 use crate::sys;
 use broker::cores::{CORES_MAX, ID_STRIDE};
@@ -52,10 +52,26 @@ pub struct ControllerSockets {
 impl ControllerSockets {
     /// Binds them at `address`.
     pub fn bind(address: SocketAddr, config: &Config) -> Result<ControllerSockets, EndpointError> {
-        let udp = config.link_tls.as_ref().map(|_| listen::bind_datagrams(address, 1)).transpose()?;
+        let explain = |error| for_controller(error, &config.listeners);
+        let udp = config.link_tls.as_ref().map(|_| listen::bind_datagrams(address, 1)).transpose().map_err(explain)?;
         let udp = udp.and_then(|mut bound| Some((bound.sockets.pop()?, bound.address)));
-        Ok(ControllerSockets { tcp: listen::bind(address)?, udp })
+        Ok(ControllerSockets { tcp: listen::bind(address).map_err(explain)?, udp })
     }
+}
+
+/// Replaces the hint, which is about client listeners. Those are bound first, so one of them may hold the port.
+fn for_controller(refusal: ListenError, clients: &[Listener]) -> ListenError {
+    let ListenError::Bind { address, error, .. } = refusal else { return refusal };
+    let hint = match error.kind() {
+        io::ErrorKind::AddrInUse if clients.iter().any(|client| overlap(client.bind, address)) => {
+            "A client listener of this node has this port; give the controller listener its own with --controller or in listeners"
+        }
+        io::ErrorKind::AddrInUse => {
+            "Another process is using this port; stop it, or choose another with --controller or in listeners"
+        }
+        _ => "Choose an address of this machine and a port from 1024 up with --controller or in listeners",
+    };
+    ListenError::Bind { address, error, hint }
 }
 
 /// Why the sockets cannot be had.

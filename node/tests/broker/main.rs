@@ -15,6 +15,7 @@ mod dump_log;
 mod endpoints;
 mod environment;
 mod groups;
+mod growing;
 mod hand_back;
 mod heartbeats;
 mod kafka_folder;

@@ -1,0 +1,61 @@
+//! Mistakes while a single node grows with options: each message names the cause, and advice that works.
+
+use crate::common::{Broker, assert_contains, folder, program, refused, ringlog, ringlog_at, succeeds};
+use socket2::{Domain, Socket, Type};
+use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
+use std::process::Stdio;
+
+/// An address that is bound and not listening: it refuses connections, a node can listen on it, and no other test gets it.
+fn reserve() -> (Socket, String) {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+    socket.set_reuse_address(true).expect("an option");
+    socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("a free port");
+    let address = socket.local_addr().expect("bound").as_socket().expect("IPv4");
+    (socket, address.to_string())
+}
+
+#[test]
+fn recover_takes_the_options_of_a_node_without_a_file() {
+    let data = folder();
+    let ((_first, listen), (_second, controller)) = (reserve(), reserve());
+    Broker::spawn(ringlog_at(&listen, data.path(), &["--controller", &controller, "--node-id", "7"])).stop();
+
+    for more in [&[][..], &["--node-id", "7", "--join", &controller][..]] {
+        let mut recover = program(&["cluster", "recover", "--dry-run", "--controller", &controller]);
+        let report = succeeds(recover.arg("--data-dir").arg(data.path()).args(more));
+        assert_contains(&report, &["Node 7 is already the only voter"]);
+    }
+}
+
+#[test]
+fn a_waiting_joiner_names_each_address_and_its_cause() {
+    let (broker, data) = (Broker::fresh(&[]), folder());
+    let (_reserved, closed) = reserve();
+    let both = format!("{closed},{}", broker.address);
+    let mut command = ringlog(data.path(), &["--node-id", "2", "--join", &both]);
+    let mut joiner = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("the binary starts");
+    let log = BufReader::new(joiner.stderr.take().expect("piped"));
+    let warning = log.lines().map_while(Result::ok).find(|line| line.contains("this node waits"));
+    joiner.kill().expect("it is our child");
+    joiner.wait().expect("it is our child");
+
+    let warning = warning.expect("a warning");
+    let (refusal, mismatch) =
+        (format!("{closed}: Connection refused"), format!("{}: this is a broker listener", broker.address));
+    assert_contains(&warning, &[&refusal, &mismatch, "--controller"]);
+    assert!(!warning.contains("ringlog format"), "{warning}");
+}
+
+#[test]
+fn a_controller_port_that_is_in_use_is_blamed_on_its_holder() {
+    let (_reserved, listen) = reserve();
+    let holder = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let taken = holder.local_addr().expect("bound").to_string();
+    // The holder never responds, so the node's check for a running quorum times out.
+    for (controller, cause) in [(&listen, "A client listener of this node"), (&taken, "Another process")] {
+        let data = folder();
+        let text = refused(ringlog_at(&listen, data.path(), &["--controller", controller]));
+        assert_contains(&text, &[controller.as_str(), cause, "with --controller"]);
+    }
+}

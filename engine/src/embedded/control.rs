@@ -2,7 +2,7 @@
 
 use super::catalog::{Catalog, TopicEntry};
 use super::directory::Directory;
-use super::limits::DEFAULT_SHARDS_MAX;
+use super::limits::{DEFAULT_SHARDS_MAX, RESERVE_RETRY};
 use super::recovery::Inventory;
 use super::reply::{self, Pending, Reply};
 use super::shard::{Request, ShardSetup, ShardThread};
@@ -16,10 +16,23 @@ use std::thread::{self, JoinHandle};
 
 /// `topic` is a position in the catalog.
 pub(super) enum Command {
-    OpenTopic { name: String, partitions: usize, reply: Reply<Topic> },
+    OpenTopic {
+        name: String,
+        partitions: usize,
+        reply: Reply<Topic>,
+    },
     ListTopics(Reply<Vec<Topic>>),
-    Retention { topic: usize, reply: Reply<Retention> },
-    SetRetention { topic: usize, retention: Retention, reply: Reply<()> },
+    Retention {
+        topic: usize,
+        reply: Reply<Retention>,
+    },
+    SetRetention {
+        topic: usize,
+        retention: Retention,
+        reply: Reply<()>,
+    },
+    /// From a shard: retention is deleting segments.
+    StartMoved,
     Close(Reply<()>),
 }
 
@@ -32,6 +45,11 @@ impl ControlHandle {
         // A failed send drops the reply, which reports that the engine is closed.
         let _ = self.0.send(command(reply));
         pending
+    }
+
+    pub(super) fn report_start_moved(&self) {
+        // The control thread outlives its shards, unless it panics.
+        let _ = self.0.send(Command::StartMoved);
     }
 }
 
@@ -82,6 +100,7 @@ impl Control {
                 running: Arc::clone(&control.directory.running),
                 ring: rings.pop(),
                 options: options.clone(),
+                control: control.handle.clone(),
             })?);
         }
 
@@ -94,20 +113,31 @@ impl Control {
     }
 
     fn run(mut self, commands: Receiver<Command>) {
-        for command in commands {
+        while let Some(command) = self.next_command(&commands) {
             match command {
                 Command::OpenTopic { name, partitions, reply } => reply.send(self.open_topic(name, partitions)),
                 Command::ListTopics(reply) => reply.send(Ok(self.topics.clone())),
                 Command::Retention { topic, reply } => reply.send(Ok(self.catalog.topics[topic].retention)),
                 Command::SetRetention { topic, retention, reply } => reply.send(self.set_retention(topic, retention)),
+                Command::StartMoved => self.directory.release_reserve_if_full(),
                 Command::Close(reply) => {
                     let stopped = self.stop_shards();
+                    self.directory.restore_reserve();
                     // The caller may reopen the directory as soon as it has the reply.
                     drop(self);
                     return reply.send(stopped);
                 }
             }
         }
+    }
+
+    fn next_command(&self, commands: &Receiver<Command>) -> Option<Command> {
+        while self.directory.poll_reserve() {
+            if let Ok(command) = commands.recv_timeout(RESERVE_RETRY) {
+                return Some(command);
+            }
+        }
+        commands.recv().ok()
     }
 
     fn open_topic(&mut self, name: String, partitions: usize) -> Result<Topic> {

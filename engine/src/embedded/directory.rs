@@ -7,6 +7,7 @@ use crate::io::host::set_lock;
 use crate::io::posix::PosixDriver;
 use crate::log::{self, CATALOG, DataDir};
 use crate::shard::Io;
+use std::cell::Cell;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,6 +27,8 @@ pub(super) struct Directory {
     /// For [`Driver::hold`](crate::io::Driver::hold).
     pub(super) running: Arc<File>,
     io: Io,
+    /// Retention is using the space of the reserve.
+    is_reserve_released: Cell<bool>,
     _lock: Lock,
 }
 
@@ -42,7 +45,7 @@ impl Directory {
         create(&path.join(PRIVATE)).map_err(failed)?;
         let running = Arc::new(wait_for_predecessor(&path).map_err(failed)?);
         let io = Io::new(Box::new(PosixDriver::new().map_err(failed)?));
-        Ok(Directory { path, running, io, _lock: lock })
+        Ok(Directory { path, running, io, is_reserve_released: Cell::new(false), _lock: lock })
     }
 
     /// `None` in a new directory.
@@ -81,6 +84,38 @@ impl Directory {
         u128::from(self.io.random()) << 64 | u128::from(self.io.random())
     }
 
+    /// A log's last segment is deleted only after a checkpoint has stored its end offset, and the shard needs space for that.
+    pub(super) fn release_reserve_if_full(&self) {
+        let reserve = self.path.join(RESERVE);
+        if self.free_bytes().is_ok_and(|free| free < RESERVE_BYTES as u64) && fs::remove_file(&reserve).is_ok() {
+            self.is_reserve_released.set(true);
+            // Without the flush, the blocks only become free later.
+            let _ = sync_parent(&reserve);
+        }
+    }
+
+    /// Restores a released reserve, unless retention may still need its space. Returns whether it remains released.
+    pub(super) fn poll_reserve(&self) -> bool {
+        if self.is_reserve_released.get() && self.free_bytes().is_ok_and(|free| free >= 2 * RESERVE_BYTES as u64) {
+            self.restore_reserve();
+        }
+        self.is_reserve_released.get()
+    }
+
+    pub(super) fn restore_reserve(&self) {
+        self.is_reserve_released.set(false);
+        let reserve = self.path.join(RESERVE);
+        if !fs::metadata(&reserve).is_ok_and(|file| file.len() == RESERVE_BYTES as u64) {
+            // A partial reserve is better than none.
+            let _ = fs::write(&reserve, vec![0xA5; RESERVE_BYTES]);
+        }
+    }
+
+    fn free_bytes(&self) -> io::Result<u64> {
+        let (io, path) = (self.io.clone(), self.path.clone());
+        self.io.block_on(async move { log::free_bytes(&io, &path).await }, drop)
+    }
+
     /// Runs a task that must work on a full disk, because opening and lowering the retention are how an application frees space.
     fn run_with_reserve<T: 'static, F>(&self, task: impl Fn(Io) -> F) -> Result<T>
     where
@@ -94,9 +129,8 @@ impl Directory {
             result = self.io.block_on(task(self.io.clone()), drop);
         }
 
-        if !fs::metadata(&reserve).is_ok_and(|file| file.len() == RESERVE_BYTES as u64) {
-            // A partial reserve is better than none.
-            let _ = fs::write(&reserve, vec![0xA5; RESERVE_BYTES]);
+        if !self.is_reserve_released.get() {
+            self.restore_reserve();
         }
         result
     }

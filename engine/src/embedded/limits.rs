@@ -52,8 +52,11 @@ pub(super) const READ_FILES_MAX: usize = 16;
 /// Logs that a shard recovers concurrently.
 pub(super) const RECOVERIES_AT_ONCE: usize = 16;
 
-/// Ballast that is released on a full disk, for the catalog and the checkpoint that opening writes.
+/// Ballast that is released on a full disk, for the catalog and the checkpoints that opening and retention write.
 pub(super) const RESERVE_BYTES: usize = 256 << 10;
+
+/// Between two attempts to restore a released reserve. It is short, so that appends do not take the freed space first.
+pub(super) const RESERVE_RETRY: Duration = Duration::from_millis(50);
 
 /// How long the kernel may take to finish the writes of a killed process.
 pub(super) const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(10);

@@ -66,7 +66,7 @@ pub(super) async fn list(io: &Io, path: &Path) -> io::Result<Vec<DirEntry>> {
 }
 
 /// The usable bytes of the file system that holds `path`.
-pub(super) async fn free_bytes(io: &Io, path: &Path) -> io::Result<u64> {
+pub(crate) async fn free_bytes(io: &Io, path: &Path) -> io::Result<u64> {
     let done = io.call(Op::FreeSpace { path: path.to_owned(), free: 0, total: 0 }).await;
     done.result?;
     let Op::FreeSpace { free, .. } = done.op else { unreachable!("a completion returns its op") };

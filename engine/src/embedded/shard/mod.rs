@@ -5,6 +5,7 @@ mod checksum;
 mod partitions;
 
 use super::budget::{Budget, Permit};
+use super::control::ControlHandle;
 use super::limits::REQUESTS_PER_TURN;
 use super::recovery::LogSpec;
 use super::reply::{self, Pending, Reply};
@@ -92,6 +93,7 @@ pub(super) struct ShardSetup {
     /// `None` selects the posix driver.
     pub(super) ring: Option<Ring>,
     pub(super) options: Builder,
+    pub(super) control: ControlHandle,
 }
 
 pub(super) struct ShardThread {
@@ -126,7 +128,7 @@ impl ShardThread {
 }
 
 fn run(setup: ShardSetup, started: Reply<ShardHandle>) -> Result<()> {
-    let ShardSetup { index, dir, running, ring, options } = setup;
+    let ShardSetup { index, dir, running, ring, options, control } = setup;
     let failed = |error| Error::io(&dir.path, error);
     let mut driver: Box<dyn Driver> = match ring.map(UringDriver::over) {
         Some(uring) => Box::new(uring.map_err(|refused| Error::UringUnavailable { reason: refused.to_string() })?),
@@ -146,7 +148,7 @@ fn run(setup: ShardSetup, started: Reply<ShardHandle>) -> Result<()> {
     let io = Io::new(driver);
     let _tasks = AbandonTasks(&io);
     let logs = LogSet::new(io.clone(), options.log_limits(), index, vec![dir.clone()]);
-    let mut partitions = Partitions::new(io.clone(), logs, checksum);
+    let mut partitions = Partitions::new(io.clone(), logs, checksum, control);
     serve(&io, &mut partitions, inbox);
     partitions.close().map_err(|error| match error {
         ShutdownError::Io(error) => failed(error),

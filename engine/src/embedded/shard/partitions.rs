@@ -4,6 +4,7 @@ use super::burst::Burst;
 use super::checksum::ChecksumSlot;
 use super::{Batch, Request};
 use crate::embedded::budget::Permit;
+use crate::embedded::control::ControlHandle;
 use crate::embedded::limits::{CLOSE_TIMEOUT, FETCH_BYTES, RECOVERIES_AT_ONCE};
 use crate::embedded::recovery::{LogSpec, OpenedLog};
 use crate::embedded::reply::{self, Reply};
@@ -28,6 +29,7 @@ pub(super) struct Partitions {
     states: Vec<PartitionState>,
     burst: Burst,
     checksum: Arc<ChecksumSlot>,
+    control: ControlHandle,
     recoveries: Class,
     recoveries_running: usize,
     recovered: Rc<RefCell<Vec<Recovery>>>,
@@ -57,7 +59,7 @@ struct Recovery {
 }
 
 impl Partitions {
-    pub(super) fn new(io: Io, logs: LogSet, checksum: Arc<ChecksumSlot>) -> Partitions {
+    pub(super) fn new(io: Io, logs: LogSet, checksum: Arc<ChecksumSlot>, control: ControlHandle) -> Partitions {
         let recoveries = Class::new(&io, RECOVERIES_AT_ONCE);
         Partitions {
             io,
@@ -65,6 +67,7 @@ impl Partitions {
             states: Vec::new(),
             burst: Burst::default(),
             checksum,
+            control,
             recoveries,
             recoveries_running: 0,
             recovered: Rc::default(),
@@ -107,7 +110,7 @@ impl Partitions {
 
         self.burst.end_turn();
         self.logs.pump(self.io.now(), self.io.wall());
-        let mut has_sealed = false;
+        let (mut has_sealed, mut has_start_moved) = (false, false);
         while let Some(event) = self.logs.poll_event() {
             match event {
                 LogEvent::Durable { id, upto } => self.acknowledge(id, upto as u64),
@@ -119,8 +122,13 @@ impl Partitions {
                     self.state(id).fail_appends(0, AppendError::Fenced);
                 }
                 LogEvent::Sealed { .. } => has_sealed = true,
+                LogEvent::StartMoved { .. } => has_start_moved = true,
                 _ => {}
             }
+        }
+
+        if has_start_moved {
+            self.control.report_start_moved();
         }
 
         // A fast writer would overshoot its size limit by gigabytes before the next periodic check.

@@ -79,6 +79,9 @@ impl LogSet {
             if Shortage::of(&error).is_none() {
                 return self.trouble(id, Trouble::at_segment("seal", base, error));
             }
+            if Shortage::of(&error) == Some(Shortage::Room) && self.remove_unindexed(id, base) {
+                return;
+            }
             // Its batches are safe, and its index is in memory.
             let again = self.now.plus_millis(SHORT_RETRY_MS);
             let Some(log) = self.log_mut(id) else { return };
@@ -104,6 +107,20 @@ impl LogSet {
         if is_obsolete && !self.closing.get() {
             self.remove_below_start(id);
         }
+    }
+
+    /// A segment below the log start offset must not wait for space for its index, because only its removal may free any.
+    /// Returns whether it is such a segment.
+    fn remove_unindexed(&mut self, id: LogId, base: i64) -> bool {
+        let is_closing = self.closing.get();
+        let Some(log) = self.log_mut(id) else { return false };
+        let Some(segment) = log.segments.iter_mut().find(|segment| segment.base == base) else { return false };
+        if is_closing || segment.end > log.start || !matches!(log.health, Health::Good | Health::Short { .. }) {
+            return false;
+        }
+        segment.is_sealed = true;
+        self.remove_below_start(id);
+        true
     }
 }
 

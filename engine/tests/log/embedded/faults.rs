@@ -80,6 +80,28 @@ fn the_reserve_lets_a_full_directory_be_opened_and_emptied() {
 }
 
 #[test]
+fn retention_frees_a_disk_without_a_free_byte() {
+    on_faulty_disk(|disk| {
+        // Closing trims the segment, so that sealing it frees nothing.
+        open(disk.path()).1.append(vec![7; 3 << 20]).wait().unwrap();
+        let (engine, partition) = open(disk.path());
+        disk.set_room(Some(0));
+        // The index of a large segment would not fit into the reserve.
+        let no_index = disk.inject(OpKind::Write, "t-0/*", Fault::Fails(libc::ENOSPC));
+
+        topic(&engine).set_retention(Retention::bytes(0)).wait().unwrap();
+        until(|| !disk.path().join("t-0/00000000000000000000.log").exists());
+        until(|| fs::metadata(disk.path().join(".ringlog/reserve")).is_ok_and(|file| file.len() == 256 << 10));
+        disk.lift(no_index);
+
+        topic(&engine).set_retention(Retention::default()).wait().unwrap();
+        until(|| partition.append(vec![7; 1 << 20]).wait().is_ok());
+        drop(engine);
+        assert_eq!(open(disk.path()).1.offsets().wait().unwrap(), 1..2);
+    });
+}
+
+#[test]
 fn a_failed_flush_makes_one_partition_read_only_until_reopened() {
     on_faulty_disk(|disk| {
         let (engine, partition) = open(disk.path());

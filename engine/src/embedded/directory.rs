@@ -159,7 +159,10 @@ impl Drop for Lock {
 fn create(path: &Path) -> io::Result<PathBuf> {
     let path = std::path::absolute(path)?;
     let missing: Vec<&Path> = path.ancestors().take_while(|dir| !dir.exists()).collect();
-    fs::create_dir_all(&path)?;
+    fs::create_dir_all(&path).map_err(|error| match error.kind() {
+        io::ErrorKind::AlreadyExists => io::Error::from_raw_os_error(libc::ENOTDIR),
+        _ => error,
+    })?;
     missing.into_iter().try_for_each(sync_parent)?;
     fs::canonicalize(path)
 }

@@ -72,6 +72,9 @@ pub enum Error {
     /// Any other error from the operating system.
     #[error("{path}: {error}")]
     Io { path: PathBuf, error: io::Error },
+    /// An [`Ack`](crate::Ack) was polled again after it had resolved. This says nothing about the batch.
+    #[error("this Ack has already returned its result; keep that result instead of waiting again")]
+    AlreadyResolved,
     /// The [`Engine`](crate::Engine) was closed or dropped, or one of its threads panicked.
     #[error("the engine is closed; keep the Engine alive while its topics and partitions are in use")]
     Closed,

@@ -11,7 +11,7 @@ use std::fmt;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::UNIX_EPOCH;
 
 /// An append-only log of records, with consecutive offsets from 0. Clones are cheap, and usable on any thread.
@@ -72,7 +72,7 @@ impl Partition {
         }
         let (records, encoded) = (builder.record_count(), self.shard.checksum.encode(builder));
         let batch = Batch { encoded, records, timestamp_ms, permit };
-        self.shard.send(|reply| Request::Append { log: self.log, batch, reply }).map(Ack)
+        self.shard.send(|reply| Request::Append { log: self.log, batch, reply }).map(|pending| Ack(Some(pending)))
     }
 
     /// The offsets that can be read: from the oldest retained record to the end of the durable ones.
@@ -116,14 +116,18 @@ impl fmt::Debug for Partition {
 /// # Errors
 /// After [`Error::DiskFull`] or [`Error::ResourceExhausted`] the batch is not stored, but later batches may be, so check every
 /// `Ack`. After other errors, such as [`Error::ReadOnly`], reopening shows whether it was stored.
+/// It resolves once: waiting again returns [`Error::AlreadyResolved`].
 #[must_use = "the batch is not known to be durable until its Ack resolves"]
-pub struct Ack(Pending<Range<u64>>);
+pub struct Ack(Option<Pending<Range<u64>>>);
 
 impl Future for Ack {
     type Output = Result<Range<u64>>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.0).poll(context)
+        let Some(pending) = &mut self.0 else { return Poll::Ready(Err(Error::AlreadyResolved)) };
+        let result = ready!(Pin::new(pending).poll(context));
+        self.0 = None;
+        Poll::Ready(result)
     }
 }
 

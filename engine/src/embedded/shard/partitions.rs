@@ -148,7 +148,13 @@ impl Partitions {
 
     pub(super) fn close(self) -> Result<(), ShutdownError> {
         assert!(self.is_settled(), "a shutdown reports no durable offsets");
-        self.logs.shutdown(self.io.now() + CLOSE_TIMEOUT, drop)
+        let read_only = self.states.iter().find(|state| state.read_only_reason.is_some());
+        match (self.logs.shutdown(self.io.now() + CLOSE_TIMEOUT, drop), read_only) {
+            (Err(ShutdownError::Fenced), Some(state)) => {
+                Err(ShutdownError::Io(std::io::Error::other(state.append_error(AppendError::Fenced))))
+            }
+            (closed, _) => closed,
+        }
     }
 
     fn recover(&mut self, spec: Box<LogSpec>, reply: Reply<LogId>) {

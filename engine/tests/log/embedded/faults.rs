@@ -113,7 +113,9 @@ fn a_failed_flush_makes_one_partition_read_only_until_reopened() {
         assert_eq!(values(&partition, 0), ["a"]);
         topic(&engine).partitions()[1].append("c").wait().unwrap();
 
-        assert_error!(engine.close().wait(), Error::Io { .. });
+        let closed = engine.close().wait();
+        assert_error!(&closed, Error::Io { .. });
+        assert!(closed.unwrap_err().to_string().contains("t-0 is read-only"));
         disk.cut_power().unwrap();
         let (_engine, partition) = open(disk.path());
         partition.append("d").wait().unwrap();

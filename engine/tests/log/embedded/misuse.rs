@@ -3,6 +3,7 @@
 use super::{assert_error, open, topic};
 use engine::{Engine, Error, Retention, Wait};
 use std::fs;
+use std::io::ErrorKind;
 use std::time::Duration;
 use tempfile::tempdir;
 
@@ -33,7 +34,8 @@ fn foreign_directories_are_left_untouched() {
     let file = dir.path().join("meta.properties");
     fs::write(&file, "version=1\n").unwrap();
     assert_error!(Engine::open(&dir).wait(), Error::BrokerDirectory { .. });
-    assert_error!(Engine::open(&file).wait(), Error::Io { .. });
+    let opened = Engine::open(&file).wait();
+    assert!(matches!(&opened, Err(Error::Io { error, .. }) if error.kind() == ErrorKind::NotADirectory), "{opened:?}");
     assert_error!(Engine::open("").wait(), Error::Io { .. });
     assert_eq!(fs::read_dir(&dir).unwrap().count(), 2);
 }
@@ -119,6 +121,15 @@ fn an_offset_beyond_the_end_fails_once() {
         assert_error!(reader.next().unwrap(), Error::OffsetOutOfRange { .. });
         assert!(reader.next().is_none());
     }
+}
+
+#[test]
+fn an_ack_resolves_once() {
+    let dir = tempdir().unwrap();
+    let (_engine, partition) = open(&dir);
+    let mut ack = partition.submit(&["a"]).wait().unwrap();
+    assert_eq!((&mut ack).wait().unwrap(), 0..1);
+    assert_error!(ack.wait(), Error::AlreadyResolved);
 }
 
 #[test]

@@ -14,24 +14,12 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::{self, JoinHandle};
 
-/// `topic` is a position in the catalog.
+/// `topic` is a position in the catalog. A shard sends `StartMoved` when retention begins to delete segments.
 pub(super) enum Command {
-    OpenTopic {
-        name: String,
-        partitions: usize,
-        reply: Reply<Topic>,
-    },
+    OpenTopic { name: String, partitions: usize, reply: Reply<Topic> },
     ListTopics(Reply<Vec<Topic>>),
-    Retention {
-        topic: usize,
-        reply: Reply<Retention>,
-    },
-    SetRetention {
-        topic: usize,
-        retention: Retention,
-        reply: Reply<()>,
-    },
-    /// From a shard: retention is deleting segments.
+    Retention { topic: usize, reply: Reply<Retention> },
+    SetRetention { topic: usize, retention: Retention, reply: Reply<()> },
     StartMoved,
     Close(Reply<()>),
 }

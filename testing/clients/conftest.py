@@ -167,6 +167,13 @@ def topic(broker, topic_name):
     return topic_name
 
 
+@pytest.fixture
+def small_topic(broker, topic_name):
+    """A topic of one partition."""
+    make_topic(broker, topic_name, 1)
+    return topic_name
+
+
 @pytest.fixture(scope="session")
 def sick_host(tmp_path_factory):
     """The library that a broker preloads to get the faults of `sick_host.c`."""

@@ -66,10 +66,9 @@ def test_keys_go_where_kafka_puts_them(broker, topic_name):
 
 
 @pytest.mark.parametrize("codec", ["none", "gzip", "snappy", "lz4", "zstd"])
-def test_codecs(broker, topic_name, codec):
-    make_topic(broker, topic_name, 1)
-    produce(broker, topic_name, b"".join(b"value-%d\n" % i for i in range(500)), "--compression-codec", codec)
-    assert [r[3] for r in read(broker, topic_name, 500)] == [b"value-%d" % i for i in range(500)]
+def test_codecs(broker, small_topic, codec):
+    produce(broker, small_topic, b"".join(b"value-%d\n" % i for i in range(500)), "--compression-codec", codec)
+    assert [r[3] for r in read(broker, small_topic, 500)] == [b"value-%d" % i for i in range(500)]
 
 
 def test_records_without_key_spread_by_batches(broker, topic_name):
@@ -79,27 +78,25 @@ def test_records_without_key_spread_by_batches(broker, topic_name):
     assert len(records) == 4001 and {r[0] for r in records} == {0, 1, 2, 3}
 
 
-def test_old_spellings(broker, topic_name):
-    make_topic(broker, topic_name, 1)
-    ran = ours("kafka-console-producer", "--broker-list", broker.address, "--topic", topic_name, "--property", "parse.key=true",
+def test_old_spellings(broker, small_topic):
+    ran = ours("kafka-console-producer", "--broker-list", broker.address, "--topic", small_topic, "--property", "parse.key=true",
                "--producer-property", "linger.ms=1", stdin=b"k\tv\n")
-    assert read(broker, topic_name, 1)[0][2:4] == (b"k", b"v")
+    assert read(broker, small_topic, 1)[0][2:4] == (b"k", b"v")
     for option in ("--broker-list", "--property", "--producer-property"):
         assert option in ran.err, ran.err
 
 
-def test_acks_sync_and_whole_files(broker, topic_name, tmp_path):
-    make_topic(broker, topic_name, 1)
+def test_acks_sync_and_whole_files(broker, small_topic, tmp_path):
     for count, acks in enumerate(("0", "1", "all"), 1):
-        produce(broker, topic_name, f"acks {acks}\n".encode(), "--request-required-acks", acks, "--timeout", 0)
+        produce(broker, small_topic, f"acks {acks}\n".encode(), "--request-required-acks", acks, "--timeout", 0)
         # With acks=0 the command may end before its record is appended.
-        read(broker, topic_name, count)
-    produce(broker, topic_name, b"one\ntwo\n", "--sync")
+        read(broker, small_topic, count)
+    produce(broker, small_topic, b"one\ntwo\n", "--sync")
     (tmp_path / "a").write_bytes(b"\xff\x00\n\n")
     (tmp_path / "b").write_bytes(b"l1\nl2")
-    ours("produce", topic_name, tmp_path / "a", "-b", broker.address, "--whole", "-k", "key", "-H", "h=v")
-    ours("produce", topic_name, tmp_path / "b", "-b", broker.address)
-    got = [(r[2], r[3], r[4]) for r in read(broker, topic_name, 8)]
+    ours("produce", small_topic, tmp_path / "a", "-b", broker.address, "--whole", "-k", "key", "-H", "h=v")
+    ours("produce", small_topic, tmp_path / "b", "-b", broker.address)
+    got = [(r[2], r[3], r[4]) for r in read(broker, small_topic, 8)]
     plain = [b"acks 0", b"acks 1", b"acks all", b"one", b"two"]
     assert got == [*((None, v, ()) for v in plain), (b"key", b"\xff\x00\n\n", (("h", b"v"),)), (None, b"l1", ()), (None, b"l2", ())]
 
@@ -147,13 +144,12 @@ def test_a_broker_that_restarts_loses_and_doubles_nothing(topic_name):
             consumer.stop()
 
 
-def test_many_lines_arrive_once_and_in_order(broker, topic_name):
+def test_many_lines_arrive_once_and_in_order(broker, small_topic):
     """Several requests are on their way at once; with --compression-codec as without."""
-    make_topic(broker, topic_name, 1)
     lines = "".join(f"line {number} of many\n" for number in range(100_000)).encode()
-    produce(broker, topic_name, lines)
-    produce(broker, topic_name, lines, "--compression-codec", "lz4", "--batch-size", "100000")
-    ran = ours("kafka-console-consumer", "--bootstrap-server", broker.address, "--topic", topic_name, "--from-beginning", "--max-messages", 200_000)
+    produce(broker, small_topic, lines)
+    produce(broker, small_topic, lines, "--compression-codec", "lz4", "--batch-size", "100000")
+    ran = ours("kafka-console-consumer", "--bootstrap-server", broker.address, "--topic", small_topic, "--from-beginning", "--max-messages", 200_000)
     assert ran.out == lines * 2
 
 
@@ -165,11 +161,10 @@ def test_batches_that_are_too_large_for_the_topic_go_in_parts(broker, topic_name
     assert ran.out == lines
 
 
-def test_a_line_that_is_too_long_is_lost_alone(broker, topic_name):
-    make_topic(broker, topic_name, 1)
-    ran = produce(broker, topic_name, b"before\n" + b"x" * 3_000_000 + b"\nbehind\n", code=1)
+def test_a_line_that_is_too_long_is_lost_alone(broker, small_topic):
+    ran = produce(broker, small_topic, b"before\n" + b"x" * 3_000_000 + b"\nbehind\n", code=1)
     assert "1 of 3 records were not written" in ran.err and "max.request.size" in ran.err, ran.err
-    assert [r[3] for r in read(broker, topic_name, 2)] == [b"before", b"behind"]
+    assert [r[3] for r in read(broker, small_topic, 2)] == [b"before", b"behind"]
 
 
 # --- the consumer ---
@@ -185,10 +180,9 @@ LINES = [
 
 
 @pytest.mark.full
-def test_the_same_records_give_the_same_lines(broker, topic_name):
-    make_topic(broker, topic_name, 1)
-    produce(broker, topic_name, TYPED, *READER)
-    at = ("--bootstrap-server", broker.address, "--topic", topic_name, "--max-messages", 5)
+def test_the_same_records_give_the_same_lines(broker, small_topic):
+    produce(broker, small_topic, TYPED, *READER)
+    at = ("--bootstrap-server", broker.address, "--topic", small_topic, "--max-messages", 5)
     for properties in LINES:
         more = [f for p in properties for f in ("--formatter-property", p)]
         theirs, err = java("console-consumer", *at, "--from-beginning", *more)
@@ -202,33 +196,31 @@ def test_the_same_records_give_the_same_lines(broker, topic_name):
 
 
 @pytest.mark.full
-def test_deserializers(broker, topic_name):
-    make_topic(broker, topic_name, 1)
+def test_deserializers(broker, small_topic):
     producer = KafkaProducer(bootstrap_servers=broker.address)
     values = [("Long", (-5).to_bytes(8, "big", signed=True)), ("Integer", bytes([0, 0, 1, 0])), ("Short", bytes([255, 254])),
               ("Double", bytes([0x42, 0x02, 0xA0, 0x5F, 0x20, 0, 0, 0])), ("Float", bytes([0x3F, 0xC0, 0, 0])),
               ("UUID", b"123e4567-e89b-12d3-a456-426614174000"), ("String", b"text"), ("Bytes", b"a\x00")]
     for _, value in values:
-        producer.send(topic_name, value)
+        producer.send(small_topic, value)
     producer.flush(60)
     producer.close()
     for offset, (kind, _) in enumerate(values):
-        at = ("--bootstrap-server", broker.address, "--topic", topic_name, "--partition", 0, "--offset", offset, "--max-messages", 1,
+        at = ("--bootstrap-server", broker.address, "--topic", small_topic, "--partition", 0, "--offset", offset, "--max-messages", 1,
               "--value-deserializer", f"org.apache.kafka.common.serialization.{kind}Deserializer")
         assert ours("kafka-console-consumer", *at).out.decode() == java("console-consumer", *at)[0], kind
-    at = ("--bootstrap-server", broker.address, "--topic", topic_name, "--partition", 0, "--offset", 6, "--max-messages", 1,
+    at = ("--bootstrap-server", broker.address, "--topic", small_topic, "--partition", 0, "--offset", 6, "--max-messages", 1,
           "--value-deserializer", "LongDeserializer")
     assert "expected 8 bytes, got 4" in ours("kafka-console-consumer", *at, code=1).err
     assert "skipped" in ours("kafka-console-consumer", *at, "--skip-message-on-error").err
 
 
 @pytest.mark.full
-def test_records_of_the_offsets_topic(broker, topic_name):
-    make_topic(broker, topic_name, 1)
-    produce(broker, topic_name, b"x\n")
-    ours("kafka-console-consumer", "--bootstrap-server", broker.address, "--topic", topic_name, "--group", topic_name, "--from-beginning",
+def test_records_of_the_offsets_topic(broker, small_topic):
+    produce(broker, small_topic, b"x\n")
+    ours("kafka-console-consumer", "--bootstrap-server", broker.address, "--topic", small_topic, "--group", small_topic, "--from-beginning",
          "--max-messages", 1)
-    code = sum(ord(c) * 31 ** (len(topic_name) - 1 - i) for i, c in enumerate(topic_name)) & 0xFFFFFFFF
+    code = sum(ord(c) * 31 ** (len(small_topic) - 1 - i) for i, c in enumerate(small_topic)) & 0xFFFFFFFF
     partition = min(code, (1 << 32) - code) % 50
     count = len(ours("consume", "__consumer_offsets", "-b", broker.address, "-p", partition, "-e", "-o", "json").out.splitlines())
     for formatter in ("OffsetsMessageFormatter", "GroupMetadataMessageFormatter"):
@@ -236,45 +228,42 @@ def test_records_of_the_offsets_topic(broker, topic_name):
               "--max-messages", count, "--timeout-ms", 30000, "--formatter", f"org.apache.kafka.tools.consumer.{formatter}")
         theirs, _ = java("console-consumer", *at)
         assert ours("kafka-console-consumer", *at).out.decode() == theirs
-        assert f'"group":"{topic_name}"' in theirs, theirs
+        assert f'"group":"{small_topic}"' in theirs, theirs
 
 
-def test_json_there_and_back(broker, topic_name):
-    make_topic(broker, topic_name, 1)
-    make_topic(broker, f"{topic_name}-copy", 1)
-    produce(broker, topic_name, TYPED + b"N\tbin\t\xff\x00\xfe\n", "--reader-property", "parse.key=true", "--reader-property",
+def test_json_there_and_back(broker, small_topic):
+    make_topic(broker, f"{small_topic}-copy", 1)
+    produce(broker, small_topic, TYPED + b"N\tbin\t\xff\x00\xfe\n", "--reader-property", "parse.key=true", "--reader-property",
             "parse.headers=true", "--reader-property", "null.marker=NULL", "--reader-property", "ignore.error=true")
-    out = ours("consume", topic_name, "-b", broker.address, "--exit", "-o", "json").out
+    out = ours("consume", small_topic, "-b", broker.address, "--exit", "-o", "json").out
     lines = [json.loads(line) for line in out.splitlines()]
     assert lines[0] | {"timestamp": 0} == {
-        "topic": topic_name, "partition": 0, "offset": 0, "timestamp": 0, "timestamp_type": "CreateTime", "key": "k1", "value": "v1",
+        "topic": small_topic, "partition": 0, "offset": 0, "timestamp": 0, "timestamp_type": "CreateTime", "key": "k1", "value": "v1",
         "headers": [{"key": "h1", "value": "a"}, {"key": "h2", "value": "b"}]}
     assert base64.b64decode(lines[5]["value_base64"]) == b"\xff\x00\xfe" and lines[1]["value"] is None
-    ours("produce", f"{topic_name}-copy", "-b", broker.address, "--input", "json", stdin=out)
-    assert [r[2:] for r in read(broker, f"{topic_name}-copy", 6)] == [r[2:] for r in read(broker, topic_name, 6)]
-    copied = [json.loads(l)["timestamp"] for l in ours("consume", f"{topic_name}-copy", "-b", broker.address, "-e", "-o", "json").out.splitlines()]
+    ours("produce", f"{small_topic}-copy", "-b", broker.address, "--input", "json", stdin=out)
+    assert [r[2:] for r in read(broker, f"{small_topic}-copy", 6)] == [r[2:] for r in read(broker, small_topic, 6)]
+    copied = [json.loads(l)["timestamp"] for l in ours("consume", f"{small_topic}-copy", "-b", broker.address, "-e", "-o", "json").out.splitlines()]
     assert copied == [line["timestamp"] for line in lines]
 
 
-def test_where_to_begin_and_to_stop(broker, topic_name):
-    make_topic(broker, topic_name, 1)
+def test_where_to_begin_and_to_stop(broker, small_topic):
     second = int(time.time()) - 60
     middle = time.strftime("%Y-%m-%dT%H:%M:%S.500", time.gmtime(second))
     lines = (json.dumps({"value": str(i), "timestamp": second * 1000 + (400 if i < 10 else 600)}) for i in range(15))
-    ours("produce", topic_name, "--input", "json", "-b", broker.address, stdin="\n".join(lines).encode())
+    ours("produce", small_topic, "--input", "json", "-b", broker.address, stdin="\n".join(lines).encode())
     for offset, expect in [(":end", range(15)), ("-3:end", range(12, 15)), ("+4:8", range(4, 8)), ("3:5", range(3, 5)),
                            (f"@{middle}:end", range(10, 15)), (f":@{middle}", range(10)), ("@-PT1H:end", range(15))]:
-        out = ours("consume", topic_name, "-b", broker.address, "--offset", offset).out
+        out = ours("consume", small_topic, "-b", broker.address, "--offset", offset).out
         assert [int(line) for line in out.split()] == list(expect), offset
-    assert ours("consume", topic_name, "-b", broker.address, "-n", 2).out == b"0\n1\n"
-    assert "has no partition 7" in ours("consume", topic_name, "-p", 7, "-b", broker.address, code=5).err
-    assert "expected start, end" in ours("consume", topic_name, "-s", "soon", "-b", broker.address, code=2).err
+    assert ours("consume", small_topic, "-b", broker.address, "-n", 2).out == b"0\n1\n"
+    assert "has no partition 7" in ours("consume", small_topic, "-p", 7, "-b", broker.address, code=5).err
+    assert "expected start, end" in ours("consume", small_topic, "-s", "soon", "-b", broker.address, code=2).err
 
 
-def test_an_output_that_is_closed_ends_the_consumer(broker, topic_name):
-    make_topic(broker, topic_name, 1)
-    produce(broker, topic_name, b"x" * 100 + b"\n" + b"y\n" * 20000)
-    line = command("kafka-console-consumer", "--bootstrap-server", broker.address, "--topic", topic_name, "--from-beginning")
+def test_an_output_that_is_closed_ends_the_consumer(broker, small_topic):
+    produce(broker, small_topic, b"x" * 100 + b"\n" + b"y\n" * 20000)
+    line = command("kafka-console-consumer", "--bootstrap-server", broker.address, "--topic", small_topic, "--from-beginning")
     consumer = subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     consumer.stdout.readline()
     consumer.stdout.close()
@@ -387,19 +376,18 @@ def test_topics_by_pattern_also_those_that_come_later(broker, topic_name):
         assert consumer.interrupt() == 0
 
 
-def test_a_terminal_that_takes_no_output_does_not_cost_the_membership(broker, topic_name):
+def test_a_terminal_that_takes_no_output_does_not_cost_the_membership(broker, small_topic):
     """The pipe is full and nobody reads; heartbeats go on."""
-    make_topic(broker, topic_name, 1)
-    produce(broker, topic_name, b"".join(b"%0100d\n" % i for i in range(5000)))
-    line = command("kafka-console-consumer", *consumer_line(broker, topic_name, topic_name), "--command-property", "session.timeout.ms=6000",
+    produce(broker, small_topic, b"".join(b"%0100d\n" % i for i in range(5000)))
+    line = command("kafka-console-consumer", *consumer_line(broker, small_topic, small_topic), "--command-property", "session.timeout.ms=6000",
                    "--command-property", "heartbeat.interval.ms=500")
     consumer = subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     try:
-        wait_for(lambda: (g := described(broker, topic_name)) and g["state"] == "Stable")
-        member = described(broker, topic_name)["members"][0]["member"]
+        wait_for(lambda: (g := described(broker, small_topic)) and g["state"] == "Stable")
+        member = described(broker, small_topic)["members"][0]["member"]
         # Longer than the session timeout.
         time.sleep(8)
-        assert [m["member"] for m in described(broker, topic_name)["members"]] == [member]
+        assert [m["member"] for m in described(broker, small_topic)["members"]] == [member]
     finally:
         consumer.kill()
         consumer.wait()

@@ -22,45 +22,41 @@ def produce(broker, topic, *more, stdin=b"", code=0):
     return ours("produce", topic, "-b", broker.address, *more, stdin=stdin, code=code)
 
 
-def test_a_line_of_json_without_a_value_is_no_record(broker, topic_name):
+def test_a_line_of_json_without_a_value_is_no_record(broker, small_topic):
     """A null record in its place would delete what has its key."""
-    make_topic(broker, topic_name, 1)
     lines = b'{"key":"k1","value":"v"}\n{"key":"k1","vaule":"typo"}\n{"key":"k2","value":"v"}\n'
-    ran = produce(broker, topic_name, "--input", "json", stdin=lines, code=1)
+    ran = produce(broker, small_topic, "--input", "json", stdin=lines, code=1)
     assert "line 2: there is no field `value`, and a record has no field `vaule`" in ran.err
     assert "1 record was written before that, nothing after it" in ran.err
-    assert consumed(broker, topic_name) == [("k1", "v")]
+    assert consumed(broker, small_topic) == [("k1", "v")]
 
 
-def test_json_of_files_as_editors_leave_them(broker, topic_name, tmp_path):
-    make_topic(broker, topic_name, 1)
+def test_json_of_files_as_editors_leave_them(broker, small_topic, tmp_path):
     file = tmp_path / "records.jsonl"
     file.write_bytes(b'\xef\xbb\xbf{"key":"k1","value":"v","user":7}\r\n  \r\n{"key":"k1","value":null}\r\n\r\n')
     listed = tmp_path / "list.json"
     listed.write_bytes(b'[\n {"value":"v"}\n]\n')
-    assert "line 1: a list" in produce(broker, topic_name, "--input", "json", str(listed), code=1).err
-    ran = produce(broker, topic_name, "--input", "json", str(file))
+    assert "line 1: a list" in produce(broker, small_topic, "--input", "json", str(listed), code=1).err
+    ran = produce(broker, small_topic, "--input", "json", str(file))
     assert "a record has no field `user`; it is left out" in ran.err
-    assert consumed(broker, topic_name) == [("k1", "v"), ("k1", None)]
+    assert consumed(broker, small_topic) == [("k1", "v"), ("k1", None)]
 
 
-def test_a_run_that_fails_says_what_was_written(broker, topic_name, tmp_path):
+def test_a_run_that_fails_says_what_was_written(broker, small_topic, tmp_path):
     """Whoever runs it again from the first line writes that twice."""
-    make_topic(broker, topic_name, 1)
     file = tmp_path / "pairs.txt"
     file.write_bytes(b"a:1\nb:2\nbad\nc:3\n")
-    ran = produce(broker, topic_name, "-K", ":", str(file), code=1)
+    ran = produce(broker, small_topic, "-K", ":", str(file), code=1)
     assert "line number 3: 'bad'" in ran.err and "2 records were written before that, nothing after it" in ran.err
-    assert consumed(broker, topic_name) == [("a", "1"), ("b", "2")]
+    assert consumed(broker, small_topic) == [("a", "1"), ("b", "2")]
 
 
-def test_an_empty_last_line_is_no_mistake_and_one_in_the_middle_is(broker, topic_name):
-    make_topic(broker, topic_name, 1)
-    produce(broker, topic_name, "-K", ":", stdin=b"a:1\n\n\n")
-    assert consumed(broker, topic_name) == [("a", "1")]
-    ran = produce(broker, topic_name, "-K", ":", stdin=b"b:2\n\nc:3\n", code=1)
+def test_an_empty_last_line_is_no_mistake_and_one_in_the_middle_is(broker, small_topic):
+    produce(broker, small_topic, "-K", ":", stdin=b"a:1\n\n\n")
+    assert consumed(broker, small_topic) == [("a", "1")]
+    ran = produce(broker, small_topic, "-K", ":", stdin=b"b:2\n\nc:3\n", code=1)
     assert "line number 2: ''" in ran.err
-    assert consumed(broker, topic_name) == [("a", "1"), ("b", "2")]
+    assert consumed(broker, small_topic) == [("a", "1"), ("b", "2")]
 
 
 def test_a_file_that_is_not_there_makes_no_topic(broker, topic_name):
@@ -102,30 +98,28 @@ def saved(codec="utf-8", separator=",", end="\n", before=""):
     (saved().rstrip(b"\n"), []),
     (saved() + b"\n,,\n\n", []),
 ])
-def test_a_table_is_the_same_however_it_was_saved(broker, topic_name, tmp_path, table, options):
-    make_topic(broker, topic_name, 1)
+def test_a_table_is_the_same_however_it_was_saved(broker, small_topic, tmp_path, table, options):
     file = tmp_path / "people.csv"
     file.write_bytes(table)
     expect = [("007", {"id": "007", "name": "Jürgen", "note": 'says "hi, you"\nand goes'}), ("8", {"id": "8", "name": "Ann", "note": ""})]
-    ran = produce(broker, topic_name, "--input", "csv", "--key-column", "id", *options, file)
-    assert f"2 records written to {topic_name}" in ran.err
+    ran = produce(broker, small_topic, "--input", "csv", "--key-column", "id", *options, file)
+    assert f"2 records written to {small_topic}" in ran.err
     # From a pipe, which cannot be read twice.
-    produce(broker, topic_name, "--input", "csv", "--key-column", "id", *options, stdin=table)
-    assert [(key, json.loads(value)) for key, value in consumed(broker, topic_name)] == 2 * expect
+    produce(broker, small_topic, "--input", "csv", "--key-column", "id", *options, stdin=table)
+    assert [(key, json.loads(value)) for key, value in consumed(broker, small_topic)] == 2 * expect
 
 
-def test_a_mistake_in_a_table_is_found_before_anything_is_written(broker, topic_name, tmp_path):
-    make_topic(broker, topic_name, 1)
+def test_a_mistake_in_a_table_is_found_before_anything_is_written(broker, small_topic, tmp_path):
     good, bad = tmp_path / "good.csv", tmp_path / "bad.csv"
     good.write_text("key,value\na,1\n")
     bad.write_text("key,value\nb,2\nc\n")
-    ran = produce(broker, topic_name, "--input", "csv", good, bad, code=1)
+    ran = produce(broker, small_topic, "--input", "csv", good, bad, code=1)
     assert f"{bad}: line 3: 1 cell, where line 1 names 2 columns: key, value" in ran.err and "nothing was written" in ran.err
-    assert consumed(broker, topic_name) == []
-    ran = produce(broker, topic_name, "--input", "csv", stdin=bad.read_bytes(), code=1)
+    assert consumed(broker, small_topic) == []
+    ran = produce(broker, small_topic, "--input", "csv", stdin=bad.read_bytes(), code=1)
     assert "1 record was written before that, nothing after it" in ran.err, "a pipe cannot be read twice"
-    produce(broker, topic_name, "--input", "csv", good)
-    assert consumed(broker, topic_name) == [("b", "2"), ("a", "1")]
+    produce(broker, small_topic, "--input", "csv", good)
+    assert consumed(broker, small_topic) == [("b", "2"), ("a", "1")]
 
 
 def test_a_broker_that_makes_no_topics():
@@ -140,14 +134,13 @@ def test_a_broker_that_makes_no_topics():
         assert "did you mean `orders`?" in done.stderr and "`ringlog topics create oders` creates it" in done.stderr
 
 
-def test_a_group_without_a_name_hides_no_other(broker, topic_name):
+def test_a_group_without_a_name_hides_no_other(broker, small_topic):
     """Brokers take commits under the name "" and do not describe it as a group of the new protocol."""
-    make_topic(broker, topic_name, 1)
-    place = TopicPartition(topic_name, 0)
-    for group in ("", f"{topic_name}-group"):
+    place = TopicPartition(small_topic, 0)
+    for group in ("", f"{small_topic}-group"):
         consumer = KafkaConsumer(bootstrap_servers=broker.address, group_id=group, enable_auto_commit=False)
         consumer.assign([place])
         consumer.commit({place: OffsetAndMetadata(0, "", -1)})
         consumer.close()
     said = ours("groups", "status", "-b", broker.address).out.decode()
-    assert f"group {topic_name}-group: " in said and "group : " in said
+    assert f"group {small_topic}-group: " in said and "group : " in said

@@ -69,15 +69,14 @@ def test_the_consumer_counts_what_the_producer_sent(broker, topic):
     ("acks=0", "producerId: -1 "),
     ("transactional.id=properties", "isTransactional: true"),
 ])
-def test_producer_properties_shape_the_batches(broker, topic_name, properties, batch):
-    make_topic(broker, topic_name, 1)
-    ran = ours(PRODUCER, "--topic", topic_name, "--num-records", 10, "--record-size", 100, "--throughput", -1,
+def test_producer_properties_shape_the_batches(broker, small_topic, properties, batch):
+    ran = ours(PRODUCER, "--topic", small_topic, "--num-records", 10, "--record-size", 100, "--throughput", -1,
                "--producer-props", f"bootstrap.servers={broker.address}", "send.buffer.bytes=1", *properties.split())
     assert re.findall(r"(\S+) has no effect", ran.err) == ["send.buffer.bytes"]
-    assert len(committed(broker, topic_name, 10)) == 10
+    assert len(committed(broker, small_topic, 10)) == 10
 
     # The records may still be in the journal.
-    segment = f"{broker.folder}/{topic_name}-0/{0:020}.log"
+    segment = f"{broker.folder}/{small_topic}-0/{0:020}.log"
     broker.terminate()
     try:
         assert re.search(batch, ours("kafka-dump-log", "--files", segment).out.decode())

@@ -125,51 +125,47 @@ def test_version_without_dashes():
 
 
 @pytest.mark.parametrize("text", ["a;1\nb;2\n", "a;1\r\nb;2\r\n", "\ufeffa;1\nb;2", "a;1\nb;2\n\n\n"])
-def test_a_table_as_programs_save_it(broker, topic_name, tmp_path, text):
+def test_a_table_as_programs_save_it(broker, small_topic, tmp_path, text):
     """The same records, whatever stands in front of the text and at the ends of its lines."""
-    make_topic(broker, topic_name, 1)
     file = tmp_path / "table.csv"
     file.write_bytes(text.encode())
-    ours("produce", topic_name, "-K", ";", file, "-b", broker.address)
-    records = [json.loads(line) for line in ours("consume", topic_name, "-e", "-o", "json", "-b", broker.address).out.splitlines()]
+    ours("produce", small_topic, "-K", ";", file, "-b", broker.address)
+    records = [json.loads(line) for line in ours("consume", small_topic, "-e", "-o", "json", "-b", broker.address).out.splitlines()]
     assert [(record["key"], record["value"]) for record in records] == [("a", "1"), ("b", "2")]
 
 
 @pytest.mark.parametrize("codec", ["utf-16", "utf-16-le", "utf-16-be"])
 @pytest.mark.parametrize("options, text", [([], "größe\r\n"), (["--input", "json"], '{"value":"größe"}\r\n')])
-def test_a_text_in_utf_16_is_read(broker, topic_name, tmp_path, codec, options, text):
-    make_topic(broker, topic_name, 1)
+def test_a_text_in_utf_16_is_read(broker, small_topic, tmp_path, codec, options, text):
     file = tmp_path / "unicode.txt"
     # Python writes the mark by itself for the first.
     file.write_bytes((text if codec == "utf-16" else f"\ufeff{text}").encode(codec))
-    ours("produce", topic_name, *options, file, "-b", broker.address)
-    assert ours("consume", topic_name, "-e", "-b", broker.address).out.decode() == "größe\n"
+    ours("produce", small_topic, *options, file, "-b", broker.address)
+    assert ours("consume", small_topic, "-e", "-b", broker.address).out.decode() == "größe\n"
 
 
-def test_what_a_reader_did_not_take_comes_again(broker, topic_name):
+def test_what_a_reader_did_not_take_comes_again(broker, small_topic):
     """`consume --group … | head`: a group never stands behind what was written out."""
-    make_topic(broker, topic_name, 1)
     lines = b"".join(b"%06d %s\n" % (n, b"x" * 90) for n in range(20_000))
-    ours("produce", topic_name, "-b", broker.address, stdin=lines)
-    line = command("consume", topic_name, "--group", topic_name, "--offset", "start", "-b", broker.address)
+    ours("produce", small_topic, "-b", broker.address, stdin=lines)
+    line = command("consume", small_topic, "--group", small_topic, "--offset", "start", "-b", broker.address)
     consumer = subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     taken = consumer.stdout.read(200_000).count(b"\n")
     consumer.stdout.close()
     consumer.wait(timeout=30)
-    next_lines = ours("consume", topic_name, "--group", topic_name, "--exit", "--offset", "start", "-b", broker.address).out.splitlines()
+    next_lines = ours("consume", small_topic, "--group", small_topic, "--exit", "--offset", "start", "-b", broker.address).out.splitlines()
     assert int(next_lines[0].split()[0]) <= taken + 1, "records that nobody saw were passed over"
 
 
-def test_a_consumer_that_is_told_twice_leaves_its_group(broker, topic_name):
+def test_a_consumer_that_is_told_twice_leaves_its_group(broker, small_topic):
     """`timeout` sends its signal to the process and to its group."""
-    make_topic(broker, topic_name, 1)
     for _ in range(5):
-        with Running(command("consume", topic_name, "--group", topic_name, "-b", broker.address)) as consumer:
-            wait_for(lambda: (group := described(broker, topic_name)) and group["members"])
+        with Running(command("consume", small_topic, "--group", small_topic, "-b", broker.address)) as consumer:
+            wait_for(lambda: (group := described(broker, small_topic)) and group["members"])
             consumer.process.send_signal(signal.SIGTERM)
             consumer.process.send_signal(signal.SIGTERM)
             consumer.process.wait(timeout=60)
-            assert not described(broker, topic_name)["members"]
+            assert not described(broker, small_topic)["members"]
 
 
 def test_a_field_of_an_event_is_its_key(broker, topic_name):

@@ -96,21 +96,20 @@ def test_streams_counts_each_word_once(broker, topic_name, tmp_path):
 
 
 @pytest.mark.full
-def test_connect_reads_each_line_once(broker, topic_name, tmp_path):
-    make_topic(broker, topic_name, 1)
+def test_connect_reads_each_line_once(broker, small_topic, tmp_path):
     lines = test_connect.Lines(tmp_path)
-    settings = {"group.id": topic_name, "exactly.once.source.support": "enabled", "session.timeout.ms": "6000", "heartbeat.interval.ms": "1000",
+    settings = {"group.id": small_topic, "exactly.once.source.support": "enabled", "session.timeout.ms": "6000", "heartbeat.interval.ms": "1000",
                 "scheduled.rebalance.max.delay.ms": "0", "offset.storage.partitions": "1", "status.storage.partitions": "1"}
     for kind in ["config", "offset", "status"]:
-        settings |= {f"{kind}.storage.topic": f"{topic_name}-{kind}", f"{kind}.storage.replication.factor": "1"}
-    connector = {**test_connect.source("in", lines.into, topic_name), "exactly.once.support": "required"}
+        settings |= {f"{kind}.storage.topic": f"{small_topic}-{kind}", f"{kind}.storage.replication.factor": "1"}
+    connector = {**test_connect.source("in", lines.into, small_topic), "exactly.once.support": "required"}
     lines.write(100)
     with test_connect.Worker("ConnectDistributed", tmp_path / "first", broker.address, settings) as worker:
         worker.until(lambda: worker.ask("/connectors/in/config", connector, "PUT")[0] in (200, 201), "the connector being taken")
-        worker.until(lambda: lines.write(100) or end_of(broker.address, topic_name) > 0, "the first commit")
+        worker.until(lambda: lines.write(100) or end_of(broker.address, small_topic) > 0, "the first commit")
         lines.write(100)
         worker.end(signal.SIGKILL)
     lines.write(100)
     with test_connect.Worker("ConnectDistributed", tmp_path / "second", broker.address, settings) as worker:
-        worker.until(lambda: worker.runs("in") and len(transactors.read(broker.address, topic_name, partitions=1)[0]) >= lines.count, "every line", 120)
-        assert transactors.read(broker.address, topic_name, partitions=1)[0] == [f"line {n}" for n in range(lines.count)]
+        worker.until(lambda: worker.runs("in") and len(transactors.read(broker.address, small_topic, partitions=1)[0]) >= lines.count, "every line", 120)
+        assert transactors.read(broker.address, small_topic, partitions=1)[0] == [f"line {n}" for n in range(lines.count)]

@@ -102,11 +102,10 @@ def fetch_0(address, topic):
                + struct.pack(">iiqi", 1, 0, 0, 1 << 20))
 
 
-def test_zstd_is_refused_to_those_who_cannot_know_it(broker, topic_name):
-    make_topic(broker, topic_name, 1)
-    BY_NAME["confluent-kafka"].produce(broker.address, topic_name, [Record(b"k", b"v" * 500, [], STAMP, 0)], "zstd")
-    answer = fetch_0(broker.address, topic_name)
-    code, = struct.unpack_from(">h", answer, 4 + 2 + len(topic_name) + 4 + 4)
+def test_zstd_is_refused_to_those_who_cannot_know_it(broker, small_topic):
+    BY_NAME["confluent-kafka"].produce(broker.address, small_topic, [Record(b"k", b"v" * 500, [], STAMP, 0)], "zstd")
+    answer = fetch_0(broker.address, small_topic)
+    code, = struct.unpack_from(">h", answer, 4 + 2 + len(small_topic) + 4 + 4)
     assert code == 76, answer
 
 
@@ -213,12 +212,11 @@ def test_administration_of_that_time(broker, topic_name):
     assert answer.done(answer.array(lambda: (answer.string(), answer.take("h")))) == [(topic_name, 0)]
 
 
-def test_list_offsets_0(broker, topic_name):
+def test_list_offsets_0(broker, small_topic):
     """A list of offsets, newest first: the log's end, then where its one segment begins."""
-    make_topic(broker, topic_name, 1)
-    BY_NAME["confluent-kafka"].produce(broker.address, topic_name, [Record(b"k", b"v", [], STAMP, 0)] * 3, "none")
+    BY_NAME["confluent-kafka"].produce(broker.address, small_topic, [Record(b"k", b"v", [], STAMP, 0)] * 3, "none")
     for timestamp, most, expected in [(-1, 1, [3]), (-1, 10, [3, 0]), (-2, 10, [0]), (STAMP - 1, 10, [])]:
-        body = struct.pack(">ii", -1, 1) + string(topic_name) + struct.pack(">iiqi", 1, 0, timestamp, most)
+        body = struct.pack(">ii", -1, 1) + string(small_topic) + struct.pack(">iiqi", 1, 0, timestamp, most)
         answer = Answer(ask(broker.address, 2, 0, body))
         part = lambda: (answer.take("i"), answer.take("h"), answer.array(lambda: answer.take("q")))
-        assert answer.done(answer.array(lambda: (answer.string(), answer.array(part)))) == [(topic_name, [(0, 0, expected)])]
+        assert answer.done(answer.array(lambda: (answer.string(), answer.array(part)))) == [(small_topic, [(0, 0, expected)])]

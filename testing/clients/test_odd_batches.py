@@ -121,29 +121,26 @@ ENCODINGS = [
 ]
 
 
-def test_what_a_codec_may_look_like(broker, topic_name):
-    make_topic(broker, topic_name, 1)
+def test_what_a_codec_may_look_like(broker, small_topic):
     now, plain = int(time.time() * 1000), records(COUNT)
-    told = {(codec, name): produce(broker.address, topic_name, batch(codec, pack(plain), COUNT, now, now))[0]
+    told = {(codec, name): produce(broker.address, small_topic, batch(codec, pack(plain), COUNT, now, now))[0]
             for codec, name, pack, _ in ENCODINGS}
     assert told == {(codec, name): code for codec, name, _, code in ENCODINGS}
 
 
-def test_one_block_of_snappy_may_be_large(broker, topic_name):
+def test_one_block_of_snappy_may_be_large(broker, small_topic):
     """librdkafka makes a whole batch one block: here 10 MB in 1 MB."""
-    make_topic(broker, topic_name, 1)
     now, plain = int(time.time() * 1000), records(95_000)
     assert len(plain) > 10_000_000
     data = batch(SNAPPY, snappy.compress(plain), 95_000, now, now)
-    assert len(data) < 1_048_588 and produce(broker.address, topic_name, data) == (0, [], None)
+    assert len(data) < 1_048_588 and produce(broker.address, small_topic, data) == (0, [], None)
 
 
-def test_java_reads_all_that_is_taken(broker, topic_name):
-    make_topic(broker, topic_name, 1)
+def test_java_reads_all_that_is_taken(broker, small_topic):
     now, plain, taken = int(time.time() * 1000), records(50), 0
     for codec, _, pack, _ in ENCODINGS:
-        taken += produce(broker.address, topic_name, batch(codec, pack(plain), 50, now, now))[0] == 0
-    out, _ = java("console-consumer", "--bootstrap-server", broker.address, "--topic", topic_name, "--from-beginning",
+        taken += produce(broker.address, small_topic, batch(codec, pack(plain), 50, now, now))[0] == 0
+    out, _ = java("console-consumer", "--bootstrap-server", broker.address, "--topic", small_topic, "--from-beginning",
                   "--max-messages", 50 * taken)
     assert len(out.split()) == 50 * taken
 
@@ -160,8 +157,7 @@ def test_the_largest_timestamp_is_that_of_the_records(broker, topic_name):
         assert offset_since(broker.address, topic, now + 6) == (-1, -1), claimed
 
 
-def test_every_record_too_far_ahead_is_named(broker, topic_name):
-    make_topic(broker, topic_name, 1)
+def test_every_record_too_far_ahead_is_named(broker, small_topic):
     now = int(time.time() * 1000)
-    code, named, _ = produce(broker.address, topic_name, batch(NONE, records(6, (0, 0, 2 * HOUR_MS)), 6, now, now))
+    code, named, _ = produce(broker.address, small_topic, batch(NONE, records(6, (0, 0, 2 * HOUR_MS)), 6, now, now))
     assert (code, named) == (32, [2, 5])

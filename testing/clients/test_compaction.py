@@ -73,22 +73,23 @@ def read(broker, topic):
     return [(it.offset, it.key, it.value) for it in read_partition(broker.address, topic, auto_offset_reset="earliest")]
 
 
-def wait_until(broker, topic, ready, what):
-    """Returns the records once they are `ready`."""
-    return wait_for(lambda: ready(found := read(broker, topic)) and found, seconds=60, every=0.3, what=f"{topic} being {what}")
-
-
-def is_compacted(keys):
-    """True when each key but the one that rolls segments is there once."""
-    def ready(found):
+def compact(broker, topic, keys):
+    """Rolls the segment, and returns the records once each key but those that roll segments is there once."""
+    def compacted():
+        found = read(broker, topic)
         seen = [key for _, key, _ in found if not key.startswith(b"roll")]
-        return len(seen) == len(set(seen)) == keys
-    return ready
+        return len(seen) == len(set(seen)) == keys and found
+
+    push_out(broker, topic)
+    return wait_for(compacted, seconds=60, every=0.3, what=f"{topic} being compacted")
+
+
+def last_values(found):
+    return {key: (offset, value) for offset, key, value in found if not key.startswith(b"roll")}
 
 
 def check_last(found, last):
-    by_key = {key: (offset, value) for offset, key, value in found if not key.startswith(b"roll")}
-    assert by_key == last
+    assert last_values(found) == last
     offsets = [offset for offset, _, _ in found]
     assert offsets == sorted(set(offsets))
 
@@ -97,8 +98,7 @@ def check_last(found, last):
 def test_last_values_stay_where_they_were(cleaner, topic_name, compression):
     make_topic(cleaner, topic_name)
     last = write(cleaner, topic_name, rounds=30, keys=40, compression_type=compression, linger_ms=5)
-    push_out(cleaner, topic_name)
-    found = wait_until(cleaner, topic_name, is_compacted(40), "compacted")
+    found = compact(cleaner, topic_name, keys=40)
     check_last(found, last)
 
 
@@ -108,8 +108,7 @@ def test_java_console_tools_with_keys(cleaner, topic_name):
     lines = "".join(f"key{n % 7}|value {n}\n" for n in range(700))
     servers.java("console-producer", "--bootstrap-server", cleaner.address, "--topic", topic_name,
                  "--property", "parse.key=true", "--property", "key.separator=|", stdin=lines)
-    push_out(cleaner, topic_name)
-    found = wait_until(cleaner, topic_name, is_compacted(7), "compacted")
+    found = compact(cleaner, topic_name, keys=7)
     out, _ = servers.java("console-consumer", "--bootstrap-server", cleaner.address, "--topic", topic_name, "--from-beginning",
                           "--property", "print.key=true", "--property", "print.offset=true",
                           "--max-messages", len(found), "--timeout-ms", "60000")
@@ -120,8 +119,7 @@ def test_java_console_tools_with_keys(cleaner, topic_name):
 def test_every_library_reads_across_the_gaps(cleaner, topic_name):
     make_topic(cleaner, topic_name)
     last = write(cleaner, topic_name, rounds=20, keys=30)
-    push_out(cleaner, topic_name)
-    found = wait_until(cleaner, topic_name, is_compacted(30), "compacted")
+    found = compact(cleaner, topic_name, keys=30)
     expected = [(offset, key) for offset, key, _ in found]
     kcat = subprocess.run([needs.program("kcat"), "-C", "-b", cleaner.address, "-t", topic_name, "-o", "beginning", "-e", "-q", "-f", "%o %k\n"],
                           capture_output=True, text=True, timeout=60, check=True)
@@ -176,8 +174,7 @@ def test_tombstones_go_after_their_retention(cleaner, topic_name):
         return left == {f"k{key}".encode() for key in range(1, 10, 2)}
 
     wait_for(are_tombstones_gone, seconds=60, every=0)
-    push_out(cleaner, kept)
-    found = wait_until(cleaner, kept, is_compacted(10), "compacted with its tombstones")
+    found = compact(cleaner, kept, keys=10)
     assert {key for _, key, value in found if value is None} == {f"k{key}".encode() for key in range(0, 10, 2)}
 
 
@@ -198,20 +195,17 @@ def test_a_policy_that_is_changed_takes_effect(cleaner, topic_name):
     later = f"{topic_name}-later"
     make_topic(cleaner, later)
     write(cleaner, later, rounds=2, keys=1)
-    push_out(cleaner, later)
-    wait_until(cleaner, later, is_compacted(1), "compacted")
+    compact(cleaner, later, keys=1)
     assert len([1 for _, key, _ in read(cleaner, topic_name) if not key.startswith(b"roll")]) == 100
     admin_calls.set_topic_config(cleaner.client, topic_name, "cleanup.policy", "compact")
-    push_out(cleaner, topic_name)
-    check_last(wait_until(cleaner, topic_name, is_compacted(10), "compacted"), last)
+    check_last(compact(cleaner, topic_name, keys=10), last)
 
 
 @pytest.mark.ours
 def test_kafkas_dump_log_reads_what_is_left(cleaner, topic_name):
     make_topic(cleaner, topic_name)
     write(cleaner, topic_name, rounds=20, keys=20)
-    push_out(cleaner, topic_name)
-    found = wait_until(cleaner, topic_name, is_compacted(20), "compacted")
+    found = compact(cleaner, topic_name, keys=20)
     assert cleaner.terminate() == 0
     files = sorted((cleaner.folder / f"{topic_name}-0").glob("*.log"))
     out, err = servers.java("dump-log", "--print-data-log", "--files", ",".join(map(str, files)))
@@ -257,16 +251,11 @@ def test_sigkill_while_compacting_loses_nothing(cleaner, topic_name):
     rng = random.Random(7)
     # The kills begin once compaction is under way.
     last = write(cleaner, topic_name, rounds=2, keys=600)
-    push_out(cleaner, topic_name)
-    wait_until(cleaner, topic_name, is_compacted(600), "compacted")
+    compact(cleaner, topic_name, keys=600)
     for life in range(8):
         # Many keys, so that a pass takes a while, and a kill at any moment of one.
         last.update(write(cleaner, topic_name, rounds=3, keys=600, first=3 * life))
         time.sleep(rng.random() * 0.4)
         cleaner.kill_and_restart()
-        by_key = {}
-        for offset, key, value in read(cleaner, topic_name):
-            by_key[key] = (offset, value)
-        assert {key: at for key, at in by_key.items() if not key.startswith(b"roll")} == last, f"life {life}"
-    push_out(cleaner, topic_name)
-    check_last(wait_until(cleaner, topic_name, is_compacted(600), "compacted"), last)
+        assert last_values(read(cleaner, topic_name)) == last, f"life {life}"
+    check_last(compact(cleaner, topic_name, keys=600), last)

@@ -135,29 +135,21 @@ class Aiokafka:
 
     def produce(self, address, topic, records, codec):
         async def run():
-            producer = AIOKafkaProducer(bootstrap_servers=address, acks="all", linger_ms=20, max_request_size=4 << 20,
-                                        compression_type=None if codec == "none" else codec)
-            await producer.start()
-            try:
+            async with AIOKafkaProducer(bootstrap_servers=address, acks="all", linger_ms=20, max_request_size=4 << 20,
+                                        compression_type=None if codec == "none" else codec) as producer:
                 futures = [await producer.send(topic, key=r.key, value=r.value, headers=r.headers,
                                                timestamp_ms=r.timestamp, partition=r.partition) for r in records]
                 sent = [await f for f in futures]
-            finally:
-                await producer.stop()
             return [(m.partition, m.offset) for m in sent]
         return asyncio.run(run())
 
     def consume(self, address, topic, count, seconds=90):
         async def run():
-            consumer = AIOKafkaConsumer(topic, bootstrap_servers=address, auto_offset_reset="earliest", group_id=None)
-            await consumer.start()
-            got, end = [], time.monotonic() + seconds
-            try:
+            async with AIOKafkaConsumer(topic, bootstrap_servers=address, auto_offset_reset="earliest", group_id=None) as consumer:
+                got, end = [], time.monotonic() + seconds
                 while len(got) < count and time.monotonic() < end:
                     for batch in (await consumer.getmany(timeout_ms=500)).values():
                         got.extend(Record(m.key, m.value, list(m.headers), m.timestamp, m.partition) for m in batch)
-            finally:
-                await consumer.stop()
             return got
         return asyncio.run(run())
 

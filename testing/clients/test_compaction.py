@@ -140,17 +140,13 @@ def test_every_library_reads_across_the_gaps(cleaner, topic_name):
     assert got == [(offset, key) for offset, key in expected if offset >= middle]
 
     async def aio():
-        consumer = aiokafka.AIOKafkaConsumer(bootstrap_servers=cleaner.address, auto_offset_reset="earliest")
-        await consumer.start()
-        consumer.assign([aiokafka.TopicPartition(topic_name, 0)])
-        await consumer.seek_to_beginning()
-        got = []
-        try:
+        async with aiokafka.AIOKafkaConsumer(bootstrap_servers=cleaner.address, auto_offset_reset="earliest") as consumer:
+            consumer.assign([aiokafka.TopicPartition(topic_name, 0)])
+            await consumer.seek_to_beginning()
+            got = []
             while len(got) < len(expected):
                 message = await asyncio.wait_for(consumer.getone(), 60)
                 got.append((message.offset, message.key))
-        finally:
-            await consumer.stop()
         return got
 
     assert asyncio.run(aio()) == expected

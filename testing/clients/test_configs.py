@@ -116,14 +116,11 @@ def test_kafka_client_metrics(broker, topic_name):
 
 
 def test_kafka_python(broker, topic):
-    admin = KafkaAdminClient(bootstrap_servers=broker.address)
-    try:
+    with contextlib.closing(KafkaAdminClient(bootstrap_servers=broker.address)) as admin:
         resource = KafkaPythonResource(ConfigResourceType.TOPIC, topic, {"retention.ms": "70000", "max.message.bytes": "2000"})
         admin.alter_configs([resource])
         eventually(lambda: overrides(broker, topic), {"retention.ms": "70000", "max.message.bytes": "2000"})
         assert topic in str(admin.describe_configs([KafkaPythonResource(ConfigResourceType.TOPIC, topic)]))
-    finally:
-        admin.close()
     with pytest.raises(Exception):
         BY_NAME["kafka-python"].produce(broker.address, topic, [Record(b"k", bytes(5000))], "none")
 
@@ -224,11 +221,8 @@ def quick(request):
 
 
 def earliest(broker, topic):
-    consumer = Consumer({"bootstrap.servers": broker.address, "group.id": "looks"})
-    try:
+    with contextlib.closing(Consumer({**broker.client, "group.id": "looks"})) as consumer:
         return consumer.get_watermark_offsets(TopicPartition(topic, 0), timeout=60)[0]
-    finally:
-        consumer.close()
 
 
 def test_retention_takes_effect_at_once_and_outlives_a_restart(quick, topic_name):

@@ -1,4 +1,5 @@
 """Several log directories: Kafka's kafka-log-dirs.sh and kafka-python's admin, against ours and Kafka itself."""
+import contextlib
 import json
 import pathlib
 
@@ -37,12 +38,9 @@ def described(server, topic):
 
 def alter(server, moves):
     """Error name by (topic, partition)."""
-    admin = KafkaAdminClient(bootstrap_servers=server.address)
-    try:
+    with contextlib.closing(KafkaAdminClient(bootstrap_servers=server.address)) as admin:
         wanted = {TopicPartitionReplica(topic, partition, 1): path for (topic, partition), path in moves.items()}
         answers = admin.alter_replica_log_dirs(wanted)
-    finally:
-        admin.close()
     return {(replica.topic, replica.partition): error.__name__ for replica, error in answers.items()}
 
 

@@ -147,6 +147,13 @@ def broker(request):
         yield server
 
 
+@pytest.fixture(scope="module", params=tiers.cases(["ringlog", "kafka"], quick=["ringlog"]))
+def target(request):
+    """A broker of either kind, for tests of our tools."""
+    with servers.start(request.param) as server:
+        yield server
+
+
 @pytest.fixture
 def needs_java():
     """Skips before the test starts, where a later skip would leave a shared broker stopped or consumers running."""

@@ -36,32 +36,28 @@ def produce(broker, topic, lines, *more, code=0, timeout=60):
                 timeout=timeout)
 
 
+def produced_by_both(broker, prefix, partitions, lines, *more):
+    """The records that our producer and Kafka's write for the same lines, each to a new topic."""
+    topics = [f"{prefix}-ours", f"{prefix}-kafka"]
+    for topic in topics:
+        make_topic(broker, topic, partitions)
+    produce(broker, topics[0], lines, *more)
+    java("console-producer", "--bootstrap-server", broker.address, "--topic", topics[1], *more, stdin=lines.decode())
+    return [read(broker, topic, lines.count(b"\n")) for topic in topics]
+
+
 # --- the producer ---
 
 def test_the_same_input_gives_the_same_records(broker, topic_name):
-    records = []
-    for tool in ("ours", "kafka"):
-        make_topic(broker, f"{topic_name}-{tool}", 1)
-        if tool == "ours":
-            produce(broker, f"{topic_name}-{tool}", TYPED, *READER)
-        else:
-            java("console-producer", "--bootstrap-server", broker.address, "--topic", f"{topic_name}-{tool}", *READER, stdin=TYPED.decode())
-        records.append(read(broker, f"{topic_name}-{tool}", 5))
+    records = produced_by_both(broker, topic_name, 1, TYPED, *READER)
     assert records[0] == records[1]
     assert records[0][1] == (0, 1, b"k2", None, (("h1", None),))
 
 
 def test_keys_go_where_kafka_puts_them(broker, topic_name):
     lines = "".join(f"key-{i}\tv{i}\n" for i in range(200))
-    placed = []
-    for tool in ("ours", "kafka"):
-        topic = f"{topic_name}-{tool}"
-        make_topic(broker, topic, 7)
-        if tool == "ours":
-            produce(broker, topic, lines.encode(), "--reader-property", "parse.key=true")
-        else:
-            java("console-producer", "--bootstrap-server", broker.address, "--topic", topic, "--reader-property", "parse.key=true", stdin=lines)
-        placed.append({key: partition for partition, _, key, _, _ in read(broker, topic, 200)})
+    both = produced_by_both(broker, topic_name, 7, lines.encode(), "--reader-property", "parse.key=true")
+    placed = [{key: partition for partition, _, key, _, _ in records} for records in both]
     assert placed[0] == placed[1] and len(set(placed[0].values())) == 7
 
 

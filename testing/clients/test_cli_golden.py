@@ -14,7 +14,6 @@ import threading
 import pytest
 
 import servers
-import tiers
 from admin_calls import make_topic
 from ours import Running, command, without_progress
 from servers import Ran, ToolHost
@@ -33,13 +32,6 @@ def ours(tool, *args, env=None):
 def host():
     with ToolHost() as host:
         yield host
-
-
-@pytest.fixture(scope="module", params=tiers.cases(["ringlog", "kafka"], quick=["ringlog"]))
-def target(request):
-    """A broker of either kind."""
-    with servers.start(request.param) as server:
-        yield server
 
 
 def masked(text, *names):
@@ -157,7 +149,8 @@ def test_create_alter_delete(host, target, topic_name):
 
 def test_create_with_brokers_by_hand(host, target, topic_name):
     t = "kafka-topics"
-    me = re.search(r"Leader: (\d+)", ours(t, "--describe", "--topic", made(target, topic_name), "--bootstrap-server", target.address).out).group(1)
+    make_topic(target, topic_name, 1)
+    me = re.search(r"Leader: (\d+)", ours(t, "--describe", "--topic", topic_name, "--bootstrap-server", target.address).out).group(1)
     each(host, target, topic_name, [
         (t, ["--create", "--topic", "{}", "--replica-assignment", f"{me},{me},{me}"], 0),
         (t, ["--describe", "--topic", "{}"], 0),
@@ -165,11 +158,6 @@ def test_create_with_brokers_by_hand(host, target, topic_name):
         (t, ["--create", "--topic", "{}2", "--replica-assignment", "1:2,1"], 1),
         (t, ["--create", "--topic", "{}2", "--replica-assignment", "x"], 1),
     ])
-
-
-def made(target, name):
-    make_topic(target, name, 1)
-    return name
 
 
 def test_refusals_of_the_tool_itself(host, target, topic_name):
@@ -414,7 +402,8 @@ def test_configs_of_topics_are_changed(host, target, topic_name):
         (t, ["--delete", "--topic", "{}"], 0),
     ])
     # Kafka takes its time over the deletion, so that this is another topic.
-    other = made(target, f"{topic_name}-other")
+    other = f"{topic_name}-other"
+    make_topic(target, other, 1)
     args = ["--alter", "--topic", other, "--add-config", "retention.mss=1", "--bootstrap-server", target.address]
     assert "hint: did you mean `retention.ms`?" in ours(c, *args).err
 

@@ -3,21 +3,12 @@ from the commit history in `__consumer_offsets`."""
 import json
 
 import pytest
-from kafka import KafkaProducer
 
 import commit_history
 import servers
 from ours import Running, command, described, ours, wait_for
 from servers import java
-from watched import commit
-
-
-def fill(broker, topic, count=30, partitions=3):
-    producer = KafkaProducer(bootstrap_servers=broker.address)
-    for i in range(count):
-        producer.send(topic, b"v%d" % i, partition=i % partitions)
-    producer.flush(30)
-    producer.close()
+from watched import commit, produce
 
 
 def same(broker, *args, code=0):
@@ -31,7 +22,7 @@ def same(broker, *args, code=0):
 @pytest.fixture
 def committed(broker, topic, topic_name):
     """A topic with ten records in each of three partitions, and a group that stands at 3 in each."""
-    fill(broker, topic)
+    produce(broker.address, topic, [{"value": b"v%d" % i, "partition": i % 3} for i in range(30)])
     group = f"g-{topic_name}"
     ours("kafka-consumer-groups", "--bootstrap-server", broker.address, "--reset-offsets", "--group", group, "--topic", topic,
          "--to-offset", 3, "--execute")

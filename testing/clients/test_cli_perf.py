@@ -6,7 +6,6 @@ import time
 import pytest
 
 import servers
-import tiers
 from adapters import kafka_python_consumer
 from admin_calls import make_topic
 from ours import Running, command, ours, wait_for
@@ -36,12 +35,6 @@ def committed(broker, topic, count):
     with contextlib.closing(consumer):
         wait_for(has_all, every=0)
     return records
-
-
-@pytest.fixture(scope="module", params=tiers.cases(["ringlog", "kafka"], quick=["ringlog"]))
-def target(request):
-    with servers.start(request.param) as server:
-        yield server
 
 
 def test_the_consumer_counts_what_the_producer_sent(broker, topic):

@@ -34,12 +34,10 @@ def test_resets_by_kafkas_tool(broker, groups, topic, tmp_path):
     BY_NAME["confluent-kafka"].produce(broker.address, topic, [Record(None, b"%d" % i, [], STAMP + i // 3 * 1000, i % 3) for i in range(30)], "none")
     group = f"reset-{topic}"
     at = ("--reset-offsets", "--group", group, "--topic", topic)
-    out = groups(*at, "--to-offset", 4, "--dry-run")
-    assert planned(out) == {0: 4, 1: 4, 2: 4}
+    assert planned(groups(*at, "--to-offset", 4, "--dry-run")) == {0: 4, 1: 4, 2: 4}
     out = groups("--list")
     assert group not in out.split(), "trying it out makes no group"
-    out = groups(*at, "--to-offset", 4, "--execute")
-    assert planned(out) == {0: 4, 1: 4, 2: 4}
+    assert planned(groups(*at, "--to-offset", 4, "--execute")) == {0: 4, 1: 4, 2: 4}
     for words, expect in [
         (("--shift-by", 3), 7), (("--shift-by", -100), 0), (("--to-latest",), 10), (("--to-earliest",), 0),
         (("--to-datetime", time.strftime("%Y-%m-%dT%H:%M:%S.000", time.gmtime(STAMP / 1000 + 6))), None), (("--to-offset", 99), 10),
@@ -50,8 +48,7 @@ def test_resets_by_kafkas_tool(broker, groups, topic, tmp_path):
         assert got == {0: expect, 1: expect, 2: expect} if expect is not None else set(got.values()) <= {6, 7} and len(got) == 3, (words, out)
     plan = tmp_path / "plan.csv"
     plan.write_text(f"{topic},0,1\n{topic},2,3\n")
-    out = groups("--reset-offsets", "--group", group, "--from-file", plan, "--execute")
-    assert planned(out) == {0: 1, 2: 3}
+    assert planned(groups("--reset-offsets", "--group", group, "--from-file", plan, "--execute")) == {0: 1, 2: 3}
     out = groups("--describe", "--group", group)
     rows = {int(r[2]): r[3:6] for r in (line.split() for line in out.splitlines()) if r and r[0] == group}
     assert rows == {0: ["1", "10", "9"], 1: ["10", "10", "0"], 2: ["3", "10", "7"]}, out

@@ -44,19 +44,19 @@ def test_perf_tools(broker, topic):
 
 
 def test_get_offsets_and_delete_records(broker, topic, tmp_path):
+    def offsets(*options):
+        out, _ = java("get-offsets", "--bootstrap-server", broker.address, "--topic", topic, *options)
+        return sorted(out.split())
+
     fill(broker, topic)
-    out, _ = java("get-offsets", "--bootstrap-server", broker.address, "--topic", topic)
-    assert sorted(out.split()) == [f"{topic}:{p}:10" for p in range(3)]
-    out, _ = java("get-offsets", "--bootstrap-server", broker.address, "--topic", topic, "--time", "max-timestamp")
-    assert sorted(out.split()) == [f"{topic}:{p}:9" for p in range(3)]
-    out, _ = java("get-offsets", "--bootstrap-server", broker.address, "--topic", topic, "--time", STAMP + 9)
-    assert sorted(out.split()) == [f"{topic}:0:3", f"{topic}:1:3", f"{topic}:2:3"]
+    assert offsets() == [f"{topic}:{p}:10" for p in range(3)]
+    assert offsets("--time", "max-timestamp") == [f"{topic}:{p}:9" for p in range(3)]
+    assert offsets("--time", STAMP + 9) == [f"{topic}:0:3", f"{topic}:1:3", f"{topic}:2:3"]
     plan = tmp_path / "delete.json"
     plan.write_text('{"version":1,"partitions":[{"topic":"%s","partition":1,"offset":4}]}' % topic)
     out, _ = java("delete-records", "--bootstrap-server", broker.address, "--offset-json-file", plan)
     assert "low_watermark: 4" in out
-    out, _ = java("get-offsets", "--bootstrap-server", broker.address, "--topic", topic, "--time", "earliest")
-    assert sorted(out.split()) == [f"{topic}:0:0", f"{topic}:1:4", f"{topic}:2:0"]
+    assert offsets("--time", "earliest") == [f"{topic}:0:0", f"{topic}:1:4", f"{topic}:2:0"]
 
 
 def test_consumer_groups(broker, topic, topic_name):

@@ -214,7 +214,13 @@ class Cluster(contextlib.AbstractContextManager):
 
     def await_voters(self) -> None:
         for node in self.nodes:
-            node.votes()
+            if "controller" in node.roles:
+                node.votes()
+
+    def start_nodes(self, *node_ids: int) -> None:
+        """Starts these nodes, each once the one before is ready."""
+        for node_id in node_ids:
+            self[node_id].start().ready()
 
     def stop(self, *node_ids: int) -> None:
         """Stops these nodes, one after the other."""

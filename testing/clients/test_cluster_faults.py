@@ -56,6 +56,11 @@ def stop_brokers(cluster):
     cluster.stop(*reversed(BROKERS))
 
 
+def remove_high_watermarks(node):
+    for file in (node.data / ".ringlog").glob("high-watermarks-*"):
+        file.unlink()
+
+
 def power_cut(cluster):
     for how in (signal.SIGSTOP, signal.SIGKILL):
         for node in cluster.nodes:
@@ -104,8 +109,7 @@ def test_a_replica_that_lost_a_log_newer_than_its_checkpoint_does_not_lead_alone
     create(cluster)
     power_cut(cluster)
     shutil.rmtree(cluster[1].data / "t-0")
-    for file in (cluster[1].data / ".ringlog").glob("high-watermarks-*"):
-        file.unlink()
+    remove_high_watermarks(cluster[1])
     cluster[9].start()
     cluster[1].start().ready()
     # On a slow machine a checkpoint has the log, which is then known to be missing.
@@ -125,8 +129,7 @@ def test_an_unclean_election_gives_up_only_the_bad_batch_of_the_last_copy(cluste
     segment.write_bytes(segment.read_bytes().replace(VALUES[250], VALUES[251]))
     segment.with_suffix(".ridx").unlink()
 
-    for node in (1, 2, 3):
-        cluster[node].start().ready()
+    cluster.start_nodes(1, 2, 3)
     cluster[9].says("t-0 stays offline: its most complete log, on broker 1, is damaged")
     command = ("kafka-leader-election", "--bootstrap-server", cluster[1].address, "--election-type", "unclean", "--all-topic-partitions")
     wait_for(lambda: ours(*command, code=None) and cluster.partitions("t")[0].leader == 1, seconds=60)
@@ -187,8 +190,7 @@ def test_an_unclean_election_picks_the_longest_log_and_lost_records_are_set_asid
         cluster[node].stop()
         assert cluster.write("t", [value]) == []
     cluster[3].stop()
-    for node in (1, 2):
-        cluster[node].start().ready()
+    cluster.start_nodes(1, 2)
     wait_for(lambda: len(cluster.partitions("t")[0].isrs) == 0 and " 2 is unfenced" in cluster[1].said())
     elect(cluster[1], "unclean")
     assert cluster.read("t") == {0: [*VALUES, b"on two"]}
@@ -206,8 +208,7 @@ def test_lost_records_are_set_aside_although_the_high_watermark_is_old(cluster, 
     cluster.stop(1, 2)
     assert cluster.write("t", [b"on one"]) == []
     cluster[3].kill()
-    for file in (cluster[3].data / ".ringlog").glob("high-watermarks-*"):
-        file.unlink()
+    remove_high_watermarks(cluster[3])
     cluster[1].start().ready()
     wait_for(lambda: cluster.partitions("t")[0].leader != 3, seconds=60)
     if not automatic:
@@ -318,8 +319,7 @@ def test_recover_on_a_stale_controller_keeps_what_the_brokers_have(tmp_path):
     nodes = [*(Node(tmp_path, n, "controller") for n in (7, 8, 9)), *(Node(tmp_path, n, "broker") for n in (1, 2))]
     with Cluster(nodes, {**LONG_TIMEOUTS, "min.insync.replicas": 1}) as cluster:
         cluster.start().create("t", 1, -1, replica_assignment=[[1, 2]])
-        for node in nodes[:3]:
-            node.votes()
+        cluster.await_voters()
         cluster.settled("t")
         cluster[9].stop()
         # Node 9 misses a change of the leader and the ISR, and the first block of producer ids.
@@ -353,8 +353,7 @@ def test_the_empty_replacement_of_a_failed_disk_does_not_lead(cluster, tmp_path)
     # The startup message says to remove this file in order to abandon the old disk.
     (node.data / ".ringlog/log-dirs").unlink()
     # Nothing else remembers the records: only the directory id shows that the disk is another.
-    for file in (node.data / ".ringlog").glob("high-watermarks-*"):
-        file.unlink()
+    remove_high_watermarks(node)
     node.configure({**cluster.settings, "log.dirs": f"{node.data},{tmp_path / 'new'}"})
     node.start().ready()
     assert b"Elr: \t" in ours("kafka-topics", "--bootstrap-server", node.address, "--describe", "--topic", "t").out

@@ -30,8 +30,7 @@ def corrupt(node, position):
 
 
 def salvage(cluster, running):
-    for node in running:
-        cluster[node].start().ready()
+    cluster.start_nodes(*running)
     cluster[9].says("t-0 stays offline: its most complete log")
     command = ("kafka-leader-election", "--bootstrap-server", cluster[1].address, "--election-type", "unclean", "--all-topic-partitions")
     wait_for(lambda: ours(*command, code=None) and len(cluster.partitions("t")[0].isrs) == len(running))

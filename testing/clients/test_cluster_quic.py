@@ -48,9 +48,7 @@ def test_a_rolling_restart_changes_the_links_and_another_changes_them_back(tmp_p
 def test_the_end_of_a_process_is_seen_without_a_session_timeout(tmp_path):
     patient = {"broker.session.timeout.ms": 120_000, "controller.quorum.fetch.timeout.ms": 120_000, **over_quic(tmp_path)}
     with Cluster([*(Node(tmp_path, n) for n in (1, 2, 3)), Node(tmp_path, 4, "broker")], patient) as cluster:
-        cluster.start()
-        for node in cluster.nodes[:3]:
-            node.votes()
+        cluster.start().await_voters()
         active = int(re.findall(r"node (\d)(?: is the active|, which was elected) controller", cluster[4].said())[-1])
         witness = cluster[1 + active % 3]
         for node, words in ((cluster[4], "broker 4 is fenced"), (cluster[active], "is the active controller")):

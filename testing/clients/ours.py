@@ -48,9 +48,9 @@ class Running(servers.Stoppable):
         wait_for(lambda: text in "\n".join(self.errors) or not self.readers[1].is_alive())
         assert text in "\n".join(self.errors)
 
-    def await_ready(self):
+    def await_ready(self, seconds=servers.START_S):
         """Waits for the last line of a start."""
-        wait_for(lambda: any(line.startswith("ready: ") for line in self.lines) or self.process.poll() is not None, servers.START_S)
+        wait_for(lambda: any(line.startswith("ready: ") for line in self.lines) or self.process.poll() is not None, seconds)
         assert self.process.poll() is None, self.errors
 
     def interrupt(self, seconds=90):

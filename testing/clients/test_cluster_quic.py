@@ -117,7 +117,7 @@ def test_a_cluster_on_one_machine_makes_its_own_certificate(tmp_path):
     running = Running(command("cluster", "start", "--data-dir", tmp_path / "c", "--listen", "127.0.0.1:0", "--override", "inter.broker.transport=quic",
                               *servers.HTTP_OVERRIDES))
     try:
-        wait_for(lambda: "ready: " in "".join(running.lines) or running.process.poll() is not None)
+        running.await_ready(90)
         ours("produce", "t", "-b", re.search(r"connect to (\S+)", running.lines[-1])[1], stdin=b"x\n")
         assert "QUIC to other nodes" in (tmp_path / "c" / "node-1" / "server.log").read_text()
         assert (tmp_path / "c" / "nodes.pem").stat().st_mode & 0o077 == 0

@@ -53,6 +53,17 @@ def context(way):
     return made
 
 
+@contextlib.contextmanager
+def serving(line, seconds=90):
+    """A node or cluster that is ready, and gets Ctrl-C in the end."""
+    node = Running(line)
+    try:
+        node.await_ready(seconds)
+        yield node
+    finally:
+        node.interrupt(60)
+
+
 def says_ok_to_all(secured, line, **options):
     ways = secured.ways()
     done = subprocess.run(line, input=json.dumps(ways), capture_output=True, text=True, timeout=280, check=False, **options)
@@ -395,14 +406,10 @@ def test_the_user_of_kafkas_format_logs_in_until_it_is_deleted(tmp_path, is_clus
     servers.write_properties(client, {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-256",
                                       "sasl.jaas.config": jaas("SCRAM", 'username="first" password="p"')})
     for code in (0, 4):
-        node = Running(command(file, *servers.HTTP_OVERRIDES))
-        try:
-            wait_for(lambda node=node: any(it.startswith("ready") for it in node.lines), seconds=60)
+        with serving(command(file, *servers.HTTP_OVERRIDES), seconds=60) as node:
             ours("kafka-configs", "--bootstrap-server", f"127.0.0.1:{port}", "--command-config", client,
                  "--alter", "--user", "first", "--delete-config", "SCRAM-SHA-256", code=code)
             assert code == 0 or wait_for(lambda node=node: any("first has no credential" in it for it in node.errors))
-        finally:
-            node.interrupt(60)
 
 
 def test_a_renewed_certificate_counts_over_quic_too(tmp_path):
@@ -412,7 +419,7 @@ def test_a_renewed_certificate_counts_over_quic_too(tmp_path):
     port, old = servers.free_port(), fingerprint()
     with Running(command("--transport", "quic", "--listen", f"127.0.0.1:{port}", "--data-dir", tmp_path / "data", *servers.HTTP_OVERRIDES,
                          "--override", f"ssl.keystore.location={tmp_path / 'broker.pem'}", "--override", "ssl.cipher.suites=TLS_AES_256_GCM_SHA384")) as node:
-        wait_for(lambda: any(it.startswith("ready") for it in node.lines))
+        node.await_ready(90)
         ours("topics", "list", "-b", f"quic://127.0.0.1:{port}#sha256:{old}")
         new = fingerprint()
         wait_for(lambda: any("has new certificates" in it for it in node.errors))
@@ -441,14 +448,10 @@ def test_a_start_warns_of_settings_that_do_not_do_what_they_seem_to(tmp_path):
         ({"super.users": "User:ANONYMOUS;User:CN=a, O=b", "allow.everyone.if.no.acl.found": "true"}, ["has full access", "no space after its commas"]),
     ]:
         servers.write_properties(file, common | settings | {"listeners": f"SASL_SSL://127.0.0.1:{servers.free_port()},PLAINTEXT://127.0.0.1:{(port := servers.free_port())}"})
-        node = Running(command(file, *servers.HTTP_OVERRIDES))
-        try:
-            wait_for(lambda node=node: any(it.startswith("ready") for it in node.lines))
+        with serving(command(file, *servers.HTTP_OVERRIDES)) as node:
             wait_for(lambda node=node, warnings=warnings: all(it in "".join(node.errors) for it in warnings))
             if "super.users" in settings:
                 assert "this is the first ACL" in ours("acls", "allow", "bob", "read", "--topic", "t", "-b", f"127.0.0.1:{port}").err
-        finally:
-            node.interrupt(60)
 
 
 def wait_for_metadata(addresses, admin, marker):
@@ -464,9 +467,7 @@ def test_a_secure_cluster_in_one_command(tmp_path):
                    "--override", "connections.max.reauth.ms=3000")
     admin = tmp_path / "c" / "client.properties"
     for words in (b"first\n", b"second\n"):
-        cluster = Running(line)
-        try:
-            wait_for(lambda cluster=cluster: cluster.process.poll() is not None or any(it.startswith("ready: ") for it in cluster.lines), seconds=90)
+        with serving(line) as cluster:
             assert "security.protocol=SASL_SSL" in cluster.lines, cluster.errors
             brokers = ["--bootstrap-server", re.search(r"connect to (\S+)", cluster.lines[-1])[1]]
             bob = tmp_path / "bob"
@@ -489,8 +490,6 @@ def test_a_secure_cluster_in_one_command(tmp_path):
             read = ours("kafka-console-consumer", "--topic", "t", "--partition", 0, "--offset", 0, "--max-messages", 1, *brokers, "--command-config", bob)
             assert read.out == b"first\n" and ours("topics", "list", *brokers, code=None).code
             assert "session has expired" not in "".join(it.read_text() for it in tmp_path.glob("c/node-*/server.log"))
-        finally:
-            cluster.interrupt(60)
 
 
 HOST_CHECK = "ssl.endpoint.identification.algorithm"

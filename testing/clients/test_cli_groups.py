@@ -3,12 +3,21 @@ from the commit history in `__consumer_offsets`."""
 import json
 
 import pytest
+from kafka import KafkaProducer
 
 import commit_history
 import servers
 from ours import Running, command, described, ours, wait_for
 from servers import java
-from watched import commit, produce
+from watched import commit
+
+
+def fill(broker, topic, count=30, partitions=3):
+    producer = KafkaProducer(bootstrap_servers=broker.address)
+    for i in range(count):
+        producer.send(topic, b"v%d" % i, partition=i % partitions)
+    producer.flush(30)
+    producer.close()
 
 
 def same(broker, *args, code=0):
@@ -22,7 +31,7 @@ def same(broker, *args, code=0):
 @pytest.fixture
 def committed(broker, topic, topic_name):
     """A topic with ten records in each of three partitions, and a group that stands at 3 in each."""
-    produce(broker.address, topic, [{"value": b"v%d" % i, "partition": i % 3} for i in range(30)])
+    fill(broker, topic)
     group = f"g-{topic_name}"
     ours("kafka-consumer-groups", "--bootstrap-server", broker.address, "--reset-offsets", "--group", group, "--topic", topic,
          "--to-offset", 3, "--execute")

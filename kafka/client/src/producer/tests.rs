@@ -233,7 +233,6 @@ struct Model {
     /// The sequences that were written last, by producer id: first of the batch, and behind its last.
     batches: BTreeMap<i64, Vec<(i32, i32)>>,
     random: u64,
-    requests: u64,
     in_flight_seen: usize,
     /// The largest batch that is taken.
     records_max: i32,
@@ -264,7 +263,6 @@ fn produce(model: &Mutex<Model>, peer: &mut Peer, asked: &Asked) -> bool {
     assert_eq!(asked.key, ApiKey::Produce);
     let request = ProduceRequest::decode(&mut asked.body(), asked.version).expect("a request");
     let mut model = model.lock().expect("the model");
-    model.requests += 1;
     let fault = model.draw(8);
     let mut rows = Vec::new();
     for row in &request.topic_data[0].partition_data {

@@ -191,8 +191,7 @@ fn requests_that_change_nothing() {
     let (mut world, conn) = started(1, 1, kept);
     make(&mut world, conn, "t", 1);
     for (version, code) in [(1, ErrorCode::InvalidRequest), (3, ErrorCode::TopicDeletionDisabled)] {
-        let request = DeleteTopicsRequest { topic_names: vec!["t".into()], ..DeleteTopicsRequest::default() };
-        let answer = world.call(conn, version, &request);
+        let answer = world.call(conn, version, &requests::delete_topic("t"));
         assert_eq!(answer.responses[0].error_code, code.code());
     }
 }

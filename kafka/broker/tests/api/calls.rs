@@ -4,7 +4,9 @@
 use broker::ConnId;
 use broker::testing::{Call, World, body_of};
 use protocol::client::Api;
-use protocol::messages::{AlterClientQuotasRequest, CreateAclsRequest, alter_client_quotas, create_acls};
+use protocol::messages::{
+    AlterClientQuotasRequest, ConsumerGroupHeartbeatRequest, CreateAclsRequest, alter_client_quotas, create_acls,
+};
 use protocol::{ErrorCode, Reader, Uuid};
 use security::acl::{Operation, Pattern, Permission, Resource};
 
@@ -35,6 +37,18 @@ pub(crate) fn worlds_with_topic(partitions: i32) -> impl Iterator<Item = (World,
 
 pub(crate) fn code(number: i16) -> ErrorCode {
     ErrorCode::try_from(number).unwrap()
+}
+
+/// Joins a consumer group with a subscription to `t`.
+pub(crate) fn consumer_join<'a>(group: &'a str, member: &'a str) -> ConsumerGroupHeartbeatRequest<'a> {
+    ConsumerGroupHeartbeatRequest {
+        group_id: group.into(),
+        member_id: member.into(),
+        rebalance_timeout_ms: 60_000,
+        subscribed_topic_names: Some(vec!["t".into()]),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    }
 }
 
 /// Creates one ACL on a literal resource name, for all hosts.

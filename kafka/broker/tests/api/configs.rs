@@ -6,9 +6,7 @@ use broker::store::Durability;
 use broker::testing::{Memory, World, produce, records, settings_with};
 use broker::{Broker, ConnId};
 use protocol::messages::alter_configs::{self as legacy, AlterConfigsRequest};
-use protocol::messages::describe_configs::{
-    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
-};
+use protocol::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResourceResult};
 use protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
@@ -42,6 +40,13 @@ impl Cluster {
         let mut world = World::with(shards, 7, settings_with(statics)).started();
         let conn = world.connect(usize::from(shards) - 1);
         Cluster { world, conn }
+    }
+
+    /// The same with the topic `t` of one partition.
+    fn with_topic(shards: u16, statics: &[(&str, &str)]) -> Cluster {
+        let mut cluster = Cluster::started(shards, statics);
+        cluster.topic("t", 1);
+        cluster
     }
 
     fn topic(&mut self, name: &str, partitions: i32) -> Uuid {
@@ -185,8 +190,7 @@ fn what_is_acknowledged_acts_on_every_shard_and_outlives_a_restart() {
 
 #[test]
 fn a_change_is_answered_once_it_is_durable() {
-    let mut cluster = Cluster::started(2, &[]);
-    cluster.topic("t", 1);
+    let mut cluster = Cluster::with_topic(2, &[]);
     cluster.world.flushes = false;
     let steps = [("retention.ms", SET, Some("1"))];
     let seq = cluster.world.submit(cluster.conn, alter_t(&steps));
@@ -201,8 +205,7 @@ fn a_change_is_answered_once_it_is_durable() {
 /// The second is planned while the first is on its way to the disk, and has to stand on it.
 #[test]
 fn two_alterations_at_once_both_count() {
-    let mut cluster = Cluster::started(2, &[]);
-    cluster.topic("t", 1);
+    let mut cluster = Cluster::with_topic(2, &[]);
     assert_eq!(cluster.alter(TOPIC, "t", &[("cleanup.policy", SET, Some(""))]), expect(OK));
     cluster.world.flushes = false;
     let other = cluster.world.connect(0);
@@ -224,8 +227,7 @@ fn two_alterations_at_once_both_count() {
 
 #[test]
 fn lists_grow_and_shrink_from_what_stands() {
-    let mut cluster = Cluster::started(1, &[]);
-    cluster.topic("t", 1);
+    let mut cluster = Cluster::with_topic(1, &[]);
     let key = "cleanup.policy";
     for (operation, value, expected) in [
         (APPEND, "compact", ("delete,compact", 1)),
@@ -243,8 +245,7 @@ fn lists_grow_and_shrink_from_what_stands() {
 
 #[test]
 fn refusals_are_kafkas_and_change_nothing() {
-    let mut cluster = Cluster::started(2, &[]);
-    cluster.topic("t", 1);
+    let mut cluster = Cluster::with_topic(2, &[]);
     assert_eq!(cluster.alter(TOPIC, "t", &[("retention.ms", SET, Some("7"))]), expect(OK));
     let config = |message| (ErrorCode::InvalidConfig, message);
     let request = |message| (ErrorCode::InvalidRequest, message);
@@ -326,8 +327,7 @@ fn resources_stand_for_themselves_and_appear_once() {
 
 #[test]
 fn the_legacy_request_replaces_everything() {
-    let mut cluster = Cluster::started(2, &[]);
-    cluster.topic("t", 1);
+    let mut cluster = Cluster::with_topic(2, &[]);
     let set = [("retention.ms", SET, Some("7")), ("segment.ms", SET, Some("8"))];
     assert_eq!(cluster.alter(TOPIC, "t", &set), expect(OK));
     assert_eq!(cluster.replace(TOPIC, "t", &[("retention.ms", Some("9"))]), expect(OK));
@@ -457,8 +457,7 @@ fn names_that_nobody_knows_are_stored_for_plug_ins_and_shown_like_secrets() {
 
 #[test]
 fn validate_only_writes_nothing_whatever_the_resource() {
-    let mut cluster = Cluster::started(2, &[]);
-    cluster.topic("t", 1);
+    let mut cluster = Cluster::with_topic(2, &[]);
     let before = cluster.world.brokers.iter().map(|broker| broker.image().clone()).collect::<Vec<_>>();
     let steps: [(i8, &str, Step<'_>); 7] = [
         (TOPIC, "t", ("retention.ms", SET, Some("1"))),
@@ -491,8 +490,7 @@ fn validate_only_writes_nothing_whatever_the_resource() {
 
 #[test]
 fn alterations_at_once_follow_each_other_and_are_answered_in_their_order() {
-    let mut cluster = Cluster::started(2, &[]);
-    cluster.topic("t", 1);
+    let mut cluster = Cluster::with_topic(2, &[]);
     let other = cluster.world.connect(0);
     cluster.world.flushes = false;
     let send =
@@ -622,22 +620,18 @@ fn brokers_are_unregistered_when_they_are_gone() {
 
 #[test]
 fn the_default_durability_is_described_on_request() {
-    let mut cluster = Cluster::started(1, &[]);
-    cluster.topic("t", 1);
+    let mut cluster = Cluster::with_topic(1, &[]);
     assert!(cluster.described(TOPIC, "t").iter().all(|config| config.name != "durability"));
 
-    let configuration_keys = Some(vec!["durability".into()]);
-    let resources =
-        vec![DescribeConfigsResource { resource_type: TOPIC, resource_name: "t".into(), configuration_keys }];
-    let request = DescribeConfigsRequest { resources, include_synonyms: false, include_documentation: false };
+    let mut request = DescribeConfigsRequest { include_synonyms: false, ..requests::describe_configs(TOPIC, "t") };
+    request.resources[0].configuration_keys = Some(vec!["durability".into()]);
     let configs = cluster.world.call(cluster.conn, 4, &request).results.remove(0).configs;
     assert_eq!(Vec::from_iter(configs.iter().map(|config| config.value.as_deref())), [Some("fsync")]);
 }
 
 #[test]
 fn a_broker_default_that_topics_cannot_take_is_not_described_as_in_force() {
-    let mut cluster = Cluster::started(1, &[("log.roll.ms", "777")]);
-    cluster.topic("t", 1);
+    let mut cluster = Cluster::with_topic(1, &[("log.roll.ms", "777")]);
     assert_eq!(cluster.alter(BROKER, "", &[("log.roll.ms", SET, Some("0"))]), expect(OK));
     assert_eq!(cluster.value(TOPIC, "t", "segment.ms"), ("604800000".to_owned(), 5));
 }
@@ -651,15 +645,13 @@ fn the_durability_in_force_is_described() {
         (&[interval, ("durability", "fsync")], ("fsync", 4)),
         (&[("log.flush.interval.messages", "1"), ("durability", "none")], ("fsync", 4)),
     ] {
-        let mut cluster = Cluster::started(1, statics);
-        cluster.topic("t", 1);
+        let mut cluster = Cluster::with_topic(1, statics);
         for (kind, name) in [(BROKER, "1"), (TOPIC, "t")] {
             assert_eq!(cluster.value(kind, name, "durability"), (expect.0.to_owned(), expect.1), "{statics:?}");
         }
     }
 
-    let mut cluster = Cluster::started(1, &[]);
-    cluster.topic("t", 1);
+    let mut cluster = Cluster::with_topic(1, &[]);
     assert_eq!(cluster.alter(TOPIC, "t", &[("flush.ms", SET, Some("50"))]), expect(OK));
     assert_eq!(cluster.value(TOPIC, "t", "durability").0, "interval");
     assert_eq!(cluster.overrides("t"), pairs([("flush.ms", "50")]), "tools must not copy it as an override");

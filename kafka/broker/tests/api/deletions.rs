@@ -4,7 +4,6 @@
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
 use crate::calls::Calls;
-use broker::ConnId;
 use broker::config::resource::ResourceType;
 use broker::controller::plan::{FoundTopic, TakeOver};
 use broker::metadata::record;
@@ -14,19 +13,15 @@ use protocol::Uuid;
 
 const SHARDS: u16 = 3;
 
-fn started(seed: u64) -> (World, ConnId) {
-    let mut world = World::with(SHARDS, seed, BrokerSettings::default()).started();
+fn make(world: &mut World, name: &str) -> Uuid {
     let conn = world.connect(0);
-    (world, conn)
-}
-
-fn make(world: &mut World, conn: ConnId, name: &str) -> Uuid {
     world.call(conn, 7, &requests::create_topic(name, 5, 1, &[]));
     world.brokers[0].image().topic(name).unwrap().id
 }
 
 /// Deletes a topic; its logs stay where they are, as when a crash follows at once.
-fn delete_and_crash(world: &mut World, conn: ConnId, name: &str) {
+fn delete_and_crash(world: &mut World, name: &str) {
+    let conn = world.connect(0);
     world.brokers.iter_mut().for_each(|broker| broker.store_mut().keeps_names = true);
     world.call(conn, 5, &requests::delete_topic(name));
     assert!(world.brokers[0].image().topic(name).is_none());
@@ -47,25 +42,24 @@ fn take_over(world: &mut World, found: Vec<FoundTopic>) -> Vec<Uuid> {
 #[test]
 fn logs_of_a_deleted_topic_go_at_the_next_start() {
     for seed in 0..20 {
-        let (mut world, conn) = started(seed);
-        let id = make(&mut world, conn, "a");
-        make(&mut world, conn, "b");
-        delete_and_crash(&mut world, conn, "a");
+        let mut world = World::new(SHARDS, seed).started();
+        let id = make(&mut world, "a");
+        make(&mut world, "b");
+        delete_and_crash(&mut world, "a");
         assert_eq!(logs(&world), 5, "those of b");
         // No checkpoint knows the logs: they look like another broker's.
         let found = FoundTopic { name: "a".to_owned(), id, leader_epochs: vec![Some(0); 5] };
         assert_eq!(take_over(&mut world, vec![found]), []);
         assert!(world.brokers[0].image().topic("a").is_none());
-        let conn = world.connect(0);
-        make(&mut world, conn, "a");
+        make(&mut world, "a");
         assert_eq!(logs(&world), 10);
     }
 }
 
 #[test]
 fn a_deletion_is_remembered_until_the_second_snapshot() {
-    let (mut world, conn) = started(1);
-    let id = make(&mut world, conn, "a");
+    let mut world = World::new(SHARDS, 1).started();
+    let id = make(&mut world, "a");
     world.brokers[1].store_mut().keeps_names = true;
     world.change(&[record::remove_topic(id)]);
 
@@ -85,12 +79,11 @@ fn a_deletion_is_remembered_until_the_second_snapshot() {
 /// A log whose topic id the metadata never knew is nobody's to remove; one that is in the way of another topic is put aside.
 #[test]
 fn what_nobody_deleted_stays() {
-    let (mut world, conn) = started(3);
-    make(&mut world, conn, "a");
+    let mut world = World::new(SHARDS, 3).started();
+    make(&mut world, "a");
     // Another broker's metadata: it knows neither of these.
     let mut other = World::with(SHARDS, 4, BrokerSettings { incarnation: 9, ..BrokerSettings::default() }).started();
-    let conn = other.connect(0);
-    make(&mut other, conn, "a");
+    make(&mut other, "a");
     let strange = world.brokers[1].store().clone();
     other.brokers[1].store_mut().receive(&strange);
     let before = logs(&other);

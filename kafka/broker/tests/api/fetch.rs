@@ -3,7 +3,6 @@
 use crate::calls::{Calls, NOW_MS, with_topic, worlds};
 use broker::ConnId;
 use broker::testing::{FetchCall, FetchedPart, Outcome, Spoiled, World, fetch, produce, produce_frame, records};
-use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::{ErrorCode, Uuid};
 
 fn worlds_with_topic(partitions: i32) -> impl Iterator<Item = (World, ConnId, Uuid)> {
@@ -185,9 +184,8 @@ fn a_partition_that_the_disk_refuses_does_not_starve_those_behind_it() {
 fn followers_are_refused_and_records_are_never_null() {
     let (mut world, conn, id) = with_topic(World::new(1, 1), 1);
     for version in [12, 15] {
-        let partition = FetchPartition { partition: 0, partition_max_bytes: 100, ..FetchPartition::default() };
-        let topics = vec![FetchTopic { topic: "t".into(), topic_id: id, partitions: vec![partition] }];
-        let mut request = FetchRequest { replica_id: -1, topics, ..FetchRequest::default() };
+        let mut request = requests::fetch_many([("t", 0, 0)], 100);
+        request.topics[0].topic_id = id;
         if version < 15 {
             request.replica_id = 2;
         } else {

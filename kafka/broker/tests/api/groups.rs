@@ -98,20 +98,16 @@ fn commit(world: &mut World, conn: ConnId, version: i16, request: OffsetCommitRe
 
 /// What a group committed for partition 0 of a topic.
 fn committed(world: &mut World, conn: ConnId, group: &str, topic: (&str, Uuid), version: i16) -> i64 {
-    let request = if version < 8 {
-        requests::offset_fetch(group, topic.0, 0)
-    } else {
-        let topics =
-            vec![OffsetFetchRequestTopics { name: topic.0.into(), topic_id: topic.1, partition_indexes: vec![0] }];
-        let group = OffsetFetchRequestGroup { group_id: group.into(), topics: Some(topics), ..Default::default() };
-        OffsetFetchRequest { groups: vec![group], ..Default::default() }
-    };
-    let response = world.call(conn, version, &request);
     if version < 8 {
+        let response = world.call(conn, version, &requests::offset_fetch(group, topic.0, 0));
         let partition = &response.topics[0].partitions[0];
         assert_eq!((response.error_code, partition.error_code), (NONE, NONE));
         partition.committed_offset
     } else {
+        let topics =
+            vec![OffsetFetchRequestTopics { name: topic.0.into(), topic_id: topic.1, partition_indexes: vec![0] }];
+        let group = OffsetFetchRequestGroup { group_id: group.into(), topics: Some(topics), ..Default::default() };
+        let response = world.call(conn, version, &OffsetFetchRequest { groups: vec![group], ..Default::default() });
         let partition = &response.groups[0].topics[0].partitions[0];
         assert_eq!((response.groups[0].error_code, partition.error_code), (NONE, NONE));
         partition.committed_offset
@@ -135,15 +131,12 @@ fn a_members_life_in_every_version() {
             };
             assert_eq!(commit(&mut world, conn, version.max(2), request), NONE, "OffsetCommit {version}");
             assert_eq!(committed(&mut world, conn, &group, ("t", id), version.max(1)), offset);
-            let leave = LeaveGroupRequest {
-                group_id: group.clone().into(),
-                member_id: if version < 3 { member.clone().into() } else { "".into() },
-                members: if version < 3 {
-                    Vec::new()
-                } else {
-                    vec![MemberIdentity { member_id: member.into(), ..MemberIdentity::default() }]
-                },
-            };
+            let mut leave = LeaveGroupRequest { group_id: group.clone().into(), ..LeaveGroupRequest::default() };
+            if version < 3 {
+                leave.member_id = member.into();
+            } else {
+                leave.members.push(MemberIdentity { member_id: member.into(), ..MemberIdentity::default() });
+            }
             let left = world.call(conn, version.min(5), &leave);
             assert_eq!(left.error_code, NONE);
             assert!(left.members.iter().all(|m| m.error_code == NONE));
@@ -383,11 +376,12 @@ fn a_deleted_topic_takes_its_offsets_along() {
     }
 }
 
-/// Tells the broker who the client is, as clients do first.
-fn introduce(world: &mut World, conn: ConnId, software: &str) {
-    let request =
-        ApiVersionsRequest { client_software_name: software.to_owned().into(), client_software_version: "1".into() };
+/// Connects and tells the broker who the client is, as clients do first.
+fn connect_as(world: &mut World, shard: usize, software: &str) -> ConnId {
+    let conn = world.connect(shard);
+    let request = ApiVersionsRequest { client_software_name: software.into(), client_software_version: "1".into() };
     world.call(conn, 3, &request);
+    conn
 }
 
 fn heartbeat<'a>(group: &'a str, member: &'a str) -> HeartbeatRequest<'a> {
@@ -399,8 +393,7 @@ fn a_heartbeat_waits_for_news_on_whatever_shard_its_connection_is() {
     for mut world in worlds() {
         for shard in 0..world.brokers.len() {
             let group = format!("g{shard}");
-            let (conn, other) = (world.connect(shard), world.connect(0));
-            introduce(&mut world, conn, "apache-kafka-java");
+            let (conn, other) = (connect_as(&mut world, shard, "apache-kafka-java"), world.connect(0));
             let member = stable_member(&mut world, conn, &group);
             let beat = world.submit(conn, encoded(4, &heartbeat(&group, &member)));
             world.advance(3_000);
@@ -429,10 +422,10 @@ fn heartbeats_are_answered_at_once_to_clients_that_might_not_bear_it() {
     for mut world in worlds() {
         for software in [None, Some("kafkajs"), Some("sarama"), Some("apache-kafka-java.")] {
             let group = format!("g{software:?}");
-            let conn = world.connect(0);
-            if let Some(name) = software {
-                introduce(&mut world, conn, name);
-            }
+            let conn = match software {
+                Some(name) => connect_as(&mut world, 0, name),
+                None => world.connect(0),
+            };
             let member = stable_member(&mut world, conn, &group);
             let beaten = world.call(conn, 4, &heartbeat(&group, &member));
             assert_eq!(beaten.error_code, NONE, "{software:?}");
@@ -444,14 +437,12 @@ fn heartbeats_are_answered_at_once_to_clients_that_might_not_bear_it() {
 fn a_client_that_lost_its_connection_while_it_waited_waits_no_more_and_no_stop_waits_for_it() {
     for mut world in worlds() {
         let shards = world.brokers.len();
-        let conn = world.connect(shards - 1);
-        introduce(&mut world, conn, "apache-kafka-java");
+        let conn = connect_as(&mut world, shards - 1, "apache-kafka-java");
         let member = stable_member(&mut world, conn, "g");
         world.submit(conn, encoded(4, &heartbeat("g", &member)));
         world.disconnect(conn);
         world.run();
-        let conn = world.connect(0);
-        introduce(&mut world, conn, "apache-kafka-java");
+        let conn = connect_as(&mut world, 0, "apache-kafka-java");
         let beaten = world.call(conn, 4, &heartbeat("g", &member));
         assert_eq!(beaten.error_code, NONE, "it may be one that waits for a shorter time only");
         let member = stable_member(&mut world, conn, "h");

@@ -3,13 +3,11 @@
 
 #![expect(clippy::expect_used, reason = "the helpers of this test, too, end it")]
 
-use crate::calls::{NOW_MS, with_topic};
-use broker::testing::{FetchCall, World, body_of, produce, records};
+use crate::calls::{Calls, NOW_MS, with_topic};
+use broker::testing::{World, produce, records};
 use protocol::batch::{BatchBuilder, BatchView, Depth, Limits, ProduceRules, iter_batches, layout, validate_produce};
 use protocol::batch::{patch, set_max_timestamp};
-use protocol::messages::fetch::FetchResponse;
-use protocol::messages::keys::ApiKey;
-use protocol::{Reader, Uuid};
+use protocol::messages::FetchRequest;
 
 /// lz4's header without the flag of independent blocks.
 const LINKED: [u8; 7] = [0x04, 0x22, 0x4D, 0x18, 0x40, 0x40, 0xC0];
@@ -40,10 +38,8 @@ fn values(from: usize, count: usize) -> Vec<String> {
 /// All that a fetch from `offset` has, every batch as a consumer of Kafka's reads it.
 fn read(world: &mut World, offset: i64) -> Vec<(i64, String)> {
     let conn = world.connect(0);
-    let call = FetchCall::default();
-    let outcome = world.ask(conn, call.frame(&[("t", Uuid::ZERO, 0, offset)]));
-    let body = body_of(&outcome, ApiKey::Fetch, call.version);
-    let response = FetchResponse::decode(&mut Reader::new(body), call.version).expect("the answer is right");
+    let request = FetchRequest { min_bytes: 1, max_bytes: 1 << 20, ..requests::fetch("t", 0, offset) };
+    let response = world.call(conn, 12, &request);
     let bytes = response.responses[0].partitions[0].records.bytes().expect("records");
     let mut found = Vec::new();
     for batch in iter_batches(bytes) {

@@ -1,6 +1,6 @@
 //! Details of Kafka 4.3.1's responses that its tools and test suites rely on, and the deliberate differences from them.
 
-use crate::calls::{Calls, alter_quota, code};
+use crate::calls::{Calls, alter_quota, code, consumer_join};
 use broker::ConnId;
 use broker::log_dirs::LogDir;
 use broker::testing::{World, produce, records, settings_with};
@@ -57,15 +57,8 @@ impl Node {
 
     /// A heartbeat of a member that subscribes to `t` and never acknowledges a revocation.
     fn heartbeat(&mut self, group: &str, member: &str, member_epoch: i32) -> ConsumerGroupHeartbeatResponse<'static> {
-        let request = ConsumerGroupHeartbeatRequest {
-            group_id: group.into(),
-            member_id: member.into(),
-            member_epoch,
-            rebalance_timeout_ms: 60_000,
-            subscribed_topic_names: Some(vec!["t".into()]),
-            topic_partitions: (member_epoch == 0).then(Vec::new),
-            ..Default::default()
-        };
+        let topic_partitions = (member_epoch == 0).then(Vec::new);
+        let request = ConsumerGroupHeartbeatRequest { member_epoch, topic_partitions, ..consumer_join(group, member) };
         self.world.call(self.conn, 1, &request)
     }
 

@@ -3,7 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
-use crate::calls::{Calls, NOW_MS, with_topic, worlds, worlds_with_topic};
+use crate::calls::{Calls, NOW_MS, code, with_topic, worlds, worlds_with_topic};
 use broker::config::LegacyClients;
 use broker::testing::{
     Call, FetchCall, Outcome, Produced, World, body_of, fetch, produce, produce_frame, produced, records,
@@ -36,15 +36,25 @@ fn ask_produce(world: &mut World, conn: ConnId, version: i16, set: &[u8]) -> Pro
     produced(&outcome, version).remove(0)
 }
 
-/// Code and high watermark of the one partition of a fetch's answer, and its records.
-fn ask_fetch(world: &mut World, conn: ConnId, call: FetchCall, offset: i64) -> (ErrorCode, i64, Vec<u8>) {
-    let outcome = world.ask(conn, call.frame(&[("t", Uuid::ZERO, 0, offset)]));
+/// Code, high watermark and records of each partition of `t`, fetched at these offsets.
+fn fetch_at(world: &mut World, conn: ConnId, call: FetchCall, offsets: &[i64]) -> Vec<(ErrorCode, i64, Vec<u8>)> {
+    let parts = Vec::from_iter((0..).zip(offsets).map(|(index, offset)| ("t", Uuid::ZERO, index, *offset)));
+    let outcome = world.ask(conn, call.frame(&parts));
     let mut reader = Reader::new(body_of(&outcome, ApiKey::Fetch, call.version));
     let response = FetchResponse::decode(&mut reader, call.version).unwrap();
     reader.finish().unwrap();
-    let part = &response.responses[0].partitions[0];
-    let code = ErrorCode::try_from(part.error_code).unwrap();
-    (code, part.high_watermark, part.records.bytes().unwrap().to_vec())
+    let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
+    parts.map(|part| (code(part.error_code), part.high_watermark, part.records.bytes().unwrap().to_vec())).collect()
+}
+
+fn ask_fetch(world: &mut World, conn: ConnId, call: FetchCall, offset: i64) -> (ErrorCode, i64, Vec<u8>) {
+    fetch_at(world, conn, call, &[offset]).remove(0)
+}
+
+fn commit_marker() -> Vec<u8> {
+    let mut marker = BatchBuilder::new().producer(9, 0, -1).transactional().control();
+    marker.append(NOW_MS, Some(&[0, 0, 0, 1]), Some(&[0; 6]), &[]);
+    marker.build()
 }
 
 fn old(version: i16) -> FetchCall {
@@ -153,11 +163,7 @@ fn every_partition_of_an_old_fetch_has_its_first_message() {
         let large = batch(Codec::None, &["x".repeat(5000).as_str()]);
         produce(&mut world, conn, &[("t", 0, &large), ("t", 1, &large)]);
         let call = FetchCall { partition_bytes: 100, ..old(1) };
-        let outcome = world.ask(conn, call.frame(&[("t", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 1, 0)]));
-        let body = body_of(&outcome, ApiKey::Fetch, 1);
-        let response = FetchResponse::decode(&mut Reader::new(body), 1).unwrap();
-        let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
-        let lens: Vec<_> = parts.map(|part| part.records.bytes().unwrap().len()).collect();
+        let lens = Vec::from_iter(fetch_at(&mut world, conn, call, &[0, 0]).iter().map(|(.., set)| set.len()));
         assert_eq!(lens, [100, 100]);
     }
 }
@@ -167,9 +173,7 @@ fn every_partition_of_an_old_fetch_has_its_first_message() {
 fn an_old_fetch_reads_on_behind_what_it_cannot_have() {
     for (mut world, conn, id) in worlds_with_topic(1) {
         for _ in 0..5 {
-            let mut marker = BatchBuilder::new().producer(9, 0, -1).transactional().control();
-            marker.append(NOW_MS, Some(&[0, 0, 0, 1]), Some(&[0; 6]), &[]);
-            world.append_own(id, 0, marker.build());
+            world.append_own(id, 0, commit_marker());
         }
         produce(&mut world, conn, &[("t", 0, &records(NOW_MS, &["a"]))]);
         let call = FetchCall { partition_bytes: 90, ..old(2) };
@@ -181,15 +185,10 @@ fn an_old_fetch_reads_on_behind_what_it_cannot_have() {
 #[test]
 fn reading_on_is_for_each_partition() {
     for (mut world, conn, id) in worlds_with_topic(2) {
-        let mut marker = BatchBuilder::new().producer(9, 0, -1).transactional().control();
-        marker.append(NOW_MS, Some(&[0, 0, 0, 1]), Some(&[0; 6]), &[]);
-        world.append_own(id, 1, marker.build());
+        world.append_own(id, 1, commit_marker());
         produce(&mut world, conn, &[("t", 0, &records(NOW_MS, &["a"])), ("t", 1, &records(NOW_MS, &["b"]))]);
         let call = FetchCall { partition_bytes: 90, ..old(2) };
-        let outcome = world.ask(conn, call.frame(&[("t", Uuid::ZERO, 0, 0), ("t", Uuid::ZERO, 1, 0)]));
-        let response = FetchResponse::decode(&mut Reader::new(body_of(&outcome, ApiKey::Fetch, 2)), 2).unwrap();
-        let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
-        let found: Vec<_> = parts.map(|part| offsets(part.records.bytes().unwrap())).collect();
+        let found = Vec::from_iter(fetch_at(&mut world, conn, call, &[0, 0]).iter().map(|(.., set)| offsets(set)));
         assert_eq!(found, [[0], [1]]);
     }
 }

@@ -2,9 +2,7 @@
 //! the whole history of the cluster, or a crash between a snapshot and its log makes topics appear or vanish.
 
 use crate::calls::{Calls, encoded};
-use broker::ConnId;
 use broker::controller::limits::SNAPSHOT_EVERY_BYTES;
-use broker::settings::BrokerSettings;
 use broker::testing::World;
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
@@ -13,13 +11,12 @@ use protocol::messages::{ApiVersionsRequest, CreateTopicsRequest, UpdateFeatures
 
 const SHARDS: u16 = 2;
 
-fn started() -> (World, ConnId) {
-    let mut world = World::with(SHARDS, 3, BrokerSettings::default()).started();
-    let conn = world.connect(0);
-    (world, conn)
+fn started() -> World {
+    World::new(SHARDS, 3).started()
 }
 
-fn make(world: &mut World, conn: ConnId, name: &str, partitions: i32) {
+fn make(world: &mut World, name: &str, partitions: i32) {
+    let conn = world.connect(0);
     let request = CreateTopicsRequest { timeout_ms: 1000, ..requests::create_topic(name, partitions, 1, &[]) };
     world.submit(conn, encoded(7, &request));
 }
@@ -68,7 +65,7 @@ fn an_upgrade_of_kraft_version_is_reported_and_survives_restarts() {
         })
     };
 
-    let (mut world, _) = started();
+    let mut world = started();
     assert_eq!((update(&mut world, 1, 1, true), levels(&mut world)), (0, [0, 0]), "a dry run");
     assert_eq!((update(&mut world, 1, 1, false), levels(&mut world)), (0, [1, 1]));
     assert_eq!(update(&mut world, 0, 2, false), ErrorCode::InvalidUpdateVersion.code(), "it never falls");
@@ -82,9 +79,9 @@ fn an_upgrade_of_kraft_version_is_reported_and_survives_restarts() {
 
 #[test]
 fn a_clean_start_replays_nothing() {
-    let (mut world, conn) = started();
+    let mut world = started();
     for name in ["a", "b", "c"] {
-        make(&mut world, conn, name, 3);
+        make(&mut world, name, 3);
     }
     let before = contents(&world);
     world.stop();
@@ -92,8 +89,7 @@ fn a_clean_start_replays_nothing() {
     lose_covered(&mut world);
     world.restart_from_metadata(SHARDS);
     assert_eq!(contents(&world), (before.0, before.1 + 1), "only the election is new");
-    let conn = world.connect(0);
-    make(&mut world, conn, "d", 1);
+    make(&mut world, "d", 1);
     assert_eq!(contents(&world).0, ["a", "b", "c", "d"]);
     stop_and_start(&mut world);
     assert_eq!(contents(&world).0, ["a", "b", "c", "d"]);
@@ -101,11 +97,11 @@ fn a_clean_start_replays_nothing() {
 
 #[test]
 fn a_crash_replays_what_followed_the_snapshot() {
-    let (mut world, conn) = started();
-    make(&mut world, conn, "a", 3);
+    let mut world = started();
+    make(&mut world, "a", 3);
     stop_and_start(&mut world);
-    let (covered, conn) = (kept(&world), world.connect(0));
-    make(&mut world, conn, "b", 2);
+    let covered = kept(&world);
+    make(&mut world, "b", 2);
     let before = contents(&world);
     assert!(before.1 > covered);
     lose_covered(&mut world);
@@ -115,11 +111,11 @@ fn a_crash_replays_what_followed_the_snapshot() {
 
 #[test]
 fn many_changes_make_a_snapshot_of_their_own() {
-    let (mut world, conn) = started();
+    let mut world = started();
     let mut made = 0;
     while kept(&world) == 0 {
         assert!(made < 40, "1 MiB of changes and no snapshot");
-        make(&mut world, conn, &format!("t{made:02}"), 1000);
+        make(&mut world, &format!("t{made:02}"), 1000);
         made += 1;
     }
     let written = world.metadata.log.len();
@@ -128,32 +124,30 @@ fn many_changes_make_a_snapshot_of_their_own() {
     lose_covered(&mut world);
     world.restart_from_metadata(SHARDS);
     assert_eq!(contents(&world), (before.0, before.1 + 1), "only the election is new");
-    let conn = world.connect(0);
-    make(&mut world, conn, "one.more", 1);
+    make(&mut world, "one.more", 1);
     assert_eq!(kept(&world), covered, "the next one has to be earned again");
 }
 
 #[test]
 fn what_is_not_durable_is_in_no_snapshot() {
-    let (mut world, conn) = started();
-    make(&mut world, conn, "durable", 1);
+    let mut world = started();
+    make(&mut world, "durable", 1);
     let before = contents(&world);
     world.flushes = false;
-    make(&mut world, conn, "lost", 1);
+    make(&mut world, "lost", 1);
     world.stop();
     assert_eq!(kept(&world), before.1);
     world.flushes = true;
     world.restart_from_metadata(SHARDS);
     assert_eq!(contents(&world), (before.0, before.1 + 1), "only the election is new");
-    let conn = world.connect(0);
-    make(&mut world, conn, "next", 1);
+    make(&mut world, "next", 1);
     stop_and_start(&mut world);
     assert_eq!(contents(&world).0, ["durable", "next"]);
 }
 
 #[test]
 fn a_broker_that_does_not_serve_yet_keeps_nothing() {
-    let mut world = World::with(SHARDS, 3, BrokerSettings::default());
+    let mut world = World::new(SHARDS, 3);
     let now = world.now;
     world.flushes = false;
     world.brokers.iter_mut().for_each(|broker| broker.start(now));

@@ -30,13 +30,8 @@ fn world(seed: u64) -> World {
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:admin"),
     ]);
-    let listener = ListenerSecurity::read(
-        Keys::of_listener(&statics, "PLAINTEXT"),
-        Protocol::SaslPlaintext,
-        false,
-        None,
-        &mut Vec::new(),
-    );
+    let keys = Keys::of_listener(&statics, "PLAINTEXT");
+    let listener = ListenerSecurity::read(keys, Protocol::SaslPlaintext, false, None, &mut Vec::new());
     let mut security = SecuritySettings::new(&statics);
     security.listeners.insert("PLAINTEXT".to_owned(), Arc::new(listener.unwrap()));
     let mut world = World::with(3, seed, BrokerSettings { security, ..BrokerSettings::default() });
@@ -275,23 +270,13 @@ fn region_settings_need_cluster_action() {
         assert_eq!(ask(world, admin, &request).results[0].error_code, 0);
     };
     let set = |world: &mut World, conn, key: &'static str, value: Option<&'static str>| {
-        use incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-        let config = AlterableConfig {
-            name: key.into(),
-            config_operation: i8::from(value.is_none()),
-            value: value.map(Into::into),
-        };
-        let resources =
-            vec![AlterConfigsResource { resource_type: 4, resource_name: "".into(), configs: vec![config] }];
-        let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+        let mut request = requests::set_configs(4, "", &[(key, "")]);
+        let config = &mut request.resources[0].configs[0];
+        (config.config_operation, config.value) = (i8::from(value.is_none()), value.map(Into::into));
         code(ask(world, conn, &request).responses[0].error_code)
     };
     let replace_all = |world: &mut World| {
-        let resources = vec![alter_configs::AlterConfigsResource {
-            resource_type: 4,
-            resource_name: "".into(),
-            configs: Vec::new(),
-        }];
+        let resources = vec![alter_configs::AlterConfigsResource { resource_type: 4, ..Default::default() }];
         code(ask(world, alice, &AlterConfigsRequest { resources, validate_only: false }).responses[0].error_code)
     };
 

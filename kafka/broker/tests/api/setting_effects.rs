@@ -3,7 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
-use crate::calls::{Calls, alter_quota, create_acl, encoded};
+use crate::calls::{Calls, alter_quota, consumer_join, create_acl, encoded};
 use broker::config::broker::{Scope, find};
 use broker::config::resource::ResourceType;
 use broker::config::value::{Kind, Rule};
@@ -42,8 +42,7 @@ const EFFECTS: &[Effect] = &[
     ("controller.quota.window.num", "100", Node::may_create_a_burst),
     ("controller.quota.window.size.seconds", "10", Node::may_create_a_burst),
     ("delete.topic.enable", "false", |node| {
-        let request = DeleteTopicsRequest { topic_names: vec!["t".into()], ..Default::default() };
-        node.call(5, &request).responses[0].error_code == ErrorCode::TopicDeletionDisabled.code()
+        node.call(5, &requests::delete_topic("t")).responses[0].error_code == ErrorCode::TopicDeletionDisabled.code()
     }),
     ("fetch.max.bytes", "1024", |node| {
         (0..2).for_each(|_| node.produce(600));
@@ -182,14 +181,8 @@ fn a_regex_is_matched_again_after_the_refresh_interval() {
             ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
             ("allow.everyone.if.no.acl.found", "true"),
         ]);
-        let mut request = ConsumerGroupHeartbeatRequest {
-            group_id: "g".into(),
-            member_id: "a".into(),
-            rebalance_timeout_ms: 60_000,
-            subscribed_topic_regex: Some("t".into()),
-            topic_partitions: Some(Vec::new()),
-            ..Default::default()
-        };
+        let mut request = consumer_join("g", "a");
+        (request.subscribed_topic_names, request.subscribed_topic_regex) = (None, Some("t".into()));
         let mut epoch_after_pause = |node: &mut Node| {
             node.world.advance(10_000);
             let response = node.call(1, &request);
@@ -288,15 +281,8 @@ impl Node {
     }
 
     fn join(&mut self, member: &str) -> ErrorCode {
-        let request = ConsumerGroupHeartbeatRequest {
-            group_id: "g".into(),
-            member_id: member.into(),
-            rebalance_timeout_ms: 60_000,
-            subscribed_topic_names: Some(vec!["t".into()]),
-            server_assignor: Some("uniform".into()),
-            topic_partitions: Some(Vec::new()),
-            ..Default::default()
-        };
+        let request =
+            ConsumerGroupHeartbeatRequest { server_assignor: Some("uniform".into()), ..consumer_join("g", member) };
         self.call(1, &request).error_code.try_into().unwrap()
     }
 

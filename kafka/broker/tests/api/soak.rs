@@ -3,13 +3,12 @@
 
 #![expect(clippy::expect_used, reason = "the helpers of this test, too, end it")]
 
-use crate::calls::NOW_MS;
+use crate::calls::{Calls, NOW_MS};
 use broker::ConnId;
-use broker::testing::{FetchCall, Outcome, World, produce_frame, produced};
+use broker::testing::{FetchCall, World, produce_frame, produced};
 use protocol::batch::{BatchBuilder, Limits, iter_batches};
-use protocol::messages::fetch::FetchResponse;
-use protocol::messages::keys::ApiKey;
-use protocol::{ErrorCode, Reader, Uuid};
+use protocol::messages::fetch::FetchRequest;
+use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
 
 const PARTITIONS: i32 = 4;
@@ -56,20 +55,20 @@ struct Consumer {
 }
 
 impl Consumer {
-    fn call(&self) -> FetchCall {
-        FetchCall { session: self.session, max_wait_ms: 100, max_bytes: 400, ..FetchCall::default() }
-    }
-
-    fn send(&mut self, world: &mut World) {
-        let parts: Vec<_> =
-            self.changed.drain(..).map(|index| ("t", Uuid::ZERO, index, self.positions[&index])).collect();
-        self.sent = Some(world.send(self.conn, self.call().frame(&parts)));
+    /// Takes the response if there is one, and keeps one fetch in flight.
+    fn poll(&mut self, world: &mut World) {
+        self.hear(world);
+        if self.sent.is_none() {
+            let call = FetchCall { session: self.session, max_wait_ms: 100, max_bytes: 400, ..FetchCall::default() };
+            let parts = self.changed.drain(..).map(|index| ("t", Uuid::ZERO, index, self.positions[&index]));
+            self.sent = Some(world.send(self.conn, call.frame(&Vec::from_iter(parts))));
+        }
     }
 
     fn hear(&mut self, world: &World) {
-        let Some(Outcome::Reply(frame)) = self.sent.and_then(|seq| world.outcome(self.conn, seq)) else { return };
-        let body = broker::testing::body_of(&Outcome::Reply(frame.clone()), ApiKey::Fetch, 12).to_vec();
-        let response = FetchResponse::decode(&mut Reader::new(&body), 12).expect("a fetch answer");
+        let Some(response) = self.sent.and_then(|seq| world.response::<FetchRequest>(self.conn, 12, seq)) else {
+            return;
+        };
         assert_eq!(response.error_code, 0);
         for part in response.responses.iter().flat_map(|topic| &topic.partitions) {
             assert_eq!(part.error_code, 0);
@@ -128,10 +127,7 @@ fn soak(shards: u16, seed: u64) {
                 producer.send(&mut world);
             }
         }
-        consumer.hear(&world);
-        if consumer.sent.is_none() {
-            consumer.send(&mut world);
-        }
+        consumer.poll(&mut world);
         let broker = draw(u64::from(shards)) as usize;
         match draw(12) {
             0 => world.brokers[broker].store_mut().busy = 2,
@@ -146,10 +142,7 @@ fn soak(shards: u16, seed: u64) {
     for _ in 0..200 {
         world.advance(101);
         producers.iter_mut().for_each(|producer| producer.hear(&world));
-        consumer.hear(&world);
-        if consumer.sent.is_none() {
-            consumer.send(&mut world);
-        }
+        consumer.poll(&mut world);
         world.run();
     }
     for producer in &producers {

@@ -3,7 +3,8 @@
 use super::*;
 
 /// A Stable group with the static members `one` and `two`; ids, the leader first, and their instances.
-fn stable(s: &mut Scene) -> Vec<(String, &'static str)> {
+fn stable() -> (Scene, Vec<(String, &'static str)>) {
+    let mut s = Scene::new();
     let tickets = ["one", "two"].map(|i| (i, s.join(Join::new().instance(i))));
     s.wait(2 * DELAY_MS);
     let replies = tickets.map(|(i, t)| (s.joined(t), i));
@@ -13,7 +14,7 @@ fn stable(s: &mut Scene) -> Vec<(String, &'static str)> {
     let follower = s.sync_as(&ids[1].0, Some(ids[1].1), 1, &[]);
     s.sync_as(&ids[0].0, Some(ids[0].1), 1, &[(&ids[0].0, b"0"), (&ids[1].0, b"1")]);
     assert_eq!(&*s.synced(follower).assignment, b"1");
-    ids
+    (s, ids)
 }
 
 #[test]
@@ -28,8 +29,7 @@ fn a_static_member_needs_no_second_join_and_is_named_after_its_instance() {
 
 #[test]
 fn a_restarted_follower_takes_its_place_again_without_a_rebalance() {
-    let mut s = Scene::new();
-    let ids = stable(&mut s);
+    let (mut s, ids) = stable();
     let (old, instance) = &ids[1];
     let reply = s.join_now(Join::new().instance(instance));
     assert_eq!((reply.error, reply.generation, s.state()), (ErrorCode::None, 1, "Stable"));
@@ -43,8 +43,7 @@ fn a_restarted_follower_takes_its_place_again_without_a_rebalance() {
 
 #[test]
 fn a_restarted_leader_is_told_to_skip_the_assignment() {
-    let mut s = Scene::new();
-    let ids = stable(&mut s);
+    let (mut s, ids) = stable();
     let reply = s.join_now(Join::new().instance(ids[0].1));
     assert!(reply.skip_assignment);
     assert_eq!((&reply.leader, reply.members.len()), (&reply.member, 2));
@@ -52,16 +51,14 @@ fn a_restarted_leader_is_told_to_skip_the_assignment() {
 
 #[test]
 fn an_old_client_that_leads_is_told_the_old_leader_so_that_it_does_not_assign() {
-    let mut s = Scene::new();
-    let ids = stable(&mut s);
+    let (mut s, ids) = stable();
     let reply = s.join_now(Join::new().version(8).instance(ids[0].1));
     assert_eq!((reply.leader.as_str(), reply.members.len(), reply.skip_assignment), (&*ids[0].0, 0, false));
 }
 
 #[test]
 fn the_new_id_is_told_once_it_is_durable() {
-    let mut s = Scene::new();
-    let ids = stable(&mut s);
+    let (mut s, ids) = stable();
     s.disk(Disk::Stalled);
     let ticket = s.join(Join::new().instance(ids[1].1));
     assert!(s.is_waiting(ticket));
@@ -73,8 +70,7 @@ fn the_new_id_is_told_once_it_is_durable() {
 
 #[test]
 fn a_new_id_that_cannot_be_stored_leaves_the_old_member_in_place() {
-    let mut s = Scene::new();
-    let ids = stable(&mut s);
+    let (mut s, ids) = stable();
     s.disk(Disk::Failing(ErrorCode::KafkaStorageError));
     assert_eq!(s.join_now(Join::new().instance(ids[0].1)).error, ErrorCode::NotCoordinator);
     assert_eq!(s.heartbeat_as(&ids[0].0, Some(ids[0].1), 1), Ok(()));
@@ -120,8 +116,7 @@ fn replacing_a_member_fences_its_waiting_sync_and_starts_over() {
 
 #[test]
 fn a_static_member_that_does_not_rejoin_keeps_its_place_until_its_session_ends() {
-    let mut s = Scene::new();
-    let ids = stable(&mut s);
+    let (mut s, ids) = stable();
     let leader = s.join(Join::new().member(&ids[0].0).instance(ids[0].1));
     for _ in 0..7 {
         s.wait(9_000);
@@ -133,8 +128,7 @@ fn a_static_member_that_does_not_rejoin_keeps_its_place_until_its_session_ends()
 
 #[test]
 fn a_fenced_member_is_told_so_by_every_request() {
-    let mut s = Scene::new();
-    let ids = stable(&mut s);
+    let (mut s, ids) = stable();
     let (old, instance) = ids[1].clone();
     s.join_now(Join::new().instance(instance));
     assert_eq!(s.join_now(Join::new().member(&old).instance(instance)).error, ErrorCode::FencedInstanceId);
@@ -148,8 +142,7 @@ fn a_fenced_member_is_told_so_by_every_request() {
 
 #[test]
 fn an_administrator_removes_by_instance() {
-    let mut s = Scene::new();
-    let ids = stable(&mut s);
+    let (mut s, ids) = stable();
     let outcome = s.leave(&[("", Some(ids[1].1)), ("", Some("stranger")), ("", None)]);
     let unknown = Err(ErrorCode::UnknownMemberId);
     assert_eq!(outcome, Ok(vec![Ok(()), unknown, unknown]));

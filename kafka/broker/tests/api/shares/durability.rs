@@ -6,9 +6,7 @@ use broker::metadata::record;
 #[test]
 fn acknowledgements_wait_for_the_disk_and_share_a_write() {
     each_queue(|q| {
-        let [a] = &mut q.members();
-        q.produce(0, &[10]);
-        q.fetch(a, 10);
+        let a = &mut q.member_holding(10);
         q.rig.world.flushes = false;
         let sent = Vec::from_iter((0..10).map(|offset| q.send_acks(a, 0, &[(offset, offset, &[ACCEPT])])));
         assert!(sent.iter().all(|sent| q.acknowledged(*sent).is_none()));
@@ -85,9 +83,7 @@ fn after_a_restart_only_unacknowledged_records_return() {
 #[test]
 fn locks_are_lost_if_another_broker_may_have_led() {
     each_queue(|q| {
-        let [a] = &mut q.members();
-        q.produce(0, &[2]);
-        q.fetch(a, 2);
+        let a = &mut q.member_holding(2);
         q.rig.world.new_epoch(q.topic, 0, 1);
         q.ack(a, &[(0, 0, &[ACCEPT])]).unwrap();
         q.rig.world.new_epoch(q.topic, 0, 3);
@@ -99,9 +95,7 @@ fn locks_are_lost_if_another_broker_may_have_led() {
 #[test]
 fn an_offset_reset_fences_the_loaded_state() {
     each_queue(|q| {
-        let [a] = &mut q.members();
-        q.produce(0, &[4]);
-        q.fetch(a, 4);
+        let a = &mut q.member_holding(4);
         q.reset(2);
         assert_eq!(q.ack(a, &[(0, 3, &[ACCEPT])]), Err(ErrorCode::NotLeaderOrFollower));
         assert_eq!(q.fetch(a, 4), [(2, 3, 1)]);
@@ -156,9 +150,7 @@ fn an_offset_reset_reaches_a_partition_that_the_first_fetch_has_no_room_for() {
 #[test]
 fn a_recreated_group_does_not_inherit_the_loaded_state() {
     each_queue(|q| {
-        let [a] = &mut q.members();
-        q.produce(0, &[4]);
-        q.fetch(a, 4);
+        let a = &mut q.member_holding(4);
         q.recreate();
         assert_eq!(q.ack(a, &[(0, 3, &[ACCEPT])]), Err(ErrorCode::NotLeaderOrFollower));
         assert_eq!(q.fetch(a, 4), [(0, 3, 1)]);

@@ -117,6 +117,14 @@ impl Queue<'_> {
         })
     }
 
+    /// Appends one batch of `count` records to partition 0, which a new member acquires.
+    pub(super) fn member_holding(&mut self, count: i32) -> Member {
+        let [mut member] = self.members();
+        self.produce(0, &[count as usize]);
+        self.fetch(&mut member, count);
+        member
+    }
+
     /// Of both partitions, for up to 500 records unless `adjust` changes that.
     pub(super) fn send_fetch(&mut self, member: &mut Member, adjust: impl FnOnce(&mut Fetch)) -> Sent {
         let partitions =

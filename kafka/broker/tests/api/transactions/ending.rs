@@ -29,8 +29,7 @@ fn an_end_that_comes_again_gets_the_same_answer_after_a_restart_too() {
 #[test]
 fn a_twin_aborts_what_is_open_and_the_first_is_fenced_in_its_own_words() {
     each_rig(|rig| {
-        let first = rig.init();
-        rig.write(12, first, 0, 0, "zombie").unwrap();
+        let first = rig.begin("zombie");
         let second = rig.init();
         assert_eq!(second, (first.0, 2));
         rig.write(12, second, 0, 0, "twin").unwrap();
@@ -48,8 +47,7 @@ fn a_twin_aborts_what_is_open_and_the_first_is_fenced_in_its_own_words() {
 #[test]
 fn a_commit_after_the_timeout_is_refused_and_an_abort_goes_on() {
     each_rig(|rig| {
-        let producer = rig.init();
-        rig.write(12, producer, 0, 0, "slow").unwrap();
+        let producer = rig.begin("slow");
         rig.world.advance(30_000);
         // The restart does not give it its time again.
         rig.restart();
@@ -91,8 +89,7 @@ fn a_producer_that_runs_out_of_epochs_gets_another_id_once() {
 #[test]
 fn the_next_transaction_waits_for_the_markers_instead_of_being_refused() {
     each_rig(|rig| {
-        let producer = rig.init();
-        rig.write(12, producer, 0, 0, "a").unwrap();
+        let producer = rig.begin("a");
         rig.world.flushes = false;
         let end = rig.send(5, &end_request(producer, true));
         assert!(rig.answer::<EndTxnRequest<'_>>(5, end).is_none(), "the decision is not durable");
@@ -139,8 +136,7 @@ fn a_power_cut_between_any_two_flushes_leaves_all_or_nothing() {
 #[test]
 fn a_full_disk_delays_markers_and_costs_no_epoch() {
     each_rig(|rig| {
-        let producer = rig.init();
-        rig.write(12, producer, 0, 0, "a").unwrap();
+        let producer = rig.begin("a");
         rig.stores(|store| store.full = true);
         (0..30).for_each(|_| assert_eq!(rig.init_with(5, (-1, -1)), Err(NotCoordinator)));
         assert_eq!(rig.end(5, producer, true), Err(NotCoordinator));
@@ -164,9 +160,8 @@ fn a_full_disk_delays_markers_and_costs_no_epoch() {
 fn a_transaction_ends_though_its_topic_was_deleted_or_made_again() {
     for is_made_again in [false, true] {
         each_rig(|rig| {
-            let producer = rig.init();
-            rig.write(12, producer, 0, 0, "a").unwrap();
-            rig.ask(5, &DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 1_000, ..Default::default() });
+            let producer = rig.begin("a");
+            rig.ask(5, &requests::delete_topic("t"));
             is_made_again.then(|| rig.create("t"));
             rig.end(5, producer, false).unwrap();
             assert_eq!(rig.state(), Ok(("CompleteAbort".to_owned(), 1)));
@@ -219,8 +214,7 @@ fn what_is_no_request_of_a_right_client_gets_kafkas_code() {
 fn many_ids_are_listed_by_state_producer_age_and_pattern() {
     each_rig(|rig| {
         (0..1_500).for_each(|n| _ = rig.send(5, &init_request(&format!("other-{n}"))));
-        let producer = rig.init();
-        rig.write(12, producer, 0, 0, "a").unwrap();
+        let producer = rig.begin("a");
         rig.restart();
         rig.world.advance(5_000);
         let mut count = |request: ListTransactionsRequest<'_>| {
@@ -248,8 +242,7 @@ fn many_ids_are_listed_by_state_producer_age_and_pattern() {
 #[test]
 fn a_record_that_is_late_holds_no_answer_for_long() {
     each_rig(|rig| {
-        let producer = rig.init();
-        rig.write(12, producer, 0, 0, "a").unwrap();
+        let producer = rig.begin("a");
         rig.world.flushes = false;
         let seq = rig.send(5, &end_request(producer, true));
         assert!(rig.answer::<EndTxnRequest<'_>>(5, seq).is_none());

@@ -145,8 +145,7 @@ fn an_offset_that_waits_for_its_coordinator_goes_with_its_topic() {
         let producer = rig.init();
         let other = rig.world.connect(0);
         rig.world.flushes = false;
-        let delete = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 1_000, ..Default::default() };
-        rig.world.send(other, encoded(5, &delete));
+        rig.world.send(other, encoded(5, &requests::delete_topic("t")));
         rig.send(5, &stage_request(producer, 7));
         rig.flush();
         rig.world.flushes = true;

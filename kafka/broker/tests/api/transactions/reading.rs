@@ -47,8 +47,7 @@ fn a_reader_from_any_offset_gets_what_was_committed() {
 #[test]
 fn offsets_are_listed_up_to_the_last_stable_one() {
     each_rig(|rig| {
-        let producer = rig.init();
-        rig.write(12, producer, 0, 0, "open").unwrap();
+        rig.begin("open");
         let mut listed = |isolation_level, timestamp| {
             let request = ListOffsetsRequest { isolation_level, ..requests::list_offsets("t", 0, timestamp) };
             rig.ask(7, &request).topics[0].partitions[0].offset

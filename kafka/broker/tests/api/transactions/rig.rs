@@ -117,6 +117,13 @@ impl Rig {
         self.init_with(5, (-1, -1)).unwrap()
     }
 
+    /// A new producer whose open transaction has written `value` to partition 0.
+    pub(crate) fn begin(&mut self, value: &str) -> Producer {
+        let producer = self.init();
+        self.write(12, producer, 0, 0, value).unwrap();
+        producer
+    }
+
     pub(crate) fn add(&mut self, version: i16, producer: Producer, partitions: &[i32]) -> Vec<Told> {
         let answer = self.ask(version, &add_request(producer, partitions));
         answer.results_by_topic_v3_and_below[0]

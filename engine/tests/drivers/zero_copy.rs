@@ -26,20 +26,20 @@ fn connect(rig: &mut Rig) -> (ConnId, Peer) {
     (conn, peer)
 }
 
-/// A driver that sends without a copy, or nothing where there is none.
-fn with_zero_copy(case: impl Fn(&mut Rig)) {
+/// A driver that sends without a copy and a connection to it, or nothing where there is none.
+fn with_zero_copy(case: impl Fn(&mut Rig, ConnId, Peer)) {
     let Some(mut rig) = Rig::zero_copy() else { return };
     if !skips::require(skips::Need::Linux(6, 1)) {
         return;
     }
     assert!(rig.driver.caps().notes.iter().any(|note| note.contains("zero-copy")), "the kernel has zero-copy sendmsg");
-    case(&mut rig);
+    let (conn, peer) = connect(&mut rig);
+    case(&mut rig, conn, peer);
 }
 
 #[test]
 fn buffers_come_back_once_the_peer_has_the_bytes() {
-    with_zero_copy(|rig| {
-        let (conn, peer) = connect(rig);
+    with_zero_copy(|rig, conn, peer| {
         let token = send(rig, conn);
         rig.linger();
         assert!(rig.poll(token).is_none(), "the kernel still reads the buffers for what the peer has not taken");
@@ -53,8 +53,7 @@ fn buffers_come_back_once_the_peer_has_the_bytes() {
 
 #[test]
 fn a_report_of_copies_switches_it_off() {
-    with_zero_copy(|rig| {
-        let (conn, peer) = connect(rig);
+    with_zero_copy(|rig, conn, peer| {
         let token = send(rig, conn);
         assert!(rig.read_from(&peer, BYTES) == bytes());
         rig.wait(token);
@@ -71,8 +70,7 @@ fn a_report_of_copies_switches_it_off() {
 
 #[test]
 fn small_sends_are_copied() {
-    with_zero_copy(|rig| {
-        let (conn, peer) = connect(rig);
+    with_zero_copy(|rig, conn, peer| {
         let bufs = vec![Slice::copy_of(&[7; (16 << 10) - 1])];
         let token = rig.submit(Op::Send { conn, bufs });
         assert!(rig.wait(token).result.is_ok(), "the kernel has its copy, whatever the peer does");
@@ -83,8 +81,7 @@ fn small_sends_are_copied() {
 
 #[test]
 fn a_shutdown_ends_the_wait_for_a_peer_that_never_reads() {
-    with_zero_copy(|rig| {
-        let (conn, peer) = connect(rig);
+    with_zero_copy(|rig, conn, peer| {
         let token = send(rig, conn);
         rig.linger();
         assert!(rig.poll(token).is_none());
@@ -98,8 +95,7 @@ fn a_shutdown_ends_the_wait_for_a_peer_that_never_reads() {
 
 #[test]
 fn a_driver_that_is_dropped_meanwhile_leaves_the_buffers_alone() {
-    with_zero_copy(|rig| {
-        let (conn, peer) = connect(rig);
+    with_zero_copy(|rig, conn, peer| {
         send(rig, conn);
         rig.linger();
         rig.drop_driver();

@@ -3,7 +3,7 @@
 //! taken back. Then it goes on and fails again, because recovery's own leftovers are where phantoms come from.
 
 use crate::rig::{DATA, Rig, block_on, limits, new_log, recover_all, small, verify, world};
-use engine::io::sim::Rng;
+use engine::io::sim::{Rng, SimWorld};
 use engine::log::{LogConfig, LogEvent, LogId, LogLimits, ReadError};
 
 /// What the log must be, as the workload knows it.
@@ -218,18 +218,13 @@ fn a_crash_while_recovering_is_one_crash_more() {
 fn a_power_cut_after_a_kill_takes_no_segment_back() {
     for seed in 0..80 {
         let (world, mut rig, id) = new_log(seed, small(), limits());
-        let boot = || Rig::simulated(&world, &small(), limits());
         rig.append(id, 1, 100).unwrap();
         (0..seed / 2).for_each(|_| rig.turn());
-        world.kill();
-        drop(rig);
-        let mut rig = boot();
+        let mut rig = rig.restart_after(SimWorld::kill, &world);
         let Some(&id) = rig.logs.get("t-0") else { continue };
         rig.write(id, 1, 100);
         let acknowledged = rig.read_all(id);
-        world.crash();
-        drop(rig);
-        let mut rig = boot();
+        let mut rig = rig.restart_after(SimWorld::crash, &world);
         assert_eq!(rig.read_all(rig.logs["t-0"]), acknowledged, "seed {seed}");
     }
 }

@@ -47,9 +47,7 @@ fn a_start_inside_the_batch_that_is_cut_comes_down_for_good() {
         rig.until_truncated();
         assert_eq!(rig.set().offsets(id), at(57, 57));
         rig.write_many(id, 2, 1, 100);
-        world.kill();
-        drop(rig);
-        let (mut rig, id) = boot(&world, &small()).with_log("t-0");
+        let (mut rig, id) = rig.restart_after(SimWorld::kill, &world).with_log("t-0");
         assert_eq!((rig.set().offsets(id), rig.reports.clone()), (at(57, 59), Vec::new()), "seed {seed}");
         assert_eq!(rig.read_all(id), [(57, 57), (58, 58)]);
     }
@@ -64,15 +62,11 @@ fn a_cut_that_a_crash_interrupts_leaves_a_log_that_starts_before_it_ends() {
         rig.pass(50);
         rig.set().truncate_suffix(id, 59);
         (0..turns).for_each(|_| rig.turn());
-        world.crash();
-        drop(rig);
-        let (mut rig, id) = boot(&world, &small()).with_log("t-0");
+        let (mut rig, id) = rig.restart_after(SimWorld::crash, &world).with_log("t-0");
         let end = rig.set().offsets(id).end;
         assert!(end == 57 || end == 60, "{turns} turns: {end} {:?}", rig.reports);
         rig.write(id, 1, 100);
-        world.kill();
-        drop(rig);
-        let (mut rig, id) = boot(&world, &small()).with_log("t-0");
+        let (mut rig, id) = rig.restart_after(SimWorld::kill, &world).with_log("t-0");
         assert_eq!(rig.read_all(id).last(), Some(&(end, end)), "{turns} turns: {:?}", rig.reports);
     }
 }
@@ -108,9 +102,7 @@ fn segments_get_their_names_in_order() {
         rig.append_many(id, 16, 1, 4000);
         (0..turns).for_each(|_| rig.turn());
         let durable = rig.set().offsets(id).durable;
-        world.crash();
-        drop(rig);
-        let (mut rig, id) = boot(&world, &config).with_log("t-0");
+        let (mut rig, id) = rig.restart_after(SimWorld::crash, &world).with_log("t-0");
         let offsets = rig.set().offsets(id);
         assert!(offsets.start == 12 && offsets.end >= durable, "{turns} turns: {offsets:?} {:?}", rig.reports);
         rig.check_whole(id);
@@ -159,14 +151,10 @@ fn a_start_that_was_never_flushed_is_not_promised() {
         rig.write_many(id, 10, 1, 1000);
         rig.set().advance_start(id, 9);
         rig.pass(50);
-        world.crash();
-        drop(rig);
-        let (mut rig, id) = boot(&world, &config).with_log("t-0");
+        let (mut rig, id) = rig.restart_after(SimWorld::crash, &world).with_log("t-0");
         rig.write(id, 1, 100);
         let end = rig.set().offsets(id).end;
-        world.kill();
-        drop(rig);
-        let (mut rig, id) = boot(&world, &config).with_log("t-0");
+        let (mut rig, id) = rig.restart_after(SimWorld::kill, &world).with_log("t-0");
         assert_eq!(rig.read_all(id).last(), Some(&(end - 1, end - 1)), "seed {seed}: {:?}", rig.reports);
     }
 }
@@ -195,17 +183,16 @@ fn nothing_is_retained_beside_the_last_checkpoint_of_a_clean_stop() {
 #[test]
 fn a_log_that_was_idle_keeps_its_space_at_a_start_unless_something_lies_in_it() {
     let segment = Path::new("/data/t-0/00000000000000000000.log");
-    let (world, mut rig, id) = new_log(3, small(), limits());
+    let (world, mut rig, mut id) = new_log(3, small(), limits());
     let len = || world.fs_list().into_iter().find(|(path, _)| path == segment).map(|(_, len)| len);
-    let start = || Rig::simulated(&world, &small(), limits());
+    let start = || Rig::simulated(&world, &small(), limits()).with_log("t-0");
     rig.write_many(id, 3, 1, 100);
     rig.pass(100);
     let reserved = len().unwrap();
     assert!(reserved > 8192, "{reserved} bytes are reserved");
     for end in 3..6 {
         world.kill();
-        rig = start();
-        let id = rig.logs["t-0"];
+        (rig, id) = start();
         assert_eq!((len(), rig.set().offsets(id)), (Some(reserved), at(0, end)), "nothing was cut");
         rig.check_whole(id);
         rig.write(id, 1, 100);
@@ -214,19 +201,16 @@ fn a_log_that_was_idle_keeps_its_space_at_a_start_unless_something_lies_in_it() 
     // What no append of ours left there would be taken for its continuation.
     world.kill();
     world.flip_bit(segment, 8000, 3).unwrap();
-    rig = start();
-    let id = rig.logs["t-0"];
+    (rig, id) = start();
     assert_eq!(len(), Some(600), "it was cut");
     rig.check_whole(id);
     // And one that a clean stop cut is cut once more, with what may lie in its last block, before it grows.
     rig.shutdown();
-    rig = start();
-    let id = rig.logs["t-0"];
+    (rig, id) = start();
     assert_eq!(len(), Some(600));
     rig.write(id, 1, 100);
     world.crash();
-    rig = start();
-    let id = rig.logs["t-0"];
+    (rig, id) = start();
     assert_eq!(rig.set().offsets(id), at(0, 7));
     rig.check_whole(id);
 }

@@ -44,9 +44,7 @@ fn the_nth_op_fails_and_nothing_durable_is_lost() {
             // What has not struck by now shall not strike the other log.
             world.faults(|faults| *faults = SimFaults::default());
             rig.write(good, 1, 100);
-            world.crash();
-            drop(rig);
-            let mut rig = boot(&world);
+            let mut rig = rig.restart_after(SimWorld::crash, &world);
             let after = rig.logs.get("bad-0").map_or(0, |&id| rig.set.as_ref().unwrap().offsets(id).end);
             assert!(after >= promised, "{kind:?} {nth}: durable {promised}, recovered {after} {:?}", rig.reports);
             if let Some(&id) = rig.logs.get("bad-0") {
@@ -99,9 +97,7 @@ fn a_full_disk_passes_without_a_restart() {
         rig.until_durable(a);
         rig.check_whole(a);
         let end = rig.set().offsets(a).end;
-        world.crash();
-        drop(rig);
-        let (mut rig, a) = boot(&world).with_log("a-0");
+        let (mut rig, a) = rig.restart_after(SimWorld::crash, &world).with_log("a-0");
         assert_eq!(rig.set().offsets(a).end, end, "seed {seed}: {:?}", rig.reports);
         rig.check_whole(a);
     }

@@ -1,7 +1,7 @@
 //! What a follower does to a log: batches at their leader's offsets and epochs, cuts among gaps, and a new beginning. Without it a
 //! start could cut acknowledged batches behind a gap, give one another offset, or bring back what was cut.
 
-use crate::rig::{Rig, UID, limits, on_every_driver, small, world, write_topic_id};
+use crate::rig::{Rig, UID, limits, on_a_new_log, small, world, write_topic_id};
 use engine::io::sim::{OpKind, SimWorld};
 use engine::log::{AppendError, LogConfig, LogId, LogLimits, ReadError, VerbatimError};
 use records::batch::{BatchBuilder, BatchView, iter_batches};
@@ -112,12 +112,10 @@ fn at_every_step(
 
 #[test]
 fn batches_keep_their_offsets_and_epochs_on_every_driver() {
-    on_every_driver(|driver, data| {
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.create("t-0", small());
+    on_a_new_log(|mut rig, id, reboot| {
         follow(&mut rig, id, &PLACES);
         rig.shutdown();
-        let (mut rig, id) = Rig::boot(driver(), data, &small(), limits()).with_log("t-0");
+        let (mut rig, id) = reboot().with_log("t-0");
         assert_eq!(held(&mut rig, id), PLACES);
         assert_eq!(rig.set().epochs(id).unwrap().entries(), [(1, 0), (3, 20), (5, 300), (6, 1 << 62)]);
         rig.shutdown();

@@ -103,7 +103,7 @@ fn death_in_the_middle_leaves_no_hole() {
             let mut room = lease(rig, id).unwrap();
             room.extend_from_slice(&[9; 20_000]);
             drop(room);
-            (0..appends).for_each(|_| _ = rig.append(id, 3, 5000).unwrap());
+            rig.append_many(id, appends, 3, 5000);
             let room = lease(rig, id).unwrap();
             arrive(rig, id, room);
         }

@@ -1,17 +1,10 @@
 //! A log's ordinary life over every driver: what fails here would lose or invent records without any crash.
 
-use crate::rig::{Rig, UID, limits, new_log, on_every_driver, small, stored_batch, verify, write_topic_id};
-use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, Read};
-
-/// Runs a test on an empty log over every driver. The third argument boots again on the same directory.
-fn on_a_new_log(test: impl Fn(Rig, LogId, &dyn Fn() -> Rig)) {
-    on_every_driver(|driver, data| {
-        let boot = || Rig::boot(driver(), data, &small(), limits());
-        let mut rig = boot();
-        let id = rig.create("t-0", small());
-        test(rig, id, &boot);
-    });
-}
+use crate::rig::{
+    Rig, UID, limits, new_log, on_a_log_with, on_a_new_log, on_every_driver, small, stored_batch, verify,
+    write_topic_id,
+};
+use engine::log::{Durability, LogConfig, LogEvent, LogLimits, Read};
 
 #[test]
 fn append_read_reopen() {
@@ -61,7 +54,7 @@ fn a_killed_process_loses_nothing_that_was_durable() {
 #[test]
 fn reads_honour_their_limits() {
     on_a_new_log(|mut rig, id, _| {
-        (0..20).for_each(|_| _ = rig.append(id, 3, 1000).unwrap());
+        rig.append_many(id, 20, 3, 1000);
         let mut bases = |from, max, upto, one| match rig.set().read(id, from, max, upto, one) {
             Read::Bytes(slices) => verify(&slices).into_iter().map(|(base, _)| base).collect(),
             Read::End => vec![-1],
@@ -81,10 +74,7 @@ fn reads_honour_their_limits() {
 
 #[test]
 fn old_data_is_read_from_disk() {
-    on_every_driver(|driver, data| {
-        let little = LogLimits { tail_cache_bytes: 32 << 10, ..limits() };
-        let mut rig = Rig::boot(driver(), data, &small(), little);
-        let id = rig.create("t-0", small());
+    on_a_log_with(small(), LogLimits { tail_cache_bytes: 32 << 10, ..limits() }, |mut rig, id, _| {
         for n in 0..300 {
             rig.append(id, 2, 100 + (n * 331) % 4000).unwrap();
             if n % 10 == 0 {
@@ -120,11 +110,8 @@ fn old_data_is_read_from_disk() {
 
 #[test]
 fn a_timestamp_finds_its_batch() {
-    on_every_driver(|driver, data| {
-        let little = LogLimits { tail_cache_bytes: 16 << 10, ..limits() };
-        let mut rig = Rig::boot(driver(), data, &small(), little);
-        let config = LogConfig { segment_ms: i64::MAX, ..small() };
-        let id = rig.create("t-0", config);
+    let little = LogLimits { tail_cache_bytes: 16 << 10, ..limits() };
+    on_a_log_with(LogConfig { segment_ms: i64::MAX, ..small() }, little, |mut rig, id, _| {
         for n in 0..150_i64 {
             rig.append_at(id, 2, 1500, 1_000_000 + 10 * n).unwrap();
             rig.until_durable(id);
@@ -231,9 +218,7 @@ fn retention_by_bytes_and_by_time() {
 
 #[test]
 fn a_log_whose_records_are_all_old_keeps_its_end() {
-    on_every_driver(|driver, data| {
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.create("t-0", LogConfig { retention_ms: 1000, ..small() });
+    on_a_log_with(LogConfig { retention_ms: 1000, ..small() }, limits(), |mut rig, id, reboot| {
         (0..50).for_each(|_| _ = rig.append_at(id, 1, 2000, 5).unwrap());
         rig.until("all old segments to go", |rig| rig.set().offsets(id).start == 50);
         rig.pass_and_finish(300);
@@ -241,17 +226,15 @@ fn a_log_whose_records_are_all_old_keeps_its_end() {
         rig.until_durable(id);
         assert_eq!(rig.read_all(id), [(50, 50)]);
         rig.shutdown();
-        let (mut rig, id) = Rig::boot(driver(), data, &small(), limits()).with_log("t-0");
+        let (mut rig, id) = reboot().with_log("t-0");
         assert_eq!((rig.set().offsets(id).start, rig.set().offsets(id).end), (50, 51));
     });
 }
 
 #[test]
 fn a_deleted_log_goes_and_its_name_is_free_at_once() {
-    on_every_driver(|driver, data| {
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let old = rig.create("t-0", small());
-        (0..40).for_each(|_| _ = rig.append(old, 1, 5000).unwrap());
+    on_a_new_log(|mut rig, old, reboot| {
+        rig.append_many(old, 40, 1, 5000);
         rig.turn();
         rig.set().delete(old);
         let new = rig.create("t-0", small());
@@ -259,7 +242,7 @@ fn a_deleted_log_goes_and_its_name_is_free_at_once() {
         rig.until_event("removal", |event| *event == LogEvent::Deleted { id: old });
         rig.check_whole(new);
         rig.shutdown();
-        let (mut rig, id) = Rig::boot(driver(), data, &small(), limits()).with_log("t-0");
+        let (mut rig, id) = reboot().with_log("t-0");
         assert_eq!((rig.set().offsets(id).end, rig.logs.len()), (1, 1));
     });
 }
@@ -364,12 +347,11 @@ fn a_batch_larger_than_a_segment_and_a_chunk() {
 
 #[test]
 fn files_are_what_kafka_reads() {
-    on_every_driver(|driver, data| {
-        let mut rig = Rig::boot(driver(), data, &small(), limits());
-        let id = rig.create("t-0", small());
+    on_a_new_log(|mut rig, id, _| {
+        let folder = rig.data.join("t-0");
         rig.write_many(id, 3, 2, 1000);
         rig.shutdown();
-        let read = |name: &str| std::fs::read(data.join("t-0").join(name));
+        let read = |name: &str| std::fs::read(folder.join(name));
         if let Ok(bytes) = read("00000000000000000000.log") {
             let expected = [0, 2, 4].map(|base| stored_batch(base, 2, 1000, 1000)).concat();
             assert_eq!(bytes, expected, "batches back to back, nothing behind them");

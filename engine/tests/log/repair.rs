@@ -43,6 +43,12 @@ fn stopped() -> SimWorld {
     world
 }
 
+fn after_power_cut(world: &SimWorld, rig: Rig, config: &LogConfig) -> Rig {
+    drop(rig);
+    world.crash();
+    boot(world, config)
+}
+
 fn stored(offsets: impl Iterator<Item = i64>, timestamp: i64) -> Vec<u8> {
     offsets.flat_map(|offset| stored_batch(offset, 1, 1000, timestamp)).collect()
 }
@@ -230,8 +236,7 @@ fn trickle(rig: &mut Rig, id: LogId) {
 #[test]
 fn a_lost_active_segment_is_restored_from_its_descriptor() {
     // It is noticed by the periodic check, or when it rolls.
-    let loads: [fn(&mut Rig, LogId); 2] =
-        [trickle, |rig, id| (0..40).for_each(|_| _ = rig.append(id, 1, 1000).unwrap())];
+    let loads: [fn(&mut Rig, LogId); 2] = [trickle, |rig, id| rig.append_many(id, 40, 1, 1000)];
     for (replace, load) in REPLACEMENTS.into_iter().flat_map(|replace| loads.map(|load| (replace, load))) {
         let (world, mut rig, id) = written(&small());
         rig.write(id, 1, 1000);
@@ -239,10 +244,8 @@ fn a_lost_active_segment_is_restored_from_its_descriptor() {
         load(&mut rig, id);
         rig.pass(300);
         let end = rig.set().offsets(id).durable;
-        drop(rig);
-        world.crash();
 
-        let mut rig = boot(&world, &small());
+        let mut rig = after_power_cut(&world, rig, &small());
         assert!(end > END + 25 && !rig.set().is_fenced(id));
         assert_eq!(rig.read_all(id).len() as i64, end);
     }
@@ -266,10 +269,8 @@ fn a_replica_writes_on_without_its_file_and_a_restart_knows_of_the_damage() {
     rig.append(id, 1, 1000).unwrap();
     rig.pass(1_500);
     assert!(rig.set().needs_repair(id) && !rig.set().is_fenced(id));
-    drop(rig);
-    world.crash();
 
-    let mut rig = boot(&world, &small());
+    let mut rig = after_power_cut(&world, rig, &small());
     pass(&mut rig, id, RepairPolicy::Identical, healthy).unwrap();
     assert_eq!(world.read_file(segment(195)).unwrap(), stored(195..=END, 1000));
 }
@@ -294,8 +295,7 @@ fn a_restart_knows_of_a_truncated_segment_that_has_grown_again() {
         let (world, mut rig, mut id) = written(&small());
         if has_older_index {
             rig.shutdown();
-            rig = boot(&world, &small());
-            id = rig.logs["t-0"];
+            (rig, id) = boot(&world, &small()).with_log("t-0");
         }
         rig.tolerates_damage = true;
         rig.write(id, 1, 1000);
@@ -306,10 +306,8 @@ fn a_restart_knows_of_a_truncated_segment_that_has_grown_again() {
         let end = rig.set().offsets(id).durable;
         rig.set().put_snapshot(id, end, b"state".to_vec());
         rig.pass(300);
-        drop(rig);
-        world.crash();
 
-        let (mut rig, id) = boot(&world, &small()).with_log("t-0");
+        let (mut rig, id) = after_power_cut(&world, rig, &small()).with_log("t-0");
         assert!(rig.set().needs_repair(id), "{has_older_index}");
         pass(&mut rig, id, RepairPolicy::Identical, healthy).unwrap();
         assert_eq!(rig.read_all(id).len() as i64, end);
@@ -368,10 +366,8 @@ fn another_compaction_is_taken_only_on_request() {
     let compacted = |from| stored([61, 70].into_iter().filter(|offset| *offset >= from), 1000);
     assert!(pass(&mut rig, id, RepairPolicy::Identical, compacted).is_err());
     pass(&mut rig, id, RepairPolicy::AnyCompaction, compacted).unwrap();
-    drop(rig);
-    world.crash();
 
-    let (mut rig, id) = boot(&world, &config).with_log("t-0");
+    let (mut rig, id) = after_power_cut(&world, rig, &config).with_log("t-0");
     assert!(!rig.set().is_fenced(id));
     assert_eq!(rig.read_all(id)[59..63], [(59, 59), (61, 61), (64, 64), (65, 65)]);
 }
@@ -419,9 +415,7 @@ fn a_power_cut_at_any_step_leaves_a_log_that_can_be_repaired() {
 
             rig.set().repair(id, RepairPolicy::Identical);
             let result = serve(&mut rig, id, turns, healthy);
-            drop(rig);
-            world.crash();
-            let mut rig = boot(&world, &small());
+            let mut rig = after_power_cut(&world, rig, &small());
             assert!(result.is_none() || !rig.set().is_fenced(id));
             heal(&mut rig, id);
             if result.is_some() {
@@ -443,7 +437,7 @@ fn a_salvage_restores_the_commit_of_a_producer_that_its_owner_has_forgotten() {
     for bytes in [data.build(), commit.to_batch(7, 0, 1000)] {
         offset = rig.set().offsets(id).end;
         rig.append_batch(id, &bytes, 7).unwrap();
-        (0..70).for_each(|_| _ = rig.append(id, 1, 1000).unwrap());
+        rig.append_many(id, 70, 1, 1000);
     }
     rig.until_durable(id);
     let (base, ..) = rig.set().segments(id).into_iter().rfind(|(base, ..)| *base <= offset).unwrap();

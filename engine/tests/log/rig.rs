@@ -49,6 +49,8 @@ pub(crate) struct Rig {
     pub(crate) aborted: Vec<AbortedTransaction>,
     /// Snapshot and batches behind it that recovery handed back, by folder name.
     pub(crate) recovered: BTreeMap<String, Recovered>,
+    /// What it was booted with, for a restart.
+    settings: (LogConfig, LogLimits),
 }
 
 /// Settings that make everything happen with little data.
@@ -109,7 +111,7 @@ impl Rig {
         let io = Io::new(driver);
         let (incarnation, logs) = block_on(&io, TURNS_MAX, recover_all(io.clone(), data.to_owned()))?;
         let dirs = vec![ShardDir { path: data.to_owned(), incarnation }];
-        let set = LogSet::new(io.clone(), limits, 0, dirs);
+        let set = LogSet::new(io.clone(), limits.clone(), 0, dirs);
         let mut rig = Rig {
             io,
             set: Some(set),
@@ -122,11 +124,20 @@ impl Rig {
             last_batches: Vec::new(),
             aborted: Vec::new(),
             recovered: BTreeMap::new(),
+            settings: (config.clone(), limits),
         };
         // A folder that a crash left before it said whose it is: the node makes such a log anew.
         let is_somebodys = |log: &RecoveredLog| log.uid != [0; 16] || !log.segments().is_empty();
         logs.into_iter().filter(is_somebodys).for_each(|log| rig.adopt(log, config));
         Ok(rig)
+    }
+
+    /// Ends the process by `end`, a crash or a kill, and boots another with the same settings.
+    pub(crate) fn restart_after(self, end: fn(&SimWorld), world: &SimWorld) -> Rig {
+        let (config, limits) = self.settings.clone();
+        end(world);
+        drop(self);
+        Rig::simulated(world, &config, limits)
     }
 
     fn adopt(&mut self, mut log: RecoveredLog, config: &LogConfig) {
@@ -455,4 +466,19 @@ pub(crate) fn on_every_driver(test: impl Fn(&dyn Fn() -> Box<dyn Driver>, &Path)
         let folder = tempfile::tempdir().unwrap();
         test(ring, folder.path());
     }
+}
+
+/// Runs a test on the empty log `t-0` over every driver. Its third argument boots again on the same directory, with [`small`].
+pub(crate) fn on_a_log_with(config: LogConfig, limits: LogLimits, test: impl Fn(Rig, LogId, &dyn Fn() -> Rig)) {
+    on_every_driver(|driver, data| {
+        let boot = || Rig::boot(driver(), data, &small(), limits.clone());
+        let mut rig = boot();
+        let id = rig.create("t-0", config.clone());
+        test(rig, id, &boot);
+    });
+}
+
+/// As [`on_a_log_with`], with the usual settings.
+pub(crate) fn on_a_new_log(test: impl Fn(Rig, LogId, &dyn Fn() -> Rig)) {
+    on_a_log_with(small(), limits(), test);
 }

@@ -70,7 +70,7 @@ fn preallocate_gives_a_segment_its_space_with_its_first_batch_and_takes_the_rest
             let id = rig.create(folder, config.clone());
             rig.write(id, 1, 1000);
             assert_eq!(file_lengths(&mut rig, folder), [256 << 10]);
-            (0..270).for_each(|_| _ = rig.append(id, 1, 1000).unwrap());
+            rig.append_many(id, 270, 1, 1000);
             rig.until_event("the first segment to be closed", |event| matches!(event, LogEvent::Sealed { .. }));
             rig.until_durable(id);
             assert_eq!(file_lengths(&mut rig, folder), [262_000, 256 << 10], "{durability:?}");

@@ -1,7 +1,7 @@
 //! Finding records by time where batches say less of their records than is true, as some producers' do and the first release stored
 //! them. If this breaks, `offsetsForTimes` passes over records that are there.
 
-use crate::rig::{Rig, limits, on_every_driver, small};
+use crate::rig::{Rig, limits, on_a_log_with, small};
 use engine::log::{LogConfig, LogId, LogLimits};
 use records::batch::{BatchBuilder, patch, set_max_timestamp};
 
@@ -21,10 +21,8 @@ fn append(rig: &mut Rig, id: LogId, first_ms: i64, claimed_ms: i64) {
 
 #[test]
 fn a_time_is_found_whatever_the_batch_claims() {
-    on_every_driver(|driver, data| {
-        let little = LogLimits { tail_cache_bytes: 16 << 10, ..limits() };
-        let mut rig = Rig::boot(driver(), data, &small(), little);
-        let id = rig.create("t-0", LogConfig { segment_ms: i64::MAX, ..small() });
+    let little = LogLimits { tail_cache_bytes: 16 << 10, ..limits() };
+    on_a_log_with(LogConfig { segment_ms: i64::MAX, ..small() }, little, |mut rig, id, _| {
         let first_ms = |batch: i64| 1_000_000 + 10 * batch;
         for batch in 0..500 {
             let claimed = [first_ms(batch) + 7, -1, 0, first_ms(batch)][(batch / 7 % 4) as usize];

@@ -49,7 +49,7 @@ fn a_backlog_of_writes_does_not_evict_what_just_became_durable() {
     let limits = LogLimits { tail_cache_bytes: 256 << 20, unwritten_bytes_max: 256 << 20, ..quiet() };
     let (mut rig, _) = boot(&world(), &config(), limits);
     let id = create(&mut rig, 1)[0];
-    (0..60).for_each(|_| _ = rig.append(id, 1, 1_000_000).unwrap());
+    rig.append_many(id, 60, 1, 1_000_000);
     rig.until("the first commit", |rig| rig.set().offsets(id).durable > 0);
     assert!(matches!(rig.set().read(id, 0, 1, i64::MAX, true), Read::Bytes(_)));
 }
@@ -93,7 +93,7 @@ fn a_hot_log_of_small_batches_commits_in_the_journal() {
         let before = rig.set().disk_work().writes;
         for _ in 0..2 * ms {
             let next = rig.io.now() + Duration::from_micros(500);
-            (0..8).for_each(|_| _ = rig.append(id, 1, 1_000).unwrap());
+            rig.append_many(id, 8, 1, 1_000);
             rig.until("the next round", |rig| rig.io.now() >= next);
         }
         rig.set().disk_work().writes - before

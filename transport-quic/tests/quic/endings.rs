@@ -21,6 +21,11 @@ fn answers(world: &World, client: usize, wire: StreamId) -> &Answers {
     world.clients[client].answers(wire)
 }
 
+fn reply_to(world: &mut World, request: &[u8], response: &[u8]) {
+    let (conn, seq, _) = world.frames().into_iter().find(|(.., frame)| **frame == *request).expect("it came");
+    world.reply(conn, seq, response);
+}
+
 fn last(world: &World) -> String {
     world.log().pop().expect("something happened")
 }
@@ -137,9 +142,7 @@ fn wires_end_that_are_idle_or_too_slow() {
     world.clients[client].send(slow, &framed(b"unfinished")[..6]);
     world.clients[client].send(busy, &framed(b"a question that takes long"));
     world.run_until(|world| world.frames().len() == 2);
-    let frames = world.frames();
-    let once = frames.iter().find(|(.., frame)| **frame == *b"once").expect("it came");
-    world.reply(once.0, once.1, b"answered");
+    reply_to(&mut world, b"once", b"answered");
     world.run_ms(FRAME_GRACE_MS - 1000);
     assert_eq!(world.log().len(), 3);
     world.run_ms(2000);
@@ -169,9 +172,7 @@ fn a_server_that_stops_answers_what_it_was_asked() {
     world.clients[client].send(busy, &framed(b"question"));
     world.clients[client].send(idle, &framed(b"answered"));
     world.run_until(|world| world.frames().len() == 2);
-    let frames = world.frames();
-    let (conn, seq, _) = *frames.iter().find(|(.., frame)| **frame == *b"answered").as_ref().expect("it came");
-    world.reply(*conn, *seq, b"early");
+    reply_to(&mut world, b"answered", b"early");
     world.run_ms(100);
     world.shards[0].transport.stop();
     world.run_ms(100);
@@ -185,8 +186,7 @@ fn a_server_that_stops_answers_what_it_was_asked() {
     assert_eq!(answers(&world, client, refused).reset, code(CloseCode::GoingAway));
     assert!(world.clients[newcomer].lost.as_ref().is_some_and(|why| why.contains("CONNECTION_REFUSED")));
     assert_eq!(world.shards[0].transport.connection_count(), 1);
-    let (conn, seq, _) = *frames.iter().find(|(.., frame)| **frame == *b"question").as_ref().expect("it came");
-    world.reply(*conn, *seq, b"late");
+    reply_to(&mut world, b"question", b"late");
     world.run_ms(1000);
     assert_eq!(answers(&world, client, busy).bytes, framed(b"late"));
     let lost = world.clients[client].lost.clone().expect("the connection ended");

@@ -13,10 +13,14 @@ fn batch(len: usize) -> Vec<u8> {
     batch_of(&[&"v".repeat(len)])
 }
 
-fn start(driver: &str, shards: usize) -> Broker {
-    let broker = Broker::fresh(&["--io", driver, "--shards", &shards.to_string()]);
-    assert_eq!(broker.client().create_topic("t", 8), 0);
-    broker
+/// Runs a test on a new broker for each driver, with the topic `t`.
+fn on_each_driver(shards: usize, test: impl Fn(&Broker, &str)) {
+    for driver in DRIVERS {
+        let broker = Broker::fresh(&["--io", driver, "--shards", &shards.to_string()]);
+        assert_eq!(broker.client().create_topic("t", 8), 0);
+        test(&broker, driver);
+        broker.stop();
+    }
 }
 
 /// Produces `count` batches, one at a time.
@@ -28,8 +32,7 @@ fn produce(client: &mut Client, partition: i32, count: usize, batch: &[u8]) {
 
 #[test]
 fn a_large_batch_of_one_producer_is_never_copied() {
-    for driver in DRIVERS {
-        let broker = start(driver, 1);
+    on_each_driver(1, |broker, driver| {
         for (partition, len) in (0..).zip([32 * KIB, 40 * KIB, 64 * KIB, 128 * KIB, 1000 * KIB]) {
             let (mut client, batch) = (broker.client(), batch(len));
             // The log has no segment at first, the transport has not seen a head, and is a few bytes off at second.
@@ -39,22 +42,19 @@ fn a_large_batch_of_one_producer_is_never_copied() {
             assert_eq!(done.copied(), 0, "{len} bytes over {driver}: {done:?}");
             assert!(done["copied_edges"] < 2 * 20 * 4096, "more than two begun blocks a write: {done:?}");
         }
-        broker.stop();
-    }
+    });
 }
 
 #[test]
 fn a_smaller_batch_is_copied_once_into_its_log() {
-    for driver in DRIVERS {
-        let broker = start(driver, 1);
+    on_each_driver(1, |broker, driver| {
         for (partition, len) in (0..).zip([10, 100, KIB, 4 * KIB, 16 * KIB, 31 * KIB]) {
             let (mut client, batch) = (broker.client(), batch(len));
             let done = &broker.counted(1, || produce(&mut client, partition, 20, &batch))[0];
             assert_eq!(done["copied_tail"], done["produced_bytes"], "{len} bytes over {driver}");
             assert_eq!(done.copied(), done["produced_bytes"], "{len} bytes over {driver}: {done:?}");
         }
-        broker.stop();
-    }
+    });
 }
 
 /// As many frames as a client has in flight, in one write.
@@ -66,8 +66,7 @@ fn burst(client: &mut Client, count: usize, batch: &[u8]) {
 
 #[test]
 fn frames_in_a_row_are_moved_only_where_a_receive_cut_them() {
-    for driver in DRIVERS {
-        let broker = start(driver, 1);
+    on_each_driver(1, |broker, driver| {
         for len in [100, 4 * KIB, 16 * KIB] {
             let (mut client, batch) = (broker.client(), batch(len));
             let done = &broker.counted(1, || (0..10).for_each(|_| burst(&mut client, 20, &batch)))[0];
@@ -79,8 +78,7 @@ fn frames_in_a_row_are_moved_only_where_a_receive_cut_them() {
         let done = &broker.counted(1, || (0..10).for_each(|_| burst(&mut broker.client(), 8, &batch(64 * KIB))))[0];
         println!("{driver}: 64 KiB, 8 in flight on new connections: {:.3} copies a byte", ratio(done));
         assert!(ratio(done) < 0.3, "only the first of each connection is copied: {done:?}");
-        broker.stop();
-    }
+    });
 }
 
 fn ratio(done: &Counts) -> f64 {
@@ -92,8 +90,7 @@ const HALF: usize = 90_000;
 
 #[test]
 fn two_producers_of_one_partition_cost_a_copy_at_most() {
-    for driver in DRIVERS {
-        let broker = start(driver, 1);
+    on_each_driver(1, |broker, driver| {
         let (mut slow, mut quick, batch) = (broker.client(), broker.client(), batch(200 * KIB));
         produce(&mut slow, 0, 3, &batch);
         let done = &broker.counted(1, || {
@@ -109,8 +106,7 @@ fn two_producers_of_one_partition_cost_a_copy_at_most() {
         assert!(done["copied_tail"] <= done["produced_bytes"], "over {driver}: {done:?}");
         let moved = done.copied() - done["copied_tail"];
         assert!(moved <= 20 * (HALF + 4 * KIB) as u64, "more than what had begun to come, over {driver}: {done:?}");
-        broker.stop();
-    }
+    });
 }
 
 /// A client on another shard than the one that owns `t-0`, with both shards.
@@ -129,9 +125,8 @@ fn across(broker: &Broker) -> (Client, usize, usize) {
 
 #[test]
 fn a_batch_for_another_shard_crosses_once_and_is_copied_once() {
-    for driver in DRIVERS {
-        let broker = start(driver, 2);
-        let (mut client, front, owner) = across(&broker);
+    on_each_driver(2, |broker, driver| {
+        let (mut client, front, owner) = across(broker);
         for len in [100, 4 * KIB, 32 * KIB, 100 * KIB, 1000 * KIB] {
             let batch = batch(len);
             produce(&mut client, 0, 3, &batch);
@@ -148,15 +143,13 @@ fn a_batch_for_another_shard_crosses_once_and_is_copied_once() {
             let heads = if len < 32 * KIB { 0 } else { 20 * 512 };
             assert!(front.copied() <= heads, "{len} bytes over {driver}, front: {front:?}");
         }
-        broker.stop();
-    }
+    });
 }
 
 #[test]
 fn a_hot_fetch_is_one_send_of_what_the_log_holds() {
-    for driver in DRIVERS {
-        let broker = start(driver, 2);
-        let (mut client, front, owner) = across(&broker);
+    on_each_driver(2, |broker, driver| {
+        let (mut client, front, owner) = across(broker);
         let mut near = broker.client();
         while broker.shard_of(&mut near, 2) != owner {
             std::mem::forget(std::mem::replace(&mut near, broker.client()));
@@ -174,20 +167,17 @@ fn a_hot_fetch_is_one_send_of_what_the_log_holds() {
                 "one answer crosses for each fetch, over {driver}"
             );
         }
-        broker.stop();
-    }
+    });
 }
 
 #[test]
 fn answers_of_a_turn_leave_in_one_send() {
-    for driver in DRIVERS {
-        let broker = start(driver, 1);
+    on_each_driver(1, |broker, driver| {
         let mut client = broker.client();
         burst(&mut client, 1, &batch(10));
         let done = &broker.counted(1, || (0..10).for_each(|_| burst(&mut client, 100, &batch(10))))[0];
         assert_eq!(done["responses"], 1000);
         // One send for all, where the kernel hands over a burst whole; it may come in two pieces.
         assert!(done["sends"] <= 30, "{} sends for 10 bursts of 100 requests over {driver}", done["sends"]);
-        broker.stop();
-    }
+    });
 }

@@ -20,8 +20,8 @@ fn hand_back(args: &[&Path]) -> (i32, String, String) {
     output(program(&["hand-back"]).args(args))
 }
 
-/// A folder with records in two topics, and the file that Kafka would start with on it.
-fn served() -> (tempfile::TempDir, PathBuf) {
+/// A temporary directory, a log directory in it with records in two topics, and the file that Kafka would start with on it.
+fn served() -> (tempfile::TempDir, PathBuf, PathBuf) {
     let temp = folder();
     let data = temp.path().join("data");
     let broker = Broker::start(&data, &["--shards", "2"]);
@@ -40,7 +40,7 @@ fn served() -> (tempfile::TempDir, PathBuf) {
         data.display()
     );
     fs::write(&file, text).expect("writable");
-    (temp, file)
+    (temp, data, file)
 }
 
 /// Every file that is not what it was, or is new, by its path below `data`.
@@ -54,8 +54,7 @@ pub(crate) fn contents(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[test]
 fn a_folder_goes_to_kafka_and_comes_back() {
-    let (temp, file) = served();
-    let data = temp.path().join("data");
+    let (_temp, data, file) = served();
     let before = contents(&data);
     let (code, said, wrong) = hand_back(&[Path::new("--dry-run"), &file]);
     assert_eq!((code, wrong.as_str()), (0, ""));
@@ -86,8 +85,7 @@ fn a_folder_goes_to_kafka_and_comes_back() {
 
 #[test]
 fn what_is_in_the_way_is_said_and_nothing_is_changed() {
-    let (temp, file) = served();
-    let data = temp.path().join("data");
+    let (_temp, data, file) = served();
     let (code, _, said) = hand_back(&[&data]);
     assert!(code == 1 && said.contains("ringlog hand-back server.properties"), "{code}: {said}");
     fs::create_dir(data.join("notes")).expect("writable");
@@ -170,7 +168,7 @@ fn the_power_may_fail_after_every_operation() {
 }
 
 fn cut_power(stride: usize) {
-    let (temp, _) = served();
+    let (_temp, data, _) = served();
     let id = Uuid([5; 16]);
     let folder = Folder { path: DATA.into(), id };
     let job = Job {
@@ -179,7 +177,7 @@ fn cut_power(stride: usize) {
         voters: Some(QuorumState::default()),
         settings: Arc::new(BrokerSettings::new(1, Vec::new(), BTreeMap::new())),
     };
-    let disk = Disk { files: contents(&temp.path().join("data")), job };
+    let disk = Disk { files: contents(&data), job };
     let world = disk.world(0);
     disk.hand_back(&world).expect("nothing fails");
     let steps = world.completions();
@@ -228,8 +226,7 @@ fn check(world: &SimWorld, disk: &Disk, nth: u64) {
 
 #[test]
 fn a_refused_join_changes_nothing() {
-    let (temp, file) = served();
-    let data = temp.path().join("data");
+    let (_temp, data, file) = served();
     assert_eq!(hand_back(&[&file]).0, 0);
 
     // As a Kafka with a feature level that this version lacks would leave it.
@@ -260,8 +257,7 @@ fn a_refused_join_changes_nothing() {
 
 #[test]
 fn a_refused_start_leaves_the_directory_to_kafka() {
-    let (temp, file) = served();
-    let data = temp.path().join("data");
+    let (_temp, data, file) = served();
     assert_eq!(hand_back(&[&file]).0, 0);
     let before = contents(&data);
     let said = refused(crate::common::ringlog(&data, &["--override", "node.id=2"]));

@@ -57,9 +57,11 @@ fn until_moved(client: &mut Client, topic: &str, partition: i32, to: usize) {
     });
 }
 
-fn two(home: &Path) -> Vec<PathBuf> {
-    let home = fs::canonicalize(home).expect("it exists");
-    vec![home.join("a"), home.join("b")]
+/// Two log directories, and the temporary directory that holds them.
+fn two() -> (tempfile::TempDir, Vec<PathBuf>) {
+    let home = folder();
+    let path = fs::canonicalize(home.path()).expect("it exists");
+    (home, vec![path.join("a"), path.join("b")])
 }
 
 /// Folders of a log, by what they are called.
@@ -70,8 +72,7 @@ fn folders_of(dirs: &[PathBuf], log: &str) -> Vec<PathBuf> {
 #[test]
 fn partitions_move_while_they_are_used() {
     for driver in crate::common::DRIVERS {
-        let home = folder();
-        let dirs = two(home.path());
+        let (_home, dirs) = two();
         let broker = Broker::spawn(command(&dirs, driver));
         let mut client = broker.client_with_topic("t", 1);
         let value = "v".repeat(10_000);
@@ -100,15 +101,11 @@ fn partitions_move_while_they_are_used() {
 
 #[test]
 fn a_kill_in_the_middle_of_a_move_loses_nothing() {
-    let home = folder();
-    let dirs = two(home.path());
+    let (_home, dirs) = two();
     let mut sent: i64 = 0;
     for round in 0..24 {
         let broker = Broker::spawn(command(&dirs, "auto"));
-        let mut client = broker.client();
-        if round == 0 {
-            assert_eq!(client.create_topic("t", 1), 0);
-        }
+        let mut client = if round == 0 { broker.client_with_topic("t", 1) } else { broker.client() };
         let found = client.fetch_all("t", 0);
         assert!(found.len() as i64 >= sent, "round {round}: {} of {sent}", found.len());
         assert!(found.iter().enumerate().all(|(at, value)| value.starts_with(&format!("{at}:"))), "round {round}");
@@ -130,8 +127,7 @@ fn a_kill_in_the_middle_of_a_move_loses_nothing() {
 
 #[test]
 fn a_directory_that_cannot_be_used_takes_only_its_own_partitions() {
-    let home = folder();
-    let dirs = two(home.path());
+    let (home, dirs) = two();
     let broker = Broker::spawn(command(&dirs, "auto"));
     let mut client = broker.client_with_topic("t", 8);
     (0..8).for_each(|partition| assert_eq!(client.produce("t", partition, &["v"]), (0, 0)));
@@ -164,8 +160,7 @@ fn a_directory_that_cannot_be_used_takes_only_its_own_partitions() {
 
 #[test]
 fn a_directory_taken_off_the_list_stops_the_start() {
-    let home = folder();
-    let dirs = two(home.path());
+    let (_home, dirs) = two();
     let broker = Broker::spawn(command(&dirs, "auto"));
     assert_eq!(broker.client().create_topic("t", 4), 0);
     (0..4).for_each(|partition| assert_eq!(broker.client().produce("t", partition, &["v"]), (0, 0)));

@@ -111,8 +111,7 @@ fn idle_empty_and_deleted_logs_are_not_missed() {
     let data = written();
     let args = ["--override", "log.retention.check.interval.ms=10"];
     let broker = Broker::start(data.path(), &args);
-    let mut client = broker.client();
-    assert_eq!(client.create_topic("never.written", 3), 0);
+    let mut client = broker.client_with_topic("never.written", 3);
     // Its records are from 2023.
     assert_eq!(client.create_topic_with("emptied", 1, &[("retention.ms", "1000")]), 0);
     assert_eq!(client.produce("emptied", 0, &["x"]), (0, 0));

@@ -2,6 +2,7 @@
 //! where it stands and what is expected. Every single rule is tested beside the configuration.
 
 use crate::common::{Broker, assert_contains, folder, program, refused, ringlog};
+use crate::shipped_files::{KRAFT, KRAFT_4};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -61,40 +62,12 @@ fn a_taken_port_stops_a_first_start_before_anything_is_made() {
     assert!(!data.exists(), "a folder was made for nothing");
 }
 
-/// The settings of the file that comes with Kafka 4.3.1, without its comments; the data folder and the address are the
-/// test's.
-const STOCK: &str = "
-process.roles=broker,controller
-node.id=1
-controller.quorum.bootstrap.servers=localhost:9093
-listeners=PLAINTEXT://:9092,CONTROLLER://:9093
-inter.broker.listener.name=PLAINTEXT
-advertised.listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093
-controller.listener.names=CONTROLLER
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL
-num.network.threads=3
-num.io.threads=8
-socket.send.buffer.bytes=102400
-socket.receive.buffer.bytes=102400
-socket.request.max.bytes=104857600
-log.dirs=/tmp/kraft-combined-logs
-num.partitions=1
-num.recovery.threads.per.data.dir=1
-offsets.topic.replication.factor=1
-share.coordinator.state.topic.replication.factor=1
-share.coordinator.state.topic.min.isr=1
-transaction.state.log.replication.factor=1
-transaction.state.log.min.isr=1
-log.retention.hours=168
-log.segment.bytes=1073741824
-log.retention.check.interval.ms=300000
-";
-
+/// The file that comes with Kafka 4.3.1; the log directory and the address are the test's.
 #[test]
 fn kafkas_stock_file_starts() {
     let parent = folder();
     let (file, data) = (parent.path().join("server.properties"), parent.path().join("logs"));
-    fs::write(&file, STOCK).expect("writable");
+    fs::write(&file, [KRAFT, KRAFT_4].concat()).expect("writable");
     let dirs = format!("log.dirs={}", data.display());
     let broker = Broker::spawn(with_file(&file, &["--override", &dirs, "--listen", "127.0.0.1:0"]));
     assert!(broker.started.join("\n").contains("node 1 of cluster"), "{:?}", broker.started);

@@ -48,7 +48,7 @@ confluent.balancer.topic.replication.factor=1
 ";
 
 /// Without ZooKeeper, from 3.0 on.
-const KRAFT: &str = "
+pub(crate) const KRAFT: &str = "
 process.roles=broker,controller
 node.id=1
 listeners=PLAINTEXT://:9092,CONTROLLER://:9093
@@ -76,7 +76,7 @@ controller.quorum.voters=1@localhost:9093
 advertised.listeners=PLAINTEXT://localhost:9092
 ";
 
-const KRAFT_4: &str = "
+pub(crate) const KRAFT_4: &str = "
 controller.quorum.bootstrap.servers=localhost:9093
 advertised.listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093
 share.coordinator.state.topic.replication.factor=1

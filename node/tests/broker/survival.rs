@@ -10,10 +10,7 @@ fn a_restart_keeps_everything() {
         // The number of shards may change at any start.
         for (round, shards) in ["1", "2", "1"].into_iter().enumerate() {
             let broker = Broker::start(data.path(), &["--io", driver, "--shards", shards]);
-            let mut client = broker.client();
-            if round == 0 {
-                assert_eq!(client.create_topic("kept", 2), 0);
-            }
+            let mut client = if round == 0 { broker.client_with_topic("kept", 2) } else { broker.client() };
             for partition in 0..2 {
                 assert_eq!(client.produce("kept", partition, &[&format!("{round}")]), (0, round as i64));
                 let expect: Vec<String> = (0..=round).map(|i| i.to_string()).collect();
@@ -31,10 +28,7 @@ fn the_driver_may_change_at_any_start() {
     let mut acknowledged = Vec::new();
     for (round, driver) in EVERY_DRIVER.into_iter().chain(EVERY_DRIVER.into_iter().rev()).enumerate() {
         let broker = Broker::start(data.path(), &["--io", driver]);
-        let mut client = broker.client();
-        if round == 0 {
-            assert_eq!(client.create_topic("kept", 1), 0);
-        }
+        let mut client = if round == 0 { broker.client_with_topic("kept", 1) } else { broker.client() };
         assert_eq!(client.fetch_all("kept", 0), acknowledged, "{driver} in round {round}");
         for size in [10, 5_000, 100_000] {
             let value = format!("{driver} {round} {}", "x".repeat(size));
@@ -55,10 +49,7 @@ fn retention_waits_for_the_settings() {
         let args = [&["--io", driver][..], &keep].concat();
         for round in 0..3 {
             let broker = Broker::start(data.path(), &args);
-            let mut client = broker.client();
-            if round == 0 {
-                assert_eq!(client.create_topic("kept", 1), 0);
-            }
+            let mut client = if round == 0 { broker.client_with_topic("kept", 1) } else { broker.client() };
             assert_eq!(client.produce("kept", 0, &["x"]), (0, round));
             assert_eq!(client.fetch_all("kept", 0).len() as i64, round + 1, "{driver} round {round}");
             broker.kill();
@@ -73,10 +64,7 @@ fn kill_9_loses_nothing_acknowledged() {
         let mut acknowledged = Vec::new();
         for round in 0..5 {
             let broker = Broker::start(data.path(), &["--io", driver]);
-            let mut client = broker.client();
-            if round == 0 {
-                assert_eq!(client.create_topic("kept", 1), 0);
-            }
+            let mut client = if round == 0 { broker.client_with_topic("kept", 1) } else { broker.client() };
             assert_eq!(client.fetch_all("kept", 0), acknowledged, "{driver} round {round}");
             for i in 0..50 {
                 let value = format!("{round}.{i}");

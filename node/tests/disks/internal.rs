@@ -12,9 +12,7 @@ use libc::EIO;
 fn a_metadata_log_that_fails_refuses_changes_only() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
-        let mut client = broker.client();
-        assert_eq!(client.create_topic("before", 1), 0, "{driver}");
-        assert_eq!(client.produce("before", 0, &["a"]), (0, 0), "{driver}");
+        let mut client = broker.client_with_batch("before", &["a"]);
         let rule = disk.faults.inject_once(OpKind::Sync, "data/__cluster_metadata-0/*.log", Fault::LosesUnsynced(EIO));
         assert_eq!(client.create_topic("lost", 1), KAFKA_STORAGE_ERROR, "{driver}");
         assert_eq!(disk.faults.struck(rule), 1, "{driver}");
@@ -37,9 +35,7 @@ fn a_metadata_log_that_fails_refuses_changes_only() {
 fn offsets_that_cannot_be_written_are_refused_and_the_last_ones_stay() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
-        let mut client = broker.client();
-        assert_eq!(client.create_topic("t", 1), 0, "{driver}");
-        assert_eq!(client.produce("t", 0, &["a", "b"]), (0, 0), "{driver}");
+        let mut client = broker.client_with_batch("t", &["a", "b"]);
         client.commit_in_time("group", "t", 1);
         let rule = disk.faults.inject_once(OpKind::Sync, "data/__consumer_offsets-*.log", Fault::LosesUnsynced(EIO));
         assert_eq!(client.commit("group", "t", 2), NOT_COORDINATOR, "{driver}");
@@ -64,8 +60,7 @@ fn offsets_that_cannot_be_written_are_refused_and_the_last_ones_stay() {
 fn checkpoints_that_cannot_be_written_cost_nothing_but_time() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
-        let mut client = broker.client();
-        assert_eq!(client.create_topic("t", 1), 0, "{driver}");
+        let mut client = broker.client_with_topic("t", 1);
         for kind in [OpKind::Write, OpKind::Create, OpKind::Rename] {
             disk.faults.inject(kind, "data/.ringlog/*floor*", Fault::Fails(EIO));
         }

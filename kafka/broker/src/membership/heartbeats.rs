@@ -181,7 +181,7 @@ fn warn_of_overridden_settings(image: &MetadataImage) {
 /// Whether this node is one of several voters, but is configured as a single node that needs no format step.
 fn names_only_itself(image: &MetadataImage, cluster: &ClusterSettings) -> bool {
     let mut named = cluster.voters.values().chain(&cluster.bootstrap_servers);
-    image.quorum().electorate().len() > 1
+    image.quorum().voters().len() > 1
         && cluster.controller.as_ref().is_some_and(|own| named.all(|at| *at == own.advertised))
 }
 

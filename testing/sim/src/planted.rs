@@ -291,11 +291,8 @@ const SCRIPTS: &[(Script, &[&str])] = &[
 ];
 
 /// Bugs that hunts have missed, see `TALLY.md`. A hunt that is bounded by runs must catch all others.
-pub const KNOWN_MISSES: &[&str] = &[
-    "engine: write the journal over what is needed",
-    "engine: put the journal over what was compacted",
-    "leader: propose a follower by what its earlier log had",
-];
+pub const KNOWN_MISSES: &[&str] =
+    &["engine: write the journal over what is needed", "leader: propose a follower by what its earlier log had"];
 
 /// So many seeds of a hunt are short and targeted, before any runs as it is drawn.
 const TARGETED_SEEDS: u64 = 30;

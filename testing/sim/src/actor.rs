@@ -268,14 +268,14 @@ impl Actor {
                 }
                 self.scene.summary.borrow_mut().answers += 1;
                 return Ok(Some(answer));
-            } else if link.is_dead() {
+            } else if link.peer().is_closed() {
                 break;
             } else if self.scene.world.now() >= end {
                 let who = format!("{}, which waits for {:?} at node {to}", self.name, link.waits_for());
                 ensure!(calm_since.is_none(), Violation::Stuck { who, seconds: self.request_ms / 1_000 });
                 break;
             }
-            let conn = link.id();
+            let conn = link.peer().id();
             self.wait(end, Some(conn)).await;
         }
         self.hang_up();

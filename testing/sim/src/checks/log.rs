@@ -189,10 +189,7 @@ impl Log {
     /// A replica has no records at these offsets.
     pub(crate) fn lacks(&mut self, offsets: Range<i64>) -> Checked {
         for offset in offsets.clone().filter(|offset| !self.given_up.contains(offset)) {
-            ensure!(
-                self.compacts,
-                Violation::Skipped { at: Place(self.topic.clone(), self.index), expected: offset, got: offsets.end }
-            );
+            ensure!(self.compacts, Violation::Skipped { at: self.place(), expected: offset, got: offsets.end });
             self.keys.lacks(offset, || {
                 let (base, stored) = self.stored.range(..=offset).next_back().filter(|it| it.1.end > offset)?;
                 Some(RecordId { batch: stored.batch, index: (offset - base) as u32 }.keyed().0)

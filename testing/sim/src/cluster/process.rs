@@ -281,10 +281,9 @@ impl Process {
             let (io, cold) = (member.io.clone(), ColdReads::new(self.settings.cold_bytes));
             let mut shard = Shard::new(io, transport, broker, links, Arc::clone(&self.stages), cold);
             shard.share_connections();
-            self.controller
-                .take()
-                .into_iter()
-                .for_each(|listener| shard.listen_as_controller(listener, None, self.controller_quic.take()));
+            if let Some(listener) = self.controller.take() {
+                shard.listen_as_controller(listener, None, self.controller_quic.take());
+            }
             if let Some(dialer) = member.dialer.take() {
                 shard.link_over(QuicLinks::new(
                     member.io.clone(),

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// See the module. Batches below the start stay until a restart shows what is left of them.
+#[derive(Default)]
 pub(crate) struct Model {
     name: String,
     pub(crate) uid: [u8; 16],
@@ -49,20 +50,7 @@ pub(crate) enum Ended {
 
 impl Model {
     pub(crate) fn new(name: String, uid: [u8; 16], config: LogConfig) -> Model {
-        let (batches, snapshots) = (Vec::new(), BTreeMap::new());
-        Model {
-            name,
-            uid,
-            config,
-            batches,
-            start: 0,
-            durable: 0,
-            end: 0,
-            cutting: None,
-            emptying: None,
-            deleting: false,
-            snapshots,
-        }
+        Model { name, uid, config, ..Model::default() }
     }
 
     pub(crate) fn name(&self) -> &str {

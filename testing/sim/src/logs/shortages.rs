@@ -9,6 +9,7 @@ use super::shard::{Found, Shard, end_process};
 use super::step::{log_config, log_limits};
 use super::violation::Violation;
 use crate::cluster::process::DATA;
+use crate::plan::pick;
 use engine::io::sim::{OpKind, Rng, SimWorld};
 use engine::log::{AppendError, LogEvent, LogId, LogLimits, LogName, LogOffsets, ReadError};
 use std::collections::BTreeMap;
@@ -78,14 +79,14 @@ fn live(seed: u64, tell: &mut dyn FnMut(&str)) -> Result<Summary, Violation> {
     for life in 1..=LIVES {
         for _ in 0..SHORTAGES {
             run.work(30)?;
-            let code = PASSING[run.rng.below(PASSING.len() as u64) as usize];
+            let code = pick(&mut run.rng, &PASSING);
             tell(&format!("life {life}: {:?} errno {code}", run.world.now()));
             run.world.faults(|faults| faults.short_of = code);
             run.work(30)?;
             run.world.faults(|faults| faults.short_of = 0);
             run.everything_answers()?;
         }
-        let code = FLUSH_ERRORS[run.rng.below(FLUSH_ERRORS.len() as u64) as usize];
+        let code = pick(&mut run.rng, &FLUSH_ERRORS);
         let nth = 1 + run.rng.below(4);
         tell(&format!("life {life}: {:?} flush {nth} fails with errno {code}", run.world.now()));
         run.world.faults(|faults| faults.fail_nth(OpKind::SyncData, nth, code));

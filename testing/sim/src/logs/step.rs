@@ -1,5 +1,6 @@
 //! What may happen next, drawn from the seed.
 
+use crate::plan::pick;
 use engine::io::sim::Rng;
 use engine::log::{LogConfig, LogLimits};
 
@@ -105,36 +106,34 @@ impl FollowerStep {
 
 /// Settings of a log that make much happen with little data.
 pub(crate) fn log_config(rng: &mut Rng) -> LogConfig {
-    let pick = |rng: &mut Rng, values: &[i64]| values[rng.below(values.len() as u64) as usize];
     LogConfig {
-        segment_bytes: pick(rng, &[4 << 10, 16 << 10, 64 << 10]) as u64,
+        segment_bytes: pick(rng, &[4 << 10, 16 << 10, 64 << 10]),
         segment_ms: pick(rng, &[1_000, 60_000, i64::MAX]),
         retention_bytes: pick(rng, &[-1, -1, 30 << 10, 100 << 10]),
         retention_ms: pick(rng, &[-1, -1, 5_000, 600_000]),
-        index_interval_bytes: pick(rng, &[512, 4096]) as u32,
-        file_delete_delay_ms: pick(rng, &[0, 100, 60_000]) as u64,
+        index_interval_bytes: pick(rng, &[512, 4096]),
+        file_delete_delay_ms: pick(rng, &[0, 100, 60_000]),
         preallocate: rng.below(4) == 0,
-        segment_index_bytes: pick(rng, &[24, 120, 10 << 20]) as u32,
+        segment_index_bytes: pick(rng, &[24, 120, 10 << 20]),
         ..LogConfig::default()
     }
 }
 
 /// Bounds of the shard, tight ones among them.
 pub(crate) fn log_limits(rng: &mut Rng) -> LogLimits {
-    let pick = |rng: &mut Rng, values: &[u64]| values[rng.below(values.len() as u64) as usize];
     LogLimits {
-        tail_cache_bytes: pick(rng, &[16 << 10, 64 << 10, 64 << 20]) as usize,
-        write_bytes_max: pick(rng, &[8 << 10, 4 << 20]) as usize,
-        writes_in_flight_max: pick(rng, &[1, 4]) as usize,
-        read_files_max: pick(rng, &[2, 256]) as usize,
+        tail_cache_bytes: pick(rng, &[16 << 10, 64 << 10, 64 << 20]),
+        write_bytes_max: pick(rng, &[8 << 10, 4 << 20]),
+        writes_in_flight_max: pick(rng, &[1, 4]),
+        read_files_max: pick(rng, &[2, 256]),
         idle_ms: pick(rng, &[50, 10_000]),
         retention_check_ms: pick(rng, &[2, 50, 300_000]),
         checkpoint_ms: pick(rng, &[1, 5, 5_000]),
-        spares_max: pick(rng, &[0, 2]) as usize,
+        spares_max: pick(rng, &[0, 2]),
         spare_rate_min: pick(rng, &[0, 8 << 20]),
         scrub_interval_ms: pick(rng, &[0, 200, 5_000]),
         synced_writes: rng.coin(),
-        journal_flushes_min: pick(rng, &[1, 10, 200]) as u32,
+        journal_flushes_min: pick(rng, &[1, 10, 200]),
         journal_bytes: pick(rng, &[0, 128 << 10, 128 << 10, 1 << 20]),
         ..LogLimits::default()
     }

@@ -5,7 +5,7 @@ mod socket;
 
 use crate::checks::Violation;
 use crate::cluster::process::{NEVER, PORT};
-use crate::plan::{Feature, Plan};
+use crate::plan::{Feature, Plan, pick};
 use crate::quic::{Client, Tuning};
 use engine::io::ConnId;
 use engine::io::sim::{Rng, SimWorld};
@@ -64,7 +64,7 @@ impl Gateways {
         let mut rng = plan.rng("gateways");
         let count = if plan.has(Feature::Quic) { 1 + rng.below(3) } else { 0 };
         let all = (0..count).map(|number| Rc::new(RefCell::new(Gateway::new(plan, node, number)))).collect();
-        Gateways { all, quarters: [1, 2, 4][rng.below(3) as usize], next_wire: Cell::new(FIRST_WIRE) }
+        Gateways { all, quarters: pick(&mut rng, &[1, 2, 4]), next_wire: Cell::new(FIRST_WIRE) }
     }
 
     /// The gateway that a client's next wire goes by; `None` for TCP. Draws nothing in a run without QUIC.
@@ -111,7 +111,7 @@ impl Gateways {
 impl Gateway {
     fn new(plan: &Plan, node: &SimWorld, number: u64) -> Gateway {
         let mut rng = plan.rng(&format!("gateway {number}"));
-        let window_bytes = [16 << 10, 1 << 20][rng.below(2) as usize];
+        let window_bytes = pick(&mut rng, &[16 << 10, 1 << 20]);
         let mut first = |feature, within_ms| {
             let at = Mono(0).plus_millis(1_000 + rng.below(within_ms));
             if plan.has(feature) { at } else { NEVER }

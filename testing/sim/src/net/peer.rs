@@ -19,6 +19,7 @@ impl Peer {
         }
     }
 
+    /// True once nothing more can come.
     pub(crate) fn is_closed(&self) -> bool {
         match self {
             Peer::Tcp(peer) => peer.is_closed(),

@@ -2,7 +2,6 @@
 
 use crate::checks::Violation;
 use crate::net::peer::Peer;
-use engine::io::ConnId;
 use protocol::client::{AnswerError, Api, InFlight, Incoming};
 use protocol::{ApiKey, DecodeError, Reader};
 use std::collections::VecDeque;
@@ -44,10 +43,6 @@ pub(crate) struct Link {
 impl Link {
     pub(crate) fn new(peer: Peer) -> Link {
         Link { peer, incoming: Incoming::default(), frames: VecDeque::new(), next: 0, pending: VecDeque::new() }
-    }
-
-    pub(crate) fn id(&self) -> ConnId {
-        self.peer.id()
     }
 
     pub(crate) fn peer(&self) -> &Peer {
@@ -94,10 +89,5 @@ impl Link {
             }
             Err(AnswerError::Unreadable(error)) => Err(bad(asked.key.name(), error.to_string())),
         }
-    }
-
-    /// True once nothing more can come.
-    pub(crate) fn is_dead(&self) -> bool {
-        self.peer.is_closed()
     }
 }

@@ -228,6 +228,15 @@ impl fmt::Display for Found {
     }
 }
 
+/// Returns a smaller plan, if there is one.
+type Reduction = fn(&Plan) -> Option<Plan>;
+
+const REDUCTIONS: [(&str, Reduction); 3] = [
+    ("one client less", |plan| (plan.clients > 1).then(|| Plan { clients: plan.clients - 1, ..plan.clone() })),
+    ("one shard less", |plan| plan.shards.filter(|n| *n > 1).map(|n| Plan { shards: Some(n - 1), ..plan.clone() })),
+    ("half the time", |plan| (plan.seconds > 1).then(|| Plan { seconds: plan.seconds / 2, ..plan.clone() })),
+];
+
 /// Takes away from a failing plan what it does not need to fail in the same way: features one after the other, then
 /// clients, shards and time. Each try is a run; what is left is the smallest plan that was seen to fail.
 pub fn minimize(plan: &Plan, tell: &dyn Fn(&str)) -> Option<(Plan, Found)> {
@@ -245,23 +254,8 @@ pub fn minimize(plan: &Plan, tell: &dyn Fn(&str)) -> Option<(Plan, Found)> {
         smaller.features.remove(feature);
         attempt(&mut best, smaller, &format!("without {feature}"));
     }
-    while best.0.clients > 1 {
-        let smaller = Plan { clients: best.0.clients - 1, ..best.0.clone() };
-        if !attempt(&mut best, smaller, "one client less") {
-            break;
-        }
-    }
-    while let Some(shards @ 2..) = best.0.shards {
-        let smaller = Plan { shards: Some(shards - 1), ..best.0.clone() };
-        if !attempt(&mut best, smaller, "one shard less") {
-            break;
-        }
-    }
-    while best.0.seconds > 1 {
-        let smaller = Plan { seconds: best.0.seconds / 2, ..best.0.clone() };
-        if !attempt(&mut best, smaller, "half the time") {
-            break;
-        }
+    for (what, reduce) in REDUCTIONS {
+        while reduce(&best.0).is_some_and(|smaller| attempt(&mut best, smaller, what)) {}
     }
     Some(best)
 }

@@ -177,11 +177,8 @@ fn one_of_logs(options: &Options) -> bool {
             println!("{step}");
         }
     };
-    match logs::run_drawn(options.seed, logs::STEPS_DEFAULT, tell) {
-        Ok(summary) => println!("{summary:?}"),
-        Err(finding) => println!("{finding}"),
-    }
-    logs::run_drawn(options.seed, logs::STEPS_DEFAULT, |_| ()).is_ok()
+    let outcome = logs::run_drawn(options.seed, logs::STEPS_DEFAULT, tell);
+    outcome.inspect(|summary| println!("{summary:?}")).inspect_err(|finding| println!("{finding}")).is_ok()
 }
 
 fn shrunk(plan: &Plan, options: &Options) -> bool {
@@ -221,12 +218,8 @@ fn search(options: &Options) -> bool {
     };
     let tally = campaign(&plan, &|line| eprintln!("{line}"));
     report(&tally, processor_time().unwrap_or(began.elapsed() * threads as u32));
-    let written = options.traces.as_ref().is_none_or(|path| match std::fs::write(path, traces(&tally)) {
-        Ok(()) => true,
-        Err(error) => {
-            eprintln!("{}: {error}", path.display());
-            false
-        }
+    let written = options.traces.as_ref().is_none_or(|path| {
+        std::fs::write(path, traces(&tally)).inspect_err(|error| eprintln!("{}: {error}", path.display())).is_ok()
     });
     tally.failed.is_empty() && written
 }

@@ -16,6 +16,7 @@ use transport_quic::congestion::Congestion;
 
 const CONTROLLER_PORT: u16 = 9093;
 const GUESTS_PORT: u16 = 9094;
+const AUTHORIZER: (&str, &str) = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
 /// The name and the password of the one who logs in there.
 pub(crate) const GUEST: &str = "guest";
 /// Of a login, in milliseconds.
@@ -47,7 +48,7 @@ impl Plan {
                 pick(rng, &[if self.is_single() { 2 } else { 0 }, 1_000, 1_000]),
             ),
         ];
-        let mut statics: Values = numbers.into_iter().map(|(key, value)| (key.to_owned(), value.to_string())).collect();
+        let mut statics = values(numbers);
         if self.has(Feature::Groups) || self.has(Feature::ConfigChanges) {
             let rng = &mut self.rng("groups");
             let numbers = [
@@ -60,7 +61,7 @@ impl Plan {
                 ("group.consumer.min.heartbeat.interval.ms", 100),
                 ("group.consumer.assignment.interval.ms", pick(rng, &[0, 1_000])),
             ];
-            statics.extend(numbers.map(|(key, value)| (key.to_owned(), value.to_string())));
+            statics.extend(values(numbers));
         }
         if self.has(Feature::ShareGroups) {
             let rng = &mut self.rng("share settings");
@@ -80,32 +81,21 @@ impl Plan {
                 ("share.coordinator.state.topic.replication.factor", voters.len().min(3) as u64),
                 ("share.coordinator.state.topic.min.isr", voters.len().min(2) as u64),
             ];
-            statics.extend(numbers.map(|(key, value)| (key.to_owned(), value.to_string())));
+            statics.extend(values(numbers));
         }
         if self.has(Feature::Moves) {
             let bytes = pick(&mut self.rng("moves after"), &["1", "16384"]);
-            statics.insert("core.connection.moves".to_owned(), "true".to_owned());
-            statics.insert("core.connection.moves.bytes".to_owned(), bytes.to_owned());
+            statics.extend(values([("core.connection.moves", "true"), ("core.connection.moves.bytes", bytes)]));
         }
         if self.far_nodes > 0 || self.is_single() {
-            statics.insert("transaction.state.log.replication.factor".to_owned(), voters.len().to_string());
+            statics.extend(values([("transaction.state.log.replication.factor", voters.len())]));
         }
         // All nodes are anonymous. Several would have to be super users to form a quorum, and then nothing could be denied.
         if self.far_nodes > 0 && voters.len() == 1 {
-            statics.insert(
-                "authorizer.class.name".to_owned(),
-                "org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned(),
-            );
-            statics.insert("allow.everyone.if.no.acl.found".to_owned(), "true".to_owned());
+            statics.extend(values([AUTHORIZER, ("allow.everyone.if.no.acl.found", "true")]));
         }
         if self.has(Feature::Rules) {
-            statics.extend(
-                [
-                    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-                    ("super.users", ANONYMOUS),
-                ]
-                .map(|(key, value)| (key.to_owned(), value.to_owned())),
-            );
+            statics.extend(values([AUTHORIZER, ("super.users", ANONYMOUS)]));
         }
         let host =
             |ip: &IpAddr| format!("{ip}{}", if self.has(Feature::SlowDns) { crate::net::dns::SUFFIX } else { "" });
@@ -149,6 +139,10 @@ impl Plan {
     }
 }
 
+fn values<V: ToString>(entries: impl IntoIterator<Item = (&'static str, V)>) -> Values {
+    entries.into_iter().map(|(key, value)| (key.to_owned(), value.to_string())).collect()
+}
+
 /// A second listener, which asks for a login.
 fn add_guests(broker: &mut BrokerSettings, bind: SocketAddr) {
     let users = format!("org.apache.kafka.common.security.plain.PlainLoginModule required user_{GUEST}={GUEST};");
@@ -157,7 +151,7 @@ fn add_guests(broker: &mut BrokerSettings, bind: SocketAddr) {
         ("listener.name.guests.plain.sasl.jaas.config", users),
         ("connections.max.reauth.ms", SESSION_MS.to_string()),
     ];
-    let (name, values) = ("GUESTS".to_owned(), Values::from(settings.map(|(key, value)| (key.to_owned(), value))));
+    let (name, values) = ("GUESTS".to_owned(), values(settings));
     #[expect(clippy::expect_used, reason = "they are constant")]
     let guests = ListenerSecurity::read(
         Keys::of_listener(&values, &name),

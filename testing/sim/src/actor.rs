@@ -89,6 +89,11 @@ impl Actor {
         pick(&mut self.rng, values)
     }
 
+    /// Removes a random one of `values`, which is not empty.
+    pub(crate) fn take_any<T>(&mut self, values: &mut Vec<T>) -> T {
+        values.remove(self.rng.below(values.len() as u64) as usize)
+    }
+
     pub(crate) fn any_node(&mut self) -> i32 {
         pick(&mut self.rng, &self.scene.ids())
     }
@@ -209,6 +214,13 @@ impl Actor {
 
     pub(crate) fn start(&self, ids: &[i32]) {
         ids.iter().for_each(|id| self.scene.node(*id).down_until = self.now());
+    }
+
+    /// Starts each node at a random time within so many milliseconds.
+    pub(crate) fn start_within(&mut self, ids: impl IntoIterator<Item = i32>, ms: u64) {
+        for id in ids {
+            self.scene.node(id).down_until = self.now().plus_millis(self.rng.below(ms));
+        }
     }
 
     /// Sends a request to a node, over the connection that it has there or a new one.

@@ -147,6 +147,11 @@ impl Scene {
         self.partitions().into_iter().filter(|key| self.log(*key).has_unique_name()).collect()
     }
 
+    /// Empty if the topic does not exist.
+    pub(crate) fn partitions_of(&self, topic: &str) -> Vec<PartitionKey> {
+        self.image().topic(topic).iter().flat_map(|topic| &topic.partitions).map(key_of).collect()
+    }
+
     pub(crate) fn exists(&self, key: PartitionKey) -> bool {
         self.image().topic_by_id(key.topic).is_some()
     }

@@ -2,7 +2,7 @@
 
 use super::admin;
 use crate::actor::Actor;
-use crate::checks::{Alteration, Checked, Config, Resource, TopicState, ensure, key_of};
+use crate::checks::{Alteration, Checked, Config, Resource, TopicState, ensure};
 use broker::config::Values;
 use protocol::ErrorCode;
 use protocol::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -44,7 +44,7 @@ pub(super) async fn alter(me: &mut Actor, topic: String) -> Checked {
         alteration.steps.insert(choices(kind)[0].0.to_owned(), Some("-5".to_owned()));
     }
     let has_effect = !is_invalid && !validate_only;
-    let partitions = Vec::from_iter(me.scene.image().topic(name).iter().flat_map(|it| &it.partitions).map(key_of));
+    let partitions = me.scene.partitions_of(name);
     if has_effect && is_weak(&alteration.apply(&before)) {
         partitions.iter().for_each(|key| me.scene.log(*key).weaken());
     }

@@ -5,7 +5,7 @@
 //! that exactly once shows as every number exactly once. A record's value names its attempt.
 
 use crate::actor::{Actor, PATIENCE_MS};
-use crate::checks::{Checked, ensure, key_of};
+use crate::checks::{Checked, ensure};
 use broker::PartitionKey;
 use protocol::Reader;
 use protocol::batch::{Limits, Marker, iter_batches};
@@ -40,15 +40,11 @@ struct Read {
     high_watermark: i64,
 }
 
-pub(crate) fn partitions(me: &Actor) -> Vec<PartitionKey> {
-    me.scene.image().topic(LEDGER_TOPIC).iter().flat_map(|topic| &topic.partitions).map(key_of).collect()
-}
-
 /// Reads from any replica, mostly near the end.
 pub(crate) async fn roam(mut me: Actor) -> Checked {
     while !me.scene.is_ending.get() {
         me.sleep_about(100).await;
-        let key = me.pick(&partitions(&me));
+        let key = me.pick(&me.scene.partitions_of(LEDGER_TOPIC));
         let Some(state) = me.look_up(key) else { continue };
         let (from, back) = (me.pick(&state.replicas), me.pick(&[1, 4, 12, 200]));
         let offset = (me.scene.log(key).committed - back).max(0);
@@ -60,11 +56,8 @@ pub(crate) async fn roam(mut me: Actor) -> Checked {
 /// When all transactions have ended: every replica serves all that count, once and in order, and `offsets` says so.
 pub(crate) async fn audit(me: &mut Actor, offsets: &BTreeMap<&'static str, i64>) -> Checked {
     let (deadline, mut logs) = (me.now().plus_millis(PATIENCE_MS), Vec::new());
-    for (key, id) in partitions(me)
-        .into_iter()
-        .flat_map(|key| me.scene.ids().into_iter().map(move |id| (key, id)))
-        .collect::<Vec<_>>()
-    {
+    let (keys, ids) = (me.scene.partitions_of(LEDGER_TOPIC), me.scene.ids());
+    for (key, id) in keys.into_iter().flat_map(|key| ids.iter().map(move |id| (key, *id))) {
         let (mut offset, mut records, mut newest) = (0, Vec::new(), BTreeMap::new());
         while me.scene.replica(id, key).is_some_and(|replica| offset < replica.high_watermark) {
             ensure!(me.now() < deadline, "stuck: node {id} does not serve ledger-{} from {offset}", key.index);

@@ -55,8 +55,7 @@ async fn change(me: &mut Actor, duty: Feature) -> Checked {
         }
         Feature::Reassignments => {
             let mut ids = me.scene.ids();
-            let target =
-                (0..me.pick(&[2, 3, 3])).map(|_| ids.remove(me.rng.below(ids.len() as u64) as usize)).collect();
+            let target = (0..me.pick(&[2, 3, 3])).map(|_| me.take_any(&mut ids)).collect();
             let replicas = (state.adding_replicas.is_empty() || me.rng.coin()).then_some(target);
             tracing::info!("{name}-{partition_index} is to move to {replicas:?}");
             me.send(to, 0, &reassignment(&topic.name, partition_index, replicas));

@@ -8,7 +8,7 @@ use super::configs;
 use super::ledger::LEDGER_TOPIC;
 use super::member::SESSION_MS;
 use crate::actor::{Actor, PATIENCE_MS};
-use crate::checks::{Checked, SharePartition, ensure, key_of};
+use crate::checks::{Checked, SharePartition, ensure};
 use crate::scene::Scene;
 use broker::PartitionKey;
 use protocol::ErrorCode;
@@ -89,8 +89,7 @@ fn is_drained(scene: &Scene) -> bool {
         let bounds = scene.log(key).bounds();
         !is_reliable(scene, key) || scene.share(key).start.max(bounds.start) >= bounds.end
     };
-    scene.calm_since.get().is_some()
-        && scene.image().topic(LASTING_TOPIC).iter().flat_map(|topic| &topic.partitions).map(key_of).all(has_no_lag)
+    scene.calm_since.get().is_some() && scene.partitions_of(LASTING_TOPIC).into_iter().all(has_no_lag)
 }
 
 async fn send_heartbeats(mut me: Actor, member: Rc<Member>) -> Checked {

@@ -3,7 +3,7 @@
 use crate::actor::Actor;
 use crate::checks::{Checked, ensure};
 use crate::clients::admin::LASTING_TOPIC;
-use crate::clients::ledger::{self, Attempt, BATCHES, LEDGER_TOPIC};
+use crate::clients::ledger::{Attempt, BATCHES, LEDGER_TOPIC};
 use crate::clients::offsets::fetch_one;
 use crate::plan::Feature;
 use broker::PartitionKey;
@@ -180,7 +180,7 @@ impl Producer {
         let attempt = self.me.scene.attempts.borrow().len();
         self.me.scene.attempts.borrow_mut().push(Attempt { id: self.id, number, may_count: false, counts: false });
         tracing::info!("{} tries number {number} as attempt {attempt}", self.id);
-        for key in ledger::partitions(&self.me) {
+        for key in self.me.scene.partitions_of(LEDGER_TOPIC) {
             if self.me.rng.below(30) == 0 {
                 self.me.sleep_about(TIMEOUT_MS as u64).await;
             }

@@ -5,6 +5,7 @@
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use crate::faults::unlinking::files_of;
+use crate::node::Node;
 use crate::scene::Scene;
 use engine::io::sim::SimWorld;
 use engine::log::is_log_folder;
@@ -45,9 +46,7 @@ pub(crate) async fn corrupt_tails(me: &mut Actor) -> Checked {
 pub(crate) async fn leave_one_down(me: &mut Actor) -> Checked {
     let (absent, before) = (me.any_node(), me.scene.image());
     blackout(me).await?;
-    for id in me.scene.ids().into_iter().filter(|id| *id != absent) {
-        me.scene.node(id).down_until = me.now().plus_millis(me.rng.below(5_000));
-    }
+    me.start_within(me.scene.ids().into_iter().filter(|id| *id != absent), 5_000);
 
     // A single survivor may have a torn write, and then rightly waits for a second log.
     me.until(PATIENCE_MS, |scene| {
@@ -113,10 +112,8 @@ pub(crate) async fn damage_all_replicas(me: &mut Actor) -> Checked {
         }
     }
 
-    for id in me.scene.ids() {
-        me.scene.node(id).note_data_loss();
-        me.scene.node(id).down_until = me.now().plus_millis(me.rng.below(4_000));
-    }
+    me.scene.nodes.borrow_mut().iter_mut().for_each(Node::note_data_loss);
+    me.start_within(me.scene.ids(), 4_000);
     Ok(())
 }
 
@@ -168,7 +165,7 @@ fn damage_segment(
 pub(crate) async fn lose_disks(me: &mut Actor) -> Checked {
     let (image, mut others, mut victims) = (me.scene.image(), me.scene.ids(), Vec::new());
     while victims.len() < 2 && !others.is_empty() {
-        victims.push(others.remove(me.rng.below(others.len() as u64) as usize));
+        victims.push(me.take_any(&mut others));
         let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
         if partitions.any(|partition| partition.replicas.iter().all(|id| victims.contains(id))) {
             victims.pop();
@@ -181,9 +178,7 @@ pub(crate) async fn lose_disks(me: &mut Actor) -> Checked {
         let mut node = me.scene.node(*id);
         if nth == 0 { node.erase() } else { node.wipe() }
     }
-    for id in me.scene.ids().into_iter().filter(|id| victims.get(1) != Some(id)) {
-        me.scene.node(id).down_until = me.now().plus_millis(me.rng.below(3_000));
-    }
+    me.start_within(me.scene.ids().into_iter().filter(|id| victims.get(1) != Some(id)), 3_000);
 
     // Simulated nodes are always formatted, so two empty ones could elect each other. A real one waits until it has joined.
     if let [first, second] = victims[..] {

@@ -54,7 +54,7 @@ pub(crate) async fn move_to_damaged_replica(me: &mut Actor) -> Checked {
 /// Only two replicas are in sync when all machines lose power. The first to return has lost the segment that it had just begun.
 pub(crate) async fn lose_newest_segment(me: &mut Actor) -> Checked {
     let Some((key, mut stale)) = plain_partition(&me.scene) else { return Ok(()) };
-    let [victim, witness] = [(); 2].map(|()| stale.remove(me.rng.below(stale.len() as u64) as usize));
+    let [victim, witness] = [(); 2].map(|()| me.take_any(&mut stale));
     me.stop(&stale).await?;
     let has_rolled = roll(me, key, victim).await?;
     blackout(me).await?;

@@ -57,7 +57,7 @@ pub(crate) async fn damage_all_logs(me: &mut Actor) -> Checked {
     // Only a later batch that two logs share shows that they have not diverged.
     shared.pop();
     for (machine, log) in voters.iter().zip(&logs).take(shared.len()) {
-        let victim = shared.remove(me.rng.below(shared.len() as u64) as usize);
+        let victim = me.take_any(&mut shared);
         for (path, end, _) in log.iter().filter(|(.., batch)| batch == victim) {
             machine.flip_bit(path, end - 1, 0)?;
         }
@@ -175,9 +175,7 @@ pub(crate) async fn lose_quorum(me: &mut Actor) -> Checked {
     machine.end_not();
     machine.crash();
 
-    for id in me.scene.ids() {
-        me.scene.node(id).down_until = me.now().plus_millis(me.rng.below(3_000));
-    }
+    me.start_within(me.scene.ids(), 3_000);
     await_registrations(me).await
 }
 
@@ -256,7 +254,7 @@ async fn interrupt(me: &mut Actor, machine: &SimWorld, rounds: u32) {
 
 fn pick_voters(me: &mut Actor, count: usize, except: i32) -> Vec<i32> {
     let mut voters: Vec<i32> = (1..=me.scene.plan.voters as i32).filter(|id| *id != except).collect();
-    (0..count).map(|_| voters.remove(me.rng.below(voters.len() as u64) as usize)).collect()
+    (0..count).map(|_| me.take_any(&mut voters)).collect()
 }
 
 async fn await_registrations(me: &Actor) -> Checked {

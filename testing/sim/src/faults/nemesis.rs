@@ -9,6 +9,7 @@ use engine::io::sim::{Chance, End, SimFaults, SimLink};
 
 const ENOMEM: i32 = 12;
 const EMFILE: i32 = 24;
+pub(super) const DISK_ERRORS: [Chance; 3] = [Chance::ReadError, Chance::WriteError, Chance::SyncError];
 
 pub(crate) async fn strike(mut me: Actor) -> Checked {
     let is_single = me.scene.plan.is_single();
@@ -125,7 +126,6 @@ async fn trouble_machine(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
 }
 
 async fn trouble_disk(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
-    const ERRORS: [Chance; 3] = [Chance::ReadError, Chance::WriteError, Chance::SyncError];
     let (machine, until) = (me.scene.node(id).machine.clone(), me.now().plus_millis(ms));
     let (used_bytes, is_single) = (machine.used_bytes(), me.scene.plan.is_single());
     // The disk of a single node gets so slow that requests and stops may time out.
@@ -136,7 +136,7 @@ async fn trouble_disk(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
         Feature::SlowDisk => faults.disk_slowness = if is_single { 100 } else { 50 },
         Feature::FullDisk if me.rng.coin() => faults.short_of = me.pick(&[EMFILE, ENOMEM]),
         Feature::FullDisk => faults.capacity = used_bytes + me.rng.below(10_000) * me.pick(&[1, 1, 10]),
-        _ => faults.set_odds(me.pick(&ERRORS), me.pick(&[30_000, 300_000, 1_000_000])),
+        _ => faults.set_odds(me.pick(&DISK_ERRORS), me.pick(&[30_000, 300_000, 1_000_000])),
     });
     me.scene.node(id).disk_faults += u32::from(fails);
     me.scene.node(id).is_troubled |= fails;
@@ -146,7 +146,7 @@ async fn trouble_disk(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
         Feature::SlowDisk => faults.disk_slowness = 1,
         Feature::FullDisk => (faults.short_of, faults.capacity) = (0, u64::MAX),
         Feature::StuckDisk => {}
-        _ => set_odds(faults, &ERRORS, 0),
+        _ => set_odds(faults, &DISK_ERRORS, 0),
     });
     me.scene.node(id).disk_faults -= u32::from(fails);
 }
@@ -169,7 +169,7 @@ async fn stall_client(me: &mut Actor, ms: u64) {
     me.sleep(ms).await;
 }
 
-fn set_odds(faults: &mut SimFaults, chances: &[Chance], per_million: u64) {
+pub(super) fn set_odds(faults: &mut SimFaults, chances: &[Chance], per_million: u64) {
     chances.iter().for_each(|chance| faults.set_odds(*chance, per_million));
 }
 

@@ -5,8 +5,9 @@
 use crate::actor::Actor;
 use crate::checks::{Checked, ensure, key_of};
 use crate::clients::router::Router;
+use crate::faults::nemesis::{DISK_ERRORS, set_odds};
 use crate::scene::Scene;
-use engine::io::sim::{Chance, SimWorld};
+use engine::io::sim::SimWorld;
 use protocol::sickness::Sickness as Cause;
 
 /// What is wrong with the node. Its process keeps running.
@@ -119,11 +120,9 @@ pub(crate) fn switch(me: &Actor, id: i32, sickness: Sickness, is_on: bool) {
     let others: Vec<SimWorld> = others.map(|other| me.scene.node(other).machine.clone()).collect();
     let (used_bytes, now) = (machine.used_bytes(), me.now());
     match sickness {
-        Sickness::DeadDisk => machine.faults(|faults| {
-            for chance in [Chance::ReadError, Chance::WriteError, Chance::SyncError] {
-                faults.set_odds(chance, if is_on { 1_000_000 } else { 0 });
-            }
-        }),
+        Sickness::DeadDisk => {
+            machine.faults(|faults| set_odds(faults, &DISK_ERRORS, if is_on { 1_000_000 } else { 0 }))
+        }
         Sickness::FullDisk => machine.faults(|faults| faults.capacity = if is_on { used_bytes } else { u64::MAX }),
         Sickness::HangingDisk if is_on => machine.faults(|faults| faults.disk_stuck_until = now.plus_millis(HANG_MS)),
         Sickness::HangingDisk => {}

@@ -78,8 +78,7 @@ fn a_deletion_is_remembered_until_every_folder_was_there() {
     let args = ["--listen", "127.0.0.1:0", "--shards", "1", "--override", &dirs];
     let start = || Broker::spawn(program(&[&args[..], &AT_ONCE].concat()));
     let broker = start();
-    assert_eq!(broker.client().create_topic("t", 4), 0);
-    (0..4).for_each(|partition| assert_eq!(broker.client().produce("t", partition, &["old"]), (0, 0)));
+    broker.client().seed_topic("t", 4, &["old"]);
     broker.stop();
     assert!(!left(&a, "t-").is_empty() && !left(&b, "t-").is_empty(), "partitions lie in both");
     fs::rename(&b, &away).expect("one file system");
@@ -93,8 +92,7 @@ fn a_deletion_is_remembered_until_every_folder_was_there() {
     fs::rename(&away, &b).expect("one file system");
     let broker = start();
     until_gone(&b, "t-");
-    assert_eq!(broker.client().create_topic("t", 4), 0);
-    (0..4).for_each(|partition| assert_eq!(broker.client().produce("t", partition, &["new"]), (0, 0)));
+    broker.client().seed_topic("t", 4, &["new"]);
     broker.stop();
 }
 

@@ -27,10 +27,7 @@ fn served() -> (tempfile::TempDir, PathBuf, PathBuf) {
     let broker = Broker::start(&data, &["--shards", "2"]);
     let mut client = broker.client();
     for topic in ["a", "b"] {
-        assert_eq!(client.create_topic(topic, 2), 0);
-        for partition in 0..2 {
-            assert_eq!(client.produce(topic, partition, &["one", "two", "three"]), (0, 0));
-        }
+        client.seed_topic(topic, 2, &["one", "two", "three"]);
     }
     broker.stop();
     let file = temp.path().join("server.properties");

@@ -27,12 +27,7 @@ fn as_kafka_left_it(data: &Path) {
 
 #[test]
 fn topics_of_kafka_are_served() {
-    let data = written_by(|broker| {
-        let mut client = broker.client_with_topic("old", 2);
-        for partition in 0..2 {
-            assert_eq!(client.produce("old", partition, &["a", "b"]), (0, 0));
-        }
-    });
+    let data = written_by(|broker| broker.client().seed_topic("old", 2, &["a", "b"]));
     as_kafka_left_it(data.path());
     for round in 0..2i64 {
         let broker = Broker::start(data.path(), &["--shards", "2"]);

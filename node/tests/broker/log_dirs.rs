@@ -75,19 +75,16 @@ fn partitions_move_while_they_are_used() {
         let (_home, dirs) = two();
         let broker = Broker::spawn(command(&dirs, driver));
         let mut client = broker.client_with_topic("t", 1);
-        let value = "v".repeat(10_000);
         let mut sent = 0;
+        let mut produce = |client: &mut Client| {
+            client.produce_each("t", sent..sent + 30, |_| "v".repeat(10_000));
+            sent += 30;
+        };
         for round in 0..4 {
-            for _ in 0..30 {
-                assert_eq!(client.produce("t", 0, &[&value]), (0, sent));
-                sent += 1;
-            }
+            produce(&mut client);
             let to = round % 2;
             assert_eq!(alter(&mut client, "t", 0, &dirs[to]), 0);
-            for _ in 0..30 {
-                assert_eq!(client.produce("t", 0, &[&value]), (0, sent));
-                sent += 1;
-            }
+            produce(&mut client);
             until_moved(&mut client, "t", 0, to);
             assert_eq!(folders_of(&dirs, "t-0"), [dirs[to].join("t-0")]);
         }
@@ -129,8 +126,7 @@ fn a_kill_in_the_middle_of_a_move_loses_nothing() {
 fn a_directory_that_cannot_be_used_takes_only_its_own_partitions() {
     let (home, dirs) = two();
     let broker = Broker::spawn(command(&dirs, "auto"));
-    let mut client = broker.client_with_topic("t", 8);
-    (0..8).for_each(|partition| assert_eq!(client.produce("t", partition, &["v"]), (0, 0)));
+    broker.client().seed_topic("t", 8, &["v"]);
     let lost: Vec<i32> = (0..8).filter(|partition| dirs[1].join(format!("t-{partition}")).is_dir()).collect();
     assert!(!lost.is_empty() && lost.len() < 8, "both directories have some: {lost:?}");
     broker.stop();
@@ -162,8 +158,7 @@ fn a_directory_that_cannot_be_used_takes_only_its_own_partitions() {
 fn a_directory_taken_off_the_list_stops_the_start() {
     let (_home, dirs) = two();
     let broker = Broker::spawn(command(&dirs, "auto"));
-    assert_eq!(broker.client().create_topic("t", 4), 0);
-    (0..4).for_each(|partition| assert_eq!(broker.client().produce("t", partition, &["v"]), (0, 0)));
+    broker.client().seed_topic("t", 4, &["v"]);
     broker.stop();
     let said = refused(command(&dirs[..1], "auto"));
     assert!(said.contains("does not list") && said.contains("/b"), "{said}");

@@ -20,9 +20,7 @@ fn written() -> tempfile::TempDir {
     written_by(|broker| {
         let mut client = broker.client();
         assert_eq!(client.create_topic_with("t", 1, &[("segment.bytes", "1048576")]), 0);
-        for n in 0..12 {
-            assert_eq!(client.produce("t", 0, &[&format!("{n}{}", "x".repeat(400_000))]), (0, n));
-        }
+        client.produce_each("t", 0..12, |n| format!("{n}{}", "x".repeat(400_000)));
     })
 }
 

@@ -21,10 +21,7 @@ fn an_empty_broker_starts_and_stops() {
 fn many_partitions_open_after_a_stop_and_after_a_kill() {
     let data = folder();
     let broker = Broker::start(data.path(), &[]);
-    let mut client = broker.client_with_topic("many", 200);
-    for partition in 0..200 {
-        assert_eq!(client.produce("many", partition, &["a", "b"]), (0, 0));
-    }
+    broker.client().seed_topic("many", 200, &["a", "b"]);
     drop(broker);
     for round in 0..3 {
         for (at, (case, signal)) in [("after a kill", "TERM"), ("after a stop", "KILL")].into_iter().enumerate() {
@@ -44,11 +41,8 @@ fn a_clean_start_reads_no_records() {
     // Reads of the posix driver are the process's own calls, which the kernel counts.
     let args = ["--io", "posix", "--shards", "1"];
     let broker = Broker::start(data.path(), &args);
-    let mut client = broker.client_with_topic("large", 1);
     let value = "x".repeat(900_000);
-    for _ in 0..32 {
-        assert_eq!(client.produce("large", 0, &[&value]).0, 0);
-    }
+    broker.client_with_topic("large", 1).produce_each("large", 0..32, |_| value.clone());
     broker.stop();
     for _ in 0..2 {
         let broker = Broker::start(data.path(), &args);

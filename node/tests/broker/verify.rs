@@ -11,12 +11,7 @@ const SEGMENT: &str = "t-0/00000000000000000000.log";
 
 /// A folder with five batches of one record in partition 0 of `t`, closed cleanly; and where each batch begins.
 fn written() -> (tempfile::TempDir, Vec<usize>) {
-    let data = written_by(|broker| {
-        let mut client = broker.client_with_topic("t", 1);
-        for n in 0..5 {
-            assert_eq!(client.produce("t", 0, &[&format!("value {n}")]), (0, n));
-        }
-    });
+    let data = written_by(|broker| broker.client_with_topic("t", 1).produce_each("t", 0..5, |n| format!("value {n}")));
     let bytes = fs::read(data.path().join(SEGMENT)).expect("it is there");
     let mut begins = vec![0];
     while let Some(length) = bytes.get(begins[begins.len() - 1] + 8..).and_then(|rest| rest.first_chunk::<4>()) {
@@ -83,8 +78,7 @@ fn every_log_directory_of_a_cluster_node_gets_that_advice() {
     let dirs = ["a", "b"].map(|name| parent.path().join(name));
     let listed = format!("log.dirs={},{}", dirs[0].display(), dirs[1].display());
     let broker = Broker::spawn(program(&["--listen", "127.0.0.1:0", "--override", &listed]));
-    let mut client = broker.client_with_topic("t", 2);
-    (0..2).for_each(|partition| assert_eq!(client.produce("t", partition, &["value"]), (0, 0)));
+    broker.client().seed_topic("t", 2, &["value"]);
     broker.stop();
 
     fs::write(dirs[0].join(".ringlog/member"), "").expect("ours");

@@ -7,6 +7,7 @@ use protocol::client::{Answer, Api, InFlight, Incoming};
 use protocol::messages::{fetch, produce};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::ops::Range;
 
 /// See the module.
 pub struct Client {
@@ -82,6 +83,23 @@ impl Client {
     /// Produces one batch with these values and acks=all; error code and base offset are the answer.
     pub fn produce(&mut self, topic: &str, partition: i32, values: &[&str]) -> (i16, i64) {
         self.produce_batch(topic, partition, &batch_of(values))
+    }
+
+    /// Creates a topic and produces one batch with these values to each of its partitions.
+    #[track_caller]
+    pub fn seed_topic(&mut self, name: &str, partitions: i32, values: &[&str]) {
+        assert_eq!(self.create_topic(name, partitions), 0, "creating {name}");
+        for partition in 0..partitions {
+            assert_eq!(self.produce(name, partition, values), (0, 0), "producing to {name}-{partition}");
+        }
+    }
+
+    /// Produces `value(offset)` to partition 0 for each of `offsets`, one batch each, which must get that offset.
+    #[track_caller]
+    pub fn produce_each(&mut self, topic: &str, offsets: Range<i64>, value: impl Fn(i64) -> String) {
+        for offset in offsets {
+            assert_eq!(self.produce(topic, 0, &[&value(offset)]), (0, offset), "producing to {topic}");
+        }
     }
 
     /// Produces these bytes with acks=all.

@@ -233,8 +233,8 @@ impl Broker {
     /// A new connection that has created a topic of one partition, and has produced one batch to it.
     #[track_caller]
     pub fn client_with_batch(&self, topic: &str, values: &[&str]) -> Client {
-        let mut client = self.client_with_topic(topic, 1);
-        assert_eq!(client.produce(topic, 0, values), (0, 0), "producing to {topic}");
+        let mut client = self.client();
+        client.seed_topic(topic, 1, values);
         client
     }
 

@@ -16,8 +16,7 @@ const PRODUCERS: usize = 8;
 pub(crate) fn two_topics(broker: &Broker) -> Client {
     let mut client = broker.client();
     for topic in ["hurt", "well"] {
-        assert_eq!(client.create_topic(topic, 1), 0);
-        assert_eq!(client.produce(topic, 0, &["first"]), (0, 0));
+        client.seed_topic(topic, 1, &["first"]);
     }
     client
 }

@@ -94,8 +94,7 @@ fn a_full_disk_refuses_and_heals() {
         // Other shards learn that the disk is full only after that is logged.
         let broker = Broker::start(&data, &["--io", driver, "--shards", "1"]);
         let mut client = broker.client_with_topic("grows", 1);
-        assert_eq!(client.create_topic("small", 1), 0);
-        assert_eq!(client.produce("small", 0, &["before"]), (0, 0));
+        client.seed_topic("small", 1, &["before"]);
         let ballast = disk.add_ballast();
 
         let mut acknowledged = Vec::new();
@@ -163,8 +162,7 @@ fn a_kill_while_the_disk_is_full_loses_nothing_acknowledged() {
         let data = disk.path().join("data");
         let broker = Broker::start(&data, &["--io", driver]);
         let mut client = broker.client_with_topic("grows", 1);
-        assert_eq!(client.create_topic("small", 1), 0);
-        assert_eq!(client.produce("small", 0, &["before"]), (0, 0));
+        client.seed_topic("small", 1, &["before"]);
         let ballast = disk.add_ballast();
         let mut acknowledged = Vec::new();
         assert_eq!(fill(&mut client, "grows", &mut acknowledged), KAFKA_STORAGE_ERROR, "{driver}");

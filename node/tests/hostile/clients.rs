@@ -40,10 +40,7 @@ fn a_client_that_never_reads_its_answers_holds_little_and_nobody_up() {
         let broker = Broker::start(data.path(), &["--shards", "1", "--io", driver]);
         let mut witness = Witness::new(&broker, "t");
         let mut producer = broker.client_with_topic("big", 1);
-        let value = "v".repeat(900_000);
-        for _ in 0..20 {
-            assert_eq!(producer.produce("big", 0, &[&value]).0, 0);
-        }
+        producer.produce_each("big", 0..20, |_| "v".repeat(900_000));
         broker.stop();
         // After a restart every answer is read from disk, into memory of its own.
         let broker = Broker::start(data.path(), &["--shards", "1", "--io", driver]);

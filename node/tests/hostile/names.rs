@@ -27,8 +27,7 @@ fn names_that_kafka_refuses() {
         assert_eq!(client.metadata(second), (UNKNOWN_TOPIC_OR_PARTITION, vec![]), "{second} collides with {first}");
     }
     let longest = "x".repeat(249);
-    assert_eq!(client.create_topic(&longest, 1), 0);
-    assert_eq!(client.produce(&longest, 0, &["x"]), (0, 0));
+    client.seed_topic(&longest, 1, &["x"]);
     broker.stop();
     let made = files(data.path());
     let names = ["a.b-0".to_owned(), "a_c-0".to_owned(), format!("{longest}-0")];

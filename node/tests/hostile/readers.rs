@@ -15,10 +15,7 @@ fn prepare(data: &std::path::Path, driver: &str) {
     let broker = Broker::start(data, &["--shards", "1", "--io", driver]);
     let mut client = broker.client();
     assert_eq!((client.create_topic("hot", 1), client.create_topic("cold", 1)), (0, 0));
-    let value = "v".repeat(900_000);
-    for _ in 0..14 {
-        assert_eq!(client.produce("cold", 0, &[&value]).0, 0);
-    }
+    client.produce_each("cold", 0..14, |_| "v".repeat(900_000));
     broker.stop();
 }
 

@@ -53,9 +53,7 @@ fn a_client_that_moves_in_mid_stream_notices_nothing_and_stays_on_its_shard() {
     let gateway = gateway(&format!("quic://{}", relay.address), &[]);
     let mut client = gateway.client_with_topic("t", 1);
     let values: Vec<String> = (0..10).map(|number| number.to_string().repeat(500_000)).collect();
-    for (value, offset) in values.iter().zip(0..) {
-        assert_eq!(client.produce("t", 0, &[value]), (0, offset));
-    }
+    client.produce_each("t", 0..10, |offset| values[offset as usize].clone());
     assert!(client.fetch_all("t", 0) == values);
     assert!(relay.moves() >= 6, "{} moves", relay.moves());
     assert!(broker.counts(3).iter().all(|counts| counts["strays"] == 0), "the kernel steers by the connection id");

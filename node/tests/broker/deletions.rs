@@ -1,7 +1,7 @@
 //! A deleted topic stays deleted, whatever ends the broker, and its name and space are free again. If this breaks, deleted records come
 //! back, or a topic that is made again takes no records.
 
-use crate::common::{Broker, folder, program, read_back, retry, succeeds};
+use crate::common::{Broker, files_with_extension, folder, program, read_back, retry, succeeds};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -44,9 +44,8 @@ fn what_a_crash_has_left_of_a_deleted_topic_goes() {
         }
         broker.kill();
         // A snapshot that was taken once the folders were gone says nothing of them, rightly. The log does.
-        let metadata = crate::common::files(&data.path().join("__cluster_metadata-0"));
-        let snapshots = metadata.iter().filter(|path| path.extension() == Some("checkpoint".as_ref()));
-        snapshots.for_each(|path| fs::remove_file(path).expect("it is there"));
+        let snapshots = files_with_extension(&data.path().join("__cluster_metadata-0"), "checkpoint");
+        snapshots.iter().for_each(|path| fs::remove_file(path).expect("it is there"));
         for name in &names {
             let folder = format!("{name}-0");
             fs::rename(aside.path().join(&folder), data.path().join(&folder)).expect("one file system");

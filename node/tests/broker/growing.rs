@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::process::Stdio;
 
 /// An address that is bound and not listening: it refuses connections, a node can listen on it, and no other test gets it.
-fn reserve() -> (Socket, String) {
+pub(crate) fn reserve() -> (Socket, String) {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     socket.set_reuse_address(true).expect("an option");
     socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("a free port");

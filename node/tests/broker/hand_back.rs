@@ -2,7 +2,8 @@
 //! That Kafka itself agrees is shown by `clients/test_hand_back.py`. Without this, a crash in the middle could leave a folder that neither
 //! Kafka nor Ringlog opens.
 
-use crate::common::{Broker, files, folder, output, program, read_back, refused};
+use crate::common::{Broker, files, files_with_extension, folder, output, program, read_back, refused};
+use crate::growing::reserve;
 use broker::BrokerSettings;
 use broker::metadata::quorum::QuorumState;
 use broker::metadata::replay::Replay;
@@ -227,9 +228,7 @@ fn a_refused_join_changes_nothing() {
     assert_eq!(hand_back(&[&file]).0, 0);
 
     // As a Kafka with a feature level that this version lacks would leave it.
-    let is_checkpoint = |path: &PathBuf| path.extension().is_some_and(|end| end == "checkpoint");
-    let entries = fs::read_dir(data.join("__cluster_metadata-0")).expect("a metadata log");
-    let newest = entries.flatten().map(|entry| entry.path()).filter(is_checkpoint).max().expect("a checkpoint");
+    let newest = files_with_extension(&data.join("__cluster_metadata-0"), "checkpoint").pop().expect("a checkpoint");
     let mut replay = Replay::default();
     replay.restore(1, &fs::read(&newest).expect("readable")).expect("complete");
     let image = replay.image().with(&[broker::metadata::record::feature("share.version", 9)], 2).expect("it applies");
@@ -237,10 +236,7 @@ fn a_refused_join_changes_nothing() {
     let before = contents(&data);
 
     // Bound and not listening: no controller responds there, and no other test gets the port.
-    let reserved = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).expect("a socket");
-    reserved.set_reuse_address(true).expect("an option");
-    reserved.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("a free port");
-    let controller = reserved.local_addr().expect("bound").as_socket().expect("IPv4");
+    let (_reserved, controller) = reserve();
     let mut join = program(&[]);
     join.arg(&file).arg("--join");
     join.arg(format!("--override=listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{controller}"));

@@ -1,7 +1,9 @@
 //! The metadata log begins in Kafka's place: from nothing, from the first release's, or behind Kafka's own, and the power may fail at
 //! any moment of that. If this breaks, an upgrade loses topics, or two versions go on with two histories of one folder.
 
-use crate::common::{Broker, files, flip, folder, read_back, refused, ringlog, succeeds, verify, written_by};
+use crate::common::{
+    Broker, files_with_extension, flip, folder, read_back, refused, ringlog, succeeds, verify, written_by,
+};
 use crate::hand_back::{contents, run};
 use broker::BrokerSettings;
 use broker::controller::plan::{TakeOver, first_image};
@@ -339,9 +341,7 @@ fn two_snapshots_are_kept_and_a_damaged_one_costs_a_longer_replay() {
         assert_eq!(broker.client().create_topic(name, 1), 0);
         broker.stop();
     }
-    let mut snapshots = files(&data.path().join(FOLDER));
-    snapshots.retain(|path| path.extension() == Some("checkpoint".as_ref()));
-    snapshots.sort();
+    let snapshots = files_with_extension(&data.path().join(FOLDER), "checkpoint");
     assert_eq!(snapshots.len(), 2, "{snapshots:?}");
     for damaged in &snapshots {
         flip(damaged, 200, 1);

@@ -2,8 +2,8 @@
 //! offsets are given out a second time, and consumers read other records where they had committed.
 
 use crate::common::{
-    Broker, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR, folder, output, program, refused, ringlog, succeeds, until,
-    written_by,
+    Broker, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR, files_with_extension, folder, output, program, refused, ringlog,
+    succeeds, until, written_by,
 };
 use std::fs;
 use std::path::Path;
@@ -26,9 +26,7 @@ fn written() -> tempfile::TempDir {
 
 /// Removes the newest `count` segments; the offset at which the log ends then.
 fn remove_newest(log: &Path, count: usize) -> i64 {
-    let mut segments: Vec<_> =
-        crate::common::files(log).into_iter().filter(|path| path.extension() == Some("log".as_ref())).collect();
-    segments.sort();
+    let mut segments = files_with_extension(log, "log");
     let gone = segments.split_off(segments.len().saturating_sub(count));
     gone.iter().for_each(|path| fs::remove_file(path).expect("it is there"));
     let end = gone[0].file_stem().expect("a name").to_string_lossy().parse().expect("digits");

@@ -1,7 +1,7 @@
 //! A start is quick: at once where there is nothing, and with many partitions without reading them. If this breaks, a restart is
 //! an outage that grows with the data. `bench timing` judges the times.
 
-use crate::common::{Broker, flip, folder, timing, written_by};
+use crate::common::{Broker, files_with_extension, flip, folder, timing, written_by};
 use std::fs;
 
 /// Bytes that the process asked the kernel to read, pages in memory included.
@@ -61,11 +61,7 @@ fn the_metadata_of_a_clean_stop_is_one_snapshot() {
         }
     });
     let home = data.path().join("__cluster_metadata-0");
-    let snapshots = || {
-        let names = fs::read_dir(&home).expect("it is there").map(|entry| entry.expect("readable").file_name());
-        let names = names.map(|name| name.to_string_lossy().into_owned()).filter(|name| name.ends_with(".checkpoint"));
-        names.max()
-    };
+    let snapshots = || files_with_extension(&home, "checkpoint").pop();
     let mut first = snapshots().expect("a clean stop writes it");
     let mut topics = 30;
     // The newest snapshot is to be behind its log, so that what follows it is replayed. A running broker may write one at any moment.
@@ -87,7 +83,7 @@ fn the_metadata_of_a_clean_stop_is_one_snapshot() {
     broker.stop();
     assert!(snapshots() > Some(first));
     // A snapshot that rotted costs a longer replay.
-    let newest = home.join(snapshots().expect("two are kept"));
+    let newest = snapshots().expect("two are kept");
     flip(&newest, newest.metadata().expect("it is there").len() as usize / 2, 1);
     let broker = Broker::start(data.path(), &[]);
     has_all(&broker);

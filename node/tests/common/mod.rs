@@ -369,6 +369,14 @@ pub fn flip(path: &Path, at: usize, mask: u8) {
     file.write_all_at(&[byte[0] ^ mask], at as u64).expect("ours");
 }
 
+/// The files below `dir` that have this extension, sorted. Segments and snapshots sort by offset.
+pub fn files_with_extension(dir: &Path, extension: &str) -> Vec<PathBuf> {
+    let mut paths = files(dir);
+    paths.retain(|path| path.extension() == Some(extension.as_ref()));
+    paths.sort();
+    paths
+}
+
 /// Every file below `dir`.
 pub fn files(dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir).expect("it exists").map(|entry| entry.expect("readable").path());

@@ -1,6 +1,6 @@
 //! Names that no topic may have, through every door by which topics are made.
 
-use crate::common::{Broker, files, folder};
+use crate::common::{Broker, files_with_extension, folder};
 
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const INVALID_TOPIC_EXCEPTION: i16 = 17;
@@ -29,9 +29,8 @@ fn names_that_kafka_refuses() {
     let longest = "x".repeat(249);
     client.seed_topic(&longest, 1, &["x"]);
     broker.stop();
-    let made = files(data.path());
     let names = ["a.b-0".to_owned(), "a_c-0".to_owned(), format!("{longest}-0")];
-    for path in made.iter().filter(|path| path.extension().is_some_and(|end| end == "log")) {
+    for path in files_with_extension(data.path(), "log") {
         let name = path.parent().and_then(|dir| dir.file_name()).unwrap_or_default().to_string_lossy().into_owned();
         assert!(names.contains(&name) || name.ends_with("metadata-0"), "{} was made", path.display());
     }

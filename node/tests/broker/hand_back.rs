@@ -2,7 +2,9 @@
 //! That Kafka itself agrees is shown by `clients/test_hand_back.py`. Without this, a crash in the middle could leave a folder that neither
 //! Kafka nor Ringlog opens.
 
-use crate::common::{Broker, files, files_with_extension, folder, output, program, read_back, refused};
+use crate::common::{
+    Broker, assert_contains, files, files_with_extension, folder, output, program, read_back, refused, ringlog,
+};
 use crate::growing::reserve;
 use broker::BrokerSettings;
 use broker::metadata::quorum::QuorumState;
@@ -241,8 +243,7 @@ fn a_refused_join_changes_nothing() {
     join.arg(&file).arg("--join");
     join.arg(format!("--override=listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{controller}"));
     join.arg(format!("--override=controller.quorum.voters=1@{controller}"));
-    let said = refused(join);
-    assert!(said.contains("share.version=9"), "{said}");
+    assert_contains(&refused(join), &["share.version=9"]);
     assert!(contents(&data) == before && !data.join(".ringlog").exists());
 
     assert_eq!(read_back(&data, &[], "a"), ["one", "two", "three"]);
@@ -253,8 +254,7 @@ fn a_refused_start_leaves_the_directory_to_kafka() {
     let (_temp, data, file) = served();
     assert_eq!(hand_back(&[&file]).0, 0);
     let before = contents(&data);
-    let said = refused(crate::common::ringlog(&data, &["--override", "node.id=2"]));
-    assert!(said.contains("node.id"), "{said}");
+    assert_contains(&refused(ringlog(&data, &["--override", "node.id=2"])), &["node.id"]);
     assert!(!data.join(".ringlog").exists());
     let mut after = contents(&data);
     after.retain(|path, _| before.contains_key(path) || path != Path::new(".lock"));

@@ -1,7 +1,7 @@
 //! A folder that Kafka wrote opens: its topics are served under their ids, nothing of them is deleted, appends go on.
 //! Without this, moving to ringlog would mean copying every record.
 
-use crate::common::{Broker, files, folder, written_by};
+use crate::common::{Broker, assert_contains, files, folder, refused, ringlog, written_by};
 use std::fs;
 use std::path::Path;
 
@@ -74,10 +74,9 @@ fn a_node_id_of_another_broker_is_refused() {
     let data = folder();
     fs::write(data.path().join("meta.properties"), "version=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\nnode.id=7\n")
         .expect("new");
-    let text = crate::common::refused(crate::common::ringlog(data.path(), &["--override", "node.id=8"]));
-    assert!(text.contains("node.id is 7") && text.contains("meta.properties"), "{text}");
+    let text = refused(ringlog(data.path(), &["--override", "node.id=8"]));
+    assert_contains(&text, &["node.id is 7", "meta.properties"]);
     let broker = Broker::start(data.path(), &[]);
-    let text = broker.started.join("\n");
-    assert!(text.contains("node 7 of cluster MkU3OEVBNTcwNTJENDM2Qg"), "{text}");
+    assert_contains(&broker.started.join("\n"), &["node 7 of cluster MkU3OEVBNTcwNTJENDM2Qg"]);
     broker.stop();
 }

@@ -1,7 +1,7 @@
 //! Several log directories of the real binary: moves under load that a SIGKILL meets anywhere, and a directory that cannot be used.
 //! If this breaks, moving a partition or losing a disk loses records that have nothing to do with it.
 
-use crate::common::{Broker, Client, KAFKA_STORAGE_ERROR, folder, program, refused, retry};
+use crate::common::{Broker, Client, KAFKA_STORAGE_ERROR, assert_contains, folder, program, refused, retry};
 use protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
@@ -160,8 +160,7 @@ fn a_directory_taken_off_the_list_stops_the_start() {
     let broker = Broker::spawn(command(&dirs, "auto"));
     broker.client().seed_topic("t", 4, &["v"]);
     broker.stop();
-    let said = refused(command(&dirs[..1], "auto"));
-    assert!(said.contains("does not list") && said.contains("/b"), "{said}");
+    assert_contains(&refused(command(&dirs[..1], "auto")), &["does not list", "/b"]);
     let swapped = [dirs[1].clone(), dirs[0].clone()];
     let broker = Broker::spawn(command(&swapped, "auto"));
     (0..4).for_each(|partition| assert_eq!(broker.client().fetch_all("t", partition), ["v"], "in any order"));

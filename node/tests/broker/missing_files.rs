@@ -2,8 +2,8 @@
 //! offsets are given out a second time, and consumers read other records where they had committed.
 
 use crate::common::{
-    Broker, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR, files_with_extension, folder, output, program, refused, ringlog,
-    succeeds, until, written_by,
+    Broker, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR, assert_contains, files_with_extension, folder, output, program,
+    refused, ringlog, succeeds, until, written_by,
 };
 use std::fs;
 use std::path::Path;
@@ -130,8 +130,7 @@ fn a_copy_without_its_hidden_part_is_refused() {
     let (data, new) = (written(), folder());
     let copy = format!("cp -r {}/* {}/", data.path().display(), new.path().display());
     succeeds(Command::new("sh").args(["-c", &copy]));
-    let said = refused(ringlog(new.path(), &[]));
-    assert!(said.contains("t-0 was written by ringlog") && said.contains("/.ringlog is missing"), "{said}");
+    assert_contains(&refused(ringlog(new.path(), &[])), &["t-0 was written by ringlog", "/.ringlog is missing"]);
     fs::remove_dir_all(new.path()).expect("ours");
     let copy = format!("cp -a {}/. {}/", data.path().display(), new.path().display());
     succeeds(Command::new("sh").args(["-c", &copy]));

@@ -45,8 +45,7 @@ fn an_override_and_a_missing_file_are_refused_alike() {
     let data = parent.path().join("data");
     let text = refused(ringlog(&data, &["--override", "num.partitions=0"]));
     assert!(text.contains("--override: num.partitions: expected") && text.contains("got `0`"), "{text}");
-    let text = refused(ringlog(&data, &["/no/such/server.properties"]));
-    assert!(text.contains("/no/such/server.properties"), "{text}");
+    assert_contains(&refused(ringlog(&data, &["/no/such/server.properties"])), &["/no/such/server.properties"]);
     assert!(!data.exists());
 }
 
@@ -57,8 +56,7 @@ fn a_taken_port_stops_a_first_start_before_anything_is_made() {
     let address = holder.local_addr().expect("bound");
     let (file, data) = (parent.path().join("server.properties"), parent.path().join("data"));
     fs::write(&file, format!("log.dirs={}\nlisteners=PLAINTEXT://{address}\n", data.display())).expect("writable");
-    let text = refused(with_file(&file, &[]));
-    assert!(text.contains(&address.to_string()) && text.contains("Another process is using this port"), "{text}");
+    assert_contains(&refused(with_file(&file, &[])), &[&address.to_string(), "Another process is using this port"]);
     assert!(!data.exists(), "a folder was made for nothing");
 }
 

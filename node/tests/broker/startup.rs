@@ -50,9 +50,8 @@ fn the_start_lines_say_what_each_driver_is() {
 fn a_second_start_on_the_folder_is_refused() {
     let data = folder();
     let broker = Broker::start(data.path(), &[]);
-    let text = refused(ringlog(data.path(), &[]));
     let holder = format!("is in use by process {}", broker.pid());
-    assert!(text.contains(&holder) && text.contains(".lock"), "{text}");
+    assert_contains(&refused(ringlog(data.path(), &[])), &[&holder, ".lock"]);
 }
 
 #[test]
@@ -71,8 +70,7 @@ fn a_folder_that_cannot_be_written_is_named() {
     fs::create_dir(&data).expect("new");
     fs::set_permissions(parent.path(), fs::Permissions::from_mode(0o755)).expect("ours");
     fs::set_permissions(&data, fs::Permissions::from_mode(0o555)).expect("ours");
-    let text = refused(unprivileged(&data, &[]));
-    assert!(text.contains("read-only") && text.contains("Permission denied") && text.contains("--data-dir"), "{text}");
+    assert_contains(&refused(unprivileged(&data, &[])), &["read-only", "Permission denied", "--data-dir"]);
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //! operator with a doubtful disk could only wait for a consumer to complain.
 
 use crate::common::{
-    Broker, CORRUPT_MESSAGE, files, flip, folder, output, program, refused, ringlog, verify, written_by,
+    Broker, CORRUPT_MESSAGE, assert_contains, files, flip, folder, output, program, refused, ringlog, verify,
+    written_by,
 };
 use std::fs;
 use std::path::PathBuf;
@@ -129,8 +130,7 @@ fn small_files_are_found_and_mended_or_refused() {
     flip(&path, 14, 4);
     let (code, said, _) = verify(data.path());
     assert!(code == 1 && said.contains("meta.properties: byte 14: differs from its copy"), "{said}");
-    let said = refused(ringlog(data.path(), &[]));
-    assert!(said.contains("byte 14 has changed since the last start"), "{said}");
+    assert_contains(&refused(ringlog(data.path(), &[])), &["byte 14 has changed since the last start"]);
     fs::write(&path, text).expect("ours");
     Broker::start(data.path(), &[]).stop();
 }

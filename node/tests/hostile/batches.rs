@@ -4,9 +4,8 @@
 use crate::common::memory::MOVES_MAX_KIB;
 use crate::common::{Broker, Client, batch_of};
 use protocol::ErrorCode;
-use protocol::batch::layout;
+use protocol::batch::{layout, seal};
 use protocol::compress::{Codec, compress};
-use protocol::crc::crc32c;
 
 fn good() -> Vec<u8> {
     batch_of(&["a", "b", "c"])
@@ -21,8 +20,7 @@ fn with(at: usize, bytes: &[u8]) -> Vec<u8> {
 fn sealed(mut batch: Vec<u8>) -> Vec<u8> {
     let length = i32::try_from(batch.len() - layout::LENGTH_PREFIX_LEN).expect("small");
     batch[layout::BATCH_LENGTH..layout::LEADER_EPOCH].copy_from_slice(&length.to_be_bytes());
-    let crc = crc32c(&batch[layout::ATTRIBUTES..]);
-    batch[layout::CRC..layout::ATTRIBUTES].copy_from_slice(&crc.to_be_bytes());
+    seal(&mut batch);
     batch
 }
 

@@ -1,7 +1,7 @@
 //! Each side takes only the certificates that it was told to, and says what is wrong with others.
 
 use super::{QUIC, gateway, printed};
-use crate::common::{Broker, folder, output, program, refused, ringlog};
+use crate::common::{Broker, assert_contains, folder, output, program, refused, ringlog, verify};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -176,10 +176,9 @@ fn the_key_that_a_start_makes_is_private_and_never_replaced() {
     Broker::start(data.path(), &QUIC).stop();
     let kept = data.path().join(".ringlog/quic.pem");
     assert_eq!(kept.metadata().unwrap().permissions().mode() & 0o777, 0o600);
-    assert!(program(&["verify"]).arg(data.path()).output().unwrap().status.success());
+    assert_eq!(verify(data.path()).0, 0);
     std::fs::write(&kept, "damaged").unwrap();
-    let said = refused(ringlog(data.path(), &QUIC));
-    assert!(said.contains("quic.pem") && said.contains("new fingerprint"), "{said}");
+    assert_contains(&refused(ringlog(data.path(), &QUIC)), &["quic.pem", "new fingerprint"]);
 }
 
 #[test]

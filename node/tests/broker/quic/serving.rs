@@ -2,7 +2,7 @@
 
 use super::relay::Relay;
 use super::{QUIC, gateway, printed};
-use crate::common::{Broker, Client, EVERY_DRIVER, batch_of, folder, program, refused, ringlog_at, until};
+use crate::common::{Broker, Client, EVERY_DRIVER, batch_of, folder, program, refused, ringlog_at, succeeds, until};
 use protocol::messages::MetadataRequest;
 use std::io::Write;
 use std::net::SocketAddr;
@@ -114,8 +114,7 @@ fn a_command_ends_behind_its_records_and_gives_its_connections_back() {
     std::fs::write(&lines, "record\n".repeat(1_000)).unwrap();
     for _ in 0..7 {
         let mut produce = program(&["produce", "t", "--acks", "0", "-b", &printed(&broker)[0]]);
-        let output = produce.stdin(std::fs::File::open(&lines).unwrap()).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        succeeds(produce.stdin(std::fs::File::open(&lines).unwrap()));
     }
     // With acks=0 the command does not wait for the flush that makes its records visible.
     let mut client = broker.client();

@@ -73,7 +73,7 @@ pub(crate) fn names(finding: &Finding, file: &Path, offset: Option<i64>) -> bool
 pub(crate) fn look(world: &SimWorld, truth: Option<&Look>) -> Look {
     let io = Io::new(Box::new(world.driver()));
     let mut look = Look::default();
-    let mut shard = Shard::new(&io, vec![DATA.into()], &mut look);
+    let mut shard = Shard::new(&io, &mut look);
     let ids = shard.ids.clone();
     for (dir, id) in ids {
         shard.read_all(&dir, id, truth.and_then(|truth| truth.logs.get(&dir)), &mut look);
@@ -91,19 +91,15 @@ struct Shard {
 }
 
 impl Shard {
-    fn new(io: &Io, dirs: Vec<PathBuf>, look: &mut Look) -> Shard {
-        let (task_io, paths) = (io.clone(), dirs);
+    fn new(io: &Io, look: &mut Look) -> Shard {
+        let task_io = io.clone();
         let task = async move {
-            let (mut dirs, mut logs, mut reports) = (Vec::new(), Vec::new(), Vec::new());
-            for path in paths {
-                let found = scan_data_dir(&task_io, &path).await.expect("it can be listed");
-                dirs.push(ShardDir { path, incarnation: found.incarnation });
-                reports.extend(found.report);
-                for log in found.logs {
-                    logs.push(recover(&task_io, log.name, log.hints).await.expect("it can be read"));
-                }
+            let found = scan_data_dir(&task_io, Path::new(DATA)).await.expect("it can be listed");
+            let mut logs = Vec::new();
+            for log in found.logs {
+                logs.push(recover(&task_io, log.name, log.hints).await.expect("it can be read"));
             }
-            (dirs, logs, reports)
+            (vec![ShardDir { path: DATA.into(), incarnation: found.incarnation }], logs, found.report)
         };
         let (dirs, logs, reports) = io.block_on(task, |_| {});
         let limits = LogLimits { scrub_interval_ms: 1000, scrub_bytes_per_s: 1 << 40, ..LogLimits::default() };

@@ -3,17 +3,9 @@
 
 use crate::common::witness::Witness;
 use crate::common::{Broker, Client, DRIVERS, folder, memory_folder};
-use protocol::ApiKey;
-use protocol::client::InFlight;
-use protocol::messages::metadata::MetadataRequest;
+use crate::metadata_frame;
 use std::io::Write;
 use std::time::Duration;
-
-fn metadata_request() -> Vec<u8> {
-    let nothing = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
-    let in_flight = InFlight { key: ApiKey::Metadata, version: 1, correlation_id: 7 };
-    in_flight.frame("", |writer| nothing.encode(writer, 1)).expect("a good request")
-}
 
 #[test]
 fn a_byte_a_second_is_served_in_its_own_time() {
@@ -21,7 +13,7 @@ fn a_byte_a_second_is_served_in_its_own_time() {
     let broker = Broker::owning(memory_folder(), &["--shards", "1", "--override", "connections.max.idle.ms=5000"]);
     let mut witness = Witness::new(&broker, "t");
     let (mut slow, mut silent) = (broker.client(), broker.client());
-    let request = metadata_request();
+    let request = metadata_frame("", Some(Vec::new()));
     silent.stream.write_all(&request[..5]).expect("it reads");
     // Slower than the idle limit as a whole, never for a single byte.
     for byte in &request {

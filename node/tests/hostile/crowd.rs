@@ -9,10 +9,7 @@
 
 use crate::common::witness::{Ends, Witness};
 use crate::common::{Broker, DRIVERS, PATIENCE, memory_folder, timing, until};
-use crate::{alone, without_warnings};
-use protocol::ApiKey;
-use protocol::client::InFlight;
-use protocol::messages::metadata::MetadataRequest;
+use crate::{alone, metadata_frame, without_warnings};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -45,12 +42,6 @@ enum Kind {
 
 const KINDS: [Kind; 4] = [Kind::Silent, Kind::CrawlsSmall, Kind::CrawlsLarge, Kind::NeverReads];
 
-fn request(topics: usize) -> Vec<u8> {
-    let all = MetadataRequest { topics: (topics == 0).then(Vec::new), ..Default::default() };
-    let in_flight = InFlight { key: ApiKey::Metadata, version: 1, correlation_id: 7 };
-    in_flight.frame(&"c".repeat(40), |writer| all.encode(writer, 1)).expect("a good request")
-}
-
 /// The crowd, and what its crawlers send.
 struct Crowd {
     peers: Vec<TcpStream>,
@@ -67,9 +58,11 @@ impl Crowd {
             peer.set_nonblocking(true).expect("a socket option");
             peer
         };
-        let large = [&(1u32 << 20).to_be_bytes()[..], &request(0)[4..], &[0; 4096]].concat();
-        let crowd = Crowd { peers: (0..count).map(connect).collect(), small: request(0), large, sent: 0 };
-        let unread = request(1).repeat(UNREAD);
+        let client_id = "c".repeat(40);
+        let small = metadata_frame(&client_id, Some(Vec::new()));
+        let large = [&(1u32 << 20).to_be_bytes()[..], &small[4..], &[0; 4096]].concat();
+        let crowd = Crowd { peers: (0..count).map(connect).collect(), small, large, sent: 0 };
+        let unread = metadata_frame(&client_id, None).repeat(UNREAD);
         for mut peer in crowd.of(Kind::NeverReads) {
             peer.write_all(&unread).expect("less than a socket's buffer");
         }

@@ -20,6 +20,9 @@ mod groups;
 mod names;
 mod readers;
 
+use protocol::ApiKey;
+use protocol::client::InFlight;
+use protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Those who measure how long honest clients wait do it one after the other: each would be the other's noise.
@@ -27,6 +30,13 @@ static ALONE: Mutex<()> = Mutex::new(());
 
 fn alone() -> MutexGuard<'static, ()> {
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A Metadata request with correlation id 7, for these topics or for all.
+fn metadata_frame(client_id: &str, topics: Option<Vec<MetadataRequestTopic<'_>>>) -> Vec<u8> {
+    let request = MetadataRequest { topics, ..Default::default() };
+    let in_flight = InFlight { key: ApiKey::Metadata, version: 1, correlation_id: 7 };
+    in_flight.frame(client_id, |writer| request.encode(writer, 1)).expect("a good request")
 }
 
 /// A broker that logs errors only: each hostile frame ends in a warning, which would flood a test's output.

@@ -44,14 +44,12 @@ fn header_rules() {
     let (at, flags) = (layout::ATTRIBUTES, |bits: i16| bits.to_be_bytes());
     let mut wrong_crc = good();
     wrong_crc[layout::CRC] ^= 1;
-    let mut two = good();
-    two.extend_from_slice(&good());
     let cases: Vec<(&str, Vec<u8>, i16)> = vec![
         ("as it should be", good(), NONE),
         ("no bytes", vec![], INVALID_RECORD),
         ("half a batch", good()[..70].to_vec(), INVALID_RECORD),
         ("less than a length", good()[..11].to_vec(), INVALID_RECORD),
-        ("two batches", two, INVALID_RECORD),
+        ("two batches", good().repeat(2), INVALID_RECORD),
         ("a byte behind", [good(), vec![0]].concat(), INVALID_RECORD),
         ("length negative", with(layout::BATCH_LENGTH, &(-1_i32).to_be_bytes()), CORRUPT_MESSAGE),
         ("length zero", with(layout::BATCH_LENGTH, &0_i32.to_be_bytes()), CORRUPT_MESSAGE),

@@ -259,8 +259,6 @@ fn bad_sets() {
     };
     let last = good.len() - 1;
     let gzip = |inner: &[u8]| wrapper(1, Codec::Gzip, inner);
-    let mut broken_inside = good.clone();
-    broken_inside[last] ^= 1;
     let table: Vec<(&str, Vec<u8>, i16, &str)> = vec![
         ("nothing", vec![], 87, "the message set is empty"),
         ("a flipped bit", with(last, b'w'), 2, "CRC-32"),
@@ -290,7 +288,7 @@ fn bad_sets() {
         ("a wrapper behind a message", [good.clone(), gzip(&good)].concat(), 87, "one compressed message or none"),
         ("a wrapper in a wrapper", gzip(&gzip(&good)), 87, "is compressed itself"),
         ("LogAppendTime inside", gzip(&message(1, 8, 0, None, None)), 32, "LogAppendTime"),
-        ("a flipped bit inside", gzip(&broken_inside), 2, "CRC-32"),
+        ("a flipped bit inside", gzip(&with(last, b'w')), 2, "CRC-32"),
         ("magic 0 inside 1", gzip(&message(0, 0, 0, None, None)), 87, "magic 0 in a set of magic 1"),
         ("half a message inside", gzip(&good[..20]), 2, "needs"),
         ("a few bytes inside", gzip(&[&good[..], &[1, 2, 3]].concat()), 2, "needs"),

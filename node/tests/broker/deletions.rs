@@ -1,7 +1,7 @@
 //! A deleted topic stays deleted, whatever ends the broker, and its name and space are free again. If this breaks, deleted records come
 //! back, or a topic that is made again takes no records.
 
-use crate::common::{Broker, folder, program, read_back, retry, succeeds};
+use crate::common::{Broker, files_with_extension, folder, program, read_back, retry, succeeds};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -44,9 +44,8 @@ fn what_a_crash_has_left_of_a_deleted_topic_goes() {
         }
         broker.kill();
         // A snapshot that was taken once the folders were gone says nothing of them, rightly. The log does.
-        let metadata = crate::common::files(&data.path().join("__cluster_metadata-0"));
-        let snapshots = metadata.iter().filter(|path| path.extension() == Some("checkpoint".as_ref()));
-        snapshots.for_each(|path| fs::remove_file(path).expect("it is there"));
+        let snapshots = files_with_extension(&data.path().join("__cluster_metadata-0"), "checkpoint");
+        snapshots.iter().for_each(|path| fs::remove_file(path).expect("it is there"));
         for name in &names {
             let folder = format!("{name}-0");
             fs::rename(aside.path().join(&folder), data.path().join(&folder)).expect("one file system");
@@ -78,8 +77,7 @@ fn a_deletion_is_remembered_until_every_folder_was_there() {
     let args = ["--listen", "127.0.0.1:0", "--shards", "1", "--override", &dirs];
     let start = || Broker::spawn(program(&[&args[..], &AT_ONCE].concat()));
     let broker = start();
-    assert_eq!(broker.client().create_topic("t", 4), 0);
-    (0..4).for_each(|partition| assert_eq!(broker.client().produce("t", partition, &["old"]), (0, 0)));
+    broker.client().seed_topic("t", 4, &["old"]);
     broker.stop();
     assert!(!left(&a, "t-").is_empty() && !left(&b, "t-").is_empty(), "partitions lie in both");
     fs::rename(&b, &away).expect("one file system");
@@ -93,8 +91,7 @@ fn a_deletion_is_remembered_until_every_folder_was_there() {
     fs::rename(&away, &b).expect("one file system");
     let broker = start();
     until_gone(&b, "t-");
-    assert_eq!(broker.client().create_topic("t", 4), 0);
-    (0..4).for_each(|partition| assert_eq!(broker.client().produce("t", partition, &["new"]), (0, 0)));
+    broker.client().seed_topic("t", 4, &["new"]);
     broker.stop();
 }
 

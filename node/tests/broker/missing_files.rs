@@ -2,8 +2,8 @@
 //! offsets are given out a second time, and consumers read other records where they had committed.
 
 use crate::common::{
-    Broker, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR, folder, output, program, refused, ringlog, succeeds, until,
-    written_by,
+    Broker, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR, assert_contains, files_with_extension, folder, output, program,
+    refused, ringlog, succeeds, until, written_by,
 };
 use std::fs;
 use std::path::Path;
@@ -20,17 +20,13 @@ fn written() -> tempfile::TempDir {
     written_by(|broker| {
         let mut client = broker.client();
         assert_eq!(client.create_topic_with("t", 1, &[("segment.bytes", "1048576")]), 0);
-        for n in 0..12 {
-            assert_eq!(client.produce("t", 0, &[&format!("{n}{}", "x".repeat(400_000))]), (0, n));
-        }
+        client.produce_each("t", 0..12, |n| format!("{n}{}", "x".repeat(400_000)));
     })
 }
 
 /// Removes the newest `count` segments; the offset at which the log ends then.
 fn remove_newest(log: &Path, count: usize) -> i64 {
-    let mut segments: Vec<_> =
-        crate::common::files(log).into_iter().filter(|path| path.extension() == Some("log".as_ref())).collect();
-    segments.sort();
+    let mut segments = files_with_extension(log, "log");
     let gone = segments.split_off(segments.len().saturating_sub(count));
     gone.iter().for_each(|path| fs::remove_file(path).expect("it is there"));
     let end = gone[0].file_stem().expect("a name").to_string_lossy().parse().expect("digits");
@@ -134,8 +130,7 @@ fn a_copy_without_its_hidden_part_is_refused() {
     let (data, new) = (written(), folder());
     let copy = format!("cp -r {}/* {}/", data.path().display(), new.path().display());
     succeeds(Command::new("sh").args(["-c", &copy]));
-    let said = refused(ringlog(new.path(), &[]));
-    assert!(said.contains("t-0 was written by ringlog") && said.contains("/.ringlog is missing"), "{said}");
+    assert_contains(&refused(ringlog(new.path(), &[])), &["t-0 was written by ringlog", "/.ringlog is missing"]);
     fs::remove_dir_all(new.path()).expect("ours");
     let copy = format!("cp -a {}/. {}/", data.path().display(), new.path().display());
     succeeds(Command::new("sh").args(["-c", &copy]));

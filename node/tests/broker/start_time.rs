@@ -1,7 +1,7 @@
 //! A start is quick: at once where there is nothing, and with many partitions without reading them. If this breaks, a restart is
 //! an outage that grows with the data. `bench timing` judges the times.
 
-use crate::common::{Broker, flip, folder, timing, written_by};
+use crate::common::{Broker, files_with_extension, flip, folder, timing, written_by};
 use std::fs;
 
 /// Bytes that the process asked the kernel to read, pages in memory included.
@@ -21,10 +21,7 @@ fn an_empty_broker_starts_and_stops() {
 fn many_partitions_open_after_a_stop_and_after_a_kill() {
     let data = folder();
     let broker = Broker::start(data.path(), &[]);
-    let mut client = broker.client_with_topic("many", 200);
-    for partition in 0..200 {
-        assert_eq!(client.produce("many", partition, &["a", "b"]), (0, 0));
-    }
+    broker.client().seed_topic("many", 200, &["a", "b"]);
     drop(broker);
     for round in 0..3 {
         for (at, (case, signal)) in [("after a kill", "TERM"), ("after a stop", "KILL")].into_iter().enumerate() {
@@ -44,11 +41,8 @@ fn a_clean_start_reads_no_records() {
     // Reads of the posix driver are the process's own calls, which the kernel counts.
     let args = ["--io", "posix", "--shards", "1"];
     let broker = Broker::start(data.path(), &args);
-    let mut client = broker.client_with_topic("large", 1);
     let value = "x".repeat(900_000);
-    for _ in 0..32 {
-        assert_eq!(client.produce("large", 0, &[&value]).0, 0);
-    }
+    broker.client_with_topic("large", 1).produce_each("large", 0..32, |_| value.clone());
     broker.stop();
     for _ in 0..2 {
         let broker = Broker::start(data.path(), &args);
@@ -67,11 +61,7 @@ fn the_metadata_of_a_clean_stop_is_one_snapshot() {
         }
     });
     let home = data.path().join("__cluster_metadata-0");
-    let snapshots = || {
-        let names = fs::read_dir(&home).expect("it is there").map(|entry| entry.expect("readable").file_name());
-        let names = names.map(|name| name.to_string_lossy().into_owned()).filter(|name| name.ends_with(".checkpoint"));
-        names.max()
-    };
+    let snapshots = || files_with_extension(&home, "checkpoint").pop();
     let mut first = snapshots().expect("a clean stop writes it");
     let mut topics = 30;
     // The newest snapshot is to be behind its log, so that what follows it is replayed. A running broker may write one at any moment.
@@ -93,7 +83,7 @@ fn the_metadata_of_a_clean_stop_is_one_snapshot() {
     broker.stop();
     assert!(snapshots() > Some(first));
     // A snapshot that rotted costs a longer replay.
-    let newest = home.join(snapshots().expect("two are kept"));
+    let newest = snapshots().expect("two are kept");
     flip(&newest, newest.metadata().expect("it is there").len() as usize / 2, 1);
     let broker = Broker::start(data.path(), &[]);
     has_all(&broker);

@@ -2,7 +2,8 @@
 //! operator with a doubtful disk could only wait for a consumer to complain.
 
 use crate::common::{
-    Broker, CORRUPT_MESSAGE, files, flip, folder, output, program, refused, ringlog, verify, written_by,
+    Broker, CORRUPT_MESSAGE, assert_contains, files, flip, folder, output, program, refused, ringlog, verify,
+    written_by,
 };
 use std::fs;
 use std::path::PathBuf;
@@ -11,12 +12,7 @@ const SEGMENT: &str = "t-0/00000000000000000000.log";
 
 /// A folder with five batches of one record in partition 0 of `t`, closed cleanly; and where each batch begins.
 fn written() -> (tempfile::TempDir, Vec<usize>) {
-    let data = written_by(|broker| {
-        let mut client = broker.client_with_topic("t", 1);
-        for n in 0..5 {
-            assert_eq!(client.produce("t", 0, &[&format!("value {n}")]), (0, n));
-        }
-    });
+    let data = written_by(|broker| broker.client_with_topic("t", 1).produce_each("t", 0..5, |n| format!("value {n}")));
     let bytes = fs::read(data.path().join(SEGMENT)).expect("it is there");
     let mut begins = vec![0];
     while let Some(length) = bytes.get(begins[begins.len() - 1] + 8..).and_then(|rest| rest.first_chunk::<4>()) {
@@ -83,8 +79,7 @@ fn every_log_directory_of_a_cluster_node_gets_that_advice() {
     let dirs = ["a", "b"].map(|name| parent.path().join(name));
     let listed = format!("log.dirs={},{}", dirs[0].display(), dirs[1].display());
     let broker = Broker::spawn(program(&["--listen", "127.0.0.1:0", "--override", &listed]));
-    let mut client = broker.client_with_topic("t", 2);
-    (0..2).for_each(|partition| assert_eq!(client.produce("t", partition, &["value"]), (0, 0)));
+    broker.client().seed_topic("t", 2, &["value"]);
     broker.stop();
 
     fs::write(dirs[0].join(".ringlog/member"), "").expect("ours");
@@ -135,8 +130,7 @@ fn small_files_are_found_and_mended_or_refused() {
     flip(&path, 14, 4);
     let (code, said, _) = verify(data.path());
     assert!(code == 1 && said.contains("meta.properties: byte 14: differs from its copy"), "{said}");
-    let said = refused(ringlog(data.path(), &[]));
-    assert!(said.contains("byte 14 has changed since the last start"), "{said}");
+    assert_contains(&refused(ringlog(data.path(), &[])), &["byte 14 has changed since the last start"]);
     fs::write(&path, text).expect("ours");
     Broker::start(data.path(), &[]).stop();
 }

@@ -233,8 +233,8 @@ impl Broker {
     /// A new connection that has created a topic of one partition, and has produced one batch to it.
     #[track_caller]
     pub fn client_with_batch(&self, topic: &str, values: &[&str]) -> Client {
-        let mut client = self.client_with_topic(topic, 1);
-        assert_eq!(client.produce(topic, 0, values), (0, 0), "producing to {topic}");
+        let mut client = self.client();
+        client.seed_topic(topic, 1, values);
         client
     }
 
@@ -367,6 +367,14 @@ pub fn flip(path: &Path, at: usize, mask: u8) {
     let mut byte = [0];
     file.read_exact_at(&mut byte, at as u64).expect("it is so long");
     file.write_all_at(&[byte[0] ^ mask], at as u64).expect("ours");
+}
+
+/// The files below `dir` that have this extension, sorted. Segments and snapshots sort by offset.
+pub fn files_with_extension(dir: &Path, extension: &str) -> Vec<PathBuf> {
+    let mut paths = files(dir);
+    paths.retain(|path| path.extension() == Some(extension.as_ref()));
+    paths.sort();
+    paths
 }
 
 /// Every file below `dir`.

@@ -2,7 +2,7 @@
 
 use super::relay::Relay;
 use super::{QUIC, gateway, printed};
-use crate::common::{Broker, Client, EVERY_DRIVER, batch_of, folder, program, refused, ringlog_at, until};
+use crate::common::{Broker, Client, EVERY_DRIVER, batch_of, folder, program, refused, ringlog_at, succeeds, until};
 use protocol::messages::MetadataRequest;
 use std::io::Write;
 use std::net::SocketAddr;
@@ -53,9 +53,7 @@ fn a_client_that_moves_in_mid_stream_notices_nothing_and_stays_on_its_shard() {
     let gateway = gateway(&format!("quic://{}", relay.address), &[]);
     let mut client = gateway.client_with_topic("t", 1);
     let values: Vec<String> = (0..10).map(|number| number.to_string().repeat(500_000)).collect();
-    for (value, offset) in values.iter().zip(0..) {
-        assert_eq!(client.produce("t", 0, &[value]), (0, offset));
-    }
+    client.produce_each("t", 0..10, |offset| values[offset as usize].clone());
     assert!(client.fetch_all("t", 0) == values);
     assert!(relay.moves() >= 6, "{} moves", relay.moves());
     assert!(broker.counts(3).iter().all(|counts| counts["strays"] == 0), "the kernel steers by the connection id");
@@ -116,8 +114,7 @@ fn a_command_ends_behind_its_records_and_gives_its_connections_back() {
     std::fs::write(&lines, "record\n".repeat(1_000)).unwrap();
     for _ in 0..7 {
         let mut produce = program(&["produce", "t", "--acks", "0", "-b", &printed(&broker)[0]]);
-        let output = produce.stdin(std::fs::File::open(&lines).unwrap()).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        succeeds(produce.stdin(std::fs::File::open(&lines).unwrap()));
     }
     // With acks=0 the command does not wait for the flush that makes its records visible.
     let mut client = broker.client();

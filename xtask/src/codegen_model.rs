@@ -59,6 +59,21 @@ pub(crate) enum Type {
     Array(Box<Type>),
 }
 
+/// Each primitive type with its keyword in our schema and its name in Kafka's definitions.
+static PRIMITIVES: [(Type, &str, &str); 11] = [
+    (Type::Bool, "bool", "bool"),
+    (Type::I8, "i8", "int8"),
+    (Type::I16, "i16", "int16"),
+    (Type::U16, "u16", "uint16"),
+    (Type::I32, "i32", "int32"),
+    (Type::I64, "i64", "int64"),
+    (Type::F64, "f64", "float64"),
+    (Type::Uuid, "uuid", "uuid"),
+    (Type::String, "string", "string"),
+    (Type::Bytes, "bytes", "bytes"),
+    (Type::Records, "records", "records"),
+];
+
 /// One line of a struct.
 #[derive(Clone, Debug)]
 pub(crate) struct Field {
@@ -124,7 +139,7 @@ pub(crate) struct Api {
 }
 
 /// One schema file.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct File {
     /// File name without number and suffix, the Rust module's name.
     pub(crate) module: String,
@@ -155,40 +170,51 @@ impl File {
     /// First flexible version of the message that `name` belongs to; all messages of a file share it where they share
     /// a struct.
     pub(crate) fn flexible_of(&self, name: &str) -> Option<i16> {
-        let uses = |m: &&Message| m.body.name == name || self.reaches(&m.body, name);
+        let uses = |m: &&Message| m.body.name == name || self.contains(&m.body, &|ty| ty.struct_name() == Some(name));
         self.messages.iter().find(uses).and_then(|m| m.flexible)
     }
 
-    fn reaches(&self, from: &Struct, name: &str) -> bool {
-        from.fields
-            .iter()
-            .filter_map(|f| f.ty.struct_name())
-            .any(|nested| nested == name || self.find(nested).is_some_and(|s| self.reaches(s, name)))
-    }
-
-    /// Whether values of the type borrow from the frame.
-    pub(crate) fn borrows(&self, ty: &Type) -> bool {
-        match ty {
-            Type::String | Type::Bytes | Type::Records => true,
-            Type::Struct(name) => self.find(name).is_some_and(|s| self.struct_borrows(s)),
-            Type::Array(item) => self.borrows(item),
-            _ => false,
-        }
-    }
-
+    /// Whether values of the struct borrow from the frame.
     pub(crate) fn struct_borrows(&self, s: &Struct) -> bool {
-        s.fields.iter().any(|f| self.borrows(&f.ty))
+        self.contains(s, &|ty| matches!(ty, Type::String | Type::Bytes | Type::Records))
+    }
+
+    /// Whether a `wanted` type occurs in the struct, at any depth.
+    pub(crate) fn contains(&self, s: &Struct, wanted: &dyn Fn(&Type) -> bool) -> bool {
+        s.fields.iter().any(|field| {
+            let nested = field.ty.struct_name().and_then(|name| self.find(name));
+            wanted(field.ty.element()) || nested.is_some_and(|nested| self.contains(nested, wanted))
+        })
     }
 }
 
 impl Type {
+    pub(crate) fn from_keyword(keyword: &str) -> Option<Self> {
+        PRIMITIVES.iter().find(|(_, ours, _)| *ours == keyword).map(|(ty, ..)| ty.clone())
+    }
+
+    /// A primitive's keyword, which also names the methods that read and write it.
+    pub(crate) fn keyword(&self) -> &'static str {
+        PRIMITIVES.iter().find(|(ty, ..)| ty == self).map_or("", |(_, ours, _)| *ours)
+    }
+
+    /// The type as Kafka's definitions write it.
+    pub(crate) fn kafka_name(&self) -> String {
+        match self {
+            Self::Struct(name) => name.clone(),
+            Self::Array(item) => format!("[]{}", item.kafka_name()),
+            _ => PRIMITIVES.iter().find(|(ty, ..)| ty == self).map_or("", |(.., kafkas)| *kafkas).to_owned(),
+        }
+    }
+
+    /// The item type of an array, or else the type itself. Arrays do not nest.
+    fn element(&self) -> &Self {
+        if let Self::Array(item) = self { item } else { self }
+    }
+
     /// The struct inside, if any.
     pub(crate) fn struct_name(&self) -> Option<&str> {
-        match self {
-            Self::Struct(name) => Some(name),
-            Self::Array(item) => item.struct_name(),
-            _ => None,
-        }
+        if let Self::Struct(name) = self.element() { Some(name) } else { None }
     }
 }
 

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use crate::codegen_model::{Api, Field, File, KeyRow, Kind, Message, Range, Struct, Type};
 
+const ANY_VERSION: Range = Range { min: 0, max: i16::MAX };
+
 /// All schema files, in order of their names, and the table of keys.
 pub(crate) fn read_all(folder: &Path) -> Result<(Vec<File>, Vec<KeyRow>), String> {
     Ok((read_files(folder)?, keys(&read(folder, "api_keys.table")?)?))
@@ -46,14 +48,7 @@ pub(crate) fn file(source: &str, text: &str) -> Result<File, String> {
     let module = if numbered { stem.split_once('_').map_or(stem, |(_, rest)| rest) } else { stem };
     let notes = text.lines().take_while(|l| l.starts_with('#'));
     let notes = notes.map(|l| l.trim_start_matches('#').trim().to_owned()).collect();
-    let mut file = File {
-        module: module.to_owned(),
-        source: source.to_owned(),
-        notes,
-        api: None,
-        messages: Vec::new(),
-        structs: Vec::new(),
-    };
+    let mut file = File { module: module.to_owned(), source: source.to_owned(), notes, ..File::default() };
     let lines = lines(text);
     let mut rest = lines.as_slice();
     let mut shared: Option<(Range, Option<i16>)> = None;
@@ -79,7 +74,7 @@ fn api(file: &mut File, words: &[&str]) -> Result<(Range, Option<i16>), String> 
     let unstable = attribute(words, "unstable").map(number).transpose()?;
     let frozen = attribute(words, "frozen").map(number).transpose()?;
     let (mut all, flexible) = versions(words)?;
-    let legacy = attribute(words, "legacy").map(|text| range(text, Range { min: 0, max: i16::MAX })).transpose()?;
+    let legacy = attribute(words, "legacy").map(|text| range(text, ANY_VERSION)).transpose()?;
     if let Some(legacy) = legacy {
         if legacy.max + 1 != all.min {
             return Err(format!("legacy versions {legacy} do not end where versions {all} begin"));
@@ -94,10 +89,14 @@ fn api(file: &mut File, words: &[&str]) -> Result<(Range, Option<i16>), String> 
 fn apart(file: &mut File, words: &[&str], body: &[Line<'_>]) -> Result<(), String> {
     let [_, name, ..] = words else { return Err("struct needs a name".into()) };
     let text = attribute(words, "versions").ok_or("versions are missing")?;
-    let versions = range(text, Range { min: 0, max: i16::MAX })?;
+    define(file, name, range(text, ANY_VERSION)?, body, 1)
+}
+
+/// Adds a struct with the fields in `body`. It comes before the structs that those fields define.
+fn define(file: &mut File, name: &str, versions: Range, body: &[Line<'_>], depth: usize) -> Result<(), String> {
     let at = file.structs.len();
-    file.structs.push(Struct { name: (*name).to_owned(), versions, fields: Vec::new() });
-    file.structs[at].fields = fields(file, body, 1, versions)?;
+    file.structs.push(Struct { name: name.to_owned(), versions, fields: Vec::new() });
+    file.structs[at].fields = fields(file, body, depth, versions)?;
     Ok(())
 }
 
@@ -149,12 +148,7 @@ fn nested_struct(f: &mut File, field: &Field, body: &[Line<'_>], depth: usize, n
         (None, false) => Err(format!("line {number}: only a struct has fields")),
         (Some((name, None)), true) => Err(format!("line {number}: {name} has no fields, here or above")),
         (Some((name, Some(_))), false) => Err(format!("line {number}: {name} has its fields above")),
-        (Some((name, None)), false) => {
-            let at = f.structs.len();
-            f.structs.push(Struct { name: name.to_owned(), versions: field.versions, fields: Vec::new() });
-            f.structs[at].fields = fields(f, body, depth + 1, field.versions)?;
-            Ok(())
-        }
+        (Some((name, None)), false) => define(f, name, field.versions, body, depth + 1),
     }
 }
 
@@ -201,24 +195,13 @@ fn field(line: &Line<'_>, scope: Range) -> Result<Field, String> {
 }
 
 fn type_of(text: &str) -> Result<Type, String> {
-    Ok(match text {
-        "bool" => Type::Bool,
-        "i8" => Type::I8,
-        "i16" => Type::I16,
-        "u16" => Type::U16,
-        "i32" => Type::I32,
-        "i64" => Type::I64,
-        "f64" => Type::F64,
-        "uuid" => Type::Uuid,
-        "string" => Type::String,
-        "bytes" => Type::Bytes,
-        "records" => Type::Records,
-        _ if text.starts_with(|c: char| c.is_ascii_uppercase()) => Type::Struct(text.to_owned()),
-        _ => match text.strip_prefix('[').and_then(|t| t.strip_suffix(']')) {
-            Some(item) if !item.starts_with('[') => Type::Array(Box::new(type_of(item)?)),
-            _ => return Err(format!("`{text}` is no type")),
-        },
-    })
+    if text.starts_with(|c: char| c.is_ascii_uppercase()) {
+        return Ok(Type::Struct(text.to_owned()));
+    }
+    match text.strip_prefix('[').and_then(|t| t.strip_suffix(']')) {
+        Some(item) if !item.starts_with('[') => Ok(Type::Array(Box::new(type_of(item)?))),
+        _ => Type::from_keyword(text).ok_or_else(|| format!("`{text}` is no type")),
+    }
 }
 
 /// The word behind `name`.
@@ -228,7 +211,7 @@ fn attribute<'t>(words: &[&'t str], name: &str) -> Option<&'t str> {
 
 fn versions(words: &[&str]) -> Result<(Range, Option<i16>), String> {
     let text = attribute(words, "versions").ok_or("versions are missing")?;
-    let all = range(text, Range { min: 0, max: i16::MAX })?;
+    let all = range(text, ANY_VERSION)?;
     let flexible = attribute(words, "flexible").ok_or("flexible is missing: a version and +, or none")?;
     Ok((all, flexible_from(flexible)?))
 }
@@ -258,11 +241,10 @@ fn keys(text: &str) -> Result<Vec<KeyRow>, String> {
         let [key, name, versions, flexible, group] = line.words.as_slice() else {
             return Err(format!("api_keys.table:{}: five columns expected", line.number));
         };
-        let all = Range { min: 0, max: i16::MAX };
         Ok(KeyRow {
             key: number(key)?,
             name: (*name).to_owned(),
-            versions: range(versions, all)?,
+            versions: range(versions, ANY_VERSION)?,
             flexible: flexible_from(flexible)?,
             group: (*group).to_owned(),
         })

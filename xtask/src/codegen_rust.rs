@@ -140,11 +140,7 @@ fn check_field(scope: Scope<'_>, f: &Field) -> Result<(), String> {
     if matches!(f.ty, Type::Struct(_)) && f.nullable.is_some() && f.tag.is_none() && !null {
         return Err("the default of a nullable struct that has no tag is null; say so".into());
     }
-    if f.default.as_deref() == Some("null") && f.nullable.is_none() {
-        Err("null by default, never null".into())
-    } else {
-        Ok(())
-    }
+    if null && f.nullable.is_none() { Err("null by default, never null".into()) } else { Ok(()) }
 }
 
 fn declaration(out: &mut String, scope: Scope<'_>, s: &Struct, message: Option<&Message>) {
@@ -156,7 +152,7 @@ fn declaration(out: &mut String, scope: Scope<'_>, s: &Struct, message: Option<&
     };
     let derivable = s.fields.iter().all(is_rust_default);
     let default = if derivable { "Default, " } else { "" };
-    let eq = if s.fields.iter().any(|f| has_float(scope.file, &f.ty)) { "" } else { ", Eq" };
+    let eq = if scope.file.contains(s, &|ty| *ty == Type::F64) { "" } else { ", Eq" };
     let lifetime = if scope.file.struct_borrows(s) { "<'a>" } else { "" };
     let _ =
         writeln!(out, "/// {doc}\n#[derive(Clone, Debug, {default}PartialEq{eq})]\npub struct {}{lifetime} {{", s.name);
@@ -164,15 +160,6 @@ fn declaration(out: &mut String, scope: Scope<'_>, s: &Struct, message: Option<&
         let _ = writeln!(out, "/// {}\npub {}: {},", field_doc(f, scope), snake(&f.name), rust_type(scope.file, f));
     }
     out.push_str("}\n\n");
-}
-
-fn has_float(file: &File, ty: &Type) -> bool {
-    match ty {
-        Type::F64 => true,
-        Type::Array(item) => has_float(file, item),
-        Type::Struct(name) => file.find(name).is_some_and(|s| s.fields.iter().any(|f| has_float(file, &f.ty))),
-        _ => false,
-    }
 }
 
 /// The note, then the facts that the Rust type does not show.
@@ -206,20 +193,14 @@ fn rust_type(file: &File, f: &Field) -> String {
 
 fn bare_type(file: &File, ty: &Type) -> String {
     match ty {
-        Type::Bool => "bool".into(),
-        Type::I8 => "i8".into(),
-        Type::I16 => "i16".into(),
-        Type::U16 => "u16".into(),
-        Type::I32 => "i32".into(),
-        Type::I64 => "i64".into(),
-        Type::F64 => "f64".into(),
         Type::Uuid => "Uuid".into(),
         Type::String => "Str<'a>".into(),
         Type::Bytes => "Bytes<'a>".into(),
         Type::Records => "Records<'a>".into(),
-        Type::Struct(name) if file.borrows(ty) => format!("{name}<'a>"),
+        Type::Struct(name) if file.find(name).is_some_and(|s| file.struct_borrows(s)) => format!("{name}<'a>"),
         Type::Struct(name) => name.clone(),
         Type::Array(item) => format!("Vec<{}>", bare_type(file, item)),
+        scalar => scalar.keyword().into(),
     }
 }
 
@@ -414,16 +395,7 @@ fn read_value(scope: Scope<'_>, f: &Field) -> String {
 
 fn read_bare(scope: Scope<'_>, ty: &Type, flexible: &str, opt: &str) -> String {
     match ty {
-        Type::Bool => "r.bool()".into(),
-        Type::I8 => "r.i8()".into(),
-        Type::I16 => "r.i16()".into(),
-        Type::U16 => "r.u16()".into(),
-        Type::I32 => "r.i32()".into(),
-        Type::I64 => "r.i64()".into(),
-        Type::F64 => "r.f64()".into(),
-        Type::Uuid => "r.uuid()".into(),
-        Type::String => format!("r.string{opt}({flexible})"),
-        Type::Bytes => format!("r.bytes{opt}({flexible})"),
+        Type::String | Type::Bytes => format!("r.{}{opt}({flexible})", ty.keyword()),
         Type::Records => format!("r.records({flexible})"),
         Type::Struct(name) => format!("{name}::read(r, version)"),
         Type::Array(item) => {
@@ -440,6 +412,7 @@ fn read_bare(scope: Scope<'_>, ty: &Type, flexible: &str, opt: &str) -> String {
             };
             format!("r.array{opt}({flexible}, {bytes}, {read})")
         }
+        scalar => format!("r.{}()", scalar.keyword()),
     }
 }
 
@@ -548,22 +521,13 @@ fn write_bare(ty: &Type, value: &str, by_ref: bool, flexible: &str) -> String {
     let copy = if by_ref { format!("*{value}") } else { value.to_owned() };
     let borrow = if by_ref { value.to_owned() } else { format!("&{value}") };
     match ty {
-        Type::Bool => format!("s.bool({copy});"),
-        Type::I8 => format!("s.i8({copy});"),
-        Type::I16 => format!("s.i16({copy});"),
-        Type::U16 => format!("s.u16({copy});"),
-        Type::I32 => format!("s.i32({copy});"),
-        Type::I64 => format!("s.i64({copy});"),
-        Type::F64 => format!("s.f64({copy});"),
-        Type::Uuid => format!("s.uuid({copy});"),
-        Type::String => format!("s.string({borrow}, {flexible})?;"),
-        Type::Bytes => format!("s.bytes({borrow}, {flexible})?;"),
-        Type::Records => format!("s.records({borrow}, {flexible})?;"),
+        Type::String | Type::Bytes | Type::Records => format!("s.{}({borrow}, {flexible})?;", ty.keyword()),
         Type::Struct(_) => format!("{value}.write(s, version)?;"),
         Type::Array(item) => {
             let item = write_bare(item, "item", true, flexible);
             format!("s.length({value}.len(), {flexible})?;\nfor item in {borrow} {{ {item} }}")
         }
+        scalar => format!("s.{}({copy});", scalar.keyword()),
     }
 }
 

@@ -13,9 +13,10 @@ pub(crate) fn source(files: &[&File]) -> String {
     );
     for file in files {
         for nested in &file.structs {
-            let _ = writeln!(out, "const {}: &[Field] = {};\n", constant(file, nested), fields(file, nested));
+            let _ = writeln!(out, "const {}: &[Field] = {};\n", constant(file, &nested.name), fields(file, nested));
         }
-        let _ = writeln!(out, "/// Those of `{}`.\npub const {}: &[Shape] = &[", file.source, upper(&file.module));
+        let table = file.module.to_ascii_uppercase();
+        let _ = writeln!(out, "/// Those of `{}`.\npub const {table}: &[Shape] = &[", file.source);
         for message in &file.messages {
             let record = match message.kind {
                 Kind::Data(record) => record,
@@ -57,22 +58,15 @@ fn line(file: &File, field: &Field) -> String {
 
 fn type_of(file: &File, ty: &Type) -> String {
     match ty {
-        Type::Struct(name) => match file.find(name) {
-            Some(nested) => format!("Type::Struct({})", constant(file, nested)),
-            None => unreachable!("the parser knows every struct"),
-        },
+        Type::Struct(name) => format!("Type::Struct({})", constant(file, name)),
         Type::Array(item) => format!("Type::List(&{})", type_of(file, item)),
         Type::Records => unreachable!("records are sent by APIs only"),
         plain => format!("Type::{plain:?}"),
     }
 }
 
-fn constant(file: &File, nested: &Struct) -> String {
-    format!("{}_{}", upper(&file.module), upper(&snake(&nested.name)))
-}
-
-fn upper(name: &str) -> String {
-    name.to_ascii_uppercase()
+fn constant(file: &File, nested: &str) -> String {
+    format!("{}_{}", file.module, snake(nested)).to_ascii_uppercase()
 }
 
 #[cfg(test)]

@@ -71,7 +71,7 @@ fn message_faults(file: &File, m: &Message, theirs: &Definitions) -> Vec<String>
         let ours = file.api.as_ref().and_then(|a| a.unstable);
         same("unstable", format!("{ours:?}"), format!("{:?}", unstable.then_some(m.body.versions.max)));
     }
-    faults.extend(ours.iter().filter_map(|version| version_fault(file, m, json, version, facts)));
+    faults.extend(ours.iter().filter_map(|version| version_fault(file, m, json, version)));
     faults
 }
 
@@ -94,20 +94,26 @@ fn legacy_faults(file: &File, m: &Message, older: &Definitions) -> Vec<String> {
     let kafka = their_range(json, "validVersions")
         .filter(|all| all.min < now.min)
         .map(|all| Range { min: all.min, max: now.min - 1 });
-    if legacy(file) != kafka && !NEVER_CLIENTS.contains(&name.trim_end_matches("Request").trim_end_matches("Response"))
-    {
-        let (ours, kafka) = (legacy(file), kafka);
+    let ours = legacy(file);
+    if ours != kafka && !NEVER_CLIENTS.contains(&name.trim_end_matches("Request").trim_end_matches("Response")) {
         return vec![format!("{name}: legacy versions: ours {ours:?}, Kafka {LEGACY_RELEASE}'s {kafka:?}")];
     }
-    legacy(file).into_iter().flat_map(Range::iter).filter_map(|v| version_fault(file, m, json, v, wire_facts)).collect()
+    ours.into_iter().flat_map(Range::iter).filter_map(|v| version_fault(file, m, json, v)).collect()
 }
 
 /// The first line that differs in one version.
-fn version_fault(file: &File, m: &Message, json: &Value, version: i16, show: Show) -> Option<String> {
-    let mut ours = Vec::new();
-    our_lines(&mut ours, file, &m.body, version, 0, show);
-    let mut kafka = Vec::new();
-    their_lines(&mut kafka, &json["fields"], &json["commonStructs"], version, 0, show);
+fn version_fault(file: &File, m: &Message, json: &Value, version: i16) -> Option<String> {
+    let (mut ours, mut kafka) = (Vec::new(), Vec::new());
+    our_lines(&mut ours, file, &m.body, version, 0);
+    their_lines(&mut kafka, &json["fields"], &json["commonStructs"], version, 0);
+
+    // Later versions changed what happens to a field that a version lacks, so the older release is not compared in that.
+    if legacy(file).is_some_and(|old| old.contains(version)) {
+        for line in ours.iter_mut().chain(&mut kafka) {
+            *line = line.replace("ignorable true", "ignorable false");
+        }
+    }
+
     let at = (0..ours.len().max(kafka.len())).find(|&i| ours.get(i) != kafka.get(i))?;
     Some(format!("{}: v{version}: ours {:?}, Kafka's {:?}", m.body.name, ours.get(at), kafka.get(at)))
 }
@@ -123,32 +129,16 @@ fn our_key(file: &File, m: &Message) -> Option<i64> {
 const OUR_TAGS_FROM: i64 = 7000;
 
 /// One line a field that exists in `version`, nested ones below.
-fn our_lines(out: &mut Vec<String>, file: &File, s: &Struct, version: i16, depth: usize, show: Show) {
+fn our_lines(out: &mut Vec<String>, file: &File, s: &Struct, version: i16, depth: usize) {
     for f in s.fields.iter().filter(|f| f.versions.contains(version) && f.tag.map(i64::from) < Some(OUR_TAGS_FROM)) {
         let nullable = f.nullable.is_some_and(|n| n.contains(version));
         let flags = [f.key, f.ignorable, f.inflexible];
         let (default, tag) = (f.default.as_deref(), f.tag.map(i64::from));
-        out.push(show(depth, &f.name, &their_name(f), nullable, default, tag, flags));
+        out.push(facts(depth, &f.name, &their_name(f), nullable, default, tag, flags));
         if let Some(nested) = f.ty.struct_name().and_then(|n| file.find(n)) {
-            our_lines(out, file, nested, version, depth + 1, show);
+            our_lines(out, file, nested, version, depth + 1);
         }
     }
-}
-
-/// How a field is told: depth, name, type, whether it may be null, default, tag; key, ignorable, inflexible.
-type Show = fn(usize, &str, &str, bool, Option<&str>, Option<i64>, [bool; 3]) -> String;
-
-/// As [`facts`], but for what happens to a field that a version lacks, which later versions changed.
-fn wire_facts(
-    depth: usize,
-    name: &str,
-    ty: &str,
-    nullable: bool,
-    default: Option<&str>,
-    tag: Option<i64>,
-    [key, _, inflexible]: [bool; 3],
-) -> String {
-    facts(depth, name, ty, nullable, default, tag, [key, false, inflexible])
 }
 
 /// What both sides must say alike.
@@ -173,29 +163,11 @@ fn their_name(f: &Field) -> String {
     match (&f.called, &f.ty) {
         (Some(name), Type::Array(_)) => format!("[]{name}"),
         (Some(name), _) => name.clone(),
-        (None, ty) => our_type(ty),
+        (None, ty) => ty.kafka_name(),
     }
 }
 
-fn our_type(ty: &Type) -> String {
-    match ty {
-        Type::Bool => "bool".into(),
-        Type::I8 => "int8".into(),
-        Type::I16 => "int16".into(),
-        Type::U16 => "uint16".into(),
-        Type::I32 => "int32".into(),
-        Type::I64 => "int64".into(),
-        Type::F64 => "float64".into(),
-        Type::Uuid => "uuid".into(),
-        Type::String => "string".into(),
-        Type::Bytes => "bytes".into(),
-        Type::Records => "records".into(),
-        Type::Struct(name) => name.clone(),
-        Type::Array(item) => format!("[]{}", our_type(item)),
-    }
-}
-
-fn their_lines(out: &mut Vec<String>, fields: &Value, structs: &Value, version: i16, depth: usize, show: Show) {
+fn their_lines(out: &mut Vec<String>, fields: &Value, structs: &Value, version: i16, depth: usize) {
     for f in list(fields) {
         let has = |what: &str| their_range(f, what).is_some_and(|r| r.contains(version));
         // A field that is always tagged may say so only.
@@ -208,10 +180,10 @@ fn their_lines(out: &mut Vec<String>, fields: &Value, structs: &Value, version: 
         let tag = f["tag"].as_i64().filter(|_| has("taggedVersions"));
         let inflexible = f["flexibleVersions"] == "none";
         let flags = [is_true(&f["mapKey"]), is_true(&f["ignorable"]), inflexible];
-        out.push(show(depth, &name, ty, has("nullableVersions"), default.as_deref(), tag, flags));
+        out.push(facts(depth, &name, ty, has("nullableVersions"), default.as_deref(), tag, flags));
         let shared = list(structs).iter().find(|s| text(s, "name") == ty.trim_start_matches("[]"));
         let nested = if f["fields"].is_array() { &f["fields"] } else { shared.map_or(&Value::Null, |s| &s["fields"]) };
-        their_lines(out, nested, structs, version, depth + 1, show);
+        their_lines(out, nested, structs, version, depth + 1);
     }
 }
 

@@ -46,14 +46,6 @@ pub(super) struct Classic {
     sent: VecDeque<State>,
 }
 
-/// What to do about an error of the coordinator.
-enum Cure {
-    /// Ask again in a moment.
-    Again,
-    /// Join again; forget who one was if so.
-    Join { forget: bool },
-}
-
 impl Classic {
     /// One that is about to join.
     pub(super) fn new(group: &str, topic: &str, partitions: i32, heartbeat: Duration) -> Classic {
@@ -101,8 +93,8 @@ impl Classic {
             State::Leaving => {
                 let left = decode("LeaveGroup", answer, |r| LeaveGroupResponse::decode(r, LEAVE))?;
                 let of_member = left.members.first().map_or(0, |m| m.error_code);
-                refused("LeaveGroup", left.error_code.max(of_member))?;
-                Ok(Next::Nothing)
+                let code = left.error_code.max(of_member);
+                if code == 0 { Ok(Next::Nothing) } else { Err(refused("LeaveGroup", code)) }
             }
         }
     }
@@ -160,8 +152,8 @@ impl Classic {
             self.id = joined.member_id.into_owned();
             return Ok(Next::Send(self.join()?));
         }
-        if let Some(cure) = cure("JoinGroup", joined.error_code)? {
-            return self.cured(cure);
+        if joined.error_code != 0 {
+            return self.recover("JoinGroup", joined.error_code);
         }
         self.state = State::Syncing;
         self.generation = joined.generation_id;
@@ -189,8 +181,8 @@ impl Classic {
 
     fn synced(&mut self, answer: &[u8]) -> Result<Next, MembersError> {
         let synced = decode("SyncGroup", answer, |r| SyncGroupResponse::decode(r, SYNC))?;
-        if let Some(cure) = cure("SyncGroup", synced.error_code)? {
-            return self.cured(cure);
+        if synced.error_code != 0 {
+            return self.recover("SyncGroup", synced.error_code);
         }
         // Behind the version, one topic and its name: how many partitions.
         let at = 8 + self.topic.len();
@@ -213,43 +205,29 @@ impl Classic {
 
     fn heard(&mut self, answer: &[u8]) -> Result<Next, MembersError> {
         let heard = decode("Heartbeat", answer, |r| HeartbeatResponse::decode(r, HEARTBEAT))?;
-        match cure("Heartbeat", heard.error_code)? {
-            None => Ok(Next::Wait),
-            Some(cure) => self.cured(cure),
-        }
+        if heard.error_code == 0 { Ok(Next::Wait) } else { self.recover("Heartbeat", heard.error_code) }
     }
 
-    fn cured(&mut self, cure: Cure) -> Result<Next, MembersError> {
-        match cure {
+    /// Handles an error code of the coordinator.
+    fn recover(&mut self, what: &'static str, code: i16) -> Result<Next, MembersError> {
+        match code {
             // The next heartbeat is due as it is.
-            Cure::Again if self.state == State::Stable => Ok(Next::Wait),
-            Cure::Again => Ok(Next::After(RETRY)),
-            Cure::Join { forget } => {
-                if forget {
-                    self.id.clear();
-                }
-                self.state = State::Joining;
-                Ok(Next::Send(self.join()?))
-            }
+            14..=16 if self.state == State::Stable => return Ok(Next::Wait),
+            // COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR
+            14..=16 => return Ok(Next::After(RETRY)),
+            // ILLEGAL_GENERATION, REBALANCE_IN_PROGRESS
+            22 | 27 => {}
+            // UNKNOWN_MEMBER_ID
+            25 => self.id.clear(),
+            _ => return Err(refused(what, code)),
         }
+        self.state = State::Joining;
+        Ok(Next::Send(self.join()?))
     }
 }
 
-fn cure(what: &'static str, code: i16) -> Result<Option<Cure>, MembersError> {
-    match code {
-        0 => Ok(None),
-        // COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR
-        14..=16 => Ok(Some(Cure::Again)),
-        // ILLEGAL_GENERATION, REBALANCE_IN_PROGRESS
-        22 | 27 => Ok(Some(Cure::Join { forget: false })),
-        // UNKNOWN_MEMBER_ID
-        25 => Ok(Some(Cure::Join { forget: true })),
-        code => refused(what, code).map(|()| None),
-    }
-}
-
-fn refused(what: &'static str, code: i16) -> Result<(), MembersError> {
-    if code == 0 { Ok(()) } else { Err(MembersError::Answer { what, error: AnswerError::Code(code) }) }
+fn refused(what: &'static str, code: i16) -> MembersError {
+    MembersError::Answer { what, error: AnswerError::Code(code) }
 }
 
 /// An answer behind its correlation id.

@@ -43,28 +43,25 @@ pub(super) struct Host {
 
 impl Host {
     pub(super) fn context(&self, timing: Timing) -> Context {
-        Context {
-            tools: self.tools(),
-            dir: self.dir.clone(),
-            broker_cpu: self.broker_cpu,
-            load_cpu: self.load_cpu,
-            busy_with: None,
-            timing,
-        }
-    }
-
-    fn tools(&self) -> Tools {
         let kafka = KafkaTuning {
             heap_mib: self.kafka_heap,
             network_threads: self.kafka_network_threads,
             io_threads: self.kafka_io_threads,
         };
-        Tools {
+        let tools = Tools {
             ringlog: self.ringlog.clone(),
             io: self.io.clone(),
             kafka_libs: self.kafka.clone(),
             kafka,
             nats: self.nats.clone(),
+        };
+        Context {
+            tools,
+            dir: self.dir.clone(),
+            broker_cpu: self.broker_cpu,
+            load_cpu: self.load_cpu,
+            busy_with: None,
+            timing,
         }
     }
 }

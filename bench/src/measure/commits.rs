@@ -1,13 +1,12 @@
 //! OffsetCommit from many connections, and the coordinator that must be there first.
 
+use super::produce::TOPIC;
 use super::{Job, MeasureError, wait_until};
 use crate::frames::{self, AnswerError};
 use crate::load::{Sends, ask};
 use crate::peers::Broker;
 use serde_json::Value;
 use std::time::Duration;
-
-const TOPIC: &str = "bench";
 
 /// How long a broker may take to make and load `__consumer_offsets`, in seconds.
 const COORDINATES_WITHIN_S: u64 = 60;

@@ -1,12 +1,11 @@
 //! Groups: how long one takes to come to rest, and what many cost that only live.
 
 use super::commits::wait_for_coordinator;
+use super::produce::TOPIC;
 use super::{Job, MeasureError};
 use crate::members::Protocol;
 use crate::peers::Broker;
 use serde_json::Value;
-
-const TOPIC: &str = "bench";
 
 /// Members of a classic group say that they live as often as the Java client's, in milliseconds.
 const HEARTBEAT_MS: u64 = 3_000;

@@ -1,13 +1,11 @@
 //! Memory of a broker that does nothing, alone and with many connections.
 
-use super::{Job, MeasureError, restart};
+use super::{Job, MeasureError, SETTLE, restart};
 use crate::{frames, load};
 use serde_json::{Value, json};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-/// Until a start's work is over.
-const SETTLE: Duration = Duration::from_secs(3);
 /// Over which idle CPU time is taken.
 const WATCHED: Duration = Duration::from_secs(3);
 

@@ -36,6 +36,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+/// Until a start's work is over.
+const SETTLE: Duration = Duration::from_secs(3);
+
 /// Where and how it is measured.
 #[derive(Clone, Debug)]
 pub struct Context {

@@ -2,7 +2,7 @@
 //! leader and some, spread over all, take records. With many partitions also what each of them, with a record, holds in memory
 //! while nobody uses it.
 
-use super::{Job, MeasureError, wait_until};
+use super::{Job, MeasureError, SETTLE, wait_until};
 use crate::frames;
 use crate::load::ask;
 use crate::peers::Broker;
@@ -18,9 +18,6 @@ const TOPIC_PARTITIONS: i32 = 1_000;
 
 /// How many partitions of a topic must take a record before it counts as ready.
 const TRIED: i32 = 16;
-
-/// Until a start's work is over.
-const SETTLE: Duration = Duration::from_secs(3);
 
 /// How long a start may take, in seconds.
 const READY_WITHIN_S: u64 = 900;

@@ -6,7 +6,7 @@ mod producer;
 
 use super::drive::of_side;
 use super::produce::{TOPIC, load_line};
-use super::{Job, MeasureError, restart};
+use super::{Job, MeasureError, SETTLE, restart};
 use crate::disk;
 use crate::machine::{self, Ticks};
 use crate::peers::Broker;
@@ -23,9 +23,6 @@ use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
 const ALL: [usize; NODES] = [0, 1, 2];
-
-/// Until a start's work is over.
-const SETTLE: Duration = Duration::from_secs(3);
 
 /// Between two random kills.
 const KILL_EVERY: Duration = Duration::from_secs(3);

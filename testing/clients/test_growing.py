@@ -81,9 +81,11 @@ def test_one_restart_and_one_command_for_each_new_node(tmp_path):
         assert settings.result(60)["log.retention.ms"].value == "-1"
         first.says("names no other controller")
         assert "names no other controller" not in nodes[1].said()
-        first.reassign("t", [1, 2, 3])
-        for topic in ["t", *INTERNAL]:
+        # The controller reassigns these itself, and Kafka's tool starts no reassignment beside another.
+        for topic in INTERNAL:
             await_three_replicas(cluster, topic)
+        first.reassign("t", [1, 2, 3])
+        await_three_replicas(cluster, "t")
 
         first.kill()
         transact(cluster, "t", b"after")

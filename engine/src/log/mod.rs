@@ -97,6 +97,7 @@ pub use set::{
     CompactionPace, CompactionTerms, DiskWork, FutureLog, LogSet, RelocateError, ShardDir, Shutdown, ShutdownError,
 };
 pub use shortage::Shortage;
+#[cfg(feature = "embedded")]
 pub(crate) use tasks::free_bytes;
 pub use tasks::{make_folder, read_through, read_whole, replace, unlink};
 pub use verify::{Advice, Finding, Verified, verify};

@@ -8,6 +8,8 @@ use std::path::Path;
 /// The quick tier runs the same seeds every time, so a failure comes from the change. `testing/sim/tests/seeds` has more.
 const QUICK: &[&[&str]] = &[
     &["--seeds", "4", "--seconds", "6"],
+    // A search by time while a full disk has the log truncated.
+    &["--seed", "2000064", "--seeds", "1", "--seconds", "5"],
     &["--nodes", "--seed", "1", "--seeds", "1", "--seconds", "8", "--twice"],
     &["--nodes", "--seed", "3", "--seeds", "1", "--seconds", "8", "--twice"],
     &[

@@ -5,7 +5,7 @@ use crate::log::chunk::Found;
 use crate::log::config::LogId;
 use crate::log::event::ReadError;
 use crate::log::index::{SegmentIndex, Start};
-use crate::log::limits::PLAN_SEGMENTS_MAX;
+use crate::log::limits::{PLAN_SEGMENTS_MAX, SHORT_RETRY_MS};
 use crate::log::reader::{PlanSegment, Read, ReadPlan, Reader, TimeHit};
 use crate::log::state::{Health, Log, Segment, SegmentIndexState};
 use crate::log::writer::Writer;
@@ -56,8 +56,16 @@ impl LogSet {
         let start = log.map_or(0, |log| log.start);
         let in_memory = log.and_then(|log| log.time_in_memory(timestamp));
         let on_disk = log.map_or_else(Vec::new, |log| log.time_plan(timestamp));
+        let is_truncating = log.is_some_and(|log| {
+            matches!(log.health, Health::Cutting { .. }) && log.segments.back().is_some_and(|last| !last.alive.get())
+        });
         let reader = self.reader(id);
         async move {
+            // The segment that is being truncated is in no plan, so "no such batch" could be wrong. The pause paces the caller's retries.
+            if is_truncating {
+                reader.io.sleep_until(reader.io.now().plus_millis(SHORT_RETRY_MS)).await;
+                return Err(ReadError::Gone);
+            }
             for segment in &on_disk {
                 let hit = reader.find_time(id, segment, start, timestamp).await?;
                 if hit.is_some() {

@@ -315,8 +315,8 @@ impl Log {
     /// Start and durable offset as a checkpoint says them: a power cut certainly leaves that much, so no recovered log
     /// ends below its start. `is_drained` when everything is flushed, as a clean stop leaves it.
     pub(super) fn promise(&self, is_drained: bool) -> (i64, i64) {
-        let durable =
-            if is_drained && matches!(self.health, Health::Good) { self.durable } else { self.recovery_point() };
+        let is_flushed = is_drained && matches!(self.health, Health::Good | Health::Short { .. });
+        let durable = if is_flushed { self.durable } else { self.recovery_point() };
         (self.missing_start.unwrap_or(self.start).min(durable), durable)
     }
 

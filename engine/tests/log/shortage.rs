@@ -3,7 +3,7 @@
 
 use crate::rig::{Rig, limits, small, world};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
-use engine::log::{AppendError, LogConfig, LogEvent, LogId, LogLimits, Shortage};
+use engine::log::{AppendError, Durability, LogConfig, LogEvent, LogId, LogLimits, Shortage};
 use libc::{EDQUOT, EMFILE, ENFILE, ENOMEM, ENOSPC};
 
 const PASSING: [i32; 5] = [ENOMEM, ENFILE, EMFILE, ENOSPC, EDQUOT];
@@ -218,6 +218,26 @@ fn offsets_go_on_after_retention_has_taken_everything_from_a_full_disk() {
     world.faults(SimFaults::end_all);
     let (mut rig, id) = boot(&world, limits()).with_log("t-0");
     assert_eq!(rig.set().offsets(id).end, 22);
+}
+
+#[test]
+fn a_clean_shutdown_during_a_shortage_keeps_the_log_start_offset() {
+    let (world, config) = (world(1), LogConfig { durability: Durability::None, ..small() });
+    let mut rig = boot(&world, limits());
+    let id = create(&mut rig, "t-0", config);
+    rig.write_many(id, 10, 1, 1000);
+    world.faults(|faults| faults.short_of = ENOSPC);
+    try_all(&mut rig, &[id], 100);
+    assert_eq!(rig.append(id, 1, 100), Err(AppendError::Short(Shortage::Room)));
+
+    let end = rig.set().offsets(id).durable;
+    rig.set().advance_start(id, end - 1);
+    world.faults(SimFaults::end_all);
+    rig.shutdown();
+    world.crash();
+    let (mut rig, id) = boot(&world, limits()).with_log("t-0");
+    let found = rig.set().offsets(id);
+    assert_eq!((found.start, found.end), (end - 1, end));
 }
 
 /// A disk that has no room left even for a checkpoint.

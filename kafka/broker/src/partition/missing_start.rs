@@ -49,6 +49,11 @@ impl<C> Partition<C> {
             })
     }
 
+    /// The log start offset that clients are told.
+    pub(super) fn visible_start(&self) -> i64 {
+        if self.awaits_start() { self.intended_start() } else { self.offsets.start }
+    }
+
     /// Where the log would start if no segments were missing.
     pub(super) fn intended_start(&self) -> i64 {
         self.missing_start.unwrap_or(self.offsets.start)

@@ -217,7 +217,7 @@ fn find<S: Store>(
             partition.high_watermark
         },
         last_stable_offset: partition.last_stable_offset(),
-        log_start: partition.missing_start.filter(|_| is_replica).unwrap_or(offsets.start),
+        log_start: if is_replica { partition.intended_start() } else { partition.visible_start() },
         diverging: diverging(store, partition, ask),
         aborted: Vec::new(),
         is_inherited: ask.offset < partition.inherited_end && !is_replica,

@@ -48,7 +48,7 @@ impl<S: Store> Partitions<S> {
         let partition = self.led(&key, -1)?;
         Ok(LeaderView {
             epoch: partition.leader_epoch,
-            start: if partition.awaits_start() { partition.intended_start() } else { partition.offsets.start },
+            start: partition.visible_start(),
             high_watermark: partition.high_watermark,
             last_stable_offset: partition.last_stable_offset(),
             log_end: partition.offsets.end,

@@ -170,11 +170,11 @@ impl Session {
     /// The leader does not know the batch before this one, which needs a reason.
     fn check_forgotten(&self, me: &Actor, batch: BatchKey, code: ErrorCode, leader_epoch: Option<i32>) -> Checked {
         let log = me.scene.log(self.key);
-        // The batch may have been stored, and removed before this leader copied the log.
+        // The batch may have been stored, and removed before this leader copied the log or rebuilt its producer state from it.
         let is_removed = log.compacts || log.start > self.ends.range(..batch).next_back().map_or(0, |(_, end)| *end);
         // A leader that has been replaced may lack the batches before it.
         let is_stale = leader_epoch.is_none_or(|epoch| epoch < log.leader_epoch());
-        let is_explained = if log.is_only_copy { log.was_weak } else { is_removed || is_stale };
+        let is_explained = is_removed || if log.is_only_copy { log.was_weak } else { is_stale };
         ensure!(is_explained, Violation::SequenceForgotten { at: log.place(), batch, code });
         Ok(())
     }
@@ -238,6 +238,7 @@ impl Session {
         let code = result.error_code.try_into().unwrap_or(ErrorCode::UnknownServerError);
         me.scene.inspect(self.key)?;
         if is_sequence_error(code) && self.producer_id.is_some() {
+            tracing::info!(why = ?result.error_message, acknowledged = ?self.ends.last_key_value(), "{} gets {code}", batch.id);
             return Ok(code);
         }
 

@@ -169,6 +169,10 @@ impl Node {
         self.process.iter().flat_map(Process::brokers).any(|broker| broker.missing_start(&key).is_some())
     }
 
+    pub(crate) fn has_loaded_group(&self, group: &str) -> bool {
+        self.process.iter().flat_map(Process::brokers).any(|broker| broker.has_loaded_group(group))
+    }
+
     pub(crate) fn replica(&self, key: PartitionKey) -> Option<ReplicaState> {
         self.process.as_ref()?.brokers().find_map(|broker| broker.replica_state(&key))
     }

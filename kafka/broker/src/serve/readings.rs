@@ -93,6 +93,11 @@ impl<S: Store> Broker<S> {
         self.partitions.replica_state(key)
     }
 
+    /// Whether this shard coordinates the group, and has loaded it.
+    pub fn has_loaded_group(&self, group: &str) -> bool {
+        self.coordinators.groups.coordinator.check_active(&group.into()).is_ok()
+    }
+
     /// The first offset that the replica should have, if its oldest segment files are missing.
     pub fn missing_start(&self, key: &PartitionKey) -> Option<i64> {
         self.partitions.missing_start(key)

@@ -39,7 +39,7 @@ struct Member {
 
     /// It stays with a node until that fails or rejects it, and so also talks to deposed coordinators.
     coordinator: Option<i32>,
-    /// When the last request was sent, unless its node had been deposed by then.
+    /// When the last request was sent, unless its node was deposed or loading then.
     sent_at: Option<Mono>,
     id: String,
     /// Its generation or member epoch, while it is a member.

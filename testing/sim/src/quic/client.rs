@@ -141,7 +141,8 @@ impl Client {
 
     /// It knows that it has another address: it takes another id, and sends something.
     pub fn moved(&mut self) {
-        if !self.quic.is_handshaking() {
+        // The endpoint has forgotten a drained connection, and would panic at its new id.
+        if !self.quic.is_handshaking() && !self.quic.is_drained() {
             self.quic.local_address_changed();
             self.wake();
         }

@@ -2,6 +2,7 @@
 //! file system is. Shards never come here; their calls are the drivers'.
 
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::sys::prctl;
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit, setrlimit};
 use nix::sys::signal::{self, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGTERM, SIGUSR1, SigSet, SigmaskHow};
 use nix::unistd::{Pid, setsid};
@@ -127,6 +128,13 @@ pub fn spawn_in_session(command: &mut Command) -> io::Result<Child> {
     unsafe { command.pre_exec(leave) }.spawn()
 }
 
+/// Starts a program that is killed when the calling thread ends.
+pub fn spawn_dependent(command: &mut Command) -> io::Result<Child> {
+    let bind = || prctl::set_pdeathsig(SIGKILL).map_err(io::Error::from);
+    // SAFETY: prctl is a plain system call, which is safe between fork and exec.
+    unsafe { command.pre_exec(bind) }.spawn()
+}
+
 /// Asks a process to end.
 pub fn terminate(pid: i32) -> io::Result<()> {
     send(pid, SIGTERM)
@@ -144,4 +152,17 @@ fn send(pid: i32, signal: signal::Signal) -> io::Result<()> {
 
 fn check(result: libc::c_int) -> io::Result<()> {
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::process::ExitStatusExt;
+
+    #[test]
+    fn a_dependent_process_does_not_outlive_its_parent() {
+        let parent = std::thread::spawn(|| spawn_dependent(Command::new("sleep").arg("30")));
+        let status = parent.join().expect("no panic").and_then(|mut child| child.wait()).expect("sleep runs");
+        assert_eq!(status.signal(), Some(libc::SIGKILL));
+    }
 }

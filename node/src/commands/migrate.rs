@@ -153,6 +153,10 @@ impl Server for Configured {
         sys::spawn_in_session(command)
     }
 
+    fn spawn_dependent(&self, command: &mut Command) -> io::Result<Child> {
+        sys::spawn_dependent(command)
+    }
+
     fn terminate(&self, pid: i32) -> io::Result<()> {
         sys::terminate(pid)
     }

@@ -211,10 +211,12 @@ impl Local {
         } else {
             &self.facts.log_dirs
         };
-        let ran = command
-            .arg("hand-back")
-            .args(paths)
-            .output()
+        command.arg("hand-back").args(paths).stdout(Stdio::null()).stderr(Stdio::piped());
+        // An orphan would hold the lock, and the next `undo` would take it for a broker.
+        let ran = self
+            .server
+            .spawn_dependent(&mut command)
+            .and_then(Child::wait_with_output)
             .map_err(|error| Failure::failed(format!("ringlog hand-back: {error}")))?;
         let said = String::from_utf8_lossy(&ran.stderr);
         if ran.status.success() { Ok(()) } else { Err(Failure::failed(said.trim().trim_start_matches("ringlog: "))) }

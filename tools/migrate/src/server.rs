@@ -44,6 +44,8 @@ pub trait Server {
     fn replace_file(&self, path: &Path, bytes: &[u8]) -> io::Result<()>;
     /// Starts a process that outlives this one's terminal.
     fn spawn_in_session(&self, command: &mut Command) -> io::Result<Child>;
+    /// Starts a process that is killed when this one ends.
+    fn spawn_dependent(&self, command: &mut Command) -> io::Result<Child>;
     /// Sends SIGTERM.
     fn terminate(&self, pid: i32) -> io::Result<()>;
 }

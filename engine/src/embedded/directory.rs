@@ -18,7 +18,6 @@ use std::time::{Duration, Instant};
 const LOCK: &str = ".lock";
 const PRIVATE: &str = ".ringlog";
 const RUNNING: &str = ".ringlog/running";
-const RESERVE: &str = ".ringlog/reserve";
 
 /// A directory that this engine has locked, until it is dropped.
 pub(super) struct Directory {
@@ -84,13 +83,10 @@ impl Directory {
         u128::from(self.io.random()) << 64 | u128::from(self.io.random())
     }
 
-    /// A log's last segment is deleted only after a checkpoint has stored its end offset, and the shard needs space for that.
-    pub(super) fn release_reserve_if_full(&self) {
-        let reserve = self.path.join(RESERVE);
-        if self.free_bytes().is_ok_and(|free| free < RESERVE_BYTES as u64) && fs::remove_file(&reserve).is_ok() {
+    /// On a full disk, a shard releases the reserve to delete a log's last segment.
+    pub(super) fn expect_release_if_full(&self) {
+        if self.free_bytes().is_ok_and(|free| free < RESERVE_BYTES as u64) {
             self.is_reserve_released.set(true);
-            // Without the flush, the blocks only become free later.
-            let _ = sync_parent(&reserve);
         }
     }
 
@@ -104,7 +100,7 @@ impl Directory {
 
     pub(super) fn restore_reserve(&self) {
         self.is_reserve_released.set(false);
-        let reserve = self.path.join(RESERVE);
+        let reserve = log::names::reserve(&self.path);
         if !fs::metadata(&reserve).is_ok_and(|file| file.len() == RESERVE_BYTES as u64) {
             // A partial reserve is better than none.
             let _ = fs::write(&reserve, vec![0xA5; RESERVE_BYTES]);
@@ -121,7 +117,7 @@ impl Directory {
     where
         F: Future<Output = Result<T>> + 'static,
     {
-        let reserve = self.path.join(RESERVE);
+        let reserve = log::names::reserve(&self.path);
         let mut result = self.io.block_on(task(self.io.clone()), drop);
         if matches!(result, Err(Error::DiskFull { .. })) && fs::remove_file(&reserve).is_ok() {
             // Some file systems reuse the blocks only after a flush.

@@ -10,7 +10,7 @@ mod event;
 mod limits;
 mod shortage;
 
-mod names;
+pub(crate) mod names;
 
 mod envelope;
 

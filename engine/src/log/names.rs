@@ -269,6 +269,11 @@ pub(super) fn private(data: &Path) -> PathBuf {
     data.join(PRIVATE)
 }
 
+/// Ballast that the owner of a log directory may keep, to be released on a full disk.
+pub(crate) fn reserve(data: &Path) -> PathBuf {
+    data.join(PRIVATE).join("reserve")
+}
+
 pub(super) fn spares(data: &Path) -> PathBuf {
     data.join(PRIVATE).join(SPARE)
 }

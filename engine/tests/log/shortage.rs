@@ -221,6 +221,26 @@ fn offsets_go_on_after_retention_has_taken_everything_from_a_full_disk() {
 }
 
 #[test]
+fn the_last_segment_is_deleted_from_a_disk_without_a_free_byte() {
+    let world = world(1);
+    let mut rig = boot(&world, LogLimits { retention_check_ms: 100, ..limits() });
+    let id = create(&mut rig, "t-0", small());
+    rig.write(id, 22, 3000);
+    world.write_file("/data/.ringlog/reserve", &[1; 256 << 10]).unwrap();
+    rig.pass(5_000);
+    // Another program takes whatever the segment's trimming frees.
+    let capacity = world.used_bytes() - (64 << 10);
+    world.faults(|faults| faults.capacity = capacity);
+
+    rig.set().set_config(id, LogConfig { retention_ms: 0, ..small() });
+    rig.pass(5_000);
+    assert!(world.read_file("/data/t-0/00000000000000000000.log").is_err(), "{:?}", world.fs_list());
+    world.crash();
+    let (mut rig, id) = boot(&world, limits()).with_log("t-0");
+    assert_eq!(rig.set().offsets(id).end, 22);
+}
+
+#[test]
 fn a_clean_shutdown_during_a_shortage_keeps_the_log_start_offset() {
     let (world, config) = (world(1), LogConfig { durability: Durability::None, ..small() });
     let mut rig = boot(&world, limits());

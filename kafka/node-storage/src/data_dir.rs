@@ -22,7 +22,7 @@ const CHECKED: &str = "ringlog.checked";
 /// Says that a later release than the first made the folder ours. The first took batches that Kafka's consumers cannot read, and gave the
 /// topics that it took over limits of their own.
 pub const NOT_BY_FIRST: &str = ".ringlog/not-by-first-release";
-/// Blocks for a start on a disk without any, see [`settle_reserve`].
+/// Blocks for a start on a disk without any, see [`settle_reserve`]. Retention releases them too, if it needs them.
 const RESERVE: &str = "reserve";
 /// Several times what a start has to write.
 const RESERVE_BYTES: usize = 256 << 10;

@@ -322,6 +322,9 @@ impl RemoveJob {
         let mut names = if self.has_room_to_recycle(io).await { self.recycled.iter() } else { [].iter() };
         for (at, segment) in self.segments.iter().enumerate() {
             if in_order && self.leaves_no_file && at + 1 == self.segments.len() {
+                // The last segment waits for a checkpoint of its end offset, and the next try has the reserve's blocks for that.
+                let _ = tasks::unlink(io, &names::reserve(&self.data)).await;
+                let _ = tasks::sync_dir(io, &names::private(&self.data)).await;
                 removed.left.push(*segment);
                 break;
             }

@@ -151,7 +151,10 @@ impl Picture {
             None if node.is_fenced => {
                 Some(("fenced", "it answers, but is starting, stopping or cut off from the controller".to_owned()))
             }
-            None if self.quorum.is_some() && node.seat == Some(Seat::Voter) && node.is_late() => {
+            None if self.quorum.is_some()
+                && node.seat == Some(Seat::Voter)
+                && (node.is_late() || node.has_other_disk) =>
+            {
                 let cause = if node.has_other_disk {
                     "it runs with another directory.id than it votes with. If that lasts, replace the voter with \
                      kafka-metadata-quorum remove-controller and add-controller"
@@ -326,6 +329,8 @@ mod tests {
         assert!(well.problems().is_empty());
         well.nodes.get_mut(&2).unwrap().fetched_ms_ago = None;
         assert!(well.problems()[0].starts_with("node 2 is silent"));
+        well.nodes.get_mut(&1).unwrap().has_other_disk = true;
+        assert!(well.problems()[0].starts_with("node 1 is silent: it runs with another directory.id"));
         assert_eq!(picture(&[3], None, &[]).problems(), ["node 3 is down: refused"]);
         assert!(
             picture(&[2, 3], None, &[]).problems()[0].contains("1 of 3 voters can be reached, and a majority is 2")

@@ -135,6 +135,23 @@ def test_internal_topics_are_replicated_after_a_rebalance_between_two_nodes(tmp_
         await_three_replicas(cluster, "__consumer_offsets")
 
 
+def test_status_names_an_internal_topic_that_keeps_one_replica(tmp_path):
+    first, *_ = nodes = [FlagNode(tmp_path, node) for node in (1, 2, 3)]
+    first.own = ["offsets.topic.replication.factor=1"]
+    with Cluster(nodes) as cluster:
+        first.start_with()
+        cluster.create("t", 1, 1)
+        with consumer(cluster) as member:
+            member.commit(offsets=[TopicPartition("t", 0, 0)], asynchronous=False)
+        assert ours("cluster", "status", "-b", first.address).err == ""
+        first.stop()
+
+        grow(*nodes)
+        assert "__consumer_offsets has one replica" in ours("cluster", "status", "-b", first.address, code=None).err
+        ours("topics", "set-replication-factor", "__consumer_offsets", 3, "-b", first.address)
+        assert "one replica" not in ours("cluster", "status", "-b", first.address, code=None).err
+
+
 def test_the_quorum_is_recovered_without_a_file(tmp_path):
     first, second = nodes = [FlagNode(tmp_path, node) for node in (1, 2)]
     with Cluster(nodes) as cluster:

@@ -50,6 +50,7 @@ pub fn run(args: &StatusArgs, io: &mut Io<'_>) -> Outcome {
             Output::Table => {
                 print_nodes(&picture, io)?;
                 print_operations(&mut client, &picture, io)?;
+                warn_of_unreplicated_internal_topics(&picture, io);
                 print_partitions(&picture, &findings, if args.all { usize::MAX } else { SHOWN_MAX }, io)
             }
         }
@@ -96,6 +97,21 @@ fn print_operations(client: &mut Client, picture: &Picture, io: &mut Io<'_>) -> 
         writeln!(io.out, "node {id} is decommissioned")?;
     }
     Ok(())
+}
+
+/// Kafka's sample file gives them one replica, and a node that grows with that file keeps it.
+fn warn_of_unreplicated_internal_topics(picture: &Picture, io: &mut Io<'_>) {
+    if picture.nodes.values().filter(|node| node.is_broker).count() < 3 {
+        return;
+    }
+    for topic in picture.topics.iter().map(|it| &it.topic) {
+        if topic.is_internal && topic.partitions.iter().any(|partition| partition.replicas.len() == 1) {
+            let name = &topic.name;
+            io.notice(format!(
+                "{name} has one replica and cannot fail over: `ringlog topics set-replication-factor {name} 3`"
+            ));
+        }
+    }
 }
 
 fn print_partitions(picture: &Picture, findings: &[Finding<'_>], shown: usize, io: &mut Io<'_>) -> Outcome {

@@ -95,6 +95,22 @@ def test_a_node_with_an_empty_disk_gets_its_records_and_its_vote_again(cluster):
     assert cluster.read("t") == {0: VALUES[123:]}
 
 
+def test_a_node_says_that_its_old_disk_lacks_what_was_written_meanwhile(cluster, tmp_path):
+    cluster.create("only", 1, -1, replica_assignment=[[2]])
+    assert cluster.write("only", VALUES[:2]) == []
+    cluster[2].votes()
+    cluster[2].stop()
+    Path(cluster[2].data).rename(tmp_path / "unmounted")
+    cluster[2].start().ready()
+    assert cluster.write("only", VALUES[2:3]) == []
+    cluster[2].votes()
+    cluster[2].stop()
+
+    shutil.rmtree(cluster[2].data)
+    (tmp_path / "unmounted").rename(cluster[2].data)
+    cluster[2].start().says("only-0 may be an outdated copy")
+
+
 def test_one_disk_of_three_is_enough_by_the_steps_of_the_manual(cluster):
     cluster.create("t", 3)
     assert cluster.write("t", VALUES) == []

@@ -111,10 +111,10 @@ impl<S: Store> Broker<S> {
             && ![Uuid::ZERO, UNASSIGNED_DIRECTORY, LOST_DIRECTORY].contains(&directory)
             && !cluster.directory_ids.contains(&directory)
             && spec.home != Home::Offline
-            && !self.partitions.is_adopted(&key)
         {
+            let effect = if self.partitions.is_adopted(&key) { "may be an outdated copy" } else { "restarts empty" };
             tracing::error!(
-                "{}-{} restarts empty: its only replica was in a directory with directory.id={directory}, which this node lacks",
+                "{}-{} {effect}: its only replica was in a directory with directory.id={directory}, which this node lacks",
                 topic.name,
                 key.index
             );

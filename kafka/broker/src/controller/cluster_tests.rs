@@ -90,17 +90,7 @@ impl Cluster {
     /// Brokers report logs with these ends, and the controller has waited for the others.
     fn compare(&mut self, condition: Condition, ends: &[(i32, i64)]) {
         for &(id, end) in ends {
-            let last_epoch = if end == 0 { -1 } else { 0 };
-            let log = LogState {
-                condition,
-                last_epoch,
-                end,
-                high_watermark: 0,
-                lacks_start: false,
-                is_partial_copy: false,
-                unreadable: 0,
-            };
-            self.report(id, Kind::Log(log));
+            self.report(id, Kind::Log(LogState::ending_at(condition, 0, end)));
         }
         self.plan.compare_logs(&mut self.logs, &self.sessions, COMPARE_WAIT_MS);
     }

@@ -330,16 +330,7 @@ mod tests {
 
     /// An eligible replica that reported long ago, with a log of epoch 1.
     fn up(condition: Condition, end: i64) -> Replica {
-        let last_epoch = if end == 0 { -1 } else { 1 };
-        let log = LogState {
-            condition,
-            last_epoch,
-            end,
-            high_watermark: 0,
-            lacks_start: false,
-            is_partial_copy: false,
-            unreadable: 0,
-        };
+        let log = LogState::ending_at(condition, 1, end);
         Replica { is_active: true, log: Some((log, COMPARE_WAIT_MS)), ..DOWN }
     }
 

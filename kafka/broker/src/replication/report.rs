@@ -142,6 +142,23 @@ fn decode_log(reader: &mut Reader<'_>) -> Result<LogState, DecodeError> {
 }
 
 #[cfg(test)]
+impl LogState {
+    /// An undamaged log whose batches are all of one epoch.
+    pub(crate) fn ending_at(condition: Condition, epoch: i32, end: i64) -> LogState {
+        let last_epoch = if end == 0 { -1 } else { epoch };
+        LogState {
+            condition,
+            last_epoch,
+            end,
+            high_watermark: 0,
+            lacks_start: false,
+            is_partial_copy: false,
+            unreadable: 0,
+        }
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use super::*;
     use protocol::Uuid;

@@ -388,8 +388,15 @@ impl QuorumLog {
             .for_each(|file| self.io.detach(Op::Close { file }));
         let Some(last) = self.segments.last() else { return Ok(()) };
         let path = self.dir.join(metadata_log::segment_name(last.base));
-        let file = self.create(path.clone()).await?;
-        self.active = Some((file, open(&self.io, path, OpenMode::Read).await?));
+        let (file, reader) = loop {
+            let file = self.create(path.clone()).await?;
+            match open(&self.io, path.clone(), OpenMode::Read).await {
+                // A cleanup job has deleted it in between.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => self.io.detach(Op::Close { file }),
+                reader => break (file, reader?),
+            }
+        };
+        self.active = Some((file, reader));
         self.call(Op::SetLen { file, len: last.size_bytes }).await?;
         self.flush().await
     }

@@ -105,12 +105,11 @@ impl Scene {
         RefMut::map(self.truth.borrow_mut(), |truth| truth.shares.entry(key).or_default())
     }
 
-    /// Whether the node is the group's coordinator, and knows its members. As in Kafka, one that has not heard of its successor
-    /// responds with what it has, and one that is still loading accepts any classic heartbeat.
+    /// Whether the node is the group's coordinator. As in Kafka, one that has not heard of its successor responds with what it has.
     pub(crate) fn coordinates(&self, id: i32, group: &str) -> bool {
         Coordinated::Groups.home(&self.image(), group).is_some_and(|state| {
             let is_current = || self.replica(id, key_of(state)).is_some_and(|it| it.leader_epoch == state.leader_epoch);
-            state.leader == id && (self.plan.is_single() || is_current()) && self.node(id).has_loaded_group(group)
+            state.leader == id && (self.plan.is_single() || is_current())
         })
     }
 

@@ -175,7 +175,9 @@ impl Member {
             me.ask(to, 3, &ApiVersionsRequest { client_software_name, client_software_version }).await?;
         }
 
-        self.sent_at = me.scene.coordinates(to, &self.group).then(|| me.now());
+        // As in Kafka, a coordinator that is still loading accepts any classic heartbeat.
+        let knows_members = me.scene.coordinates(to, &self.group) && me.scene.node(to).has_loaded_group(&self.group);
+        self.sent_at = knows_members.then(|| me.now());
         let answer = me.ask(to, version, request).await?;
         self.coordinator = answer.is_some().then_some(to);
         Ok(answer)

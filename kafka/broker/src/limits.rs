@@ -31,6 +31,9 @@ pub const COPY_PAUSE_MS_MIN: u64 = 600_000;
 /// Bytes of one step of replaying an internal log.
 pub const REPLAY_STEP_BYTES: usize = 1 << 20;
 
+/// Milliseconds after which a replay repeats a read that failed with an I/O error.
+pub(crate) const REPLAY_RETRY_MS: u64 = 1_000;
+
 /// Milliseconds after which a parked append is tried again, when no durable event came before.
 pub const PARKED_RETRY_MS: u64 = 2;
 

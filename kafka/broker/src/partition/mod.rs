@@ -294,7 +294,8 @@ impl<S: Store> Partitions<S> {
             return now.mono_ms;
         }
         let producers = self.producers_checked_ms + self.settings.producer_id_expiration_check_interval_ms;
-        if self.parked.is_empty() { producers } else { producers.min(now.mono_ms + PARKED_RETRY_MS) }
+        let due_ms = self.replays.values().filter_map(|replay| replay.retry_at_ms).fold(producers, u64::min);
+        if self.parked.is_empty() { due_ms } else { due_ms.min(now.mono_ms + PARKED_RETRY_MS) }
     }
 
     /// Takes the questions that one gather of `shard` has for partitions here. Each is answered by [`PartitionOutput::Tell`],

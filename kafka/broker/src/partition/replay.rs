@@ -4,8 +4,8 @@
 use super::disk::DiskWait;
 use super::state::{Health, Role, Waiter, wait};
 use super::{PartitionKey, PartitionOutput, Partitions};
-use crate::io::ReadFault;
-use crate::limits::REPLAY_STEP_BYTES;
+use crate::io::{Now, ReadFault};
+use crate::limits::{REPLAY_RETRY_MS, REPLAY_STEP_BYTES};
 use crate::metadata::Coordinated;
 use crate::store::{Chunk, LogId, ReadRange, Store, StoreRead};
 use protocol::batch::iter_batches;
@@ -27,6 +27,8 @@ pub(crate) struct Replay {
     next: i64,
     /// Where the log ended when the replay began.
     end: i64,
+    /// When a read that the system failed is repeated, in monotonic milliseconds.
+    pub(super) retry_at_ms: Option<u64>,
 }
 
 impl<S: Store> Partitions<S> {
@@ -50,7 +52,7 @@ impl<S: Store> Partitions<S> {
         }
         let log = partition.log;
         let offsets = partition.offsets;
-        self.replays.insert(log, Replay { of, next: offsets.start.max(from), end: offsets.end });
+        self.replays.insert(log, Replay { of, next: offsets.start.max(from), end: offsets.end, retry_at_ms: None });
         self.replay(log);
     }
 
@@ -79,7 +81,20 @@ impl<S: Store> Partitions<S> {
                 self.replay_pieces(log, &pieces);
                 self.replay(log);
             }
+            // The system may only be short of memory or descriptors, and there may be no other replica.
+            Err(ReadFault::Io(_)) => {
+                self.replays.entry(log).and_modify(|it| it.retry_at_ms = Some(self.now_ms + REPLAY_RETRY_MS));
+                self.review_replay(log, false);
+            }
             Err(fault) => self.replay_ends(log, Err(fault)),
+        }
+    }
+
+    /// Repeats the failed reads that are due.
+    pub(crate) fn retry_replays(&mut self, now: Now) {
+        let due = |(log, it): (&LogId, &mut Replay)| it.retry_at_ms.take_if(|ms| *ms <= now.mono_ms).map(|_| *log);
+        for log in Vec::from_iter(self.replays.iter_mut().filter_map(due)) {
+            self.replay(log);
         }
     }
 
@@ -110,18 +125,20 @@ impl<S: Store> Partitions<S> {
 
     fn replay_ends(&mut self, log: LogId, result: Result<(), ReadFault>) {
         let Some(replay) = self.replays.remove(&log) else { return };
-        if let (Err(_), Some(key)) = (&result, self.key_of(log)) {
-            self.replay_failed(key);
-        }
+        self.review_replay(log, result.is_ok());
         self.outputs.push_back(PartitionOutput::ReplayDone(replay.of, result));
     }
 
-    /// Another replica may be able to read its copy: this one gives up the lead as soon as there is one in sync.
-    fn replay_failed(&mut self, key: PartitionKey) {
+    /// If this replica cannot be read, it gives up the lead as soon as another one is in sync.
+    fn review_replay(&mut self, log: LogId, is_readable: bool) {
+        let Some(key) = self.key_of(log) else { return };
         if let Some(Role::Leader(leader)) = self.by_key.get_mut(&key).map(|partition| &mut partition.role) {
-            leader.wants_successor = !marks::planted!("leader: keep a log that its coordinator cannot read");
+            leader.wants_successor =
+                !is_readable && !marks::planted!("leader: keep a log that its coordinator cannot read");
         }
-        self.note_damage(key);
+        if !is_readable {
+            self.note_damage(key);
+        }
     }
 }
 

@@ -135,8 +135,9 @@ impl<S: Store> Broker<S> {
         self.retry_parked();
     }
 
-    /// Tries again what storage had no memory for.
+    /// Tries again what storage had no memory for, or could not read.
     pub(super) fn retry_parked(&mut self) {
+        self.partitions.retry_replays(self.now);
         self.partitions.retry_parked(self.now);
         self.drain_partitions();
     }

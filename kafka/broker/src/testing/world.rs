@@ -1,7 +1,7 @@
 //! All shards of one broker, driven together: effects become inputs, in an order that the seed chooses. Between two shards messages
 //! keep their order, as in a mailbox; everything else may overtake everything.
 
-use super::store::{Memory, MemoryChunk};
+use super::store::{Memory, MemoryChunk, Spoiled};
 use crate::cluster::health::Probed;
 use crate::cluster::{ClusterEffect, ClusterInput, FoundMetadata};
 use crate::config::resource::ResourceType;
@@ -277,6 +277,14 @@ impl World {
     /// Loses power: what was not durable is gone, and the shards, as many as `shards` now, start from what storage has.
     pub fn restart(&mut self, shards: u16) {
         self.reboot(shards);
+        self.publish();
+    }
+
+    /// As [`World::restart`] with one shard, after which reads of a partition fail with an I/O error.
+    pub fn restart_unreadable(&mut self, topic: Uuid, partition: i32) {
+        self.reboot(1);
+        let (_, log) = self.log_of(topic, partition);
+        self.brokers[0].store_mut().spoiled.push(Spoiled::Io(log));
         self.publish();
     }
 

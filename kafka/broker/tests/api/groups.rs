@@ -178,6 +178,23 @@ fn offsets_survive_a_power_cut_and_another_number_of_shards() {
 }
 
 #[test]
+fn a_coordinator_goes_on_loading_after_a_read_error() {
+    let (mut world, conn, id) = with_topic(World::new(1, 1), 1);
+    let offsets = world.topic("__consumer_offsets", 1, &[]);
+    assert_eq!(commit(&mut world, conn, 8, commit_request("g", ("t", id), 0, 5)), NONE);
+
+    world.restart_unreadable(offsets, 0);
+    let conn = world.connect(0);
+    world.advance(3_000);
+    let listed = world.call(conn, 5, &ListGroupsRequest::default());
+    assert_eq!(listed.error_code, ErrorCode::CoordinatorLoadInProgress.code());
+
+    world.brokers[0].store_mut().spoiled.clear();
+    world.advance(1_000);
+    assert_eq!(committed(&mut world, conn, "g", ("t", id), 8), 5);
+}
+
+#[test]
 fn a_commit_waits_for_the_disk() {
     for (mut world, conn, id) in worlds_with_topic(1) {
         world.flushes = false;

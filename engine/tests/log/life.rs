@@ -1,10 +1,11 @@
 //! A log's ordinary life over every driver: what fails here would lose or invent records without any crash.
 
 use crate::rig::{
-    Rig, UID, limits, new_log, on_a_log_with, on_a_new_log, on_every_driver, small, stored_batch, verify,
+    Rig, UID, limits, new_log, on_a_log_with, on_a_new_log, on_every_driver, small, stored_batch, verify, world,
     write_topic_id,
 };
-use engine::log::{Durability, LogConfig, LogEvent, LogLimits, Read};
+use engine::log::{Durability, LogConfig, LogEvent, LogLimits, LogSet, Read, ShardDir};
+use std::path::Path;
 
 #[test]
 fn append_read_reopen() {
@@ -245,6 +246,27 @@ fn a_deleted_log_goes_and_its_name_is_free_at_once() {
         let (mut rig, id) = reboot().with_log("t-0");
         assert_eq!((rig.set().offsets(id).end, rig.logs.len()), (1, 1));
     });
+}
+
+#[test]
+fn a_move_is_begun_again_while_its_cancelled_copy_is_being_removed() {
+    let world = world(1);
+    world.write_file("/data2/.keep", &[]).unwrap();
+    let mut rig = Rig::simulated(&world, &small(), limits());
+    let [here, there] = ["/data", "/data2"].map(Path::new);
+    let dirs = [here, there].map(|path| ShardDir { path: path.to_owned(), incarnation: 1 });
+    *rig.set() = LogSet::new(rig.io.clone(), limits(), 0, dirs.to_vec());
+    let id = rig.create("t-0", small());
+    rig.write_many(id, 100, 1, 4000);
+
+    rig.set().relocate(id, there).unwrap();
+    rig.until("a partial copy", |rig| rig.set().future(id).is_some_and(|copy| copy.bytes > 0));
+    rig.set().relocate(id, here).unwrap();
+    let copied = world.fs_list().len();
+    rig.until("its removal", |_| world.fs_list().len() < copied);
+    rig.set().relocate(id, there).unwrap();
+    rig.until_event("the move", |event| matches!(event, LogEvent::Relocated { .. }));
+    rig.check_whole(id);
 }
 
 #[test]

@@ -41,7 +41,7 @@ pub(in crate::log) struct Relocation {
     pub(in crate::log) is_busy: bool,
     /// It was given up; what follows then.
     ends: Option<Next>,
-    /// The log has changed below what was copied, so this copy cannot be taken up again.
+    /// The log has changed below what was copied, or the copy is being removed, so it cannot be taken up again.
     is_outdated: bool,
     /// Not before this time: the copy is not to be faster than it may.
     not_before: Mono,
@@ -285,7 +285,7 @@ impl LogSet {
     fn discard(&self, id: LogId, log: &mut Log) {
         log.end_switch();
         let Some(moving) = &mut log.relocation else { return };
-        moving.is_busy = true;
+        (moving.is_busy, moving.is_outdated) = (true, true);
         let (io, folder) = (self.io.clone(), moving.folder.clone());
         self.step(id, async move {
             if let Err(error) = super::remove_folder(&io, &folder).await {

@@ -91,7 +91,7 @@ async fn heal(me: &Actor) -> Checked {
 
 /// Waits until `check` passes. What a disk's error has done to a process may show only much later, and needs a restart then.
 async fn attend(me: &Actor, check: impl Fn(&Scene) -> Checked) -> Checked {
-    let mut rounds = 1;
+    let (mut rounds, mut lowest_lag) = (1, total_lag(&me.scene));
     while rounds < PATIENCE_MS / RESTART_MS {
         let lag = total_lag(&me.scene);
         if me.until(RESTART_MS, &check).await.is_ok() {
@@ -99,7 +99,9 @@ async fn attend(me: &Actor, check: impl Fn(&Scene) -> Checked) -> Checked {
         }
         restart_unwell(&me.scene, |node| node.is_troubled);
         // A throttled replica or a group that is catching up is not stuck.
-        rounds += u64::from(total_lag(&me.scene) >= lag);
+        let now = total_lag(&me.scene);
+        rounds = if now < lowest_lag { 1 } else { rounds + u64::from(now >= lag) };
+        lowest_lag = lowest_lag.min(now);
     }
     me.until(RESTART_MS, check).await
 }

@@ -72,6 +72,10 @@ const REGRESSIONS: &[&[&str]] = &[
     &["--nodes", "--seed", "1011373"],
     // A pre-vote is rejected, and segments roll during the first commits, at 2 s per flush.
     &["--nodes", "--seed", "37", "--seconds", "2", "--only", "slow-flushes,kill"],
+    // A consumer fetches from a follower whose oldest segment is being restored.
+    &["--nodes", "--seed", "2000212"],
+    // A metadata segment is deleted while it is being opened.
+    &["--nodes", "--seed", "2002028"],
 ];
 
 const RUN_RELEASE: &[&str] = &["run", "--quiet", "--release", "-p", "sim", "--"];

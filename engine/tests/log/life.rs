@@ -249,24 +249,36 @@ fn a_deleted_log_goes_and_its_name_is_free_at_once() {
 }
 
 #[test]
-fn a_move_is_begun_again_while_its_cancelled_copy_is_being_removed() {
-    let world = world(1);
-    world.write_file("/data2/.keep", &[]).unwrap();
-    let mut rig = Rig::simulated(&world, &small(), limits());
+fn a_log_ends_in_the_directory_that_was_asked_for_last() {
     let [here, there] = ["/data", "/data2"].map(Path::new);
-    let dirs = [here, there].map(|path| ShardDir { path: path.to_owned(), incarnation: 1 });
-    *rig.set() = LogSet::new(rig.io.clone(), limits(), 0, dirs.to_vec());
-    let id = rig.create("t-0", small());
-    rig.write_many(id, 100, 1, 4000);
+    // The cancellation arrives at each step of the move, and a new move at some steps of the cancellation.
+    for turns in 0..150 {
+        for renewed_after in [None, Some(1), Some(3)] {
+            let world = world(1);
+            world.write_file("/data2/.keep", &[]).unwrap();
+            let mut rig = Rig::simulated(&world, &small(), limits());
+            let dirs = [here, there].map(|path| ShardDir { path: path.to_owned(), incarnation: 1 });
+            *rig.set() = LogSet::new(rig.io.clone(), limits(), 0, dirs.to_vec());
+            let id = rig.create("t-0", small());
+            rig.write(id, 1, 100);
 
-    rig.set().relocate(id, there).unwrap();
-    rig.until("a partial copy", |rig| rig.set().future(id).is_some_and(|copy| copy.bytes > 0));
-    rig.set().relocate(id, here).unwrap();
-    let copied = world.fs_list().len();
-    rig.until("its removal", |_| world.fs_list().len() < copied);
-    rig.set().relocate(id, there).unwrap();
-    rig.until_event("the move", |event| matches!(event, LogEvent::Relocated { .. }));
-    rig.check_whole(id);
+            rig.set().relocate(id, there).unwrap();
+            (0..turns).for_each(|_| rig.turn());
+            let has_moved = rig.set().future(id).is_none();
+            rig.set().relocate(id, here).unwrap();
+            if let Some(turns) = renewed_after {
+                (0..turns).for_each(|_| rig.turn());
+                rig.set().relocate(id, there).unwrap();
+            }
+            rig.pass(2_000);
+            let home = if renewed_after.is_some() { there } else { here };
+            assert!(world.read_file(home.join("t-0/partition.metadata")).is_ok(), "{turns} {renewed_after:?}");
+            if has_moved {
+                return;
+            }
+        }
+    }
+    panic!("the move never ended");
 }
 
 #[test]

@@ -151,11 +151,11 @@ impl LogSet {
         let log = self.log_mut(id).filter(|log| !matches!(log.health, Health::Fenced) && !log.damaged);
         let log = log.ok_or(RelocateError::OutOfService)?;
         let stays = log.name.data_dir() == to;
-        let next = if stays { Next::Nothing } else { Next::Elsewhere(to.to_owned()) };
         let folder = names::future_folder(&to.join(log.name.dir.file_name().unwrap_or_default()), &log.uid);
         match &mut log.relocation {
             Some(moving) if moving.to == to && !stays => moving.ends = moving.is_outdated.then_some(Next::Again),
-            Some(moving) => moving.ends = Some(next),
+            // Also where it stays, because the switch may be past cancelling.
+            Some(moving) => moving.ends = Some(Next::Elsewhere(to.to_owned())),
             None if stays => {}
             None => log.relocation = Some(Box::new(Relocation { to: to.to_owned(), folder, ..Relocation::default() })),
         }

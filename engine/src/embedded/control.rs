@@ -107,7 +107,7 @@ impl Control {
                 Command::ListTopics(reply) => reply.send(Ok(self.topics.clone())),
                 Command::Retention { topic, reply } => reply.send(Ok(self.catalog.topics[topic].retention)),
                 Command::SetRetention { topic, retention, reply } => reply.send(self.set_retention(topic, retention)),
-                Command::StartMoved => self.directory.expect_release_if_full(),
+                Command::StartMoved => self.directory.expect_release(),
                 Command::Close(reply) => {
                     let stopped = self.stop_shards();
                     self.directory.restore_reserve();

@@ -26,7 +26,7 @@ pub(super) struct Directory {
     /// For [`Driver::hold`](crate::io::Driver::hold).
     pub(super) running: Arc<File>,
     io: Io,
-    /// Retention is using the space of the reserve.
+    /// Retention may be using the space of the reserve.
     is_reserve_released: Cell<bool>,
     _lock: Lock,
 }
@@ -84,10 +84,8 @@ impl Directory {
     }
 
     /// On a full disk, a shard releases the reserve to delete a log's last segment.
-    pub(super) fn expect_release_if_full(&self) {
-        if self.free_bytes().is_ok_and(|free| free < RESERVE_BYTES as u64) {
-            self.is_reserve_released.set(true);
-        }
+    pub(super) fn expect_release(&self) {
+        self.is_reserve_released.set(true);
     }
 
     /// Restores a released reserve, unless retention may still need its space. Returns whether it remains released.

@@ -233,7 +233,8 @@ fn the_last_segment_is_deleted_from_a_disk_without_a_free_byte() {
     world.faults(|faults| faults.capacity = capacity);
 
     rig.set().set_config(id, LogConfig { retention_ms: 0, ..small() });
-    rig.pass(5_000);
+    rig.until("the reserve's release", |_| world.read_file("/data/.ringlog/reserve").is_err());
+    rig.pass(200);
     assert!(world.read_file("/data/t-0/00000000000000000000.log").is_err(), "{:?}", world.fs_list());
     world.crash();
     let (mut rig, id) = boot(&world, limits()).with_log("t-0");

@@ -2,6 +2,7 @@
 
 use super::LogSet;
 use super::outcome::Result;
+use crate::io::Op;
 use crate::log::config::LogId;
 use crate::log::limits::{CHUNK_MIN, SHORT_RETRY_MS};
 use crate::log::rate::Rate;
@@ -185,7 +186,7 @@ impl LogSet {
     }
 
     pub(super) fn removed(&mut self, id: LogId, removed: Removed) {
-        let retry_at = self.now.plus_millis(SHORT_RETRY_MS);
+        let retry_at = self.now.plus_millis(if removed.has_released_reserve { 0 } else { SHORT_RETRY_MS });
         let Some(log) = self.any_log_mut(id) else { return };
         log.recycled.extend(removed.recycled);
         (log.obsolete.is_leaving, log.obsolete.recycling) = (false, 0);
@@ -301,6 +302,8 @@ pub(super) struct Removed {
     recycled: Vec<PathBuf>,
     /// Segments whose files are still there, because the system was short of something.
     left: Vec<OldSegment>,
+    /// The next try must come before another program takes the space.
+    has_released_reserve: bool,
 }
 
 impl RemoveJob {
@@ -323,8 +326,9 @@ impl RemoveJob {
         for (at, segment) in self.segments.iter().enumerate() {
             if in_order && self.leaves_no_file && at + 1 == self.segments.len() {
                 // The last segment waits for a checkpoint of its end offset, and the next try has the reserve's blocks for that.
-                let _ = tasks::unlink(io, &names::reserve(&self.data)).await;
-                let _ = tasks::sync_dir(io, &names::private(&self.data)).await;
+                removed.has_released_reserve =
+                    io.call(Op::Unlink { path: names::reserve(&self.data) }).await.result.is_ok()
+                        && tasks::sync_dir(io, &names::private(&self.data)).await.is_ok();
                 removed.left.push(*segment);
                 break;
             }

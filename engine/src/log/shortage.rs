@@ -21,7 +21,7 @@ pub enum Shortage {
 
 impl Shortage {
     /// What `error` says is missing; none where it says something worse.
-    pub(super) fn of(error: &io::Error) -> Option<Shortage> {
+    pub fn of(error: &io::Error) -> Option<Shortage> {
         if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
             return Some(Shortage::Room);
         }

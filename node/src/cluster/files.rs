@@ -1,6 +1,6 @@
 //! What a shard stores beside its partitions, in the first data folder; `kafka/broker/METADATA.md` lists the files.
 
-use super::quorum_log::{Membership, QuorumLog, is_out_of_space, scrub};
+use super::quorum_log::{Membership, QuorumLog, scrub};
 use super::{Inbox, checkpoints};
 use crate::metadata_log::{FOLDER, MetadataLog, share};
 use crate::recover::RecoverError;
@@ -174,7 +174,7 @@ impl ClusterFiles {
                         let stored = ClusterInput::SnapshotStored(id, bytes.len() as u64);
                         match log.store_snapshot(id, bytes).await {
                             // The log has the same records, or the next check of its files asks for another snapshot.
-                            Err(error) if is_out_of_space(&error) => continue,
+                            Err(error) if log::Shortage::of(&error).is_some() => continue,
                             Err(error) if log.is_private() => {
                                 tracing::warn!(
                                     "{}: {error}; without this snapshot startup replays more of the log",

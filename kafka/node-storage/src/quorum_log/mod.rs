@@ -390,10 +390,10 @@ impl QuorumLog {
         let path = self.dir.join(metadata_log::segment_name(last.base));
         let (file, reader) = loop {
             let file = self.create(path.clone()).await?;
-            match open(&self.io, path.clone(), OpenMode::Read).await {
+            match self.call_with_reserve(Op::Open { path: path.clone(), mode: OpenMode::Read, len: 0 }).await {
                 // A cleanup job has deleted it in between.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => self.io.detach(Op::Close { file }),
-                reader => break (file, reader?),
+                reader => break (file, FileId(reader?)),
             }
         };
         self.active = Some((file, reader));
@@ -513,13 +513,9 @@ impl QuorumLog {
 
     /// Whether `error` is a shortage, and another attempt may succeed: some of the reserve was released, or time has passed.
     async fn make_room(&self, error: &io::Error) -> bool {
-        let is_full = is_out_of_space(error);
-        if !is_full && !matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) {
-            return false;
-        }
-
+        let Some(shortage) = log::Shortage::of(error) else { return false };
         let may_wait = self.on_shortage.as_ref().is_some_and(|notify| notify()) && self.is_private();
-        if let Some(reserve) = self.reserve.as_ref().filter(|_| is_full)
+        if let Some(reserve) = self.reserve.as_ref().filter(|_| shortage == log::Shortage::Room)
             && reserve.release().await
         {
             return true;

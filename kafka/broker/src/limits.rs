@@ -34,6 +34,9 @@ pub const REPLAY_STEP_BYTES: usize = 1 << 20;
 /// Milliseconds after which a replay repeats a read that failed with an I/O error.
 pub(crate) const REPLAY_RETRY_MS: u64 = 1_000;
 
+/// How often it does. While one partition loads, ListGroups fails for the whole broker, so a bad sector must not be retried forever.
+pub(crate) const REPLAY_RETRIES_MAX: u32 = 300;
+
 /// Milliseconds after which a parked append is tried again, when no durable event came before.
 pub const PARKED_RETRY_MS: u64 = 2;
 

@@ -5,7 +5,7 @@ use super::disk::DiskWait;
 use super::state::{Health, Role, Waiter, wait};
 use super::{PartitionKey, PartitionOutput, Partitions};
 use crate::io::{Now, ReadFault};
-use crate::limits::{REPLAY_RETRY_MS, REPLAY_STEP_BYTES};
+use crate::limits::{REPLAY_RETRIES_MAX, REPLAY_RETRY_MS, REPLAY_STEP_BYTES};
 use crate::metadata::Coordinated;
 use crate::store::{Chunk, LogId, ReadRange, Store, StoreRead};
 use protocol::batch::iter_batches;
@@ -29,6 +29,7 @@ pub(crate) struct Replay {
     end: i64,
     /// When a read that the system failed is repeated, in monotonic milliseconds.
     pub(super) retry_at_ms: Option<u64>,
+    retry_count: u32,
 }
 
 impl<S: Store> Partitions<S> {
@@ -52,7 +53,10 @@ impl<S: Store> Partitions<S> {
         }
         let log = partition.log;
         let offsets = partition.offsets;
-        self.replays.insert(log, Replay { of, next: offsets.start.max(from), end: offsets.end, retry_at_ms: None });
+        self.replays.insert(
+            log,
+            Replay { of, next: offsets.start.max(from), end: offsets.end, retry_at_ms: None, retry_count: 0 },
+        );
         self.replay(log);
     }
 
@@ -75,6 +79,7 @@ impl<S: Store> Partitions<S> {
 
     /// The disk answered a replay.
     pub(super) fn replay_read(&mut self, log: LogId, result: Result<Vec<S::Chunk>, ReadFault>) {
+        let Some(replay) = self.replays.get_mut(&log) else { return };
         match result {
             Ok(pieces) if pieces.is_empty() => self.replay_ends(log, Ok(())),
             Ok(pieces) => {
@@ -82,8 +87,9 @@ impl<S: Store> Partitions<S> {
                 self.replay(log);
             }
             // The system may only be short of memory or descriptors, and there may be no other replica.
-            Err(ReadFault::Io(_)) => {
-                self.replays.entry(log).and_modify(|it| it.retry_at_ms = Some(self.now_ms + REPLAY_RETRY_MS));
+            Err(ReadFault::Io(_)) if replay.retry_count < REPLAY_RETRIES_MAX => {
+                replay.retry_at_ms = Some(self.now_ms + REPLAY_RETRY_MS);
+                replay.retry_count += 1;
                 self.review_replay(log, false);
             }
             Err(fault) => self.replay_ends(log, Err(fault)),

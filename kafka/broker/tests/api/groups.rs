@@ -192,6 +192,12 @@ fn a_coordinator_goes_on_loading_after_a_read_error() {
     world.brokers[0].store_mut().spoiled.clear();
     world.advance(1_000);
     assert_eq!(committed(&mut world, conn, "g", ("t", id), 8), 5);
+
+    // A lasting error takes only this partition out of service.
+    world.restart_unreadable(offsets, 0);
+    (0..301).for_each(|_| world.advance(1_000));
+    let conn = world.connect(0);
+    assert_eq!(world.call(conn, 5, &ListGroupsRequest::default()).error_code, NONE);
 }
 
 #[test]

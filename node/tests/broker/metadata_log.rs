@@ -10,7 +10,7 @@ use broker::controller::plan::{TakeOver, first_image};
 use broker::metadata::MetadataImage;
 use broker::metadata::replay::Replay;
 use broker::settings::{ClusterSettings, ControllerListener};
-use engine::io::sim::{End, SimWorld};
+use engine::io::sim::{End, OpKind, SimWorld};
 use engine::log;
 use node::cluster::quorum_log::QuorumLog;
 use node::kafka_folder;
@@ -76,6 +76,26 @@ fn start(world: &SimWorld, settings: &BrokerSettings) -> Option<Result<(Metadata
         Ok::<_, Box<dyn Error>>((ours, image))
     });
     opened.map(|opened| opened.map_err(|error| error.to_string()))
+}
+
+#[test]
+fn a_single_node_waits_for_whatever_a_new_segment_lacks() {
+    for (nth, errno) in [(1, libc::ENOMEM), (2, libc::EMFILE)] {
+        let world = world(&Files::new(), 1);
+        start(&world, &BrokerSettings::default()).expect("nothing ends it").expect("it starts");
+        let disk = world.clone();
+        let cut = run(&world, move |io| async move {
+            let ours = MetadataLog::find(&io, Path::new(DATA)).await?.expect("it was begun");
+            let (mut log, found) = QuorumLog::open_private(&io, &ours).await?;
+            let end = iter_batches(&found.log).flatten().last().map_or(found.log_start, |it| it.next_offset());
+            log.on_shortage = Some(Box::new(|| true));
+            // A truncation opens the last segment as a roll does.
+            disk.faults(|faults| faults.fail_nth(OpKind::Open, nth, errno));
+            log.run(raft::DiskOp::Truncate(end)).await?;
+            Ok::<_, Box<dyn Error>>(())
+        });
+        assert!(matches!(cut, Some(Ok(()))), "errno {errno}: {cut:?}");
+    }
 }
 
 fn is_fenced(world: &SimWorld) -> bool {

@@ -19,7 +19,6 @@ mod segment;
 pub use acknowledged::Membership;
 pub use inspect::Inspected;
 pub use merge::Merged;
-pub use reserve::is_out_of_space;
 pub use scrub::scrub;
 
 use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER};

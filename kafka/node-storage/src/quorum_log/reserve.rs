@@ -80,8 +80,3 @@ impl Reserve {
         }
     }
 }
-
-/// Whether an operation failed for lack of space, and can be repeated. Never true of a flush: drivers report that as `FlushFailed`.
-pub fn is_out_of_space(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-}

@@ -13,11 +13,18 @@ fn a_metadata_log_that_fails_refuses_changes_only() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
         let broker = disk.start(driver);
         let mut client = broker.client_with_batch("before", &["a"]);
+        let setting = [("message.max.bytes", "2000000")];
+        assert_eq!(client.set_broker_configs("", &setting), 0, "{driver}");
         let rule = disk.faults.inject_once(OpKind::Sync, "data/__cluster_metadata-0/*.log", Fault::LosesUnsynced(EIO));
         assert_eq!(client.create_topic("lost", 1), KAFKA_STORAGE_ERROR, "{driver}");
         assert_eq!(disk.faults.struck(rule), 1, "{driver}");
         assert_eq!(client.create_topic("refused", 1), KAFKA_STORAGE_ERROR, "{driver}: it is fenced");
         assert_eq!(client.delete_topic("before"), KAFKA_STORAGE_ERROR, "{driver}");
+        assert_eq!(
+            client.set_broker_configs("", &setting),
+            KAFKA_STORAGE_ERROR,
+            "{driver}: the lost write may undo it"
+        );
         assert_ne!(client.metadata("lost").0, 0, "{driver}: it was refused, so it is not there");
         assert_eq!(client.produce("before", 0, &["b"]), (0, 1), "{driver}: records need no metadata");
         assert_eq!(client.fetch_all("before", 0), ["a", "b"], "{driver}");

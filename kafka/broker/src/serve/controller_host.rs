@@ -209,7 +209,7 @@ impl<S: Store> Broker<S> {
             self.forward_request(request);
             return Ok(());
         }
-        let mut loggers = self.controller_host.loggers.clone();
+        let (mut loggers, has_failed) = (self.controller_host.loggers.clone(), self.metadata_log_failure().is_some());
         let Some(controller) = self.controller_host.controller() else {
             return self.answer_without_controller(request, planner, Some(&ErrorCode::NotController.into()));
         };
@@ -220,12 +220,17 @@ impl<S: Store> Broker<S> {
         }
         let Change { plan, answer, timeout_ms } =
             planner(&mut Planning { controller, loggers: &mut loggers, access, now: self.now }, request)?;
+        // A change may only seem to have no effect: a controller that has been replaced may not know the ACL, and a failed log may hold a
+        // change that the next start replays. Neither can commit, though.
+        let needs_commit = match request.header.key {
+            ApiKey::CreateAcls | ApiKey::DeleteAcls => newest.has_peers() || has_failed,
+            ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs | ApiKey::AlterClientQuotas => {
+                has_failed && plan.is_some()
+            }
+            _ => false,
+        };
         let mut ticket = plan.and_then(|plan| controller.stage(plan));
-        // A controller that has been replaced may not know the ACL, and would report that nothing matches. It cannot commit, though.
-        if ticket.is_none()
-            && newest.has_peers()
-            && matches!(request.header.key, ApiKey::CreateAcls | ApiKey::DeleteAcls)
-        {
+        if ticket.is_none() && needs_commit {
             ticket = controller.confirm_leadership();
         }
         self.controller_host.set_loggers(loggers, &mut self.effects);

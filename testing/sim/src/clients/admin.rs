@@ -92,7 +92,8 @@ pub(crate) async fn audit(me: &mut Actor) -> Checked {
 
     let deleted = names(me, TopicState::Deleted);
     me.until(5_000, |scene| {
-        for (path, _) in scene.nodes.borrow().iter().flat_map(|node| node.machine.fs_list()) {
+        // After a disk error, the next start removes the directory.
+        for (path, _) in scene.nodes.borrow().iter().filter(|it| !it.is_troubled).flat_map(|it| it.machine.fs_list()) {
             let mut logs = path.iter().filter_map(|part| log_of_folder(part.to_str()?));
             ensure!(
                 logs.all(|(topic, _)| deleted.iter().all(|it| it != topic)),

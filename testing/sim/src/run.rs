@@ -4,7 +4,7 @@ use crate::actor::{Actor, Task};
 use crate::checks::{Checked, Violation, ensure, key_of};
 use crate::faults::single_node;
 use crate::node::{Ended, Step};
-use crate::plan::{Plan, pick};
+use crate::plan::{Feature, Links, Plan, pick};
 use crate::scene::Scene;
 use crate::{regions, story};
 use engine::time::Mono;
@@ -21,8 +21,8 @@ const INSPECT_MS: u64 = 50;
 /// Turns of a node within a virtual second before it counts as spinning.
 const TURNS_MAX: u64 = 20_000;
 
-/// The same for a single node, whose clients send far more.
-const SINGLE_TURNS_MAX: u64 = 1_000_000;
+/// The same for a single node, whose clients send far more, and for large batches over QUIC, where a datagram may take a turn.
+const BUSY_TURNS_MAX: u64 = 1_000_000;
 
 /// What a run did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -109,7 +109,8 @@ pub(crate) fn step_ns(plan: &Plan) -> u64 {
 pub(crate) fn play(scene: &Scene, tell: &mut dyn FnMut(&str)) -> Checked {
     let (mut tasks, mut inspect_at, mut second) = (scene.spawned.take(), Mono(0), (Mono(0), vec![0; scene.plan.nodes]));
     let step_ns = step_ns(&scene.plan);
-    let turns_max = if scene.plan.is_single() { SINGLE_TURNS_MAX } else { TURNS_MAX };
+    let is_busy = scene.plan.is_single() || (scene.plan.has(Feature::LargeBatches) && scene.plan.links != Links::Tcp);
+    let turns_max = if is_busy { BUSY_TURNS_MAX } else { TURNS_MAX };
     let end = scene.plan.is_garbled.then(|| Mono(0).plus_millis(scene.plan.seconds * 1_000));
     while !tasks.is_empty() && end.is_none_or(|end| scene.world.now() < end) {
         let (now, mut ran, mut last_end) = (scene.world.now(), false, None);

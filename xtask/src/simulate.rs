@@ -10,6 +10,8 @@ const QUICK: &[&[&str]] = &[
     &["--seeds", "4", "--seconds", "6"],
     // A search by time while a full disk has the log truncated.
     &["--seed", "2000064", "--seeds", "1", "--seconds", "5"],
+    // A kill before a truncation is flushed, and a power cut after the restart.
+    &["--logs", "--seed", "2004400", "--seeds", "1"],
     &["--nodes", "--seed", "1", "--seeds", "1", "--seconds", "8", "--twice"],
     &["--nodes", "--seed", "3", "--seeds", "1", "--seconds", "8", "--twice"],
     &[

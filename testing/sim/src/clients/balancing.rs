@@ -32,7 +32,8 @@ pub(crate) async fn operate(mut me: Actor) -> Checked {
 /// Submits the last rebalance, whatever the disks hold.
 pub(crate) async fn rebalance(me: &mut Actor) -> Checked {
     let limits = ["balancer.disk.low.percent", "balancer.disk.high.percent"].map(|key| (key, Some("100")));
-    insist(me, &[(JOB, None), limits[0], limits[1]]).await?;
+    // A forwarded request without a response may have overtaken the one that ended maintenance.
+    insist(me, &[(JOB, None), (MAINTENANCE, None), limits[0], limits[1]]).await?;
     insist(me, &[(JOB, Some("rebalance"))]).await
 }
 

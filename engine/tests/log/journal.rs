@@ -170,6 +170,26 @@ fn a_log_is_cut_after_its_journal_has_failed() {
 }
 
 #[test]
+fn a_truncation_does_not_wait_for_a_journal_that_a_fenced_log_keeps_full() {
+    let config = LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() };
+    let quiet = LogLimits { checkpoint_ms: 60_000, scrub_interval_ms: 0, idle_ms: 60_000, ..limits() };
+    let (world, mut rig, ids) = warmed_up(1, &config, journaling(quiet), 1);
+    rig.pass(100);
+    rig.write(ids[0], 1, 300);
+    // A large batch bypasses the journal.
+    world.faults(|faults| faults.fail_nth(OpKind::WriteV, 1, libc::EIO));
+    rig.append(ids[0], 1, 100_000).unwrap();
+    rig.pass(100);
+    assert!(rig.set().is_fenced(ids[0]));
+
+    (0..100).for_each(|_| rig.write(ids[1], 1, 300));
+    rig.set().truncate_suffix(ids[1], 30);
+    rig.pass(500);
+    assert!(rig.set().is_fenced(ids[1]), "its owner learns that it cannot be truncated");
+    rig.write(ids[2], 1, 300);
+}
+
+#[test]
 fn a_log_whose_deletion_a_clean_stop_cuts_short_is_found_whole() {
     let config = LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() };
     let (world, mut rig, ids) = warmed_up(1, &config, roomy(limits()), 3);

@@ -250,6 +250,11 @@ impl LogSet {
                 self.submit_records(data, at, Vec::new(), Vec::new(), Vec::new());
                 true
             }
+            // A fenced log never releases its records, so the truncations would wait forever.
+            Room::Full if self.is_void_blocked(data) => {
+                self.journal_failed(data, &io::Error::other("it is full, and holds records of a fenced log"));
+                false
+            }
             Room::Full => {
                 // Durable all the same, each with a flush of its own, which also makes room.
                 self.press(data);
@@ -257,6 +262,12 @@ impl LogSet {
                 false
             }
         }
+    }
+
+    fn is_void_blocked(&self, data: &Path) -> bool {
+        let Some(journal) = self.dirs.get(data).map(|dir| &dir.journal) else { return false };
+        let is_fenced = |(id, _)| self.log(id).is_some_and(|log| matches!(log.health, Health::Fenced));
+        !journal.voids.is_empty() && journal.open().is_some_and(|open| open.ring.pressing().any(is_fenced))
     }
 
     /// What is queued goes the direct way.

@@ -47,7 +47,5 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         AlterConfigsResourceResponse { error_code, error_message, resource_type: resource.kind, resource_name }
     });
     let answer = IncrementalAlterConfigsResponse { throttle_time_ms: 0, responses: responses.collect() };
-    // Log levels are not stored, so they can be changed after the metadata log has failed.
-    let is_only_loggers = asked.iter().all(|resource| resource.kind == ResourceType::BrokerLogger as i8);
-    Ok(Change::of(plan, answer).dry_run_if(body.validate_only || is_only_loggers))
+    Ok(Change::of(plan, answer).dry_run_if(body.validate_only))
 }

@@ -489,13 +489,12 @@ impl QuorumLog {
         self.call_with_reserve(Op::Open { path, mode: OpenMode::Write, len: 0 }).await.map(FileId)
     }
 
-    /// Writes are positional, so one that failed halfway can be repeated. A failed flush is never retried.
+    /// Writes are positional, so one that failed halfway can be repeated. A failed flush is never a shortage.
     async fn call_with_reserve(&self, mut op: Op) -> io::Result<u32> {
-        let is_flush = matches!(op, Op::SyncData { .. } | Op::SyncDir { .. });
         loop {
             let done = self.io.call(op).await;
             match done.result {
-                Err(error) if !is_flush && self.make_room(&error).await => op = done.op,
+                Err(error) if self.make_room(&error).await => op = done.op,
                 result => return result,
             }
         }

@@ -235,8 +235,8 @@ impl Walk<'_> {
         let is_durable = self.hints.recovery_point == Some(scanned.index.end_offset);
         let is_clear = match scanned.stop {
             Stop::Zeros => scanned.is_clear_behind,
-            // A clean shutdown has flushed this length. Without its index, a truncation may have been killed before its flush.
-            Stop::EndOfFile => self.has_index,
+            // A clean shutdown has flushed this length. Otherwise a truncation may have been killed before its flush.
+            Stop::EndOfFile => self.has_index || self.hints.clean,
             _ => false,
         };
         self.next.is_none() && self.listing.ours && is_durable && is_clear && scanned.damage.is_empty()

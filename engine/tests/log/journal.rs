@@ -174,6 +174,9 @@ fn a_truncation_does_not_wait_for_a_journal_that_a_fenced_log_keeps_full() {
     let config = LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() };
     let quiet = LogLimits { checkpoint_ms: 60_000, scrub_interval_ms: 0, idle_ms: 60_000, ..limits() };
     let (world, mut rig, ids) = warmed_up(1, &config, journaling(quiet), 1);
+    // More logs than the journal has blocks.
+    let others = Vec::from_iter((10..50).map(|n| rig.create_partition(&format!("t-{n}"), n, config.clone())));
+    (0..3).for_each(|_| others.iter().for_each(|&id| rig.write(id, 1, 300)));
     rig.pass(100);
     rig.write(ids[0], 1, 300);
     // A large batch bypasses the journal.
@@ -185,8 +188,14 @@ fn a_truncation_does_not_wait_for_a_journal_that_a_fenced_log_keeps_full() {
     (0..100).for_each(|_| rig.write(ids[1], 1, 300));
     rig.set().truncate_suffix(ids[1], 30);
     rig.pass(500);
-    assert!(rig.set().is_fenced(ids[1]), "its owner learns that it cannot be truncated");
-    rig.write(ids[2], 1, 300);
+    assert!(rig.has_truncated(), "appends have left the remaining room");
+
+    for &id in &others {
+        rig.set().truncate_suffix(id, 1);
+        rig.pass(100);
+        assert!(rig.set().is_fenced(id) || rig.append(id, 1, 300).is_ok(), "it is truncated, or its owner is told");
+    }
+    assert!(rig.set().is_fenced(others[39]));
 }
 
 #[test]

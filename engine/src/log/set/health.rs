@@ -111,6 +111,7 @@ impl LogSet {
         let error = format!("{}: {}: {}", file.display(), trouble.what, trouble.error);
         tracing::error!(%error, "the log is fenced until a restart has verified it");
         log.health = Health::Fenced;
+        self.dirs.get_mut(log.name.data_dir()).into_iter().for_each(|dir| dir.journal.note_fenced(id));
         let unwritten: u64 = log.writers.iter_mut().map(Writer::forget_unwritten).sum();
         self.unwritten -= unwritten;
         self.is_short_no_more(id);

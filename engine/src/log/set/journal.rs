@@ -46,6 +46,8 @@ pub(super) struct Journal {
     queue: VecDeque<LogId>,
     /// Logs whose earlier records are to be void.
     voids: Vec<LogId>,
+    /// Fenced logs whose records stop the ring. The room that is left is kept for `voids`.
+    fenced: Vec<LogId>,
     demand: Demand,
     /// There was no room for one: not tried again before.
     retry_at: Mono,
@@ -119,6 +121,12 @@ impl Journal {
         self.open().map_or(JOURNAL_BYPASS, |open| JOURNAL_BYPASS.min(open.ring.block_max() / 2))
     }
 
+    pub(super) fn note_fenced(&mut self, id: LogId) {
+        if self.open().is_some_and(|open| open.ring.pins(id)) {
+            self.fenced.push(id);
+        }
+    }
+
     /// A log wants no place any more.
     pub(super) fn forget_queued(&mut self, id: LogId) {
         self.queue.retain(|queued| *queued != id);
@@ -153,7 +161,8 @@ impl LogSet {
         if is_fit {
             log.journal.waits_since.get_or_insert(self.now);
         }
-        if !is_fit || !matches!(dir.journal.state, State::Ready(_)) || writer.is_unrouted_written() {
+        let is_open = matches!(dir.journal.state, State::Ready(_)) && dir.journal.fenced.is_empty();
+        if !is_fit || !is_open || writer.is_unrouted_written() {
             writer.take_directly();
             if is_fit && matches!(dir.journal.state, State::Absent) {
                 self.count_small_flush(id, log);
@@ -239,6 +248,7 @@ impl LogSet {
         if !is_busy || open.ring.flights() >= JOURNAL_IN_FLIGHT {
             return false;
         }
+        let is_void_blocked = !dir.journal.voids.is_empty() && !dir.journal.fenced.is_empty();
         let first = dir.journal.queue.front().copied();
         let bypass = dir.journal.bypass();
         let next = first.and_then(|id| self.log(id)).and_then(|log| log.next_stretch(bypass));
@@ -251,7 +261,7 @@ impl LogSet {
                 true
             }
             // A fenced log never releases its records, so the truncations would wait forever.
-            Room::Full if self.is_void_blocked(data) => {
+            Room::Full if is_void_blocked => {
                 self.journal_failed(data, &io::Error::other("it is full, and holds records of a fenced log"));
                 false
             }
@@ -262,12 +272,6 @@ impl LogSet {
                 false
             }
         }
-    }
-
-    fn is_void_blocked(&self, data: &Path) -> bool {
-        let Some(journal) = self.dirs.get(data).map(|dir| &dir.journal) else { return false };
-        let is_fenced = |(id, _)| self.log(id).is_some_and(|log| matches!(log.health, Health::Fenced));
-        !journal.voids.is_empty() && journal.open().is_some_and(|open| open.ring.pressing().any(is_fenced))
     }
 
     /// What is queued goes the direct way.
@@ -431,6 +435,7 @@ impl LogSet {
         let Some(data) = self.any_log_mut(id).map(|log| log.name.data_dir().to_owned()) else { return };
         let Some(dir) = self.dirs.get_mut(&data) else { return };
         dir.journal.queue.retain(|queued| *queued != id);
+        dir.journal.fenced.retain(|fenced| *fenced != id);
         if let Some(ring) = dir.journal.ring_mut() {
             ring.release_log(id);
         }

@@ -247,6 +247,7 @@ async fn change_parts(me: &mut Actor, old: usize, shared: &Shared) -> Checked {
             (least_lag, deadline) = (report.lag_records, me.now().plus_millis(PATIENCE_MS));
         }
         ensure!(me.now() < deadline, "after failback: {violation}; the follower reports {reports:?}");
+        pipeline::reset_orphans(me, old).await?;
         me.sleep(1_000).await;
     }
     set(me, old, &[(ROLE, "follower")], |role| role == RegionRole::Follower).await?;

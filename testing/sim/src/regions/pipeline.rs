@@ -100,6 +100,18 @@ pub(super) async fn check(me: &mut Actor, side: usize) -> Checked<Checked> {
     Ok(Ok(()))
 }
 
+/// As the manual says after a failback: a group that exists only in the old region may point into a truncated tail, and is reset.
+pub(super) async fn reset_orphans(me: &mut Actor, old: usize) -> Checked {
+    for job in JOBS {
+        if position(me, 1 - old, job).await? == Some(0)
+            && let Some(to) = find_coordinator(me, old, job.id, 0).await?
+        {
+            me.ask(to, 8, &requests::offset_commit(job.id, STREAM, job.input, 0)).await?;
+        }
+    }
+    Ok(())
+}
+
 fn check_job(Job { id, .. }: Job, position: i64, [input, one, other, state]: &[Vec<Record>; 4]) -> Checked {
     let [one, other, state] = [one, other, state].map(|log| {
         log.iter()

@@ -190,6 +190,7 @@ const SCRIPTS: &[(Script, &[&str])] = &[
     ),
     (groups::revocation_waits_for_the_owner, &["broker: take a partition for given up before its owner says so"]),
     (groups::held_heartbeat_returns_the_new_assignment, &["broker: forget who waits with a heartbeat"]),
+    (groups::coordinator_that_cannot_read_hands_over, &["leader: keep a log that its coordinator cannot read"]),
     (restore::deleted_key_stays_deleted, &["follower: go on from a log of any age"]),
     (transactions::marker_overtakes_a_verification, &["partition: believe a coordinator after a marker"]),
     (transactions::deposed_coordinator_fences_no_producer, &["coordinator: refuse from memory"]),

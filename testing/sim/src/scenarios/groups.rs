@@ -1,11 +1,13 @@
-//! A consumer group's only partition passes from its owner to a successor.
+//! A consumer group's only partition passes from its owner to a successor, or the group from one coordinator to another.
 
-use super::steps::{await_coordinator, create, run};
+use super::steps::{await_coordinator, create, rejoin, run};
 use crate::actor::Actor;
 use crate::checks::{Checked, ensure};
+use crate::clients::offsets::fetch_one;
 use crate::plan::Feature;
-use protocol::messages::ApiVersionsRequest;
+use engine::io::sim::Chance;
 use protocol::messages::consumer_group_heartbeat::{ConsumerGroupHeartbeatRequest, TopicPartitions};
+use protocol::messages::{ApiVersionsRequest, ElectLeadersRequest};
 
 const GROUP: &str = "g";
 
@@ -37,6 +39,27 @@ pub(crate) fn held_heartbeat_returns_the_new_assignment() -> Checked {
         });
         successor.heartbeat(&mut me).await?;
         ensure!(successor.owns, "a held heartbeat has missed the owner's departure");
+        Ok(())
+    })
+}
+
+pub(crate) fn coordinator_that_cannot_read_hands_over() -> Checked {
+    run(&[Feature::Groups], async |mut me| {
+        create(&mut me, &[1], &[]).await?;
+        let preferred = await_coordinator(&mut me, GROUP, 0).await?;
+        me.ask(preferred, 8, &requests::offset_commit(GROUP, "t0", 0, 7)).await?;
+        // After a restart it has to read its records from disk.
+        me.stop(&[preferred]).await?;
+        rejoin(&me, preferred).await?;
+        me.scene.node(preferred).may_be_damaged = true;
+        me.scene.node(preferred).machine.faults(|faults| faults.set_odds(Chance::ReadError, 1_000_000));
+
+        let election = ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms: 2_000 };
+        me.ask(preferred, 2, &election).await?;
+        me.sleep(5_000).await;
+        let to = await_coordinator(&mut me, GROUP, 0).await?;
+        let offset = fetch_one(&mut me, to, &requests::offset_fetch(GROUP, "t0", 0), "a test").await?;
+        ensure!(offset == Some(7), "node {to} coordinates a group that it cannot load");
         Ok(())
     })
 }

@@ -7,7 +7,7 @@ use crate::checks::Checked;
 use crate::plan::Feature;
 use engine::io::sim::{Chance, End, SimFaults, SimLink};
 
-const ENOMEM: i32 = 12;
+pub(crate) const ENOMEM: i32 = 12;
 const EMFILE: i32 = 24;
 pub(super) const DISK_ERRORS: [Chance; 3] = [Chance::ReadError, Chance::WriteError, Chance::SyncError];
 

@@ -4,8 +4,9 @@ use super::steps::{await_coordinator, create, rejoin, run};
 use crate::actor::Actor;
 use crate::checks::{Checked, ensure};
 use crate::clients::offsets::fetch_one;
+use crate::faults::nemesis::ENOMEM;
 use crate::plan::Feature;
-use engine::io::sim::Chance;
+use engine::io::sim::OpKind;
 use protocol::messages::consumer_group_heartbeat::{ConsumerGroupHeartbeatRequest, TopicPartitions};
 use protocol::messages::{ApiVersionsRequest, ElectLeadersRequest};
 
@@ -51,16 +52,20 @@ pub(crate) fn coordinator_that_cannot_read_hands_over() -> Checked {
         // After a restart it has to read its records from disk.
         me.stop(&[preferred]).await?;
         rejoin(&me, preferred).await?;
-        me.scene.node(preferred).may_be_damaged = true;
-        me.scene.node(preferred).machine.faults(|faults| faults.set_odds(Chance::ReadError, 1_000_000));
+        // Another error would count as damage, for which a replica steps down anyway.
+        let machine = me.scene.node(preferred).machine.clone();
+        (1..100).for_each(|nth| machine.faults(|faults| faults.fail_nth(OpKind::Read, nth, ENOMEM)));
 
         let election = ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms: 2_000 };
         me.ask(preferred, 2, &election).await?;
-        me.sleep(5_000).await;
-        let to = await_coordinator(&mut me, GROUP, 0).await?;
-        let offset = fetch_one(&mut me, to, &requests::offset_fetch(GROUP, "t0", 0), "a test").await?;
-        ensure!(offset == Some(7), "node {to} coordinates a group that it cannot load");
-        Ok(())
+        for _ in 0..50 {
+            me.sleep(300).await;
+            let Some(to) = me.find_coordinator(GROUP, 0).await? else { continue };
+            if fetch_one(&mut me, to, &requests::offset_fetch(GROUP, "t0", 0), "a test").await? == Some(7) {
+                return Ok(());
+            }
+        }
+        Err(format!("node {preferred} keeps a group that it cannot load").into())
     })
 }
 

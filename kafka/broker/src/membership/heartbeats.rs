@@ -167,7 +167,9 @@ fn voters_by_disk(voters: &VoterSet) -> String {
 /// The controller sets some cluster-wide defaults by itself, and those override the brokers' files.
 fn warn_of_overridden_settings(image: &MetadataImage) {
     let (layers, none) = (image.layers(), Values::new());
-    for key in ["min.insync.replicas"].iter().chain(&topic::RETENTION).filter_map(|name| topic::find(name)) {
+    // Retention is carried over only when a second broker joins.
+    let retention = topic::RETENTION.iter().filter(|_| image.has_peers());
+    for key in ["min.insync.replicas"].iter().chain(retention).filter_map(|name| topic::find(name)) {
         let (own, source) = Layers { broker: &none, cluster: &none, ..layers }.topic_value(key, &none);
         let (name, own) = (key.synonyms[0].key, own.trim());
         if let Some(all) = layers.cluster.get(name).filter(|all| source == Source::Static && *all != own) {

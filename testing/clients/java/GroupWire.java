@@ -164,7 +164,9 @@ final class GroupWire {
     private void versions() throws Exception {
         ApiVersionsResponse response = (ApiVersionsResponse) ask(new ApiVersionsRequest.Builder(), 4);
         Map<String, String> shown = new TreeMap<>();
-        response.data().apiKeys().forEach(k -> shown.put(ApiKeys.forId(k.apiKey()).name(), k.minVersion() + "-" + k.maxVersion()));
+        // Like any client, it ignores the APIs of later releases.
+        response.data().apiKeys().stream().filter(k -> ApiKeys.hasId(k.apiKey()))
+            .forEach(k -> shown.put(ApiKeys.forId(k.apiKey()).name(), k.minVersion() + "-" + k.maxVersion()));
         shown.forEach((name, versions) -> System.out.println("versions of " + name + ": " + versions));
     }
 }

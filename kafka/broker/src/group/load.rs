@@ -1,11 +1,14 @@
 //! Partitions of `__consumer_offsets` come and go, and what their records say becomes groups again.
 
 use super::classic::state::ClassicGroup;
+use super::consumer::state::ConsumerGroup;
 use super::coordinator::Coordinator;
 use super::ids::GroupId;
 use super::modern::{Journal, cancel_timers};
 use super::records::{self, Fact};
+use super::share::state::ShareGroup;
 use super::state::{Group, GroupKind};
+use super::streams::state::StreamsGroup;
 use super::timers::Timer;
 use crate::Now;
 use crate::coordinator::Load;
@@ -42,9 +45,9 @@ impl Coordinator {
                 group.kind = GroupKind::Classic(Box::new(ClassicGroup::restored(group, &value)));
             }
             Fact::Group { group, value: None } => self.replay_tombstone(&group, partition),
-            Fact::Share(group, fact) => self.replay_share(&group, partition, fact),
-            Fact::Consumer { group, fact } => self.replay_consumer(&group, partition, fact),
-            Fact::Streams(group, fact) => self.replay_streams(&group, partition, fact),
+            Fact::Share(record) => self.replay_modern(partition, record, ShareGroup::initial)?,
+            Fact::Consumer(record) => self.replay_modern(partition, record, ConsumerGroup::initial)?,
+            Fact::Streams(record) => self.replay_modern(partition, record, StreamsGroup::initial)?,
             Fact::Foreign { kind } => tracing::debug!(kind, "record of another kind of group skipped"),
         }
         Ok(())

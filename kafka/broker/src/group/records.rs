@@ -9,12 +9,13 @@
 //! own are written in version 1, the only one that can say so (Kafka does the same).
 
 use super::classic::state::ClassicGroup;
-use super::consumer::records::{self as consumer, ConsumerFact};
+use super::consumer::records as consumer;
 use super::ids::{GroupId, MemberId};
 use super::limits::{RECORD_OVERHEAD_BYTES_MAX, RECORD_TEXT_BYTES_MAX};
+use super::modern::records::ModernRecord;
 use super::offsets::{Committed, TopicPartition};
-use super::share::records::{self as share, ShareFact};
-use super::streams::records::{self as streams, StreamsFact};
+use super::share::records as share;
+use super::streams::records as streams;
 use super::transactional::InTransaction;
 use crate::metadata::MetadataImage;
 use protocol::batch::{BatchBuilder, HEADER_LEN, Header};
@@ -50,7 +51,7 @@ impl GroupRecord {
 }
 
 /// What a record of the log says. `None` in a value's place is a tombstone.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) enum Fact<'a> {
     /// An offset was committed or deleted.
     Offset {
@@ -69,16 +70,11 @@ pub(crate) enum Fact<'a> {
         value: Option<GroupMetadataValue<'a>>,
     },
     /// A share group changed.
-    Share(GroupId, ShareFact),
+    Share(ModernRecord<'a>),
     /// A group of the new protocol changed.
-    Consumer {
-        /// Which.
-        group: GroupId,
-        /// What about it.
-        fact: ConsumerFact,
-    },
+    Consumer(ModernRecord<'a>),
     /// A streams group changed.
-    Streams(GroupId, StreamsFact),
+    Streams(ModernRecord<'a>),
     /// A kind that other coordinators write.
     Foreign {
         /// The number in front of the key.
@@ -195,22 +191,16 @@ pub(crate) fn decode<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Result<Fact<
             let key = OffsetCommitKey::decode(&mut r, KEY_VERSION)?;
             decode_offset(&key.group, &key.topic, key.partition, value)
         }
-        kind if share::TYPES.contains(&kind) => {
-            share::decode(kind, &mut r, value).map(|(group, fact)| Fact::Share(group, fact))
-        }
         GroupMetadataKey::RECORD_TYPE => {
             let group = GroupId::from(&*GroupMetadataKey::decode(&mut r, KEY_VERSION)?.group);
             let value = versioned(value, GroupMetadataValue::decode)?;
             value.iter().flat_map(texts).try_for_each(check_text)?;
             Ok(Fact::Group { group, value })
         }
-        kind if streams::is_kind(kind) => {
-            streams::decode(kind, &mut r, value).map(|(group, fact)| Fact::Streams(group, fact))
-        }
-        kind => Ok(match consumer::decode(kind, &mut r, value)? {
-            Some((group, fact)) => Fact::Consumer { group, fact },
-            None => Fact::Foreign { kind },
-        }),
+        kind if consumer::TYPES.contains(kind) => consumer::TYPES.decode(kind, r, value).map(Fact::Consumer),
+        kind if share::TYPES.contains(kind) => share::TYPES.decode(kind, r, value).map(Fact::Share),
+        kind if streams::TYPES.contains(kind) => streams::TYPES.decode(kind, r, value).map(Fact::Streams),
+        kind => Ok(Fact::Foreign { kind }),
     }
 }
 

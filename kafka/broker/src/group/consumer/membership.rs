@@ -55,7 +55,7 @@ impl ConsumerGroup {
             self.owners.iter().filter(|(_, owner)| owner.member == *old).map(|(at, o)| (*at, o.since)).collect();
         let Some(mut member) = self.take(old) else { return };
         cancel_timers(turn.fx, turn.group, old);
-        turn.records.extend(records::member_tombstones(turn.group, old));
+        turn.records.extend(records::TYPES.member_tombstones(turn.group, old));
         member.epoch = 0;
         member.previous_epoch = 0;
         member.charge_to(new, &turn.fx.memory);
@@ -103,7 +103,7 @@ impl ConsumerGroup {
     pub(super) fn fence(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
         cancel_timers(turn.fx, turn.group, id);
         let Some(member) = self.take(id) else { return };
-        turn.records.extend(records::member_tombstones(turn.group, id));
+        turn.records.extend(records::TYPES.member_tombstones(turn.group, id));
         self.follow_patterns(turn, member.facts.pattern().cloned(), None);
         self.look_at_topics(turn, true);
         self.bump_epoch(turn);

@@ -13,57 +13,27 @@ use super::state::{ConsumerGroup, Owner};
 use super::subscriptions::Resolved;
 use crate::group::classic::member::Protocol;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
-use crate::group::modern::Progress;
-use crate::group::modern::records::{VERSION, group_key, member_key, record};
-use crate::group::records::{GroupRecord, check_text, prefixed, versioned};
+use crate::group::modern::records::{RecordTypes, VERSION, group_key, member_key, record};
+use crate::group::records::{GroupRecord, check_text, prefixed};
 use protocol::btree::CollectBTree;
 use protocol::messages::consumer_group_records::*;
-use protocol::{Bytes, DecodeError, Reader, Uuid};
+use protocol::{Bytes, DecodeError, Uuid};
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-const EPOCH: i16 = ConsumerGroupMetadataKey::RECORD_TYPE;
-const TOPIC_METADATA: i16 = ConsumerGroupPartitionMetadataKey::RECORD_TYPE;
-const MEMBER: i16 = ConsumerGroupMemberMetadataKey::RECORD_TYPE;
-const ASSIGNMENT_EPOCH: i16 = ConsumerGroupTargetAssignmentMetadataKey::RECORD_TYPE;
-const TARGET: i16 = ConsumerGroupTargetAssignmentMemberKey::RECORD_TYPE;
-const CURRENT: i16 = ConsumerGroupCurrentMemberAssignmentKey::RECORD_TYPE;
-const PATTERN: i16 = ConsumerGroupRegularExpressionKey::RECORD_TYPE;
+pub(super) const EPOCH: i16 = ConsumerGroupMetadataKey::RECORD_TYPE;
+pub(super) const MEMBER: i16 = ConsumerGroupMemberMetadataKey::RECORD_TYPE;
+pub(super) const ASSIGNMENT_EPOCH: i16 = ConsumerGroupTargetAssignmentMetadataKey::RECORD_TYPE;
+pub(super) const TARGET: i16 = ConsumerGroupTargetAssignmentMemberKey::RECORD_TYPE;
+pub(super) const CURRENT: i16 = ConsumerGroupCurrentMemberAssignmentKey::RECORD_TYPE;
+pub(super) const PATTERN: i16 = ConsumerGroupRegularExpressionKey::RECORD_TYPE;
 
-/// What a record of a consumer group says. `None` in a value's place is a tombstone.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ConsumerFact {
-    /// The group's epoch and the hash of its topics.
-    Epoch(Option<(i32, i64)>),
-    /// What a member said about itself.
-    Member(MemberId, Option<Facts>),
-    /// Epoch of the targets, and when they were made.
-    AssignmentEpoch(Option<(i32, i64)>),
-    /// What a member is to have.
-    Target(MemberId, Option<PartitionSet>),
-    /// What a member has.
-    Current(MemberId, Option<Current>),
-    /// What a pattern matches.
-    Pattern(Arc<str>, Option<Resolved>),
-    /// Partitions of topics as Kafka 4.0 wrote them down; nothing depends on them.
-    TopicMetadata,
-}
-
-/// What a member has.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Current {
-    /// Its epoch.
-    pub(crate) epoch: i32,
-    /// The one before.
-    pub(crate) previous_epoch: i32,
-    /// How far it is.
-    pub(crate) progress: Progress,
-    /// With the epoch each was assigned in.
-    pub(crate) assigned: Vec<((Uuid, i32), i32)>,
-    /// With the epoch each was assigned in.
-    pub(crate) revoking: Vec<((Uuid, i32), i32)>,
-}
+pub(crate) const TYPES: RecordTypes = RecordTypes {
+    of_member: [CURRENT, TARGET, MEMBER],
+    of_group: &[EPOCH, ASSIGNMENT_EPOCH, PATTERN],
+    ending: &[EPOCH],
+};
 
 /// The group's epoch.
 pub(super) fn group_epoch(group: &GroupId, state: &ConsumerGroup) -> GroupRecord {
@@ -151,14 +121,10 @@ pub(super) fn pattern_tombstone(group: &GroupId, text: &str) -> GroupRecord {
     GroupRecord { key: pattern_key(group, text), value: None }
 }
 
-/// A member is gone. In Kafka's order: what it has, what it was to have, what it said.
-pub(super) fn member_tombstones(group: &GroupId, id: &MemberId) -> [GroupRecord; 3] {
-    [CURRENT, TARGET, MEMBER].map(|kind| GroupRecord { key: member_key(kind, group, id), value: None })
-}
-
 /// The whole group is gone.
 pub(crate) fn group_tombstones(group: &GroupId, state: &ConsumerGroup) -> Vec<GroupRecord> {
-    let mut records: Vec<GroupRecord> = state.members.keys().flat_map(|id| member_tombstones(group, id)).collect();
+    let mut records: Vec<GroupRecord> =
+        state.members.keys().flat_map(|id| TYPES.member_tombstones(group, id)).collect();
     records.push(GroupRecord { key: group_key(ASSIGNMENT_EPOCH, group), value: None });
     records.extend(state.patterns.keys().map(|text| pattern_tombstone(group, text)));
     records.push(GroupRecord { key: group_key(EPOCH, group), value: None });
@@ -176,64 +142,18 @@ pub(super) fn snapshot(group: &GroupId, state: &ConsumerGroup) -> Vec<GroupRecor
     records
 }
 
-/// Reads one record of a consumer group: its kind was read, the rest of the key is in `key`. `None` for another kind.
-pub(crate) fn decode(
-    kind: i16,
-    key: &mut Reader<'_>,
-    value: Option<&[u8]>,
-) -> Result<Option<(GroupId, ConsumerFact)>, DecodeError> {
-    Ok(Some(match kind {
-        EPOCH => {
-            let key = ConsumerGroupMetadataKey::decode(key, VERSION)?;
-            let value = versioned(value, ConsumerGroupMetadataValue::decode)?;
-            (GroupId::from(&*key.group_id), ConsumerFact::Epoch(value.map(|v| (v.epoch, v.metadata_hash))))
-        }
-        TOPIC_METADATA => {
-            let key = ConsumerGroupPartitionMetadataKey::decode(key, VERSION)?;
-            (GroupId::from(&*key.group_id), ConsumerFact::TopicMetadata)
-        }
-        MEMBER => {
-            let key = ConsumerGroupMemberMetadataKey::decode(key, VERSION)?;
-            let facts =
-                versioned(value, ConsumerGroupMemberMetadataValue::decode)?.map(|v| decode_facts(&v)).transpose()?;
-            (GroupId::from(&*key.group_id), ConsumerFact::Member(MemberId::from(&*key.member_id), facts))
-        }
-        ASSIGNMENT_EPOCH => {
-            let key = ConsumerGroupTargetAssignmentMetadataKey::decode(key, VERSION)?;
-            let value = versioned(value, ConsumerGroupTargetAssignmentMetadataValue::decode)?;
-            let value = value.map(|v| (v.assignment_epoch, v.assignment_timestamp));
-            (GroupId::from(&*key.group_id), ConsumerFact::AssignmentEpoch(value))
-        }
-        TARGET => {
-            let key = ConsumerGroupTargetAssignmentMemberKey::decode(key, VERSION)?;
-            let value = versioned(value, ConsumerGroupTargetAssignmentMemberValue::decode)?;
-            let target = value.map(|v| {
-                let topics = v.topic_partitions.iter();
-                partitions::collect(topics.flat_map(|t| t.partitions.iter().map(move |p| (t.topic_id, *p))))
-            });
-            (GroupId::from(&*key.group_id), ConsumerFact::Target(MemberId::from(&*key.member_id), target))
-        }
-        CURRENT => {
-            let key = ConsumerGroupCurrentMemberAssignmentKey::decode(key, VERSION)?;
-            let value =
-                versioned(value, ConsumerGroupCurrentMemberAssignmentValue::decode)?.map(|v| decode_current(&v));
-            (GroupId::from(&*key.group_id), ConsumerFact::Current(MemberId::from(&*key.member_id), value))
-        }
-        PATTERN => {
-            let key = ConsumerGroupRegularExpressionKey::decode(key, VERSION)?;
-            let value = versioned(value, ConsumerGroupRegularExpressionValue::decode)?.map(|v| Resolved {
-                topics: Arc::new(v.topics.iter().map(|name| Arc::from(&**name)).collect_set()),
-                version: v.version_,
-                matched_wall_ms: v.timestamp,
-            });
-            (GroupId::from(&*key.group_id), ConsumerFact::Pattern(Arc::from(&*key.regular_expression), value))
-        }
-        _ => return Ok(None),
-    }))
+pub(super) fn decode_target(value: &ConsumerGroupTargetAssignmentMemberValue) -> PartitionSet {
+    let topics = value.topic_partitions.iter();
+    partitions::collect(topics.flat_map(|t| t.partitions.iter().map(move |p| (t.topic_id, *p))))
+}
+
+pub(super) fn decode_pattern(value: &ConsumerGroupRegularExpressionValue<'_>) -> Resolved {
+    let topics = Arc::new(value.topics.iter().map(|name| Arc::from(&**name)).collect_set());
+    Resolved { topics, version: value.version_, matched_wall_ms: value.timestamp }
 }
 
 /// Texts that only flexible records can carry are refused: the group may have to be written as a classic one.
-fn decode_facts(value: &ConsumerGroupMemberMetadataValue<'_>) -> Result<Facts, DecodeError> {
+pub(super) fn decode_facts(value: &ConsumerGroupMemberMetadataValue<'_>) -> Result<Facts, DecodeError> {
     let ids = [value.instance_id.as_deref(), Some(&*value.client_id), Some(&*value.client_host)];
     ids.into_iter().flatten().try_for_each(check_text)?;
     let mut supported = value.classic_member_metadata.iter().flat_map(|classic| &classic.supported_protocols);
@@ -260,26 +180,19 @@ fn decode_facts(value: &ConsumerGroupMemberMetadataValue<'_>) -> Result<Facts, D
     })
 }
 
+/// Each partition with the epoch in which it was assigned.
+///
 /// Kafka before 4.3 wrote no epochs of assignment: those count as assigned in the member's epoch.
-fn decode_current(value: &ConsumerGroupCurrentMemberAssignmentValue) -> Current {
-    let of = |topics: &[TopicPartitions]| {
-        let mut all = Vec::new();
-        for topic in topics {
-            let epochs = topic.assignment_epochs.as_deref().unwrap_or_default();
-            for (at, partition) in topic.partitions.iter().enumerate() {
-                let since = epochs.get(at).copied().unwrap_or(value.member_epoch);
-                all.push(((topic.topic_id, *partition), since));
-            }
+pub(super) fn decode_held(topics: &[TopicPartitions], member_epoch: i32) -> Vec<((Uuid, i32), i32)> {
+    let mut all = Vec::new();
+    for topic in topics {
+        let epochs = topic.assignment_epochs.as_deref().unwrap_or_default();
+        for (at, partition) in topic.partitions.iter().enumerate() {
+            let since = epochs.get(at).copied().unwrap_or(member_epoch);
+            all.push(((topic.topic_id, *partition), since));
         }
-        all
-    };
-    Current {
-        epoch: value.member_epoch,
-        previous_epoch: value.previous_member_epoch,
-        progress: Progress::from(value.state),
-        assigned: of(&value.assigned_partitions),
-        revoking: of(&value.partitions_pending_revocation),
     }
+    all
 }
 
 fn pattern_key(group: &GroupId, text: &str) -> Vec<u8> {
@@ -290,6 +203,7 @@ fn pattern_key(group: &GroupId, text: &str) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::group::records::{Fact, decode, versioned};
 
     /// A member as Kafka 4.3.1's own class writes it, with and without what a classic one has.
     #[test]
@@ -304,8 +218,11 @@ mod tests {
             let record = member(&"g".into(), &"m".into(), &facts);
             assert_eq!(record.key, b"\0\x05\0\x01g\0\x01m");
             assert_eq!(record.value, Some([&head, tail].concat()));
-            let decoded = decode(5, &mut Reader::new(&record.key[2..]), record.value.as_deref());
-            assert_eq!(decoded, Ok(Some(("g".into(), ConsumerFact::Member("m".into(), Some(facts))))));
+
+            let Ok(Fact::Consumer(read)) = decode(&record.key, record.value.as_deref()) else { panic!("not read") };
+            assert_eq!((read.kind, read.group.as_str(), read.member.as_str()), (MEMBER, "g", "m"));
+            let value = versioned(read.value, ConsumerGroupMemberMetadataValue::decode).unwrap().unwrap();
+            assert_eq!(decode_facts(&value), Ok(facts));
         }
     }
 }

@@ -6,7 +6,6 @@ use super::member::{ConsumerMember, Facts};
 use super::partitions::PartitionSet;
 use super::records;
 use super::subscriptions::Resolved;
-use crate::group::effects::Effects;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::memory::{Charge, MemberMemory};
 use crate::group::modern::{self, INITIAL_EPOCH, Journal, ModernGroup, NO_TOPICS_HASH, OffsetRules, Refused, Turn};
@@ -58,7 +57,7 @@ pub(crate) struct ConsumerGroup {
 
 impl ConsumerGroup {
     /// A group that has never had a member.
-    pub(super) fn initial() -> Self {
+    pub(crate) fn initial() -> Self {
         ConsumerGroup {
             epoch: INITIAL_EPOCH,
             assignment_epoch: INITIAL_EPOCH,
@@ -199,15 +198,11 @@ impl ModernGroup for ConsumerGroup {
     }
 
     fn member_tombstones(&self, group: &GroupId, id: &MemberId) -> Vec<GroupRecord> {
-        records::member_tombstones(group, id).into()
+        records::TYPES.member_tombstones(group, id).into()
     }
 
     fn tombstones(&self, group: &GroupId) -> Vec<GroupRecord> {
         records::group_tombstones(group, self)
-    }
-
-    fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId) {
-        ConsumerGroup::finish_replay(self, fx, group);
     }
 
     fn offset_rules(&self) -> Option<&dyn OffsetRules> {

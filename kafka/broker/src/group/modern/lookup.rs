@@ -1,9 +1,11 @@
 //! Access to a group's state by its concrete type.
 
 use super::ModernGroup;
+use super::records::ModernRecord;
 use crate::group::coordinator::Coordinator;
 use crate::group::ids::GroupId;
 use crate::group::state::GroupKind;
+use protocol::DecodeError;
 use std::any::Any;
 
 impl GroupKind {
@@ -35,23 +37,28 @@ impl Coordinator {
         self.groups.get_mut(id)?.kind.of_mut()
     }
 
-    /// The state that a replayed record with a value applies to. After compaction any record may be the group's first, also
-    /// behind its offsets.
-    pub(in crate::group) fn replayed<G: ModernGroup>(
+    /// Replays a record of a group of type `G`. After compaction any record may be the group's first, also behind its offsets.
+    pub(in crate::group) fn replay_modern<G: ModernGroup>(
         &mut self,
-        id: &GroupId,
         partition: i32,
+        record: ModernRecord<'_>,
         initial: fn() -> G,
-    ) -> &mut G {
-        let kind = &mut self.replayed_group(id, partition).kind;
-        if kind.of::<G>().is_none() {
-            *kind = GroupKind::Modern(Box::new(initial()));
+    ) -> Result<(), DecodeError> {
+        let id = record.group.clone();
+        if record.ends_group {
+            self.replay_end::<G>(&id);
+        } else if let Some(state) = self.modern_mut::<G>(&id) {
+            state.replay(record)?;
+        } else if record.value.is_some() {
+            let mut state = initial();
+            state.replay(record)?;
+            self.replayed_group(&id, partition).kind = GroupKind::Modern(Box::new(state));
         }
-        kind.of_mut().unwrap_or_else(|| unreachable!("the group has just been given this type"))
+        Ok(())
     }
 
     /// Replays the tombstone of the epoch record, which ends a group of type `G`. Its offsets have their own tombstones.
-    pub(in crate::group) fn replay_end<G: ModernGroup>(&mut self, id: &GroupId) {
+    fn replay_end<G: ModernGroup>(&mut self, id: &GroupId) {
         let Some(group) = self.groups.get_mut(id) else { return };
         group.kind.take::<G>();
         if matches!(group.kind, GroupKind::OffsetsOnly) && group.offsets.is_empty() {

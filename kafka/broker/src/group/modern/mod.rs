@@ -23,12 +23,13 @@ use super::ids::{GroupId, InstanceId, MemberId};
 use super::memory::{Charge, MemberMemory};
 use super::records::GroupRecord;
 use crate::metadata::MetadataImage;
-use protocol::ErrorCode;
+use protocol::{DecodeError, ErrorCode};
+use records::ModernRecord;
 use std::any::Any;
 use std::fmt::Debug;
 
 /// The state of a consumer, share or streams group, as the coordinator sees it.
-pub(crate) trait ModernGroup: Any + Debug + Send {
+pub(crate) trait ModernGroup: Replay + Any + Debug + Send {
     /// Kafka's name of the group type, which is also the protocol type.
     fn type_name(&self) -> &'static str;
 
@@ -63,9 +64,6 @@ pub(crate) trait ModernGroup: Any + Debug + Send {
     /// Tombstones of the whole group except its offsets, in the order that Kafka requires on replay.
     fn tombstones(&self, group: &GroupId) -> Vec<GroupRecord>;
 
-    /// All records were replayed: restores the invariants and starts the timers.
-    fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId);
-
     /// The rules for committed offsets. A type without them refuses commits, never expires and is never converted.
     fn offset_rules(&self) -> Option<&dyn OffsetRules>;
 
@@ -76,6 +74,15 @@ pub(crate) trait ModernGroup: Any + Debug + Send {
     fn is_empty(&self) -> bool {
         self.member_ids().next().is_none()
     }
+}
+
+/// How a group is rebuilt from its records, which compaction may have left in any order.
+pub(crate) trait Replay {
+    /// Applies a record that does not end the group. One that cannot be decoded changes nothing.
+    fn replay(&mut self, record: ModernRecord<'_>) -> Result<(), DecodeError>;
+
+    /// All records were replayed: restores the invariants and starts the timers.
+    fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId);
 }
 
 /// Which members may commit and fetch a group's offsets.

@@ -12,41 +12,25 @@ use crate::group::consumer::member::sorted_names;
 use crate::group::consumer::partitions::PartitionSet;
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::modern::Progress;
-use crate::group::modern::records::{VERSION, group_key, member_key, record};
-use crate::group::records::{GroupRecord, check_text};
+use crate::group::modern::records::{RecordTypes, VERSION, group_key, member_key, record};
+use crate::group::records::GroupRecord;
+use protocol::Uuid;
 use protocol::btree::CollectBTree;
 use protocol::messages::share_group_records::*;
-use protocol::{DecodeError, Reader, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
 
-const MEMBER: i16 = ShareGroupMemberMetadataKey::RECORD_TYPE;
-const EPOCH: i16 = ShareGroupMetadataKey::RECORD_TYPE;
-const ASSIGNMENT_EPOCH: i16 = ShareGroupTargetAssignmentMetadataKey::RECORD_TYPE;
-const TARGET: i16 = ShareGroupTargetAssignmentMemberKey::RECORD_TYPE;
-const CURRENT: i16 = ShareGroupCurrentMemberAssignmentKey::RECORD_TYPE;
-const TOPICS: i16 = ShareGroupStatePartitionMetadataKey::RECORD_TYPE;
-pub(in crate::group) const TYPES: RangeInclusive<i16> = MEMBER..=TOPICS;
+pub(super) const MEMBER: i16 = ShareGroupMemberMetadataKey::RECORD_TYPE;
+pub(super) const EPOCH: i16 = ShareGroupMetadataKey::RECORD_TYPE;
+pub(super) const ASSIGNMENT_EPOCH: i16 = ShareGroupTargetAssignmentMetadataKey::RECORD_TYPE;
+pub(super) const TARGET: i16 = ShareGroupTargetAssignmentMemberKey::RECORD_TYPE;
+pub(super) const CURRENT: i16 = ShareGroupCurrentMemberAssignmentKey::RECORD_TYPE;
+pub(super) const TOPICS: i16 = ShareGroupStatePartitionMetadataKey::RECORD_TYPE;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ShareFact {
-    Epoch {
-        epoch: i32,
-        topics_hash: i64,
-    },
-    AssignmentEpoch {
-        epoch: i32,
-        wall_ms: i64,
-    },
-    Topics(BTreeMap<Uuid, StateTopic>),
-    Member(MemberId, MemberMetadata),
-    Target(MemberId, PartitionSet),
-    Current(MemberId, Assignment),
-    MemberLeft(MemberId),
-    Deleted,
-    /// Precedes one of the two above, which implies it.
-    OtherTombstone,
-}
+pub(crate) const TYPES: RecordTypes = RecordTypes {
+    of_member: [CURRENT, TARGET, MEMBER],
+    of_group: &[ASSIGNMENT_EPOCH, TOPICS, EPOCH],
+    ending: &[EPOCH],
+};
 
 pub(super) fn group_epoch(group: &GroupId, state: &ShareGroup) -> GroupRecord {
     let value = ShareGroupMetadataValue { epoch: state.epoch, metadata_hash: state.topics_hash };
@@ -102,11 +86,6 @@ pub(super) fn current(group: &GroupId, id: &MemberId, current: &Assignment) -> G
     record(member_key(CURRENT, group, id), |w| value.encode(w, VERSION))
 }
 
-/// Kafka fails to load them in any other order.
-pub(super) fn member_tombstones(group: &GroupId, id: &MemberId) -> [GroupRecord; 3] {
-    [CURRENT, TARGET, MEMBER].map(|kind| GroupRecord { key: member_key(kind, group, id), value: None })
-}
-
 pub(super) fn group_tombstones(group: &GroupId) -> [GroupRecord; 3] {
     [ASSIGNMENT_EPOCH, TOPICS, EPOCH].map(|kind| GroupRecord { key: group_key(kind, group), value: None })
 }
@@ -124,67 +103,25 @@ pub(super) fn snapshot(group: &GroupId, state: &ShareGroup) -> Vec<GroupRecord> 
     records
 }
 
-/// `kind` is one of [`TYPES`], and `key` is the rest of the key.
-pub(in crate::group) fn decode(
-    kind: i16,
-    key: &mut Reader<'_>,
-    value: Option<&[u8]>,
-) -> Result<(GroupId, ShareFact), DecodeError> {
-    let (group, member) = match kind {
-        MEMBER | TARGET | CURRENT => {
-            ShareGroupMemberMetadataKey::decode(key, VERSION).map(|it| (it.group_id, it.member_id))?
-        }
-        _ => (ShareGroupMetadataKey::decode(key, VERSION)?.group_id, "".into()),
-    };
-    check_text(&group).and(check_text(&member))?;
-
-    let member = MemberId::from(&*member);
-    let fact = match (kind, value) {
-        (_, Some(value)) => decode_value(kind, member, &mut Reader::new(value))?,
-        (MEMBER, None) => ShareFact::MemberLeft(member),
-        (EPOCH, None) => ShareFact::Deleted,
-        (_, None) => ShareFact::OtherTombstone,
-    };
-    Ok((GroupId::from(&*group), fact))
+pub(super) fn decode_member(value: &ShareGroupMemberMetadataValue<'_>) -> MemberMetadata {
+    MemberMetadata {
+        rack: value.rack_id.as_deref().map(Into::into),
+        client_id: (&*value.client_id).into(),
+        client_host: (&*value.client_host).into(),
+        topics: sorted_names(value.subscribed_topic_names.iter().map(|name| &**name)),
+    }
 }
 
-fn decode_value(kind: i16, member: MemberId, reader: &mut Reader<'_>) -> Result<ShareFact, DecodeError> {
-    let version = reader.i16()?;
-    Ok(match kind {
-        EPOCH => {
-            let value = ShareGroupMetadataValue::decode(reader, version)?;
-            ShareFact::Epoch { epoch: value.epoch, topics_hash: value.metadata_hash }
-        }
-        ASSIGNMENT_EPOCH => {
-            let value = ShareGroupTargetAssignmentMetadataValue::decode(reader, version)?;
-            ShareFact::AssignmentEpoch { epoch: value.assignment_epoch, wall_ms: value.assignment_timestamp }
-        }
-        MEMBER => {
-            let value = ShareGroupMemberMetadataValue::decode(reader, version)?;
-            let metadata = MemberMetadata {
-                rack: value.rack_id.as_deref().map(Into::into),
-                client_id: (&*value.client_id).into(),
-                client_host: (&*value.client_host).into(),
-                topics: sorted_names(value.subscribed_topic_names.iter().map(|name| &**name)),
-            };
-            ShareFact::Member(member, metadata)
-        }
-        TARGET => {
-            let topics = ShareGroupTargetAssignmentMemberValue::decode(reader, version)?.topic_partitions;
-            ShareFact::Target(member, set(topics.into_iter().map(|it| (it.topic_id, it.partitions))))
-        }
-        CURRENT => {
-            let value = ShareGroupCurrentMemberAssignmentValue::decode(reader, version)?;
-            let partitions = set(value.assigned_partitions.into_iter().map(|it| (it.topic_id, it.partitions)));
-            let (epoch, previous_epoch) = (value.member_epoch, value.previous_member_epoch);
-            ShareFact::Current(member, Assignment { epoch, previous_epoch, partitions })
-        }
-        TOPICS => ShareFact::Topics(decode_topics(ShareGroupStatePartitionMetadataValue::decode(reader, version)?)),
-        _ => unreachable!("{kind} is not a record of share groups"),
-    })
+pub(super) fn decode_target(value: ShareGroupTargetAssignmentMemberValue) -> PartitionSet {
+    set(value.topic_partitions.into_iter().map(|it| (it.topic_id, it.partitions)))
 }
 
-fn decode_topics(value: ShareGroupStatePartitionMetadataValue<'_>) -> BTreeMap<Uuid, StateTopic> {
+pub(super) fn decode_current(value: ShareGroupCurrentMemberAssignmentValue) -> Assignment {
+    let partitions = set(value.assigned_partitions.into_iter().map(|it| (it.topic_id, it.partitions)));
+    Assignment { epoch: value.member_epoch, previous_epoch: value.previous_member_epoch, partitions }
+}
+
+pub(super) fn decode_topics(value: ShareGroupStatePartitionMetadataValue<'_>) -> BTreeMap<Uuid, StateTopic> {
     let mut topics = BTreeMap::new();
     let named = |name: &str| StateTopic { name: name.into(), ..StateTopic::default() };
     for it in value.initializing_topics {

@@ -1,36 +1,59 @@
 //! Rebuilds share groups from their records.
 
-use super::records::ShareFact;
-use super::state::ShareGroup;
-use crate::group::coordinator::Coordinator;
+use super::records::{self, ASSIGNMENT_EPOCH, CURRENT, EPOCH, MEMBER, TARGET, TOPICS};
+use super::state::{ShareGroup, restart_session};
+use crate::group::effects::Effects;
 use crate::group::ids::GroupId;
+use crate::group::modern::Replay;
+use crate::group::modern::records::ModernRecord;
+use protocol::messages::share_group_records::*;
+use protocol::{DecodeError, Reader};
 
-impl Coordinator {
-    pub(in crate::group) fn replay_share(&mut self, id: &GroupId, partition: i32, fact: ShareFact) {
-        match fact {
-            ShareFact::Deleted => self.replay_end::<ShareGroup>(id),
-            ShareFact::MemberLeft(member) => _ = self.modern_mut::<ShareGroup>(id).map(|it| it.members.remove(&member)),
-            ShareFact::OtherTombstone => {}
-            fact => self.replayed(id, partition, ShareGroup::initial).replay(fact),
-        }
-    }
-}
-
-impl ShareGroup {
+impl Replay for ShareGroup {
     /// After compaction, any of a member's records may come first.
-    fn replay(&mut self, fact: ShareFact) {
-        match fact {
-            ShareFact::Epoch { epoch, topics_hash } => (self.epoch, self.topics_hash) = (epoch, topics_hash),
-            ShareFact::AssignmentEpoch { epoch, wall_ms } => {
-                (self.assignment_epoch, self.assigned_wall_ms) = (epoch, wall_ms)
+    fn replay(&mut self, record: ModernRecord<'_>) -> Result<(), DecodeError> {
+        let Some(value) = record.value else {
+            // Any other tombstone precedes that of its member or of the group, which implies it.
+            if record.kind == MEMBER {
+                self.members.remove(&record.member);
             }
-            ShareFact::Member(id, metadata) => self.members.entry(id).or_default().metadata = metadata,
-            ShareFact::Target(id, target) => self.members.entry(id).or_default().target = target,
-            ShareFact::Current(id, current) => self.members.entry(id).or_default().current = current,
-            ShareFact::Topics(topics) => self.topics = topics,
-            ShareFact::Deleted | ShareFact::MemberLeft(_) | ShareFact::OtherTombstone => {
-                unreachable!("tombstones create no group")
+            return Ok(());
+        };
+
+        let reader = &mut Reader::new(value);
+        let version = reader.i16()?;
+        match record.kind {
+            EPOCH => {
+                let value = ShareGroupMetadataValue::decode(reader, version)?;
+                (self.epoch, self.topics_hash) = (value.epoch, value.metadata_hash);
             }
+            ASSIGNMENT_EPOCH => {
+                let value = ShareGroupTargetAssignmentMetadataValue::decode(reader, version)?;
+                (self.assignment_epoch, self.assigned_wall_ms) = (value.assignment_epoch, value.assignment_timestamp);
+            }
+            MEMBER => {
+                let value = ShareGroupMemberMetadataValue::decode(reader, version)?;
+                self.members.entry(record.member).or_default().metadata = records::decode_member(&value);
+            }
+            TARGET => {
+                let value = ShareGroupTargetAssignmentMemberValue::decode(reader, version)?;
+                self.members.entry(record.member).or_default().target = records::decode_target(value);
+            }
+            CURRENT => {
+                let value = ShareGroupCurrentMemberAssignmentValue::decode(reader, version)?;
+                self.members.entry(record.member).or_default().current = records::decode_current(value);
+            }
+            TOPICS => {
+                self.topics = records::decode_topics(ShareGroupStatePartitionMetadataValue::decode(reader, version)?)
+            }
+            kind => unreachable!("{kind} is not a record of share groups"),
         }
+        Ok(())
+    }
+
+    fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId) {
+        self.assignment_epoch = self.assignment_epoch.min(self.epoch);
+        self.recharge(fx, group);
+        self.members.keys().for_each(|id| restart_session(fx, group, id));
     }
 }

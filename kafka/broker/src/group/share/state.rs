@@ -84,7 +84,7 @@ pub(crate) struct ShareGroup {
 }
 
 impl ShareGroup {
-    pub(super) fn initial() -> Self {
+    pub(crate) fn initial() -> Self {
         ShareGroup {
             epoch: INITIAL_EPOCH,
             assignment_epoch: INITIAL_EPOCH,
@@ -127,7 +127,7 @@ impl ModernGroup for ShareGroup {
         turn.fx.timers.cancel(Timer::Session(turn.group.clone(), id.clone()));
         self.members.remove(id);
         self.journal.note_removed(id);
-        turn.records.extend(records::member_tombstones(turn.group, id));
+        turn.records.extend(records::TYPES.member_tombstones(turn.group, id));
         self.bump_epoch(turn);
     }
 
@@ -146,18 +146,12 @@ impl ModernGroup for ShareGroup {
     }
 
     fn member_tombstones(&self, group: &GroupId, id: &MemberId) -> Vec<GroupRecord> {
-        records::member_tombstones(group, id).into()
+        records::TYPES.member_tombstones(group, id).into()
     }
 
     fn tombstones(&self, group: &GroupId) -> Vec<GroupRecord> {
         assert!(self.members.is_empty(), "a share group is never converted, and only deleted when empty");
         records::group_tombstones(group).into()
-    }
-
-    fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId) {
-        self.assignment_epoch = self.assignment_epoch.min(self.epoch);
-        self.recharge(fx, group);
-        self.members.keys().for_each(|id| restart_session(fx, group, id));
     }
 
     fn offset_rules(&self) -> Option<&dyn OffsetRules> {

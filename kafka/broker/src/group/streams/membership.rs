@@ -52,7 +52,7 @@ impl StreamsGroup {
     fn erase(&mut self, turn: &mut Turn<'_>, id: &MemberId) -> Option<StreamsMember> {
         let member = self.take(id)?;
         cancel_timers(turn.fx, turn.group, id);
-        turn.records.extend(records::member_tombstones(turn.group, id));
+        turn.records.extend(records::TYPES.member_tombstones(turn.group, id));
         Some(member)
     }
 }

@@ -20,7 +20,7 @@ mod reconcile;
 pub(crate) mod records;
 mod replay;
 pub(crate) mod request;
-mod state;
+pub(super) mod state;
 pub(crate) mod status;
 pub(crate) mod sticky;
 pub(crate) mod tasks;

@@ -13,46 +13,35 @@ use super::tasks::{self, Task, Tasks};
 use super::topology::Topology;
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::modern::Progress;
-use crate::group::modern::records::{VERSION, group_key, member_key, record};
-use crate::group::records::{GroupRecord, versioned};
+use crate::group::modern::records::{RecordTypes, VERSION, group_key, member_key, record};
+use crate::group::records::GroupRecord;
 use protocol::btree::CollectBTree;
 use protocol::messages::streams_group_records::{
     self as wire, AssignedTaskIds, KeyValue, LastAssignmentConfig,
     StreamsGroupCurrentMemberAssignmentValue as CurrentValue, StreamsGroupMemberMetadataKey as MemberKey,
     StreamsGroupMemberMetadataValue as MemberValue, StreamsGroupMetadataKey as GroupKey,
     StreamsGroupMetadataValue as GroupValue, StreamsGroupTargetAssignmentMemberValue as TargetValue,
-    StreamsGroupTargetAssignmentMetadataValue as AssignmentValue, StreamsGroupTopologyValue as TopologyValue, TaskIds,
+    StreamsGroupTargetAssignmentMetadataValue as AssignmentValue, TaskIds,
 };
-use protocol::{DecodeError, Reader};
 use std::sync::Arc;
 
-const GROUP: i16 = GroupKey::RECORD_TYPE;
-const MEMBER: i16 = MemberKey::RECORD_TYPE;
-const ASSIGNMENT: i16 = wire::StreamsGroupTargetAssignmentMetadataKey::RECORD_TYPE;
-const TARGET: i16 = wire::StreamsGroupTargetAssignmentMemberKey::RECORD_TYPE;
-const CURRENT: i16 = wire::StreamsGroupCurrentMemberAssignmentKey::RECORD_TYPE;
-const TOPOLOGY: i16 = wire::StreamsGroupTopologyKey::RECORD_TYPE;
+pub(super) const GROUP: i16 = GroupKey::RECORD_TYPE;
+pub(super) const MEMBER: i16 = MemberKey::RECORD_TYPE;
+pub(super) const ASSIGNMENT: i16 = wire::StreamsGroupTargetAssignmentMetadataKey::RECORD_TYPE;
+pub(super) const TARGET: i16 = wire::StreamsGroupTargetAssignmentMemberKey::RECORD_TYPE;
+pub(super) const CURRENT: i16 = wire::StreamsGroupCurrentMemberAssignmentKey::RECORD_TYPE;
+pub(super) const TOPOLOGY: i16 = wire::StreamsGroupTopologyKey::RECORD_TYPE;
 
 /// Member states are numbered from 1, unlike those of consumer groups.
 const FIRST_STATE: i8 = 1;
 const STANDBYS_CONFIG: &str = "num.standby.replicas";
 const RACK_TAGS_CONFIG: &str = "rack.aware.assignment.tags";
 
-/// A decoded record.
-///
 /// The three tombstones of a member, or of a group, are always written together, and every earlier value has one of their keys. So
 /// each of them stands for the whole removal, whichever compaction leaves.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum StreamsFact {
-    Group(GroupMetadata),
-    Topology(Arc<Topology>),
-    AssignmentEpoch { epoch: i32, wall_ms: i64 },
-    Member(MemberId, Arc<Metadata>),
-    Target(MemberId, Tasks),
-    Current(MemberId, Current),
-    MemberRemoved(MemberId),
-    GroupRemoved,
-}
+pub(crate) const TYPES: RecordTypes =
+    RecordTypes { of_member: [CURRENT, TARGET, MEMBER], of_group: &OF_GROUP, ending: &OF_GROUP };
+const OF_GROUP: [i16; 3] = [ASSIGNMENT, GROUP, TOPOLOGY];
 
 pub(super) fn group_metadata(group: &GroupId, metadata: &GroupMetadata) -> GroupRecord {
     let configs = [
@@ -156,58 +145,17 @@ pub(super) fn snapshot(group: &GroupId, state: &StreamsGroup) -> Vec<GroupRecord
 }
 
 /// Kafka's replay requires this order.
-pub(super) fn member_tombstones(group: &GroupId, id: &MemberId) -> [GroupRecord; 3] {
-    [CURRENT, TARGET, MEMBER].map(|kind| GroupRecord { key: member_key(kind, group, id), value: None })
-}
-
-/// Kafka's replay requires this order.
 pub(super) fn group_tombstones(group: &GroupId, state: &StreamsGroup) -> Vec<GroupRecord> {
-    let own = [ASSIGNMENT, GROUP, TOPOLOGY].map(|kind| GroupRecord { key: group_key(kind, group), value: None });
-    state.members.keys().flat_map(|id| member_tombstones(group, id)).chain(own).collect()
+    let own = OF_GROUP.map(|kind| GroupRecord { key: group_key(kind, group), value: None });
+    state.members.keys().flat_map(|id| TYPES.member_tombstones(group, id)).chain(own).collect()
 }
 
-/// Whether a key type belongs to streams groups.
-pub(crate) fn is_kind(kind: i16) -> bool {
-    matches!(kind, GROUP | MEMBER | ASSIGNMENT | TARGET | CURRENT | TOPOLOGY)
+pub(super) fn decode_target(value: &TargetValue<'_>) -> Tasks {
+    let lists = [&value.active_tasks[..], &value.standby_tasks, &value.warmup_tasks];
+    tasks::from_lists(lists, |it| (&it.subtopology_id, &it.partitions))
 }
 
-/// Decodes a record for which [`is_kind`] holds. `key` is positioned behind the type.
-pub(crate) fn decode(
-    kind: i16,
-    key: &mut Reader<'_>,
-    value: Option<&[u8]>,
-) -> Result<(GroupId, StreamsFact), DecodeError> {
-    if matches!(kind, GROUP | ASSIGNMENT | TOPOLOGY) {
-        let key = GroupKey::decode(key, VERSION)?;
-        let fact = match kind {
-            GROUP => versioned(value, GroupValue::decode)?.map(|it| StreamsFact::Group(decode_group(&it))),
-            TOPOLOGY => {
-                versioned(value, TopologyValue::decode)?.map(|it| StreamsFact::Topology(Arc::new(Topology::new(&it))))
-            }
-            _ => versioned(value, AssignmentValue::decode)?.map(|it| StreamsFact::AssignmentEpoch {
-                epoch: it.assignment_epoch,
-                wall_ms: it.assignment_timestamp,
-            }),
-        };
-        return Ok((GroupId::from(&*key.group_id), fact.unwrap_or(StreamsFact::GroupRemoved)));
-    }
-
-    let key = MemberKey::decode(key, VERSION)?;
-    let id = || MemberId::from(&*key.member_id);
-    let fact = match kind {
-        MEMBER => {
-            versioned(value, MemberValue::decode)?.map(|it| StreamsFact::Member(id(), Arc::new(decode_member(&it))))
-        }
-        CURRENT => versioned(value, CurrentValue::decode)?.map(|it| StreamsFact::Current(id(), decode_current(&it))),
-        _ => versioned(value, TargetValue::decode)?.map(|it| {
-            let lists = [&it.active_tasks[..], &it.standby_tasks, &it.warmup_tasks];
-            StreamsFact::Target(id(), tasks::from_lists(lists, |it| (&it.subtopology_id, &it.partitions)))
-        }),
-    };
-    Ok((GroupId::from(&*key.group_id), fact.unwrap_or_else(|| StreamsFact::MemberRemoved(id()))))
-}
-
-fn decode_group(value: &GroupValue<'_>) -> GroupMetadata {
+pub(super) fn decode_group(value: &GroupValue<'_>) -> GroupMetadata {
     let config =
         |key: &str| value.last_assignment_configs.iter().flatten().find(|it| it.key == key).map_or("", |it| &it.value);
     GroupMetadata {
@@ -222,7 +170,7 @@ fn decode_group(value: &GroupValue<'_>) -> GroupMetadata {
     }
 }
 
-fn decode_member(value: &MemberValue<'_>) -> Metadata {
+pub(super) fn decode_member(value: &MemberValue<'_>) -> Metadata {
     Metadata {
         instance: value.instance_id.as_deref().map(Into::into),
         rack: value.rack_id.as_deref().map(Into::into),
@@ -236,7 +184,7 @@ fn decode_member(value: &MemberValue<'_>) -> Metadata {
     }
 }
 
-fn decode_current(value: &CurrentValue<'_>) -> Current {
+pub(super) fn decode_current(value: &CurrentValue<'_>) -> Current {
     let assigned = [&value.active_tasks[..], &value.standby_tasks, &value.warmup_tasks];
     let revoking = [
         &value.active_tasks_pending_revocation[..],

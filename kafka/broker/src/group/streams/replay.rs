@@ -3,41 +3,65 @@
 use super::layout::Layout;
 use super::member::Current;
 use super::membership::restart_session;
-use super::records::StreamsFact;
+use super::records::{self, ASSIGNMENT, CURRENT, GROUP, MEMBER, TARGET, TOPOLOGY};
 use super::state::StreamsGroup;
 use super::tasks::Role;
-use crate::group::coordinator::Coordinator;
+use super::topology::Topology;
 use crate::group::effects::Effects;
 use crate::group::ids::{GroupId, MemberId};
-use crate::group::modern::INITIAL_EPOCH;
+use crate::group::modern::records::ModernRecord;
+use crate::group::modern::{INITIAL_EPOCH, Replay};
 use protocol::btree::CollectBTree;
+use protocol::messages::streams_group_records::*;
+use protocol::{DecodeError, Reader};
 use std::sync::Arc;
 
-impl Coordinator {
-    pub(crate) fn replay_streams(&mut self, id: &GroupId, partition: i32, fact: StreamsFact) {
-        let initial = StreamsGroup::initial;
-        match fact {
-            StreamsFact::Group(metadata) => self.replayed(id, partition, initial).metadata = metadata,
-            StreamsFact::Topology(topology) => self.replayed(id, partition, initial).topology = Some(topology),
-            StreamsFact::AssignmentEpoch { epoch, wall_ms } => {
-                let state = self.replayed(id, partition, initial);
-                (state.assignment_epoch, state.assigned_wall_ms) = (epoch, wall_ms);
+impl Replay for StreamsGroup {
+    fn replay(&mut self, record: ModernRecord<'_>) -> Result<(), DecodeError> {
+        let Some(value) = record.value else {
+            self.take(&record.member);
+            return Ok(());
+        };
+
+        let reader = &mut Reader::new(value);
+        let version = reader.i16()?;
+        match record.kind {
+            GROUP => self.metadata = records::decode_group(&StreamsGroupMetadataValue::decode(reader, version)?),
+            TOPOLOGY => {
+                let value = StreamsGroupTopologyValue::decode(reader, version)?;
+                self.topology = Some(Arc::new(Topology::new(&value)));
             }
-            StreamsFact::Member(member, metadata) => {
-                self.replayed(id, partition, initial).put_metadata(&member, metadata)
+            ASSIGNMENT => {
+                let value = StreamsGroupTargetAssignmentMetadataValue::decode(reader, version)?;
+                (self.assignment_epoch, self.assigned_wall_ms) = (value.assignment_epoch, value.assignment_timestamp);
             }
-            StreamsFact::Target(member, target) => {
-                self.replayed(id, partition, initial).members.entry(member).or_default().target = Arc::new(target)
+            MEMBER => {
+                let value = StreamsGroupMemberMetadataValue::decode(reader, version)?;
+                self.put_metadata(&record.member, Arc::new(records::decode_member(&value)));
             }
-            StreamsFact::Current(member, current) => {
-                self.replayed(id, partition, initial).replay_current(&member, current)
+            TARGET => {
+                let value = StreamsGroupTargetAssignmentMemberValue::decode(reader, version)?;
+                self.members.entry(record.member).or_default().target = Arc::new(records::decode_target(&value));
             }
-            StreamsFact::MemberRemoved(member) => {
-                if let Some(state) = self.modern_mut::<StreamsGroup>(id) {
-                    state.take(&member);
-                }
+            CURRENT => {
+                let value = StreamsGroupCurrentMemberAssignmentValue::decode(reader, version)?;
+                self.replay_current(&record.member, records::decode_current(&value));
             }
-            StreamsFact::GroupRemoved => self.replay_end::<StreamsGroup>(id),
+            kind => unreachable!("{kind} is not a record of streams groups"),
+        }
+        Ok(())
+    }
+
+    /// All records were replayed. The first heartbeat finds out whether topics have changed meanwhile.
+    fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId) {
+        self.metadata.epoch = self.metadata.epoch.max(self.assignment_epoch).max(INITIAL_EPOCH);
+        self.layout = self.topology.as_ref().and_then(|it| Layout::derive(it, &fx.image).ok()).map(Arc::new);
+        self.recharge(&fx.memory);
+
+        self.members.values_mut().for_each(|member| member.has_foreign_endpoints = true);
+        for id in self.members.keys() {
+            restart_session(fx, group, id);
+            self.watch_revocation(fx, group, id);
         }
     }
 }
@@ -58,18 +82,5 @@ impl StreamsGroup {
         }
 
         self.put_current(id, current);
-    }
-
-    /// All records were replayed. The first heartbeat finds out whether topics have changed meanwhile.
-    pub(super) fn resume(&mut self, fx: &mut Effects, group: &GroupId) {
-        self.metadata.epoch = self.metadata.epoch.max(self.assignment_epoch).max(INITIAL_EPOCH);
-        self.layout = self.topology.as_ref().and_then(|it| Layout::derive(it, &fx.image).ok()).map(Arc::new);
-        self.recharge(&fx.memory);
-
-        self.members.values_mut().for_each(|member| member.has_foreign_endpoints = true);
-        for id in self.members.keys() {
-            restart_session(fx, group, id);
-            self.watch_revocation(fx, group, id);
-        }
     }
 }

@@ -7,7 +7,6 @@ use super::member::{Current, Metadata, StreamsMember};
 use super::tasks::{Role, Task};
 use super::topology::Topology;
 use super::{TYPE, records};
-use crate::group::effects::Effects;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::limits::{STREAMS_TASK_BYTES, TASK_PARTITION_BYTES};
 use crate::group::memory::{Charge, MemberMemory};
@@ -20,7 +19,7 @@ use std::sync::Arc;
 pub(super) const NO_TOPOLOGY: i32 = -1;
 
 #[derive(Debug, Default)]
-pub(super) struct StreamsGroup {
+pub(crate) struct StreamsGroup {
     pub(super) metadata: GroupMetadata,
     /// The group epoch that the targets are for. Invariant: at most the group epoch.
     pub(super) assignment_epoch: i32,
@@ -81,7 +80,7 @@ impl Default for GroupMetadata {
 
 impl StreamsGroup {
     /// A group that has never had a member.
-    pub(super) fn initial() -> Self {
+    pub(crate) fn initial() -> Self {
         StreamsGroup { assignment_epoch: INITIAL_EPOCH, ..StreamsGroup::default() }
     }
 
@@ -214,15 +213,11 @@ impl ModernGroup for StreamsGroup {
     }
 
     fn member_tombstones(&self, group: &GroupId, id: &MemberId) -> Vec<GroupRecord> {
-        records::member_tombstones(group, id).into()
+        records::TYPES.member_tombstones(group, id).into()
     }
 
     fn tombstones(&self, group: &GroupId) -> Vec<GroupRecord> {
         records::group_tombstones(group, self)
-    }
-
-    fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId) {
-        self.resume(fx, group);
     }
 
     fn offset_rules(&self) -> Option<&dyn OffsetRules> {

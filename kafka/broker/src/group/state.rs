@@ -83,6 +83,11 @@ impl Group {
         }
     }
 
+    /// Whether a consumer or streams group may take its place.
+    pub(crate) fn is_vacant(&self) -> bool {
+        self.kind.modern().is_none() && self.is_empty()
+    }
+
     /// Kafka's name of its state.
     pub(crate) fn state_name(&self) -> &'static str {
         match &self.kind {

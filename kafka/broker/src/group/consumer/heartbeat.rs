@@ -6,6 +6,7 @@ use super::member::{Facts, sorted_names};
 use super::membership::Place;
 use super::partitions::PartitionSet;
 use super::pattern::Pattern;
+use super::records::{assignment_epoch, group_epoch};
 use super::state::ConsumerGroup;
 use crate::Now;
 use crate::client::HeartbeatWait;
@@ -14,7 +15,7 @@ use crate::group::effects::{Effects, Reply};
 use crate::group::hold::Beat;
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::limits::PATTERNS_MAX;
-use crate::group::modern::{self, Held, JOINS, LEAVES, LEFT_FOR_NOW, Progress, Refused, Turn, newer};
+use crate::group::modern::{self, Held, INITIAL_EPOCH, JOINS, LEAVES, LEFT_FOR_NOW, Progress, Refused, Turn, newer};
 use crate::group::records::GroupRecord;
 use crate::group::state::Group;
 use protocol::ErrorCode;
@@ -212,7 +213,6 @@ impl Coordinator {
         ConsumerGroup::check_epoch(member, request.epoch, request.owned.as_ref())?;
         state.check_pattern(request)?;
         let mut turn = Turn::new(&mut self.fx, id);
-        state.viewer.clone_from(&request.viewer);
         let reply = state.heartbeat(&mut turn, request);
         let records = turn.records;
         let is_news = !records.is_empty() || reply.epoch != request.epoch || reply.assignment.is_some();
@@ -229,29 +229,41 @@ impl Coordinator {
     }
 
     fn consumer_join(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
-        let mut entry = self.enter_consumer(&request.group)?;
-        let place = match entry.state.check_join(request, self.fx.settings.consumer.members_max) {
-            Ok(place) => place,
-            Err(refused) => {
-                self.abandon_consumer(&request.group, entry);
-                return Err(refused);
-            }
+        let members_max = self.fx.settings.consumer.members_max;
+        let check = |state: &ConsumerGroup| state.check_join(request, members_max);
+        let group = self.groups.get(&request.group);
+        let is_vacant = group.is_none_or(Group::is_vacant);
+
+        // A member that is refused leaves the group as it was.
+        let (place, records) = if let Some(state) = group.and_then(Group::consumer) {
+            (check(state)?, Vec::new())
+        } else if is_vacant {
+            let state = ConsumerGroup::initial();
+            (check(&state)?, self.convert(&request.group, Box::new(state)))
+        } else if let Some(classic) = group.and_then(Group::classic) {
+            let state = classic.upgraded(&self.fx)?;
+            (check(&state)?, self.upgrade(&request.group, state))
+        } else {
+            return Err(Refused::other_type(&request.group, TYPE));
         };
-        let mut records = std::mem::take(&mut entry.records);
 
         // The members' timers share the group's own copy of its id.
-        let id = self.groups.get(&request.group).map_or(&request.group, |group| &group.id);
-        let mut turn = Turn::new(&mut self.fx, id);
+        let group = find_group(&mut self.groups, &request.group)?;
+        let (id, state) = group.as_consumer_mut()?;
+        let mut turn = Turn { fx: &mut self.fx, group: id, records };
         match place {
-            Place::Of(old) => entry.state.replace(&mut turn, &old, &request.member),
-            Place::Own => entry.state.come_back(&request.member),
+            Place::Of(old) => state.replace(&mut turn, &old, &request.member),
+            Place::Own => state.come_back(&request.member),
         }
-        entry.state.viewer.clone_from(&request.viewer);
-        let reply = entry.state.heartbeat(&mut turn, request);
-        records.append(&mut turn.records);
-        let held = Held { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
+        let reply = state.heartbeat(&mut turn, request);
+        let mut records = turn.records;
+
+        // A first member without topics raises no epoch, so nothing has recorded the initial one.
+        if is_vacant && state.epoch == INITIAL_EPOCH {
+            records.extend([group_epoch(id, state), assignment_epoch(id, state)]);
+        }
         self.holds.stir(&request.group);
-        self.adopt_consumer(&request.group, entry, records, held);
+        group.store(&mut self.fx, records, Some(Held { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) }));
         Ok(())
     }
 
@@ -336,6 +348,7 @@ impl ConsumerGroup {
     /// What it says that it uses counts only with its current epoch: a heartbeat that was long under way, or a member that joins
     /// anew, may have been given partitions since. It learns its epoch now, and says so with it.
     fn heartbeat(&mut self, turn: &mut Turn<'_>, request: &ConsumerHeartbeat) -> HeartbeatReply {
+        self.viewer.clone_from(&request.viewer);
         let id = &request.member;
         let before = self.members.get(id);
         let is_current = before.is_none_or(|member| member.epoch == request.epoch);
@@ -371,8 +384,7 @@ impl Group {
     /// Its id and state, if it is a group of the new protocol.
     fn as_consumer_mut(&mut self) -> Result<(&GroupId, &mut ConsumerGroup), Refused> {
         let id = &self.id;
-        let other_type = || Refused::new(ErrorCode::GroupIdNotFound, format!("Group {id} is not a consumer group."));
-        Ok((id, self.kind.of_mut().ok_or_else(other_type)?))
+        Ok((id, self.kind.of_mut().ok_or_else(|| Refused::other_type(id, TYPE))?))
     }
 }
 

@@ -15,8 +15,8 @@ use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
 use crate::group::ids::GroupId;
 use crate::group::memory::Charge;
-use crate::group::modern::{Held, INITIAL_EPOCH, Refused, cancel_timers};
-use crate::group::records::{GroupRecord, group_metadata, group_tombstone};
+use crate::group::modern::{Held, ModernGroup, Refused, cancel_timers};
+use crate::group::records::{GroupRecord, group_metadata};
 use crate::group::state::{CONSUMER, Group, GroupKind};
 use crate::group::timers::Timer;
 use crate::metadata::MetadataImage;
@@ -33,86 +33,26 @@ const EMBEDDED_VERSION_MAX: i16 = 3;
 /// Assignors of clients that tell partitions and nothing else, whatever user data comes with them.
 const CLIENT_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
-/// A group's state for a member that joins, taken out or made.
-pub(super) struct Entry {
-    /// The state.
-    pub(super) state: Box<ConsumerGroup>,
-    /// Where it came from.
-    origin: Origin,
-    /// What has to be written for it before all else.
-    pub(super) records: Vec<GroupRecord>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Origin {
-    /// The group has the new protocol already.
-    Own,
-    /// It had no members, or was not there.
-    New,
-    /// Its members are of the classic protocol.
-    Classic,
-}
-
 impl Coordinator {
-    /// The state of a group that a member of the new protocol wants to join. Either adopt or abandon it.
-    pub(super) fn enter_consumer(&mut self, id: &GroupId) -> Result<Entry, Refused> {
-        let new = |records| Entry { state: Box::new(ConsumerGroup::initial()), origin: Origin::New, records };
-        let Some(group) = self.groups.get_mut(id) else { return Ok(new(Vec::new())) };
-        if let Some(state) = group.kind.take::<ConsumerGroup>() {
-            return Ok(Entry { state, origin: Origin::Own, records: Vec::new() });
-        }
-        if group.kind.modern().is_some() {
-            return Err(Refused::new(ErrorCode::GroupIdNotFound, format!("Group {id} is not a consumer group.")));
-        }
-        let Some(classic) = group.classic().filter(|classic| !classic.is_empty()) else {
-            return Ok(new(vec![group_tombstone(id)]));
-        };
-        let state = Box::new(classic.upgraded(&self.fx)?);
-        let mut records = vec![group_tombstone(id)];
-        records.extend(records::snapshot(id, &state));
-        Ok(Entry { state, origin: Origin::Classic, records })
-    }
+    /// Replaces a classic group that has members by its [upgraded](ClassicGroup::upgraded) state. Returns the records that this takes.
+    pub(super) fn upgrade(&mut self, id: &GroupId, mut state: ConsumerGroup) -> Vec<GroupRecord> {
+        tracing::info!(group = %id, members = state.members.len(), "the group changes to the consumer protocol");
+        state.charge_all_to(&self.fx.memory);
+        let snapshot = records::snapshot(id, &state);
+        let mut records = self.convert(id, Box::new(state));
+        records.extend(snapshot);
 
-    /// The member was refused: the group stays as it was.
-    pub(super) fn abandon_consumer(&mut self, id: &GroupId, entry: Entry) {
-        if let Some(group) = self.groups.get_mut(id).filter(|_| entry.origin == Origin::Own) {
-            group.kind = GroupKind::Modern(entry.state);
+        // Ending the classic group has cancelled the sessions.
+        if let Some(state) = self.groups.get(id).and_then(Group::consumer) {
+            state.members.keys().for_each(|member| state.restart_session(&mut self.fx, id, member));
         }
-    }
-
-    /// The member is in: the group has that state from now on, and the member is answered when it is written down.
-    pub(super) fn adopt_consumer(&mut self, id: &GroupId, entry: Entry, mut records: Vec<GroupRecord>, held: Held) {
-        // A first member without topics raises no epoch, so nothing has recorded the initial one.
-        if entry.origin == Origin::New && entry.state.epoch == INITIAL_EPOCH {
-            records.extend([records::group_epoch(id, &entry.state), records::assignment_epoch(id, &entry.state)]);
-        }
-
-        let mut group = self.take_or_new(id);
-        let fx = &mut self.fx;
-        if let GroupKind::Classic(classic) = &mut group.kind {
-            if entry.origin == Origin::Classic {
-                let members = classic.members.len();
-                tracing::info!(group = %id, members, "the group changes to the consumer protocol");
-            }
-            classic.end(fx, ErrorCode::RebalanceInProgress);
-        }
-        group.kind = GroupKind::Modern(entry.state);
-        if entry.origin != Origin::Own {
-            group.charge_all_to(&fx.memory);
-        }
-        if let (Origin::Classic, Some(state)) = (entry.origin, group.consumer()) {
-            for member in state.members.iter().filter(|(_, member)| member.is_classic()).map(|(id, _)| id) {
-                state.restart_session(fx, id, member);
-            }
-        }
-        group.store(fx, records, Some(held));
-        self.groups.insert(group.id.clone(), group);
+        records
     }
 }
 
 impl ClassicGroup {
     /// What a classic group with members would be in the new protocol.
-    fn upgraded(&self, fx: &Effects) -> Result<ConsumerGroup, Refused> {
+    pub(super) fn upgraded(&self, fx: &Effects) -> Result<ConsumerGroup, Refused> {
         let settings = &fx.settings.consumer;
         if !settings.migration.upgrades {
             return Err(self.cannot_upgrade("online upgrade is disabled"));

@@ -1,11 +1,12 @@
-//! Access to a group's state by its concrete type.
+//! Access to a group's state by its concrete type, and how a group gets such a state.
 
 use super::ModernGroup;
 use super::records::ModernRecord;
 use crate::group::coordinator::Coordinator;
 use crate::group::ids::GroupId;
+use crate::group::records::{GroupRecord, group_tombstone};
 use crate::group::state::GroupKind;
-use protocol::DecodeError;
+use protocol::{DecodeError, ErrorCode};
 use std::any::Any;
 
 impl GroupKind {
@@ -35,6 +36,18 @@ impl Coordinator {
     /// The state of a group that exists and is of type `G`.
     pub(in crate::group) fn modern_mut<G: ModernGroup>(&mut self, id: &GroupId) -> Option<&mut G> {
         self.groups.get_mut(id)?.kind.of_mut()
+    }
+
+    /// Creates a group with this state, or converts a classic group, which keeps its offsets. Returns the records that this takes.
+    pub(in crate::group) fn convert(&mut self, id: &GroupId, state: Box<dyn ModernGroup>) -> Vec<GroupRecord> {
+        let records = if self.groups.contains_key(id) { vec![group_tombstone(id)] } else { Vec::new() };
+        let mut group = self.take_or_new(id);
+        if let Some(classic) = group.classic_mut() {
+            classic.end(&mut self.fx, ErrorCode::RebalanceInProgress);
+        }
+        group.kind = GroupKind::Modern(state);
+        self.groups.insert(group.id.clone(), group);
+        records
     }
 
     /// Replays a record of a group of type `G`. After compaction any record may be the group's first, also behind its offsets.

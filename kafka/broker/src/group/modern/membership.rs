@@ -68,6 +68,15 @@ impl Refused {
         Refused::new(ErrorCode::InvalidRequest, message)
     }
 
+    /// The group exists, but is not of `group_type`.
+    pub(crate) fn other_type(group: &GroupId, group_type: &str) -> Self {
+        Refused::new(ErrorCode::GroupIdNotFound, format!("Group {group} is not a {group_type} group."))
+    }
+
+    pub(crate) fn unknown_member(group: &GroupId, id: &MemberId) -> Self {
+        Refused::new(ErrorCode::UnknownMemberId, format!("Member {id} is not a member of group {group}."))
+    }
+
     /// The error code and message of a response. The message defaults to that of the code.
     pub(crate) fn fields(refused: Option<&Refused>) -> (i16, Option<Str<'_>>) {
         refused
@@ -89,10 +98,11 @@ pub(crate) fn find_member<'a, M>(
     id: &MemberId,
     instance: Option<&InstanceId>,
 ) -> Result<&'a M, Refused> {
-    let unknown = |message: String| Refused::new(ErrorCode::UnknownMemberId, message);
     if let Some(instance) = instance {
         match statics.get(instance) {
-            None => return Err(unknown(format!("Instance id {instance} is unknown."))),
+            None => {
+                return Err(Refused::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown.")));
+            }
             Some(current) if current != id => {
                 let message = format!("Static member {id} with instance id {instance} was fenced by member {current}.");
                 return Err(Refused::new(ErrorCode::FencedInstanceId, message));
@@ -100,7 +110,7 @@ pub(crate) fn find_member<'a, M>(
             Some(_) => {}
         }
     }
-    members.get(id).ok_or_else(|| unknown(format!("Member {id} is not a member of group {group}.")))
+    members.get(id).ok_or_else(|| Refused::unknown_member(group, id))
 }
 
 /// Validates the member epoch of a heartbeat. A response may have been lost, so the previous epoch is accepted as long as the

@@ -107,12 +107,7 @@ impl Coordinator {
                 let members_max = self.fx.image.layers().broker_parsed("group.share.max.size").unwrap_or(usize::MAX);
                 check_size(TYPE, state.map_or(0, |state| state.members.len()), members_max)?;
             }
-            (None, _) => {
-                return Err(Refused::new(
-                    ErrorCode::UnknownMemberId,
-                    format!("Member {id} is not a member of group {group}."),
-                ));
-            }
+            (None, _) => return Err(Refused::unknown_member(group, id)),
         }
 
         let metadata = request.metadata(member.map_or(&MemberMetadata::default(), |member| &member.metadata));
@@ -131,8 +126,7 @@ impl Coordinator {
     /// `None` if the id is free. A group of another type is never converted.
     pub(super) fn find_share_group(&self, id: &GroupId) -> Result<Option<&ShareGroup>, Refused> {
         self.check_named_and_active(id)?;
-        let other_type = || Refused::new(ErrorCode::GroupIdNotFound, format!("Group {id} is not a share group."));
-        self.groups.get(id).map(|group| group.kind.of().ok_or_else(other_type)).transpose()
+        self.groups.get(id).map(|group| group.kind.of().ok_or_else(|| Refused::other_type(id, TYPE))).transpose()
     }
 
     /// Runs one step of a share group, which is created if necessary, and appends its records.

@@ -5,19 +5,18 @@ use super::creation::Creation;
 use super::endpoints::Directory;
 use super::membership::restart_session;
 use super::reconcile::Promotion;
-use super::records;
 use super::request::StreamsHeartbeat;
 use super::state::{GroupMetadata, NO_TOPOLOGY, StreamsGroup};
 use super::status::{Status, StatusCode};
 use super::tasks::Tasks;
+use super::{TYPE, records};
 use crate::Now;
 use crate::config::value::words_of;
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::Reply;
-use crate::group::ids::{GroupId, MemberId, RequestTicket};
+use crate::group::ids::{MemberId, RequestTicket};
 use crate::group::modern::{Held, JOINS, LEFT_FOR_NOW, Refused, Turn};
-use crate::group::records::{GroupRecord, group_tombstone};
-use crate::group::state::GroupKind;
+use crate::group::state::Group;
 use protocol::ErrorCode;
 use protocol::messages::create_topics::CreatableTopic;
 use std::sync::Arc;
@@ -79,15 +78,14 @@ impl Coordinator {
 
         let not_found = |message| Err(Refused::new(ErrorCode::GroupIdNotFound, message));
         let group = self.groups.get(id);
-        let is_vacant = group.is_none_or(|group| group.kind.modern().is_none() && group.is_empty());
         let (admitted, records) = match group.and_then(|group| group.kind.of::<StreamsGroup>()) {
             Some(state) if epoch < JOINS => (state.find(request).map(|_| None)?, Vec::new()),
             Some(state) => (Some(state.admit(&mut self.fx, request)?), Vec::new()),
-            None if epoch == JOINS && is_vacant => {
-                let admitted = StreamsGroup::initial().admit(&mut self.fx, request)?;
-                (Some(admitted), self.create_streams_group(id))
+            None if epoch == JOINS && group.is_none_or(Group::is_vacant) => {
+                let state = StreamsGroup::initial();
+                (Some(state.admit(&mut self.fx, request)?), self.convert(id, Box::new(state)))
             }
-            None if group.is_some() => return not_found(format!("Group {id} is not a streams group.")),
+            None if group.is_some() => return Err(Refused::other_type(id, TYPE)),
             None if epoch < JOINS => return not_found(format!("Group {id} not found.")),
             None => return not_found(format!("Streams group {id} not found.")),
         };
@@ -107,18 +105,6 @@ impl Coordinator {
         let records = turn.records;
         group.store(&mut self.fx, records, Some(Held { to, reply: Reply::StreamsHeartbeat(Ok(reply)) }));
         Ok(creatable)
-    }
-
-    /// Creates the group, or converts an empty classic group, which keeps its offsets. Returns the records that this takes.
-    fn create_streams_group(&mut self, id: &GroupId) -> Vec<GroupRecord> {
-        let records = if self.groups.contains_key(id) { vec![group_tombstone(id)] } else { Vec::new() };
-        let mut group = self.take_or_new(id);
-        if let Some(classic) = group.classic_mut() {
-            classic.end(&mut self.fx, ErrorCode::RebalanceInProgress);
-        }
-        group.kind = GroupKind::Modern(Box::new(StreamsGroup::initial()));
-        self.groups.insert(group.id.clone(), group);
-        records
     }
 }
 

@@ -1,6 +1,6 @@
 //! A group between the two protocols, without stopping it.
 
-use super::consumers::{Beat, Client, id_of};
+use super::consumers::{Beat, Client, SESSION, id_of};
 use super::*;
 use crate::group::consumer::partitions::PartitionSet;
 use protocol::Writer;
@@ -128,6 +128,15 @@ fn a_classic_member_that_does_not_come_is_fenced() {
     new.cycle(&mut s);
     assert_eq!(new.count(), 4);
     assert_eq!(s.heartbeat(&old, 1), Err(ErrorCode::UnknownMemberId));
+}
+
+#[test]
+fn a_member_that_upgrades_the_group_under_its_classic_id_has_a_session() {
+    let mut s = Scene::with_topics(&[("t", 4)]);
+    let id = classic(&mut s);
+    s.ask(Beat::join(&id)).unwrap();
+    s.wait(SESSION);
+    assert_eq!(s.consumer_state(), "Empty");
 }
 
 #[test]

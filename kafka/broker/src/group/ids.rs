@@ -8,7 +8,7 @@ use std::sync::Arc;
 macro_rules! text_id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+        #[derive(Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub(crate) struct $name(Arc<str>);
 
         impl $name {
@@ -74,7 +74,7 @@ pub(crate) struct RequestTicket(pub(crate) u64);
 pub(crate) struct AppendToken(pub(crate) u64);
 
 /// Tells a group from an earlier one of the same name. Never reused within a process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Incarnation(pub(crate) u64);
 
 /// A source of member ids. Its seed comes from whoever owns randomness.

@@ -280,7 +280,7 @@ pub(crate) fn prefixed(number: i16, encode: impl FnOnce(&mut Writer) -> Result<(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::classic::member::{Awaiting, Member, Protocol};
+    use crate::group::classic::member::{Member, Protocol};
     use crate::group::classic::state::{Formed, State};
     use crate::group::ids::Incarnation;
     use crate::group::state::Group;
@@ -359,10 +359,7 @@ mod tests {
             rebalance_timeout_ms: 10,
             session_timeout_ms: 6,
             protocols: vec![Protocol { name: "range".into(), metadata: (*b"sub").into() }],
-            assignment: Arc::from([]),
-            is_new: false,
-            awaiting: Awaiting::Nothing,
-            charge: Default::default(),
+            ..Member::default()
         };
         group.add("m".into(), member, &"consumer".into());
         group.generation = 2;

@@ -11,7 +11,6 @@ use crate::group::limits::{
     MEMBER_ID_COPIES, MEMBER_ID_SUFFIX_BYTES, MEMBER_PROTOCOLS_BYTES_MAX, NEW_MEMBER_JOIN_TIMEOUT_MS,
     PENDING_MEMBERS_MAX, RECORD_TEXT_BYTES_MAX,
 };
-use crate::group::memory::Charge;
 use crate::group::records;
 use crate::group::state::{Group, GroupKind};
 use crate::group::timers::Timer;
@@ -264,10 +263,9 @@ impl ClassicGroup {
             rebalance_timeout_ms: request.rebalance_timeout_ms,
             session_timeout_ms: request.session_timeout_ms,
             protocols: request.protocols,
-            assignment: Arc::from([]),
             is_new: true,
             awaiting: Awaiting::Join(to),
-            charge: Charge::default(),
+            ..Member::default()
         };
         member.charge_to(&id, &fx.memory);
         self.add(id.clone(), member, &request.protocol_type);

@@ -16,9 +16,10 @@ pub(crate) struct Protocol {
 }
 
 /// The request of a member that is not answered yet. There is never more than one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Awaiting {
     /// None.
+    #[default]
     Nothing,
     /// JoinGroup, until the join phase completes.
     Join(RequestTicket),
@@ -27,7 +28,7 @@ pub(crate) enum Awaiting {
 }
 
 /// A member that joined.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Member {
     /// Set for static members; the group maps it back to the member.
     pub(crate) instance: Option<InstanceId>,

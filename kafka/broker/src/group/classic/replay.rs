@@ -1,10 +1,9 @@
 //! What a record of the log says becomes a classic group again.
 
-use super::member::{Awaiting, Member, Protocol};
+use super::member::{Member, Protocol};
 use super::state::{ClassicGroup, Formed, State};
 use crate::group::effects::Effects;
 use crate::group::ids::{InstanceId, MemberId};
-use crate::group::memory::Charge;
 use crate::group::state::Group;
 use protocol::btree::CollectBTree;
 use protocol::messages::group_metadata_record::{GroupMetadataValue, MemberMetadata};
@@ -51,9 +50,7 @@ fn restored_member(value: &MemberMetadata<'_>, protocol: &Arc<str>) -> (MemberId
         session_timeout_ms: value.session_timeout,
         protocols: vec![Protocol { name: protocol.clone(), metadata: value.subscription.as_ref().into() }],
         assignment: value.assignment.as_ref().into(),
-        is_new: false,
-        awaiting: Awaiting::Nothing,
-        charge: Charge::default(),
+        ..Member::default()
     };
     (MemberId::from(&*value.member_id), member)
 }

@@ -22,9 +22,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// Where a group is.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum State {
     /// No members; maybe offsets.
+    #[default]
     Empty,
     /// Members are expected to (re)join.
     PreparingRebalance {
@@ -63,7 +64,7 @@ pub(crate) struct Formed {
 }
 
 /// What a group has that the classic protocol governs.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ClassicGroup {
     /// As its [`Group`] has it.
     pub(crate) id: GroupId,
@@ -97,15 +98,8 @@ impl ClassicGroup {
             id: group.id.clone(),
             incarnation: group.incarnation,
             partition: group.partition,
-            protocol_type: None,
-            _protocol_type_charge: Charge::default(),
-            generation: 0,
-            members: BTreeMap::new(),
-            statics: HashMap::new(),
-            expected: BTreeMap::new(),
-            leader: None,
-            state: State::Empty,
             since_wall_ms,
+            ..Self::default()
         }
     }
 

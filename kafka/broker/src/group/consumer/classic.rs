@@ -151,7 +151,7 @@ impl ConsumerGroup {
 fn classic_facts(fx: &Effects, before: Option<&Facts>, request: &JoinRequest) -> (Facts, PartitionSet) {
     let metadata = request.protocols.first().map_or(&[][..], |p| &p.metadata);
     let subscription = migrate::subscription(metadata).unwrap_or_default();
-    let unknown = Facts::unknown();
+    let unknown = Facts::default();
     let before = before.unwrap_or(&unknown);
     let facts = Facts {
         instance: request.instance.clone().or_else(|| before.instance.clone()),

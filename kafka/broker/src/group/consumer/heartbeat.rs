@@ -120,7 +120,7 @@ impl ConsumerHeartbeat {
 
     /// What the member says about itself now, if before it said this.
     fn facts(&self, before: Option<&Facts>) -> Facts {
-        let unknown = Facts::unknown();
+        let unknown = Facts::default();
         let before = before.unwrap_or(&unknown);
         let keep = |said: &Arc<str>, before: &Arc<str>| if said == before { before.clone() } else { said.clone() };
         Facts {

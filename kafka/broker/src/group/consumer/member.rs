@@ -44,9 +44,9 @@ pub(crate) struct Classic {
     pub(crate) protocols: Arc<[Protocol]>,
 }
 
-impl Facts {
+impl Default for Facts {
     /// Of a member that has said nothing yet.
-    pub(crate) fn unknown() -> Self {
+    fn default() -> Self {
         Facts {
             instance: None,
             rack: None,
@@ -59,7 +59,9 @@ impl Facts {
             classic: None,
         }
     }
+}
 
+impl Facts {
     /// Estimated bytes in memory of the member `id` with this metadata.
     pub(crate) fn bytes(&self, id: &MemberId) -> usize {
         let instance = self.instance.as_ref().map(InstanceId::as_str);
@@ -90,7 +92,7 @@ pub(crate) fn sorted_names<'a>(names: impl Iterator<Item = &'a str>) -> Arc<[Arc
 }
 
 /// A member.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ConsumerMember {
     /// What it said.
     pub(crate) facts: Facts,
@@ -109,19 +111,6 @@ pub(crate) struct ConsumerMember {
 }
 
 impl ConsumerMember {
-    /// One that has just come.
-    pub(crate) fn new(facts: Facts) -> Self {
-        ConsumerMember {
-            facts,
-            epoch: 0,
-            previous_epoch: 0,
-            progress: Progress::Stable,
-            assigned: PartitionSet::new(),
-            revoking: PartitionSet::new(),
-            charge: Charge::default(),
-        }
-    }
-
     /// It costs what it says now.
     pub(crate) fn charge_to(&mut self, id: &MemberId, memory: &MemberMemory) {
         self.charge = memory.charge(self.facts.bytes(id));

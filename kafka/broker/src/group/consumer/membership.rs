@@ -60,7 +60,7 @@ impl ConsumerGroup {
         member.previous_epoch = 0;
         member.charge_to(new, &turn.fx.memory);
         let facts = member.facts.clone();
-        self.members.insert(new.clone(), ConsumerMember { facts: Facts::unknown(), ..member });
+        self.members.insert(new.clone(), ConsumerMember { facts: Facts::default(), ..member });
         self.put_facts(new, facts.clone());
         self.owners.extend(since.into_iter().map(|(at, since)| (at, Owner { member: new.clone(), since })));
         turn.records.push(records::member(turn.group, new, &facts));

@@ -9,12 +9,11 @@ use super::member::{Classic, ConsumerMember, Facts, sorted_names};
 use super::partitions::{self, PartitionSet};
 use super::records;
 use super::state::ConsumerGroup;
-use crate::group::classic::member::{Awaiting, Member};
+use crate::group::classic::member::Member;
 use crate::group::classic::state::{ClassicGroup, Formed, State};
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
 use crate::group::ids::GroupId;
-use crate::group::memory::Charge;
 use crate::group::modern::{Held, ModernGroup, Refused, cancel_timers};
 use crate::group::records::{GroupRecord, group_metadata};
 use crate::group::state::{CONSUMER, Group, GroupKind};
@@ -190,9 +189,7 @@ fn classic_member(member: &ConsumerMember, classic: &Classic, image: &MetadataIm
         session_timeout_ms: classic.session_timeout_ms,
         protocols: classic.protocols.to_vec(),
         assignment: assignment_bytes(member, classic, image),
-        is_new: false,
-        awaiting: Awaiting::Nothing,
-        charge: Charge::default(),
+        ..Member::default()
     }
 }
 

@@ -93,7 +93,6 @@ fn still_uses(owned: Option<&PartitionSet>, some: &PartitionSet) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::consumer::member::Facts;
 
     const TOPIC: Uuid = Uuid([1; 16]);
 
@@ -102,8 +101,7 @@ mod tests {
     }
 
     fn member(epoch: i32, progress: Progress, assigned: &[i32], revoking: &[i32]) -> ConsumerMember {
-        let member = ConsumerMember::new(Facts::unknown());
-        ConsumerMember { epoch, progress, assigned: set(assigned), revoking: set(revoking), ..member }
+        ConsumerMember { epoch, progress, assigned: set(assigned), revoking: set(revoking), ..Default::default() }
     }
 
     fn state(epoch: i32, progress: Progress, assigned: &[i32], revoking: &[i32]) -> Option<Next> {

@@ -209,7 +209,7 @@ mod tests {
     #[test]
     fn a_member_byte_for_byte() {
         let facts =
-            Facts { client_id: "c".into(), client_host: "h".into(), rebalance_timeout_ms: 1, ..Facts::unknown() };
+            Facts { client_id: "c".into(), client_host: "h".into(), rebalance_timeout_ms: 1, ..Facts::default() };
         let classic = Some(Classic { session_timeout_ms: 7, protocols: Arc::from([]) });
         let head = b"\0\0\0\0\x02c\x02h\x01\0\0\0\0\x01\0\x01\0".to_vec();
         for (facts, tail) in

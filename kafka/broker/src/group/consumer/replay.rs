@@ -1,6 +1,5 @@
 //! What records of the log say becomes a consumer group again.
 
-use super::member::{ConsumerMember, Facts};
 use super::partitions::{self, PartitionSet};
 use super::records::{self, ASSIGNMENT_EPOCH, CURRENT, EPOCH, MEMBER, PATTERN, TARGET};
 use super::state::{ConsumerGroup, Owner};
@@ -82,7 +81,7 @@ impl ConsumerGroup {
             self.replay_held(id, at, since);
         }
 
-        let member = self.members.entry(id.clone()).or_insert_with(|| ConsumerMember::new(Facts::unknown()));
+        let member = self.members.entry(id.clone()).or_default();
         member.epoch = value.member_epoch;
         member.previous_epoch = value.previous_member_epoch;
         member.progress = Progress::from(value.state);

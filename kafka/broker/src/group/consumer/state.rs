@@ -75,10 +75,7 @@ impl ConsumerGroup {
         for name in facts.names.iter() {
             *self.names.entry(name.clone()).or_default() += 1;
         }
-        match self.members.get_mut(id) {
-            Some(member) => member.facts = facts,
-            None => _ = self.members.insert(id.clone(), ConsumerMember::new(facts)),
-        }
+        self.members.entry(id.clone()).or_default().facts = facts;
     }
 
     fn forget_facts(&mut self, id: &MemberId) {

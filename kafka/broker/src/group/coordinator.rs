@@ -95,11 +95,9 @@ impl Coordinator {
     pub(crate) fn on_time(&mut self, now: Now) {
         self.fx.now = now;
         // Each firing sets at most one timer, and none at or before now but with a timeout of 0 ms: those wait a turn.
-        let mut budget = self.fx.timers.count_due(now.mono_ms);
-        while budget > 0 {
+        for _ in 0..self.fx.timers.count_due(now.mono_ms) {
             let Some(timer) = self.fx.timers.pop_due(now.mono_ms) else { return };
             self.fire(&timer);
-            budget -= 1;
         }
     }
 

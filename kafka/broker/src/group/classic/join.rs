@@ -277,7 +277,7 @@ impl ClassicGroup {
     /// A member joins again. Only the leader, or a change of what the member supports, makes everybody else rejoin.
     fn rejoin(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest) {
         let id = &request.member;
-        let is_same = self.members.get(id).is_some_and(|m| m.matches(&request.protocols));
+        let is_same = self.members.get(id).is_some_and(|m| m.protocols == request.protocols);
         let is_news = match &self.state {
             State::Empty => {
                 return fx.refuse_join(to, id.as_str(), ErrorCode::UnknownMemberId);

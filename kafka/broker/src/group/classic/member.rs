@@ -86,11 +86,6 @@ impl Member {
         !self.is_new && self.awaiting != Awaiting::Nothing
     }
 
-    /// Whether `protocols` is, in order and bytes, what it joined with.
-    pub(crate) fn matches(&self, protocols: &[Protocol]) -> bool {
-        self.protocols == protocols
-    }
-
     /// What it sent for the protocol; empty for one that it does not support.
     pub(crate) fn metadata(&self, protocol: &str) -> Arc<[u8]> {
         let found = self.protocols.iter().find(|p| &*p.name == protocol);

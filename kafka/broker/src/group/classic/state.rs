@@ -14,6 +14,7 @@ use super::member::{Member, Protocol};
 use crate::group::effects::{Pending, Then, timeout_ms};
 use crate::group::ids::{GroupId, Incarnation, InstanceId, MemberId};
 use crate::group::memory::{Charge, LongIds};
+use crate::group::modern::find_member;
 use crate::group::state::{CONSUMER, Group};
 use crate::group::subscription::topics_of;
 use protocol::ErrorCode;
@@ -177,13 +178,7 @@ impl ClassicGroup {
 
     /// Checks that a request is from a member of the group (KIP-345 for those with an instance).
     pub(crate) fn check_member(&self, id: &MemberId, instance: Option<&InstanceId>) -> Result<(), ErrorCode> {
-        if let Some(instance) = instance {
-            let current = self.statics.get(instance).ok_or(ErrorCode::UnknownMemberId)?;
-            if current != id {
-                return Err(ErrorCode::FencedInstanceId);
-            }
-        }
-        if self.members.contains_key(id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
+        find_member(&self.id, &self.members, &self.statics, id, instance).map(drop).map_err(|refused| refused.error)
     }
 
     /// Whether `id` leads.
@@ -253,19 +248,10 @@ impl ClassicGroup {
 
     /// Whether a member reads the topic. Members whose subscriptions cannot be read count as reading every topic.
     pub(crate) fn reads(&self, topic: &str) -> bool {
-        self.is_of_consumers() && self.subscribed().is_none_or(|topics| topics.contains(topic))
-    }
-
-    /// Topics that the members of a consumer group read, where that is known.
-    pub(crate) fn subscribed(&self) -> Option<BTreeSet<String>> {
-        if self.members.is_empty() {
-            return Some(BTreeSet::new());
-        }
-        let protocol = self.protocol()?;
-        let mut all = BTreeSet::new();
-        for member in self.members.values() {
-            all.extend(topics_of(&member.metadata(protocol))?);
-        }
-        Some(all)
+        let reads = |member: &Member| {
+            let topics = self.protocol().and_then(|protocol| topics_of(&member.metadata(protocol)));
+            topics.is_none_or(|topics| topics.iter().any(|it| it == topic))
+        };
+        self.is_of_consumers() && self.members.values().any(reads)
     }
 }

@@ -4,7 +4,7 @@
 use super::assignor::{Assignor, Spec, SpecMember};
 use super::member::ConsumerMember;
 use super::partitions::PartitionSet;
-use super::reconcile::{self, Target};
+use super::reconcile;
 use super::records;
 use super::state::ConsumerGroup;
 use crate::group::effects::timeout_ms;
@@ -98,13 +98,12 @@ impl ConsumerGroup {
     pub(super) fn reconcile(&mut self, turn: &mut Turn<'_>, id: &MemberId, owned: Option<&PartitionSet>) -> bool {
         let Some(member) = self.members.get(id) else { return false };
         let nothing = PartitionSet::new();
-        let partitions = self.targets.get(id).map_or(&nothing, |target| target);
-        let target = Target { epoch: self.assignment_epoch, partitions };
+        let target = self.targets.get(id).map_or(&nothing, |target| target);
         let is_free = |topic, partition| {
             !self.owners.contains_key(&(topic, partition))
                 || marks::planted!("broker: assign a partition that another member holds")
         };
-        let Some(next) = reconcile::next(member, target, owned, is_free) else { return false };
+        let Some(next) = reconcile::next(member, self.assignment_epoch, target, owned, is_free) else { return false };
         if next.progress == Progress::Unreleased {
             marks::reached!("broker: a member waited for another to give partitions up");
         }

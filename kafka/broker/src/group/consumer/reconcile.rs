@@ -6,15 +6,6 @@ use super::partitions::{self, PartitionSet};
 use crate::group::modern::Progress;
 use protocol::Uuid;
 
-/// Where a member is to go.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Target<'a> {
-    /// Epoch of the assignment.
-    pub(crate) epoch: i32,
-    /// The member's part of it.
-    pub(crate) partitions: &'a PartitionSet,
-}
-
 /// A member's next state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Next {
@@ -32,18 +23,19 @@ pub(crate) struct Next {
 /// nobody holds a partition.
 pub(crate) fn next(
     member: &ConsumerMember,
-    target: Target<'_>,
+    target_epoch: i32,
+    target: &PartitionSet,
     owned: Option<&PartitionSet>,
     is_free: impl Fn(Uuid, i32) -> bool,
 ) -> Option<Next> {
     let epoch = match member.progress {
-        Progress::Stable if member.epoch == target.epoch => return None,
+        Progress::Stable if member.epoch == target_epoch => return None,
         Progress::Unrevoked if still_uses(owned, &member.revoking) => return None,
         // It gave up what it was asked to, which is a step of its own even if more is asked of it next.
         Progress::Unrevoked => member.epoch.saturating_add(1),
         Progress::Stable | Progress::Unreleased => member.epoch,
     };
-    let next = towards(member, epoch, target, owned, is_free);
+    let next = towards(member, epoch, target_epoch, target, owned, is_free);
     let is_same = next.epoch == member.epoch
         && next.progress == member.progress
         && next.assigned == member.assigned
@@ -54,21 +46,22 @@ pub(crate) fn next(
 fn towards(
     member: &ConsumerMember,
     epoch: i32,
-    target: Target<'_>,
+    target_epoch: i32,
+    target: &PartitionSet,
     owned: Option<&PartitionSet>,
     is_free: impl Fn(Uuid, i32) -> bool,
 ) -> Next {
     let mut assigned = PartitionSet::new();
     let mut revoking = PartitionSet::new();
     for (topic, partition) in partitions::iter(&member.assigned) {
-        let stays = partitions::contains(target.partitions, topic, partition);
+        let stays = partitions::contains(target, topic, partition);
         partitions::insert(if stays { &mut assigned } else { &mut revoking }, topic, partition);
     }
     if !revoking.is_empty() && still_uses(owned, &revoking) {
         return Next { epoch, progress: Progress::Unrevoked, assigned, revoking };
     }
     let mut waits = false;
-    for (topic, partition) in partitions::iter(target.partitions) {
+    for (topic, partition) in partitions::iter(target) {
         if partitions::contains(&member.assigned, topic, partition) {
             continue;
         }
@@ -79,7 +72,7 @@ fn towards(
         }
     }
     let progress = if waits { Progress::Unreleased } else { Progress::Stable };
-    Next { epoch: target.epoch, progress, assigned, revoking: PartitionSet::new() }
+    Next { epoch: target_epoch, progress, assigned, revoking: PartitionSet::new() }
 }
 
 /// Whether the member may still be using some of these: it does unless it says otherwise.
@@ -130,8 +123,11 @@ mod tests {
         ];
         for (row, (before, (epoch, target), owned, held, after)) in table.into_iter().enumerate() {
             let owned = owned.map(set);
-            let target = Target { epoch, partitions: &set(target) };
-            assert_eq!(next(&before, target, owned.as_ref(), |_, p| !held.contains(&p)), after, "row {row}");
+            assert_eq!(
+                next(&before, epoch, &set(target), owned.as_ref(), |_, p| !held.contains(&p)),
+                after,
+                "row {row}"
+            );
         }
     }
 }

@@ -448,6 +448,17 @@ mod tests {
     use super::*;
     use crate::{BrokerSettings, ShardId};
 
+    const TICKET: PartTicket = PartTicket { shard: ShardId(0), gather: 0, slot: 0 };
+
+    /// The coordinator of a single, empty partition.
+    fn loaded() -> TxnCoordinator {
+        let mut it = TxnCoordinator::new(TxnSettings::of(&BrokerSettings::default()));
+        it.partition_count = 1;
+        it.begin_load(0);
+        it.finish_load(Now::default(), 0);
+        it
+    }
+
     #[test]
     fn a_refusal_waits_until_its_coordinator_is_known_to_be_the_real_one() {
         let outcomes = [
@@ -455,13 +466,10 @@ mod tests {
             (Err(ErrorCode::NotLeaderOrFollower), ErrorCode::NotCoordinator),
         ];
         for (appended, told) in outcomes {
-            let settings = TxnSettings { may_be_deposed: true, ..TxnSettings::of(&BrokerSettings::default()) };
-            let (mut it, now) =
-                (TxnCoordinator { partition_count: 1, ..TxnCoordinator::new(settings) }, Now::default());
-            it.begin_load(0);
-            it.finish_load(now, 0);
+            let (mut it, now) = (loaded(), Now::default());
+            it.settings.may_be_deposed = true;
             let end = TxnRequest::End { producer: (7, 0), is_commit: true, version: 2 };
-            it.ask(now, PartTicket { shard: ShardId(0), gather: 0, slot: 0 }, TxnQuestion::Request("id".into(), end));
+            it.ask(now, TICKET, TxnQuestion::Request("id".into(), end));
             let Some(TxnOutput::Append { token, .. }) = it.poll() else { panic!("it has answered from memory") };
             assert!(it.poll().is_none());
             it.appended(now, token, appended);
@@ -471,15 +479,11 @@ mod tests {
 
     #[test]
     fn long_ids_have_a_memory_limit_that_short_ones_ignore() {
-        let settings = TxnSettings::of(&BrokerSettings::default());
-        let mut it = TxnCoordinator { partition_count: 1, ..TxnCoordinator::new(settings) };
-        let now = Now::default();
-        it.begin_load(0);
-        it.finish_load(now, 0);
+        let (mut it, now) = (loaded(), Now::default());
         let init = |it: &mut TxnCoordinator, id: &str| {
             it.ids = Block::starting(0);
             let request = TxnQuestion::Request(id.into(), TxnRequest::Init { timeout_ms: 1_000, current: None });
-            it.ask(now, PartTicket { shard: ShardId(0), gather: 0, slot: 0 }, request);
+            it.ask(now, TICKET, request);
             loop {
                 match it.poll() {
                     Some(TxnOutput::Append { token, .. }) => it.appended(now, token, Ok(())),
@@ -501,8 +505,7 @@ mod tests {
 
     #[test]
     fn the_next_transaction_spares_the_record_of_a_complete_one() {
-        let mut it =
-            TxnCoordinator { partition_count: 1, ..TxnCoordinator::new(TxnSettings::of(&BrokerSettings::default())) };
+        let mut it = loaded();
         let (now, id): (_, TxnId) = (Now::default(), "id".into());
         let at = TopicPartition { topic: "t".into(), partition: 0 };
         // Does all that it wants, and says how many records that were.
@@ -519,16 +522,10 @@ mod tests {
             }
             records
         };
-        it.begin_load(0);
-        it.finish_load(now, 0);
         let add = |epoch| TxnRequest::Add { producer: (0, epoch), partitions: vec![at.clone()], version: 2 };
         let end = |epoch| TxnRequest::End { producer: (0, epoch), is_commit: true, version: 2 };
         for request in [TxnRequest::Init { timeout_ms: 1_000, current: None }, add(0), end(0), add(1), end(1)] {
-            it.ask(
-                now,
-                PartTicket { shard: ShardId(0), gather: 0, slot: 0 },
-                TxnQuestion::Request(id.clone(), request),
-            );
+            it.ask(now, TICKET, TxnQuestion::Request(id.clone(), request));
             assert_eq!(settle(&mut it, now), 1);
         }
         let later = Now { mono_ms: DEFER_MS, ..now };

@@ -150,10 +150,7 @@ fn who_does_not_wait() {
     ] {
         let mut s = Scene::new();
         let is_static = join.0.instance.is_some();
-        let (id, ticket) = if is_static { (String::new(), s.join(join)) } else { s.enter(join) };
-        s.wait(2 * DELAY_MS);
-        let joined = s.joined(ticket);
-        let id = if is_static { joined.member } else { id };
+        let id = s.join_alone(join).member;
         let ticket = s.sync_as(&id, is_static.then_some("i"), 1, &[]);
         s.synced(ticket);
         let request = HeartbeatRequest { group: "g".into(), generation: 1, member: id.as_str().into(), instance: None };
@@ -178,7 +175,7 @@ fn a_client_that_cannot_leave_meanwhile_waits_in_the_classic_protocol_only() {
 fn a_heartbeat_with_long_ids_is_not_held() {
     let long: Arc<str> = "c".repeat(2_000).into();
     let mut s = Scene::new();
-    let id = s.join_alone(Join(JoinRequest { client_id: long.clone(), ..Join::new().0 })).member;
+    let id = s.join_alone(Join::new().client_id(&long)).member;
     s.sync_now(&id, 1, &[]);
     assert_eq!(s.waiting_heartbeat(&id, 1, HeartbeatWait::Both), Err(ErrorCode::None));
 

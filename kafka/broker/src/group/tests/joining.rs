@@ -58,52 +58,42 @@ fn only_the_leader_is_told_the_members() {
     assert_eq!(leading[0].members.len(), 3);
 }
 
+/// Sends each request to a new coordinator, which must refuse it without creating the group.
+#[track_caller]
+fn check_refused(table: Vec<(Join, ErrorCode)>) {
+    for (join, error) in table {
+        let mut s = Scene::new();
+        assert_eq!(s.join_now(join).error, error);
+        assert_eq!(s.state(), "Dead");
+    }
+}
+
 #[test]
 fn what_a_join_is_refused_for() {
-    let table = [
+    check_refused(vec![
         (Join::new().session_ms(5_999), ErrorCode::InvalidSessionTimeout),
         (Join::new().session_ms(1_800_001), ErrorCode::InvalidSessionTimeout),
         (Join::new().member("nobody"), ErrorCode::UnknownMemberId),
         (Join::new().protocols(&[]), ErrorCode::InconsistentGroupProtocol),
         (Join::new().protocol_type(""), ErrorCode::InconsistentGroupProtocol),
         (Join::new().protocols(&[("p", &[0; (16 << 20) + 1])]), ErrorCode::InvalidRequest),
-    ];
-    for (join, error) in table {
-        let mut s = Scene::new();
-        assert_eq!(s.join_now(join).error, error);
-        assert_eq!(s.state(), "Dead");
-    }
-    let mut s = Scene::new();
-    let mut nameless = Join::new();
-    nameless.0.group = "".into();
-    assert_eq!(s.join_now(nameless).error, ErrorCode::InvalidGroupId);
+        (Join::new().group(""), ErrorCode::InvalidGroupId),
+    ]);
 }
 
 /// Flexible versions carry texts of any length, records do not: an answer must come of it, not a panic.
 #[test]
 fn texts_that_no_record_can_carry_are_refused() {
     let long = "x".repeat(32_768);
-    let named = |name: &str| {
-        let mut join = Join::new();
-        join.0.client_id = name.into();
-        join
-    };
-    for (join, error) in [
+    check_refused(vec![
         (Join::new().protocols(&[(&long, b"")]), ErrorCode::InvalidRequest),
         (Join::new().protocol_type(&long), ErrorCode::InvalidRequest),
         (Join::new().instance(&long), ErrorCode::InvalidRequest),
         // The member's id is the name, a dash and a UUID: 37 bytes more.
         (Join::new().instance(&long[..32_731]), ErrorCode::InvalidRequest),
-        (named(&long[..32_731]), ErrorCode::InvalidRequest),
-    ] {
-        let mut s = Scene::new();
-        assert_eq!(s.join_now(join).error, error);
-        assert_eq!(s.state(), "Dead");
-    }
-    let mut s = Scene::new();
-    let mut join = Join::new();
-    join.0.group = long.as_str().into();
-    assert_eq!(s.join_now(join).error, ErrorCode::InvalidGroupId);
+        (Join::new().client_id(&long[..32_731]), ErrorCode::InvalidRequest),
+        (Join::new().group(&long), ErrorCode::InvalidGroupId),
+    ]);
 }
 
 /// The longest texts that are let in do fit, all the way to the record of the formed group.
@@ -113,9 +103,7 @@ fn the_longest_texts_that_are_let_in_fit_the_record() {
     let text = "t".repeat(32_767);
     let mut s = Scene::new();
     let join = Join::new().instance(&name).protocol_type(&text).protocols(&[(&text, b"")]);
-    let ticket = s.join(join);
-    s.wait(DELAY_MS);
-    let id = s.joined(ticket).member;
+    let id = s.join_alone(join).member;
     assert_eq!(id.len(), 32_767);
     s.assign(&[id], 1);
     s.restart();
@@ -214,9 +202,8 @@ fn a_follower_that_rejoins_unchanged_disturbs_nobody_and_the_leader_does() {
 #[test]
 fn in_completing_rebalance_an_unchanged_member_gets_the_same_answer_again() {
     let mut s = Scene::new();
-    let (id, ticket) = s.enter(Join::new());
-    s.wait(DELAY_MS);
-    let first = s.joined(ticket);
+    let first = s.join_alone(Join::new());
+    let id = first.member.clone();
     assert_eq!(s.join_now(Join::new().member(&id)), first);
     assert_eq!(s.join_now(Join::new().member(&id).protocols(&[("range", b"new")])).generation, 2);
 }

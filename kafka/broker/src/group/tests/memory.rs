@@ -20,9 +20,8 @@ fn used(scene: &Scene) -> usize {
 
 /// A member of a group of its own that has so much to say, of a version that joins in one step.
 fn talker(group: usize, bytes: usize) -> Join {
-    let mut join = Join::new().version(3).protocols(&[("range", &vec![b'x'; bytes])]).protocol_type("connect");
-    join.0.group = format!("g{group}").as_str().into();
-    join
+    let join = Join::new().version(3).group(&format!("g{group}"));
+    join.protocols(&[("range", &vec![b'x'; bytes])]).protocol_type("connect")
 }
 
 #[test]
@@ -43,9 +42,7 @@ fn ten_thousand_members_with_large_metadata_are_held_to_the_bound() {
     // They time out, as nobody sends SyncGroup, and all of it is given back.
     s.wait(3_600_000);
     assert_eq!(used(&s), 0);
-    let ticket = s.join(talker(1, 20_000));
-    s.wait(DELAY_MS);
-    assert_eq!(s.joined(ticket).error, ErrorCode::None, "there is room again");
+    assert_eq!(s.join_alone(talker(1, 20_000)).error, ErrorCode::None, "there is room again");
 }
 
 #[test]
@@ -160,8 +157,8 @@ fn a_consumer_is_charged_for_ids_that_it_sends_after_joining() {
 #[test]
 fn classic_members_and_pending_members_are_charged_for_their_ids() {
     let joins: [fn(usize) -> Join; 4] = [
-        |n| Join(JoinRequest { client_id: long(n).into(), ..Join::new().version(3).0 }),
-        |n| Join(JoinRequest { client_id: long(n).into(), ..Join::new().0 }),
+        |n| Join::new().version(3).client_id(&long(n)),
+        |n| Join::new().client_id(&long(n)),
         |n| Join::new().instance(&long(n)),
         |_| Join::new().version(3).protocols(&vec![("", &b""[..]); 1_000]),
     ];
@@ -182,7 +179,7 @@ fn classic_members_and_pending_members_are_charged_for_their_ids() {
 #[test]
 fn a_classic_member_cannot_trade_a_client_id_that_is_kept_for_metadata() {
     let mut s = small();
-    let id = s.join_alone(Join(JoinRequest { client_id: long(0).into(), ..Join::new().0 })).member;
+    let id = s.join_alone(Join::new().client_id(&long(0))).member;
     let filler = s.join(talker(1, MAX - used(&s) - 2 * MEMBER_OVERHEAD_BYTES));
     assert!(s.is_waiting(filler));
 

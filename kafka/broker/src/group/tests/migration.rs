@@ -190,9 +190,7 @@ fn an_empty_group_takes_the_protocol_of_who_comes() {
 #[test]
 fn a_static_member_changes_its_protocol_and_keeps_its_share() {
     let mut s = Scene::with_topics(&[("t", 4)]);
-    let ticket = s.join(join(&[]).instance("i"));
-    s.wait(2 * DELAY_MS);
-    let joined = s.joined(ticket);
+    let joined = s.join_alone(join(&[]).instance("i"));
     let id = joined.member.clone();
     let sync = s.sync_as(&id, Some("i"), joined.generation, &[(&id, &assignment(&[0, 1, 2, 3]))]);
     s.synced(sync);

@@ -19,7 +19,7 @@ mod streams;
 mod syncing;
 
 use super::classic::heartbeat::HeartbeatRequest;
-use super::classic::join::{JoinReply, JoinRequest};
+use super::classic::join::{JoinReply, JoinRequest, MEMBER_ID_REQUIRED_SINCE};
 use super::classic::leave::Leaving;
 use super::classic::member::Protocol;
 use super::classic::sync::{SyncReply, SyncRequest};
@@ -86,6 +86,16 @@ impl Join {
 
     fn version(mut self, version: i16) -> Self {
         self.0.version = version;
+        self
+    }
+
+    fn group(mut self, id: &str) -> Self {
+        self.0.group = id.into();
+        self
+    }
+
+    fn client_id(mut self, id: &str) -> Self {
+        self.0.client_id = id.into();
         self
     }
 
@@ -381,7 +391,8 @@ impl Scene {
     /// Joins a group that nobody else is joining, and waits out the initial delay.
     #[track_caller]
     fn join_alone(&mut self, join: Join) -> JoinReply {
-        let (_, ticket) = self.enter(join);
+        let is_admitted_at_once = join.0.instance.is_some() || join.0.version < MEMBER_ID_REQUIRED_SINCE;
+        let ticket = if is_admitted_at_once { self.join(join) } else { self.enter(join).1 };
         self.wait(DELAY_MS);
         self.joined(ticket)
     }

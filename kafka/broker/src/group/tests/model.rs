@@ -93,19 +93,13 @@ impl Model {
     fn join_anew(&mut self) {
         let instance = *self.dice.pick(&[None, None, Some("one"), Some("two")]).unwrap();
         let version = *self.dice.pick(&[3, 8, 9]).unwrap();
-        let mut join = self.some_protocols(Join::new().version(version));
-        if let Some(instance) = instance {
-            join = join.instance(instance);
-        }
+        let join = self.some_protocols(Join::new().version(version));
         self.send_join(join, instance);
     }
 
     fn rejoin(&mut self) {
         let Some(actor) = self.dice.pick(&self.actors).cloned() else { return };
-        let mut join = self.some_protocols(Join::new().member(&actor.id));
-        if let Some(instance) = actor.instance {
-            join = join.instance(instance);
-        }
+        let join = self.some_protocols(Join::new().member(&actor.id));
         self.send_join(join, actor.instance);
     }
 
@@ -117,7 +111,8 @@ impl Model {
         }
     }
 
-    fn send_join(&mut self, join: Join, instance: Option<&'static str>) {
+    fn send_join(&mut self, mut join: Join, instance: Option<&'static str>) {
+        join.0.instance = instance.map(InstanceId::from);
         let ticket = self.scene.join(join);
         self.track(ticket);
         self.joins.push((ticket, instance));
@@ -287,13 +282,8 @@ fn whatever_happens() {
             }
             model.finish()
         });
-        match run {
-            Ok(seen) => (stable, acknowledged) = (stable + seen.0, acknowledged + seen.1),
-            Err(panic) => {
-                eprintln!("seed {seed}");
-                std::panic::resume_unwind(panic);
-            }
-        }
+        let Ok(seen) = run else { panic!("seed {seed}") };
+        (stable, acknowledged) = (stable + seen.0, acknowledged + seen.1);
     }
     assert!(stable > 500 && acknowledged > 500, "the model saw too little: {stable} {acknowledged}");
 }

@@ -20,9 +20,7 @@ fn stable() -> (Scene, Vec<(String, &'static str)>) {
 #[test]
 fn a_static_member_needs_no_second_join_and_is_named_after_its_instance() {
     let mut s = Scene::new();
-    let ticket = s.join(Join::new().instance("one"));
-    s.wait(DELAY_MS);
-    let reply = s.joined(ticket);
+    let reply = s.join_alone(Join::new().instance("one"));
     assert!(reply.member.starts_with("one-"), "{}", reply.member);
     assert_eq!(reply.members[0].instance.as_ref().unwrap().as_str(), "one");
 }
@@ -80,9 +78,7 @@ fn a_new_id_that_cannot_be_stored_leaves_the_old_member_in_place() {
 fn a_restart_with_another_subscription_that_changes_the_protocol_rebalances() {
     let mut s = Scene::new();
     let both: &[(&str, &[u8])] = &[("range", b""), ("sticky", b"")];
-    let ticket = s.join(Join::new().instance("one").protocols(both));
-    s.wait(DELAY_MS);
-    let id = s.joined(ticket).member;
+    let id = s.join_alone(Join::new().instance("one").protocols(both)).member;
     s.sync_as(&id, Some("one"), 1, &[]);
     let reply = s.join_now(Join::new().instance("one").protocols(&[("sticky", b"")]));
     assert_eq!((reply.generation, reply.protocol.as_deref()), (2, Some("sticky")));

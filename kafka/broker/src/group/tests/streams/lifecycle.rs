@@ -5,9 +5,7 @@ use crate::group::delete::OffsetDeleteTopic;
 use crate::group::tests::consumers::Beat;
 
 fn commit(scene: &mut Scene, member: &str, epoch: i32, partition: i32) -> ErrorCode {
-    let ticket =
-        scene.commit_with(CommitRequest { version: 9, ..commit_request(member, epoch, &[("t", partition, 7)]) });
-    scene.committed_as(ticket)
+    scene.commit_with_now(CommitRequest { version: 9, ..commit_request(member, epoch, &[("t", partition, 7)]) })
 }
 
 fn listed(scene: &Scene) -> Vec<(&'static str, &'static str)> {
@@ -94,8 +92,7 @@ fn only_empty_groups_convert_between_classic_and_streams() {
     let [a] = scene.converge([Thread::new("a")]);
     scene.restart();
     assert_eq!((listed(&scene), scene.committed(0)), (vec![("streams", "Stable")], Some(7)));
-    let ticket = scene.join(Join::new());
-    assert_eq!(scene.joined(ticket).error, ErrorCode::InconsistentGroupProtocol);
+    assert_eq!(scene.join_now(Join::new()).error, ErrorCode::InconsistentGroupProtocol);
 
     scene.streams(a.at_epoch(-1)).unwrap();
     assert_eq!(scene.ask(Beat::join("c")), Err(ErrorCode::GroupIdNotFound));

@@ -383,7 +383,7 @@ impl<S: Store> Broker<S> {
         let is_served_here = match api {
             Api::Served(_) | Api::AnyVersion(_) => is_served,
             Api::Quorum => request.client.is_at_controller,
-            Api::Change(_) | Api::Refused(_) | Api::Foreign => false,
+            Api::Change(_) | Api::Refused | Api::Foreign => false,
         };
         // The quorum has a Fetch of its own, which is not the consumers'.
         let access = self.access(request);
@@ -398,7 +398,7 @@ impl<S: Store> Broker<S> {
             Api::Change(planner) if is_served => self.change(request, planner),
             Api::Quorum => self.ask_quorum(request),
             Api::Served(_) | Api::Change(_) | Api::Foreign => Err(Disconnect::Version { key, version }),
-            Api::Refused(refuse) => api::unserved::handle(refuse, self, request),
+            Api::Refused => api::telemetry::refuse(self, request),
         }
     }
 

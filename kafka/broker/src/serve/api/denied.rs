@@ -46,6 +46,8 @@ fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, code: E
             send!(DescribeClientQuotasResponse { error_code, error_message, entries: None })
         }
         ApiKey::ListConfigResources => send!(ListConfigResourcesResponse { error_code }),
+        ApiKey::GetTelemetrySubscriptions => send!(GetTelemetrySubscriptionsResponse { error_code }),
+        ApiKey::PushTelemetry => send!(PushTelemetryResponse { error_code }),
         ApiKey::Envelope => send!(EnvelopeResponse { error_code }),
         ApiKey::DescribeUserScramCredentials => {
             let users = request.body(DescribeUserScramCredentialsRequest::decode)?.users.into_iter().flatten();

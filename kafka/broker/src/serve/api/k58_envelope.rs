@@ -34,7 +34,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     };
     let inner = Request::decode(request.origin, client, S::Chunk::from_vec(body.request_data.to_vec()));
     let may_be_forwarded = |inner: &Request<S::Chunk>| {
-        matches!(super::row::<S>(inner.header.key), Api::Change(_) | Api::Quorum | Api::Refused(_))
+        matches!(super::row::<S>(inner.header.key), Api::Change(_) | Api::Quorum | Api::Refused)
             || (inner.header.key == ApiKey::DescribeConfigs
                 && inner.body(DescribeConfigsRequest::decode).is_ok_and(|body| super::region::is_for_controller(&body)))
     };

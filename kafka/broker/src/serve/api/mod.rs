@@ -94,13 +94,10 @@ pub(crate) mod region;
 mod share_request;
 pub mod telemetry;
 mod tokens;
-pub(crate) mod unserved;
 
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Client, Store};
 use protocol::messages::keys::ApiKey;
-use protocol::messages::*;
-use unserved::{Refuse, whole};
 
 /// Serves one request.
 pub(crate) type Handler<S> = fn(&mut Broker<S>, &Request<<S as Store>::Chunk>) -> Result<(), Disconnect>;
@@ -115,8 +112,8 @@ pub(crate) enum Api<S: Store> {
     Quorum,
     /// They are served in any version.
     AnyVersion(Handler<S>),
-    /// They are refused in an answer of their own.
-    Refused(Refuse),
+    /// Client telemetry while it is not accepted: see [`telemetry::refuse`].
+    Refused,
     /// Clients do not send them: the connection ends, as at Kafka.
     Foreign,
 }
@@ -126,7 +123,7 @@ impl<S: Store> Api<S> {
     pub(crate) fn is_advertised(&self) -> bool {
         match self {
             Api::Served(_) | Api::Change(_) | Api::Quorum | Api::AnyVersion(_) => true,
-            Api::Refused(_) | Api::Foreign => false,
+            Api::Refused | Api::Foreign => false,
         }
     }
 }
@@ -169,7 +166,7 @@ fn controller_row<S: Store>(key: ApiKey) -> Api<S> {
     }
 }
 
-/// The keys of a broker's listener: what serves or what its refusal says and how that is written.
+/// The keys of a broker's listener.
 pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
     use ApiKey as Key;
     match key {
@@ -231,10 +228,7 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::ListTransactions => Api::Served(k66_list_transactions::handle),
         Key::ConsumerGroupHeartbeat => Api::Served(k68_consumer_group_heartbeat::handle),
         Key::ConsumerGroupDescribe => Api::Served(k69_consumer_group_describe::handle),
-        Key::GetTelemetrySubscriptions => {
-            Api::Refused(whole!(GetTelemetrySubscriptionsRequest => GetTelemetrySubscriptionsResponse))
-        }
-        Key::PushTelemetry => Api::Refused(whole!(PushTelemetryRequest => PushTelemetryResponse)),
+        Key::GetTelemetrySubscriptions | Key::PushTelemetry => Api::Refused,
         Key::ListConfigResources => Api::Served(k74_list_config_resources::handle),
         Key::DescribeTopicPartitions => Api::Served(k75_describe_topic_partitions::handle),
         Key::ShareGroupHeartbeat => Api::Served(k76_share_group_heartbeat::handle),
@@ -256,5 +250,19 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
             Api::Served(k93_streams_group_topology_description_update::handle)
         }
         _ => Api::Foreign,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Memory;
+    use protocol::messages::keys::VERSIONS;
+
+    #[test]
+    fn every_key_that_kafka_advertises_is_served() {
+        for known in VERSIONS {
+            assert!(row::<Memory>(known.key).is_advertised(), "{} has no row", known.key.name());
+        }
     }
 }

@@ -5,9 +5,11 @@
 
 use crate::connections::Conn;
 use crate::metadata::MetadataImage;
-use crate::request::Request;
-use crate::{BrokerSettings, Chunk};
-use protocol::Uuid;
+use crate::request::{Disconnect, Request};
+use crate::{Broker, BrokerSettings, Chunk, Store};
+use protocol::messages::keys::supported;
+use protocol::messages::{GetTelemetrySubscriptionsRequest, PushTelemetryRequest};
+use protocol::{ApiKey, ErrorCode, Uuid};
 use regex::{Regex, RegexBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -45,6 +47,24 @@ pub struct Pushed {
 pub(super) fn is_accepted(image: &MetadataImage, settings: &BrokerSettings) -> bool {
     image.client_metrics_names().next().is_some()
         && settings.statics.get("metrics.listener").is_none_or(|it| !it.trim().is_empty())
+}
+
+/// While the keys are not advertised, a client that sends one anyway gets UNSUPPORTED_VERSION instead of losing its connection.
+pub(crate) fn refuse<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+    let (key, version) = (request.header.key, request.header.version);
+    if !supported(key).is_some_and(|range| range.contains(version)) {
+        return Err(Disconnect::Version { key, version });
+    }
+
+    // A malformed request still closes its connection.
+    if key == ApiKey::PushTelemetry {
+        request.body(PushTelemetryRequest::decode)?;
+    } else {
+        request.body(GetTelemetrySubscriptionsRequest::decode)?;
+    }
+    tracing::debug!(api = key.name(), version, peer = %request.client.peer, "not served; refused");
+    broker.deny(request, ErrorCode::UnsupportedVersion);
+    Ok(())
 }
 
 pub(super) fn bytes_max(settings: &BrokerSettings) -> i32 {

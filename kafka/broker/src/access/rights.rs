@@ -46,6 +46,7 @@ impl Rights {
             "Checked on the cluster for brokers, loggers and client metrics. `region.*` also needs CLUSTER_ACTION";
         match key {
             Key::ApiVersions | Key::SaslHandshake | Key::SaslAuthenticate => NONE,
+            Key::GetTelemetrySubscriptions | Key::PushTelemetry => NONE,
             Key::Produce => {
                 Rights { topic: Some(Write), also: "The id is checked only for transactional batches", ..WRITTEN }
             }

@@ -261,6 +261,23 @@ fn api_versions_after_the_handshake_is_an_illegal_state() {
 }
 
 #[test]
+fn telemetry_needs_a_subscription_and_no_acl() {
+    let mut world = world(1);
+    let (admin, alice) = (session(&mut world, 0, "admin"), session(&mut world, 1, "alice"));
+    let errors = |world: &mut World| {
+        let wanted = ask(world, alice, &GetTelemetrySubscriptionsRequest::default());
+        let (client_instance_id, subscription_id) = (wanted.client_instance_id, wanted.subscription_id);
+        let push = PushTelemetryRequest { client_instance_id, subscription_id, ..Default::default() };
+        [wanted.error_code, ask(world, alice, &push).error_code].map(code)
+    };
+    assert_eq!(errors(&mut world), [ErrorCode::UnsupportedVersion; 2]);
+
+    let subscription = requests::set_configs(16, "all", &[("metrics", "*")]);
+    assert_eq!(ask(&mut world, admin, &subscription).responses[0].error_code, 0);
+    assert_eq!(errors(&mut world), [ErrorCode::None; 2]);
+}
+
+#[test]
 fn region_settings_need_cluster_action() {
     const REFUSED: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
     let mut world = world(1);

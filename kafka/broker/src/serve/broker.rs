@@ -381,7 +381,7 @@ impl<S: Store> Broker<S> {
         let api = api::of(self, &request.client, key);
         // What goes on to the active controller is authorized there.
         let is_served_here = match api {
-            Api::Served(_) | Api::AnyVersion(_) => is_served,
+            Api::Served(_) | Api::Group(_) | Api::AnyVersion(_) => is_served,
             Api::Quorum => request.client.is_at_controller,
             Api::Change(_) | Api::Refused | Api::Foreign => false,
         };
@@ -395,9 +395,10 @@ impl<S: Store> Broker<S> {
         match api {
             Api::AnyVersion(handle) => handle(self, request),
             Api::Served(handle) if is_served => handle(self, request),
+            Api::Group(handle) if is_served => self.serve_group(request, handle),
             Api::Change(planner) if is_served => self.change(request, planner),
             Api::Quorum => self.ask_quorum(request),
-            Api::Served(_) | Api::Change(_) | Api::Foreign => Err(Disconnect::Version { key, version }),
+            Api::Served(_) | Api::Group(_) | Api::Change(_) | Api::Foreign => Err(Disconnect::Version { key, version }),
             Api::Refused => api::telemetry::refuse(self, request),
         }
     }

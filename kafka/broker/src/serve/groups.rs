@@ -4,43 +4,60 @@ use crate::connections::heartbeat_wait::{Ending, HeartbeatWait, OpenHeartbeat};
 use crate::group::service::GroupEvent;
 use crate::io::{ConnId, ShardId};
 use crate::metadata::Coordinated;
-use crate::request::Request;
+use crate::request::{Disconnect, Request};
 use crate::share_state::Caller;
 use crate::store::Store;
 use crate::{Broker, Message};
 use protocol::ErrorCode;
 use std::net::IpAddr;
 
-/// Where a request about one group is served.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Route {
-    /// Here.
-    Here,
-    /// It was refused, or sent to another shard, which answers.
-    Done,
+/// Passes a request about one group to this shard's coordinator.
+pub(crate) type GroupHandler<S> = fn(&mut Broker<S>, &Request<<S as Store>::Chunk>) -> Result<(), Diversion>;
+
+/// Why this shard's coordinator does not get a request.
+#[derive(Debug)]
+pub(crate) enum Diversion {
+    /// It closes its connection.
+    Malformed(Disconnect),
+    /// It fails as a whole.
+    Denied(ErrorCode),
+    /// That shard owns the group, and responds.
+    Forward(ShardId),
+}
+
+impl From<Disconnect> for Diversion {
+    fn from(reason: Disconnect) -> Diversion {
+        Diversion::Malformed(reason)
+    }
 }
 
 impl<S: Store> Broker<S> {
-    /// Refuses a request without the right to its group, and sends another to the group's shard unless that is this one. Without an
-    /// owner it is served here: the coordinator has the right error.
-    pub(crate) fn route_group(&mut self, request: &Request<S::Chunk>, group: &str) -> Route {
-        if let Err(code) = self.access(request).group(group) {
-            self.deny(request, code);
-            return Route::Done;
+    pub(super) fn serve_group(
+        &mut self,
+        request: &Request<S::Chunk>,
+        handle: GroupHandler<S>,
+    ) -> Result<(), Disconnect> {
+        match handle(self, request) {
+            Ok(()) => self.drain_groups(),
+            Err(Diversion::Malformed(reason)) => return Err(reason),
+            Err(Diversion::Denied(code)) => self.deny(request, code),
+            Err(Diversion::Forward(owner)) => self.forward(owner, request),
         }
+        Ok(())
+    }
+
+    /// Succeeds if the client has the right to the group, and this shard owns it. Without an owner the request is served here: the
+    /// coordinator has the right error.
+    pub(crate) fn route_group(&self, request: &Request<S::Chunk>, group: &str) -> Result<(), Diversion> {
+        self.access(request).group(group).map_err(Diversion::Denied)?;
         let owner = self.ask_about_group(group);
-        if owner == self.me {
-            return Route::Here;
-        }
-        self.forward(owner, request);
-        Route::Done
+        if owner == self.me { Ok(()) } else { Err(Diversion::Forward(owner)) }
     }
 
     /// The same for a request that needs `share.version`.
-    pub(crate) fn route_share_group(&mut self, request: &Request<S::Chunk>, group: &str) -> Route {
+    pub(crate) fn route_share_group(&self, request: &Request<S::Chunk>, group: &str) -> Result<(), Diversion> {
         if self.image.share_version() == 0 {
-            self.deny(request, ErrorCode::UnsupportedVersion);
-            return Route::Done;
+            return Err(Diversion::Denied(ErrorCode::UnsupportedVersion));
         }
         self.route_group(request, group)
     }

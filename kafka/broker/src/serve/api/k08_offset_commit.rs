@@ -13,8 +13,8 @@ use crate::group::commit::{CommitPartition, CommitReply, CommitRequest, CommitTo
 use crate::io::Origin;
 use crate::metadata::TopicImage;
 use crate::metadata::region::RegionRole;
-use crate::request::{Disconnect, Header, Request};
-use crate::serve::groups::Route;
+use crate::request::{Header, Request};
+use crate::serve::groups::Diversion;
 use crate::{Broker, Store};
 use protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition,
@@ -27,11 +27,9 @@ use std::sync::Arc;
 const TOPIC_IDS_SINCE: i16 = 10;
 
 /// Commits the offsets of one request.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
     let body = request.body(OffsetCommitRequest::decode)?;
-    if broker.route_group(request, &body.group_id) == Route::Done {
-        return Ok(());
-    }
+    broker.route_group(request, &body.group_id)?;
     let version = request.header.version;
     let mut commit = CommitRequest {
         version,
@@ -51,7 +49,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     }
     let ticket = broker.coordinators.groups.register(request);
     broker.coordinators.groups.coordinator.commit(broker.now, ticket, &commit);
-    broker.drain_groups();
     Ok(())
 }
 

@@ -10,8 +10,8 @@
 use crate::group::classic::join::{JoinReply, JoinRequest, JoinedMember};
 use crate::group::classic::member::Protocol;
 use crate::io::Origin;
-use crate::request::{Disconnect, Header, Request};
-use crate::serve::groups::{Route, java_host};
+use crate::request::{Header, Request};
+use crate::serve::groups::{Diversion, java_host};
 use crate::{Broker, Store};
 use protocol::messages::join_group::{JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember};
 use std::borrow::Cow;
@@ -21,11 +21,9 @@ use std::sync::Arc;
 const NULL_NAME_SINCE: i16 = 7;
 
 /// Lets a member join.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
     let body = request.body(JoinGroupRequest::decode)?;
-    if broker.route_group(request, &body.group_id) == Route::Done {
-        return Ok(());
-    }
+    broker.route_group(request, &body.group_id)?;
     let version = request.header.version;
     if let Some(reason) = &body.reason {
         tracing::debug!(group = &*body.group_id, member = &*body.member_id, %reason, "JoinGroup request");
@@ -46,7 +44,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     };
     let ticket = broker.coordinators.groups.register(request);
     broker.coordinators.groups.coordinator.join(broker.now, ticket, join);
-    broker.drain_groups();
     Ok(())
 }
 

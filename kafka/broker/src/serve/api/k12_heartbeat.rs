@@ -6,19 +6,17 @@
 
 use crate::group::classic::heartbeat::HeartbeatRequest;
 use crate::io::Origin;
-use crate::request::{Disconnect, Header, Request};
-use crate::serve::groups::Route;
+use crate::request::{Header, Request};
+use crate::serve::groups::Diversion;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::heartbeat::{HeartbeatRequest as Body, HeartbeatResponse};
 
 /// Takes a sign of life.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
     let body = request.body(Body::decode)?;
     broker.note_heartbeat(request, &body.group_id);
-    if broker.route_group(request, &body.group_id) == Route::Done {
-        return Ok(());
-    }
+    broker.route_group(request, &body.group_id)?;
     let heartbeat = HeartbeatRequest {
         group: (&*body.group_id).into(),
         generation: body.generation_id,
@@ -31,7 +29,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         Some(ms) => broker.coordinators.groups.hold(request, heartbeat, ms),
         None => answer(broker, request.origin, &request.header, outcome.err().unwrap_or(ErrorCode::None)),
     }
-    broker.drain_groups();
     Ok(())
 }
 

@@ -7,8 +7,8 @@
 //! KIPs: 345 (batches, instances), 800 (reason, version 5). Deviations: see `group::leave`.
 
 use crate::group::classic::leave::Leaving;
-use crate::request::{Disconnect, Request};
-use crate::serve::groups::Route;
+use crate::request::Request;
+use crate::serve::groups::Diversion;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberResponse};
@@ -17,11 +17,9 @@ use protocol::messages::leave_group::{LeaveGroupRequest, LeaveGroupResponse, Mem
 const BATCH_SINCE: i16 = 3;
 
 /// Takes members out of their group.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
     let body = request.body(LeaveGroupRequest::decode)?;
-    if broker.route_group(request, &body.group_id) == Route::Done {
-        return Ok(());
-    }
+    broker.route_group(request, &body.group_id)?;
     let is_batch = request.header.version >= BATCH_SINCE;
     let leaving: Vec<Leaving> = if is_batch {
         let named = body.members.iter().map(|member| Leaving {
@@ -45,7 +43,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         }
     };
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
-    broker.drain_groups();
     Ok(())
 }
 

@@ -6,18 +6,16 @@
 
 use crate::group::classic::sync::{SyncReply, SyncRequest};
 use crate::io::Origin;
-use crate::request::{Disconnect, Header, Request};
-use crate::serve::groups::Route;
+use crate::request::{Header, Request};
+use crate::serve::groups::Diversion;
 use crate::{Broker, Store};
 use protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use std::borrow::Cow;
 
 /// Takes a member's SyncGroup.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
     let body = request.body(SyncGroupRequest::decode)?;
-    if broker.route_group(request, &body.group_id) == Route::Done {
-        return Ok(());
-    }
+    broker.route_group(request, &body.group_id)?;
     let sync = SyncRequest {
         group: (&*body.group_id).into(),
         generation: body.generation_id,
@@ -29,7 +27,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     };
     let ticket = broker.coordinators.groups.register(request);
     broker.coordinators.groups.coordinator.sync(broker.now, ticket, sync);
-    broker.drain_groups();
     Ok(())
 }
 

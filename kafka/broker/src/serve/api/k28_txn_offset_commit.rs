@@ -11,8 +11,8 @@ use crate::group::commit::{CommitPartition, CommitReply, CommitRequest, CommitTo
 use crate::group::transactional::InTransaction;
 use crate::io::Origin;
 use crate::partition::ask::Enlisting;
-use crate::request::{Disconnect, Header, Request};
-use crate::serve::groups::Route;
+use crate::request::{Header, Request};
+use crate::serve::groups::Diversion;
 use crate::{Broker, Store};
 use protocol::messages::txn_offset_commit_v6::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
@@ -29,15 +29,10 @@ const ADDS_SINCE: i16 = 5;
 const TOPIC_IDS_SINCE: i16 = 6;
 
 /// Stages the offsets of one request.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
     let body = request.body(TxnOffsetCommitRequest::decode)?;
-    if let Err(code) = broker.access(request).transactional_id(&body.transactional_id) {
-        broker.deny(request, code);
-        return Ok(());
-    }
-    if broker.route_group(request, &body.group_id) == Route::Done {
-        return Ok(());
-    }
+    broker.access(request).transactional_id(&body.transactional_id).map_err(Diversion::Denied)?;
+    broker.route_group(request, &body.group_id)?;
     let refusal = if body.group_id.is_empty() {
         Some(ErrorCode::InvalidGroupId)
     } else {
@@ -73,7 +68,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     };
     let ticket = broker.coordinators.groups.register(request);
     broker.coordinators.groups.coordinator.commit(broker.now, ticket, &commit);
-    broker.drain_groups();
     Ok(())
 }
 

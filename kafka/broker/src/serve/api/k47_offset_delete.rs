@@ -7,8 +7,8 @@
 use super::k08_offset_commit::refusal_of;
 use crate::group::delete::{OffsetDeleteReply, OffsetDeleteTopic};
 use crate::io::Origin;
-use crate::request::{Disconnect, Header, Request};
-use crate::serve::groups::Route;
+use crate::request::{Header, Request};
+use crate::serve::groups::Diversion;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::offset_delete::{
@@ -16,11 +16,9 @@ use protocol::messages::offset_delete::{
 };
 
 /// Deletes the offsets of one request.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
     let body = request.body(OffsetDeleteRequest::decode)?;
-    if broker.route_group(request, &body.group_id) == Route::Done {
-        return Ok(());
-    }
+    broker.route_group(request, &body.group_id)?;
     let topics = body.topics.iter().map(|topic| {
         let known = broker.access(request).topic(&topic.name);
         let outcome = |index: i32| refusal_of(&known, index).unwrap_or(ErrorCode::None);
@@ -30,7 +28,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let topics = topics.collect();
     let ticket = broker.coordinators.groups.register(request);
     broker.coordinators.groups.coordinator.delete_offsets(broker.now, ticket, &(&*body.group_id).into(), topics);
-    broker.drain_groups();
     Ok(())
 }
 

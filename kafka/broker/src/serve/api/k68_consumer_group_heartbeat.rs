@@ -13,8 +13,8 @@ use crate::group::consumer::heartbeat::{ConsumerHeartbeat, HeartbeatReply};
 use crate::group::consumer::partitions::{self, PartitionSet};
 use crate::group::modern::Refused;
 use crate::io::Origin;
-use crate::request::{Disconnect, Header, Request};
-use crate::serve::groups::{Route, java_host};
+use crate::request::{Header, Request};
+use crate::serve::groups::{Diversion, java_host};
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::consumer_group_heartbeat::{
@@ -23,7 +23,7 @@ use protocol::messages::consumer_group_heartbeat::{
 use std::sync::Arc;
 
 /// Takes a heartbeat.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
     let body = request.body(ConsumerGroupHeartbeatRequest::decode)?;
     if !broker.image.serves_consumer_protocol() {
         answer(broker, request.origin, &request.header, &Err(ErrorCode::UnsupportedVersion.into()));
@@ -31,14 +31,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     }
 
     broker.note_heartbeat(request, &body.group_id);
-    if broker.route_group(request, &body.group_id) == Route::Done {
-        return Ok(());
-    }
-    if let Err(code) =
-        body.subscribed_topic_names.iter().flatten().try_for_each(|name| broker.access(request).topic_name(name))
-    {
-        broker.deny(request, code);
-        return Ok(());
+    broker.route_group(request, &body.group_id)?;
+    for name in body.subscribed_topic_names.iter().flatten() {
+        broker.access(request).topic_name(name).map_err(Diversion::Denied)?;
     }
     let heartbeat = ConsumerHeartbeat {
         viewer: broker.settings.security.authorizer.is_some().then(|| Box::new(request.client.clone())),
@@ -60,7 +55,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let ticket = broker.coordinators.groups.register(request);
     broker.coordinators.groups.coordinator.consumer_heartbeat(broker.now, ticket, heartbeat);
     broker.coordinators.groups.note_hold(request.origin, ticket);
-    broker.drain_groups();
     Ok(())
 }
 

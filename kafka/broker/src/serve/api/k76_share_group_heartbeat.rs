@@ -11,23 +11,18 @@ use crate::group::consumer::member::sorted_names;
 use crate::group::modern::Refused;
 use crate::group::share::heartbeat::ShareHeartbeat;
 use crate::io::Origin;
-use crate::request::{Disconnect, Header, Request};
-use crate::serve::groups::{Route, java_host};
+use crate::request::{Header, Request};
+use crate::serve::groups::{Diversion, java_host};
 use crate::{Broker, Store};
 use protocol::messages::share_group_heartbeat::{
     Assignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicPartitions,
 };
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
     let body = request.body(ShareGroupHeartbeatRequest::decode)?;
-    if broker.route_share_group(request, &body.group_id) == Route::Done {
-        return Ok(());
-    }
-    if let Err(code) =
-        body.subscribed_topic_names.iter().flatten().try_for_each(|name| broker.access(request).topic_name(name))
-    {
-        broker.deny(request, code);
-        return Ok(());
+    broker.route_share_group(request, &body.group_id)?;
+    for name in body.subscribed_topic_names.iter().flatten() {
+        broker.access(request).topic_name(name).map_err(Diversion::Denied)?;
     }
 
     let heartbeat = ShareHeartbeat {
@@ -41,7 +36,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     };
     let ticket = broker.coordinators.groups.register(request);
     broker.coordinators.groups.coordinator.share_heartbeat(broker.now, ticket, heartbeat);
-    broker.drain_groups();
     Ok(())
 }
 

@@ -17,9 +17,9 @@ use crate::group::streams::heartbeat::StreamsReply;
 use crate::group::streams::request::{Sender, StreamsHeartbeat, check_limit};
 use crate::group::streams::tasks;
 use crate::io::Origin;
-use crate::request::{Disconnect, Header, Request};
+use crate::request::{Header, Request};
 use crate::serve::cluster::streams_topics::StreamsTopics;
-use crate::serve::groups::{Route, java_host};
+use crate::serve::groups::{Diversion, java_host};
 use crate::{Broker, Message, Store};
 use protocol::ErrorCode;
 use protocol::messages::streams_group_heartbeat_v1::{
@@ -30,9 +30,15 @@ use protocol::messages::streams_group_heartbeat_v1::{
 /// Older clients report no task offsets. They get no interval for them, as from Kafka 4.3.
 const TASK_OFFSETS_SINCE: i16 = 1;
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
     let body = request.body(StreamsGroupHeartbeatRequest::decode)?;
-    if let Err(refused) = serve(broker, request, body) {
+    let served = if broker.image.serves_streams_protocol() {
+        broker.route_group(request, &body.group_id)?;
+        serve(broker, request, body)
+    } else {
+        Err(ErrorCode::UnsupportedVersion.into())
+    };
+    if let Err(refused) = served {
         answer(broker, request.origin, &request.header, &Err(refused));
     }
     Ok(())
@@ -43,13 +49,6 @@ fn serve<S: Store>(
     request: &Request<S::Chunk>,
     body: StreamsGroupHeartbeatRequest<'_>,
 ) -> Result<(), Refused> {
-    if !broker.image.serves_streams_protocol() {
-        return Err(ErrorCode::UnsupportedVersion.into());
-    }
-    if broker.route_group(request, &body.group_id) == Route::Done {
-        return Ok(());
-    }
-
     check_limit(ErrorCode::InvalidRequest, "bytes", request.frame.len(), STREAMS_HEARTBEAT_BYTES_MAX)?;
     let sender = Sender {
         version: request.header.version,

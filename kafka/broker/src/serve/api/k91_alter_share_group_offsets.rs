@@ -8,8 +8,8 @@
 use crate::group::modern::Refused;
 use crate::group::share::admin::TopicResult;
 use crate::io::Origin;
-use crate::request::{Disconnect, Header, Request};
-use crate::serve::groups::Route;
+use crate::request::{Header, Request};
+use crate::serve::groups::Diversion;
 use crate::{Broker, Store};
 use protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsResponsePartition as Partition, AlterShareGroupOffsetsResponseTopic as Topic,
@@ -18,11 +18,9 @@ use protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRe
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
     let body = request.body(AlterShareGroupOffsetsRequest::decode)?;
-    if broker.route_share_group(request, &body.group_id) == Route::Done {
-        return Ok(());
-    }
+    broker.route_share_group(request, &body.group_id)?;
 
     let (mut starts, mut topics) = (BTreeMap::new(), Vec::new());
     for requested in &body.topics {
@@ -43,7 +41,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let (groups, group) = (&mut broker.coordinators.groups, (&*body.group_id).into());
     let ticket = groups.register(request);
     groups.coordinator.alter_share_offsets(broker.now, ticket, &group, Vec::from_iter(starts), topics);
-    broker.drain_groups();
     Ok(())
 }
 

@@ -8,18 +8,16 @@
 use crate::group::modern::Refused;
 use crate::group::share::admin::TopicResult;
 use crate::io::Origin;
-use crate::request::{Disconnect, Header, Request};
-use crate::serve::groups::Route;
+use crate::request::{Header, Request};
+use crate::serve::groups::Diversion;
 use crate::{Broker, Store};
 use protocol::Uuid;
 use protocol::messages::delete_share_group_offsets::DeleteShareGroupOffsetsResponseTopic as Topic;
 use protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
     let body = request.body(DeleteShareGroupOffsetsRequest::decode)?;
-    if broker.route_share_group(request, &body.group_id) == Route::Done {
-        return Ok(());
-    }
+    broker.route_share_group(request, &body.group_id)?;
 
     let topics = Vec::from_iter(body.topics.iter().map(|it| {
         let id = broker.access(request).topic_ref(&it.topic_name).map(|topic| topic.id);
@@ -28,7 +26,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     }));
     let ticket = broker.coordinators.groups.register(request);
     broker.coordinators.groups.coordinator.delete_share_offsets(broker.now, ticket, &(&*body.group_id).into(), topics);
-    broker.drain_groups();
     Ok(())
 }
 

@@ -95,6 +95,7 @@ mod share_request;
 pub mod telemetry;
 mod tokens;
 
+use super::groups::GroupHandler;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Client, Store};
 use protocol::messages::keys::ApiKey;
@@ -106,6 +107,8 @@ pub(crate) type Handler<S> = fn(&mut Broker<S>, &Request<<S as Store>::Chunk>) -
 pub(crate) enum Api<S: Store> {
     /// They are served in the versions that Kafka 4.4.0 has and, where `legacy.clients` says so, in those that it removed.
     Served(Handler<S>),
+    /// The same, on the shard of the one group that they name.
+    Group(GroupHandler<S>),
     /// The same, by the active controller.
     Change(answer::Planner<S::Chunk>),
     /// The quorum of the controllers serves them.
@@ -122,7 +125,7 @@ impl<S: Store> Api<S> {
     /// Whether ApiVersions lists the key. A client takes "listed" for "works", so that only keys that work are.
     pub(crate) fn is_advertised(&self) -> bool {
         match self {
-            Api::Served(_) | Api::Change(_) | Api::Quorum | Api::AnyVersion(_) => true,
+            Api::Served(_) | Api::Group(_) | Api::Change(_) | Api::Quorum | Api::AnyVersion(_) => true,
             Api::Refused | Api::Foreign => false,
         }
     }
@@ -160,7 +163,7 @@ fn controller_row<S: Store>(key: ApiKey) -> Api<S> {
         Key::ControllerRegistration => Api::Change(k70_controller_registration::change),
         Key::AssignReplicasToDirs => Api::Change(k73_assign_replicas_to_dirs::change),
         _ => match row(key) {
-            Api::Served(_) => Api::Foreign,
+            Api::Served(_) | Api::Group(_) => Api::Foreign,
             other => other,
         },
     }
@@ -174,13 +177,13 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::Fetch => Api::Served(k01_fetch::handle),
         Key::ListOffsets => Api::Served(k02_list_offsets::handle),
         Key::Metadata => Api::Served(k03_metadata::handle),
-        Key::OffsetCommit => Api::Served(k08_offset_commit::handle),
+        Key::OffsetCommit => Api::Group(k08_offset_commit::handle),
         Key::OffsetFetch => Api::Served(k09_offset_fetch::handle),
         Key::FindCoordinator => Api::Served(k10_find_coordinator::handle),
-        Key::JoinGroup => Api::Served(k11_join_group::handle),
-        Key::Heartbeat => Api::Served(k12_heartbeat::handle),
-        Key::LeaveGroup => Api::Served(k13_leave_group::handle),
-        Key::SyncGroup => Api::Served(k14_sync_group::handle),
+        Key::JoinGroup => Api::Group(k11_join_group::handle),
+        Key::Heartbeat => Api::Group(k12_heartbeat::handle),
+        Key::LeaveGroup => Api::Group(k13_leave_group::handle),
+        Key::SyncGroup => Api::Group(k14_sync_group::handle),
         Key::DescribeGroups => Api::Served(k15_describe_groups::handle),
         Key::ListGroups => Api::Served(k16_list_groups::handle),
         Key::SaslHandshake => Api::Served(k17_sasl_handshake::handle),
@@ -194,7 +197,7 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::AddOffsetsToTxn => Api::Served(k25_add_offsets_to_txn::handle),
         Key::EndTxn => Api::Served(k26_end_txn::handle),
         Key::WriteTxnMarkers => Api::Served(k27_write_txn_markers::handle),
-        Key::TxnOffsetCommit => Api::Served(k28_txn_offset_commit::handle),
+        Key::TxnOffsetCommit => Api::Group(k28_txn_offset_commit::handle),
         Key::DescribeAcls => Api::Served(k29_describe_acls::handle),
         Key::CreateAcls => Api::Change(k30_create_acls::change),
         Key::DeleteAcls => Api::Change(k31_delete_acls::change),
@@ -213,7 +216,7 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::IncrementalAlterConfigs => Api::Change(k44_incremental_alter_configs::change),
         Key::AlterPartitionReassignments => Api::Change(k45_alter_partition_reassignments::change),
         Key::ListPartitionReassignments => Api::Change(k46_list_partition_reassignments::change),
-        Key::OffsetDelete => Api::Served(k47_offset_delete::handle),
+        Key::OffsetDelete => Api::Group(k47_offset_delete::handle),
         Key::DescribeClientQuotas => Api::Served(k48_describe_client_quotas::handle),
         Key::AlterClientQuotas => Api::Change(k49_alter_client_quotas::change),
         Key::DescribeUserScramCredentials => Api::Served(k50_describe_user_scram_credentials::handle),
@@ -226,12 +229,12 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::UnregisterController => Api::Change(k94_unregister_controller::change),
         Key::DescribeTransactions => Api::Served(k65_describe_transactions::handle),
         Key::ListTransactions => Api::Served(k66_list_transactions::handle),
-        Key::ConsumerGroupHeartbeat => Api::Served(k68_consumer_group_heartbeat::handle),
+        Key::ConsumerGroupHeartbeat => Api::Group(k68_consumer_group_heartbeat::handle),
         Key::ConsumerGroupDescribe => Api::Served(k69_consumer_group_describe::handle),
         Key::GetTelemetrySubscriptions | Key::PushTelemetry => Api::Refused,
         Key::ListConfigResources => Api::Served(k74_list_config_resources::handle),
         Key::DescribeTopicPartitions => Api::Served(k75_describe_topic_partitions::handle),
-        Key::ShareGroupHeartbeat => Api::Served(k76_share_group_heartbeat::handle),
+        Key::ShareGroupHeartbeat => Api::Group(k76_share_group_heartbeat::handle),
         Key::ShareGroupDescribe => Api::Served(k77_share_group_describe::handle),
         Key::ShareFetch => Api::Served(k78_share_fetch::handle),
         Key::ShareAcknowledge => Api::Served(k79_share_acknowledge::handle),
@@ -242,9 +245,9 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         | Key::DeleteShareGroupState
         | Key::ReadShareGroupStateSummary => Api::Served(k83_share_group_state::handle),
         Key::DescribeShareGroupOffsets => Api::Served(k90_describe_share_group_offsets::handle),
-        Key::AlterShareGroupOffsets => Api::Served(k91_alter_share_group_offsets::handle),
-        Key::DeleteShareGroupOffsets => Api::Served(k92_delete_share_group_offsets::handle),
-        Key::StreamsGroupHeartbeat => Api::Served(k88_streams_group_heartbeat::handle),
+        Key::AlterShareGroupOffsets => Api::Group(k91_alter_share_group_offsets::handle),
+        Key::DeleteShareGroupOffsets => Api::Group(k92_delete_share_group_offsets::handle),
+        Key::StreamsGroupHeartbeat => Api::Group(k88_streams_group_heartbeat::handle),
         Key::StreamsGroupDescribe => Api::Served(k89_streams_group_describe::handle),
         Key::StreamsGroupTopologyDescriptionUpdate => {
             Api::Served(k93_streams_group_topology_description_update::handle)

@@ -3,6 +3,7 @@
 
 use crate::Chunk;
 use crate::access::Access;
+use crate::api::alteration;
 use crate::api::answer::invalid;
 use crate::config::alter::{Operation, Step};
 use crate::config::cordon;
@@ -12,7 +13,7 @@ use crate::controller::plan::Rejection;
 use crate::metadata::MetadataImage;
 use crate::request::Request;
 use crate::settings::BrokerSettings;
-use protocol::messages::{AlterConfigsRequest, IncrementalAlterConfigsRequest};
+use protocol::messages::incremental_alter_configs::AlterableConfig;
 use protocol::{ApiKey, ErrorCode};
 
 pub(super) const BROKER: i8 = ResourceType::Broker as i8;
@@ -30,28 +31,21 @@ pub(super) struct BrokerChange {
 impl BrokerChange {
     /// Those of an AlterConfigs or IncrementalAlterConfigs request. What is malformed is left out: the handler reports it.
     pub(super) fn all_in<C: Chunk>(request: &Request<C>) -> Vec<BrokerChange> {
-        let step = |key: &str, operation: i8, value: Option<&str>| {
-            let operation = Operation::of(operation)?;
-            let value = if operation == Operation::Delete { "" } else { value? };
-            Some(Step { key: key.to_owned(), operation, value: value.to_owned() })
-        };
-        let mut changes = Vec::new();
-        if request.header.key == ApiKey::AlterConfigs {
-            let body = request.body(AlterConfigsRequest::decode).unwrap_or_default();
-            for resource in body.resources.iter().filter(|it| it.resource_type == BROKER) {
-                let steps =
-                    resource.configs.iter().filter_map(|it| step(&it.name, Operation::Set as i8, it.value.as_deref()));
-                changes.push(BrokerChange { name: resource.resource_name.to_string(), steps: steps.collect() });
-            }
-        } else if request.header.key == ApiKey::IncrementalAlterConfigs {
-            let body = request.body(IncrementalAlterConfigsRequest::decode).unwrap_or_default();
-            for resource in body.resources.iter().filter(|it| it.resource_type == BROKER) {
-                let steps =
-                    resource.configs.iter().filter_map(|it| step(&it.name, it.config_operation, it.value.as_deref()));
-                changes.push(BrokerChange { name: resource.resource_name.to_string(), steps: steps.collect() });
-            }
+        if !matches!(request.header.key, ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs) {
+            return Vec::new();
         }
-        changes
+
+        let step = |config: &AlterableConfig<'_>| {
+            let operation = Operation::of(config.config_operation)?;
+            let value = if operation == Operation::Delete { "" } else { config.value.as_deref()? };
+            Some(Step { key: config.name.to_string(), operation, value: value.to_owned() })
+        };
+        let body = alteration::decode(request).unwrap_or_default();
+        let changes = body.resources.iter().filter(|it| it.resource_type == BROKER).map(|it| BrokerChange {
+            name: it.resource_name.to_string(),
+            steps: it.configs.iter().filter_map(step).collect(),
+        });
+        changes.collect()
     }
 
     /// Whether the resource is this node.

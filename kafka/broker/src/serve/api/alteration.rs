@@ -7,27 +7,15 @@ use crate::config::resource::ResourceType;
 use crate::controller::plan::{How, Plan, Rejection, Target};
 use crate::loggers::{LoggerError, Loggers};
 use crate::metadata::{MetadataImage, region};
+use crate::request::{Disconnect, Request};
 use crate::settings::BrokerSettings;
-use protocol::ErrorCode;
+use crate::store::Chunk;
 use protocol::btree::CollectBTree;
+use protocol::messages::incremental_alter_configs::{AlterConfigsResource as Resource, AlterableConfig};
+use protocol::messages::{AlterConfigsRequest, IncrementalAlterConfigsRequest};
+use protocol::{ApiKey, ErrorCode};
 use security::acl;
 use std::collections::BTreeMap;
-
-/// One key of a resource as a request names it. AlterConfigs sets only.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct AskedConfig<'a> {
-    pub(crate) key: &'a str,
-    pub(crate) operation: i8,
-    pub(crate) value: Option<&'a str>,
-}
-
-/// One resource as a request names it.
-#[derive(Clone, Debug)]
-pub(crate) struct Asked<'a> {
-    pub(crate) kind: i8,
-    pub(crate) name: &'a str,
-    pub(crate) configs: Vec<AskedConfig<'a>>,
-}
 
 /// Whether the keys that are not named fall back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,14 +35,30 @@ pub(crate) struct Planned {
     pub(crate) outcomes: Vec<Result<(), Rejection>>,
 }
 
+/// The body of either request. That of AlterConfigs becomes one that sets each of its keys.
+pub(crate) fn decode<C: Chunk>(request: &Request<C>) -> Result<IncrementalAlterConfigsRequest<'_>, Disconnect> {
+    if request.header.key == ApiKey::IncrementalAlterConfigs {
+        return request.body(IncrementalAlterConfigsRequest::decode);
+    }
+
+    let (body, config_operation) = (request.body(AlterConfigsRequest::decode)?, Operation::Set as i8);
+    let resources = body.resources.into_iter().map(|it| {
+        let configs =
+            it.configs.into_iter().map(|it| AlterableConfig { name: it.name, config_operation, value: it.value });
+        Resource { resource_type: it.resource_type, resource_name: it.resource_name, configs: configs.collect() }
+    });
+    Ok(IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only: body.validate_only })
+}
+
 /// Plans all resources of a request. Those that are refused leave the others alone.
-pub(crate) fn plan(planning: &Planning<'_>, asked: &[Asked<'_>], mode: Mode) -> Planned {
+pub(crate) fn plan(planning: &Planning<'_>, asked: &[Resource<'_>], mode: Mode) -> Planned {
     let (mut plan, mut loggers) = (planning.controller.plan(), planning.loggers.clone());
     let mut times: BTreeMap<(i8, &str), usize> = BTreeMap::new();
-    asked.iter().for_each(|resource| *times.entry((resource.kind, resource.name)).or_default() += 1);
+    asked.iter().for_each(|it| *times.entry((it.resource_type, &*it.resource_name)).or_default() += 1);
     let outcomes = asked.iter().map(|resource| {
-        match times.get(&(resource.kind, resource.name)) {
-            Some(1) if let Err(code) = planning.access.configs(resource.kind, resource.name) => Err(code.into()),
+        let (kind, name) = (resource.resource_type, &*resource.resource_name);
+        match times.get(&(kind, name)) {
+            Some(1) if let Err(code) = planning.access.configs(kind, name) => Err(code.into()),
             // These keys make the nodes log in elsewhere with their own credentials, and stop producers.
             Some(1)
                 if alters_region(plan.image(), resource, mode)
@@ -63,7 +67,7 @@ pub(crate) fn plan(planning: &Planning<'_>, asked: &[Asked<'_>], mode: Mode) -> 
                 let message = "Changing region.* needs the CLUSTER_ACTION permission on the cluster.";
                 Err(Rejection::new(ErrorCode::ClusterAuthorizationFailed, message))
             }
-            Some(1) if resource.kind == ResourceType::BrokerLogger as i8 && mode == Mode::Incremental => {
+            Some(1) if kind == ResourceType::BrokerLogger as i8 && mode == Mode::Incremental => {
                 alter_loggers(plan.image().settings(), &loggers, resource).map(|next| loggers = next)
             }
             Some(1) => alter(&mut plan, resource, mode),
@@ -75,20 +79,21 @@ pub(crate) fn plan(planning: &Planning<'_>, asked: &[Asked<'_>], mode: Mode) -> 
 }
 
 /// Whether a request names a `region.*` key or, where it replaces all values, leaves one out that is set.
-fn alters_region(image: &MetadataImage, resource: &Asked<'_>, mode: Mode) -> bool {
-    if resource.kind != ResourceType::Broker as i8 {
+fn alters_region(image: &MetadataImage, resource: &Resource<'_>, mode: Mode) -> bool {
+    if resource.resource_type != ResourceType::Broker as i8 {
         return false;
     }
 
-    let stored = image.configs(ResourceType::Broker, resource.name).filter(|_| mode == Mode::Replace);
+    let stored = image.configs(ResourceType::Broker, &resource.resource_name).filter(|_| mode == Mode::Replace);
     let replaced = stored.into_iter().flat_map(|values| values.keys().map(String::as_str));
-    resource.configs.iter().map(|config| config.key).chain(replaced).any(|key| key.starts_with(region::PREFIX))
+    resource.configs.iter().map(|it| &*it.name).chain(replaced).any(|key| key.starts_with(region::PREFIX))
 }
 
 /// All steps of a request for loggers, or none.
-fn alter_loggers(settings: &BrokerSettings, loggers: &Loggers, resource: &Asked<'_>) -> Result<Loggers, Rejection> {
+fn alter_loggers(settings: &BrokerSettings, loggers: &Loggers, resource: &Resource<'_>) -> Result<Loggers, Rejection> {
     let How::Steps(steps) = how(resource, Mode::Incremental)? else { unreachable!("it was asked for steps") };
-    own_number(settings, resource.name, |own, got| format!("Unexpected node id. Expected {own}, but received {got}"))?;
+    let unexpected = |own, got| format!("Unexpected node id. Expected {own}, but received {got}");
+    own_number(settings, &resource.resource_name, unexpected)?;
     steps.iter().try_fold(loggers.clone(), |loggers, step| {
         let done = match step.operation {
             Operation::Set => loggers.with(&step.key, &step.value),
@@ -108,26 +113,26 @@ fn alter_loggers(settings: &BrokerSettings, loggers: &Loggers, resource: &Asked<
     })
 }
 
-fn alter(plan: &mut Plan, resource: &Asked<'_>, mode: Mode) -> Result<(), Rejection> {
+fn alter(plan: &mut Plan, resource: &Resource<'_>, mode: Mode) -> Result<(), Rejection> {
     let how = how(resource, mode)?;
     let target = target(plan, resource)?;
     plan.alter_configs(&target, &how)
 }
 
 /// What a resource asks for, once its form is right.
-fn how(resource: &Asked<'_>, mode: Mode) -> Result<How, Rejection> {
+fn how(resource: &Resource<'_>, mode: Mode) -> Result<How, Rejection> {
     let mut steps = Vec::with_capacity(resource.configs.len());
     let mut nulls = Vec::new();
     for config in &resource.configs {
-        let Some(operation) = Operation::of(config.operation) else {
-            let message = format!("Unknown operation {} for configuration {}", config.operation, config.key);
+        let Some(operation) = Operation::of(config.config_operation) else {
+            let message = format!("Unknown operation {} for configuration {}", config.config_operation, config.name);
             return Err(invalid(message));
         };
         if config.value.is_none() && operation != Operation::Delete {
-            nulls.push(config.key);
+            nulls.push(&*config.name);
         }
-        let key = config.key.to_owned();
-        let value = config.value.unwrap_or_default().to_owned();
+        let key = config.name.to_string();
+        let value = config.value.as_deref().unwrap_or_default().to_owned();
         steps.push(Step { key, operation, value });
     }
     if !nulls.is_empty() {
@@ -145,22 +150,22 @@ fn how(resource: &Asked<'_>, mode: Mode) -> Result<How, Rejection> {
     })
 }
 
-fn target(plan: &Plan, resource: &Asked<'_>) -> Result<Target, Rejection> {
-    let settings = plan.image().settings();
-    match ResourceType::of(resource.kind) {
-        Some(ResourceType::Topic) => Ok(Target::Topic(resource.name.to_owned())),
-        Some(ResourceType::Broker) if resource.name.is_empty() => Ok(Target::AllBrokers),
+fn target(plan: &Plan, resource: &Resource<'_>) -> Result<Target, Rejection> {
+    let (settings, kind, name) = (plan.image().settings(), resource.resource_type, &*resource.resource_name);
+    match ResourceType::of(kind) {
+        Some(ResourceType::Topic) => Ok(Target::Topic(name.to_owned())),
+        Some(ResourceType::Broker) if name.is_empty() => Ok(Target::AllBrokers),
         Some(ResourceType::Broker) if plan.image().has_peers() => {
-            let wrong = |_| invalid(format!("Node id must be an integer, but it is: {}", resource.name));
-            resource.name.parse().map(Target::Broker).map_err(wrong)
+            let wrong = |_| invalid(format!("Node id must be an integer, but it is: {name}"));
+            name.parse().map(Target::Broker).map_err(wrong)
         }
         Some(ResourceType::Broker) => {
             let unexpected = |own, got| format!("Unexpected broker id, expected {own}, but received {got}");
-            own_number(settings, resource.name, unexpected).map(|()| Target::Broker(settings.node_id))
+            own_number(settings, name, unexpected).map(|()| Target::Broker(settings.node_id))
         }
-        Some(ResourceType::Group) => Ok(Target::Group(resource.name.to_owned())),
-        Some(ResourceType::ClientMetrics) => Ok(Target::ClientMetrics(resource.name.to_owned())),
-        Some(ResourceType::BrokerLogger) | None => Err(invalid(format!("Unknown resource type {}", resource.kind))),
+        Some(ResourceType::Group) => Ok(Target::Group(name.to_owned())),
+        Some(ResourceType::ClientMetrics) => Ok(Target::ClientMetrics(name.to_owned())),
+        Some(ResourceType::BrokerLogger) | None => Err(invalid(format!("Unknown resource type {kind}"))),
     }
 }
 

@@ -8,7 +8,7 @@
 //! KIPs: 339, 226 (brokers), 412 (loggers), 714 (client metrics), 848 (groups). Deviations: an operation that nobody knows is
 //! INVALID_REQUEST; Kafka answers UNKNOWN_SERVER_ERROR.
 
-use super::alteration::{self, Asked, AskedConfig, Mode, Planned};
+use super::alteration::{self, Mode, Planned};
 use super::answer::{Change, Planning, error_of};
 use crate::config::resource::ResourceType;
 use crate::request::{Disconnect, Request};
@@ -28,23 +28,15 @@ pub(crate) fn is_of_loggers<C: Chunk>(request: &Request<C>) -> bool {
 
 /// Alters configurations.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
-    let body = request.body(IncrementalAlterConfigsRequest::decode)?;
-    let asked = Vec::from_iter(body.resources.iter().map(|resource| {
-        let configs = resource.configs.iter().map(|config| AskedConfig {
-            key: &config.name,
-            operation: config.config_operation,
-            value: config.value.as_deref(),
-        });
-        Asked { kind: resource.resource_type, name: &resource.resource_name, configs: configs.collect() }
-    }));
-    let Planned { plan, loggers, outcomes } = alteration::plan(planning, &asked, Mode::Incremental);
+    let body = alteration::decode(request)?;
+    let Planned { plan, loggers, outcomes } = alteration::plan(planning, &body.resources, Mode::Incremental);
 
     if !body.validate_only {
         *planning.loggers = loggers;
     }
-    let responses = asked.iter().zip(outcomes).map(|(resource, outcome)| {
-        let ((error_code, error_message), resource_name) = (error_of(outcome), resource.name.to_owned().into());
-        AlterConfigsResourceResponse { error_code, error_message, resource_type: resource.kind, resource_name }
+    let responses = body.resources.iter().zip(outcomes).map(|(it, outcome)| {
+        let ((error_code, error_message), resource_name) = (error_of(outcome), it.resource_name.to_string().into());
+        AlterConfigsResourceResponse { error_code, error_message, resource_type: it.resource_type, resource_name }
     });
     let answer = IncrementalAlterConfigsResponse { throttle_time_ms: 0, responses: responses.collect() };
     Ok(Change::of(plan, answer).dry_run_if(body.validate_only))

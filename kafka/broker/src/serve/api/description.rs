@@ -27,26 +27,6 @@ pub(crate) type Entry = DescribeConfigsResourceResult<'static>;
 
 type Synonym = DescribeConfigsSynonym<'static>;
 
-/// One configuration value of a topic with where it came from.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct TopicEntry {
-    pub(crate) name: &'static str,
-    pub(crate) value: String,
-    pub(crate) source: Source,
-}
-
-/// What the configuration of a topic comes to, by key.
-pub(crate) fn topic_entries(image: &MetadataImage, topic: &TopicImage) -> Vec<TopicEntry> {
-    let entries = topic::described(&topic.overrides).map(|key| {
-        let (value, source) = topic_value(image, topic, key);
-        TopicEntry { name: key.name, value, source }
-    });
-    let is_shown = |entry: &TopicEntry| {
-        !topic::OWN.contains(&entry.name) || entry.source != Source::Default || is_weakened(entry.name, &entry.value)
-    };
-    entries.filter(is_shown).collect()
-}
-
 /// The source of a `durability` that results from `flush.ms` stays that of the key itself. Tools would take the source "topic" for
 /// an override, and copy it to clusters that do not know the key.
 fn topic_value(image: &MetadataImage, topic: &TopicImage, key: &TopicKey) -> (String, Source) {

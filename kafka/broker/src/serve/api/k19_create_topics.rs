@@ -9,7 +9,7 @@
 //! Deviations: `remote.storage.enable=true` is refused until there is tiered storage.
 
 use super::answer::{Change, Planning, invalid, once_each};
-use super::description::topic_entries;
+use super::description::{Describe, is_wanted};
 use super::mutations::Mutations;
 use crate::config::Values;
 use crate::controller::plan::{Layout, NewTopic, Rejection};
@@ -103,12 +103,13 @@ fn manual(assignments: &[CreatableReplicaAssignment]) -> Result<Layout, Rejectio
 }
 
 fn succeeded(image: &MetadataImage, topic: &TopicImage) -> CreatableTopicResult<'static> {
-    let configs = topic_entries(image, topic).into_iter().map(|entry| CreatableTopicConfigs {
-        name: entry.name.into(),
-        value: Some(entry.value.into()),
-        read_only: false,
-        config_source: entry.source as i8,
-        is_sensitive: false,
+    let entries = Describe { image, synonyms: false, documentation: false }.topic(topic);
+    let configs = entries.into_iter().filter(|entry| is_wanted(entry, None)).map(|entry| CreatableTopicConfigs {
+        name: entry.name,
+        value: entry.value,
+        read_only: entry.read_only,
+        config_source: entry.config_source,
+        is_sensitive: entry.is_sensitive,
     });
     let factor = topic.partitions.first().map_or(0, |partition| partition.replicas.len());
     CreatableTopicResult {

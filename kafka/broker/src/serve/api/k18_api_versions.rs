@@ -19,15 +19,10 @@ use crate::metadata::features;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Client, Store};
 use protocol::btree::CollectBTree;
-use protocol::client::Api;
 use protocol::messages::api_versions_v5::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use protocol::messages::keys::{TELEMETRY_VERSIONS, VERSIONS};
-use protocol::messages::{
-    AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
-    BrokerRegistrationRequest, ControllerRegistrationRequest, EnvelopeRequest,
-};
+use protocol::messages::keys::{CONTROLLER_VERSIONS, TELEMETRY_VERSIONS, VERSIONS};
 use protocol::sickness::{self, Sickness};
 use protocol::{ApiVersionRow, ErrorCode, cluster_probe};
 use std::collections::BTreeMap;
@@ -39,21 +34,6 @@ struct Feature {
     min: i16,
     max: i16,
     finalized: i16,
-}
-
-/// The keys that only a controller has, beside those of the quorum.
-const OF_CONTROLLERS: [ApiVersionRow; 7] = [
-    row_of::<AlterPartitionRequest>(),
-    row_of::<EnvelopeRequest<'_>>(),
-    row_of::<BrokerRegistrationRequest<'_>>(),
-    row_of::<BrokerHeartbeatRequest>(),
-    row_of::<AllocateProducerIdsRequest>(),
-    row_of::<ControllerRegistrationRequest<'_>>(),
-    row_of::<AssignReplicasToDirsRequest>(),
-];
-
-const fn row_of<Q: Api>() -> ApiVersionRow {
-    ApiVersionRow { key: Q::KEY, min: Q::VERSIONS.min, max: Q::VERSIONS.max }
 }
 
 /// Answers an ApiVersions request of any version.
@@ -122,7 +102,8 @@ fn response<S: Store>(
     features_epoch: i64,
 ) -> ApiVersionsResponse<'static> {
     let lowest = |row: &ApiVersionRow| broker.settings.legacy_clients.advertised_min(row.key, row.min);
-    let of_controllers = raft::VERSIONS.iter().chain(&OF_CONTROLLERS).filter(|_| client.is_at_controller);
+    // The last row of a key counts, so the quorum has its own versions.
+    let of_controllers = CONTROLLER_VERSIONS.iter().chain(raft::VERSIONS).filter(|_| client.is_at_controller);
     let known: BTreeMap<i16, &ApiVersionRow> =
         VERSIONS.iter().chain(TELEMETRY_VERSIONS).chain(of_controllers).map(|row| (row.key as i16, row)).collect_map();
     let served = known.into_values().filter(|known| super::of(broker, client, known.key).is_advertised());

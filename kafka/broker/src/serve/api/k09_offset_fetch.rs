@@ -122,17 +122,9 @@ fn encode_group<'a, S: Store>(
         }
         let missing = version >= TOPIC_IDS_SINCE && topic.name.is_empty();
         let error = if missing { ErrorCode::UnknownTopicId } else { ErrorCode::None };
-        let partitions = topic.partitions.iter().zip(found).map(|(index, committed)| {
-            let (offset, error) =
-                if is_denied { DENIED } else { stable(tell, topic, *index, committed.as_ref(), error) };
-            OffsetFetchResponsePartitions {
-                partition_index: *index,
-                committed_offset: offset.offset,
-                committed_leader_epoch: offset.leader_epoch,
-                metadata: Some(offset.metadata.into()),
-                error_code: error.code(),
-            }
-        });
+        let partitions = topic.partitions.iter().zip(found);
+        let partitions =
+            partitions.map(|(index, it)| encode_partition(tell, topic, is_denied, *index, it.as_ref(), error));
         response.topics.push(OffsetFetchResponseTopics {
             name: (&*topic.name).into(),
             topic_id: Uuid(id),
@@ -151,32 +143,22 @@ fn encode_single<'a>(access: Access<'_>, tell: &'a OffsetsAnswer, version: i16) 
         ErrorCode::None => ErrorCode::UnknownTopicOrPartition,
         error => error,
     };
-    let topics = visible(access, tell).map(|(topic, found, is_denied)| OffsetFetchResponseTopic {
-        name: (&*topic.name).into(),
-        partitions: topic
-            .partitions
-            .iter()
-            .zip(found)
-            .map(|(index, committed)| {
-                let error = if version < NONE_SINCE && committed.is_none() { missing } else { tell.error };
-                let (offset, error) =
-                    if is_denied { DENIED } else { stable(tell, topic, *index, committed.as_ref(), error) };
-                OffsetFetchResponsePartition {
-                    partition_index: *index,
-                    committed_offset: offset.offset,
-                    committed_leader_epoch: offset.leader_epoch,
-                    metadata: Some(offset.metadata.into()),
-                    error_code: error.code(),
-                }
-            })
-            .collect(),
+    let topics = visible(access, tell).map(|(topic, found, is_denied)| {
+        let partitions = topic.partitions.iter().zip(found).map(|(index, committed)| {
+            let error = if version < NONE_SINCE && committed.is_none() { missing } else { tell.error };
+            let it = encode_partition(tell, topic, is_denied, *index, committed.as_ref(), error);
+            OffsetFetchResponsePartition {
+                partition_index: it.partition_index,
+                committed_offset: it.committed_offset,
+                committed_leader_epoch: it.committed_leader_epoch,
+                metadata: it.metadata,
+                error_code: it.error_code,
+            }
+        });
+        OffsetFetchResponseTopic { name: (&*topic.name).into(), partitions: partitions.collect() }
     });
     OffsetFetchResponse { topics: topics.collect(), ..OffsetFetchResponse::default() }
 }
-
-/// What is said of a partition without the right to its topic.
-const DENIED: (Offset<'static>, ErrorCode) =
-    (Offset { offset: -1, leader_epoch: -1, metadata: "" }, ErrorCode::TopicAuthorizationFailed);
 
 /// The topics of an answer, and whether each is denied. Those that were not named are left out then.
 fn visible<'a>(
@@ -194,34 +176,27 @@ fn visible<'a>(
     topics.into_iter()
 }
 
-/// What is said of one partition: `committed` and `error`, unless a transaction may be about to replace it.
-fn stable<'a>(
+/// What is said of one partition: `committed` and `error`, unless its topic is denied or a transaction may be about to replace it.
+fn encode_partition<'a>(
     tell: &OffsetsAnswer,
     topic: &OffsetsTopic,
+    is_denied: bool,
     partition: i32,
     committed: Option<&'a Committed>,
     error: ErrorCode,
-) -> (Offset<'a>, ErrorCode) {
-    if !tell.unstable.is_empty()
-        && tell.unstable.contains(&TopicPartition { topic: Arc::clone(&topic.name), partition })
-    {
-        return (None.into(), ErrorCode::UnstableOffsetCommit);
-    }
-    (committed.into(), error)
-}
-
-/// An offset as the wire has it.
-struct Offset<'a> {
-    offset: i64,
-    leader_epoch: i32,
-    metadata: &'a str,
-}
-
-impl<'a> From<Option<&'a Committed>> for Offset<'a> {
-    fn from(committed: Option<&'a Committed>) -> Self {
-        match committed {
-            Some(c) => Offset { offset: c.offset, leader_epoch: c.leader_epoch, metadata: &c.metadata },
-            None => Offset { offset: -1, leader_epoch: -1, metadata: "" },
-        }
+) -> OffsetFetchResponsePartitions<'a> {
+    let is_unstable = !tell.unstable.is_empty()
+        && tell.unstable.contains(&TopicPartition { topic: Arc::clone(&topic.name), partition });
+    let (committed, error) = match (is_denied, is_unstable) {
+        (true, _) => (None, ErrorCode::TopicAuthorizationFailed),
+        (false, true) => (None, ErrorCode::UnstableOffsetCommit),
+        (false, false) => (committed, error),
+    };
+    OffsetFetchResponsePartitions {
+        partition_index: partition,
+        committed_offset: committed.map_or(-1, |it| it.offset),
+        committed_leader_epoch: committed.map_or(-1, |it| it.leader_epoch),
+        metadata: Some(committed.map_or("", |it| &*it.metadata).into()),
+        error_code: error.code(),
     }
 }

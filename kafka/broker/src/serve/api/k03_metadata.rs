@@ -180,14 +180,7 @@ fn one<'a>(
 }
 
 fn failed(code: ErrorCode, name: Option<Str<'_>>, topic_id: Uuid) -> MetadataResponseTopic<'_> {
-    MetadataResponseTopic {
-        error_code: code.code(),
-        name,
-        topic_id,
-        is_internal: false,
-        partitions: Vec::new(),
-        topic_authorized_operations: NOT_ASKED,
-    }
+    MetadataResponseTopic { error_code: code.code(), name, topic_id, ..Default::default() }
 }
 
 fn found<'a>(image: &MetadataImage, topic: &'a TopicImage) -> MetadataResponseTopic<'a> {

@@ -13,7 +13,9 @@ use crate::metadata::TopicImage;
 use crate::metadata::ensemble;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
-use protocol::messages::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
+use protocol::messages::delete_topics::{
+    DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
+};
 use protocol::{ErrorCode, Uuid};
 use security::acl::{Operation, Resource};
 use std::sync::Arc;
@@ -21,22 +23,15 @@ use std::sync::Arc;
 /// First version that knows THROTTLING_QUOTA_EXCEEDED.
 const STRICT_SINCE: i16 = 5;
 
-/// What a request names: version 6 has both fields.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Named {
-    name: Option<String>,
-    id: Uuid,
-}
-
 /// Deletes topics.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(DeleteTopicsRequest::decode)?;
     let version = request.header.version;
-    let named: Vec<Named> = if version >= 6 {
-        let topics = body.topics.iter();
-        topics.map(|topic| Named { name: topic.name.as_deref().map(str::to_owned), id: topic.topic_id }).collect()
+    // What a request names: version 6 has both fields.
+    let named: Vec<DeleteTopicState<'_>> = if version >= 6 {
+        body.topics
     } else {
-        body.topic_names.iter().map(|name| Named { name: Some(name.to_string()), id: Uuid::ZERO }).collect()
+        body.topic_names.into_iter().map(|name| DeleteTopicState { name: Some(name), topic_id: Uuid::ZERO }).collect()
     };
     let newest = planning.controller.newest();
     let allowed = newest.brokers_setting(ensemble::DELETE_TOPICS).unwrap_or(newest.settings().delete_topic_enable);
@@ -58,7 +53,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
 fn plan(
     planning: &Planning<'_>,
     mutations: &mut Mutations,
-    named: &[Named],
+    named: &[DeleteTopicState<'_>],
 ) -> (Plan, Vec<DeletableTopicResult<'static>>) {
     let Planning { controller, access, .. } = planning;
     let may_describe = |name: &str| {
@@ -68,7 +63,7 @@ fn plan(
     let before = Arc::clone(controller.newest());
     let targets: Vec<Result<Arc<TopicImage>, Rejection>> = named
         .iter()
-        .map(|topic| match (&topic.name, topic.id) {
+        .map(|topic| match (topic.name.as_deref(), topic.topic_id) {
             (Some(_), id) if !id.is_zero() => Err(invalid("Specify either a topic name or a topic id, not both")),
             (None, Uuid::ZERO) => Err(invalid("Specify a topic name or a topic id")),
             (Some(name), _) if !may_describe(name) => Err(ErrorCode::TopicAuthorizationFailed.into()),
@@ -101,8 +96,12 @@ fn plan(
     (plan, results)
 }
 
-fn result(named: &Named, found: Option<&TopicImage>, outcome: Result<(), Rejection>) -> DeletableTopicResult<'static> {
-    let name = found.map(|topic| topic.name.to_string()).or_else(|| named.name.clone());
-    let (topic_id, (error_code, error_message)) = (found.map_or(named.id, |topic| topic.id), error_of(outcome));
-    DeletableTopicResult { name: name.map(Into::into), topic_id, error_code, error_message }
+fn result(
+    named: &DeleteTopicState<'_>,
+    found: Option<&TopicImage>,
+    outcome: Result<(), Rejection>,
+) -> DeletableTopicResult<'static> {
+    let name = found.map(|topic| &*topic.name).or(named.name.as_deref()).map(|name| name.to_owned().into());
+    let (topic_id, (error_code, error_message)) = (found.map_or(named.topic_id, |topic| topic.id), error_of(outcome));
+    DeletableTopicResult { name, topic_id, error_code, error_message }
 }

@@ -73,16 +73,8 @@ pub(crate) fn give<S: Store>(
     header: &Header,
     id: Result<(i64, i16), ErrorCode>,
 ) {
-    let response = match id {
-        Ok((producer_id, producer_epoch)) => {
-            InitProducerIdResponse { producer_id, producer_epoch, ..InitProducerIdResponse::default() }
-        }
-        Err(code) => InitProducerIdResponse {
-            error_code: code.code(),
-            producer_id: NONE,
-            producer_epoch: -1,
-            ..InitProducerIdResponse::default()
-        },
-    };
+    let error_code = id.err().map_or(0, ErrorCode::code);
+    let (producer_id, producer_epoch) = id.unwrap_or((NONE, -1));
+    let response = InitProducerIdResponse { error_code, producer_id, producer_epoch, ..Default::default() };
     broker.respond(origin, header, |writer, version| response.encode(writer, version));
 }

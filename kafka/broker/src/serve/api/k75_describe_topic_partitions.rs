@@ -6,7 +6,7 @@
 //!
 //! KIPs: 966. Deviations: none known.
 
-use crate::access::{Access, NOT_ASKED};
+use crate::access::Access;
 use crate::controller::names;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::request::{Disconnect, Request};
@@ -15,7 +15,7 @@ use protocol::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, DescribeTopicPartitionsResponsePartition,
     DescribeTopicPartitionsResponseTopic,
 };
-use protocol::{ErrorCode, Str, Uuid};
+use protocol::{ErrorCode, Str};
 
 /// Describes topics, page by page.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
@@ -89,14 +89,7 @@ fn names_from<'a>(image: &'a MetadataImage, body: &DescribeTopicPartitionsReques
 }
 
 fn failed(code: ErrorCode, name: Str<'_>) -> DescribeTopicPartitionsResponseTopic<'_> {
-    DescribeTopicPartitionsResponseTopic {
-        error_code: code.code(),
-        name: Some(name),
-        topic_id: Uuid::ZERO,
-        is_internal: false,
-        partitions: Vec::new(),
-        topic_authorized_operations: NOT_ASKED,
-    }
+    DescribeTopicPartitionsResponseTopic { error_code: code.code(), name: Some(name), ..Default::default() }
 }
 
 fn page<'a>(

@@ -10,11 +10,11 @@ use crate::connections::{Client, Conn, Connections, MovedState};
 use crate::counters::{Counters, ReplicationCounters};
 use crate::group::ask::GroupAnswer;
 use crate::group::service::Groups;
-use crate::io::{ConnId, Now, Origin, ShardId};
+use crate::io::{ConnId, Now, Origin, PartitionKey, ShardId};
 use crate::metadata::{Coordinated, MetadataImage};
 use crate::partition::Partitions;
 use crate::partition::ask::TellPart;
-use crate::request::{Disconnect, Request};
+use crate::request::{Disconnect, Header, Request};
 use crate::serve::cluster::Cluster;
 use crate::serve::connections::connection_context;
 use crate::serve::controller_host::ControllerHost;
@@ -34,8 +34,8 @@ use crate::serve::{group_answers, users};
 use crate::settings::BrokerSettings;
 use crate::share::Shares;
 use crate::share::message::ShareMessage;
-use crate::share_state::Persister;
 use crate::share_state::coordinator::ShareCoordinator;
+use crate::share_state::{Persister, StateResult};
 use crate::store::{LogId, Store};
 use crate::txn::ask::TxnAnswer;
 use crate::txn::service::Transactions;
@@ -79,7 +79,7 @@ pub struct Broker<S: Store> {
     pub(crate) coordinators: Coordinators,
     pub(super) group_queries: Queries<GroupGather, GroupAnswer>,
     pub(crate) persister: Persister,
-    pub(super) state_requests: BTreeMap<u64, api::k83_share_group_state::StateRequest>,
+    pub(super) state_requests: Queries<(Origin, Header), (PartitionKey, StateResult)>,
     pub(super) share_descriptions: BTreeMap<u64, api::k90_describe_share_group_offsets::Description>,
     pub(super) txn_queries: Queries<Asker<S::Chunk>, TxnAnswer>,
     pub(super) hanging: Hanging,
@@ -125,7 +125,7 @@ impl<S: Store> Broker<S> {
             },
             group_queries: Queries::new(),
             persister: Persister::new(me),
-            state_requests: BTreeMap::new(),
+            state_requests: Queries::new(),
             share_descriptions: BTreeMap::new(),
             txn_queries: Queries::new(),
             hanging: Hanging::default(),

@@ -40,7 +40,8 @@ pub(crate) struct ControllerHost<C> {
     waiting: Vec<Waiting>,
     /// Requests that came before the first image did.
     early: Vec<Request<C>>,
-    pub(super) trials: stores::Trials<C>,
+    /// Requests that wait until their key or trust stores have been tried, by ticket.
+    pub(super) trials: BTreeMap<u64, (Request<C>, Planner<C>)>,
     /// Why topics could not be made on demand, as far as the operator was told.
     refusals_told: Vec<ErrorCode>,
     /// The levels of our loggers. On shard 0.
@@ -55,7 +56,7 @@ impl<C: Chunk> ControllerHost<C> {
             failure: None,
             waiting: Vec::new(),
             early: Vec::new(),
-            trials: Default::default(),
+            trials: BTreeMap::new(),
             refusals_told: Vec::new(),
             loggers,
         }
@@ -189,7 +190,8 @@ impl<S: Store> Broker<S> {
         if is_at_broker
             && let Some((values, named)) = stores::to_try(request, self.access(request), &self.settings, &self.image)
         {
-            let ticket = self.controller_host.trials.begin(request, planner);
+            let ticket = self.gathers.next_id();
+            self.controller_host.trials.insert(ticket, (request.clone(), planner));
             self.effects.push_back(Effect::TryStores { ticket, values, named });
             return Ok(());
         }

@@ -24,6 +24,10 @@ impl<W, A> Queries<W, A> {
         self.0.insert(id, Entry { waiter, slots: (0..count).map(|_| None).collect(), open: count });
     }
 
+    pub(super) fn contains(&self, id: u64) -> bool {
+        self.0.contains_key(&id)
+    }
+
     /// Takes one answer. After the last, returns the waiter and all answers, in the order of the queries.
     pub(super) fn fill(&mut self, ticket: PartTicket, answer: A) -> Option<(W, Vec<A>)> {
         let entry = self.0.get_mut(&ticket.gather)?;

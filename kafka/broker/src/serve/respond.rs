@@ -89,13 +89,7 @@ impl<S: Store> Broker<S> {
         if origin.conn == IN_PROCESS_CONN {
             return self.answer(origin, Vec::new());
         }
-        let reason = refusal.to_string();
-        let effect = if origin.shard == self.me {
-            Effect::Close { conn: origin.conn, seq: origin.seq, reason }
-        } else {
-            Effect::Send { to: origin.shard, msg: Message::Close { origin, reason } }
-        };
-        self.effects.push_back(effect);
+        self.send(origin.shard, Message::Close { origin, reason: refusal.to_string() });
     }
 }
 

@@ -80,7 +80,7 @@ impl<S: Store> Broker<S> {
         while let Some((caller, key, result)) = self.persister.poll_result() {
             match caller {
                 Caller::Partition => self.with_share_leader(|leader, cx| leader.handle_persisted(cx, &key, result)),
-                Caller::Peer(id, slot) => k83_share_group_state::resolve(self, id, slot, result),
+                Caller::Peer(id, slot) => k83_share_group_state::resolve(self, id, slot, (key.partition, result)),
                 Caller::Offsets(id, group) => {
                     k90_describe_share_group_offsets::summary_read(self, id, group, key.partition, result)
                 }

@@ -3,7 +3,6 @@
 
 use super::local_configs::{BROKER, BrokerChange};
 use crate::access::Access;
-use crate::api::answer::Planner;
 use crate::config::Values;
 use crate::config::alter::Operation;
 use crate::config::broker::dynamic::is_of_stores;
@@ -14,25 +13,6 @@ use crate::{Broker, BrokerSettings, Chunk, Store};
 use protocol::btree::CollectBTree;
 use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
-
-/// The requests that wait, behind the last ticket that was given.
-#[derive(Debug)]
-pub(crate) struct Trials<C>(u64, BTreeMap<u64, (Request<C>, Planner<C>)>);
-
-impl<C> Default for Trials<C> {
-    fn default() -> Self {
-        Trials(0, BTreeMap::new())
-    }
-}
-
-impl<C: Chunk> Trials<C> {
-    /// Keeps a request until its stores have been tried. Returns the ticket for that.
-    pub(super) fn begin(&mut self, request: &Request<C>, planner: Planner<C>) -> u64 {
-        self.0 += 1;
-        self.1.insert(self.0, (request.clone(), planner));
-        self.0
-    }
-}
 
 /// If a request sets or deletes keys of this node's stores: the values that would then be set, and those keys.
 pub(super) fn to_try(
@@ -58,7 +38,7 @@ pub(super) fn to_try(
 
 impl<S: Store> Broker<S> {
     pub(super) fn stores_tried(&mut self, ticket: u64, result: Result<(), String>) {
-        let Some((request, planner)) = self.controller_host.trials.1.remove(&ticket) else { return };
+        let Some((request, planner)) = self.controller_host.trials.remove(&ticket) else { return };
         let served = match result {
             Ok(()) => self.change_now(&request, planner),
             Err(why) => {

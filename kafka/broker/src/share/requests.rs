@@ -204,9 +204,7 @@ impl<C: Chunk> Requests<C> {
             self.update(cx, id, Pending::stop_fetching);
         }
 
-        let exists =
-            |it: &PartitionKey| cx.image.topic_by_id(it.topic).is_some_and(|topic| topic.partition(it.index).is_some());
-        for partition in session.partitions.into_keys().filter(exists) {
+        for partition in session.partitions.into_keys().filter(|it| cx.image.partition(*it).is_some()) {
             let (member, key) = (Arc::clone(&key.member), ShareKey { partition, group: Arc::clone(&key.group) });
             let owner = cx.image.owner(partition.topic, partition.index, cx.shards);
             cx.outbox.push_back((owner, ShareMessage::Release { key, member }));

@@ -130,8 +130,7 @@ impl ShareCoordinator {
         if key.partition.index < 0 || !(1..=CLASSIC_STRING_BYTES_MAX).contains(&key.group.len()) {
             return Err(ErrorCode::InvalidRequest);
         }
-        let topic = self.image.topic_by_id(key.partition.topic);
-        topic.and_then(|topic| topic.partition(key.partition.index)).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        self.image.partition(key.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
 
         // A region switchover compares start offsets, so they must not move.
         if *operation != Operation::Summarize && self.is_yielding {

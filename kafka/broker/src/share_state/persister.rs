@@ -184,16 +184,13 @@ impl Persister {
     /// Ends one attempt.
     pub(crate) fn handle_result(&mut self, now: Now, image: &MetadataImage, mut job: Job, mut result: StateResult) {
         assert!(job.shard == self.shard, "a job returns to its persister");
-        let partition = job.key.partition;
         let is_transient = match result {
             _ if matches!(job.caller, Caller::Peer(..)) => false,
             Err(
                 ErrorCode::NotCoordinator | ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable,
             ) => true,
             // The coordinator's metadata is older than ours, or newer.
-            Err(ErrorCode::UnknownTopicOrPartition) => {
-                image.topic_by_id(partition.topic).is_some_and(|topic| topic.partition(partition.index).is_some())
-            }
+            Err(ErrorCode::UnknownTopicOrPartition) => image.partition(job.key.partition).is_some(),
             _ => false,
         };
 

@@ -8,34 +8,12 @@
 //! state batch is INVALID_REQUEST.
 
 use crate::io::Origin;
+use crate::partition::ask::PartTicket;
 use crate::request::{Disconnect, Header, Request};
 use crate::share_state::{Caller, Operation, ShareKey, StateResult, wire};
 use crate::{Broker, Chunk, PartitionKey, Store};
 use protocol::ErrorCode;
 use protocol::limits::CLASSIC_STRING_BYTES_MAX;
-
-/// A request that waits for its coordinators.
-#[derive(Debug)]
-pub(crate) struct StateRequest {
-    origin: Origin,
-    header: Header,
-    results: Vec<(PartitionKey, StateResult)>,
-    open: usize,
-}
-
-impl StateRequest {
-    fn failed(request: &Request<impl Chunk>, operations: &[(ShareKey, Operation)], error: ErrorCode) -> Self {
-        let results = operations.iter().map(|(key, _)| (key.partition, Err(error))).collect();
-        StateRequest { origin: request.origin, header: request.header.clone(), results, open: operations.len() }
-    }
-
-    fn respond<S: Store>(&self, broker: &mut Broker<S>) {
-        let api = self.header.key;
-        broker.respond(self.origin, &self.header, |writer, version| {
-            wire::encode_response(api, &self.results, writer, version)
-        });
-    }
-}
 
 fn decode(request: &Request<impl Chunk>) -> Result<Vec<(ShareKey, Operation)>, Disconnect> {
     request.body(|reader, version| wire::decode_request(request.header.key, reader, version))
@@ -43,15 +21,13 @@ fn decode(request: &Request<impl Chunk>) -> Result<Vec<(ShareKey, Operation)>, D
 
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let operations = decode(request)?;
-    let pending = StateRequest::failed(request, &operations, ErrorCode::InvalidRequest);
     // Routing hashes the group id once per partition, so its length is checked first.
     if operations.first().is_none_or(|(key, _)| key.group.len() > CLASSIC_STRING_BYTES_MAX) {
-        pending.respond(broker);
-        return Ok(());
+        return refuse(broker, request, ErrorCode::InvalidRequest);
     }
 
     let id = broker.gathers.next_id();
-    broker.state_requests.insert(id, pending);
+    broker.state_requests.open(id, (request.origin, request.header.clone()), operations.len());
     for (slot, (key, operation)) in operations.into_iter().enumerate() {
         broker.persister.submit(broker.now, Caller::Peer(id, slot), key, operation);
     }
@@ -59,14 +35,11 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Takes the result of one partition, and responds after the last.
-pub(crate) fn resolve<S: Store>(broker: &mut Broker<S>, id: u64, slot: usize, result: StateResult) {
-    let Some(pending) = broker.state_requests.get_mut(&id) else { unreachable!("a request outlives its operations") };
-    pending.results[slot].1 = result;
-    pending.open -= 1;
-    if pending.open == 0
-        && let Some(complete) = broker.state_requests.remove(&id)
-    {
-        complete.respond(broker);
+pub(crate) fn resolve<S: Store>(broker: &mut Broker<S>, id: u64, slot: usize, result: (PartitionKey, StateResult)) {
+    assert!(broker.state_requests.contains(id), "a request outlives its operations");
+    let ticket = PartTicket { shard: broker.me, gather: id, slot: slot as u32 };
+    if let Some(((origin, header), results)) = broker.state_requests.fill(ticket, result) {
+        respond(broker, origin, &header, &results);
     }
 }
 
@@ -76,6 +49,11 @@ pub(super) fn refuse<S: Store>(
     request: &Request<S::Chunk>,
     error: ErrorCode,
 ) -> Result<(), Disconnect> {
-    StateRequest::failed(request, &decode(request)?, error).respond(broker);
+    let results = Vec::from_iter(decode(request)?.into_iter().map(|(key, _)| (key.partition, Err(error))));
+    respond(broker, request.origin, &request.header, &results);
     Ok(())
+}
+
+fn respond<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, results: &[(PartitionKey, StateResult)]) {
+    broker.respond(origin, header, |writer, version| wire::encode_response(header.key, results, writer, version));
 }

@@ -177,245 +177,131 @@ fn seconds(mut text: &str, units: &[(u8, f64)]) -> Option<f64> {
     Some(total)
 }
 
-const fn number(
-    name: &'static str,
-    least: i64,
-    default: &'static str,
-    synonym: &'static str,
-    bounds: (Bound, Bound),
-    doc: &'static str,
-) -> GroupKey {
-    GroupKey {
-        name,
-        kind: Kind::Int,
-        rule: Rule::Min(least),
-        default,
-        synonym: Some(synonym),
-        least: bounds.0,
-        most: bounds.1,
-        doc,
-    }
+/// Begins a row of the table, which [`GroupKey::about`] ends.
+const fn key(name: &'static str, kind: Kind, rule: Rule, default: &'static str) -> GroupKey {
+    GroupKey { name, kind, rule, default, synonym: None, least: None, most: None, doc: "" }
 }
 
-const fn own(name: &'static str, kind: Kind, rule: Rule, default: &'static str, doc: &'static str) -> GroupKey {
-    GroupKey { name, kind, rule, default, synonym: None, least: None, most: None, doc }
+impl GroupKey {
+    const fn inherits(self, broker_key: &'static str) -> Self {
+        Self { synonym: Some(broker_key), ..self }
+    }
+
+    const fn at_least(self, broker_key: &'static str, default: i64) -> Self {
+        Self { least: Some((broker_key, default)), ..self }
+    }
+
+    const fn at_most(self, broker_key: &'static str, default: i64) -> Self {
+        Self { most: Some((broker_key, default)), ..self }
+    }
+
+    const fn about(self, doc: &'static str) -> Self {
+        Self { doc, ..self }
+    }
 }
 
 /// All keys, sorted by name: Kafka 4.3.1's `GroupConfig`.
 pub const KEYS: &[GroupKey] = &[
-    number(
-        "consumer.assignment.interval.ms",
-        0,
-        "1000",
-        "group.consumer.assignment.interval.ms",
-        (
-            Some(("group.consumer.min.assignment.interval.ms", 0)),
-            Some(("group.consumer.max.assignment.interval.ms", 15_000)),
-        ),
-        "Minimum time between computations of the group's assignment.",
-    ),
-    number(
-        "consumer.heartbeat.interval.ms",
-        1,
-        "5000",
-        "group.consumer.heartbeat.interval.ms",
-        (
-            Some(("group.consumer.min.heartbeat.interval.ms", 5_000)),
-            Some(("group.consumer.max.heartbeat.interval.ms", 15_000)),
-        ),
-        "Heartbeat interval for members of the group.",
-    ),
-    number(
-        "consumer.session.timeout.ms",
-        1,
-        "45000",
-        "group.consumer.session.timeout.ms",
-        (
-            Some(("group.consumer.min.session.timeout.ms", 45_000)),
-            Some(("group.consumer.max.session.timeout.ms", 60_000)),
-        ),
-        "Session timeout: time without a heartbeat after which a member is removed from the group.",
-    ),
-    own(
-        "errors.deadletterqueue.copy.record.enable",
-        Kind::Boolean,
-        Rule::Any,
-        "false",
-        "Whether dead letters have the original key and value.",
-    ),
-    own(
-        DEAD_LETTER_TOPIC,
-        Kind::String,
-        Rule::Any,
-        "",
-        "Topic for the records that the share group rejects or fails to process; empty for none.",
-    ),
-    number(
-        "share.assignment.interval.ms",
-        0,
-        "1000",
-        "group.share.assignment.interval.ms",
-        (Some(("group.share.min.assignment.interval.ms", 0)), Some(("group.share.max.assignment.interval.ms", 15_000))),
-        "Minimum time between computations of the share group's assignment.",
-    ),
-    own(
-        RESET,
-        Kind::String,
-        Rule::Any,
-        "latest",
+    key("consumer.assignment.interval.ms", Kind::Int, Rule::Min(0), "1000")
+        .inherits("group.consumer.assignment.interval.ms")
+        .at_least("group.consumer.min.assignment.interval.ms", 0)
+        .at_most("group.consumer.max.assignment.interval.ms", 15_000)
+        .about("Minimum time between computations of the group's assignment."),
+    key("consumer.heartbeat.interval.ms", Kind::Int, Rule::Min(1), "5000")
+        .inherits("group.consumer.heartbeat.interval.ms")
+        .at_least("group.consumer.min.heartbeat.interval.ms", 5_000)
+        .at_most("group.consumer.max.heartbeat.interval.ms", 15_000)
+        .about("Heartbeat interval for members of the group."),
+    key("consumer.session.timeout.ms", Kind::Int, Rule::Min(1), "45000")
+        .inherits("group.consumer.session.timeout.ms")
+        .at_least("group.consumer.min.session.timeout.ms", 45_000)
+        .at_most("group.consumer.max.session.timeout.ms", 60_000)
+        .about("Session timeout: time without a heartbeat after which a member is removed from the group."),
+    key("errors.deadletterqueue.copy.record.enable", Kind::Boolean, Rule::Any, "false")
+        .about("Whether dead letters have the original key and value."),
+    key(DEAD_LETTER_TOPIC, Kind::String, Rule::Any, "")
+        .about("Topic for the records that the share group rejects or fails to process; empty for none."),
+    key("share.assignment.interval.ms", Kind::Int, Rule::Min(0), "1000")
+        .inherits("group.share.assignment.interval.ms")
+        .at_least("group.share.min.assignment.interval.ms", 0)
+        .at_most("group.share.max.assignment.interval.ms", 15_000)
+        .about("Minimum time between computations of the share group's assignment."),
+    key(RESET, Kind::String, Rule::Any, "latest").about(
         "Initial offset of a share group in a partition: \"earliest\", \"latest\", or \
          \"by_duration:\" and an ISO 8601 duration before now.",
     ),
-    number(
-        "share.delivery.count.limit",
-        2,
-        "5",
-        "group.share.delivery.count.limit",
-        (Some(("group.share.min.delivery.count.limit", 2)), Some(("group.share.max.delivery.count.limit", 10))),
-        "Maximum delivery attempts for a record in the share group.",
-    ),
-    number(
-        "share.heartbeat.interval.ms",
-        1,
-        "5000",
-        "group.share.heartbeat.interval.ms",
-        (
-            Some(("group.share.min.heartbeat.interval.ms", 5_000)),
-            Some(("group.share.max.heartbeat.interval.ms", 15_000)),
-        ),
-        "Heartbeat interval for members of the share group.",
-    ),
-    own(
+    key("share.delivery.count.limit", Kind::Int, Rule::Min(2), "5")
+        .inherits("group.share.delivery.count.limit")
+        .at_least("group.share.min.delivery.count.limit", 2)
+        .at_most("group.share.max.delivery.count.limit", 10)
+        .about("Maximum delivery attempts for a record in the share group."),
+    key("share.heartbeat.interval.ms", Kind::Int, Rule::Min(1), "5000")
+        .inherits("group.share.heartbeat.interval.ms")
+        .at_least("group.share.min.heartbeat.interval.ms", 5_000)
+        .at_most("group.share.max.heartbeat.interval.ms", 15_000)
+        .about("Heartbeat interval for members of the share group."),
+    key(
         "share.isolation.level",
         Kind::String,
         Rule::OneOf(&["read_committed", "read_uncommitted"]),
         "read_uncommitted",
-        "Whether the share group reads records of open and aborted transactions.",
-    ),
-    number(
-        "share.partition.max.record.locks",
-        100,
-        "2000",
-        "group.share.partition.max.record.locks",
-        (
-            Some(("group.share.min.partition.max.record.locks", 100)),
-            Some(("group.share.max.partition.max.record.locks", 4_000)),
-        ),
-        "Maximum record locks per partition in the share group.",
-    ),
-    number(
-        "share.record.lock.duration.ms",
-        1_000,
-        "30000",
-        "group.share.record.lock.duration.ms",
-        (
-            Some(("group.share.min.record.lock.duration.ms", 15_000)),
-            Some(("group.share.max.record.lock.duration.ms", 60_000)),
-        ),
-        "How long a share group member holds a record lock.",
-    ),
-    own(
-        "share.renew.acknowledge.enable",
-        Kind::Boolean,
-        Rule::Any,
-        "true",
-        "Whether members of the share group may renew a record lock.",
-    ),
-    number(
-        "share.session.timeout.ms",
-        1,
-        "45000",
-        "group.share.session.timeout.ms",
-        (Some(("group.share.min.session.timeout.ms", 45_000)), Some(("group.share.max.session.timeout.ms", 60_000))),
-        "Session timeout: time without a heartbeat after which a member is removed from the share group.",
-    ),
-    GroupKey {
-        kind: Kind::Long,
-        ..number(
-            "streams.acceptable.recovery.lag",
-            0,
-            "10000",
-            "group.streams.acceptable.recovery.lag",
-            (None, None),
-            "Changelog lag, in offsets, up to which a member of the streams group counts as caught up.",
-        )
-    },
-    number(
-        "streams.assignment.interval.ms",
-        0,
-        "1000",
-        "group.streams.assignment.interval.ms",
-        (
-            Some(("group.streams.min.assignment.interval.ms", 0)),
-            Some(("group.streams.max.assignment.interval.ms", 15_000)),
-        ),
-        "Minimum time between computations of the streams group's assignment.",
-    ),
-    own(
-        "streams.assignor.name",
-        Kind::String,
-        Rule::OneOf(&["sticky"]),
-        "sticky",
-        "Task assignor of the streams group.",
-    ),
-    number(
-        "streams.heartbeat.interval.ms",
-        1,
-        "5000",
-        "group.streams.heartbeat.interval.ms",
-        (
-            Some(("group.streams.min.heartbeat.interval.ms", 5_000)),
-            Some(("group.streams.max.heartbeat.interval.ms", 15_000)),
-        ),
-        "Heartbeat interval for members of the streams group.",
-    ),
-    number(
-        "streams.initial.rebalance.delay.ms",
-        0,
-        "3000",
-        "group.streams.initial.rebalance.delay.ms",
-        (None, None),
-        "How long a new streams group waits for more members before its first assignment.",
-    ),
-    number(
-        "streams.num.standby.replicas",
-        0,
-        "0",
-        "group.streams.num.standby.replicas",
-        (None, Some(("group.streams.max.standby.replicas", 2))),
-        "Standby replicas of each task of the streams group.",
-    ),
-    number(
-        "streams.num.warmup.replicas",
-        0,
-        "2",
-        "group.streams.num.warmup.replicas",
-        (None, Some(("group.streams.max.warmup.replicas", 20))),
-        "No effect: warm-up tasks are never assigned, as in Kafka 4.4.",
-    ),
-    GroupKey {
-        synonym: Some("group.streams.rack.aware.assignment.tags"),
-        ..own(RACK_TAGS, Kind::List, Rule::Any, "", "Client tags that every member of the streams group should have.")
-    },
-    number(
-        "streams.session.timeout.ms",
-        1,
-        "45000",
-        "group.streams.session.timeout.ms",
-        (
-            Some(("group.streams.min.session.timeout.ms", 45_000)),
-            Some(("group.streams.max.session.timeout.ms", 60_000)),
-        ),
-        "Session timeout: time without a heartbeat after which a member is removed from the streams group.",
-    ),
-    number(
-        "streams.task.offset.interval.ms",
-        1,
-        "60000",
-        "group.streams.task.offset.interval.ms",
-        (Some(("group.streams.min.task.offset.interval.ms", 15_000)), None),
-        "How often members of the streams group report the changelog offsets of their tasks.",
-    ),
+    )
+    .about("Whether the share group reads records of open and aborted transactions."),
+    key("share.partition.max.record.locks", Kind::Int, Rule::Min(100), "2000")
+        .inherits("group.share.partition.max.record.locks")
+        .at_least("group.share.min.partition.max.record.locks", 100)
+        .at_most("group.share.max.partition.max.record.locks", 4_000)
+        .about("Maximum record locks per partition in the share group."),
+    key("share.record.lock.duration.ms", Kind::Int, Rule::Min(1_000), "30000")
+        .inherits("group.share.record.lock.duration.ms")
+        .at_least("group.share.min.record.lock.duration.ms", 15_000)
+        .at_most("group.share.max.record.lock.duration.ms", 60_000)
+        .about("How long a share group member holds a record lock."),
+    key("share.renew.acknowledge.enable", Kind::Boolean, Rule::Any, "true")
+        .about("Whether members of the share group may renew a record lock."),
+    key("share.session.timeout.ms", Kind::Int, Rule::Min(1), "45000")
+        .inherits("group.share.session.timeout.ms")
+        .at_least("group.share.min.session.timeout.ms", 45_000)
+        .at_most("group.share.max.session.timeout.ms", 60_000)
+        .about("Session timeout: time without a heartbeat after which a member is removed from the share group."),
+    key("streams.acceptable.recovery.lag", Kind::Long, Rule::Min(0), "10000")
+        .inherits("group.streams.acceptable.recovery.lag")
+        .about("Changelog lag, in offsets, up to which a member of the streams group counts as caught up."),
+    key("streams.assignment.interval.ms", Kind::Int, Rule::Min(0), "1000")
+        .inherits("group.streams.assignment.interval.ms")
+        .at_least("group.streams.min.assignment.interval.ms", 0)
+        .at_most("group.streams.max.assignment.interval.ms", 15_000)
+        .about("Minimum time between computations of the streams group's assignment."),
+    key("streams.assignor.name", Kind::String, Rule::OneOf(&["sticky"]), "sticky")
+        .about("Task assignor of the streams group."),
+    key("streams.heartbeat.interval.ms", Kind::Int, Rule::Min(1), "5000")
+        .inherits("group.streams.heartbeat.interval.ms")
+        .at_least("group.streams.min.heartbeat.interval.ms", 5_000)
+        .at_most("group.streams.max.heartbeat.interval.ms", 15_000)
+        .about("Heartbeat interval for members of the streams group."),
+    key("streams.initial.rebalance.delay.ms", Kind::Int, Rule::Min(0), "3000")
+        .inherits("group.streams.initial.rebalance.delay.ms")
+        .about("How long a new streams group waits for more members before its first assignment."),
+    key("streams.num.standby.replicas", Kind::Int, Rule::Min(0), "0")
+        .inherits("group.streams.num.standby.replicas")
+        .at_most("group.streams.max.standby.replicas", 2)
+        .about("Standby replicas of each task of the streams group."),
+    key("streams.num.warmup.replicas", Kind::Int, Rule::Min(0), "2")
+        .inherits("group.streams.num.warmup.replicas")
+        .at_most("group.streams.max.warmup.replicas", 20)
+        .about("No effect: warm-up tasks are never assigned, as in Kafka 4.4."),
+    key(RACK_TAGS, Kind::List, Rule::Any, "")
+        .inherits("group.streams.rack.aware.assignment.tags")
+        .about("Client tags that every member of the streams group should have."),
+    key("streams.session.timeout.ms", Kind::Int, Rule::Min(1), "45000")
+        .inherits("group.streams.session.timeout.ms")
+        .at_least("group.streams.min.session.timeout.ms", 45_000)
+        .at_most("group.streams.max.session.timeout.ms", 60_000)
+        .about("Session timeout: time without a heartbeat after which a member is removed from the streams group."),
+    key("streams.task.offset.interval.ms", Kind::Int, Rule::Min(1), "60000")
+        .inherits("group.streams.task.offset.interval.ms")
+        .at_least("group.streams.min.task.offset.interval.ms", 15_000)
+        .about("How often members of the streams group report the changelog offsets of their tasks."),
 ];
 
 #[cfg(test)]

@@ -115,64 +115,43 @@ const fn same(key: &'static str) -> Synonym {
 }
 
 const NEVER: &str = "9223372036854775807";
+const COMPRESSION_TYPES: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
 
-const fn key(
-    name: &'static str,
-    kind: Kind,
-    rule: Rule,
-    default: &'static str,
-    synonyms: &'static [Synonym],
-    doc: &'static str,
-) -> TopicKey {
-    TopicKey { name, kind, rule, default, synonyms, doc }
+/// Begins a row of the table, which [`TopicKey::about`] ends.
+const fn key(name: &'static str, kind: Kind, rule: Rule, default: &'static str) -> TopicKey {
+    TopicKey { name, kind, rule, default, synonyms: &[], doc: "" }
+}
+
+impl TopicKey {
+    const fn inherits(self, synonyms: &'static [Synonym]) -> Self {
+        Self { synonyms, ..self }
+    }
+
+    const fn about(self, doc: &'static str) -> Self {
+        Self { doc, ..self }
+    }
 }
 
 /// Kafka's internal key for small segments. It has no default.
-pub(crate) const INTERNAL_SEGMENT_BYTES: TopicKey = key(
-    "internal.segment.bytes",
-    Kind::Int,
-    Rule::Min(1),
-    "",
-    &[],
-    "Overrides segment.bytes, without its lower bound of 1 MiB. Meant for tests.",
-);
+pub(crate) const INTERNAL_SEGMENT_BYTES: TopicKey = key("internal.segment.bytes", Kind::Int, Rule::Min(1), "")
+    .about("Overrides segment.bytes, without its lower bound of 1 MiB. Meant for tests.");
 
-pub(crate) const MAX_DECOMPRESSED_MESSAGE_BYTES: TopicKey = key(
-    "max.decompressed.message.bytes",
-    Kind::Int,
-    Rule::Range(1, 2_147_483_639),
-    "2147483639",
-    &[same("max.decompressed.message.bytes")],
-    "Maximum size of one record of a compressed batch, after decompression. Checked when it is produced.",
-);
+pub(crate) const MAX_DECOMPRESSED_MESSAGE_BYTES: TopicKey =
+    key("max.decompressed.message.bytes", Kind::Int, Rule::Range(1, 2_147_483_639), "2147483639")
+        .inherits(&[same("max.decompressed.message.bytes")])
+        .about("Maximum size of one record of a compressed batch, after decompression. Checked when it is produced.");
 
 /// Keys that Kafka 4.4 added. They are described only where they are set, so that a copy of a topic's configuration suits older brokers.
 pub const SINCE_4_4: &[TopicKey] = &[
-    key(
-        "errors.deadletterqueue.group.enable",
-        Kind::Boolean,
-        Rule::Any,
-        "false",
-        &[],
-        "Whether share groups may use the topic for dead letters.",
-    ),
+    key("errors.deadletterqueue.group.enable", Kind::Boolean, Rule::Any, "false")
+        .about("Whether share groups may use the topic for dead letters."),
     MAX_DECOMPRESSED_MESSAGE_BYTES,
-    key(
-        "remote.copy.lag.bytes",
-        Kind::Long,
-        Rule::Min(-1),
-        "-1",
-        &[same("log.remote.copy.lag.bytes")],
-        "With tiered storage, the bytes of newer log after which a segment is copied.",
-    ),
-    key(
-        "remote.copy.lag.ms",
-        Kind::Long,
-        Rule::Min(-1),
-        "0",
-        &[same("log.remote.copy.lag.ms")],
-        "With tiered storage, the age at which a segment is copied.",
-    ),
+    key("remote.copy.lag.bytes", Kind::Long, Rule::Min(-1), "-1")
+        .inherits(&[same("log.remote.copy.lag.bytes")])
+        .about("With tiered storage, the bytes of newer log after which a segment is copied."),
+    key("remote.copy.lag.ms", Kind::Long, Rule::Min(-1), "0")
+        .inherits(&[same("log.remote.copy.lag.ms")])
+        .about("With tiered storage, the age at which a segment is copied."),
 ];
 
 /// Keys that Kafka does not have.
@@ -180,297 +159,130 @@ pub const OWN: &[&str] = &["durability", "mirror.source"];
 
 /// All keys, sorted by name: Kafka 4.3.1's `LogConfig` and [`OWN`].
 pub const KEYS: &[TopicKey] = &[
-    key(
-        "cleanup.policy",
-        Kind::List,
-        Rule::AnyOf(&["compact", "delete"]),
-        "delete",
-        &[same("log.cleanup.policy")],
-        "What happens to old data: \"delete\" drops whole segments by age and size, \"compact\" keeps the newest record of \
-         every key, both do both, and an empty list keeps everything.",
-    ),
-    key(
-        "compression.gzip.level",
-        Kind::Int,
-        Rule::DefaultOr(1, 9),
-        "-1",
-        &[same("compression.gzip.level")],
-        "Compression level of gzip where the broker compresses; -1 uses the codec default.",
-    ),
-    key(
-        "compression.lz4.level",
-        Kind::Int,
-        Rule::Range(1, 17),
-        "9",
-        &[same("compression.lz4.level")],
-        "Compression level of lz4 where the broker compresses.",
-    ),
-    key(
-        "compression.type",
-        Kind::String,
-        Rule::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]),
-        "producer",
-        &[same("compression.type")],
-        "Compression codec of stored batches. \"producer\" keeps the producer's codec.",
-    ),
-    key(
-        "compression.zstd.level",
-        Kind::Int,
-        Rule::Range(-131_072, 22),
-        "3",
-        &[same("compression.zstd.level")],
-        "Compression level of zstd where the broker compresses.",
-    ),
-    key(
-        "delete.retention.ms",
-        Kind::Long,
-        Rule::Min(0),
-        "86400000",
-        &[same("log.cleaner.delete.retention.ms")],
-        "How long a compacted topic retains tombstones, so that slow consumers still see them.",
-    ),
-    key(
-        "durability",
-        Kind::String,
-        Rule::OneOf(DurabilityClass::WORDS),
-        "fsync",
-        &[same("durability")],
-        "When a write is acknowledged: \"fsync\" once the device has it, \"interval\" once written with a flush \
-         every flush.ms, \"none\" once written. Without a topic override, each replica follows its own broker's \
-         settings. Specific to Ringlog.",
-    ),
-    key(
-        "file.delete.delay.ms",
-        Kind::Long,
-        Rule::Min(0),
-        "60000",
-        &[same("log.segment.delete.delay.ms")],
-        "Delay before a deleted segment's file is removed.",
-    ),
-    key(
-        "flush.messages",
-        Kind::Long,
-        Rule::Min(1),
-        NEVER,
-        &[same("log.flush.interval.messages")],
-        "Maximum number of records between flushes. Any value enables fsync before each acknowledgement.",
-    ),
-    key(
-        "flush.ms",
-        Kind::Long,
-        Rule::Min(0),
-        NEVER,
-        &[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")],
-        "Maximum time that an acknowledged write may wait for its flush. Setting it selects interval durability, \
-         unless durability=fsync is set.",
-    ),
-    key(
-        "follower.replication.throttled.replicas",
-        Kind::List,
-        Rule::Replicas,
-        "",
-        &[],
-        "Replicas that are throttled on the follower side: partition:broker pairs, or * for all.",
-    ),
-    key(
-        "index.interval.bytes",
-        Kind::Int,
-        Rule::Min(0),
-        "4096",
-        &[same("log.index.interval.bytes")],
-        "Bytes of log between entries of its index.",
-    ),
-    key(
-        "leader.replication.throttled.replicas",
-        Kind::List,
-        Rule::Replicas,
-        "",
-        &[],
-        "Replicas that are throttled on the leader side: partition:broker pairs, or * for all.",
-    ),
-    key(
-        "local.retention.bytes",
-        Kind::Long,
-        Rule::Min(-2),
-        "-2",
-        &[same("log.local.retention.bytes")],
-        "With tiered storage, the size that stays on local disks; -2 means as retention.bytes.",
-    ),
-    key(
-        "local.retention.ms",
-        Kind::Long,
-        Rule::Min(-2),
-        "-2",
-        &[same("log.local.retention.ms")],
-        "With tiered storage, how long data stays on local disks; -2 means as retention.ms.",
-    ),
-    key(
-        "max.compaction.lag.ms",
-        Kind::Long,
-        Rule::Min(1),
-        NEVER,
-        &[same("log.cleaner.max.compaction.lag.ms")],
-        "Maximum time that a record may wait before compaction considers it.",
-    ),
-    key(
-        "max.message.bytes",
-        Kind::Int,
-        Rule::Min(0),
-        "1048588",
-        &[same("message.max.bytes")],
-        "Maximum record batch size, in bytes as sent.",
-    ),
-    key(
-        "message.timestamp.after.max.ms",
-        Kind::Long,
-        Rule::Min(0),
-        "3600000",
-        &[same("log.message.timestamp.after.max.ms")],
-        "How far a record's timestamp may be in the future. Has no effect with LogAppendTime.",
-    ),
-    key(
-        "message.timestamp.before.max.ms",
-        Kind::Long,
-        Rule::Min(0),
-        NEVER,
-        &[same("log.message.timestamp.before.max.ms")],
-        "How far a record's timestamp may be in the past. Has no effect with LogAppendTime.",
-    ),
-    key(
-        "message.timestamp.type",
-        Kind::String,
-        Rule::OneOf(&["CreateTime", "LogAppendTime"]),
-        "CreateTime",
-        &[same("log.message.timestamp.type")],
-        "Whether records carry the producer's timestamp (CreateTime) or the broker's (LogAppendTime).",
-    ),
-    key(
-        "min.cleanable.dirty.ratio",
-        Kind::Double,
-        Rule::Fraction(0.0, 1.0),
-        "0.5",
-        &[same("log.cleaner.min.cleanable.ratio")],
-        "Minimum dirty ratio (uncompacted fraction of the log) that triggers compaction.",
-    ),
-    key(
-        "min.compaction.lag.ms",
-        Kind::Long,
-        Rule::Min(0),
-        "0",
-        &[same("log.cleaner.min.compaction.lag.ms")],
-        "Minimum time that a record stays as it was written before compaction may drop it.",
-    ),
-    key(
-        "min.insync.replicas",
-        Kind::Int,
-        Rule::Min(1),
-        "1",
-        &[same("min.insync.replicas")],
-        "Minimum ISR size for writes with acks=all, capped at the replication factor.",
-    ),
-    key(
-        "mirror.source",
-        Kind::String,
-        Rule::Any,
-        "",
-        &[],
-        "The cluster and topic that `ringlog mirror` copies into this one, which refuses producers until `ringlog \
-         mirror cutover` removes the setting. Specific to Ringlog.",
-    ),
-    key(
-        "preallocate",
-        Kind::Boolean,
-        Rule::Any,
-        "false",
-        &[same("log.preallocate")],
-        "Whether segment.bytes is preallocated at a segment's first batch. Unused space is freed when the segment is \
-         rolled. Otherwise space is allocated on demand.",
-    ),
-    key(
-        "remote.log.copy.disable",
-        Kind::Boolean,
-        Rule::Any,
-        "false",
-        &[],
-        "With tiered storage, stops copying segments while those already copied stay readable.",
-    ),
-    key(
-        "remote.log.delete.on.disable",
-        Kind::Boolean,
-        Rule::Any,
-        "false",
-        &[],
-        "Whether turning tiered storage off deletes what it had stored.",
-    ),
-    key(
-        "remote.storage.enable",
-        Kind::Boolean,
-        Rule::Any,
-        "false",
-        &[],
-        "Whether the topic's old segments move to tiered storage.",
-    ),
-    key(
-        "retention.bytes",
-        Kind::Long,
-        Rule::Any,
-        "-1",
-        &[same("log.retention.bytes")],
-        "Size that a partition may reach before its oldest segments are deleted; -1 sets no limit.",
-    ),
-    key(
-        "retention.ms",
-        Kind::Long,
-        Rule::Min(-1),
-        "604800000",
-        &[
+    key("cleanup.policy", Kind::List, Rule::AnyOf(&["compact", "delete"]), "delete")
+        .inherits(&[same("log.cleanup.policy")])
+        .about(
+            "What happens to old data: \"delete\" drops whole segments by age and size, \"compact\" keeps the newest record of \
+             every key, both do both, and an empty list keeps everything.",
+        ),
+    key("compression.gzip.level", Kind::Int, Rule::DefaultOr(1, 9), "-1")
+        .inherits(&[same("compression.gzip.level")])
+        .about("Compression level of gzip where the broker compresses; -1 uses the codec default."),
+    key("compression.lz4.level", Kind::Int, Rule::Range(1, 17), "9")
+        .inherits(&[same("compression.lz4.level")])
+        .about("Compression level of lz4 where the broker compresses."),
+    key("compression.type", Kind::String, Rule::OneOf(COMPRESSION_TYPES), "producer")
+        .inherits(&[same("compression.type")])
+        .about("Compression codec of stored batches. \"producer\" keeps the producer's codec."),
+    key("compression.zstd.level", Kind::Int, Rule::Range(-131_072, 22), "3")
+        .inherits(&[same("compression.zstd.level")])
+        .about("Compression level of zstd where the broker compresses."),
+    key("delete.retention.ms", Kind::Long, Rule::Min(0), "86400000")
+        .inherits(&[same("log.cleaner.delete.retention.ms")])
+        .about("How long a compacted topic retains tombstones, so that slow consumers still see them."),
+    key("durability", Kind::String, Rule::OneOf(DurabilityClass::WORDS), "fsync")
+        .inherits(&[same("durability")])
+        .about(
+            "When a write is acknowledged: \"fsync\" once the device has it, \"interval\" once written with a flush \
+             every flush.ms, \"none\" once written. Without a topic override, each replica follows its own broker's \
+             settings. Specific to Ringlog.",
+        ),
+    key("file.delete.delay.ms", Kind::Long, Rule::Min(0), "60000")
+        .inherits(&[same("log.segment.delete.delay.ms")])
+        .about("Delay before a deleted segment's file is removed."),
+    key("flush.messages", Kind::Long, Rule::Min(1), NEVER)
+        .inherits(&[same("log.flush.interval.messages")])
+        .about("Maximum number of records between flushes. Any value enables fsync before each acknowledgement."),
+    key("flush.ms", Kind::Long, Rule::Min(0), NEVER)
+        .inherits(&[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")])
+        .about(
+            "Maximum time that an acknowledged write may wait for its flush. Setting it selects interval durability, \
+             unless durability=fsync is set.",
+        ),
+    key("follower.replication.throttled.replicas", Kind::List, Rule::Replicas, "")
+        .about("Replicas that are throttled on the follower side: partition:broker pairs, or * for all."),
+    key("index.interval.bytes", Kind::Int, Rule::Min(0), "4096")
+        .inherits(&[same("log.index.interval.bytes")])
+        .about("Bytes of log between entries of its index."),
+    key("leader.replication.throttled.replicas", Kind::List, Rule::Replicas, "")
+        .about("Replicas that are throttled on the leader side: partition:broker pairs, or * for all."),
+    key("local.retention.bytes", Kind::Long, Rule::Min(-2), "-2")
+        .inherits(&[same("log.local.retention.bytes")])
+        .about("With tiered storage, the size that stays on local disks; -2 means as retention.bytes."),
+    key("local.retention.ms", Kind::Long, Rule::Min(-2), "-2")
+        .inherits(&[same("log.local.retention.ms")])
+        .about("With tiered storage, how long data stays on local disks; -2 means as retention.ms."),
+    key("max.compaction.lag.ms", Kind::Long, Rule::Min(1), NEVER)
+        .inherits(&[same("log.cleaner.max.compaction.lag.ms")])
+        .about("Maximum time that a record may wait before compaction considers it."),
+    key("max.message.bytes", Kind::Int, Rule::Min(0), "1048588")
+        .inherits(&[same("message.max.bytes")])
+        .about("Maximum record batch size, in bytes as sent."),
+    key("message.timestamp.after.max.ms", Kind::Long, Rule::Min(0), "3600000")
+        .inherits(&[same("log.message.timestamp.after.max.ms")])
+        .about("How far a record's timestamp may be in the future. Has no effect with LogAppendTime."),
+    key("message.timestamp.before.max.ms", Kind::Long, Rule::Min(0), NEVER)
+        .inherits(&[same("log.message.timestamp.before.max.ms")])
+        .about("How far a record's timestamp may be in the past. Has no effect with LogAppendTime."),
+    key("message.timestamp.type", Kind::String, Rule::OneOf(&["CreateTime", "LogAppendTime"]), "CreateTime")
+        .inherits(&[same("log.message.timestamp.type")])
+        .about("Whether records carry the producer's timestamp (CreateTime) or the broker's (LogAppendTime)."),
+    key("min.cleanable.dirty.ratio", Kind::Double, Rule::Fraction(0.0, 1.0), "0.5")
+        .inherits(&[same("log.cleaner.min.cleanable.ratio")])
+        .about("Minimum dirty ratio (uncompacted fraction of the log) that triggers compaction."),
+    key("min.compaction.lag.ms", Kind::Long, Rule::Min(0), "0")
+        .inherits(&[same("log.cleaner.min.compaction.lag.ms")])
+        .about("Minimum time that a record stays as it was written before compaction may drop it."),
+    key("min.insync.replicas", Kind::Int, Rule::Min(1), "1")
+        .inherits(&[same("min.insync.replicas")])
+        .about("Minimum ISR size for writes with acks=all, capped at the replication factor."),
+    key("mirror.source", Kind::String, Rule::Any, "")
+        .about(
+            "The cluster and topic that `ringlog mirror` copies into this one, which refuses producers until `ringlog \
+             mirror cutover` removes the setting. Specific to Ringlog.",
+        ),
+    key("preallocate", Kind::Boolean, Rule::Any, "false")
+        .inherits(&[same("log.preallocate")])
+        .about(
+            "Whether segment.bytes is preallocated at a segment's first batch. Unused space is freed when the segment is \
+             rolled. Otherwise space is allocated on demand.",
+        ),
+    key("remote.log.copy.disable", Kind::Boolean, Rule::Any, "false")
+        .about("With tiered storage, stops copying segments while those already copied stay readable."),
+    key("remote.log.delete.on.disable", Kind::Boolean, Rule::Any, "false")
+        .about("Whether turning tiered storage off deletes what it had stored."),
+    key("remote.storage.enable", Kind::Boolean, Rule::Any, "false")
+        .about("Whether the topic's old segments move to tiered storage."),
+    key("retention.bytes", Kind::Long, Rule::Any, "-1")
+        .inherits(&[same("log.retention.bytes")])
+        .about("Size that a partition may reach before its oldest segments are deleted; -1 sets no limit."),
+    key("retention.ms", Kind::Long, Rule::Min(-1), "604800000")
+        .inherits(&[
             same("log.retention.ms"),
             Synonym { key: "log.retention.minutes", unit: Unit::Minutes },
             Synonym { key: "log.retention.hours", unit: Unit::Hours },
-        ],
-        "Retention time: the minimum age of a record before its segment may be deleted; -1 is unlimited.",
-    ),
-    key(
-        "segment.bytes",
-        Kind::Int,
-        Rule::Min(1_048_576),
-        "1073741824",
-        &[same("log.segment.bytes")],
-        "Segment size. Retention and compaction work on whole segments.",
-    ),
-    key(
-        "segment.index.bytes",
-        Kind::Int,
-        Rule::Min(4),
-        "10485760",
-        &[same("log.index.size.max.bytes")],
-        "A segment is rolled when an index of this size is full in Kafka's format: 8 bytes for each index.interval.bytes, 12 \
-         where the newest timestamp rose. Ringlog's index files are not preallocated.",
-    ),
-    key(
-        "segment.jitter.ms",
-        Kind::Long,
-        Rule::Min(0),
-        "0",
-        &[same("log.roll.jitter.ms"), Synonym { key: "log.roll.jitter.hours", unit: Unit::Hours }],
-        "Maximum random jitter subtracted from segment.ms, so that many partitions do not roll at once.",
-    ),
-    key(
-        "segment.ms",
-        Kind::Long,
-        Rule::Min(1),
-        "604800000",
-        &[same("log.roll.ms"), Synonym { key: "log.roll.hours", unit: Unit::Hours }],
-        "Age at which a segment is rolled even though it is not full.",
-    ),
-    key(
-        "unclean.leader.election.enable",
-        Kind::Boolean,
-        Rule::Any,
-        "false",
-        &[same("unclean.leader.election.enable")],
-        "Whether an out-of-sync replica may be elected leader as a last resort. This can lose acknowledged records.",
-    ),
+        ])
+        .about("Retention time: the minimum age of a record before its segment may be deleted; -1 is unlimited."),
+    key("segment.bytes", Kind::Int, Rule::Min(1_048_576), "1073741824")
+        .inherits(&[same("log.segment.bytes")])
+        .about("Segment size. Retention and compaction work on whole segments."),
+    key("segment.index.bytes", Kind::Int, Rule::Min(4), "10485760")
+        .inherits(&[same("log.index.size.max.bytes")])
+        .about(
+            "A segment is rolled when an index of this size is full in Kafka's format: 8 bytes for each index.interval.bytes, 12 \
+             where the newest timestamp rose. Ringlog's index files are not preallocated.",
+        ),
+    key("segment.jitter.ms", Kind::Long, Rule::Min(0), "0")
+        .inherits(&[same("log.roll.jitter.ms"), Synonym { key: "log.roll.jitter.hours", unit: Unit::Hours }])
+        .about("Maximum random jitter subtracted from segment.ms, so that many partitions do not roll at once."),
+    key("segment.ms", Kind::Long, Rule::Min(1), "604800000")
+        .inherits(&[same("log.roll.ms"), Synonym { key: "log.roll.hours", unit: Unit::Hours }])
+        .about("Age at which a segment is rolled even though it is not full."),
+    key("unclean.leader.election.enable", Kind::Boolean, Rule::Any, "false")
+        .inherits(&[same("unclean.leader.election.enable")])
+        .about(
+            "Whether an out-of-sync replica may be elected leader as a last resort. This can lose acknowledged records.",
+        ),
 ];
 
 #[cfg(test)]

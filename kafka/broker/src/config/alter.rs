@@ -2,7 +2,7 @@
 //! resource; which resources there are, by the [controller](crate::controller).
 
 use super::layers::Values;
-use super::value::{Kind, words_of};
+use super::value::{Kind, joined, words_of};
 
 /// What is to happen to one key, with Kafka's number for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,16 +86,6 @@ pub fn apply(values: &Values, steps: &[Step], keys: &impl Keys) -> Result<Values
 
 fn before(values: &Values, key: &str, keys: &impl Keys) -> String {
     values.get(key).cloned().unwrap_or_else(|| keys.standing(key))
-}
-
-fn joined(list: &str, more: &str) -> String {
-    let mut words: Vec<&str> = words_of(list).collect();
-    for word in words_of(more) {
-        if !words.contains(&word) {
-            words.push(word);
-        }
-    }
-    words.join(",")
 }
 
 fn without(list: &str, less: &str) -> String {

@@ -53,10 +53,12 @@ pub fn validate(layers: Layers<'_>, values: &Values) -> Result<(), InvalidValue>
             return Err(InvalidValue::saying(name, value, message, "this is not a group config"));
         };
         check(name, key.kind, key.rule, value)?;
-        check_dead_letter_topic(key, value)?;
-        check_reset(key, value)?;
-        check_bounds(layers, key, value)?;
-        check_rack_tags(key, value)?;
+        match key.name {
+            DEAD_LETTER_TOPIC => check_dead_letter_topic(value)?,
+            RESET => check_reset(value)?,
+            RACK_TAGS => check_rack_tags(value)?,
+            _ => check_bounds(layers, key, value)?,
+        }
     }
     for (session, heartbeat) in SESSIONS {
         check_session(layers, values, session, heartbeat)?;
@@ -85,9 +87,9 @@ fn check_bounds(layers: Layers<'_>, key: &GroupKey, value: &str) -> Result<(), I
 
 const RACK_TAGS: &str = "streams.rack.aware.assignment.tags";
 
-fn check_rack_tags(key: &GroupKey, value: &str) -> Result<(), InvalidValue> {
+fn check_rack_tags(value: &str) -> Result<(), InvalidValue> {
     let mut seen = HashSet::new();
-    if key.name != RACK_TAGS || words_of(value).all(|tag| seen.insert(tag)) {
+    if words_of(value).all(|tag| seen.insert(tag)) {
         return Ok(());
     }
     let message = format!("{RACK_TAGS} must not contain duplicate tag keys.");
@@ -124,10 +126,7 @@ fn check_session(layers: Layers<'_>, values: &Values, session: &str, heartbeat: 
 }
 
 /// `share.auto.offset.reset` is a word or `by_duration:` and an ISO 8601 duration.
-fn check_reset(key: &GroupKey, value: &str) -> Result<(), InvalidValue> {
-    if key.name != RESET {
-        return Ok(());
-    }
+fn check_reset(value: &str) -> Result<(), InvalidValue> {
     let value = value.trim();
     let known =
         ["earliest", "latest"].contains(&value) || value.strip_prefix("by_duration:").and_then(duration_ms).is_some();
@@ -145,8 +144,8 @@ const RESET: &str = "share.auto.offset.reset";
 
 pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
-fn check_dead_letter_topic(key: &GroupKey, value: &str) -> Result<(), InvalidValue> {
-    if key.name != DEAD_LETTER_TOPIC || !value.trim().starts_with("__") {
+fn check_dead_letter_topic(value: &str) -> Result<(), InvalidValue> {
+    if !value.trim().starts_with("__") {
         return Ok(());
     }
     let message = format!("{DEAD_LETTER_TOPIC}: DLQ topic name must not start with '__'");

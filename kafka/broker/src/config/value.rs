@@ -167,15 +167,7 @@ pub fn shown(kind: Kind, value: &str) -> String {
         Kind::Int | Kind::Short | Kind::Long => {
             value.parse::<i64>().map_or_else(|_| value.to_owned(), |number| number.to_string())
         }
-        Kind::List => {
-            let mut words: Vec<&str> = Vec::new();
-            words_of(value).for_each(|word| {
-                if !words.contains(&word) {
-                    words.push(word)
-                }
-            });
-            words.join(",")
-        }
+        Kind::List => joined("", value),
         Kind::Double | Kind::String | Kind::Class | Kind::Password => value.to_owned(),
     }
 }
@@ -188,6 +180,17 @@ fn is_replica_pair(pair: &str) -> bool {
 /// The words of a list value, trimmed; empty ones are left out.
 pub fn words_of(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|word| !word.is_empty())
+}
+
+/// The words of `list`, followed by each word of `more` that is new.
+pub(super) fn joined(list: &str, more: &str) -> String {
+    let mut words: Vec<&str> = words_of(list).collect();
+    for word in words_of(more) {
+        if !words.contains(&word) {
+            words.push(word);
+        }
+    }
+    words.join(",")
 }
 
 /// A decimal number as Java reads one: the `f` or `d` of a literal may end it.

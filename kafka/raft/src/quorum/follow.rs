@@ -18,7 +18,7 @@ use crate::message::{Request, TOPIC, TOPIC_ID};
 use crate::snapshot::SnapshotReader;
 use crate::voters::Address;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Follower {
     /// When the leader is given up.
     deadline_ms: u64,
@@ -34,8 +34,9 @@ pub(super) struct Follower {
     pub(super) has_updated_leader: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Contact {
+    #[default]
     NotYet,
     Fetched,
     /// Final: an answer that was on its way does not bring the leader back.
@@ -44,15 +45,7 @@ enum Contact {
 
 impl Follower {
     pub(super) fn new(deadline_ms: u64) -> Self {
-        Follower {
-            deadline_ms,
-            contact: Contact::NotYet,
-            is_refused: false,
-            asks_another: false,
-            snapshot: None,
-            has_caught_up: false,
-            has_updated_leader: false,
-        }
+        Follower { deadline_ms, ..Follower::default() }
     }
 
     /// While it does, it refuses pre-votes. Unlike in Kafka, a resignation ends that at once (KAFKA-20895).

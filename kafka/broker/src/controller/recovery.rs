@@ -5,6 +5,7 @@
 
 use crate::config::Values;
 use crate::metadata::batches::{Batches, NO_TIMESTAMP};
+use crate::metadata::image::was_in_sync;
 use crate::metadata::record::{self, Record};
 use crate::metadata::region::{first_epoch, generation_of};
 use crate::metadata::replay::Replay;
@@ -77,8 +78,4 @@ pub fn awaited(image: &MetadataImage, partition: &PartitionImage, lost: &[i32]) 
     } else {
         Vec::new()
     }
-}
-
-fn was_in_sync(partition: &PartitionImage, id: i32) -> bool {
-    partition.isr.contains(&id) || partition.eligible_leader_replicas.as_ref().is_some_and(|it| it.contains(&id))
 }

@@ -28,6 +28,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 pub use apply::ApplyError;
+pub(crate) use brokers::was_in_sync;
 pub use brokers::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, directory_of};
 pub use clients::{Clients, Token, acl_record, credential_record, quota_record};
 pub(crate) use diff::diff_of_shard;

@@ -7,7 +7,7 @@ use super::repair::isr_can_spare;
 use super::state::{Health, Role, Waiter};
 use super::table::Subscriber;
 use super::{PartitionKey, Partitions};
-use crate::metadata::image::{LOST_DIRECTORY, directory_of};
+use crate::metadata::image::{LOST_DIRECTORY, directory_of, was_in_sync};
 use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::leader::Leader;
@@ -153,8 +153,7 @@ impl<S: Store> Partitions<S> {
         let is_hasty = marks::planted!("follower: copy a damaged replica again instead of repairing it");
         for (key, partition) in self.unsettled() {
             let Some(state) = image.partition(*key) else { continue };
-            let is_eligible =
-                state.isr.iter().chain(state.eligible_leader_replicas.iter().flatten()).any(|id| *id == me);
+            let is_eligible = was_in_sync(state, me);
             let may_replace = match partition.health {
                 Health::Damaged | Health::Fenced if partition.awaits_repair() => false,
                 Health::Damaged if partition.has_reports && !isr_can_spare(state, me) && !is_hasty => false,

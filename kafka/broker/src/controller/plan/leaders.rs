@@ -5,7 +5,7 @@ use crate::controller::elect::{self, Election};
 use crate::controller::limits::REBALANCED_MAX;
 use crate::controller::sessions::Sessions;
 use crate::metadata::PartitionImage;
-use crate::metadata::image::RECOVERING;
+use crate::metadata::image::{RECOVERING, was_in_sync};
 use protocol::messages::alter_partition::PartitionData;
 use protocol::{ErrorCode, Uuid};
 
@@ -59,8 +59,7 @@ impl Plan {
     pub(super) fn push_partition(&mut self, old: &PartitionImage, new: &PartitionImage) {
         let Some(topic) = self.image.topic_by_id(old.topic_id) else { return };
         // The partition may still be recovering from an earlier unclean election.
-        let was_eligible =
-            old.isr.iter().chain(old.eligible_leader_replicas.iter().flatten()).any(|id| *id == new.leader);
+        let was_eligible = was_in_sync(old, new.leader);
         let is_unclean = new.leader_recovery_state > old.leader_recovery_state
             || (new.leader_recovery_state > 0 && new.leader >= 0 && !was_eligible);
         if new.leader != old.leader && is_unclean && new.replicas.len() > 1 {

@@ -3,7 +3,7 @@
 use super::{Plan, Rejection, place};
 use crate::controller::elect::{self, Election};
 use crate::metadata::PartitionImage;
-use crate::metadata::image::directory_of;
+use crate::metadata::image::{directory_of, was_in_sync};
 use protocol::ErrorCode;
 
 impl Plan {
@@ -58,7 +58,7 @@ impl Plan {
         }
         let mut wanted = old.clone();
         elect::end_reassignment(&mut wanted, &old.adding_replicas);
-        if !old.isr.iter().chain(old.eligible_leader_replicas.iter().flatten()).any(|id| wanted.replicas.contains(id)) {
+        if !wanted.replicas.iter().any(|id| was_in_sync(old, *id)) {
             let message = "Only the new replicas have all records: cancel when one of the old ones is in sync again";
             return Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message));
         }

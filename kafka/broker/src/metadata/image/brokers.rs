@@ -24,6 +24,12 @@ pub fn directory_of(partition: &PartitionImage, broker: i32) -> Uuid {
     pairs.find(|(id, _)| **id == broker).map_or(Uuid::ZERO, |(_, directory)| *directory)
 }
 
+/// Whether a broker is in the ISR or an eligible leader replica.
+pub(crate) fn was_in_sync(partition: &PartitionImage, broker: i32) -> bool {
+    partition.isr.contains(&broker)
+        || partition.eligible_leader_replicas.as_ref().is_some_and(|it| it.contains(&broker))
+}
+
 impl MetadataImage {
     /// Whether the node has no controller listener and no configured quorum.
     #[deprecated(note = "use `has_peers`")]

@@ -1,10 +1,10 @@
 //! Where partitions begin, end and pass a moment: ListOffsets, sent to each partition's leader.
 
-use super::{Client, Cluster, Error};
+use super::{Client, Cluster, Error, PartitionResult, grouped};
 use protocol::VersionRange;
 use protocol::btree::CollectBTree;
 use protocol::messages::ListOffsetsRequest;
-use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopic};
+use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use std::collections::BTreeMap;
 
 /// Who asks with this id is told what a replica is.
@@ -81,18 +81,8 @@ pub enum Isolation {
     Appended,
 }
 
-/// The answer for one partition.
-#[derive(Debug)]
-pub struct FoundOffset {
-    /// The topic.
-    pub topic: String,
-    /// The partition's number.
-    pub partition: i32,
-    /// Offset and timestamp; offset −1 when no record answers the question.
-    pub result: Result<(i64, i64), Error>,
-}
-
-type Wanted<'a> = BTreeMap<i32, BTreeMap<&'a str, Vec<ListOffsetsPartition>>>;
+/// A partition's offset and timestamp; offset −1 when no record matches.
+pub type FoundOffset = PartitionResult<(i64, i64)>;
 
 impl Client {
     /// Asks the leaders of `cluster` for a point of each partition. A partition that fails fails alone.
@@ -103,11 +93,10 @@ impl Client {
         isolation: Isolation,
     ) -> Result<Vec<FoundOffset>, Error> {
         self.check_points(wanted)?;
-        self.following_leaders(
-            cluster,
-            |client, cluster| client.ask_leaders(cluster, wanted, isolation),
-            |row| Some((&row.topic, row.partition, row.result.as_ref().err()?)),
-        )
+        let mut found =
+            self.ask_leaders(cluster, wanted, |client, leader, wanted| ask(client, leader, wanted, isolation))?;
+        crate::sort::by(&mut found, |a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        Ok(found)
     }
 
     /// The offset of one point in each partition. Omits partitions that fail.
@@ -123,33 +112,6 @@ impl Client {
         Ok(found.into_iter().filter_map(|row| Some(((row.topic, row.partition), row.result.ok()?.0))).collect_map())
     }
 
-    fn ask_leaders(
-        &mut self,
-        cluster: &Cluster,
-        wanted: &[(&str, i32, At)],
-        isolation: Isolation,
-    ) -> Result<Vec<FoundOffset>, Error> {
-        let (by_leader, mut found) = route(cluster, wanted);
-        for (leader, topics) in by_leader {
-            let topics =
-                topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name: name.into(), partitions });
-            let request = ListOffsetsRequest {
-                replica_id: if isolation == Isolation::Appended { DEBUGGING_REPLICA } else { -1 },
-                isolation_level: (isolation == Isolation::ReadCommitted).into(),
-                topics: topics.collect(),
-                timeout_ms: self.settings().request_timeout_ms(),
-            };
-            let answer = self.broker(leader, &request)?;
-            for topic in answer.read().topics {
-                found.extend(topic.partitions.iter().map(|row| FoundOffset::new(&topic.name, row)));
-            }
-        }
-        crate::sort::by(&mut found, |a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-        Ok(found)
-    }
-}
-
-impl Client {
     /// An older broker would take the number of a point it does not know for a time.
     fn check_points(&mut self, wanted: &[(&str, i32, At)]) -> Result<(), Error> {
         let needed = wanted.iter().map(|(_, _, at)| at.version_min()).max().unwrap_or(1);
@@ -163,30 +125,36 @@ impl Client {
     }
 }
 
-/// Splits questions by the broker that can answer them; those that nobody can answer are answered here.
-fn route<'a>(cluster: &Cluster, wanted: &[(&'a str, i32, At)]) -> (Wanted<'a>, Vec<FoundOffset>) {
-    let (mut by_leader, mut failed) = (Wanted::new(), Vec::new());
-    for &(topic, partition, at) in wanted {
-        let row = ListOffsetsPartition {
-            partition_index: partition,
-            current_leader_epoch: -1,
-            timestamp: at.code(),
-            ..ListOffsetsPartition::default()
-        };
-        match cluster.leader(topic, partition) {
-            Ok(leader) => by_leader.entry(leader).or_default().entry(topic).or_default().push(row),
-            Err(error) => failed.push(FoundOffset { topic: topic.to_owned(), partition, result: Err(error) }),
+fn ask(
+    client: &mut Client,
+    leader: i32,
+    wanted: &[(&str, i32, At)],
+    isolation: Isolation,
+) -> Result<Vec<FoundOffset>, Error> {
+    let rows = wanted.iter().map(|&(topic, partition_index, at)| {
+        (topic, ListOffsetsPartition { partition_index, timestamp: at.code(), ..Default::default() })
+    });
+    let topics = grouped(rows).into_iter().map(|(name, partitions)| ListOffsetsTopic { name: name.into(), partitions });
+    let request = ListOffsetsRequest {
+        replica_id: if isolation == Isolation::Appended { DEBUGGING_REPLICA } else { -1 },
+        isolation_level: (isolation == Isolation::ReadCommitted).into(),
+        topics: topics.collect(),
+        timeout_ms: client.settings().request_timeout_ms(),
+    };
+    let answer = client.broker(leader, &request)?;
+    let mut found = Vec::new();
+    for topic in answer.read().topics {
+        for it in &topic.partitions {
+            found.push(FoundOffset::new(
+                &topic.name,
+                it.partition_index,
+                it.error_code,
+                None,
+                (it.offset, it.timestamp),
+            ));
         }
     }
-    (by_leader, failed)
-}
-
-impl FoundOffset {
-    fn new(topic: &str, row: &ListOffsetsPartitionResponse) -> Self {
-        let partition = row.partition_index;
-        let checked = Error::check(row.error_code, None, || format!("{topic}-{partition}"));
-        FoundOffset { topic: topic.to_owned(), partition, result: checked.map(|()| (row.offset, row.timestamp)) }
-    }
+    Ok(found)
 }
 
 #[cfg(test)]

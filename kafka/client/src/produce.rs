@@ -1,9 +1,9 @@
 //! Writing record batches to one broker. Batches are built with `protocol::batch::BatchBuilder`; which broker leads what is in
 //! [`Cluster`](super::Cluster).
 
-use super::Error;
+use super::PartitionResult;
 use protocol::Records;
-use protocol::messages::produce::{PartitionProduceData, PartitionProduceResponse, TopicProduceData};
+use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{ProduceRequest, ProduceResponse};
 use std::time::Duration;
 
@@ -18,16 +18,8 @@ pub struct ProduceTo<'a> {
     pub batch: &'a [u8],
 }
 
-/// What became of one batch.
-#[derive(Debug)]
-pub struct Produced {
-    /// The topic.
-    pub topic: String,
-    /// The partition's number.
-    pub partition: i32,
-    /// The offset that the first record got, or why none.
-    pub result: Result<i64, Error>,
-}
+/// What became of one batch: the offset that its first record got, or why none.
+pub type Produced = PartitionResult<i64>;
 
 /// What a leader is asked. `acks` is −1, 1 or 0; with 0 there is no answer. `timeout` is how long the broker may wait for
 /// replicas.
@@ -47,13 +39,11 @@ pub fn produce_request<'a>(acks: i16, timeout: Duration, batches: &[ProduceTo<'a
 impl Produced {
     /// The rows of an answer.
     pub fn all(response: &ProduceResponse<'_>) -> Vec<Produced> {
-        let rows = response.responses.iter();
-        rows.flat_map(|topic| topic.partition_responses.iter().map(|row| Produced::new(&topic.name, row))).collect()
-    }
-
-    fn new(topic: &str, row: &PartitionProduceResponse<'_>) -> Self {
-        let partition = row.index;
-        let checked = Error::check(row.error_code, row.error_message.as_deref(), || format!("{topic}-{partition}"));
-        Produced { topic: topic.to_owned(), partition, result: checked.map(|()| row.base_offset) }
+        let rows =
+            response.responses.iter().flat_map(|topic| topic.partition_responses.iter().map(move |it| (topic, it)));
+        let rows = rows.map(|(topic, it)| {
+            Produced::new(&topic.name, it.index, it.error_code, it.error_message.as_deref(), it.base_offset)
+        });
+        rows.collect()
     }
 }

@@ -54,7 +54,7 @@ pub fn find(client: &mut Client, scope: Scope<'_>) -> Result<Found, Failure> {
     let mut open = Vec::new();
     for row in partitions::producers(client, &places, scope.replica)? {
         match row.result {
-            Ok(producers) => open.extend(Open::among(&row.place, producers)),
+            Ok(producers) => open.extend(Open::among(&TopicPartition::new(&row.topic, row.partition), producers)),
             Err(error) => unsearched.push(error.into()),
         }
     }
@@ -106,7 +106,9 @@ fn look(client: &mut Client, mut open: Vec<Open>, replica: Replica) -> Result<Ve
     let mut still = BTreeSet::new();
     let identity = |open: &Open| (open.place.clone(), open.producer.producer_id, open.start_offset());
     for row in partitions::producers(client, &Vec::from_iter(places), replica)? {
-        still.extend(Open::among(&row.place, row.result?).map(|open| identity(&open)));
+        still.extend(
+            Open::among(&TopicPartition::new(&row.topic, row.partition), row.result?).map(|open| identity(&open)),
+        );
     }
     open.retain(|open| still.contains(&identity(open)));
     Ok(open)

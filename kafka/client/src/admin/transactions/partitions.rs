@@ -1,11 +1,10 @@
 //! What partitions know and do: DescribeProducers, and WriteTxnMarkers to abort without a coordinator.
 
 use crate::failure::Failure;
-use crate::{Client, Cluster, Error, TopicPartition, Topics};
+use crate::{Client, Error, PartitionResult, TopicPartition, Topics};
 use protocol::messages::describe_producers::{ProducerState, TopicRequest};
 use protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::{DescribeProducersRequest, WriteTxnMarkersRequest};
-use std::collections::BTreeMap;
 
 /// So many partitions are asked for in one request, so that a search of a large cluster does not hold a broker up.
 const PARTITIONS_MAX: usize = 500;
@@ -20,12 +19,7 @@ pub enum Replica {
 }
 
 /// A partition with the producers that it remembers, or why it did not say.
-#[derive(Debug)]
-#[expect(missing_docs, reason = "the other names are Kafka's terms")]
-pub struct Producers {
-    pub place: TopicPartition,
-    pub result: Result<Vec<ProducerState>, Error>,
-}
+pub type Producers = PartitionResult<Vec<ProducerState>>;
 
 /// A transaction that is open in a partition.
 #[derive(Clone, Debug)]
@@ -78,15 +72,12 @@ impl Open {
 
 /// The producers of partitions, a row for each. A partition that its broker refuses, or that has no leader, fails alone.
 pub fn producers(client: &mut Client, places: &[TopicPartition], replica: Replica) -> Result<Vec<Producers>, Error> {
+    let wanted = Vec::from_iter(places.iter().map(|place| (place.topic.as_str(), place.partition, ())));
     if let Replica::On(broker) = replica {
-        return client.retrying(|client| ask(client, broker, &places.iter().collect::<Vec<_>>()));
+        return client.retrying(|client| ask(client, broker, &wanted));
     }
     let cluster = client.metadata_of(&mut places.iter().map(|place| place.topic.as_str()))?;
-    client.following_leaders(
-        &cluster,
-        |client, cluster| ask_leaders(client, cluster, places),
-        |row| Some((&row.place.topic, row.place.partition, row.result.as_ref().err()?)),
-    )
+    client.ask_leaders(&cluster, &wanted, ask)
 }
 
 /// The producers of one partition.
@@ -137,37 +128,23 @@ pub fn abort(client: &mut Client, place: &TopicPartition, marker: Marker) -> Res
     })
 }
 
-fn ask_leaders(client: &mut Client, cluster: &Cluster, places: &[TopicPartition]) -> Result<Vec<Producers>, Error> {
-    let mut rows = Vec::new();
-    let mut by_leader: BTreeMap<i32, Vec<&TopicPartition>> = BTreeMap::new();
-    for place in places {
-        match cluster.leader(&place.topic, place.partition) {
-            Ok(leader) => by_leader.entry(leader).or_default().push(place),
-            Err(error) => rows.push(Producers { place: place.clone(), result: Err(error) }),
-        }
-    }
-    for (leader, places) in by_leader {
-        rows.extend(ask(client, leader, &places)?);
-    }
-    Ok(rows)
-}
-
-fn ask(client: &mut Client, broker: i32, places: &[&TopicPartition]) -> Result<Vec<Producers>, Error> {
+fn ask(client: &mut Client, broker: i32, places: &[(&str, i32, ())]) -> Result<Vec<Producers>, Error> {
     let mut rows = Vec::new();
     for places in places.chunks(PARTITIONS_MAX) {
-        let topics = crate::grouped(places.iter().map(|place| (place.topic.as_str(), place.partition)));
+        let topics = crate::grouped(places.iter().map(|&(topic, partition, ())| (topic, partition)));
         let topics =
             topics.into_iter().map(|(name, partition_indexes)| TopicRequest { name: name.into(), partition_indexes });
         let answer = client.broker(broker, &DescribeProducersRequest { topics: topics.collect() })?;
         let response = answer.read();
-        let said = |place: &TopicPartition| {
-            let topics = response.topics.iter().filter(|topic| topic.name == place.topic);
-            let row = topics.flat_map(|topic| &topic.partitions).find(|row| row.partition_index == place.partition);
-            let row = row.ok_or_else(|| Error::omitted(place.to_string()))?;
-            Error::check(row.error_code, row.error_message.as_deref(), || place.to_string())?;
-            Ok(row.active_producers.clone())
-        };
-        rows.extend(places.iter().map(|&place| Producers { place: place.clone(), result: said(place) }));
+        for &(name, partition, ()) in places {
+            let topics = response.topics.iter().filter(|topic| topic.name == name);
+            let row = topics.flat_map(|topic| &topic.partitions).find(|row| row.partition_index == partition);
+            let what = || format!("{name}-{partition}");
+            let result = row.ok_or_else(|| Error::omitted(what())).and_then(|row| {
+                Error::check(row.error_code, row.error_message.as_deref(), what).map(|()| row.active_producers.clone())
+            });
+            rows.push(Producers { topic: name.to_owned(), partition, result });
+        }
     }
     Ok(rows)
 }

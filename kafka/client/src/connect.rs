@@ -117,8 +117,8 @@ fn introduce(mut connection: Connection, end: Instant, within: Duration) -> Resu
         if response.error_code != 0 {
             return Err(Cause::NotKafka(format!("it responds to ApiVersions with error {}", response.error_code)));
         }
-        let served = Served::new(&response);
-        return Ok(connection.serves(served));
+        connection.served = Served::new(&response);
+        return Ok(connection);
     }
 }
 

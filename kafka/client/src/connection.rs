@@ -17,13 +17,13 @@ pub(super) const ANSWER_BYTES_MAX: usize = 256 << 20;
 /// See the module.
 #[derive(Debug)]
 pub struct Connection {
-    stream: Stream,
+    pub(super) stream: Stream,
     address: Address,
     client_id: String,
-    served: Served,
-    next: i32,
+    pub(super) served: Served,
+    pub(super) next: i32,
     /// Until when the broker does not read, because of a quota.
-    muted_until: Instant,
+    pub(super) muted_until: Instant,
 }
 
 impl Connection {
@@ -39,16 +39,6 @@ impl Connection {
         }
     }
 
-    /// Says what the broker serves, once it is known.
-    pub(super) fn serves(self, served: Served) -> Self {
-        Connection { served, ..self }
-    }
-
-    /// The stream, on which nothing is on its way, the address it leads to, our name and the next request's number.
-    pub(super) fn into_parts(self) -> (Stream, Address, String, i32) {
-        (self.stream, self.address, self.client_id, self.next)
-    }
-
     /// The broker's address.
     pub fn address(&self) -> &Address {
         &self.address
@@ -61,7 +51,18 @@ impl Connection {
 
     /// Sends a request in the newest version that both sides speak and waits for its answer.
     pub fn ask<Q: Api>(&mut self, request: &Q, within: Duration) -> Result<Answer<Q>, Error> {
-        let version = self.version_for::<Q>()?;
+        self.ask_up_to(request, i16::MAX, within)
+    }
+
+    /// The same in `version_max` or lower.
+    pub(super) fn ask_up_to<Q: Api>(
+        &mut self,
+        request: &Q,
+        version_max: i16,
+        within: Duration,
+    ) -> Result<Answer<Q>, Error> {
+        let ours = spoken::<Q>();
+        let version = self.negotiate(Q::KEY, VersionRange::new(ours.min, ours.max.min(version_max)))?;
         self.ask_in(request, version, within)
     }
 
@@ -69,7 +70,8 @@ impl Connection {
     pub fn tell<Q: Api>(&mut self, request: &Q, within: Duration) -> Result<(), Error> {
         let version = self.version_for::<Q>()?;
         let asked = InFlight { key: Q::KEY, version, correlation_id: self.next };
-        self.send(frame(&asked, request, &self.client_id, &self.address)?, Instant::now() + within)
+        let frame = self.frame(&asked, request)?;
+        self.send(frame, Instant::now() + within)
     }
 
     /// The version that a request would be sent in.
@@ -88,7 +90,7 @@ impl Connection {
     /// The same in a version of the caller's choice.
     pub(super) fn ask_in<Q: Api>(&mut self, request: &Q, version: i16, within: Duration) -> Result<Answer<Q>, Error> {
         let asked = InFlight { key: Q::KEY, version, correlation_id: self.next };
-        let frame = frame(&asked, request, &self.client_id, &self.address)?;
+        let frame = self.frame(&asked, request)?;
         let mut answer = None;
         self.exchange(Q::KEY, frame, within, &mut |frame| Ok(answer.insert(Answer::new(&asked, frame)?).throttled()))?;
         Ok(answer.unwrap_or_else(|| unreachable!("the exchange stored its answer")))
@@ -110,7 +112,7 @@ impl Connection {
                 Ok(throttled) => break throttled,
                 // It belongs to an earlier request, whose answer nobody waited for.
                 Err(AnswerError::OtherRequest { got, expected }) if (0..expected).contains(&got) => {}
-                Err(error) => return Err(no_answer(api, &self.address, error)),
+                Err(error) => return Err(self.no_answer(api, error)),
             }
         };
         self.muted_until = Instant::now() + throttled;
@@ -125,41 +127,41 @@ impl Connection {
             }
             self.stream.send(frame)
         });
-        sent.map_err(|cause| Error::Lost { address: self.address.clone(), cause })
+        sent.map_err(|cause| self.lost(cause))
     }
 
     fn receive_error(&self, cause: io::Error, api: ApiKey, after: Duration) -> Error {
-        let address = self.address.clone();
-        if is_timeout(&cause) { Error::Late { address, api, after } } else { Error::Lost { address, cause } }
+        if is_timeout(&cause) { self.late(api, after) } else { self.lost(cause) }
     }
 
     /// The next frame.
     fn receive(&mut self, end: Instant) -> io::Result<Vec<u8>> {
         Incoming::new(ANSWER_BYTES_MAX).read(&mut Timed { stream: &mut self.stream, end })
     }
-}
 
-/// A request's frame.
-pub(super) fn frame<Q: Api>(
-    asked: &InFlight,
-    request: &Q,
-    client_id: &str,
-    address: &Address,
-) -> Result<Vec<u8>, Error> {
-    let InFlight { key: api, version, .. } = *asked;
-    let frame = asked.frame(client_id, |w| request.encode(w, version));
-    frame.map_err(|cause| Error::Unsayable { address: address.clone(), api, version, cause })
-}
+    /// A request's frame.
+    pub(super) fn frame<Q: Api>(&self, asked: &InFlight, request: &Q) -> Result<Vec<u8>, Error> {
+        let InFlight { key: api, version, .. } = *asked;
+        let frame = asked.frame(&self.client_id, |w| request.encode(w, version));
+        frame.map_err(|cause| Error::Unsayable { address: self.address.clone(), api, version, cause })
+    }
 
-/// What it means that a frame is not the answer that is due.
-pub(super) fn no_answer(api: ApiKey, address: &Address, error: AnswerError) -> Error {
-    let address = address.clone();
-    match error {
-        AnswerError::Unreadable(cause) => Error::Unreadable { address, api, cause },
-        AnswerError::OtherRequest { got, .. } => {
-            let cause = io::Error::new(io::ErrorKind::InvalidData, format!("a response to request {got}"));
-            Error::Lost { address, cause }
+    /// What it means that a frame is not the answer that is due.
+    pub(super) fn no_answer(&self, api: ApiKey, error: AnswerError) -> Error {
+        match error {
+            AnswerError::Unreadable(cause) => Error::Unreadable { address: self.address.clone(), api, cause },
+            AnswerError::OtherRequest { got, .. } => {
+                self.lost(io::Error::new(io::ErrorKind::InvalidData, format!("a response to request {got}")))
+            }
         }
+    }
+
+    pub(super) fn lost(&self, cause: io::Error) -> Error {
+        Error::Lost { address: self.address.clone(), cause }
+    }
+
+    pub(super) fn late(&self, api: ApiKey, after: Duration) -> Error {
+        Error::Late { address: self.address.clone(), api, after }
     }
 }
 

@@ -138,12 +138,12 @@ impl Client {
     /// Asks whichever broker is connected. Requests for the controller go here too: brokers pass them on, but for those of
     /// ZooKeeper's time, for which there is [`controller`](Self::controller).
     pub fn any<Q: Api>(&mut self, request: &Q) -> Result<Answer<Q>, Error> {
-        self.ask(None, request, None)
+        self.ask(None, request, i16::MAX, None)
     }
 
     /// The same with a time of its own and without a sign of life.
     pub fn any_within<Q: Api>(&mut self, request: &Q, within: Duration) -> Result<Answer<Q>, Error> {
-        self.ask(None, request, Some(within))
+        self.ask(None, request, i16::MAX, Some(within))
     }
 
     /// Asks whichever broker is connected, and the controller itself if `codes` of the answer say that it is another broker, as
@@ -163,12 +163,17 @@ impl Client {
 
     /// Asks one broker by its id.
     pub fn broker<Q: Api>(&mut self, id: i32, request: &Q) -> Result<Answer<Q>, Error> {
-        self.ask(Some(id), request, None)
+        self.ask(Some(id), request, i16::MAX, None)
     }
 
     /// The same with a time of its own and without a sign of life, for requests that the broker holds back: long polls, joins.
     pub fn broker_within<Q: Api>(&mut self, id: i32, request: &Q, within: Duration) -> Result<Answer<Q>, Error> {
-        self.ask(Some(id), request, Some(within))
+        self.ask(Some(id), request, i16::MAX, Some(within))
+    }
+
+    /// Like [`broker`](Self::broker), in `version_max` or lower.
+    pub(crate) fn broker_up_to<Q: Api>(&mut self, id: i32, request: &Q, version_max: i16) -> Result<Answer<Q>, Error> {
+        self.ask(Some(id), request, version_max, None)
     }
 
     /// Sends one broker a request that has no answer.
@@ -208,10 +213,18 @@ impl Client {
         self.brokers.get(&id).cloned().ok_or_else(unknown)
     }
 
-    fn ask<Q: Api>(&mut self, broker: Option<i32>, request: &Q, within: Option<Duration>) -> Result<Answer<Q>, Error> {
+    fn ask<Q: Api>(
+        &mut self,
+        broker: Option<i32>,
+        request: &Q,
+        version_max: i16,
+        within: Option<Duration>,
+    ) -> Result<Answer<Q>, Error> {
         let (mut answer, timeout) = (None, within.unwrap_or(self.settings.request_timeout));
         let awaited = within.is_none().then_some(Q::KEY);
-        self.exchange(broker, awaited, &mut |connection| connection.ask(request, timeout).map(|it| answer = Some(it)))?;
+        self.exchange(broker, awaited, &mut |connection| {
+            connection.ask_up_to(request, version_max, timeout).map(|it| answer = Some(it))
+        })?;
         Ok(answer.unwrap_or_else(|| unreachable!("the exchange stored its answer")))
     }
 
@@ -244,17 +257,16 @@ impl Client {
 
     fn connection(&mut self, address: &Address) -> Result<&mut Connection, Error> {
         if !self.connections.contains_key(address) {
-            let Settings { client_id, connect_timeout, .. } = &self.settings;
-            let made = connect::one(address, client_id, &self.way, *connect_timeout)
-                .map_err(|cause| unreachable(address.clone(), cause))?;
+            let made = self.dial(address)?;
             self.connections.insert(address.clone(), made);
         }
         #[expect(clippy::expect_used, reason = "it was put there above if it was missing")]
         Ok(self.connections.get_mut(address).expect("a connection"))
     }
-}
 
-/// A broker that the cluster named and that cannot be reached there.
-fn unreachable(address: Address, cause: Cause) -> Error {
-    Unreachable { attempts: vec![(address, cause)], named_by_cluster: true }.into()
+    /// A new connection to an address that the cluster named.
+    fn dial(&self, address: &Address) -> Result<Connection, Error> {
+        let made = connect::one(address, &self.settings.client_id, &self.way, self.settings.connect_timeout);
+        made.map_err(|cause| Unreachable { attempts: vec![(address.clone(), cause)], named_by_cluster: true }.into())
+    }
 }

@@ -61,10 +61,8 @@ pub struct Hello {
 impl Client {
     /// Asks the node at an address, over a connection of its own.
     pub fn hello(&self, address: &Address) -> Result<Hello, Error> {
-        let within = self.settings.connect_timeout;
-        let made = connect::one(address, &self.settings.client_id, &self.way, within);
         let request = crate::api_versions_request("ringlog");
-        let answer = made.map_err(|cause| super::unreachable(address.clone(), cause))?.ask(&request, within)?;
+        let answer = self.dial(address)?.ask(&request, self.settings.connect_timeout)?;
         let said = answer.read();
         Ok(Hello {
             program: if said.ringlog == 0 { Program::Kafka } else { Program::Ringlog },

@@ -7,13 +7,11 @@
 //!
 //! After an error the pipe is of no more use: of what was on its way nobody knows what became of it.
 
-use super::address::Address;
-use super::connection::{ANSWER_BYTES_MAX, Connection, frame, no_answer};
+use super::Client;
+use super::connection::{ANSWER_BYTES_MAX, Connection};
 use super::error::Error;
-use super::{Client, connect};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use protocol::client::{Answer, AnswerError, Api, InFlight, Incoming};
-use security::client::Stream;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
 use std::marker::PhantomData;
@@ -26,11 +24,8 @@ const LOGIN: Duration = Duration::from_secs(10);
 /// See the module.
 #[derive(Debug)]
 pub struct Pipe<Q> {
-    stream: Stream,
-    address: Address,
-    client_id: String,
+    connection: Connection,
     version: i16,
-    next: i32,
     /// What was not taken by the kernel yet, from `sent` on.
     out: Vec<u8>,
     sent: usize,
@@ -39,8 +34,6 @@ pub struct Pipe<Q> {
     /// Those that were read to make way for a login.
     early: VecDeque<Vec<u8>>,
     asked: VecDeque<Asked>,
-    /// Until when the broker does not read, because of a quota.
-    muted_until: Instant,
     api: PhantomData<fn() -> Q>,
 }
 
@@ -56,30 +49,23 @@ impl Client {
     /// A connection of its own to a broker, for requests of one kind.
     pub fn pipe<Q: Api>(&mut self, broker: i32) -> Result<Pipe<Q>, Error> {
         let address = self.address_of(broker)?;
-        let connection = connect::one(&address, &self.settings.client_id, &self.way, self.settings.connect_timeout);
-        Pipe::new(connection.map_err(|cause| super::unreachable(address, cause))?)
+        Pipe::new(self.dial(&address)?)
     }
 }
 
 impl<Q: Api> Pipe<Q> {
     fn new(connection: Connection) -> Result<Self, Error> {
         let version = connection.version_for::<Q>()?;
-        let (stream, address, client_id, next) = connection.into_parts();
-        let lost = |cause| Error::Lost { address: address.clone(), cause };
-        stream.socket.set_nonblocking(true).map_err(lost)?;
+        connection.stream.socket.set_nonblocking(true).map_err(|cause| connection.lost(cause))?;
         Ok(Pipe {
-            stream,
-            client_id,
+            connection,
             version,
-            next,
             out: Vec::new(),
             sent: 0,
             incoming: Incoming::new(ANSWER_BYTES_MAX),
             early: VecDeque::new(),
             asked: VecDeque::new(),
-            muted_until: Instant::now(),
             api: PhantomData,
-            address,
         })
     }
 
@@ -92,20 +78,21 @@ impl<Q: Api> Pipe<Q> {
     /// `R` is `Q` with a life of its own.
     pub fn send<R: Api>(&mut self, request: &R, within: Duration) -> Result<i32, Error> {
         let number = self.send_only(request)?;
-        self.asked.push_back(Asked { number, until: Instant::now().max(self.muted_until) + within, within });
+        let until = Instant::now().max(self.connection.muted_until) + within;
+        self.asked.push_back(Asked { number, until, within });
         Ok(number)
     }
 
     /// Puts a request on its way that has no answer: a Produce with `acks=0`.
     pub fn send_only<R: Api>(&mut self, request: &R) -> Result<i32, Error> {
         assert_eq!(R::KEY, Q::KEY, "a pipe is for requests of one kind");
-        let asked = self.in_flight(self.next);
-        let frame = frame(&asked, request, &self.client_id, &self.address)?;
-        if self.stream.is_expiring() {
-            self.log_in().map_err(|cause| self.lost(cause))?;
+        let asked = self.in_flight(self.connection.next);
+        let frame = self.connection.frame(&asked, request)?;
+        if self.connection.stream.is_expiring() {
+            self.log_in().map_err(|cause| self.connection.lost(cause))?;
         }
-        let frame = self.stream.seal(frame).map_err(|cause| self.lost(cause))?;
-        self.next += 1;
+        let frame = self.connection.stream.seal(frame).map_err(|cause| self.connection.lost(cause))?;
+        self.connection.next += 1;
         if self.sent == self.out.len() {
             (self.out, self.sent) = (frame, 0);
         } else {
@@ -118,15 +105,15 @@ impl<Q: Api> Pipe<Q> {
     /// Waits for all that is on its way, and logs in again.
     fn log_in(&mut self) -> io::Result<()> {
         let patience = self.deadline().map(|at| at.saturating_duration_since(Instant::now())).max(Some(LOGIN));
-        self.stream.socket.set_nonblocking(false)?;
-        self.stream.socket.set_read_timeout(patience)?;
-        self.stream.socket.write_all(&self.out[self.sent..])?;
+        self.connection.stream.socket.set_nonblocking(false)?;
+        self.connection.stream.socket.set_read_timeout(patience)?;
+        self.connection.stream.socket.write_all(&self.out[self.sent..])?;
         self.sent = self.out.len();
         while self.early.len() < self.asked.len() {
-            self.early.push_back(self.incoming.read(&mut self.stream)?);
+            self.early.push_back(self.incoming.read(&mut self.connection.stream)?);
         }
-        self.stream.log_in()?;
-        self.stream.socket.set_nonblocking(true)
+        self.connection.stream.log_in()?;
+        self.connection.stream.socket.set_nonblocking(true)
     }
 
     /// How many requests have no answer yet.
@@ -159,27 +146,25 @@ impl<Q: Api> Pipe<Q> {
             return self.take(frame).map(Some);
         }
         match self.asked.front() {
-            Some(asked) if asked.until <= Instant::now() => {
-                Err(Error::Late { address: self.address.clone(), api: Q::KEY, after: asked.within })
-            }
+            Some(asked) if asked.until <= Instant::now() => Err(self.connection.late(Q::KEY, asked.within)),
             _ => Ok(None),
         }
     }
 
     /// The broker will not read for so long; what is on its way has that much more time.
     fn muted(&mut self, throttled: Duration) {
-        self.muted_until = Instant::now() + throttled;
+        self.connection.muted_until = Instant::now() + throttled;
         self.asked.iter_mut().for_each(|asked| asked.until += throttled);
     }
 
     fn write(&mut self) -> Result<(), Error> {
         while self.sent < self.out.len() {
-            match (&self.stream.socket).write(&self.out[self.sent..]) {
-                Ok(0) => return Err(self.lost(ErrorKind::WriteZero.into())),
+            match (&self.connection.stream.socket).write(&self.out[self.sent..]) {
+                Ok(0) => return Err(self.connection.lost(ErrorKind::WriteZero.into())),
                 Ok(taken) => self.sent += taken,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(self.lost(error)),
+                Err(error) => return Err(self.connection.lost(error)),
             }
         }
         (self.out, self.sent) = (Vec::new(), 0);
@@ -188,30 +173,26 @@ impl<Q: Api> Pipe<Q> {
 
     /// The next answer's frame; `None` if the rest of it is still on its way.
     fn read(&mut self) -> Result<Option<Vec<u8>>, Error> {
-        match self.early.pop_front().map_or_else(|| self.incoming.read(&mut self.stream), Ok) {
+        match self.early.pop_front().map_or_else(|| self.incoming.read(&mut self.connection.stream), Ok) {
             Ok(frame) => Ok(Some(frame)),
             Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(None),
-            Err(error) => Err(self.lost(error)),
+            Err(error) => Err(self.connection.lost(error)),
         }
     }
 
     fn take(&mut self, frame: Vec<u8>) -> Result<(i32, Answer<Q>), Error> {
         let Some(asked) = self.asked.pop_front() else {
-            let nothing_asked = AnswerError::OtherRequest { got: -1, expected: self.next };
-            return Err(no_answer(Q::KEY, &self.address, nothing_asked));
+            let nothing_asked = AnswerError::OtherRequest { got: -1, expected: self.connection.next };
+            return Err(self.connection.no_answer(Q::KEY, nothing_asked));
         };
         let answer = Answer::<Q>::new(&self.in_flight(asked.number), frame);
-        let answer = answer.map_err(|error| no_answer(Q::KEY, &self.address, error))?;
+        let answer = answer.map_err(|error| self.connection.no_answer(Q::KEY, error))?;
         self.muted(answer.throttled());
         Ok((asked.number, answer))
     }
 
     fn in_flight(&self, correlation_id: i32) -> InFlight {
         InFlight { key: Q::KEY, version: self.version, correlation_id }
-    }
-
-    fn lost(&self, cause: io::Error) -> Error {
-        Error::Lost { address: self.address.clone(), cause }
     }
 }
 
@@ -223,14 +204,14 @@ pub fn await_any<'p, Q: Api + 'p>(
 ) -> bool {
     let of_pipe = |pipe: &'p Pipe<Q>| {
         let unsent = if pipe.unsent_bytes() > 0 { PollFlags::POLLOUT } else { PollFlags::empty() };
-        PollFd::new(pipe.stream.socket.as_fd(), PollFlags::POLLIN | unsent)
+        PollFd::new(pipe.connection.stream.socket.as_fd(), PollFlags::POLLIN | unsent)
     };
     let mut all: Vec<PollFd<'_>> = input.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).into_iter().collect();
     let mut within = within;
     all.extend(
         pipes
             .inspect(|pipe| {
-                if pipe.stream.has_unread() || !pipe.early.is_empty() {
+                if pipe.connection.stream.has_unread() || !pipe.early.is_empty() {
                     within = Duration::ZERO
                 }
             })

@@ -4,11 +4,9 @@
 //! and each transaction has a new epoch. Brokers infer the protocol from request versions, so version 1 must use older ones.
 
 use super::lane::Identity;
-use crate::{Api, Client, CoordinatorKind, Error};
+use crate::{Client, CoordinatorKind, Error};
 use protocol::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
 use protocol::messages::{AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest};
-use protocol::{ApiKey, DecodeError, EncodeError, Reader, VersionRange, Writer};
-use std::time::Duration;
 
 /// `transactional.id` and `transaction.timeout.ms`.
 #[derive(Clone, Debug)]
@@ -76,7 +74,7 @@ impl Transactions {
                     }],
                     transactions: Vec::new(),
                 };
-                let response = client.broker(broker, &UpTo::<_, 3>(request))?;
+                let response = client.broker_up_to(broker, &request, 3)?;
                 let topics = response.read().results_by_topic_v3_and_below;
                 let result = topics.first().and_then(|topic| topic.results_by_partition.first());
                 Ok(result.map_or(-1, |result| result.partition_error_code))
@@ -98,10 +96,8 @@ impl Transactions {
                 producer_epoch: self.identity.epoch,
                 committed: decision == Decision::Commit,
             };
-            let response = match self.is_version_2 {
-                true => client.broker(broker, &request)?.read(),
-                false => client.broker(broker, &UpTo::<_, 4>(request))?.read(),
-            };
+            let version_max = if self.is_version_2 { i16::MAX } else { 4 };
+            let response = client.broker_up_to(broker, &request, version_max)?.read();
             if response.error_code == 0 && response.producer_id >= 0 {
                 self.identity = Identity { id: response.producer_id, epoch: response.producer_epoch };
             }
@@ -128,26 +124,5 @@ impl Coordinator {
             self.broker = Some(broker);
             Ok(())
         })
-    }
-}
-
-/// A request that is sent in version `MAX` or lower.
-struct UpTo<Q, const MAX: i16>(Q);
-
-impl<Q: Api, const MAX: i16> Api for UpTo<Q, MAX> {
-    const KEY: ApiKey = Q::KEY;
-    const VERSIONS: VersionRange = VersionRange::new(Q::VERSIONS.min, MAX);
-    type Response<'a> = Q::Response<'a>;
-
-    fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
-        self.0.encode(w, version)
-    }
-
-    fn decode_response<'a>(r: &mut Reader<'a>, version: i16) -> Result<Self::Response<'a>, DecodeError> {
-        Q::decode_response(r, version)
-    }
-
-    fn throttled(response: &Self::Response<'_>) -> Duration {
-        Q::throttled(response)
     }
 }

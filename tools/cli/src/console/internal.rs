@@ -1,33 +1,21 @@
 //! Records of `__consumer_offsets` as the JSON that Kafka's `OffsetsMessageFormatter` and `GroupMetadataMessageFormatter`
 //! print. Neither ends a record with a new line.
 
+use super::shape_json::render;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use client::record::Consumed;
-use protocol::Reader;
-use protocol::messages::group_metadata_record::{GroupMetadataKey, GroupMetadataValue, MemberMetadata};
-use protocol::messages::offset_commit_record::{OffsetCommitKey, OffsetCommitValue};
+use protocol::messages::shapes::{GROUP_METADATA_RECORD, OFFSET_COMMIT_RECORD};
+use protocol::shape::{Shape, Value};
+use protocol::{Reader, Uuid};
 
 /// A commit, or nothing if the record is none.
 pub(crate) fn commit_json(record: &Consumed<'_>) -> String {
-    let Some((kind, mut reader)) = record.key.as_deref().and_then(versioned) else { return String::new() };
-    if !(0..=OffsetCommitKey::RECORD_TYPE).contains(&kind) {
-        return String::new();
-    }
-    let Ok(key) = OffsetCommitKey::decode(&mut reader, 0) else { return String::new() };
-    let key =
-        format!(r#"{{"group":{},"topic":{},"partition":{}}}"#, quoted(&key.group), quoted(&key.topic), key.partition);
-    document(kind, &key, record.value.as_deref(), commit_value)
+    document(record, OFFSET_COMMIT_RECORD, "OffsetCommitValue").unwrap_or_default()
 }
 
 /// A group, or nothing if the record is none.
 pub(crate) fn group_json(record: &Consumed<'_>) -> String {
-    let Some((kind, mut reader)) = record.key.as_deref().and_then(versioned) else { return String::new() };
-    if kind != GroupMetadataKey::RECORD_TYPE {
-        return String::new();
-    }
-    let Ok(key) = GroupMetadataKey::decode(&mut reader, 0) else { return String::new() };
-    let key = format!(r#"{{"group":{}}}"#, quoted(&key.group));
-    document(kind, &key, record.value.as_deref(), group_value)
+    document(record, GROUP_METADATA_RECORD, "GroupMetadataValue").unwrap_or_default()
 }
 
 /// The number that every key and value begins with, and what follows it.
@@ -37,66 +25,30 @@ fn versioned(bytes: &[u8]) -> Option<(i16, Reader<'_>)> {
     Some((version, reader))
 }
 
-fn document(kind: i16, key: &str, value: Option<&[u8]>, read: fn(&mut Reader<'_>, i16) -> Option<String>) -> String {
-    let value = match value.and_then(versioned) {
+/// `None` unless the record's key is one of `shapes`.
+fn document(record: &Consumed<'_>, shapes: &[Shape], value_name: &str) -> Option<String> {
+    let (kind, mut reader) = versioned(record.key.as_deref()?)?;
+    let key_shape = shapes.iter().find(|shape| shape.record == Some(kind) && shape.name.ends_with("Key"))?;
+    let key = render(&key_shape.read(&mut reader, 0).ok()?, quoted);
+
+    let value_shape = shapes.iter().find(|shape| shape.name == value_name)?;
+    let value = match record.value.as_deref().and_then(versioned) {
         None => "null".to_owned(),
         Some((version, mut reader)) => {
-            let data = read(&mut reader, version).unwrap_or_else(|| "\"unknown\"".to_owned());
+            let data = value_data(value_shape, &mut reader, version).unwrap_or_else(|| "\"unknown\"".to_owned());
             format!(r#"{{"version":{version},"data":{data}}}"#)
         }
     };
-    format!(r#"{{"key":{{"type":{kind},"data":{key}}},"value":{value}}}"#)
+    Some(format!(r#"{{"key":{{"type":{kind},"data":{key}}},"value":{value}}}"#))
 }
 
-fn commit_value(reader: &mut Reader<'_>, version: i16) -> Option<String> {
-    let value = OffsetCommitValue::decode(reader, version).ok()?;
-    let mut fields = vec![format!(r#""offset":{}"#, value.offset)];
-    if version >= 3 {
-        fields.push(format!(r#""leaderEpoch":{}"#, value.leader_epoch));
+fn value_data(shape: &Shape, reader: &mut Reader<'_>, version: i16) -> Option<String> {
+    let Value::Struct(mut fields) = shape.read(reader, version).ok()? else { return None };
+    // The topic id is a tagged field, and is printed even if it was not written.
+    if shape.name == "OffsetCommitValue" && version >= 4 && fields.iter().all(|(name, _)| *name != "topicId") {
+        fields.push(("topicId", Value::Uuid(Uuid::ZERO)));
     }
-    fields.push(format!(r#""metadata":{}"#, quoted(&value.metadata)));
-    fields.push(format!(r#""commitTimestamp":{}"#, value.commit_timestamp));
-    if version == 1 {
-        fields.push(format!(r#""expireTimestamp":{}"#, value.expire_timestamp));
-    }
-    if version >= 4 {
-        fields.push(format!(r#""topicId":"{}""#, value.topic_id));
-    }
-    Some(format!("{{{}}}", fields.join(",")))
-}
-
-fn group_value(reader: &mut Reader<'_>, version: i16) -> Option<String> {
-    let value = GroupMetadataValue::decode(reader, version).ok()?;
-    let text = |text: &Option<protocol::Str<'_>>| text.as_ref().map_or("null".to_owned(), |text| quoted(text));
-    let mut fields = vec![
-        format!(r#""protocolType":{}"#, quoted(&value.protocol_type)),
-        format!(r#""generation":{}"#, value.generation),
-        format!(r#""protocol":{}"#, text(&value.protocol)),
-        format!(r#""leader":{}"#, text(&value.leader)),
-    ];
-    if version >= 2 {
-        fields.push(format!(r#""currentStateTimestamp":{}"#, value.current_state_timestamp));
-    }
-    let members: Vec<_> = value.members.iter().map(|member| member_json(member, version)).collect();
-    fields.push(format!(r#""members":[{}]"#, members.join(",")));
-    Some(format!("{{{}}}", fields.join(",")))
-}
-
-fn member_json(member: &MemberMetadata<'_>, version: i16) -> String {
-    let mut fields = vec![format!(r#""memberId":{}"#, quoted(&member.member_id))];
-    if version >= 3 {
-        let instance = member.group_instance_id.as_ref().map_or("null".to_owned(), |id| quoted(id));
-        fields.push(format!(r#""groupInstanceId":{instance}"#));
-    }
-    fields.push(format!(r#""clientId":{}"#, quoted(&member.client_id)));
-    fields.push(format!(r#""clientHost":{}"#, quoted(&member.client_host)));
-    if version >= 1 {
-        fields.push(format!(r#""rebalanceTimeout":{}"#, member.rebalance_timeout));
-    }
-    fields.push(format!(r#""sessionTimeout":{}"#, member.session_timeout));
-    fields.push(format!(r#""subscription":"{}""#, base64(&member.subscription)));
-    fields.push(format!(r#""assignment":"{}""#, base64(&member.assignment)));
-    format!("{{{}}}", fields.join(","))
+    Some(render(&Value::Struct(fields), quoted))
 }
 
 /// A JSON string.
@@ -114,6 +66,8 @@ mod tests {
     use super::*;
     use crate::console::sample;
     use protocol::Writer;
+    use protocol::messages::group_metadata_record::{GroupMetadataKey, GroupMetadataValue, MemberMetadata};
+    use protocol::messages::offset_commit_record::{OffsetCommitKey, OffsetCommitValue};
     use std::borrow::Cow;
 
     fn bytes(
@@ -145,6 +99,8 @@ mod tests {
             r#"{"key":{"type":1,"data":{"group":"g1","topic":"abc","partition":2}},"value":{"version":3,"data":{"offset":2,"leaderEpoch":0,"metadata":"","commitTimestamp":1795658836594}}}"#
         );
         assert_eq!(group_json(&record), "");
+        record.value = bytes(4, |w| value.encode(w, 4));
+        assert!(commit_json(&record).ends_with(r#"6594,"topicId":"AAAAAAAAAAAAAAAAAAAAAA"}}}"#));
         record.value = Some(Cow::Borrowed(&[0, 99]));
         assert!(commit_json(&record).ends_with(r#""value":{"version":99,"data":"unknown"}}"#));
     }

@@ -19,6 +19,7 @@ pub mod numbers;
 mod own;
 pub mod perf;
 mod reader;
+pub mod shape_json;
 mod typing;
 
 pub use client::consumer::each_record;

@@ -1,6 +1,6 @@
 //! Keys and values of records as text: plain ones, and those of Kafka's internal topics as JSON.
 
-use super::json::Json;
+use super::json;
 use protocol::batch::Record;
 use protocol::messages::shapes::{
     CONSUMER_GROUP_RECORDS, CONSUMER_PROTOCOL, GROUP_METADATA_RECORD, METADATA_RECORDS, OFFSET_COMMIT_RECORD,
@@ -133,7 +133,7 @@ fn entry(files: &[&'static [Shape]], key: &[u8], value: Option<&[u8]>) -> Result
         all.find(|shape| shape.record == Some(kind) && shape.name.ends_with(part)).ok_or(Trouble::Unknown(kind))
     };
     let data = find("Key")?.read(&mut reader, 0)?;
-    let key = format!("{{\"type\":\"{kind}\",\"data\":{}}}", Json(&data));
+    let key = format!("{{\"type\":\"{kind}\",\"data\":{}}}", json::render(&data));
     let Some(value) = value else { return Ok((key, "<DELETE>".to_owned())) };
     let mut reader = Reader::new(value);
     let version = reader.i16()?;
@@ -142,7 +142,7 @@ fn entry(files: &[&'static [Shape]], key: &[u8], value: Option<&[u8]>) -> Result
     if shape.name == "GroupMetadataValue" {
         open_members(&mut data);
     }
-    Ok((key, format!("{{\"version\":\"{version}\",\"data\":{}}}", Json(&data))))
+    Ok((key, format!("{{\"version\":\"{version}\",\"data\":{}}}", json::render(&data))))
 }
 
 /// What members of a classic group of consumers say to each other is opaque to brokers, and readable here.
@@ -185,7 +185,7 @@ fn metadata(value: &[u8]) -> Result<String, Trouble> {
     let shape = METADATA_RECORDS.iter().find(|shape| shape.record == Some(kind)).ok_or(Trouble::Unknown(kind))?;
     let data = shape.read(&mut reader, version)?;
     reader.finish()?;
-    Ok(format!("{{\"type\":\"{}\",\"version\":{version},\"data\":{}}}", constant(shape.name), Json(&data)))
+    Ok(format!("{{\"type\":\"{}\",\"version\":{version},\"data\":{}}}", constant(shape.name), json::render(&data)))
 }
 
 /// `TopicRecord` as `TOPIC_RECORD`.

@@ -1,6 +1,8 @@
 //! Bytes of keys, values and headers as text, by the names of Kafka's deserializer classes.
 
 use super::numbers;
+use crate::failure::Failure;
+use client::text::joined;
 use std::borrow::Cow;
 use thiserror::Error;
 
@@ -44,9 +46,6 @@ const PACKAGE: &str = "org.apache.kafka.common.serialization.";
 /// Why there is no text.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub(crate) enum DeserializeError {
-    /// No class that is known here.
-    #[error("there is no deserializer {name} here; there are {} (with or without {PACKAGE})", names())]
-    Unknown { name: String },
     /// Another number of bytes than the type has.
     #[error("{class}Deserializer: expected {expected} bytes, got {got}")]
     Size { class: &'static str, expected: usize, got: usize },
@@ -55,17 +54,18 @@ pub(crate) enum DeserializeError {
     Content { class: &'static str, text: String, expected: &'static str },
 }
 
-fn names() -> String {
-    NAMES.iter().map(|(name, _)| format!("{name}Deserializer")).collect::<Vec<_>>().join(", ")
-}
-
 impl Deserializer {
     /// By the name of its class, with or without its package.
-    pub(crate) fn by_name(name: &str) -> Result<Self, DeserializeError> {
+    pub(crate) fn by_name(name: &str) -> Result<Self, Failure> {
         let class = name.strip_prefix(PACKAGE).unwrap_or(name);
         let short = class.strip_suffix("Deserializer").unwrap_or(class);
         let known = NAMES.iter().find(|(known, _)| known.eq_ignore_ascii_case(short));
-        known.map(|(_, it)| *it).ok_or_else(|| DeserializeError::Unknown { name: name.to_owned() })
+        known.map(|(_, it)| *it).ok_or_else(|| {
+            let names = joined(NAMES.iter().map(|(name, _)| format!("{name}Deserializer")), ", ");
+            Failure::usage(format!(
+                "there is no deserializer {name} here; there are {names} (with or without {PACKAGE})"
+            ))
+        })
     }
 
     /// The text of `bytes`, as Java's `toString` has it.
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     fn check(name: &str, bytes: &[u8], expect: &str) {
-        let text = match Deserializer::by_name(name).and_then(|it| it.text(bytes).map(Cow::into_owned)) {
+        let text = match Deserializer::by_name(name).expect("a known class").text(bytes) {
             Ok(text) => String::from_utf8_lossy(&text).into_owned(),
             Err(error) => error.to_string(),
         };

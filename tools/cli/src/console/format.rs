@@ -2,7 +2,9 @@
 
 use super::deserialize::{DeserializeError, Deserializer};
 use super::{internal, json};
+use crate::failure::Failure;
 use client::record::Consumed;
+use client::text::joined;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -90,20 +92,6 @@ struct Columns {
     headers_deserializer: Option<Deserializer>,
 }
 
-/// Why a formatter cannot be had.
-#[derive(Debug, Error, PartialEq, Eq)]
-pub(crate) enum FormatterError {
-    /// No class that is known here.
-    #[error("there is no formatter {name} here; there are {}", KINDS.iter().map(|k| k.0).collect::<Vec<_>>().join(", "))]
-    Unknown { name: String },
-    /// No property that the formatter has.
-    #[error("the formatter has no property {name}{hint}")]
-    Property { name: String, hint: String },
-    /// A deserializer that is not known here.
-    #[error(transparent)]
-    Deserializer(#[from] DeserializeError),
-}
-
 /// Why a record was not printed.
 #[derive(Debug, Error)]
 pub(crate) enum WriteError {
@@ -117,7 +105,7 @@ pub(crate) enum WriteError {
 
 impl Formatter {
     /// The formatter of this class with these properties.
-    pub(crate) fn new(class: Option<&str>, properties: &BTreeMap<String, String>) -> Result<Self, FormatterError> {
+    pub(crate) fn new(class: Option<&str>, properties: &BTreeMap<String, String>) -> Result<Self, Failure> {
         let kind = class.map_or(Ok(Kind::Default), kind_of)?;
         Ok(Formatter { kind, columns: Columns::new(properties)?, line: Vec::new() })
     }
@@ -153,10 +141,12 @@ impl Formatter {
     }
 }
 
-fn kind_of(class: &str) -> Result<Kind, FormatterError> {
+fn kind_of(class: &str) -> Result<Kind, Failure> {
     let short = PACKAGES.iter().find_map(|package| class.strip_prefix(package)).unwrap_or(class);
     let known = KINDS.iter().find(|(name, _)| *name == short);
-    known.map(|(_, kind)| *kind).ok_or_else(|| FormatterError::Unknown { name: class.to_owned() })
+    let names = joined(KINDS.iter().map(|(name, _)| name), ", ");
+    let unknown = || Failure::usage(format!("there is no formatter {class} here; there are {names}"));
+    known.map(|(_, kind)| *kind).ok_or_else(unknown)
 }
 
 fn log_line(record: &Consumed<'_>) -> String {
@@ -167,11 +157,11 @@ fn log_line(record: &Consumed<'_>) -> String {
 }
 
 impl Columns {
-    fn new(properties: &BTreeMap<String, String>) -> Result<Self, FormatterError> {
+    fn new(properties: &BTreeMap<String, String>) -> Result<Self, Failure> {
         if let Some(name) = properties.keys().find(|name| !is_known(name)) {
             let near = crate::suggest::nearest(name, PROPERTIES.iter().copied());
             let hint = near.map_or_else(String::new, |near| format!("; did you mean {near}?"));
-            return Err(FormatterError::Property { name: name.clone(), hint });
+            return Err(Failure::usage(format!("the formatter has no property {name}{hint}")));
         }
         let is = |name: &str, default| {
             properties.get(name).map_or(default, |value| value.trim().eq_ignore_ascii_case("true"))

@@ -36,6 +36,6 @@ impl FormatterArgs {
             classes.iter().filter_map(|(key, class)| class.as_ref().map(|class| format!("{key}={class}"))).collect();
         let options: [&[String]; 3] = [&classes, &self.property, &self.formatter_property];
         let properties = from_file_and_options(self.formatter_config.as_deref(), &options)?;
-        Formatter::new(self.formatter.as_deref(), &properties).map_err(|error| Failure::usage(error.to_string()))
+        Formatter::new(self.formatter.as_deref(), &properties)
     }
 }

@@ -157,7 +157,7 @@ impl ProducerArgs {
         }
         let properties =
             from_file_and_options(self.reader_config.as_deref(), &[&self.property, &self.reader_property])?;
-        LineReader::new(&properties).map_err(|error| Failure::usage(error.to_string()))
+        LineReader::new(&properties)
     }
 
     /// An option counts more than a property, a property more than the option's default.

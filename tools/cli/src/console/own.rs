@@ -225,7 +225,7 @@ impl ProduceArgs {
         if let Some(null) = &self.null {
             properties.insert("null.marker".to_owned(), null.clone());
         }
-        LineReader::new(&properties).map_err(|error| Failure::usage(error.to_string()))
+        LineReader::new(&properties)
     }
 }
 
@@ -364,7 +364,7 @@ impl ConsumeArgs {
             }
             properties.insert(format!("print.{column}"), "true".to_owned());
         }
-        let formatter = Formatter::new(None, &properties).map_err(|error| Failure::usage(error.to_string()))?;
+        let formatter = Formatter::new(None, &properties)?;
         Ok(if self.output == Form::Json { formatter.into_json() } else { formatter })
     }
 }

@@ -1,9 +1,9 @@
 //! Lines of standard input as records: Kafka's `LineMessageReader` with all of its properties.
 
+use crate::failure::Failure;
 use client::record::{Headers, Typed, TypedHeader};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use thiserror::Error;
 
 /// What is before and behind a separator.
 type Cut<'a> = (&'a [u8], &'a [u8]);
@@ -23,26 +23,6 @@ pub(crate) struct LineReader {
     like: Typed<'static>,
 }
 
-/// Why the properties of the reader or a line cannot be taken.
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub(crate) enum ReadError {
-    /// Two separators are the same.
-    #[error("{one} and {other} may not be equal: both are '{value}'; choose another for one of them")]
-    SameSeparators { one: &'static str, other: &'static str, value: String },
-    /// A property that the reader does not know.
-    #[error("the reader has no property '{name}'; it knows {known}", known = KNOWN.join(", "))]
-    UnknownProperty { name: String },
-    /// The line does not contain what ends its key or its headers.
-    #[error("No {what} found on line number {line}: '{text}'")]
-    NoSeparator { what: &'static str, line: u64, text: String },
-    /// A header without name or value.
-    #[error("No header key separator found in pair '{pair}' on line number {line}")]
-    NoHeaderSeparator { pair: String, line: u64 },
-    /// A header's name is the null marker.
-    #[error("Header keys should not be equal to the null marker '{marker}' as they can't be null (line number {line})")]
-    NullHeaderKey { marker: String, line: u64 },
-}
-
 /// The properties, in Kafka's spelling.
 const KNOWN: &[&str] = &[
     "parse.key",
@@ -57,9 +37,9 @@ const KNOWN: &[&str] = &[
 
 impl LineReader {
     /// Takes the properties; those that are missing have Kafka's defaults.
-    pub(crate) fn new(properties: &BTreeMap<String, String>) -> Result<Self, ReadError> {
+    pub(crate) fn new(properties: &BTreeMap<String, String>) -> Result<Self, Failure> {
         if let Some(name) = properties.keys().find(|name| !KNOWN.contains(&name.as_str()) && *name != "topic") {
-            return Err(ReadError::UnknownProperty { name: name.clone() });
+            return Err(Failure::usage(format!("the reader has no property '{name}'; it knows {}", KNOWN.join(", "))));
         }
         let is = |name: &str| properties.get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
         let text = |name: &str, default: &str| properties.get(name).map_or(default, String::as_str).to_owned();
@@ -83,7 +63,7 @@ impl LineReader {
         LineReader { like, ..self }
     }
 
-    fn check(&self) -> Result<(), ReadError> {
+    fn check(&self) -> Result<(), Failure> {
         let null = self.null_marker.as_ref();
         let pairs = [
             ("headers.delimiter", Some(&self.headers_delimiter), "headers.separator", &self.headers_separator),
@@ -95,13 +75,15 @@ impl LineReader {
             ("null.marker", null, "headers.key.separator", &self.headers_key_separator),
         ];
         match pairs.into_iter().find(|(_, one, _, other)| *one == Some(*other)) {
-            Some((one, _, other, value)) => Err(ReadError::SameSeparators { one, other, value: value.clone() }),
+            Some((one, _, other, value)) => Err(Failure::usage(format!(
+                "{one} and {other} may not be equal: both are '{value}'; choose another for one of them"
+            ))),
             None => Ok(()),
         }
     }
 
     /// Takes line number `line`, without its end, apart.
-    pub(crate) fn parse<'a>(&'a self, text: &'a [u8], line: u64) -> Result<Typed<'a>, ReadError> {
+    pub(crate) fn parse<'a>(&'a self, text: &'a [u8], line: u64) -> Result<Typed<'a>, Failure> {
         let headers = self.cut(self.parse_headers, text, &self.headers_delimiter, "headers delimiter", line, text)?;
         let rest = headers.map_or(text, |(_, rest)| rest);
         let key = self.cut(self.parse_key, rest, &self.key_separator, "key separator", line, text)?;
@@ -123,18 +105,18 @@ impl LineReader {
         what: &'static str,
         line: u64,
         whole: &[u8],
-    ) -> Result<Option<Cut<'a>>, ReadError> {
+    ) -> Result<Option<Cut<'a>>, Failure> {
         if !wanted {
             return Ok(None);
         }
         match split_once(text, separator) {
             Some(parts) => Ok(Some(parts)),
             None if self.ignore_error => Ok(None),
-            None => Err(ReadError::NoSeparator { what, line, text: shown(whole) }),
+            None => Err(Failure::failed(format!("No {what} found on line number {line}: '{}'", shown(whole)))),
         }
     }
 
-    fn headers<'a>(&self, text: &'a [u8], line: u64) -> Result<Headers<'a>, ReadError> {
+    fn headers<'a>(&self, text: &'a [u8], line: u64) -> Result<Headers<'a>, Failure> {
         let mut pairs = split(text, &self.headers_separator);
         // As Java's split does: what is empty at the end is no header.
         while pairs.len() > 1 && pairs.last().is_some_and(|pair| pair.is_empty()) {
@@ -143,14 +125,18 @@ impl LineReader {
         pairs.into_iter().map(|pair| self.header(pair, line)).collect()
     }
 
-    fn header<'a>(&self, pair: &'a [u8], line: u64) -> Result<TypedHeader<'a>, ReadError> {
+    fn header<'a>(&self, pair: &'a [u8], line: u64) -> Result<TypedHeader<'a>, Failure> {
         match split_once(pair, &self.headers_key_separator) {
-            Some((key, _)) if self.is_null(key) => {
-                Err(ReadError::NullHeaderKey { marker: self.null_marker.clone().unwrap_or_default(), line })
-            }
+            Some((key, _)) if self.is_null(key) => Err(Failure::failed(format!(
+                "Header keys should not be equal to the null marker '{}' as they can't be null (line number {line})",
+                shown(key)
+            ))),
             Some((key, value)) => Ok((String::from_utf8_lossy(key), self.bytes(value))),
             None if self.ignore_error => Ok((String::from_utf8_lossy(pair), None)),
-            None => Err(ReadError::NoHeaderSeparator { pair: shown(pair), line }),
+            None => Err(Failure::failed(format!(
+                "No header key separator found in pair '{}' on line number {line}",
+                shown(pair)
+            ))),
         }
     }
 
@@ -192,7 +178,7 @@ fn split<'a>(mut text: &'a [u8], separator: &str) -> Vec<&'a [u8]> {
 mod tests {
     use super::*;
 
-    fn reader(properties: &[(&str, &str)]) -> Result<LineReader, ReadError> {
+    fn reader(properties: &[(&str, &str)]) -> Result<LineReader, Failure> {
         LineReader::new(&properties.iter().map(|&(k, v)| (k.to_owned(), v.to_owned())).collect())
     }
 

@@ -180,10 +180,9 @@ impl Parser<'_> {
             Parser::Json => json::parse(line, number).map(Some),
             Parser::Events(key) => json::event(line, number, key).map(Some),
             Parser::Table(table) => table.take(line, number),
-            Parser::Text(reader) => match reader.parse(line, number) {
-                Ok(typed) => Ok(Some(Line { typed, timestamp_ms: None, left_out: None })),
-                Err(error) => Err(Failure::failed(error.to_string())),
-            },
+            Parser::Text(reader) => {
+                Ok(Some(Line { typed: reader.parse(line, number)?, timestamp_ms: None, left_out: None }))
+            }
         }
     }
 

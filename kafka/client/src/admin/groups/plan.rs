@@ -1,7 +1,6 @@
 //! What a reset is about: which partitions, which offsets, and the CSV that carries both from one run to another.
 
 use crate::failure::Failure;
-use thiserror::Error;
 
 /// A partition by the name of its topic.
 pub type Place = (String, i32);
@@ -9,41 +8,23 @@ pub type Place = (String, i32);
 /// A topic that was asked for, with some of its partitions or all.
 pub type Asked = (String, Option<Vec<i32>>);
 
-/// Why a plan cannot be read.
-#[derive(Debug, Error, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the messages describe the variants")]
-pub enum PlanError {
-    /// `topic:partitions` that is not.
-    #[error("Invalid topic arg '{arg}', expected topic name and partitions")]
-    TopicArg { arg: String },
-    /// A partition that is no number.
-    #[error("Invalid partition '{partition}' specified in topic arg '{arg}''")]
-    Partition { partition: String, arg: String },
-    /// A line of the file that is no row.
-    #[error("line {line} of the plan, '{text}': expected {expected}")]
-    Row { line: usize, text: String, expected: &'static str },
-    /// The file names groups that were not asked for.
-    #[error("the plan's lines name no group, but several were specified: expected group,topic,partition,offset")]
-    GroupMissing,
-}
-
 /// Parses topics given as `name` or `name:0,1`.
 pub fn parse_topics(topics: &[String]) -> Result<Vec<Asked>, Failure> {
-    topics.iter().map(|topic| parse_topic(topic).map_err(|error| Failure::usage(error.to_string()))).collect()
+    topics.iter().map(|topic| parse_topic(topic)).collect()
 }
 
 /// The partitions of `topic:0,1`; none for a topic without any, which means all of them.
-fn parse_topic(arg: &str) -> Result<Asked, PlanError> {
+fn parse_topic(arg: &str) -> Result<Asked, Failure> {
     if !arg.contains(':') {
         return Ok((arg.to_owned(), None));
     }
     let parts: Vec<_> = arg.split(':').collect();
-    let [topic, partitions] = parts[..] else { return Err(PlanError::TopicArg { arg: arg.to_owned() }) };
-    if partitions.is_empty() {
-        return Err(PlanError::TopicArg { arg: arg.to_owned() });
-    }
-    let number =
-        |text: &str| text.parse().map_err(|_| PlanError::Partition { partition: text.to_owned(), arg: arg.to_owned() });
+    let (topic, partitions) = match parts[..] {
+        [topic, partitions] if !partitions.is_empty() => (topic, partitions),
+        _ => return Err(Failure::usage(format!("Invalid topic arg '{arg}', expected topic name and partitions"))),
+    };
+    let invalid = |text: &str| Failure::usage(format!("Invalid partition '{text}' specified in topic arg '{arg}''"));
+    let number = |text: &str| text.parse().map_err(|_| invalid(text));
     Ok((topic.to_owned(), Some(partitions.split(',').map(number).collect::<Result<_, _>>()?)))
 }
 
@@ -59,13 +40,13 @@ pub struct Row {
 }
 
 /// Reads `topic,partition,offset` or `group,topic,partition,offset`, a line each.
-pub fn parse_csv(text: &str) -> Result<Vec<Row>, PlanError> {
+pub fn parse_csv(text: &str) -> Result<Vec<Row>, Failure> {
     let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
     lines.map(|(at, line)| parse_row(line, at + 1)).collect()
 }
 
-fn parse_row(line: &str, number: usize) -> Result<Row, PlanError> {
-    let wrong = |expected| PlanError::Row { line: number, text: line.to_owned(), expected };
+fn parse_row(line: &str, number: usize) -> Result<Row, Failure> {
+    let wrong = |expected: &str| Failure::usage(format!("line {number} of the plan, '{line}': expected {expected}"));
     let fields = fields(line).ok_or_else(|| wrong("quotes that are closed"))?;
     let (group, rest) = match fields.len() {
         3 => (None, &fields[..]),
@@ -124,8 +105,8 @@ mod tests {
 
     #[test]
     fn topics_with_and_without_partitions() {
-        assert_eq!(parse_topic("abc"), Ok(("abc".into(), None)));
-        assert_eq!(parse_topic("abc:0,2"), Ok(("abc".into(), Some(vec![0, 2]))));
+        assert_eq!(parse_topic("abc").ok(), Some(("abc".into(), None)));
+        assert_eq!(parse_topic("abc:0,2").ok(), Some(("abc".into(), Some(vec![0, 2]))));
         let wrong = |arg| parse_topic(arg).expect_err("wrong").to_string();
         assert_eq!(wrong("abc:x"), "Invalid partition 'x' specified in topic arg 'abc:x''");
         assert_eq!(wrong("a:b:c"), "Invalid topic arg 'a:b:c', expected topic name and partitions");

@@ -135,12 +135,14 @@ fn in_order(places: &[Place], prepared: &Prepared, io: &mut Io<'_>) -> std::io::
 
 /// The offsets of each group that a file names; lines without a group belong to the only one asked for.
 fn read_plan(args: &CommonArgs, path: &Path) -> Result<BTreeMap<String, BTreeMap<Place, i64>>, Failure> {
-    let text = std::fs::read_to_string(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
-    let wrong = |error: plan::PlanError| Failure::usage(format!("{}: {error}", path.display()));
+    let invalid = |why: &str| Failure::usage(why).within(path);
+    let text = std::fs::read_to_string(path).map_err(|error| invalid(&error.to_string()))?;
     let mut plans: BTreeMap<String, BTreeMap<Place, i64>> = BTreeMap::new();
-    for row in plan::parse_csv(&text).map_err(wrong)? {
+    for row in plan::parse_csv(&text).map_err(|failure| failure.within(path))? {
         let only = (args.group.len() == 1).then(|| args.group[0].clone());
-        let group = row.group.or(only).ok_or(plan::PlanError::GroupMissing).map_err(wrong)?;
+        let group = row.group.or(only).ok_or_else(|| {
+            invalid("the plan's lines name no group, but several were specified: expected group,topic,partition,offset")
+        })?;
         plans.entry(group).or_default().insert((row.topic, row.partition), row.offset);
     }
     Ok(plans)

@@ -2,7 +2,7 @@
 
 use super::{TopicPartition, election};
 use crate::client::{Address, Client, Error, Hello, Partition, Program, Settings, Topics};
-use client::admin::configs::resource::{Kind, Resource};
+use client::admin::configs::resource::{Entry, Kind, Resource, Source};
 use client::admin::groups;
 use client::admin::quorum::{self, Quorum};
 use client::admin::topics::read;
@@ -115,7 +115,7 @@ impl Surveyor {
             own: it
                 .configs
                 .into_iter()
-                .filter(|it| it.is_own)
+                .filter(|it| it.source == Source::TOPIC)
                 .filter_map(|it| Some((it.name, it.value?)))
                 .collect_map(),
             name: it.topic.name,
@@ -182,7 +182,7 @@ impl Surveyor {
             let typed = groups.into_iter().map(|group| (group.id, group.kind.to_lowercase()));
             found.other_groups.extend(typed.filter(|(_, kind)| !["unknown", "classic", "consumer"].contains(&&**kind)));
             let entries = Resource::new(Kind::Brokers, id.to_string()).read(&mut self.client, true)?;
-            let made = entries.into_iter().filter(|entry| entry.source.name() != "DEFAULT_CONFIG");
+            let made = entries.into_iter().filter(|entry| entry.source != Source::DEFAULT);
             found.settings.insert(id, made.filter_map(|entry| Some((entry.name, entry.value?))).collect_map());
             let folders = client::admin::log_dirs::read(&mut self.client, &[id], &[])?;
             found.hidden.extend(folders.iter().flat_map(|dir| &dir.replicas).map(|replica| replica.topic.clone()));
@@ -228,11 +228,10 @@ impl Surveyor {
 
 /// By the precedence of settings that brokers have.
 fn is_lazy(topic: &read::Described) -> bool {
-    let made = |name: &str| {
-        topic.configs.iter().find(|it| it.name == name && !it.is_default && it.value != Some(i64::MAX.to_string()))
-    };
-    let is_weak = |it: &read::Setting| it.value.as_deref() != Some("fsync");
+    let made = |name: &str| topic.overrides().find(|it| it.name == name && it.value != Some(i64::MAX.to_string()));
+    let is_weak = |it: &Entry| it.value.as_deref() != Some("fsync");
     let by_flushes =
         || made("flush.messages").is_none() && (made("flush.ms").is_some() || made("durability").is_some_and(is_weak));
-    !topic.topic.is_internal && made("durability").filter(|it| it.is_own).map_or_else(by_flushes, is_weak)
+    !topic.topic.is_internal
+        && made("durability").filter(|it| it.source == Source::TOPIC).map_or_else(by_flushes, is_weak)
 }

@@ -3,9 +3,9 @@
 use super::Sides;
 use crate::client::{Client, Cluster, Error, Topics};
 use client::admin::configs::names;
-use client::admin::configs::resource::{Change, Kind, Resource};
+use client::admin::configs::resource::{Change, Entry, Kind, Resource, Source};
 use client::admin::topics::change::{self, MorePartitions, NewTopic};
-use client::admin::topics::read::{self, Described, Setting};
+use client::admin::topics::read::{self, Described};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
@@ -68,15 +68,15 @@ impl Pair {
     /// The settings in which the copy is to follow.
     fn differences(&self) -> Vec<(String, String)> {
         let of_copy = |name: &str| self.copy.as_ref()?.configs.iter().find(|it| it.name == name);
-        let is_wanted = |it: &&Setting| {
+        let is_wanted = |it: &&Entry| {
             let name = it.name.as_str();
             // That of the brokers goes with their number.
-            let is_chosen = it.is_own || !it.is_default && name != "min.insync.replicas";
+            let is_chosen = it.source == Source::TOPIC || it.source != Source::DEFAULT && name != "min.insync.replicas";
             names::TOPIC.contains(&name)
                 && !NEVER.iter().any(|front| name.starts_with(front))
                 && (is_chosen
                     || ALWAYS.contains(&name)
-                    || of_copy(name).is_some_and(|own| own.is_own && name != "min.insync.replicas"))
+                    || of_copy(name).is_some_and(|own| own.source == Source::TOPIC && name != "min.insync.replicas"))
                 && of_copy(name).is_none_or(|own| own.value != it.value)
         };
         self.source

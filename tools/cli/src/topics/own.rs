@@ -176,7 +176,7 @@ fn describe(client: &mut Client, names: &[String], output: Output, io: &mut Io<'
 
 fn print_one(topic: &Described, io: &mut Io<'_>) -> Outcome {
     writeln!(io.out, "{}  {}", topic.topic.name, topic.topic.id)?;
-    for setting in topic.configs.iter().filter(|setting| !setting.is_default) {
+    for setting in topic.overrides() {
         writeln!(io.out, "  {}={}", setting.name, setting.value.as_deref().unwrap_or("(secret)"))?;
     }
     let mut table = Table::new(&["PARTITION", "LEADER", "REPLICAS", "IN SYNC"]);
@@ -189,9 +189,8 @@ fn print_one(topic: &Described, io: &mut Io<'_>) -> Outcome {
 }
 
 fn document(topic: &Described) -> Value {
-    let changed = topic.configs.iter().filter(|setting| !setting.is_default);
     let configs: serde_json::Map<String, Value> =
-        changed.map(|setting| (setting.name.clone(), json!(setting.value))).collect();
+        topic.overrides().map(|setting| (setting.name.clone(), json!(setting.value))).collect();
     let partitions = topic.topic.partitions.iter().map(|partition| {
         json!({
             "partition": partition.index, "leader": partition.leader, "leader_epoch": partition.leader_epoch,

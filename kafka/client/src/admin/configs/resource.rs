@@ -57,10 +57,15 @@ impl Kind {
 pub static BROKER_DEFAULTS: Resource = Resource { kind: Kind::Brokers, name: String::new() };
 
 /// Where a value comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Source(i8);
 
 impl Source {
+    /// A topic's override.
+    pub const TOPIC: Source = Source(1);
+    /// The value is set nowhere.
+    pub const DEFAULT: Source = Source(5);
+
     /// Kafka's name.
     pub fn name(self) -> &'static str {
         match self.0 {
@@ -78,7 +83,7 @@ impl Source {
 }
 
 /// One setting of a resource.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
     /// Its name.
     pub name: String,
@@ -132,7 +137,7 @@ impl Resource {
     /// The source of settings that were made on exactly this resource; none where everything counts.
     fn own_source(&self) -> Option<Source> {
         match self.kind {
-            Kind::Topics => Some(Source(1)),
+            Kind::Topics => Some(Source::TOPIC),
             Kind::Brokers if self.name.is_empty() => Some(Source(3)),
             Kind::Brokers => Some(Source(2)),
             Kind::BrokerLoggers => None,
@@ -228,7 +233,7 @@ impl Resource {
 }
 
 impl Entry {
-    fn new(row: &DescribeConfigsResourceResult<'_>) -> Self {
+    pub(crate) fn new(row: &DescribeConfigsResourceResult<'_>) -> Self {
         let synonym = |synonym: &DescribeConfigsSynonym<'_>| {
             (Source(synonym.source), synonym.name.to_string(), synonym.value.as_deref().map(str::to_owned))
         };

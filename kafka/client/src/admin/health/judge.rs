@@ -250,7 +250,8 @@ impl Picture {
 mod tests {
     use super::*;
     use crate::Topic;
-    use crate::admin::topics::read::{Elr, Setting};
+    use crate::admin::configs::resource::Entry;
+    use crate::admin::topics::read::Elr;
 
     /// Three voters and one partition on all of them, with min.insync.replicas=2. A majority has a controller.
     fn picture(dead: &[i32], leader: Option<i32>, isr: &[i32]) -> Picture {
@@ -274,12 +275,7 @@ mod tests {
         let topic = Described {
             topic: Topic { name: "t".into(), id: protocol::Uuid::ZERO, is_internal: false, partitions },
             elr: BTreeMap::from([(0, Elr { eligible: vec![3], last_known: vec![] })]),
-            configs: vec![Setting {
-                name: "min.insync.replicas".into(),
-                value: Some("2".into()),
-                is_default: false,
-                is_own: true,
-            }],
+            configs: vec![Entry { name: "min.insync.replicas".into(), value: Some("2".into()), ..Entry::default() }],
             moving: BTreeMap::new(),
         };
         Picture { nodes: (1..=3).map(|id| (id, node(id))).collect(), quorum, topics: vec![topic], ..Picture::default() }

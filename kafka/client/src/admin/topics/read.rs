@@ -1,10 +1,9 @@
 //! What there is to know about topics: metadata, the settings that differ from the defaults, replicas on the move.
 
-use crate::admin::configs::resource::{Kind, describe_request};
+use crate::admin::configs::resource::{Entry, Kind, Source, describe_request};
 use crate::admin::reassignments;
 use crate::{Client, Cluster, Error, Partition, Topic, TopicPartition, Topics, grouped};
 use protocol::btree::CollectBTree;
-use protocol::messages::describe_configs::DescribeConfigsResourceResult;
 use protocol::messages::describe_topic_partitions::{Cursor, DescribeTopicPartitionsResponsePartition, TopicRequest};
 use protocol::messages::list_partition_reassignments::ListPartitionReassignmentsTopics;
 use protocol::messages::metadata::MetadataRequestTopic;
@@ -12,10 +11,6 @@ use protocol::messages::{DescribeTopicPartitionsRequest, ListPartitionReassignme
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
 
-/// The source of a value that is set on the topic.
-const TOPIC_CONFIG: i8 = 1;
-/// The source of a value that nobody set.
-const DEFAULT_CONFIG: i8 = 5;
 /// Partitions that one answer describes, unless the caller says otherwise.
 pub const PARTITIONS_PER_ANSWER: i32 = 2000;
 
@@ -27,7 +22,7 @@ pub struct Described {
     /// Eligible leader replicas by partition; none if the broker does not say.
     pub elr: BTreeMap<i32, Elr>,
     /// Every setting with its value, in the broker's order.
-    pub configs: Vec<Setting>,
+    pub configs: Vec<Entry>,
     /// Replicas on the move, by partition.
     pub moving: BTreeMap<i32, Moving>,
 }
@@ -55,19 +50,6 @@ pub struct Elr {
 /// A topic, and the eligible replicas of its partitions.
 type WithElr = (Topic, BTreeMap<i32, Elr>);
 
-/// A topic's setting.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Setting {
-    /// Its name.
-    pub name: String,
-    /// Its value; none if it is secret.
-    pub value: Option<String>,
-    /// Whether nobody set it, on the topic or on the broker.
-    pub is_default: bool,
-    /// Whether it is set on the topic.
-    pub is_own: bool,
-}
-
 impl Moving {
     /// The replicas once the move is complete.
     pub fn target(&self) -> Vec<i32> {
@@ -84,6 +66,11 @@ impl Described {
             Some(moving) => moving.replicas.len().saturating_sub(moving.adding.len()),
             None => partition.replicas.len(),
         }
+    }
+
+    /// The settings that differ from the defaults, on the topic or on the broker.
+    pub fn overrides(&self) -> impl Iterator<Item = &Entry> {
+        self.configs.iter().filter(|setting| setting.source != Source::DEFAULT)
     }
 
     /// A setting's value.
@@ -258,20 +245,15 @@ fn with_settings(client: &mut Client, topics: Vec<WithElr>) -> Result<Vec<Descri
 }
 
 /// The settings by topic.
-fn configs(client: &mut Client, topics: &[WithElr]) -> Result<BTreeMap<String, Vec<Setting>>, Error> {
+fn configs(client: &mut Client, topics: &[WithElr]) -> Result<BTreeMap<String, Vec<Entry>>, Error> {
     let request = describe_request(Kind::Topics.code(), topics.iter().map(|(topic, _)| topic.name.as_str()));
     let answer = client.any(&request)?;
     let mut configs = BTreeMap::new();
     for result in answer.read().results {
         let name = &result.resource_name;
         Error::check(result.error_code, result.error_message.as_deref(), || format!("the settings of topic `{name}`"))?;
-        let setting = |row: &DescribeConfigsResourceResult<'_>| Setting {
-            name: row.name.to_string(),
-            value: row.value.as_deref().map(str::to_owned),
-            is_default: row.config_source == DEFAULT_CONFIG,
-            is_own: row.config_source == TOPIC_CONFIG,
-        };
-        configs.insert(name.to_string(), result.configs.iter().map(setting).collect());
+
+        configs.insert(name.to_string(), result.configs.iter().map(Entry::new).collect());
     }
     Ok(configs)
 }
@@ -300,12 +282,7 @@ mod tests {
     use super::*;
 
     fn described(min_isr: &str) -> Described {
-        let setting = Setting {
-            name: "min.insync.replicas".into(),
-            value: Some(min_isr.into()),
-            is_default: false,
-            is_own: true,
-        };
+        let setting = Entry { name: "min.insync.replicas".into(), value: Some(min_isr.into()), ..Entry::default() };
         Described {
             topic: Topic { name: "t".into(), id: Uuid::default(), is_internal: false, partitions: Vec::new() },
             elr: BTreeMap::new(),

@@ -4,6 +4,7 @@ use super::TopicsArgs;
 use crate::client::{Cluster, Partition};
 use crate::io::Io;
 use crate::java;
+use client::admin::configs::resource::Source;
 use client::admin::topics::read::Described;
 
 pub(super) fn print_topic(
@@ -13,7 +14,7 @@ pub(super) fn print_topic(
     io: &mut Io<'_>,
 ) -> std::io::Result<()> {
     let troubles = args.troubles();
-    let has_overrides = topic.configs.iter().any(|setting| !setting.is_default);
+    let has_overrides = topic.overrides().next().is_some();
     if troubles.is_empty() && (!args.topics_with_overrides || has_overrides) {
         writeln!(io.out, "{}", head(topic))?;
     }
@@ -32,7 +33,7 @@ pub(super) fn print_topic(
 fn head(topic: &Described) -> String {
     let mut settings: Vec<_> = topic.configs.iter().collect();
     java::hash_order(&mut settings, 16, |setting| java::string_hash(&setting.name));
-    let changed = settings.iter().filter(|setting| !setting.is_default);
+    let changed = settings.iter().filter(|setting| setting.source != Source::DEFAULT);
     let changed: Vec<String> =
         changed.map(|setting| format!("{}={}", setting.name, setting.value.as_deref().unwrap_or("null"))).collect();
     let id = if topic.topic.id.is_zero() { String::new() } else { format!("\tTopicId: {}", topic.topic.id) };
@@ -68,11 +69,12 @@ fn line(topic: &Described, partition: &Partition) -> String {
 mod tests {
     use super::*;
     use crate::client::Topic;
-    use client::admin::topics::read::{Elr, Moving, Setting};
+    use client::admin::configs::resource::Entry;
+    use client::admin::topics::read::{Elr, Moving};
     use std::collections::BTreeMap;
 
-    fn setting(name: &str, value: Option<&str>, is_default: bool) -> Setting {
-        Setting { name: name.to_owned(), value: value.map(str::to_owned), is_default, is_own: !is_default }
+    fn setting(name: &str, value: &str, source: Source) -> Entry {
+        Entry { name: name.to_owned(), value: Some(value.to_owned()), source, ..Entry::default() }
     }
 
     fn topic() -> Described {
@@ -93,9 +95,9 @@ mod tests {
             },
             elr: BTreeMap::from([(0, Elr { eligible: vec![2], last_known: vec![] })]),
             configs: vec![
-                setting("retention.ms", Some("5000"), false),
-                setting("segment.ms", Some("1"), true),
-                setting("cleanup.policy", Some("compact"), false),
+                setting("retention.ms", "5000", Source::TOPIC),
+                setting("segment.ms", "1", Source::DEFAULT),
+                setting("cleanup.policy", "compact", Source::TOPIC),
             ],
             moving: BTreeMap::from([(1, Moving { replicas: vec![1, 2], adding: vec![2], removing: vec![] })]),
         }

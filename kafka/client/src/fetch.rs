@@ -46,7 +46,7 @@ impl Default for FetchLimits {
 }
 
 /// What came for one partition.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Fetched {
     /// The topic.
     pub topic: String,

@@ -4,7 +4,7 @@ use protocol::batch::Header;
 use std::borrow::Cow;
 
 /// A record that was read. It borrows from the answer that it came in, so that reading it costs no allocation.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "a record has Kafka's fields")]
 pub struct Consumed<'a> {
     pub topic: &'a str,

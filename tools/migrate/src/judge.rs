@@ -245,8 +245,7 @@ mod tests {
 
     fn topic(name: &str, replicas: &[i32], min_isr: usize) -> Topic {
         let (replicas, isr) = (replicas.to_vec(), replicas.to_vec());
-        let partition =
-            Partition { index: 0, leader: Some(replicas[0]), leader_epoch: 0, replicas, isr, offline: Vec::new() };
+        let partition = Partition { leader: Some(replicas[0]), replicas, isr, ..Partition::default() };
         Topic { name: name.to_owned(), partitions: vec![partition], min_isr, ..Topic::default() }
     }
 

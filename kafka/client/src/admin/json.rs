@@ -71,7 +71,7 @@ pub fn group(group: &Group, rows: &[lag::Row]) -> Value {
         })
     });
     let offsets = rows.iter().map(|row| {
-        let (topic, partition) = row.place.clone().unwrap_or_default();
+        let (topic, partition) = &row.place;
         json!({
             "topic": topic, "partition": partition, "offset": row.committed.as_ref().map(|committed| committed.offset),
             "end": row.end, "lag": row.lag(), "member": row.member.map(|at| group.members[at].id.clone()),

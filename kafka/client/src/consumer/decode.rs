@@ -183,16 +183,7 @@ mod tests {
     use protocol::batch::BatchBuilder;
 
     fn fetched(records: Vec<u8>, aborted: &[(i64, i64)]) -> Fetched {
-        Fetched {
-            topic: "t".to_owned(),
-            partition: 0,
-            error: None,
-            high_watermark: 0,
-            last_stable_offset: 0,
-            log_start_offset: 0,
-            aborted: aborted.to_vec(),
-            records,
-        }
+        Fetched { topic: "t".to_owned(), aborted: aborted.to_vec(), records, ..Fetched::default() }
     }
 
     fn batch(base: i64, producer: i64, values: &[&str]) -> Vec<u8> {

@@ -31,7 +31,7 @@ use crate::time::now_ms;
 use crate::{Client, Cluster, Error, Topic, Topics};
 use protocol::compress::Codec;
 use protocol::messages::InitProducerIdRequest;
-use protocol::{ApiKey, ErrorCode, Uuid};
+use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
 use std::os::fd::BorrowedFd;
 use std::time::{Duration, Instant};
@@ -123,7 +123,7 @@ impl Producer {
             // The broker may wait for replicas as long as it is told, and has as long as any request takes besides.
             wire: Wire::new(settings.request_timeout + client.settings().request_timeout),
             client,
-            topic: Topic { name, id: Uuid::default(), is_internal: false, partitions: Vec::new() },
+            topic: Topic { name, ..Topic::default() },
             available: Vec::new(),
             looked: Instant::now(),
             lanes: BTreeMap::new(),

@@ -37,9 +37,8 @@ fn sample<'a>(key: Option<&'a str>, value: Option<&'a str>) -> Consumed<'a> {
         partition: 1,
         offset: 7,
         timestamp_ms: 99,
-        is_append_time: false,
         key: bytes(key),
         value: bytes(value),
-        headers: Vec::new(),
+        ..Consumed::default()
     }
 }

@@ -199,10 +199,9 @@ fn print_group(group: &Group, rows: &[lag::Row], io: &mut Io<'_>) -> Outcome {
 fn cells(group: &Group, row: &lag::Row) -> Vec<String> {
     let member = row.member.map(|at| &group.members[at]);
     let text = |of: fn(&Member) -> &String| or_dash(member.map(of));
-    let (topic, partition) = row.place.clone().unwrap_or_default();
     vec![
-        topic,
-        partition.to_string(),
+        row.place.0.clone(),
+        row.place.1.to_string(),
         or_dash(row.committed.as_ref().map(|committed| committed.offset)),
         or_dash(row.end),
         or_dash(row.lag()),

@@ -92,12 +92,12 @@ pub(crate) fn offsets(group: &Group, rows: &[Row], verbose: bool, io: &mut Io<'_
         ("CLIENT-ID", Unpadded),
     ];
     let rows = rows.iter().map(|row| {
-        let (place, committed) = (row.place.as_ref(), row.committed.as_ref());
+        let committed = row.committed.as_ref();
         let member = row.member.map(|at| &group.members[at]);
         vec![
             group.id.clone(),
-            or_dash(place.map(|it| &it.0)),
-            or_dash(place.map(|it| it.1)),
+            row.place.0.clone(),
+            row.place.1.to_string(),
             or_dash(committed.and_then(|it| it.leader_epoch)),
             or_dash(committed.map(|it| it.offset)),
             or_dash(row.end),

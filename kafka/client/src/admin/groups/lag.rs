@@ -11,8 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Row {
-    /// None for a member without partitions.
-    pub place: Option<Place>,
+    pub place: Place,
     pub committed: Option<Committed>,
     pub end: Option<i64>,
     /// Its index in the group's members. None in a share group, whose partitions have no single owner.
@@ -48,13 +47,7 @@ fn of_share_group(client: &mut Client, id: &str) -> Result<Vec<Row>, Error> {
     let rows = offsets.into_iter().map(|(place, start)| {
         let end = ends.get(&place).copied().filter(|_| start.is_ok());
         let start = start.ok().flatten();
-        Row {
-            place: Some(place),
-            committed: start.map(Into::into),
-            end,
-            member: None,
-            share_lag: start.and_then(|it| it.lag),
-        }
+        Row { place, committed: start.map(Into::into), end, member: None, share_lag: start.and_then(|it| it.lag) }
     });
     Ok(rows.collect())
 }
@@ -68,7 +61,7 @@ pub fn ends(client: &mut Client, places: &[Place]) -> Result<BTreeMap<Place, i64
 
 fn rows(members: &[Member], committed: &BTreeMap<Place, Committed>, ends: &BTreeMap<Place, i64>) -> Vec<Row> {
     let row = |place: &Place, member| Row {
-        place: Some(place.clone()),
+        place: place.clone(),
         committed: committed.get(place).cloned(),
         end: ends.get(place).copied(),
         member,
@@ -97,23 +90,16 @@ mod tests {
     fn members_with_more_come_first_and_orphans_last() {
         let member = |id: &str, assigned: &[i32]| Member {
             id: id.to_owned(),
-            instance: None,
-            client: String::new(),
-            host: String::new(),
+
             assigned: assigned.iter().map(|&partition| ("t".to_owned(), partition)).collect(),
-            target: Vec::new(),
-            epoch: None,
-            is_upgraded: None,
+            ..Member::default()
         };
         let members = [member("a", &[3]), member("b", &[]), member("c", &[2, 1])];
         let at = |offset| Committed { offset, leader_epoch: None, metadata: String::new() };
         let committed = [(0, 5), (1, 7)].map(|(partition, offset)| (("t".to_owned(), partition), at(offset)));
         let ends = [(0, 9), (1, 7), (2, 4)].map(|(partition, end)| (("t".to_owned(), partition), end));
         let rows = rows(&members, &committed.into(), &ends.into());
-        let seen: Vec<_> = rows.iter().map(|row| (row.place.as_ref().map(|p| p.1), row.member, row.lag())).collect();
-        assert_eq!(
-            seen,
-            [(Some(1), Some(2), Some(0)), (Some(2), Some(2), None), (Some(3), Some(0), None), (Some(0), None, Some(4))]
-        );
+        let seen: Vec<_> = rows.iter().map(|row| (row.place.1, row.member, row.lag())).collect();
+        assert_eq!(seen, [(1, Some(2), Some(0)), (2, Some(2), None), (3, Some(0), None), (0, None, Some(4))]);
     }
 }

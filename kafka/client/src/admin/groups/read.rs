@@ -71,7 +71,7 @@ impl Group {
 }
 
 /// One member of a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Member {
     pub id: String,
@@ -273,9 +273,7 @@ pub fn classic_member(member: &describe_groups::DescribedGroupMember<'_>) -> Mem
         client: member.client_id.to_string(),
         host: member.client_host.to_string(),
         assigned: assigned(&member.member_assignment),
-        target: Vec::new(),
-        epoch: None,
-        is_upgraded: None,
+        ..Member::default()
     }
 }
 

@@ -70,13 +70,12 @@ pub fn members(group: &share_group_describe::DescribedGroup<'_>) -> Vec<Member> 
         let assigned = topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_name.to_string(), *index)));
         Member {
             id: member.member_id.to_string(),
-            instance: None,
+
             client: member.client_id.to_string(),
             host: member.client_host.to_string(),
             assigned: assigned.collect(),
-            target: Vec::new(),
             epoch: Some(member.member_epoch),
-            is_upgraded: None,
+            ..Member::default()
         }
     };
     group.members.iter().map(member).collect()

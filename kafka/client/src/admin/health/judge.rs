@@ -264,16 +264,9 @@ mod tests {
             fetched_ms_ago: Some(0),
             ..Node::default()
         };
-        let partitions = vec![Partition {
-            index: 0,
-            leader,
-            leader_epoch: 0,
-            replicas: vec![1, 2, 3],
-            isr: isr.to_vec(),
-            offline: vec![],
-        }];
+        let partitions = vec![Partition { leader, replicas: vec![1, 2, 3], isr: isr.to_vec(), ..Partition::default() }];
         let topic = Described {
-            topic: Topic { name: "t".into(), id: protocol::Uuid::ZERO, is_internal: false, partitions },
+            topic: Topic { name: "t".into(), partitions, ..Topic::default() },
             elr: BTreeMap::from([(0, Elr { eligible: vec![3], last_known: vec![] })]),
             configs: vec![Entry { name: "min.insync.replicas".into(), value: Some("2".into()), ..Entry::default() }],
             moving: BTreeMap::new(),

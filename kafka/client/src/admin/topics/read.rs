@@ -284,7 +284,7 @@ mod tests {
     fn described(min_isr: &str) -> Described {
         let setting = Entry { name: "min.insync.replicas".into(), value: Some(min_isr.into()), ..Entry::default() };
         Described {
-            topic: Topic { name: "t".into(), id: Uuid::default(), is_internal: false, partitions: Vec::new() },
+            topic: Topic { name: "t".into(), ..Topic::default() },
             elr: BTreeMap::new(),
             configs: vec![setting],
             moving: BTreeMap::from([(7, Moving { replicas: vec![1, 2, 3], adding: vec![3], removing: vec![1] })]),

@@ -170,14 +170,7 @@ mod tests {
     #[test]
     fn a_coordinator_that_is_down_is_missed() {
         let check = |led: &[Option<i32>], code: Option<ErrorCode>| {
-            let partition = |(&leader, index)| Partition {
-                index,
-                leader,
-                leader_epoch: 4,
-                replicas: vec![],
-                isr: vec![],
-                offline: vec![],
-            };
+            let partition = |(&leader, index)| Partition { index, leader, leader_epoch: 4, ..Partition::default() };
             let partitions = led.iter().zip(0..).map(partition).collect();
             let topic = Topic { name: STATE_TOPIC.into(), id: Default::default(), is_internal: true, partitions };
             let failed = Vec::from_iter(code.map(|code| TopicError { name: STATE_TOPIC.into(), code: code.code() }));

@@ -78,14 +78,8 @@ mod tests {
     }
 
     fn topic() -> Described {
-        let partition = |index, leader| Partition {
-            index,
-            leader,
-            leader_epoch: 0,
-            replicas: vec![1, 2],
-            isr: vec![1],
-            offline: vec![],
-        };
+        let partition =
+            |index, leader| Partition { index, leader, replicas: vec![1, 2], isr: vec![1], ..Default::default() };
         Described {
             topic: Topic {
                 name: "t1".into(),

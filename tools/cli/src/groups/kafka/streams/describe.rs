@@ -91,7 +91,7 @@ fn tasks(prefix: &str, tasks: &Tasks) -> String {
 
 /// The partitions of active tasks. Without a committed offset, the whole log counts as lag.
 fn print_offsets(group: &Group, args: &CommonArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {
-    let rows = lag::of_group(client, group)?.into_iter().filter_map(|row| Some((row.place.clone()?, row)));
+    let rows = lag::of_group(client, group)?.into_iter().map(|row| (row.place.clone(), row));
     let rows = HashMap::<_, _>::from_iter(rows);
     let mut places = Vec::from_iter(group.members.iter().flat_map(|member| &member.assigned));
     java::hash_order(&mut places, 16, |(topic, partition)| java::topic_partition_hash(topic, *partition));

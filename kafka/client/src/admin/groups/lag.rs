@@ -90,7 +90,6 @@ mod tests {
     fn members_with_more_come_first_and_orphans_last() {
         let member = |id: &str, assigned: &[i32]| Member {
             id: id.to_owned(),
-
             assigned: assigned.iter().map(|&partition| ("t".to_owned(), partition)).collect(),
             ..Member::default()
         };

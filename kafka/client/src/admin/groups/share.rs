@@ -70,7 +70,6 @@ pub fn members(group: &share_group_describe::DescribedGroup<'_>) -> Vec<Member> 
         let assigned = topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_name.to_string(), *index)));
         Member {
             id: member.member_id.to_string(),
-
             client: member.client_id.to_string(),
             host: member.client_host.to_string(),
             assigned: assigned.collect(),

@@ -252,7 +252,6 @@ fn configs(client: &mut Client, topics: &[WithElr]) -> Result<BTreeMap<String, V
     for result in answer.read().results {
         let name = &result.resource_name;
         Error::check(result.error_code, result.error_message.as_deref(), || format!("the settings of topic `{name}`"))?;
-
         configs.insert(name.to_string(), result.configs.iter().map(Entry::new).collect());
     }
     Ok(configs)

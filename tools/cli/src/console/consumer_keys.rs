@@ -1,6 +1,6 @@
 //! A consumer's properties, as Kafka names them, and what they mean for a [`Plan`](client::consumer::Plan).
 
-use super::keys::Keys;
+use super::keys::{Keys, invalid};
 use crate::client::{FetchLimits, Isolation};
 use crate::failure::Failure;
 use client::consumer::{Assignor, GroupSettings, Reset};
@@ -48,10 +48,7 @@ pub(super) fn reset(keys: &Keys) -> Result<Option<Reset>, Failure> {
         Some("earliest") => Ok(Some(Reset::Earliest)),
         Some("latest") => Ok(Some(Reset::Latest)),
         Some("none") => Ok(Some(Reset::None)),
-        Some(value) => {
-            let text = format!("auto.offset.reset={value} is invalid: expected earliest, latest or none");
-            Err(Failure::usage(text))
-        }
+        Some(value) => Err(invalid("auto.offset.reset", value, "earliest, latest or none")),
     }
 }
 
@@ -85,10 +82,7 @@ pub(super) fn group(keys: &Keys, group: String) -> Result<GroupSettings, Failure
     let is_modern = match keys.text("group.protocol").map(str::to_ascii_lowercase).as_deref() {
         None | Some("classic") => false,
         Some("consumer") => true,
-        Some(other) => {
-            let text = format!("group.protocol={other} is invalid: expected classic or consumer");
-            return Err(Failure::usage(text));
-        }
+        Some(other) => return Err(invalid("group.protocol", other, "classic or consumer")),
     };
     let or = |key, default| Ok::<_, Failure>(keys.millis(key)?.unwrap_or(Duration::from_millis(default)));
     Ok(GroupSettings {

@@ -3,7 +3,7 @@
 //! Deviations: a record that was not written, for which Kafka's tool leaves a line in its log and ends with 0, ends with
 //! another code and a reason; an unreachable broker is said after 3 s, not 60; notices about old options go to standard error.
 
-use super::keys::{Keys, from_file_and_options, note_aliases};
+use super::keys::{Keys, from_file_and_options, invalid, note_aliases};
 use super::reader::LineReader;
 use super::typing::{self, Form, Input};
 use crate::client::Client;
@@ -213,7 +213,7 @@ fn in_flight_max(keys: &Keys) -> Result<usize, Failure> {
     const KEY: &str = "max.in.flight.requests.per.connection";
     let max = keys.parsed(KEY, "a number, 1 or more")?.unwrap_or(IN_FLIGHT_MAX);
     if max == 0 {
-        return Err(Failure::usage(format!("{KEY}=0 is invalid: expected a number, 1 or more")));
+        return Err(invalid(KEY, "0", "a number, 1 or more"));
     }
     if max > IN_FLIGHT_MAX && keys.is("enable.idempotence")? != Some(false) {
         let text = format!("{KEY}={max} is more than the {IN_FLIGHT_MAX} that an idempotent producer may have");
@@ -230,7 +230,7 @@ pub(super) fn parse_acks(text: &str) -> Result<i16, Failure> {
         "all" | "-1" => Ok(-1),
         "1" => Ok(1),
         "0" => Ok(0),
-        other => Err(Failure::usage(format!("acks={other} is invalid: expected all, -1, 1 or 0"))),
+        other => Err(invalid("acks", other, "all, -1, 1 or 0")),
     }
 }
 

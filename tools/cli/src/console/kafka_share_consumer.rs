@@ -7,7 +7,7 @@ use super::consumer_keys;
 use super::format::{Formatter, WriteError};
 use super::formatter_args::FormatterArgs;
 use super::interrupt::Interrupt;
-use super::keys::{Keys, note_aliases};
+use super::keys::{Keys, invalid, note_aliases};
 use crate::client::{Client, Isolation};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
@@ -139,11 +139,7 @@ impl ShareConsumerArgs {
             None if self.limit() < u64::MAX => AcquireMode::RecordLimit,
             None | Some("batch_optimized") => AcquireMode::BatchOptimized,
             Some("record_limit") => AcquireMode::RecordLimit,
-            Some(other) => {
-                let message =
-                    format!("share.acquire.mode={other} is invalid: expected batch_optimized or record_limit");
-                return Err(Failure::usage(message));
-            }
+            Some(other) => return Err(invalid("share.acquire.mode", other, "batch_optimized or record_limit")),
         };
         let limits = consumer_keys::limits(keys, Isolation::default())?;
         Ok(ShareSettings {

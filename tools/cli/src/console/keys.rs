@@ -71,8 +71,7 @@ impl Keys {
     /// A value that is not `expected`.
     pub(super) fn parsed<T: FromStr>(&self, key: &str, expected: &str) -> Result<Option<T>, Failure> {
         let Some(value) = self.text(key) else { return Ok(None) };
-        let wrong = || Failure::usage(format!("{key}={value} is invalid: expected {expected}"));
-        value.trim().parse().map(Some).map_err(|_| wrong())
+        value.trim().parse().map(Some).map_err(|_| invalid(key, value, expected))
     }
 
     pub(super) fn millis(&self, key: &str) -> Result<Option<Duration>, Failure> {
@@ -84,9 +83,14 @@ impl Keys {
             None => Ok(None),
             Some(value) if value == "true" => Ok(Some(true)),
             Some(value) if value == "false" => Ok(Some(false)),
-            Some(value) => Err(Failure::usage(format!("{key}={value} is invalid: expected true or false"))),
+            Some(value) => Err(invalid(key, &value, "true or false")),
         }
     }
+}
+
+/// The usage error for a property whose value is not `expected`.
+pub(super) fn invalid(key: &str, value: &str, expected: &str) -> Failure {
+    Failure::usage(format!("{key}={value} is invalid: expected {expected}"))
 }
 
 /// `key=value`, where the value may be missing and may hold further equals signs.

@@ -20,6 +20,7 @@ mod fake;
 mod tests;
 
 pub(crate) use clock::cpu_time;
+pub(crate) use outbox::Outbox;
 pub use plan::{Goes, LoadError, Options, Pace, Plan, Readers, Sends, Window, Writers};
 pub use run::{run, run_until, run_with};
 pub(crate) use socket::connect;

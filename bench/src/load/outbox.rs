@@ -35,7 +35,7 @@ impl Frame {
 
 /// What one connection has still to send. A connection's requests are either all small or all large.
 #[derive(Debug, Default)]
-pub(super) struct Outbox {
+pub(crate) struct Outbox {
     small: Vec<u8>,
     /// Sent bytes of `small`, or of the first of `large`.
     at: usize,
@@ -54,12 +54,12 @@ impl Outbox {
     }
 
     /// Takes the bytes of a request.
-    pub(super) fn push_bytes(&mut self, bytes: &[u8]) {
+    pub(crate) fn push_bytes(&mut self, bytes: &[u8]) {
         self.small.extend_from_slice(bytes);
     }
 
     /// Writes until nothing is left (true) or the socket takes no more.
-    pub(super) fn flush(&mut self, socket: &mut impl Write) -> io::Result<bool> {
+    pub(crate) fn flush(&mut self, socket: &mut impl Write) -> io::Result<bool> {
         loop {
             let sent = if !self.small.is_empty() {
                 socket.write(&self.small[self.at..])

@@ -2,7 +2,7 @@
 //! time that it lives, each time a heartbeat's interval after the last, whether that was answered or not. The leader deals out all
 //! partitions in ranges.
 
-use super::{MembersError, Next, Place, REBALANCE_TIMEOUT_MS, RETRY, SESSION_TIMEOUT_MS};
+use super::{Member, MembersError, Next, Place, REBALANCE_TIMEOUT_MS, RETRY, SESSION_TIMEOUT_MS};
 use crate::frames::{self, AnswerError};
 use protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use protocol::messages::join_group::{JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse};
@@ -46,36 +46,20 @@ pub(super) struct Classic {
     sent: VecDeque<State>,
 }
 
-impl Classic {
-    /// One that is about to join.
-    pub(super) fn new(group: &str, topic: &str, partitions: i32, heartbeat: Duration) -> Classic {
-        let (group, topic) = (group.to_owned(), topic.to_owned());
-        Classic {
-            group,
-            topic,
-            partitions,
-            heartbeat,
-            id: String::new(),
-            generation: -1,
-            owned: 0,
-            state: State::Joining,
-            sent: VecDeque::new(),
-        }
-    }
-
-    pub(super) fn interval(&self) -> Duration {
+impl Member for Classic {
+    fn interval(&self) -> Duration {
         self.heartbeat
     }
 
-    pub(super) fn overlaps(&self) -> Option<Duration> {
+    fn overlaps(&self) -> Option<Duration> {
         (self.state == State::Stable).then_some(self.heartbeat)
     }
 
-    pub(super) fn place(&self) -> Option<Place> {
+    fn place(&self) -> Option<Place> {
         (self.state == State::Stable).then_some(Place { generation: self.generation, partitions: self.owned })
     }
 
-    pub(super) fn due(&mut self) -> Result<Vec<u8>, MembersError> {
+    fn due(&mut self) -> Result<Vec<u8>, MembersError> {
         match self.state {
             State::Joining => self.join(),
             State::Syncing => self.sync(&[]),
@@ -83,7 +67,7 @@ impl Classic {
         }
     }
 
-    pub(super) fn answered(&mut self, answer: &[u8]) -> Result<Next, MembersError> {
+    fn answered(&mut self, answer: &[u8]) -> Result<Next, MembersError> {
         match self.sent.pop_front().unwrap_or(self.state) {
             // A heartbeat was behind the one that told of the rebalance.
             State::Stable if self.state != State::Stable => Ok(Next::Wait),
@@ -99,12 +83,30 @@ impl Classic {
         }
     }
 
-    pub(super) fn leave(&mut self) -> Result<Vec<u8>, MembersError> {
+    fn leave(&mut self) -> Result<Vec<u8>, MembersError> {
         self.state = State::Leaving;
         self.sent.push_back(State::Leaving);
         let members = vec![MemberIdentity { member_id: self.id.as_str().into(), ..Default::default() }];
         let request = LeaveGroupRequest { group_id: self.group.as_str().into(), members, ..Default::default() };
         Ok(frames::frame(LEAVE, &request)?)
+    }
+}
+
+impl Classic {
+    /// One that is about to join.
+    pub(super) fn new(group: &str, topic: &str, partitions: i32, heartbeat: Duration) -> Classic {
+        let (group, topic) = (group.to_owned(), topic.to_owned());
+        Classic {
+            group,
+            topic,
+            partitions,
+            heartbeat,
+            id: String::new(),
+            generation: -1,
+            owned: 0,
+            state: State::Joining,
+            sent: VecDeque::new(),
+        }
     }
 
     fn join(&mut self) -> Result<Vec<u8>, MembersError> {

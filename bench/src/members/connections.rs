@@ -3,12 +3,13 @@
 
 use super::{Member, MembersError, Next, Place};
 use crate::frames;
+use crate::load::Outbox;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 use protocol::client::Incoming;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -21,10 +22,10 @@ const ROOM: usize = 64 * 1024;
 
 /// One member and its connection.
 struct Hand {
-    member: Member,
+    member: Box<dyn Member>,
     socket: TcpStream,
     /// What the socket has not taken yet.
-    out: Vec<u8>,
+    out: Outbox,
     /// The answer that has begun to come.
     incoming: Incoming,
     /// When it sends next; none while that hangs on an answer.
@@ -53,7 +54,12 @@ impl Connections {
     }
 
     /// A member more; it joins after `delay`. Its number is the answer.
-    pub(super) fn add(&mut self, address: SocketAddr, member: Member, delay: Duration) -> Result<usize, MembersError> {
+    pub(super) fn add(
+        &mut self,
+        address: SocketAddr,
+        member: Box<dyn Member>,
+        delay: Duration,
+    ) -> Result<usize, MembersError> {
         let number = self.hands.iter().position(Option::is_none).unwrap_or(self.hands.len());
         let failed = |error| MembersError::Socket { member: number, error };
         let socket = std::net::TcpStream::connect(address).map_err(failed)?;
@@ -61,7 +67,8 @@ impl Connections {
         socket.set_nonblocking(true).map_err(failed)?;
         let mut socket = TcpStream::from_std(socket);
         self.poll.registry().register(&mut socket, Token(number), Interest::READABLE | Interest::WRITABLE)?;
-        let (out, sent) = (frames::introduction(SOFTWARE, SOFTWARE_VERSION)?, Instant::now());
+        let (mut out, sent) = (Outbox::default(), Instant::now());
+        out.push_bytes(&frames::introduction(SOFTWARE, SOFTWARE_VERSION)?);
         let mut hand = Hand { member, socket, out, incoming: Incoming::default(), due: None, sent, is_known: false };
         self.last_joined = Instant::now();
         self.plan(number, &mut hand, Instant::now() + delay);
@@ -78,7 +85,7 @@ impl Connections {
         let Some(hand) = self.hands[number].as_mut() else { return Ok(()) };
         hand.due = None;
         let words = hand.member.leave()?;
-        hand.out.extend_from_slice(&words);
+        hand.out.push_bytes(&words);
         hand.flush().map_err(|error| MembersError::Socket { member: number, error })
     }
 
@@ -173,20 +180,12 @@ impl Connections {
 impl Hand {
     fn send(&mut self, frame: &[u8]) -> io::Result<()> {
         self.sent = Instant::now();
-        self.out.extend_from_slice(frame);
+        self.out.push_bytes(frame);
         self.flush()
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        while !self.out.is_empty() {
-            match self.socket.write(&self.out) {
-                Ok(n) => drop(self.out.drain(..n)),
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
+        self.out.flush(&mut self.socket).map(drop)
     }
 
     /// The answers that are whole, without their lengths.

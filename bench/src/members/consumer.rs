@@ -2,7 +2,7 @@
 //! at once, given-up partitions first, and acknowledged with the next heartbeat, which does not wait. Other heartbeats come an interval
 //! after the last was sent, and not before that is answered.
 
-use super::{MembersError, Next, Place, REBALANCE_TIMEOUT_MS, RETRY};
+use super::{Member, MembersError, Next, Place, REBALANCE_TIMEOUT_MS, RETRY};
 use crate::frames::{self, AnswerError};
 use protocol::messages::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
@@ -40,17 +40,19 @@ impl Consumer {
         let (group, topic) = (group.to_owned(), topic.to_owned());
         Consumer { group, topic, id, epoch: 0, owned: Vec::new(), unsaid: true, interval: Duration::ZERO, under_way: 0 }
     }
+}
 
-    pub(super) fn interval(&self) -> Duration {
+impl Member for Consumer {
+    fn interval(&self) -> Duration {
         self.interval
     }
 
-    pub(super) fn place(&self) -> Option<Place> {
+    fn place(&self) -> Option<Place> {
         let partitions = self.owned.iter().map(|t| t.partitions.len()).sum();
         (self.epoch > 0 && !self.unsaid).then_some(Place { generation: self.epoch, partitions })
     }
 
-    pub(super) fn due(&mut self) -> Result<Vec<u8>, MembersError> {
+    fn due(&mut self) -> Result<Vec<u8>, MembersError> {
         self.under_way += 1;
         let joins = self.epoch == 0;
         let request = ConsumerGroupHeartbeatRequest {
@@ -66,7 +68,7 @@ impl Consumer {
         Ok(frames::frame(VERSION, &request)?)
     }
 
-    pub(super) fn answered(&mut self, answer: &[u8]) -> Result<Next, MembersError> {
+    fn answered(&mut self, answer: &[u8]) -> Result<Next, MembersError> {
         self.under_way = self.under_way.saturating_sub(1);
         if self.epoch == LEAVES && self.under_way > 0 {
             return Ok(Next::Wait);
@@ -103,7 +105,7 @@ impl Consumer {
         }
     }
 
-    pub(super) fn leave(&mut self) -> Result<Vec<u8>, MembersError> {
+    fn leave(&mut self) -> Result<Vec<u8>, MembersError> {
         (self.epoch, self.unsaid) = (LEAVES, false);
         self.due()
     }

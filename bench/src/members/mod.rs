@@ -64,60 +64,26 @@ struct Place {
 }
 
 /// A member of either protocol.
-#[derive(Debug)]
-enum Member {
-    Classic(classic::Classic),
-    Consumer(consumer::Consumer),
-}
-
-impl Member {
+trait Member {
     /// What it sends now that its time has come: to join, or a sign of life.
-    fn due(&mut self) -> Result<Vec<u8>, MembersError> {
-        match self {
-            Member::Classic(member) => member.due(),
-            Member::Consumer(member) => member.due(),
-        }
-    }
+    fn due(&mut self) -> Result<Vec<u8>, MembersError>;
 
     /// Takes the answer, without its length prefix, to what it sent last.
-    fn answered(&mut self, answer: &[u8]) -> Result<Next, MembersError> {
-        match self {
-            Member::Classic(member) => member.answered(answer),
-            Member::Consumer(member) => member.answered(answer),
-        }
-    }
+    fn answered(&mut self, answer: &[u8]) -> Result<Next, MembersError>;
 
     /// How soon after a heartbeat it sends the next one, whatever is under way; none for one that waits for the answer.
     fn overlaps(&self) -> Option<Duration> {
-        match self {
-            Member::Classic(member) => member.overlaps(),
-            Member::Consumer(_) => None,
-        }
+        None
     }
 
     /// Between two of its heartbeats.
-    fn interval(&self) -> Duration {
-        match self {
-            Member::Classic(member) => member.interval(),
-            Member::Consumer(member) => member.interval(),
-        }
-    }
+    fn interval(&self) -> Duration;
 
     /// Its last words.
-    fn leave(&mut self) -> Result<Vec<u8>, MembersError> {
-        match self {
-            Member::Classic(member) => member.leave(),
-            Member::Consumer(member) => member.leave(),
-        }
-    }
+    fn leave(&mut self) -> Result<Vec<u8>, MembersError>;
 
     /// Where it is; nowhere while it joins.
-    fn place(&self) -> Option<Place> {
-        match self {
-            Member::Classic(member) => member.place(),
-            Member::Consumer(member) => member.place(),
-        }
-    }
+    fn place(&self) -> Option<Place>;
 }
 
 /// Why members could not do what they should.

@@ -37,11 +37,11 @@ pub struct Plan {
 }
 
 impl Plan {
-    fn member(&self, group: usize, number: usize) -> Member {
+    fn member(&self, group: usize, number: usize) -> Box<dyn Member> {
         let name = format!("bench-{group}");
         match self.protocol {
-            Protocol::Classic => Member::Classic(Classic::new(&name, &self.topic, self.partitions, self.heartbeat)),
-            Protocol::Consumer => Member::Consumer(Consumer::new(&name, &self.topic, number)),
+            Protocol::Classic => Box::new(Classic::new(&name, &self.topic, self.partitions, self.heartbeat)),
+            Protocol::Consumer => Box::new(Consumer::new(&name, &self.topic, number)),
         }
     }
 

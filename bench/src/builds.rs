@@ -2,7 +2,7 @@
 //! so that a machine's good and bad seconds meet both: that tells a few percent apart where whole runs scatter by a fifth.
 
 use crate::estimate::Estimate;
-use crate::load::{self, Goes, Pace, Plan, Readers, Sends, Window, Writers};
+use crate::load::{self, Goes, Pace, Plan, Readers, Window, Writers};
 use crate::measure::Context;
 use crate::peers::contender::RINGLOG;
 use crate::peers::{Broker, Setup, Tools};
@@ -88,17 +88,7 @@ impl Load {
 }
 
 fn writers(batch_bytes: usize, depth: usize) -> Writers {
-    Writers {
-        topic: TOPIC.to_owned(),
-        partitions: PARTITIONS,
-        leaders: Vec::new(),
-        connections: 64,
-        pace: Pace::Closed { depth },
-        batch_bytes,
-        record_bytes: 100,
-        acks: -1,
-        sends: Sends::Batches,
-    }
+    Writers { pace: Pace::Closed { depth }, batch_bytes, ..Writers::new(TOPIC, PARTITIONS, 64) }
 }
 
 /// The table of `loads` on the context's binary and on the `earlier` one, which is called `name`.

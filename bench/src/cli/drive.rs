@@ -94,15 +94,11 @@ struct Records {
 impl Records {
     fn writers(&self, target: &Target) -> Writers {
         Writers {
-            topic: target.topic.clone(),
-            partitions: target.partitions,
-            leaders: Vec::new(),
-            connections: target.connections,
             pace: self.rate.map_or(Pace::Closed { depth: self.depth }, |per_s| Pace::Open { per_s }),
             batch_bytes: self.batch,
             record_bytes: self.record,
             acks: self.acks,
-            sends: Sends::Batches,
+            ..Writers::new(&target.topic, target.partitions, target.connections)
         }
     }
 
@@ -192,17 +188,8 @@ pub(crate) struct Commit {
 
 impl Commit {
     pub(crate) fn run(&self) -> Result<(), String> {
-        let writers = Writers {
-            leaders: Vec::new(),
-            topic: self.target.topic.clone(),
-            partitions: self.target.partitions,
-            connections: self.target.connections,
-            pace: Pace::Closed { depth: self.depth },
-            batch_bytes: 0,
-            record_bytes: 0,
-            acks: -1,
-            sends: Sends::Commits,
-        };
+        let writers = Writers::new(&self.target.topic, self.target.partitions, self.target.connections);
+        let writers = Writers { pace: Pace::Closed { depth: self.depth }, sends: Sends::Commits, ..writers };
         drive(&self.target, Some(writers), None, &self.times, &[])
     }
 }

@@ -13,7 +13,7 @@ mod fill;
 mod watch;
 
 use crate::frames::{self, AnswerError};
-use crate::load::{self, Goes, LoadError, Pace, Plan as Load, Readers, Sends, Window, Writers};
+use crate::load::{self, Goes, LoadError, Pace, Plan as Load, Readers, Window, Writers};
 use crate::peers::Contender;
 use crate::peers::process::{Broker, BrokerError, Setup, Tools};
 use crate::stats::Stats;
@@ -239,17 +239,8 @@ fn compact_beside(broker: &Broker, topic: &'static str, plan: &Plan) -> Result<(
 }
 
 fn load_of(broker: &Broker, topic: &str, plan: &Plan) -> Load {
-    let writers = Writers {
-        leaders: Vec::new(),
-        topic: topic.to_owned(),
-        partitions: 1,
-        connections: 4,
-        pace: Pace::Open { per_s: plan.rate },
-        batch_bytes: 1_000,
-        record_bytes: 1_000,
-        acks: -1,
-        sends: Sends::Batches,
-    };
+    let pace = Pace::Open { per_s: plan.rate };
+    let writers = Writers { pace, batch_bytes: 1_000, record_bytes: 1_000, ..Writers::new(topic, 1, 4) };
     let readers =
         Readers { topic: topic.to_owned(), partitions: 1, connections: 1, max_bytes: 1 << 20, goes: Goes::Follow };
     let window = Window { warm_up: Duration::from_millis(500), duration: plan.idle, ..Window::default() };

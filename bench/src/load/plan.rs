@@ -62,6 +62,23 @@ pub struct Writers {
     pub sends: Sends,
 }
 
+impl Writers {
+    /// Batches of 16 KB with records of 100 bytes, one at a time per connection, to a single broker with `acks=all`.
+    pub fn new(topic: &str, partitions: i32, connections: usize) -> Writers {
+        Writers {
+            topic: topic.to_owned(),
+            partitions,
+            leaders: Vec::new(),
+            connections,
+            pace: Pace::Closed { depth: 1 },
+            batch_bytes: 16_000,
+            record_bytes: 100,
+            acks: -1,
+            sends: Sends::Batches,
+        }
+    }
+}
+
 /// What a writer sends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sends {

@@ -9,17 +9,7 @@ use std::time::Duration;
 const HANG: Duration = Duration::from_secs(60);
 
 fn writers(partitions: i32, connections: usize, pace: Pace, batch_bytes: usize) -> Writers {
-    Writers {
-        leaders: Vec::new(),
-        topic: "t".into(),
-        partitions,
-        connections,
-        pace,
-        batch_bytes,
-        record_bytes: 100,
-        acks: -1,
-        sends: Sends::Batches,
-    }
+    Writers { pace, batch_bytes, ..Writers::new("t", partitions, connections) }
 }
 
 fn readers(topic: &str, partitions: i32, connections: usize, goes: Goes) -> Readers {

@@ -2,6 +2,7 @@
 //! milliseconds, so end to end is measured afterwards by our generator, at the same rate, on the same warm broker; not both at
 //! once, since they would share a core.
 
+use super::kafka_tools::Report;
 use super::{Job, MeasureError};
 use crate::peers::process::Process;
 use crate::peers::{Broker, Usage};
@@ -52,8 +53,8 @@ fn under_java(job: &Job<'_>, broker: &Broker) -> Result<Vec<(&'static str, f64)>
     let cpu_s = after.cpu_s - before.cpu_s;
     Ok(vec![
         ("cpu_share", cpu_s / seconds),
-        ("cpu_s_per_gb", cpu_s / (records as f64 * RECORD_BYTES as f64 / 1e9)),
-        ("mb_per_s", records as f64 * RECORD_BYTES as f64 / 1e6 / seconds),
+        ("cpu_s_per_gb", cpu_s / (records * RECORD_BYTES as f64 / 1e9)),
+        ("mb_per_s", records * RECORD_BYTES as f64 / 1e6 / seconds),
     ])
 }
 
@@ -70,31 +71,14 @@ fn start(job: &Job<'_>, broker: &Broker, payload: &std::path::Path) -> std::io::
 }
 
 /// Reads the tool's reports, one a second: usage at the window's ends, and the records and seconds between.
-fn watch(stdout: ChildStdout, broker: &Broker, job: &Job<'_>) -> Option<(Usage, Usage, u64, f64)> {
+fn watch(stdout: ChildStdout, broker: &Broker, job: &Job<'_>) -> Option<(Usage, Usage, f64, f64)> {
     let warm = SETTLE_S + if job.is_jvm() { job.timing().warm_jvm_s } else { job.timing().warm_s };
-    let mut reports = BufReader::new(stdout).lines().map_while(Result::ok).filter_map(|line| records_sent(&line));
+    let mut reports = BufReader::new(stdout).lines().map_while(Result::ok).filter_map(|line| Report::parse(&line));
     reports.nth(usize::try_from(warm).unwrap_or(0))?;
     let (before, begin) = (broker.usage(), std::time::Instant::now());
-    let mut records = 0;
+    let mut records = 0.0;
     for _ in 0..job.timing().seconds {
-        records += reports.next()?;
+        records += reports.next()?.records;
     }
     Some((before, broker.usage(), records, begin.elapsed().as_secs_f64()))
-}
-
-/// `250053 records sent, 50010.6 records/sec (47.69 MB/sec), 0.7 ms avg latency, 4.0 ms max latency.`
-fn records_sent(line: &str) -> Option<u64> {
-    line.split_once(" records sent, ")?.0.trim().parse().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_report_is_told_from_other_output() {
-        let line = "250053 records sent, 50010.6 records/sec (47.69 MB/sec), 0.7 ms avg latency, 4.0 ms max latency.";
-        assert_eq!(records_sent(line), Some(250_053));
-        assert_eq!(records_sent("[2026-01-01] WARN nothing sent"), None);
-    }
 }

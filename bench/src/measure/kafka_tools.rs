@@ -121,15 +121,15 @@ impl Tool {
 
 /// One progress line of ProducerPerformance.
 #[derive(Debug, PartialEq)]
-struct Report {
-    records: f64,
+pub(super) struct Report {
+    pub(super) records: f64,
     records_per_s: f64,
     mean_ms: f64,
     max_ms: f64,
 }
 
 impl Report {
-    fn parse(line: &str) -> Option<Report> {
+    pub(super) fn parse(line: &str) -> Option<Report> {
         let before = |unit: &str| line.split_once(unit)?.0.rsplit(' ').next()?.parse().ok();
         Some(Report {
             records: before(" records sent")?,

@@ -63,8 +63,8 @@ impl Core {
         self.backing.join(path)
     }
 
-    fn child(&self, parent: INodeNo, name: &OsStr) -> io::Result<PathBuf> {
-        Ok(self.tree().path(parent.0)?.join(name))
+    fn child(&self, parent: INodeNo, name: &OsStr) -> PathBuf {
+        self.tree().path(parent.0).join(name)
     }
 
     fn file(&self, number: u64) -> io::Result<Arc<Backed>> {
@@ -74,7 +74,7 @@ impl Core {
     fn attr(&self, number: u64) -> io::Result<FileAttr> {
         let (file, path) = {
             let tree = self.tree();
-            (tree.file(number), tree.path(number)?)
+            (tree.file(number), tree.path(number))
         };
         let metadata = match file {
             Some(file) => file.metadata()?,
@@ -92,7 +92,7 @@ impl Core {
     fn open(&self, number: u64, strike: Strike) -> io::Result<()> {
         fails(strike)?;
         let mut tree = self.tree();
-        let path = tree.path(number)?;
+        let path = tree.path(number);
         tree.hold(number, || Backed::open(&self.under(&path), false, false))
     }
 
@@ -208,7 +208,7 @@ impl Core {
 
     /// Everything in a folder, with the two names that every folder has.
     fn list(&self, number: u64) -> io::Result<Vec<Entry>> {
-        let path = self.tree().path(number)?;
+        let path = self.tree().path(number);
         let mut entries: Vec<Entry> =
             vec![(".".into(), number, FileType::Directory), ("..".into(), number, FileType::Directory)];
         for entry in std::fs::read_dir(self.under(&path))? {
@@ -266,7 +266,7 @@ impl Served {
     }
 
     fn path(&self, number: INodeNo) -> PathBuf {
-        self.0.tree().path(number.0).unwrap_or_default()
+        self.0.tree().path(number.0)
     }
 }
 
@@ -294,7 +294,7 @@ impl fuser::Filesystem for Served {
     }
 
     fn lookup(&self, _req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        entry(self.0.child(parent, name).and_then(|path| self.0.attr_at(&path)), reply);
+        entry(self.0.attr_at(&self.0.child(parent, name)), reply);
     }
 
     fn getattr(&self, _req: &Request, ino: INodeNo, _fh: Option<FileHandle>, reply: ReplyAttr) {
@@ -336,30 +336,18 @@ impl fuser::Filesystem for Served {
     }
 
     fn mkdir(&self, _req: &Request, parent: INodeNo, name: &OsStr, _mode: u32, _umask: u32, reply: ReplyEntry) {
-        match self.0.child(parent, name) {
-            Ok(path) => self.run(OpKind::MakeDir, &path.clone(), move |core, strike| {
-                entry(core.make_dir(&path, strike), reply);
-            }),
-            Err(error) => reply.error(error.into()),
-        }
+        let path = self.0.child(parent, name);
+        self.run(OpKind::MakeDir, &path.clone(), move |core, strike| entry(core.make_dir(&path, strike), reply));
     }
 
     fn unlink(&self, _req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        match self.0.child(parent, name) {
-            Ok(path) => {
-                self.run(OpKind::Unlink, &path.clone(), move |core, strike| done(core.unlink(&path, strike), reply));
-            }
-            Err(error) => reply.error(error.into()),
-        }
+        let path = self.0.child(parent, name);
+        self.run(OpKind::Unlink, &path.clone(), move |core, strike| done(core.unlink(&path, strike), reply));
     }
 
     fn rmdir(&self, _req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        match self.0.child(parent, name) {
-            Ok(path) => self.run(OpKind::RemoveDir, &path.clone(), move |core, strike| {
-                done(core.remove_dir(&path, strike), reply);
-            }),
-            Err(error) => reply.error(error.into()),
-        }
+        let path = self.0.child(parent, name);
+        self.run(OpKind::RemoveDir, &path.clone(), move |core, strike| done(core.remove_dir(&path, strike), reply));
     }
 
     fn rename(
@@ -375,12 +363,8 @@ impl fuser::Filesystem for Served {
         if !flags.is_empty() {
             return reply.error(Errno::EINVAL);
         }
-        match (self.0.child(parent, name), self.0.child(newparent, newname)) {
-            (Ok(from), Ok(to)) => self.run(OpKind::Rename, &from.clone(), move |core, strike| {
-                done(core.rename(&from, &to, strike), reply);
-            }),
-            (Err(error), _) | (_, Err(error)) => reply.error(error.into()),
-        }
+        let (from, to) = (self.0.child(parent, name), self.0.child(newparent, newname));
+        self.run(OpKind::Rename, &from.clone(), move |core, strike| done(core.rename(&from, &to, strike), reply));
     }
 
     fn open(&self, _req: &Request, ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
@@ -400,10 +384,7 @@ impl fuser::Filesystem for Served {
         flags: i32,
         reply: ReplyCreate,
     ) {
-        let path = match self.0.child(parent, name) {
-            Ok(path) => path,
-            Err(error) => return reply.error(error.into()),
-        };
+        let path = self.0.child(parent, name);
         self.run(OpKind::Create, &path.clone(), move |core, strike| match core.create(&path, flags, strike) {
             Ok(attr) => {
                 reply.created(&TTL, &attr, Generation(0), FileHandle(attr.ino.0), FopenFlags::FOPEN_DIRECT_IO);

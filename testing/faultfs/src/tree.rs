@@ -1,7 +1,6 @@
 //! Which number the kernel knows a name by, and the files that were opened. Numbers are never used twice, so nothing that
 //! the kernel still remembers of a removed file can mean a later one; its `forget` is ignored.
 
-use crate::errno;
 use crate::file::{Backed, Room};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -14,18 +13,18 @@ pub(crate) const ROOT: u64 = 1;
 
 /// Names and open files of one file system; paths are relative to its root.
 pub(crate) struct Tree {
-    paths: HashMap<u64, PathBuf>,
+    /// By number, from [`ROOT`] on.
+    paths: Vec<PathBuf>,
     numbers: HashMap<PathBuf, u64>,
     files: HashMap<u64, Arc<Backed>>,
     /// Handles of each file that the kernel holds.
     handles: HashMap<u64, u32>,
-    last: u64,
 }
 
 impl Tree {
     pub(crate) fn new() -> Tree {
-        let (paths, numbers) = (HashMap::from([(ROOT, PathBuf::new())]), HashMap::from([(PathBuf::new(), ROOT)]));
-        Tree { paths, numbers, files: HashMap::new(), handles: HashMap::new(), last: ROOT }
+        let (paths, numbers) = (vec![PathBuf::new()], HashMap::from([(PathBuf::new(), ROOT)]));
+        Tree { paths, numbers, files: HashMap::new(), handles: HashMap::new() }
     }
 
     /// The number of a name that exists.
@@ -33,19 +32,19 @@ impl Tree {
         if let Some(number) = self.numbers.get(path) {
             return *number;
         }
-        self.last += 1;
-        self.paths.insert(self.last, path.to_owned());
-        self.numbers.insert(path.to_owned(), self.last);
-        self.last
+        let number = ROOT + self.paths.len() as u64;
+        self.paths.push(path.to_owned());
+        self.numbers.insert(path.to_owned(), number);
+        number
     }
 
     /// The last path of a number; stays after the name was removed.
-    pub(crate) fn path(&self, number: u64) -> io::Result<PathBuf> {
-        self.paths.get(&number).cloned().ok_or_else(|| errno(libc::ESTALE))
+    pub(crate) fn path(&self, number: u64) -> PathBuf {
+        self.paths[(number - ROOT) as usize].clone()
     }
 
     fn has_name(&self, number: u64) -> bool {
-        self.paths.get(&number).is_some_and(|path| self.numbers.get(path) == Some(&number))
+        self.numbers.get(&self.path(number)) == Some(&number)
     }
 
     pub(crate) fn file(&self, number: u64) -> Option<Arc<Backed>> {
@@ -92,7 +91,7 @@ impl Tree {
             let rest = path.strip_prefix(from).unwrap_or(Path::new(""));
             let new = if rest.as_os_str().is_empty() { to.to_owned() } else { to.join(rest) };
             if let Some(number) = self.numbers.remove(&path) {
-                self.paths.insert(number, new.clone());
+                self.paths[(number - ROOT) as usize].clone_from(&new);
                 self.numbers.insert(new, number);
             }
         }
@@ -127,6 +126,6 @@ mod tests {
         let old = tree.number(Path::new("x"));
         tree.removed(Path::new("x"));
         assert_ne!(tree.number(Path::new("x")), old);
-        assert_eq!(tree.path(old).expect("still known"), Path::new("x"), "rules still find an open file");
+        assert_eq!(tree.path(old), Path::new("x"), "rules still find an open file");
     }
 }

@@ -12,24 +12,13 @@ struct Counting;
 #[global_allocator]
 static GLOBAL: Counting = Counting;
 
+// The provided `alloc_zeroed` and `realloc` each call `alloc` once.
 // SAFETY: every call goes to the system allocator unchanged. The counter has no destructor, so it neither allocates nor unwinds.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATIONS.set(allocations() + 1);
         // SAFETY: the caller's guarantees for `layout` are passed on.
         unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        ALLOCATIONS.set(allocations() + 1);
-        // SAFETY: the caller's guarantees for `layout` are passed on.
-        unsafe { System.alloc_zeroed(layout) }
-    }
-
-    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        ALLOCATIONS.set(allocations() + 1);
-        // SAFETY: `pointer` came from `System`, and the caller's guarantees for `layout` and `size` are passed on.
-        unsafe { System.realloc(pointer, layout, size) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {

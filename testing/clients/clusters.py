@@ -3,9 +3,7 @@ import collections
 import contextlib
 import itertools
 import json
-import signal
 import struct
-import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -17,6 +15,7 @@ from adapters import read_to_ends
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from ours import command, ours, wait_for
+from processes import Background
 
 CLUSTER_ID = "Ringlog_client_suite_A"
 QUIET = {"log_level": 0, "reconnect.backoff.max.ms": 200}
@@ -40,7 +39,7 @@ def over_quic(folder):
     return {"inter.broker.transport": "quic", "ssl.keystore.location": pem, "ssl.truststore.location": pem}
 
 
-class Node:
+class Node(Background):
     """One process of ours with its file, data folder and log."""
 
     READY = "ready: "
@@ -48,8 +47,8 @@ class Node:
     def __init__(self, folder, node_id, roles="broker,controller"):
         self.id, self.roles, self.port, self.controller_port = node_id, roles, servers.free_port(), servers.free_port()
         self.address = f"127.0.0.1:{self.port}"
-        self.file, self.data, self.log = (folder / f"{node_id}-{self.port}{end}" for end in (".properties", "", ".log"))
-        self.process, self.log_from = None, 0
+        self.file, self.data, log = (folder / f"{node_id}-{self.port}{end}" for end in (".properties", "", ".log"))
+        super().__init__(log)
 
     def configure(self, settings):
         listeners = {"broker": f"PLAINTEXT://{self.address}", "controller": f"CONTROLLER://127.0.0.1:{self.controller_port}"}
@@ -66,10 +65,7 @@ class Node:
         return command("start", self.file, "--shards", 1 + self.id % 2)
 
     def start(self):
-        with open(self.log, "ab") as log:
-            self.log_from = log.tell()
-            self.process = subprocess.Popen(self.line(), stdout=log, stderr=log)
-        return self
+        return self.spawn(self.line())
 
     @contextlib.contextmanager
     def started(self, settings: dict) -> Iterator["Node"]:
@@ -103,14 +99,8 @@ class Node:
     def runs(self):
         return self.process is not None and self.process.poll() is None
 
-    def kill(self):
-        if self.process:
-            self.process.kill()
-            self.process.wait()
-
     def stop(self):
-        self.process.send_signal(signal.SIGTERM)
-        assert self.process.wait(60) in (0, 143), f"node {self.id} exited with {self.process.returncode}: {self.said()[-400:]}"
+        assert self.terminate(60) in (0, 143), f"node {self.id} exited with {self.process.returncode}: {self.said()[-400:]}"
 
     def fetch(self, topic, partition, offset, replica=-1, rack=""):
         """In version 11, the first that followers serve."""

@@ -8,7 +8,6 @@ import ctypes
 import os
 import shlex
 import shutil
-import signal
 import socket
 import subprocess
 import threading
@@ -16,6 +15,7 @@ import threading
 import needs
 import servers
 from ours import command, wait_for
+from processes import Background
 from watched import http
 
 PACKAGING = servers.ROOT / "packaging"
@@ -115,14 +115,15 @@ class Host(Namespace, contextlib.AbstractContextManager):
         self.close()
 
 
-class Container(Namespace):
+class Container(Namespace, Background):
     def __init__(self, host, name, environment, mounts, entrypoint=("container-start",)):
         """`mounts` has host directories by their paths in the container."""
-        self.host, self.name, self.environment, self.entrypoint, self.process = host, name, environment, entrypoint, None
+        self.host, self.name, self.environment, self.entrypoint = host, name, environment, entrypoint
         number = len(host.containers) + 2
-        self.address, self.root, self.log = f"10.0.0.{number}", host.folder / f"root-{number}", host.folder / f"{number}.log"
+        self.address, self.root = f"10.0.0.{number}", host.folder / f"root-{number}"
+        Background.__init__(self, host.folder / f"{number}.log")
         self.root.mkdir(), self.log.touch()
-        super().__init__(self.root_script(mounts))
+        Namespace.__init__(self, self.root_script(mounts))
         host.containers.append(self)
 
         host.ip(f"link add to{number} type veth peer name eth0 netns {self.holder.pid}", f"link set to{number} master bridge0 up")
@@ -153,9 +154,7 @@ class Container(Namespace):
         return subprocess.run(self.line(*args), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120, check=False)
 
     def start(self):
-        with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(self.line(*self.entrypoint), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        return self
+        return self.spawn(self.line(*self.entrypoint), stdin=subprocess.DEVNULL)
 
     def passes(self, path="/readyz", port=9404):
         """An HTTP probe from outside."""
@@ -166,13 +165,5 @@ class Container(Namespace):
     def ready(self):
         wait_for(self.passes)
 
-    def said(self):
-        return self.log.read_text()
-
     def stop(self):
-        self.process.send_signal(signal.SIGTERM)
-        assert self.process.wait(90) in (0, 143)
-
-    def kill(self):
-        if self.process:
-            self.process.kill(), self.process.wait()
+        assert self.terminate(90) in (0, 143)

@@ -15,13 +15,13 @@ from ours import command, wait_for
 class Installation(contextlib.AbstractContextManager):
     """The scripts, over a private copy of the binary: the stop scripts end whatever runs the same file."""
 
-    def __init__(self, home):
+    def __init__(self, home, *link_options):
         self.home, self.program, self.addresses = home, home / "ringlog", {}
         try:
             os.link(command()[0], self.program)
         except OSError:
             shutil.copy(command()[0], self.program)
-        self.run("install-links", "--sh", "bin")
+        self.run("install-links", "--sh", *link_options, "bin")
 
     def run(self, name, *args, code=0, stdin="", enter=()):
         line = [self.home / "bin" / name] if name.endswith(".sh") else [self.program, name]

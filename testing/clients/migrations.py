@@ -11,6 +11,7 @@ import needs
 import servers
 from clusters import KafkaNode
 from ours import Running, command, ours, wait_for
+from processes import Background
 
 SMALL = {"num.network.threads": 1, "num.io.threads": 2, "background.threads": 2, "log.cleaner.dedupe.buffer.size": 4 << 20,
          "transaction.state.log.num.partitions": 3}
@@ -143,12 +144,13 @@ class GroupWalker(Walker):
         return servers.java_command("GroupWalker", cluster.client["bootstrap.servers"], folder / "state", classes=classes, release=cluster.nodes[0].release)
 
 
-class WithZooKeeper(contextlib.AbstractContextManager):
+class WithZooKeeper(servers.Broker):
     """One broker of Kafka 3.9 and its ZooKeeper; `RINGLOG_OLD_KAFKA` names a folder with the jars of another version."""
 
     def __init__(self, folder, settings=None):
+        super().__init__(folder / "kafka.log")
         self.port, keeper = servers.free_port(), servers.free_port()
-        self.address, self.file, self.data = f"127.0.0.1:{self.port}", folder / "kafka.properties", folder / "kafka"
+        self.file, self.data = folder / "kafka.properties", folder / "kafka"
         jars = os.environ.get("RINGLOG_OLD_KAFKA") or needs.installed("legacy/kafka-3")
         self.java = [*servers.jvm(), "-Dzookeeper.admin.enableServer=false", "-cp", f"{jars}/*"]
         servers.write_properties(folder / "zoo.cfg", {"dataDir": folder / "zookeeper", "clientPort": keeper, "clientPortAddress": "127.0.0.1"})
@@ -156,24 +158,14 @@ class WithZooKeeper(contextlib.AbstractContextManager):
             "broker.id": 1, "listeners": f"PLAINTEXT://{self.address}", "log.dirs": self.data, "zookeeper.connect": f"127.0.0.1:{keeper}",
             "offsets.topic.replication.factor": 1, "offsets.topic.num.partitions": 1, "transaction.state.log.replication.factor": 1,
             "transaction.state.log.min.isr": 1, "group.initial.rebalance.delay.ms": 0, **SMALL, **(settings or {})})
-        self.keeper = self.run("org.apache.zookeeper.server.ZooKeeperServerMain", folder / "zoo.cfg")
-        self.broker = None
-
-    def run(self, *words):
-        with open(self.file.with_suffix(".log"), "ab") as log:
-            return subprocess.Popen([*self.java, *words], stdout=log, stderr=log)
+        self.keeper = Background(self.log).spawn([*self.java, "org.apache.zookeeper.server.ZooKeeperServerMain", folder / "zoo.cfg"])
 
     def start(self):
-        self.broker = self.run("kafka.Kafka", self.file)
-        servers.wait_for_port(self.port, self.broker, 90)
+        self.spawn([*self.java, "kafka.Kafka", self.file])
+        servers.wait_for_port(self.port, self.process, 90)
         wait_for(lambda: ours("topics", "list", "-b", self.address, code=None).code == 0, seconds=60)
         return self
 
     def stop(self):
-        self.broker.terminate()
-        self.broker.wait(60)
-
-    def __exit__(self, *_):
-        for process in filter(None, (self.broker, self.keeper)):
-            process.kill()
-            process.wait()
+        self.kill()
+        self.keeper.kill()

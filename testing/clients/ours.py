@@ -1,12 +1,14 @@
 """Our own command line, as tests run it."""
+import contextlib
 import json
 import re
 import signal
 import subprocess
 import threading
-import time
+from collections.abc import Iterator
 
 import servers
+from processes import Stoppable, wait_for
 
 
 def command(*args):
@@ -27,7 +29,7 @@ def ours(*args, stdin=b"", timeout=60, code=0):
     return servers.Ran(done.returncode, done.stdout, err)
 
 
-class Running(servers.Stoppable):
+class Running(Stoppable):
     """A command that runs until it is told to stop; what it prints is read as it comes."""
 
     def __init__(self, line):
@@ -48,9 +50,9 @@ class Running(servers.Stoppable):
         wait_for(lambda: text in "\n".join(self.errors) or not self.readers[1].is_alive())
         assert text in "\n".join(self.errors)
 
-    def await_ready(self, seconds=servers.START_S):
+    def await_ready(self):
         """Waits for the last line of a start."""
-        wait_for(lambda: any(line.startswith("ready: ") for line in self.lines) or self.process.poll() is not None, seconds)
+        wait_for(lambda: any(line.startswith("ready: ") for line in self.lines) or self.process.poll() is not None, servers.START_S)
         assert self.process.poll() is None, self.errors
 
     def interrupt(self, seconds=90):
@@ -71,15 +73,15 @@ class Running(servers.Stoppable):
             self.process.wait()
 
 
-def wait_for(condition, seconds=90, every=0.1, what="it"):
-    """Until `condition()` is true, which it returns."""
-    end = time.monotonic() + seconds
-    while True:
-        got = condition()
-        if got or time.monotonic() > end:
-            assert got, f"{what} did not happen within {seconds} s"
-            return got
-        time.sleep(every)
+@contextlib.contextmanager
+def serving(line: list[str]) -> Iterator[Running]:
+    """A node or cluster that is ready, and gets Ctrl-C in the end."""
+    node = Running(line)
+    try:
+        node.await_ready()
+        yield node
+    finally:
+        node.interrupt()
 
 
 def described(broker, group):

@@ -2,7 +2,6 @@
 import atexit
 import base64
 import collections
-import contextlib
 import hashlib
 import itertools
 import os
@@ -18,6 +17,7 @@ import needs
 import raw
 from needs import CACHE
 from ports import free_port
+from processes import START_S, Background, Stoppable, wait_for
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
@@ -29,8 +29,6 @@ RELEASES = {"4.3.1": "kafka/libs", "4.4.0": "kafka-4.4/libs"}
 CLASS_ARCHIVE = CACHE / "kafka" / "classes.jsa"
 #: A JVM that starts cheaply. The archive counts only where Kafka's jars come first on the class path.
 JAVA = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Xlog:disable", f"-XX:SharedArchiveFile={CLASS_ARCHIVE}"]
-#: A start or a stop flushes many files, so it takes as long as the disk does. Only a hang reaches this.
-START_S = 180
 #: Without these, a node takes the fixed ports 9404 and 9644 of the machine.
 HTTP_PORTS = {"metrics.listener": "127.0.0.1:0", "admin.listener": "127.0.0.1:0"}
 
@@ -51,14 +49,8 @@ def is_open(port):
 
 def wait_for_port(port, process, seconds=START_S):
     """Until something accepts on the port; fails at once when the process has ended."""
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        if process.poll() is not None:
-            raise RuntimeError(f"the broker ended with {process.returncode} before it listened")
-        if is_open(port):
-            return
-        time.sleep(0.01)
-    raise RuntimeError(f"nothing listens on {port} after {seconds} s")
+    wait_for(lambda: process.poll() is not None or is_open(port), seconds, every=0.01, what=f"listening on {port}")
+    assert process.returncode is None, f"the broker ended with {process.returncode} before it listened"
 
 
 def kafka_properties(port, controller, data):
@@ -81,14 +73,7 @@ def write_properties(path, properties):
     return path
 
 
-class Stoppable(contextlib.AbstractContextManager):
-    """Calls `stop` at the end of a `with` block."""
-
-    def __exit__(self, *_):
-        self.stop()
-
-
-class Broker(Stoppable):
+class Broker(Background):
     """A single broker's `process`, which listens on `port`."""
 
     @property
@@ -100,17 +85,9 @@ class Broker(Stoppable):
         """The settings of a librdkafka client."""
         return {"bootstrap.servers": self.address}
 
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
-
     def kill_and_restart(self) -> None:
         self.kill()
         self.start()
-
-    def terminate(self) -> int:
-        self.process.terminate()
-        return self.process.wait(timeout=START_S)
 
 
 class Ringlog(Broker):
@@ -124,12 +101,12 @@ class Ringlog(Broker):
     def __init__(self, extra=(), data=None, port=None, io=None, settings=None, transport=None):
         """With `settings` they are what a file says: the whole of `kafka_properties` and these."""
         self.folder = pathlib.Path(data or tempfile.mkdtemp(prefix="ringlog-clients-"))
+        super().__init__(self.folder.parent / (self.folder.name + ".log"))
         self.owns_folder = data is None
         self.port = port or free_port()
         self.extra = list(extra)
         self.transport = transport or self.transport
         self.io = io or os.environ.get("RINGLOG_IO", "auto")
-        self.process = None
         self.gateway = None
         self.config = None
         if settings is not None:
@@ -142,16 +119,13 @@ class Ringlog(Broker):
         self.await_ready()
 
     def launch(self):
-        self.log = open(self.folder.parent / (self.folder.name + ".log"), "ab")
-        self.log_from = self.log.tell()
         where = [str(self.config)] if self.config else ["--listen", self.address, "--data-dir", str(self.folder), *HTTP_OVERRIDES]
-        command = [BINARY, "start", *where, "--io", self.io, "--transport", self.transport, *self.extra]
-        self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log, env=os.environ | self.environment)
+        self.spawn([BINARY, "start", *where, "--io", self.io, "--transport", self.transport, *self.extra], env=os.environ | self.environment)
 
     def await_ready(self):
         """An open port proves nothing: it is bound before recovery, and that of a killed predecessor lingers."""
         end = time.monotonic() + START_S
-        while b"ready: " not in self.log_path.read_bytes()[self.log_from:]:
+        while b"ready: " not in self.log.read_bytes()[self.log_from:]:
             if (code := self.process.poll()) is not None or time.monotonic() > end:
                 self.kill()
                 raise RuntimeError(f"the broker did not start (exit code {code}); its log:\n{self.said()[-2000:]}")
@@ -159,30 +133,20 @@ class Ringlog(Broker):
         # A gateway outlives kills of its broker.
         if self.transport == "quic" and self.gateway is None:
             command = [BINARY, "gateway", "--listen", self.address, "--upstream", f"quic://{self.address}"]
-            state = ["--state-dir", self.log_path.with_suffix(".gateway")]
+            state = ["--state-dir", self.log.with_suffix(".gateway")]
             self.gateway = subprocess.Popen(command + state, stdout=subprocess.DEVNULL)
             atexit.register(self.gateway.kill)
             wait_for_port(self.port, self.gateway)
 
     def launch_and_connect(self, port):
         """A connection that is made as soon as the port is bound, before the broker is ready."""
-        end = time.monotonic() + START_S
-        while is_open(port):
-            assert time.monotonic() < end, f"the previous process still has port {port}"
-            time.sleep(0.01)
+        wait_for(lambda: not is_open(port), START_S, every=0.01, what=f"the previous process releasing port {port}")
         self.launch()
         wait_for_port(port, self.process)
         return socket.create_connection(("127.0.0.1", port), 60)
 
     def await_metadata(self):
         """Nothing to wait for: a single node applies a change before it responds."""
-
-    @property
-    def log_path(self):
-        return pathlib.Path(self.log.name)
-
-    def said(self) -> str:
-        return self.log_path.read_text()
 
     def terminate(self):
         code = super().terminate()
@@ -199,10 +163,9 @@ class Ringlog(Broker):
         self.stop_gateway()
         if self.process.poll() is None:
             self.terminate()
-        self.log.close()
         if self.owns_folder:
             shutil.rmtree(self.folder, ignore_errors=True)
-            self.log_path.unlink(missing_ok=True)
+            self.log.unlink(missing_ok=True)
             if self.config:
                 self.config.unlink()
 
@@ -215,6 +178,7 @@ class Kafka(Broker):
 
     def __init__(self, settings=None, port=None):
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="kafka-clients-"))
+        super().__init__(self.folder / "log")
         self.port = port or free_port()
         properties = kafka_properties(self.port, free_port(), self.folder / "data") | (settings or {})
         self.config = write_properties(self.folder / "server.properties", properties)
@@ -226,18 +190,17 @@ class Kafka(Broker):
         """With a file and data folders that are there; all of the file's folder is removed in the end."""
         kafka = cls.__new__(cls)
         kafka.config, kafka.folder, kafka.port = pathlib.Path(config), pathlib.Path(config).parent, port
+        Broker.__init__(kafka, kafka.folder / "log")
         kafka.start()
         return kafka
 
     def start(self):
-        self.log = open(self.folder / "log", "ab")
-        self.process = subprocess.Popen(java_command("kafka.Kafka", str(self.config)), stdout=self.log, stderr=self.log)
+        self.spawn(java_command("kafka.Kafka", self.config))
         try:
             wait_for_port(self.port, self.process)
-        except RuntimeError as error:
+        except AssertionError as error:
             self.kill()
-            said = (self.folder / "log").read_text(errors="replace")[-3000:]
-            raise RuntimeError(f"{error}; it said:\n{said}") from None
+            raise RuntimeError(f"{error}; it said:\n{self.said()[-3000:]}") from None
 
     def await_metadata(self):
         """Kafka responds when its controller has a change, and its broker applies it later, in order. So this changes a marker and
@@ -245,14 +208,11 @@ class Kafka(Broker):
         group, key = "metadata-marker", "consumer.session.timeout.ms"
         for value in map(str, itertools.islice(self.markers, 2)):
             assert raw.incremental(self.address, [(raw.GROUP, group, [(key, raw.SET, value)])])[0][2] == 0
-            end = time.monotonic() + START_S
-            while raw.describe(self.address, [(raw.GROUP, group, [key])])[0][4][key]["value"] != value:
-                assert time.monotonic() < end, "the broker does not follow its controller"
-                time.sleep(0.01)
+            wait_for(lambda value=value: raw.describe(self.address, [(raw.GROUP, group, [key])])[0][4][key]["value"] == value,
+                     START_S, every=0.01, what="the broker following its controller")
 
     def stop(self):
         self.kill()
-        self.log.close()
         shutil.rmtree(self.folder, ignore_errors=True)
 
 

@@ -2,7 +2,6 @@
 import contextlib
 import json
 import socket
-import subprocess
 import time
 
 import pytest
@@ -12,6 +11,7 @@ import needs
 import servers
 from admin_calls import make_topic
 from ours import wait_for
+from processes import Background
 from watched import http
 
 pytestmark = [pytest.mark.ours, pytest.mark.full]
@@ -59,17 +59,12 @@ def zookeeper(tmp_path):
     port = servers.free_port()
     servers.write_properties(tmp_path / "zoo.cfg", {"dataDir": tmp_path / "zookeeper", "clientPort": port, "clientPortAddress": "127.0.0.1"})
     jars = [needs.installed("legacy/java") / "zookeeper-3.4.14.jar", *servers.KAFKA_LIBS.glob("slf4j-api-*.jar")]
-    process = subprocess.Popen(
-        [*servers.jvm(), "-Dzookeeper.jmx.log4j.disable=true", "-cp", ":".join(map(str, jars)),
-         "org.apache.zookeeper.server.ZooKeeperServerMain", tmp_path / "zoo.cfg"],
-        stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    try:
-        servers.wait_for_port(port, process)
+    line = [*servers.jvm(), "-Dzookeeper.jmx.log4j.disable=true", "-cp", ":".join(map(str, jars)),
+            "org.apache.zookeeper.server.ZooKeeperServerMain", tmp_path / "zoo.cfg"]
+    with Background(tmp_path / "zookeeper.log").spawn(line) as server:
+        servers.wait_for_port(port, server.process)
         wait_for(lambda: serves(port), seconds=30, every=0.05)
         yield port
-    finally:
-        process.kill()
-        process.wait()
 
 
 def serves(port):
@@ -79,14 +74,13 @@ def serves(port):
         return b"Mode: standalone" in conn.makefile("rb").read()
 
 
-class Burrow(servers.Stoppable):
+class Burrow(Background):
     def __init__(self, folder, broker, zookeeper):
+        super().__init__(folder / "burrow.log")
         self.http = servers.free_port()
         (folder / "burrow.toml").write_text(
             CONFIG.format(folder=folder, broker=broker.address, zookeeper=zookeeper, http=self.http))
-        self.log = open(folder / "burrow.log", "wb")
-        self.process = subprocess.Popen([needs.installed("legacy/burrow/usr/bin") / "Burrow", "-config-dir", str(folder)], cwd=folder, stdout=self.log,
-                                        stderr=self.log)
+        self.spawn([needs.installed("legacy/burrow/usr/bin") / "Burrow", "-config-dir", folder], cwd=folder)
         servers.wait_for_port(self.http, self.process)
 
     def ask(self, path):
@@ -97,11 +91,6 @@ class Burrow(servers.Stoppable):
         status = self.ask(f"consumer/{group}/lag").get("status", {})
         parts = [part["status"] for part in status.get("partitions") or []]
         return status.get("status"), parts
-
-    def stop(self):
-        self.process.terminate()
-        self.process.wait(60)
-        self.log.close()
 
 
 @pytest.fixture

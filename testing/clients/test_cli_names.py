@@ -3,7 +3,6 @@ Each works as `ringlog NAME`, as `ringlog NAME.sh`, and by a link of `install-li
 import os
 import re
 import shutil
-import signal
 import subprocess
 import tempfile
 
@@ -11,7 +10,8 @@ import pytest
 
 import needs
 import servers
-from ours import command, ours
+from installation import Installation
+from ours import ours
 
 pytestmark = pytest.mark.ours
 
@@ -19,13 +19,8 @@ pytestmark = pytest.mark.ours
 @pytest.fixture
 def bin_folder(tmp_path):
     """Links to a program of our own: `kafka-server-stop` ends what runs the same file, which others do as well."""
-    program = tmp_path / "ringlog"
-    try:
-        os.link(command()[0], program)
-    except OSError:
-        shutil.copy(command()[0], program)
-    subprocess.run([program, "install-links", "--sh", "--all", tmp_path / "bin"], check=True, stdout=subprocess.DEVNULL)
-    return tmp_path / "bin"
+    with Installation(tmp_path, "--all"):
+        yield tmp_path / "bin"
 
 
 def run(*line, cwd=None, code=0, env=None):
@@ -56,29 +51,21 @@ def test_the_first_evening_of_a_kafka_user(bin_folder, tmp_path):
     assert "--feature has no effect" in formatted.stderr
     said = run(bin_folder / "kafka-server-start.sh", "-daemon", file, "--override", "num.partitions=3", cwd="/").stdout
     pid = int(re.search(r"process (\d+), log ", said)[1])
-    try:
-        assert f"127.0.0.1:{port}" in said and str(tmp_path / "logs" / "server.log") in said
-        at = ("--bootstrap-server", f"127.0.0.1:{port}")
-        run(bin_folder / "kafka-topics.sh", *at, "--create", "--topic", "orders")
-        assert "PartitionCount: 3" in run(bin_folder / "kafka-topics.sh", *at, "--describe", "--topic", "orders").stdout
-        assert cluster in (tmp_path / "logs" / "server.log").read_text()
-        # Another one, to be told apart by its id.
-        other, _ = settings(tmp_path, "other", node=7)
-        said = run(tmp_path / "ringlog", "kafka-server-start", "-daemon", other, cwd=tmp_path, env={"LOG_DIR": str(tmp_path / "l")}).stdout
-        second = int(re.search(r"process (\d+), log ", said)[1])
-        try:
-            assert run(tmp_path / "ringlog", "kafka-server-stop.sh", "--node-id=5", code=1).stdout == "No kafka server to stop\n"
-            run(bin_folder / "kafka-server-stop.sh", "--node-id=7", "--process-role=broker")
-            assert not alive(second) and alive(pid)
-        finally:
-            if alive(second):
-                os.kill(second, signal.SIGKILL)
-        run(bin_folder / "kafka-server-stop.sh")
-        assert not alive(pid)
-        assert run(bin_folder / "kafka-server-stop.sh", code=1).stdout == "No kafka server to stop\n"
-    finally:
-        if alive(pid):
-            os.kill(pid, signal.SIGKILL)
+    assert f"127.0.0.1:{port}" in said and str(tmp_path / "logs" / "server.log") in said
+    at = ("--bootstrap-server", f"127.0.0.1:{port}")
+    run(bin_folder / "kafka-topics.sh", *at, "--create", "--topic", "orders")
+    assert "PartitionCount: 3" in run(bin_folder / "kafka-topics.sh", *at, "--describe", "--topic", "orders").stdout
+    assert cluster in (tmp_path / "logs" / "server.log").read_text()
+    # Another one, to be told apart by its id.
+    other, _ = settings(tmp_path, "other", node=7)
+    said = run(tmp_path / "ringlog", "kafka-server-start", "-daemon", other, cwd=tmp_path, env={"LOG_DIR": str(tmp_path / "l")}).stdout
+    second = int(re.search(r"process (\d+), log ", said)[1])
+    assert run(tmp_path / "ringlog", "kafka-server-stop.sh", "--node-id=5", code=1).stdout == "No kafka server to stop\n"
+    run(bin_folder / "kafka-server-stop.sh", "--node-id=7", "--process-role=broker")
+    assert not alive(second) and alive(pid)
+    run(bin_folder / "kafka-server-stop.sh")
+    assert not alive(pid)
+    assert run(bin_folder / "kafka-server-stop.sh", code=1).stdout == "No kafka server to stop\n"
 
 
 def test_root_stops_the_brokers_of_other_users(bin_folder):

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import servers
 from clusters import LONG_SESSIONS, Cluster, Load, Node, over_quic
-from ours import Running, command, ours, wait_for
+from ours import command, ours, serving, wait_for
 from secured import issue, run
 
 pytestmark = pytest.mark.ours
@@ -114,12 +114,9 @@ def test_clients_without_a_certificate_share_the_port_with_nodes(tmp_path):
 
 
 def test_a_cluster_on_one_machine_makes_its_own_certificate(tmp_path):
-    running = Running(command("cluster", "start", "--data-dir", tmp_path / "c", "--listen", "127.0.0.1:0", "--override", "inter.broker.transport=quic",
-                              *servers.HTTP_OVERRIDES))
-    try:
-        running.await_ready(90)
+    with serving(command("cluster", "start", "--data-dir", tmp_path / "c", "--listen", "127.0.0.1:0", "--override", "inter.broker.transport=quic",
+                         *servers.HTTP_OVERRIDES)) as running:
         ours("produce", "t", "-b", re.search(r"connect to (\S+)", running.lines[-1])[1], stdin=b"x\n")
         assert "QUIC to other nodes" in (tmp_path / "c" / "node-1" / "server.log").read_text()
         assert (tmp_path / "c" / "nodes.pem").stat().st_mode & 0o077 == 0
-    finally:
-        assert running.interrupt(40) == 0, running.errors
+    assert running.process.returncode == 0, running.errors

@@ -301,15 +301,15 @@ def test_connections_and_log_levels_follow_at_once():
                 return "refused"  # Connections that were just closed still count for a moment.
         eventually(lifted, 0)
         eventually(lambda: opened(12), 0)
-        size = broker.log_path.stat().st_size
+        size = broker.log.stat().st_size
         raw.incremental(broker.address, [(LOGGER, "1", [("engine", SET, "TRACE"), ("broker", SET, "DEBUG"), ("node", SET, "DEBUG")])])
         eventually(lambda: broker.said()[size:].count("log levels were changed by a client"), 1)
         raw.incremental(broker.address, [(LOGGER, "1", [("root", SET, "FATAL"), ("engine", DELETE, None), ("broker", DELETE, None), ("node", DELETE, None)])])
 
         def logged():
-            size = broker.log_path.stat().st_size
+            size = broker.log.stat().st_size
             opened(3)
-            return broker.log_path.read_bytes()[size:]
+            return broker.log.read_bytes()[size:]
         eventually(logged, b"")
 
 

@@ -2,24 +2,23 @@
 statuses live in compacted topics of the broker; its workers share tasks by the classic group protocol under a name of their own."""
 import contextlib
 import json
-import signal
-import subprocess
-import urllib.error
-import urllib.request
 
 import pytest
 import servers
 from confluent_kafka.admin import AdminClient, ConfigResource
 from ours import wait_for
+from processes import Background
+from watched import http
 
 CLI = "org.apache.kafka.connect.cli."
 JARS = [f"{servers.ECOSYSTEM_LIBS}/slf4j-simple-1.7.36.jar"]
 
 
-class Worker(servers.Stoppable):
+class Worker(Background):
     """One Connect process with its REST interface on a free port."""
 
     def __init__(self, main, folder, address, settings, *connectors):
+        super().__init__(folder / "log")
         self.port = servers.free_port()
         properties = {
             "bootstrap.servers": address, "listeners": f"http://127.0.0.1:{self.port}",
@@ -29,23 +28,17 @@ class Worker(servers.Stoppable):
             "offset.flush.interval.ms": "500", "rest.advertised.host.name": "127.0.0.1", **settings,
         }
         folder.mkdir()
-        self.log = open(folder / "log", "wb")
         files = [servers.write_properties(folder / "worker.properties", properties)]
         files += [servers.write_properties(folder / f"{c['name']}.properties", c) for c in connectors]
-        command = servers.java_command(CLI + main, *files, classes=JARS)
-        self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log)
+        self.spawn(servers.java_command(CLI + main, *files, classes=JARS))
 
-    def ask(self, path, body=None, method=None):
+    def ask(self, path, body=None, method="GET"):
         """Status and answer; status 0 while nobody listens."""
-        data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(f"http://127.0.0.1:{self.port}{path}", data, {"Content-Type": "application/json"}, method=method)
         try:
-            with urllib.request.urlopen(request, timeout=30) as answer:
-                return answer.status, json.loads(answer.read() or b"null")
-        except urllib.error.HTTPError as error:
-            return error.code, error.read().decode()
+            status, text, _ = http(f"http://127.0.0.1:{self.port}{path}", method, body, content_type="application/json")
         except OSError:
             return 0, None
+        return status, json.loads(text or "null") if status < 300 else text
 
     def runs(self, *names):
         """Whether these connectors and their tasks run."""
@@ -57,17 +50,7 @@ class Worker(servers.Stoppable):
         try:
             wait_for(condition, seconds, what=what)
         except AssertionError as error:
-            said = open(self.log.name, errors="replace").read()[-3000:]
-            raise AssertionError(f"{error}; the worker ended with {self.process.poll()} and said:\n{said}") from None
-
-    def end(self, by):
-        self.process.send_signal(by)
-        self.process.wait(30)
-        self.log.close()
-
-    def stop(self):
-        if self.process.poll() is None:
-            self.end(signal.SIGKILL)
+            raise AssertionError(f"{error}; the worker ended with {self.process.poll()} and said:\n{self.said()[-3000:]}") from None
 
 
 def source(name, path, topic):
@@ -104,7 +87,7 @@ def test_standalone(broker, topic, tmp_path):
     with Worker("ConnectStandalone", tmp_path / "one", broker.address, settings, *connectors) as worker:
         worker.until(lines.all_came, "every line coming out")
         assert lines.came() == [f"line {n}" for n in range(500)], "each once and in order"
-        worker.end(signal.SIGTERM)
+        worker.terminate(30)
     lines.write(500)
     with Worker("ConnectStandalone", tmp_path / "two", broker.address, settings, *connectors) as worker:
         worker.until(lines.all_came, "every line coming out after a restart")
@@ -134,7 +117,7 @@ def test_distributed(broker, topic, tmp_path):
         one = start("one")
         one.until(lambda: one.ask("/connectors")[0] == 200, "a first worker")
         for config in source("in", lines.into, topic), sink("out", lines.out_of, topic):
-            code, answer = one.ask("/connectors", {"name": config["name"], "config": config})
+            code, answer = one.ask("/connectors", {"name": config["name"], "config": config}, "POST")
             assert code == 201, (code, answer)
         one.until(lambda: one.runs("in", "out"), "both connectors running")
         one.until(lines.all_came, "every line coming out")
@@ -147,7 +130,7 @@ def test_distributed(broker, topic, tmp_path):
         two = start("two")
         two.until(lambda: two.runs("in", "out") and len({t["worker_id"] for n in ("in", "out") for t in two.ask(f"/connectors/{n}/status")[1]["tasks"]}) == 2,
                   "two workers sharing two tasks")
-        one.end(signal.SIGKILL)
+        one.kill()
         two.until(lambda: two.runs("in", "out") and {t["worker_id"] for n in ("in", "out") for t in two.ask(f"/connectors/{n}/status")[1]["tasks"]} == {f"127.0.0.1:{two.port}"},
                   "the second worker taking over")
         lines.write(300)
@@ -158,7 +141,7 @@ def test_distributed(broker, topic, tmp_path):
         two.until(lines.all_came, "every line coming out after the broker's death")
         assert two.ask("/connectors/in", method="DELETE")[0] == 204
         two.until(lambda: two.ask("/connectors")[1] == ["out"], "a connector going")
-        two.end(signal.SIGTERM)
+        two.terminate(30)
     # Another cluster of workers finds everything in the topics.
     with Worker("ConnectDistributed", tmp_path / "three", broker.address, settings) as three:
         three.until(lambda: three.ask("/connectors")[1] == ["out"] and three.runs("out"), "what the topics tell")

@@ -9,6 +9,7 @@ import pytest
 
 import servers
 import tiers
+from ours import Running
 
 #: Our program under the names of Kafka's tools, and those tools themselves.
 FACES = ["kafka", "ringlog"]
@@ -45,8 +46,7 @@ class Terminal:
         return out + (err if fails else "")
 
     def open(self, tool, *args):
-        line = command(self.face, tool, "--bootstrap-server", self.address, *args)
-        return subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+        return Running(command(self.face, tool, "--bootstrap-server", self.address, *args))
 
 
 def until(what, seconds=90):
@@ -66,16 +66,6 @@ def rows(at, group):
     return [line.split() for line in out.splitlines() if line.startswith(group)]
 
 
-def stop(consumer):
-    """Ctrl-C, and what it printed."""
-    consumer.send_signal(subprocess.signal.SIGINT)
-    try:
-        return consumer.communicate(timeout=60)[0].split()
-    except subprocess.TimeoutExpired:
-        consumer.kill()
-        raise
-
-
 def test_a_day(at, topic_name):
     topic, first, second = topic_name, f"g1-{topic_name}", f"g2-{topic_name}"
     assert at.run("topics", "--create", "--topic", topic, "--partitions", 3) == f"Created topic {topic}.\n"
@@ -83,23 +73,18 @@ def test_a_day(at, topic_name):
     assert re.match(rf"Topic: {topic}\tTopicId: \S{{22}}\tPartitionCount: 3\tReplicationFactor: 1\tConfigs: ", described)
     assert len(re.findall(rf"\tTopic: {topic}\tPartition: \d\tLeader: \d+\tReplicas: \d+\tIsr: \d+", described)) == 3
 
-    one = at.open("console-consumer", "--topic", topic, "--group", first, "--from-beginning")
-    two = None
-    try:
+    member = ("console-consumer", "--topic", topic, "--group", first, "--from-beginning")
+    with at.open(*member) as one:
         until(lambda: owners(at, first, 1))
-        two = at.open("console-consumer", "--topic", topic, "--group", first, "--from-beginning")
-        until(lambda: owners(at, first, 2))
-        records = "".join(f"k{i}:v{i}\n" for i in range(30))
-        at.run("console-producer", "--topic", topic, "--reader-property", "parse.key=true", "--reader-property", "key.separator=:", stdin=records)
-        until(lambda: lags(at, first, [0, 0, 0], 30))
-        seen = stop(two)
+        with at.open(*member) as two:
+            until(lambda: owners(at, first, 2))
+            records = "".join(f"k{i}:v{i}\n" for i in range(30))
+            at.run("console-producer", "--topic", topic, "--reader-property", "parse.key=true", "--reader-property", "key.separator=:", stdin=records)
+            until(lambda: lags(at, first, [0, 0, 0], 30))
+            two.interrupt(60)
         until(lambda: owners(at, first, 1))
-        seen += stop(one)
-    finally:
-        for consumer in (one, two):
-            if consumer and consumer.poll() is None:
-                consumer.kill()
-    assert sorted(seen) == sorted(f"v{i}" for i in range(30))
+        one.interrupt(60)
+    assert sorted(one.lines + two.lines) == sorted(f"v{i}" for i in range(30))
 
     again = at.run("console-consumer", "--topic", topic, "--group", second, "--from-beginning", "--max-messages", 30, "--timeout-ms", 30000,
                    "--formatter-property", "print.key=true")

@@ -1,8 +1,6 @@
 """What stands on transactions copies and counts each record once, while it is killed and brokers are: Kafka's own copier, Streams with
 `exactly_once_v2`, and Connect's exactly-once sources."""
 import contextlib
-import signal
-import subprocess
 
 import pytest
 import servers
@@ -13,6 +11,7 @@ from admin_calls import make_topic
 from clusters import Cluster, Node
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from ours import ours, wait_for
+from processes import Background
 
 pytestmark = pytest.mark.ours
 
@@ -28,7 +27,8 @@ def end_of(address, topic):
 
 @pytest.mark.full
 def test_the_copier_in_a_cluster_whose_nodes_are_killed_in_turn(tmp_path):
-    with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], {"transaction.state.log.num.partitions": 3}) as cluster, contextlib.ExitStack() as stack:
+    with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], {"transaction.state.log.num.partitions": 3}) as cluster, \
+            Background(tmp_path / "copier.log") as copier:
         cluster.start().create("in", 1)
         cluster.create("out", 3)
         address, values = cluster.client["bootstrap.servers"], [str(n) for n in range(1500)]
@@ -36,20 +36,15 @@ def test_the_copier_in_a_cluster_whose_nodes_are_killed_in_turn(tmp_path):
         for value in values:
             producer.produce("in", value, key=value)
         assert producer.flush(60) == 0
-        log = stack.enter_context(open(tmp_path / "copier.log", "wb"))
-
-        def start():
-            options = ["--broker-list", address, "--input-topic", "in", "--input-partition", 0, "--output-topic", "out", "--transactional-id", "copier",
-                       "--consumer-group", "copier", "--transaction-size", 10, "--enable-random-aborts", "--use-group-metadata"]
-            process = subprocess.Popen(servers.java_command("org.apache.kafka.tools.TransactionalMessageCopier", *options), stdout=log, stderr=log)
-            stack.callback(lambda: (process.kill(), process.wait()))
-            return process
+        options = ["--broker-list", address, "--input-topic", "in", "--input-partition", 0, "--output-topic", "out", "--transactional-id", "copier",
+                   "--consumer-group", "copier", "--transaction-size", 10, "--enable-random-aborts", "--use-group-metadata"]
+        line = servers.java_command("org.apache.kafka.tools.TransactionalMessageCopier", *options)
 
         def goes_on():
             goal = end_of(address, "out") + 40
-            wait_for(lambda: copier.poll() is not None or end_of(address, "out") > goal, seconds=90)
+            wait_for(lambda: copier.process.poll() is not None or end_of(address, "out") > goal, seconds=90)
 
-        copier = start()
+        copier.spawn(line)
         for node in cluster.nodes:
             goes_on()
             node.kill()
@@ -58,11 +53,10 @@ def test_the_copier_in_a_cluster_whose_nodes_are_killed_in_turn(tmp_path):
             cluster.settled("in")
             if node.id == 2:
                 copier.kill()
-                copier.wait()
                 # It asks for its position before it fences its twin, and would wait a minute for that one's offset.
                 ours("transactions", "abort", "copier", "-b", address, code=None)
-                copier = start()
-        assert copier.wait(180) == 0, (tmp_path / "copier.log").read_text()[-2000:]
+                copier.spawn(line)
+        assert copier.process.wait(180) == 0, copier.said()[-2000:]
         copied = [value for found in transactors.read(address, "out").values() for value in found]
         assert sorted(copied, key=int) == values
 
@@ -89,7 +83,7 @@ def test_streams_counts_each_word_once(broker, topic_name, tmp_path):
         write_until_it_counts()
         broker.kill_and_restart()
         write_until_it_counts()
-        first.end(signal.SIGKILL)
+        first.kill()
     with test_streams.Application(*arguments):
         wait_for(told.is_right, seconds=300)
     told.close()
@@ -108,7 +102,7 @@ def test_connect_reads_each_line_once(broker, small_topic, tmp_path):
         worker.until(lambda: worker.ask("/connectors/in/config", connector, "PUT")[0] in (200, 201), "the connector being taken")
         worker.until(lambda: lines.write(100) or end_of(broker.address, small_topic) > 0, "the first commit")
         lines.write(100)
-        worker.end(signal.SIGKILL)
+        worker.kill()
     lines.write(100)
     with test_connect.Worker("ConnectDistributed", tmp_path / "second", broker.address, settings) as worker:
         worker.until(lambda: worker.runs("in") and len(transactors.read(broker.address, small_topic, partitions=1)[0]) >= lines.count, "every line", 120)

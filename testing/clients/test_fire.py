@@ -10,7 +10,6 @@ go, and new ones join; the broker is killed and comes back. Whatever the client 
 import collections
 import random
 import signal
-import subprocess
 import sys
 import threading
 import time
@@ -23,6 +22,7 @@ import servers
 import tiers
 from admin_calls import make_topic
 from ours import wait_for
+from processes import Background
 
 PARTITIONS = 6
 SESSION_MS = 6_000
@@ -62,14 +62,14 @@ GROUPS = {
 }
 
 
-class Member:
+class Member(Background):
     """One process, and what it says."""
 
     def __init__(self, number, command, folder):
-        self.number, self.path = number, folder / f"member-{number}.log"
-        self.stderr = open(folder / f"member-{number}.err", "wb")
-        self.log = open(self.path, "wb")
-        self.process = subprocess.Popen(command, stdout=self.log, stderr=self.stderr)
+        super().__init__(folder / f"member-{number}.log")
+        self.number = number
+        with open(folder / f"member-{number}.err", "wb") as errors:
+            self.spawn(command, stderr=errors)
         # Whether it was killed or stalled: what it says of ownership then is what it believed.
         self.cut_off, self.stalled = False, False
 
@@ -78,7 +78,7 @@ class Member:
 
     def lines(self):
         """Whole lines only: a member that is killed may stop in the middle of one."""
-        text = self.path.read_text(errors="replace")
+        text = self.said()
         return [line.split(" ", 3) for line in text[:text.rfind("\n") + 1].splitlines() if line[:2] in ("A ", "R ", "L ", "P ")]
 
     def owned(self):
@@ -89,14 +89,6 @@ class Member:
             elif kind in "RL":
                 now -= parsed(words[1])
         return now
-
-    def close(self):
-        if self.process.poll() is None:
-            self.signal(signal.SIGCONT)
-            self.process.kill()
-        self.process.wait(60)
-        self.log.close()
-        self.stderr.close()
 
 
 def parsed(text):
@@ -155,8 +147,7 @@ class Fire:
             victim = self.random.choice(self.able())
             if what == "kill":
                 victim.cut_off = True
-                victim.signal(signal.SIGKILL)
-                victim.process.wait()
+                victim.kill()
                 self.join()
             elif what == "stall":
                 victim.cut_off = victim.stalled = True
@@ -266,4 +257,4 @@ def test_under_fire(broker, topic_name, kind, tmp_path, request):
     finally:
         writer.running = False
         for member in fire.members:
-            member.close()
+            member.kill()

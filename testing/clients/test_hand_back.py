@@ -170,9 +170,8 @@ def test_a_folder_that_kafka_never_saw_becomes_kafkas(tmp_path):
     servers.write_properties(config, settings)
     for name in "ab":
         (tmp_path / name).mkdir()
-    ringlog = servers.Ringlog(["--override", f"log.dirs={tmp_path}/a,{tmp_path}/b"], data=tmp_path / "ringlog", settings={})
-    kafka = None
-    try:
+    log_dirs = ["--override", f"log.dirs={tmp_path}/a,{tmp_path}/b"]
+    with servers.Ringlog(log_dirs, data=tmp_path / "ringlog", settings={}) as ringlog:
         at = ringlog.address
         create(at, "spread", 6)
         create(at, "empty", 2)
@@ -182,23 +181,18 @@ def test_a_folder_that_kafka_never_saw_becomes_kafkas(tmp_path):
         before = contents(at)
         # Not stopped cleanly: the command brings the logs in order itself.
         ringlog.kill()
-        assert f"controller.quorum.bootstrap.servers=localhost:{controller}" in ours("hand-back", config, code=1).err
-        servers.write_properties(config, {**settings, "controller.quorum.bootstrap.servers": voters.split("@")[1]})
-        ours("hand-back", config)
-        kafka = servers.Kafka.on(config, port)
+    assert f"controller.quorum.bootstrap.servers=localhost:{controller}" in ours("hand-back", config, code=1).err
+    servers.write_properties(config, {**settings, "controller.quorum.bootstrap.servers": voters.split("@")[1]})
+    ours("hand-back", config)
+    with servers.Kafka.on(config, port) as kafka:
         assert_same(contents(kafka.address), before)
         assert kafka.terminate() in (0, 143)
 
         # Once more over, at first with a folder whose disk is not there.
         refused = ours("start", config, "--override", f"log.dirs={tmp_path}/a,{tmp_path}/typo", code=1).err
         assert "Kafka had partitions in a log directory that log.dirs does not have" in refused, refused
-        ringlog.stop()
-        ringlog = servers.Ringlog(["--override", f"log.dirs={tmp_path}/a,{tmp_path}/b"], data=tmp_path / "again", settings={})
-        assert_same(contents(ringlog.address), before)
-    finally:
-        ringlog.stop()
-        if kafka:
-            kafka.stop()
+        with servers.Ringlog(log_dirs, data=tmp_path / "again", settings={}) as ringlog:
+            assert_same(contents(ringlog.address), before)
 
 
 def send_counted(address, topic, producer, sequence):

@@ -1,10 +1,9 @@
 """The manual's recipe for regions with TLS, SASL and ACLs. Each missing permission is reported, and a rejection never causes a failover."""
-import contextlib
 import json
 
 import pytest
 import servers
-from ours import Running, command, ours, wait_for
+from ours import command, ours, serving, wait_for
 
 pytestmark = [pytest.mark.ours, pytest.mark.full]
 LOGIN = 'org.apache.kafka.common.security.scram.ScramLoginModule required username="link" password="secret";'
@@ -14,15 +13,9 @@ class SecureRegion:
     def __init__(self, folder):
         self.folder, self.address, self.admin = folder, f"127.0.0.1:{servers.free_port(2)}", folder / "client.properties"
 
-    @contextlib.contextmanager
     def running(self, *options):
-        process = Running(command("cluster", "start", "--secure", "--nodes", 1, "--data-dir", self.folder, "--listen", self.address,
-                                  *servers.HTTP_OVERRIDES, *options))
-        try:
-            process.await_ready()
-            yield
-        finally:
-            process.interrupt()
+        return serving(command("cluster", "start", "--secure", "--nodes", 1, "--data-dir", self.folder, "--listen", self.address,
+                               *servers.HTTP_OVERRIDES, *options))
 
     def run(self, *words, **options):
         return ours(*words, "--bootstrap-server", self.address, "--command-config", self.admin, **options)

@@ -23,7 +23,7 @@ from aiokafka import AIOKafkaProducer
 from aiokafka.abc import AbstractTokenProvider
 from clusters import Cluster, Node, over_quic
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
-from ours import Running, command, ours, wait_for
+from ours import Running, command, ours, serving, wait_for
 from secured import PASSWORD, Provider, Secured, issue, jaas
 from test_rights import batch
 
@@ -51,17 +51,6 @@ def context(way):
     if way["certificate"]:
         made.load_cert_chain(way["certificate"])
     return made
-
-
-@contextlib.contextmanager
-def serving(line, seconds=90):
-    """A node or cluster that is ready, and gets Ctrl-C in the end."""
-    node = Running(line)
-    try:
-        node.await_ready(seconds)
-        yield node
-    finally:
-        node.interrupt(60)
 
 
 def says_ok_to_all(secured, line, **options):
@@ -406,7 +395,7 @@ def test_the_user_of_kafkas_format_logs_in_until_it_is_deleted(tmp_path, is_clus
     servers.write_properties(client, {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-256",
                                       "sasl.jaas.config": jaas("SCRAM", 'username="first" password="p"')})
     for code in (0, 4):
-        with serving(command(file, *servers.HTTP_OVERRIDES), seconds=60) as node:
+        with serving(command(file, *servers.HTTP_OVERRIDES)) as node:
             ours("kafka-configs", "--bootstrap-server", f"127.0.0.1:{port}", "--command-config", client,
                  "--alter", "--user", "first", "--delete-config", "SCRAM-SHA-256", code=code)
             assert code == 0 or wait_for(lambda node=node: any("first has no credential" in it for it in node.errors))
@@ -419,7 +408,7 @@ def test_a_renewed_certificate_counts_over_quic_too(tmp_path):
     port, old = servers.free_port(), fingerprint()
     with Running(command("--transport", "quic", "--listen", f"127.0.0.1:{port}", "--data-dir", tmp_path / "data", *servers.HTTP_OVERRIDES,
                          "--override", f"ssl.keystore.location={tmp_path / 'broker.pem'}", "--override", "ssl.cipher.suites=TLS_AES_256_GCM_SHA384")) as node:
-        node.await_ready(90)
+        node.await_ready()
         ours("topics", "list", "-b", f"quic://127.0.0.1:{port}#sha256:{old}")
         new = fingerprint()
         wait_for(lambda: any("has new certificates" in it for it in node.errors))

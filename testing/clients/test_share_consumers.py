@@ -1,12 +1,12 @@
 """Java's share consumer: deliveries, dead letters, and confirmed acknowledgements that outlive their broker."""
 import contextlib
-import subprocess
 
 import pytest
 import raw
 import servers
 from clusters import Cluster, Node
 from ours import ours, wait_for
+from processes import Background
 from watched import Watched, create, produce, series
 
 pytestmark = pytest.mark.ours
@@ -24,15 +24,12 @@ def workers(address, folder):
     line = servers.java_command("ShareWorker", address, "g", "jobs", classes=[servers.compiled(folder, "ShareWorker")])
 
     def events():
-        assert process.poll() is None
-        lines = (folder / "events").read_text().split("\n")[:-1]
+        assert running.process.poll() is None
+        lines = running.said().split("\n")[:-1]
         return [(kind, *map(int, rest)) for kind, *rest in (it.split() for it in lines if it.startswith(("delivered ", "confirmed ")))]
 
-    with open(folder / "events", "wb") as out, subprocess.Popen(line, stdout=out) as process:
-        try:
-            yield events
-        finally:
-            process.kill()
+    with Background(folder / "events").spawn(line, stderr=None) as running:
+        yield events
 
 
 @pytest.mark.parametrize("settings", [{}, pytest.param({"core.endpoints": "true"}, marks=pytest.mark.full)], ids=["node", "cores"])

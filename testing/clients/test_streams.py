@@ -4,34 +4,28 @@ import collections
 import contextlib
 import random
 import re
-import signal
 import struct
-import subprocess
 
 import pytest
 import servers
 from admin_calls import make_topic
 from confluent_kafka import Consumer, Producer, TopicPartition
 from ours import wait_for
+from processes import Background
 from test_connect import cleanup_policies
 
 JARS = [servers.ECOSYSTEM_LIBS / name for name in ("kafka-streams-4.3.1.jar", "rocksdbjni-10.1.3.jar", "slf4j-simple-1.7.36.jar")]
 WORDS = [f"word{n}" for n in range(40)]
 
 
-class Application(servers.Stoppable):
+class Application(Background):
     """One instance of the application with a folder for its state."""
 
     def __init__(self, classes, folder, broker, name, into, out_of, *guarantee, release="4.3.1"):
         folder.mkdir(exist_ok=True)
-        self.path = folder / f"log-{len(list(folder.iterdir()))}"
-        self.log = open(self.path, "wb")
-        command = servers.java_command("WordCount", broker.address, name, folder / "state", into, out_of, *guarantee, classes=[classes, *JARS],
-                                       release=release)
-        self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log)
-
-    def said(self):
-        return self.path.read_text(errors="replace")
+        super().__init__(folder / f"log-{len(list(folder.iterdir()))}")
+        self.spawn(servers.java_command("WordCount", broker.address, name, folder / "state", into, out_of, *guarantee, classes=[classes, *JARS],
+                                        release=release))
 
     def runs(self):
         assert self.process.poll() is None, self.said()[-3000:]
@@ -40,15 +34,6 @@ class Application(servers.Stoppable):
 
     def restored(self):
         return sum(int(n) for n in re.findall(r"^restored (\d+) of", self.said(), re.M))
-
-    def end(self, by=signal.SIGTERM):
-        if self.process.poll() is None:
-            self.process.send_signal(by)
-            self.process.wait(40)
-        self.log.close()
-
-    def stop(self):
-        self.end(signal.SIGKILL)
 
 
 class Told:
@@ -103,14 +88,14 @@ def test_word_count(broker, topic_name, tmp_path):
         assert cleanup_policies(broker, [changelog, repartition]) == ["compact", "delete"]
         wait_for(lambda: sum(log_starts(broker, repartition)) == 400 * 5, 30, what="the repartition topic being emptied behind the application")
         # Its state is lost: it comes back from the changelog.
-        first.end()
+        first.terminate(40)
         told.write(200)
         again = start(tmp_path / "again")
         wait_for(again.runs, 60, what="the application running again")
         wait_for(told.is_right, 60, what="the right counts from restored state")
         assert again.restored() >= len(WORDS), again.said()[-2000:]
         # With its state at hand there is next to nothing to restore.
-        again.end()
+        again.terminate(40)
         told.write(100)
         third = start(tmp_path / "again")
         wait_for(third.runs, 60, what="the application running a third time")
@@ -121,9 +106,9 @@ def test_word_count(broker, topic_name, tmp_path):
         wait_for(lambda: other.runs() and third.runs(), 90, what="two instances running")
         told.write(200)
         wait_for(told.is_right, 60, what="the right counts of two instances")
-        third.end()
+        third.terminate(40)
         told.write(200)
         wait_for(told.is_right, 90, what="the right counts of the one that is left")
-        other.end()
+        other.terminate(40)
         assert "closed" in other.said()
     told.close()

@@ -2,7 +2,6 @@
 while Kafka and Ringlog take turns as the coordinator, and across a switchover between regions."""
 import contextlib
 import re
-import signal
 import types
 
 import pytest
@@ -73,7 +72,7 @@ def test_instances_and_brokers_are_killed(tmp_path):
                 node = cluster.leader(topic)
                 application.words.write(300)
                 node.kill()
-                instance.end(signal.SIGKILL)
+                instance.kill()
                 application.counts()
 
                 node.start().ready()
@@ -92,7 +91,7 @@ def test_a_static_member_restarts_without_a_rebalance(tmp_path):
                 instance = application.start("first", "group.instance.id=one", release="4.4.0")
                 application.counts()
                 epochs += re.findall(r"Stable +(\d+) ", application.tool("--describe", "--state", "--verbose", "--group", GROUP))
-                instance.end()
+                instance.terminate(40)
             assert epochs == [epochs[0]] * 2
 
 
@@ -136,7 +135,7 @@ def test_a_follower_region_continues_from_the_groups_offsets(tmp_path):
         with WordCount(first, tmp_path, 1) as before:
             instance = before.start("near")
             before.counts()
-            instance.end()
+            instance.terminate(40)
 
         wait_for(lambda: second.committed(GROUP, "lines") == first.committed(GROUP, "lines") > 0, seconds=TIMEOUT_S)
         second.region("promote", "--force")

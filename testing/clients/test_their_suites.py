@@ -1,7 +1,6 @@
 """Tests of transactions and share groups that others have published with their clients, run from the packages as they are."""
 import contextlib
 import os
-import subprocess
 
 import needs
 import pytest
@@ -9,6 +8,7 @@ import servers
 import test_streams
 from admin_calls import make_topic
 from ours import wait_for
+from processes import Background
 from test_exactly_once import end_of
 
 SMOKE_JARS = [*test_streams.JARS, *servers.ECOSYSTEM_LIBS.glob("*-test.jar")]
@@ -28,12 +28,9 @@ def test_the_smoke_test_of_streams_while_processes_and_the_broker_are_killed(tmp
             settings = {"bootstrap.servers": broker.address, "processing.guarantee": "exactly_once_v2", "state.dir": tmp_path / name,
                         "session.timeout.ms": 6000, "heartbeat.interval.ms": 1000, "replication.factor": 1, "commit.interval.ms": 500}
             file = servers.write_properties(tmp_path / f"{name}.properties", settings)
-            log = stack.enter_context(open(tmp_path / f"{name}.log", "wb"))
             java, *words = servers.java_command("org.apache.kafka.streams.tests.StreamsSmokeTest", file, command, classes=SMOKE_JARS)
             options = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
-            process = subprocess.Popen([java, *options, *words], stdout=log, stderr=log)
-            stack.callback(lambda: (process.kill(), process.wait()))
-            return process
+            return stack.enter_context(Background(tmp_path / f"{name}.log").spawn([java, *options, *words]))
 
         def goes_on():
             before = end_of(broker.address, "echo")
@@ -45,7 +42,7 @@ def test_the_smoke_test_of_streams_while_processes_and_the_broker_are_killed(tmp
         goes_on()
         first.kill()
         start("process", "second")
-        status, said = driver.wait(300), (tmp_path / "driver.log").read_text()
+        status, said = driver.process.wait(300), driver.said()
         assert status == 0 and "ALL-RECORDS-DELIVERED" in said and "\nSUCCESS\n" in said, said[-3000:]
         assert "EOS is disabled" not in said
 

@@ -15,6 +15,7 @@ import servers
 from admin_calls import make_topic
 from clusters import LONG_TIMEOUTS, Cluster, Node
 from ours import wait_for
+from processes import Background
 
 pytestmark = pytest.mark.ours
 
@@ -135,20 +136,16 @@ def test_four_letter_words(node, zk):
 
 def test_zkcli_under_a_chroot_keeps_its_watch_over_a_restart(tmp_path):
     jars = [needs.installed("legacy/java") / f"{name}.jar" for name in ("zookeeper-3.6.4", "zookeeper-jute-3.6.4", "commons-cli-1.4")]
-    said = tmp_path / "said"
-    with started("/kafka") as server, said.open("w") as out:
+    with started("/kafka") as server:
         assert server.zk_address in server.said()
         make_topic(server, "before", 1)
         command = servers.java_command("org.apache.zookeeper.ZooKeeperMain", "-server", server.zk_address, classes=jars)
-        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=out, stderr=out, text=True) as cli:
-            try:
-                print("ls -w /brokers/topics", file=cli.stdin, flush=True)
-                wait_for(lambda: "[before]" in said.read_text())
-                server.kill_and_restart()
-                make_topic(server, "after", 1)
-                wait_for(lambda: "type:NodeChildrenChanged path:/brokers/topics" in said.read_text())
-            finally:
-                cli.kill()
+        with Background(tmp_path / "said").spawn(command, stdin=subprocess.PIPE, text=True) as cli:
+            print("ls -w /brokers/topics", file=cli.process.stdin, flush=True)
+            wait_for(lambda: "[before]" in cli.said())
+            server.kill_and_restart()
+            make_topic(server, "after", 1)
+            wait_for(lambda: "type:NodeChildrenChanged path:/brokers/topics" in cli.said())
 
 
 def test_a_cluster_shows_that_its_controller_has_died(tmp_path):

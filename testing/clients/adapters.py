@@ -1,61 +1,18 @@
 """One face for every client library: produce a list of Records with a codec, consume n records, from the beginning."""
 import asyncio
 import base64
-import contextlib
 import json
 import subprocess
 import time
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-import confluent_kafka
 import needs
 import servers
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
-from confluent_kafka import Consumer, KafkaError, Message, Producer
-from kafka import KafkaConsumer, KafkaProducer, TopicPartition
+from kafka import KafkaProducer
+from traffic import FROM_START, STAMP, read_count, send, subscribed
 
-# Recent, so that retention by time leaves the records alone.
-STAMP = int(time.time() * 1000) - 60_000
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
-
-
-def kafka_python_consumer(*topics, **settings):
-    """kafka-python forgets to fetch a topic's metadata if another Metadata request is in flight, until its next periodic refresh."""
-    return KafkaConsumer(*topics, metadata_max_age_ms=1000, **settings)
-
-
-def read_partition(address: str, topic: str, **settings: object) -> list:
-    """The records of partition 0 up to its current end, as kafka-python reads them."""
-    partition, records = TopicPartition(topic, 0), []
-    with contextlib.closing(kafka_python_consumer(bootstrap_servers=address, enable_auto_commit=False, **settings)) as consumer:
-        consumer.assign([partition])
-        end = consumer.end_offsets([partition])[partition]
-        consumer.seek_to_beginning(partition)
-        deadline = time.monotonic() + 60
-        while consumer.position(partition) < end:
-            assert time.monotonic() < deadline, f"{topic} is stuck at {consumer.position(partition)} of {end}"
-            records += [record for batch in consumer.poll(500).values() for record in batch]
-    return records
-
-
-def read_to_ends(settings: dict, topic: str, ends: dict[int, int], seconds: float = 60) -> Iterator[Message]:
-    """The records of these partitions as librdkafka reads them, until each has an EOF at or above its offset in `ends`."""
-    defaults = {"group.id": "unused", "enable.partition.eof": True, "enable.auto.commit": False, "fetch.wait.max.ms": 20}
-    ends = dict(ends)
-    with contextlib.closing(Consumer(defaults | settings)) as consumer:
-        consumer.assign([confluent_kafka.TopicPartition(topic, index, confluent_kafka.OFFSET_BEGINNING) for index in ends])
-        while ends:
-            message = consumer.poll(seconds)
-            assert message is not None, f"these partitions do not reach their latest offsets: {ends}"
-            if not message.error():
-                yield message
-                continue
-
-            # An EOF is only the high watermark of one replica, which lags on a follower and on a new leader.
-            assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
-            if message.offset() >= ends.get(message.partition(), 0):
-                ends.pop(message.partition(), None)
 
 
 @dataclass
@@ -65,9 +22,6 @@ class Record:
     headers: list = field(default_factory=list)
     timestamp: int = STAMP
     partition: int | None = None
-
-    def content(self):
-        return (self.key, self.value, tuple(self.headers), self.timestamp)
 
 
 class KafkaPython:
@@ -79,54 +33,30 @@ class KafkaPython:
         futures = [producer.send(topic, key=r.key, value=r.value, headers=r.headers, timestamp_ms=r.timestamp,
                                  partition=r.partition) for r in records]
         producer.flush(30)
-        sent = [f.get(30) for f in futures]
+        for future in futures:
+            future.get(30)
         producer.close()
-        return [(m.partition, m.offset) for m in sent]
 
     def consume(self, address, topic, count, seconds=90):
-        consumer = kafka_python_consumer(topic, bootstrap_servers=address, auto_offset_reset="earliest", group_id=None,
-                                         enable_auto_commit=False)
-        got, end = [], time.monotonic() + seconds
-        while len(got) < count and time.monotonic() < end:
-            for batch in consumer.poll(timeout_ms=500).values():
-                got += [Record(m.key, m.value, list(m.headers), m.timestamp, m.partition) for m in batch]
-        consumer.close()
-        return got
+        return [Record(m.key, m.value, list(m.headers), m.timestamp, m.partition) for m in read_count(address, topic, count, seconds)]
 
 
 class Confluent:
     name = "confluent-kafka"
 
     def produce(self, address, topic, records, codec):
-        places = [None] * len(records)
-        producer = Producer({"bootstrap.servers": address, "compression.type": codec, "acks": "all", "linger.ms": 20,
-                             "message.max.bytes": 4 << 20, "partitioner": "murmur2_random"})
-
-        def landed(index):
-            def on_delivery(error, message):
-                assert error is None, error
-                places[index] = (message.partition(), message.offset())
-            return on_delivery
-        for i, r in enumerate(records):
-            extra = {} if r.partition is None else {"partition": r.partition}
-            producer.produce(topic, key=r.key, value=r.value, headers=r.headers, timestamp=r.timestamp,
-                             on_delivery=landed(i), **extra)
-            producer.poll(0)
-        assert producer.flush(30) == 0
-        return places
+        client = {"bootstrap.servers": address, "compression.type": codec, "acks": "all", "linger.ms": 20,
+                  "message.max.bytes": 4 << 20, "partitioner": "murmur2_random"}
+        keywords = [{name: value for name, value in vars(r).items() if value is not None} for r in records]
+        assert send(client, topic, keywords) == []
 
     def consume(self, address, topic, count, seconds=90):
-        consumer = Consumer({"bootstrap.servers": address, "group.id": f"c-{topic}-{time.time()}",
-                             "auto.offset.reset": "earliest", "enable.auto.commit": False})
-        consumer.subscribe([topic])
         got, end = [], time.monotonic() + seconds
-        while len(got) < count and time.monotonic() < end:
-            m = consumer.poll(0.5)
-            if m is None:
-                continue
-            assert m.error() is None, m.error()
-            got.append(Record(m.key(), m.value(), m.headers() or [], m.timestamp()[1], m.partition()))
-        consumer.close()
+        with subscribed({"bootstrap.servers": address, **FROM_START}, f"c-{topic}-{time.time()}", topic) as consumer:
+            while len(got) < count and time.monotonic() < end:
+                if (m := consumer.poll(0.5)) is not None:
+                    assert m.error() is None, m.error()
+                    got.append(Record(m.key(), m.value(), m.headers() or [], m.timestamp()[1], m.partition()))
         return got
 
 
@@ -139,9 +69,8 @@ class Aiokafka:
                                         compression_type=None if codec == "none" else codec) as producer:
                 futures = [await producer.send(topic, key=r.key, value=r.value, headers=r.headers,
                                                timestamp_ms=r.timestamp, partition=r.partition) for r in records]
-                sent = [await f for f in futures]
-            return [(m.partition, m.offset) for m in sent]
-        return asyncio.run(run())
+                await asyncio.gather(*futures)
+        asyncio.run(run())
 
     def consume(self, address, topic, count, seconds=90):
         async def run():

@@ -11,11 +11,11 @@ from collections.abc import Iterator
 import raw
 import secured
 import servers
-from adapters import read_to_ends
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from ours import command, ours, wait_for
 from processes import Background
+from traffic import read_to_ends, send
 
 CLUSTER_ID = "Ringlog_client_suite_A"
 QUIET = {"log_level": 0, "reconnect.backoff.max.ms": 200}
@@ -300,11 +300,7 @@ class Cluster(contextlib.AbstractContextManager):
 
     def write(self, topic, values, partition=0, **settings):
         """The errors of the records that were not acknowledged."""
-        producer, errors = Producer({**self.client, "enable.idempotence": True, **settings}), []
-        for value in values:
-            producer.produce(topic, value, partition=partition, on_delivery=lambda error, _: error and errors.append(error))
-        assert producer.flush(60) == 0
-        return errors
+        return send({**self.client, "enable.idempotence": True, **settings}, topic, [{"value": it, "partition": partition} for it in values])
 
 
 class Load(threading.Thread):

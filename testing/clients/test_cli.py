@@ -6,7 +6,7 @@ import pytest
 
 import servers
 from ours import Running, ours
-from test_tools import fill
+from traffic import fill
 
 
 def run(*args, code=0):

@@ -7,27 +7,21 @@ import subprocess
 import time
 
 import pytest
-from kafka import KafkaProducer
 
 import servers
 import tiers
-from adapters import kafka_python_consumer
 from admin_calls import make_topic
 from ours import Running, command, described, ours, wait_for
 from servers import java, java_command, TOOLS
+from traffic import read_count, send
 
 TYPED = b"h1:a,h2:b\tk1\tv1\nh1:NULL\tk2\tNULL\nNULL\tNULL\tv3\nh1:x,h1:y\tk4\t\nh:\tk5\tv\twith\ttabs\n"
 READER = [f for p in ("parse.key=true", "parse.headers=true", "null.marker=NULL") for f in ("--reader-property", p)]
 
 
-def read(broker, topic, count, seconds=60):
+def read(broker, topic, count):
     """Everything in the topic, as (partition, offset, key, value, headers)."""
-    consumer = kafka_python_consumer(topic, bootstrap_servers=broker.address, auto_offset_reset="earliest", group_id=None)
-    got, end = [], time.monotonic() + seconds
-    while len(got) < count and time.monotonic() < end:
-        for batch in consumer.poll(timeout_ms=300).values():
-            got += [(m.partition, m.offset, m.key, m.value, tuple(m.headers)) for m in batch]
-    consumer.close()
+    got = [(m.partition, m.offset, m.key, m.value, tuple(m.headers)) for m in read_count(broker.address, topic, count)]
     return sorted(got, key=lambda r: r[:2])
 
 
@@ -193,14 +187,10 @@ def test_the_same_records_give_the_same_lines(broker, small_topic):
 
 @pytest.mark.full
 def test_deserializers(broker, small_topic):
-    producer = KafkaProducer(bootstrap_servers=broker.address)
     values = [("Long", (-5).to_bytes(8, "big", signed=True)), ("Integer", bytes([0, 0, 1, 0])), ("Short", bytes([255, 254])),
               ("Double", bytes([0x42, 0x02, 0xA0, 0x5F, 0x20, 0, 0, 0])), ("Float", bytes([0x3F, 0xC0, 0, 0])),
               ("UUID", b"123e4567-e89b-12d3-a456-426614174000"), ("String", b"text"), ("Bytes", b"a\x00")]
-    for _, value in values:
-        producer.send(small_topic, value)
-    producer.flush(60)
-    producer.close()
+    assert send(broker.client, small_topic, [{"value": value} for _, value in values]) == []
     for offset, (kind, _) in enumerate(values):
         at = ("--bootstrap-server", broker.address, "--topic", small_topic, "--partition", 0, "--offset", offset, "--max-messages", 1,
               "--value-deserializer", f"org.apache.kafka.common.serialization.{kind}Deserializer")

@@ -17,7 +17,7 @@ import servers
 from admin_calls import make_topic
 from ours import Running, command, without_progress
 from servers import Ran, ToolHost
-from test_tools import fill
+from traffic import fill
 
 TOOLS = ["kafka-topics", "kafka-configs", "kafka-get-offsets", "kafka-delete-records", "kafka-log-dirs"]
 

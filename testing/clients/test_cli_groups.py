@@ -3,21 +3,13 @@ from the commit history in `__consumer_offsets`."""
 import json
 
 import pytest
-from kafka import KafkaProducer
 
 import commit_history
 import servers
 from ours import Running, command, described, ours, wait_for
 from servers import java
+from traffic import fill
 from watched import commit
-
-
-def fill(broker, topic, count=30, partitions=3):
-    producer = KafkaProducer(bootstrap_servers=broker.address)
-    for i in range(count):
-        producer.send(topic, b"v%d" % i, partition=i % partitions)
-    producer.flush(30)
-    producer.close()
 
 
 def same(broker, *args, code=0):

@@ -6,9 +6,9 @@ import time
 import pytest
 
 import servers
-from adapters import kafka_python_consumer
 from admin_calls import make_topic
 from ours import Running, command, ours, wait_for
+from traffic import read_count
 
 PRODUCER, CONSUMER, LATENCY = "kafka-producer-perf-test", "kafka-consumer-perf-test", "kafka-e2e-latency"
 
@@ -25,15 +25,8 @@ def run(tool, broker, topic, options, code=0):
 
 def committed(broker, topic, count):
     """The topic's records, as another client reads them."""
-    consumer = kafka_python_consumer(topic, bootstrap_servers=broker.address, auto_offset_reset="earliest", isolation_level="read_committed")
-    records = []
-
-    def has_all():
-        records.extend(record for batch in consumer.poll(timeout_ms=300).values() for record in batch)
-        return len(records) >= count
-
-    with contextlib.closing(consumer):
-        wait_for(has_all, every=0)
+    records = read_count(broker.address, topic, count, isolation_level="read_committed")
+    assert len(records) >= count
     return records
 
 

@@ -6,12 +6,13 @@ import struct
 import time
 
 import pytest
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 import raw
 import servers
 from ours import Running, command, described, ours, wait_for
 from test_odd_batches import batch, records
+from traffic import send
 from transactors import initialized
 
 TOOL = "org.apache.kafka.tools.TransactionsCommand"
@@ -181,10 +182,7 @@ def test_a_hanging_transaction_is_aborted_with_kafkas_options(lax, name, by):
 
 
 def test_a_consumer_of_a_group_waits_for_offsets_in_a_transaction(lax, name):
-    plain = Producer({"bootstrap.servers": lax.address})
-    for value in "abc":
-        plain.produce(name, value, partition=0)
-    assert plain.flush(30) == 0
+    assert send(lax.client, name, [{"value": value, "partition": 0} for value in "abc"]) == []
     member = Consumer({"bootstrap.servers": lax.address, "group.id": name})
     producer = begin(lax, name, name, [])
     producer.send_offsets_to_transaction([TopicPartition(name, 0, 2)], member.consumer_group_metadata(), 30)

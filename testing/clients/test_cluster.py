@@ -11,6 +11,7 @@ from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Load, Node, over_quic
 from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from ours import ours, wait_for
+from traffic import FROM_START, subscribed
 
 pytestmark = pytest.mark.ours
 VALUES = [b"%04d" % n * 50 for n in range(500)]
@@ -67,12 +68,10 @@ def test_a_group_goes_on_at_its_offsets_under_each_coordinator(cluster):
     assert cluster.write("t", VALUES) == []
     for number, node in enumerate(cluster.nodes):
         node.stop()
-        consumer = Consumer({**cluster.client, "group.id": "g", "auto.offset.reset": "earliest", "enable.auto.commit": False})
-        consumer.subscribe(["t"])
-        message = consumer.poll(60)
-        assert message.value() == VALUES[number]
-        consumer.commit(message, asynchronous=False)
-        consumer.close()
+        with subscribed(cluster.client, "g", "t", **FROM_START) as consumer:
+            message = consumer.poll(60)
+            assert message.value() == VALUES[number]
+            consumer.commit(message, asynchronous=False)
         node.start().ready()
         cluster.settled("__consumer_offsets")
 
@@ -181,9 +180,8 @@ def test_offsets_go_with_a_topic_that_is_deleted_while_their_group_has_no_coordi
     wait_for(lambda: not any(node.knows("again") for node in cluster.nodes[:2]))
     cluster.create("again", 1)
     cluster[3].start().ready()
-    consumer = Consumer({**cluster.client, "group.id": "g", "enable.auto.commit": False})
-    assert [place.offset for place in consumer.committed(places, 30)] == [OFFSET_INVALID, 50]
-    consumer.close()
+    with Consumer({**cluster.client, "group.id": "g", "enable.auto.commit": False}) as consumer:
+        assert [place.offset for place in consumer.committed(places, 30)] == [OFFSET_INVALID, 50]
 
 
 def test_the_metadata_log_has_a_disk_of_its_own_and_is_copied_when_that_is_lost(tmp_path):

@@ -6,7 +6,7 @@ import raw
 import servers
 import transactors
 from clusters import Cluster, ENDLESS_FETCHES, KafkaNode, Load, Node
-from confluent_kafka import Producer, TopicPartition
+from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 from ours import wait_for
 
@@ -105,10 +105,7 @@ def test_a_new_partition_does_not_wait_for_a_long_poll_at_kafka(tmp_path):
         cluster.start()
         for topic in ("quiet", "new", "newer"):
             cluster.create(topic, 1, -1, replica_assignment=[[1, 2]])
-            producer, told = Producer({**cluster.client, "acks": "all"}), []
-            producer.produce(topic, b"x", on_delivery=lambda error, _, told=told: told.append(error))
-            producer.flush(90)
-            assert told == [None], topic
+            assert cluster.write(topic, [b"x"], **{"enable.idempotence": False, "acks": "all"}) == [], topic
 
 
 def test_idle_partitions_replicate_to_and_from_kafka(tmp_path):

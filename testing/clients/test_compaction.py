@@ -9,14 +9,13 @@ import time
 import aiokafka
 import kafka
 import pytest
-from confluent_kafka import Consumer, TopicPartition
 from kafka.errors import InvalidRecordError, KafkaError
 
 import admin_calls
 import needs
 import servers
-from adapters import kafka_python_consumer, read_partition
 from ours import ours, wait_for
+from traffic import kafka_python_consumer, read_partition, read_to_ends
 
 # Makes compaction happen while we look: small segments, a pass as soon as anything is dirty.
 CONFIGS = {"cleanup.policy": "compact", "segment.ms": "500", "segment.bytes": "1048576", "min.cleanable.dirty.ratio": "0.01",
@@ -125,18 +124,9 @@ def test_every_library_reads_across_the_gaps(cleaner, topic_name):
                           capture_output=True, text=True, timeout=60, check=True)
     assert [(int(o), k.encode()) for o, k in (line.split() for line in kcat.stdout.splitlines())] == expected
 
-    consumer = Consumer({"bootstrap.servers": cleaner.address, "group.id": "any", "enable.partition.eof": True})
     # From within the gap.
     middle = last[b"k0"][0] - 5
-    consumer.assign([TopicPartition(topic_name, 0, middle)])
-    got, deadline = [], time.monotonic() + 60
-    while time.monotonic() < deadline:
-        message = consumer.poll(1)
-        if message is not None and message.error():
-            break
-        if message is not None:
-            got.append((message.offset(), message.key()))
-    consumer.close()
+    got = [(message.offset(), message.key()) for message in read_to_ends(cleaner.client, topic_name, {0: 0}, start=middle)]
     assert got == [(offset, key) for offset, key in expected if offset >= middle]
 
     async def aio():

@@ -15,12 +15,13 @@ import needs
 import raw
 import servers
 import watched
-from adapters import BY_NAME, STAMP, Record
+from adapters import BY_NAME, Record
 from admin_calls import make_topic
 from clusters import ENDLESS_FETCHES, Cluster, Node
 from ours import command, ours, wait_for
 from raw import APPEND, BROKER, CLIENT_METRICS, DELETE, GROUP, LOGGER, SET, TOPIC
 from servers import java
+from traffic import STAMP
 
 
 def overrides(broker, topic):

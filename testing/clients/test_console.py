@@ -14,12 +14,13 @@ import pytest
 import servers
 import tiers
 from clusters import LONG_TIMEOUTS, Cluster, Node
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Producer
 from group_members import SETTINGS, fill, share_group, share_member, streams_member, take
 from ours import ours, wait_for
 from playwright.sync_api import expect, sync_playwright
 from secured import issue, jaas
 from test_regions import VALUES, Region
+from traffic import subscribed
 from watched import Watched, address_in, check_types, commit, create, http, produce, series
 
 pytestmark = pytest.mark.ours
@@ -335,9 +336,8 @@ def test_a_reset_is_shown_first_and_done_on_confirmation(console):
 
 
 def test_a_group_with_members_is_not_reset(console):
-    consumer = Consumer({"bootstrap.servers": console.broker.address, "group.id": "busy", "client.id": HOSTILE, "enable.auto.commit": False})
+    consumer = subscribed(console.broker.client, "busy", "topic-4", **{"client.id": HOSTILE, "enable.auto.commit": False})
     try:
-        consumer.subscribe(["topic-4"])
         wait_for(lambda: consumer.poll(0.1) or consumer.assignment())
         expect(console.open("group?name=busy", token=True).column("Members", 1)).to_have_text([HOSTILE])
         expect(console.column("Members", 5)).to_have_text(["topic-4: 0, 1"])

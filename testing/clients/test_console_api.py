@@ -1,11 +1,10 @@
 """The console's admin routes without a browser. Scripts rely on their status codes and JSON, which the page does not check."""
-import contextlib
 import json
 import re
 
 import pytest
-from confluent_kafka import Consumer
 from ours import wait_for
+from traffic import subscribed
 from watched import PAGE, Watched, check_types, commit, create, http, produce
 
 pytestmark = pytest.mark.ours
@@ -66,9 +65,7 @@ def test_bad_input_is_explained(broker, route, body, status, text):
 
 def test_responses_have_the_types_that_the_page_declares(broker, tmp_path):
     assert call(broker, "create-acl", ACL) == call(broker, "set-user", {"name": "bob", "mechanism": "SCRAM-SHA-256", "password": "b"}) == (200, {})
-    consumer = Consumer({"bootstrap.servers": broker.address, "group.id": "billing", "enable.auto.commit": False})
-    with contextlib.closing(consumer):
-        consumer.subscribe(["orders"])
+    with subscribed(broker.client, "billing", "orders", **{"enable.auto.commit": False}) as consumer:
         wait_for(lambda: consumer.poll(0.1))
         wait_for(lambda: [(it["assigned"], it["lag"]) for it in call(broker, "consumers?name=orders")[1].get("groups", []) if it["group"] == "billing"] == [(1, 2)])
         routes = ["session", "token-file", "overview", "cluster", "regions", "log", "configs?kind=topic&name=orders", "topics", "topic?name=orders", "sizes",

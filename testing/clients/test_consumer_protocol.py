@@ -8,11 +8,11 @@ from confluent_kafka.admin import AdminClient
 
 import servers
 import tiers
-from adapters import BY_NAME, STAMP, Record
 from admin_calls import make_topic
 from ours import Running, described, wait_for
 from servers import java, java_command, TOOLS
 from test_groups import Member as ClassicMember, PollingMember
+from traffic import fill
 
 BRISK = {"group.consumer.heartbeat.interval.ms": "500", "group.consumer.min.heartbeat.interval.ms": "500",
          "group.consumer.session.timeout.ms": "6000", "group.consumer.min.session.timeout.ms": "6000",
@@ -30,11 +30,6 @@ def brisk(request):
 def shared_topic(brisk, topic_name):
     make_topic(brisk, topic_name, 4)
     return topic_name
-
-
-def fill(broker, topic, count=100):
-    records = [Record(None, b"%d" % i, [], STAMP, i % 4) for i in range(count)]
-    BY_NAME["confluent-kafka"].produce(broker.address, topic, records, "none")
 
 
 class Member(PollingMember):
@@ -83,7 +78,7 @@ def kafka_describes(broker, group, *flags):
 
 @pytest.mark.usefixtures("needs_java")
 def test_members_come_and_go(brisk, shared_topic):
-    fill(brisk, shared_topic)
+    fill(brisk, shared_topic, 100, 4)
     group = f"g-{shared_topic}"
     members = [Member(brisk.address, [shared_topic], group)]
     wait_for(lambda: share(members, shared_topic), what="the first member owning all partitions")
@@ -101,10 +96,10 @@ def test_members_come_and_go(brisk, shared_topic):
 def test_every_record_is_seen_while_members_change(brisk, shared_topic):
     group = f"all-{shared_topic}"
     first = Member(brisk.address, [shared_topic], group)
-    fill(brisk, shared_topic, 200)
+    fill(brisk, shared_topic, 200, 4)
     wait_for(lambda: len(first.seen) >= 50, what="reading")
     second = Member(brisk.address, [shared_topic], group)
-    fill(brisk, shared_topic, 200)
+    fill(brisk, shared_topic, 200, 4)
     wait_for(lambda: share([first, second], shared_topic, [2, 2]), what="two members sharing")
     first.leave()
     wait_for(lambda: len(set(first.seen + second.seen)) == 400, what="every record seen")
@@ -175,7 +170,7 @@ def test_a_static_member_comes_back_to_its_share(brisk, shared_topic):
 @pytest.mark.parametrize("library", tiers.cases(["confluent", "cooperative", "kafka_python"], quick=["confluent"]))
 def test_a_group_changes_its_protocol_and_back(brisk, shared_topic, library):
     """The classic members are replaced one by one, and then the other way round; nobody stops."""
-    fill(brisk, shared_topic)
+    fill(brisk, shared_topic, 100, 4)
     group = f"up-{library}-{shared_topic}"
     old = ClassicMember(library, brisk.address, shared_topic, group)
     wait_for(lambda: old.owned == {0, 1, 2, 3} or old.error, what="the classic member owning all partitions")
@@ -206,7 +201,7 @@ def group_type(broker, group):
 
 def test_the_java_consumer(brisk, shared_topic):
     group = f"j-{shared_topic}"
-    fill(brisk, shared_topic)
+    fill(brisk, shared_topic, 100, 4)
     with Running(java_command(TOOLS["console-consumer"], "--bootstrap-server", brisk.address, "--topic", shared_topic, "--group", group,
                               "--from-beginning", "--command-property", "group.protocol=consumer")) as first:
         wait_for(lambda: len(first.lines) == 100, what="the Java consumer reading everything")
@@ -227,7 +222,7 @@ def test_the_java_consumer(brisk, shared_topic):
 @pytest.mark.usefixtures("needs_java")
 def test_offsets_of_topics_that_are_read_cannot_be_deleted(brisk, shared_topic):
     group = f"od-{shared_topic}"
-    fill(brisk, shared_topic)
+    fill(brisk, shared_topic, 100, 4)
     member = Member(brisk.address, [shared_topic], group)
     wait_for(lambda: len(member.seen) == 100, what="reading")
     delete = ("consumer-groups", "--bootstrap-server", brisk.address, "--delete-offsets", "--group", group, "--topic", shared_topic)
@@ -245,7 +240,7 @@ def test_a_killed_broker_keeps_the_group(topic_name):
     # No session ends while the members reconnect.
     with servers.start("ringlog", BRISK | {"group.consumer.session.timeout.ms": "60000"}) as broker:
         make_topic(broker, topic_name, 4)
-        fill(broker, topic_name)
+        fill(broker, topic_name, 100, 4)
         group = f"k-{topic_name}"
         members = [Member(broker.address, [topic_name], group, group_instance_id="i0"), Member(broker.address, [topic_name], group)]
         wait_for(lambda: share(members, topic_name, [2, 2]), what="two members sharing")
@@ -255,7 +250,7 @@ def test_a_killed_broker_keeps_the_group(topic_name):
         owned = [m.owned for m in members]
         wait_for(lambda: [it["lag"] for it in described(broker, group)["offsets"]] == [0] * 4, what="everything committed")
         broker.kill_and_restart()
-        fill(broker, topic_name)
+        fill(broker, topic_name, 100, 4)
         wait_for(lambda: len({at for m in members for at in m.seen}) == 200, 40, what="reading goes on")
         assert [m.owned for m in members] == owned and [m.assigned for m in members] == before, "nobody had to rebalance"
         assert sorted(re.findall(r"rdkafka.*?/", kafka_describes(broker, group, "--members"))) == ids

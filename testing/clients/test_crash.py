@@ -14,6 +14,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 import servers
 from admin_calls import committed_offset, make_topic
 from ours import wait_for
+from traffic import read_topic
 
 PARTITIONS = 4
 
@@ -58,20 +59,12 @@ class Writer(threading.Thread):
 
 def read_all(address, topic):
     """For each partition the list of (offset, number), up to its high watermark."""
-    consumer = Consumer({"bootstrap.servers": address, "group.id": "check", "enable.auto.commit": False, "auto.offset.reset": "error",
-                         "fetch.message.max.bytes": 8 << 20})
-    ends = [consumer.get_watermark_offsets(TopicPartition(topic, p), timeout=60) for p in range(PARTITIONS)]
-    consumer.assign([TopicPartition(topic, p, ends[p][0]) for p in range(PARTITIONS)])
+    client = {"bootstrap.servers": address, "auto.offset.reset": "error", "fetch.message.max.bytes": 8 << 20}
     got = [[] for _ in range(PARTITIONS)]
-    deadline = time.monotonic() + 120
-    while any(len(got[p]) < ends[p][1] - ends[p][0] for p in range(PARTITIONS)):
-        assert time.monotonic() < deadline, [(len(got[p]), ends[p]) for p in range(PARTITIONS)]
-        for m in consumer.consume(10000, 1):
-            assert m.error() is None, m.error()
-            partition, number = m.value().split()
-            assert int(partition) == m.partition()
-            got[m.partition()].append((m.offset(), int(number)))
-    consumer.close()
+    for m in read_topic(client, topic, PARTITIONS):
+        partition, number = m.value().split()
+        assert int(partition) == m.partition()
+        got[m.partition()].append((m.offset(), int(number)))
     return got
 
 

@@ -3,12 +3,13 @@ metadata included, and for the internal topics of ours. If it differs, scripts t
 import itertools
 
 import pytest
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Producer
 
 import servers
 from admin_calls import make_topic
 from ours import ours, wait_for
 from test_consumer_protocol import Member
+from traffic import subscribed
 
 pytestmark = pytest.mark.ours
 
@@ -29,8 +30,7 @@ def same(files, *options, code=0):
 def groups_of_both_protocols(address, topic):
     """A classic group, and one of the new protocol with a pattern; both leave records of every kind."""
     member = Member(address, [f"^{topic}.*"], f"new-{topic}")
-    classic = Consumer({"bootstrap.servers": address, "group.id": f"old-{topic}", "auto.offset.reset": "earliest", "client.id": 'a "b"'})
-    classic.subscribe([topic])
+    classic = subscribed({"bootstrap.servers": address, "auto.offset.reset": "earliest", "client.id": 'a "b"'}, f"old-{topic}", topic)
     try:
         wait_for(lambda: classic.poll(0.2) and classic.assignment(), what="the classic member reading")
         classic.commit(asynchronous=False)

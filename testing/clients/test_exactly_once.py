@@ -9,9 +9,10 @@ import test_streams
 import transactors
 from admin_calls import make_topic
 from clusters import Cluster, Node
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, TopicPartition
 from ours import ours, wait_for
 from processes import Background
+from traffic import send
 
 pytestmark = pytest.mark.ours
 
@@ -32,10 +33,7 @@ def test_the_copier_in_a_cluster_whose_nodes_are_killed_in_turn(tmp_path):
         cluster.start().create("in", 1)
         cluster.create("out", 3)
         address, values = cluster.client["bootstrap.servers"], [str(n) for n in range(1500)]
-        producer = Producer(cluster.client)
-        for value in values:
-            producer.produce("in", value, key=value)
-        assert producer.flush(60) == 0
+        assert send(cluster.client, "in", [{"value": value, "key": value} for value in values]) == []
         options = ["--broker-list", address, "--input-topic", "in", "--input-partition", 0, "--output-topic", "out", "--transactional-id", "copier",
                    "--consumer-group", "copier", "--transaction-size", 10, "--enable-random-aborts", "--use-group-metadata"]
         line = servers.java_command("org.apache.kafka.tools.TransactionalMessageCopier", *options)

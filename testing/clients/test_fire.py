@@ -11,7 +11,6 @@ import collections
 import random
 import signal
 import sys
-import threading
 import time
 
 import pytest
@@ -23,6 +22,7 @@ import tiers
 from admin_calls import make_topic
 from ours import wait_for
 from processes import Background
+from traffic import Writer
 
 PARTITIONS = 6
 SESSION_MS = 6_000
@@ -93,30 +93,6 @@ class Member(Background):
 
 def parsed(text):
     return set() if text == "-" else {int(p) for p in text.split(",")}
-
-
-class Writer:
-    """Writes numbered records until told to stop; `acked` holds those that the broker promised to keep."""
-
-    def __init__(self, broker, topic):
-        self.producer = Producer({"bootstrap.servers": broker.address, "enable.idempotence": True, "linger.ms": 5, "log_level": 2})
-        self.topic, self.acked, self.running, self.count = topic, set(), True, 0
-        self.thread = threading.Thread(target=self.run, daemon=True)
-        self.thread.start()
-
-    def run(self):
-        while self.running:
-            n = self.count
-            self.producer.produce(self.topic, str(n), partition=n % PARTITIONS,
-                                  on_delivery=lambda error, _, n=n: error is None and self.acked.add(n))
-            self.count += 1
-            self.producer.poll(0)
-            time.sleep(0.004)
-
-    def stop(self):
-        self.running = False
-        self.thread.join()
-        assert self.producer.flush(60) == 0, "records that were neither taken nor refused"
 
 
 class Fire:
@@ -228,7 +204,7 @@ def test_under_fire(broker, topic_name, kind, tmp_path, request):
     print(f"--fire-seed {seed}")
     make_topic(broker, topic_name, PARTITIONS)
     fire = Fire(broker, topic_name, GROUPS[kind], tmp_path, seed)
-    writer = Writer(broker, topic_name)
+    writer = Writer(Producer({**broker.client, "enable.idempotence": True, "linger.ms": 5, "log_level": 2}), topic_name, PARTITIONS, pause_s=0.004)
     try:
         for _ in range(3):
             fire.join()
@@ -247,7 +223,7 @@ def test_under_fire(broker, topic_name, kind, tmp_path, request):
             time.sleep(pause)
         fire.wake()
         wait_for(lambda: len(writer.acked) > 300, 90, what="300 acknowledgements")
-        writer.stop()
+        writer.finish()
         wait_for(lambda: writer.acked <= fire.seen(), 90, what="the group processing every record")
         wait_for(fire.shared, 90, what="every partition having an owner")
         wait_for(lambda: len(set(map(tuple, committed(broker, fire.group, topic_name)))) == 1, 60, what="the group committing everything")

@@ -12,8 +12,8 @@ from confluent_kafka import Consumer, TopicPartition
 
 import needs
 import servers
-from adapters import BY_NAME, STAMP, Record, kafka_python_consumer
 from ours import Running, described, wait_for
+from traffic import FROM_START, fill, kafka_python_consumer, subscribed
 
 
 class PollingMember:
@@ -100,7 +100,7 @@ def shared(members, partitions):
 @pytest.mark.parametrize("library", ["kafka_python", "confluent", "cooperative", "aiokafka"])
 def test_a_group_shares_and_rebalances(broker, topic, library):
     group = f"g-{topic}"
-    BY_NAME["confluent-kafka"].produce(broker.address, topic, [Record(None, b"%d" % i, [], STAMP, i % 3) for i in range(300)], "none")
+    fill(broker, topic, 300)
     first = Member(library, broker.address, topic, group)
     wait_for(lambda: first.owned == {0, 1, 2} or first.error, what="the first member owning all partitions")
     second = Member(library, broker.address, topic, group)
@@ -113,7 +113,7 @@ def test_a_group_shares_and_rebalances(broker, topic, library):
 
 
 def test_kafkajs_group(broker, topic):
-    BY_NAME["confluent-kafka"].produce(broker.address, topic, [Record(None, b"%d" % i, [], STAMP, i % 3) for i in range(30)], "none")
+    fill(broker, topic, 30)
     group = f"js-{topic}"
     line = [*needs.node(), servers.HERE / "kafkajs_client.js", "group", broker.address, topic, group, "600"]
 
@@ -142,19 +142,13 @@ def test_a_dead_member_is_replaced(broker, topic):
 
 
 def test_commits_survive_and_static_members_keep_their_place(broker, topic):
-    settings = {"bootstrap.servers": broker.address, "group.id": f"s-{topic}", "group.instance.id": "one",
-                "auto.offset.reset": "earliest", "enable.auto.commit": False, "session.timeout.ms": 10000}
-    BY_NAME["confluent-kafka"].produce(broker.address, topic, [Record(None, b"%d" % i, [], STAMP, 0) for i in range(10)], "none")
-    consumer = Consumer(settings)
-    consumer.subscribe([topic])
-    got = []
-    wait_for(lambda: len(got) >= 5 or got.extend(consumer.consume(5 - len(got), 0.5)), what="five records")
-    consumer.commit(offsets=[TopicPartition(topic, 0, 5)], asynchronous=False)
-    consumer.close()
-    again = Consumer(settings)
-    again.subscribe([topic])
-    rest = []
-    wait_for(lambda: len(rest) >= 5 or rest.extend(again.consume(5, 0.5)), what="the other five")
-    assert [m.offset() for m in rest] == [5, 6, 7, 8, 9]
-    assert again.committed([TopicPartition(topic, 0)])[0].offset == 5
-    again.close()
+    client = {**broker.client, **FROM_START, "group.instance.id": "one", "session.timeout.ms": 10000}
+    fill(broker, topic, 10, partitions=1)
+    got, rest = [], []
+    with subscribed(client, f"s-{topic}", topic) as consumer:
+        wait_for(lambda: len(got) >= 5 or got.extend(consumer.consume(5 - len(got), 0.5)), what="five records")
+        consumer.commit(offsets=[TopicPartition(topic, 0, 5)], asynchronous=False)
+    with subscribed(client, f"s-{topic}", topic) as again:
+        wait_for(lambda: len(rest) >= 5 or rest.extend(again.consume(5, 0.5)), what="the other five")
+        assert [m.offset() for m in rest] == [5, 6, 7, 8, 9]
+        assert again.committed([TopicPartition(topic, 0)])[0].offset == 5

@@ -8,17 +8,17 @@ import time
 from collections import namedtuple
 
 import pytest
-from confluent_kafka import Consumer, KafkaError, TopicCollection, TopicPartition
+from confluent_kafka import Consumer, TopicCollection, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
 
 import raw
 import servers
-from adapters import STAMP
 from admin_calls import commit_for_group, set_topic_config
 from ours import ours, wait_for
 from servers import java
 from test_kafka_folder import produce, read, watermarks
 from test_odd_batches import NONE, batch, records
+from traffic import STAMP, read_to_ends
 from transactors import initialized
 
 pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.migration]
@@ -204,17 +204,8 @@ def send_counted(address, topic, producer, sequence):
 
 def committed_of(address, topic, *keys):
     """The committed records of these keys, without their times."""
-    c = Consumer({"bootstrap.servers": address, "group.id": "looks", "isolation.level": "read_committed", "enable.partition.eof": True})
-    c.assign([TopicPartition(topic, 0, 0)])
-    found, deadline = [], time.monotonic() + 60
-    while True:
-        assert time.monotonic() < deadline, found
-        message = c.poll(1)
-        if message and message.error() and message.error().code() == KafkaError._PARTITION_EOF:
-            c.close()
-            return found
-        if message and not message.error() and message.key() in keys:
-            found.append((message.offset(), message.key(), message.value()))
+    found = read_to_ends({"bootstrap.servers": address, "isolation.level": "read_committed"}, topic, {0: 0}, start=0)
+    return [(message.offset(), message.key(), message.value()) for message in found if message.key() in keys]
 
 
 def transactional(address, name):

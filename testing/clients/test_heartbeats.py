@@ -6,8 +6,9 @@ import pytest
 import servers
 import tiers
 from admin_calls import make_topic
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import TopicPartition
 from ours import Running, wait_for
+from traffic import subscribed
 from watched import Watched, series
 
 pytestmark = pytest.mark.ours
@@ -46,12 +47,10 @@ def test_java_commits_rebalances_and_closes_while_heartbeats_are_held(holding, t
 def test_heartbeats_of_librdkafka_are_not_held(holding, protocol):
     """With one request in flight, it could neither commit nor leave behind a held heartbeat."""
     own = {"heartbeat.interval.ms": 200, "session.timeout.ms": 60_000} if protocol == "classic" else {}
-    consumer = Consumer({"bootstrap.servers": holding.address, "group.id": "g", "group.protocol": protocol, "enable.auto.commit": False,
-                         "max.in.flight.requests.per.connection": 1, **own})
-    consumer.subscribe(["t"])
-    wait_for(lambda: consumer.poll(0.1) is None and consumer.assignment())
-    wait_for(lambda: consumer.commit(offsets=[TopicPartition("t", 0, 0)], asynchronous=False) and heartbeats(holding, protocol, "count") >= MANY, every=0.3)
-    consumer.close()
+    settings = {"group.protocol": protocol, "enable.auto.commit": False, "max.in.flight.requests.per.connection": 1, **own}
+    with subscribed(holding.client, "g", "t", **settings) as consumer:
+        wait_for(lambda: consumer.poll(0.1) is None and consumer.assignment())
+        wait_for(lambda: consumer.commit(offsets=[TopicPartition("t", 0, 0)], asynchronous=False) and heartbeats(holding, protocol, "count") >= MANY, every=0.3)
 
 
 def test_heartbeats_of_kafkajs_are_not_held(holding):

@@ -5,7 +5,6 @@ import re
 import shutil
 import ssl
 import subprocess
-import threading
 
 import needs
 import pytest
@@ -13,6 +12,7 @@ from confluent_kafka import Producer
 from containers import PACKAGING, Container, Host
 from ours import Running, wait_for
 from secured import issue
+from traffic import Writer
 
 pytestmark = [pytest.mark.ours, pytest.mark.full]
 
@@ -229,21 +229,11 @@ def test_a_rolling_restart_waits_until_it_is_safe_and_loses_nothing(tmp_path):
         pods[0].admin("topics create orders -p 3"), pods[0].admin("topics create unreplicated -p 3 -r 1")
         server, admin = f"{host.ADDRESS}:31090", secured_client(tmp_path, "admin")
         producer = host.call(lambda: Producer({"bootstrap.servers": server, "enable.idempotence": True, "log_level": 0, "reconnect.backoff.max.ms": 200, **admin}))
-        results, done = [], threading.Event()
-
-        def load():
-            for number in range(10**5):
-                producer.produce("orders", b"%d" % number, partition=number % 3, on_delivery=lambda error, _: results.append(error))
-                producer.poll(0)
-                if done.wait(0.02):
-                    return
-
-        writer = threading.Thread(target=load)
-        writer.start()
+        writer = Writer(producer, "orders", 3, pause_s=0.02)
         try:
             for pod in reversed(pods):
-                goal = len(results) + 30
-                wait_for(lambda goal=goal: len(results) > goal)
+                goal = len(writer.acked) + 30
+                wait_for(lambda goal=goal: len(writer.acked) > goal)
                 hook = pod.pre_stop()
                 assert hook.wait() == 0, hook.errors
                 pod.stop(), pod.start().ready()
@@ -255,8 +245,9 @@ def test_a_rolling_restart_waits_until_it_is_safe_and_loses_nothing(tmp_path):
             pods[2].start()
             assert hook.wait() == 0, hook.errors
         finally:
-            done.set(), writer.join()
+            writer.running = False
 
-        assert producer.flush(90) == 0 and not any(results)
-        read = host.kcat(server, "-C", "-t", "orders", f"-c{len(results)}", settings=admin).stdout
-        assert sorted(map(int, read.split())) == list(range(len(results)))
+        writer.finish(90)
+        assert len(writer.acked) == writer.count
+        read = host.kcat(server, "-C", "-t", "orders", f"-c{writer.count}", settings=admin).stdout
+        assert sorted(map(int, read.split())) == list(range(writer.count))

@@ -14,9 +14,10 @@ from confluent_kafka import Consumer, KafkaError, Producer, TopicCollection, Top
 from confluent_kafka.admin import AdminClient
 
 import servers
-from adapters import CODECS, STAMP
+from adapters import CODECS
 from admin_calls import commit_for_group, delete_records, make_topic, retrying
 from servers import java
+from traffic import STAMP
 
 pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.migration]
 
@@ -38,22 +39,17 @@ class Contents:
     committed: dict = field(default_factory=dict)
 
 
-def produce(address, topic, records, codec="none", **settings):
+def produce(address, topic, records, codec="none"):
     """Sends (partition, key, value, headers, timestamp); returns their offsets."""
     producer = Producer({"bootstrap.servers": address, "compression.type": codec, "acks": "all", "linger.ms": 5,
-                         "enable.idempotence": True, "batch.num.messages": 50, **settings})
+                         "enable.idempotence": True, "batch.num.messages": 50})
     places = []
 
     def landed(error, message):
         assert error is None, error
         places.append(message.offset())
     for partition, key, value, headers, stamp in records:
-        while True:
-            try:
-                producer.produce(topic, key=key, value=value, headers=headers, timestamp=stamp, partition=partition, on_delivery=landed)
-                break
-            except BufferError:
-                producer.poll(0.1)
+        producer.produce(topic, key=key, value=value, headers=headers, timestamp=stamp, partition=partition, on_delivery=landed)
     assert producer.flush(60) == 0
     return places
 

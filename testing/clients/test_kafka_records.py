@@ -8,7 +8,7 @@ import struct
 import time
 
 import pytest
-from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import Consumer, TopicPartition
 from kafka import KafkaProducer
 from kafka.record.default_records import DefaultRecordBatchBuilder
 from kafka.record.legacy_records import LegacyRecordBatchBuilder
@@ -16,10 +16,10 @@ from kafka.record.legacy_records import LegacyRecordBatchBuilder
 import raw
 import servers
 import transactors
-from adapters import read_partition
 from admin_calls import committed_offset, make_topic
 from ours import ours
 from servers import java
+from traffic import read_partition, read_to_ends, send
 
 pytestmark = pytest.mark.ours
 
@@ -75,20 +75,7 @@ def write_kept(address):
 
 
 def by_librdkafka(address, topic, isolation):
-    consumer = Consumer({"bootstrap.servers": address, "group.id": "r", "isolation.level": isolation, "enable.partition.eof": True,
-                         "enable.auto.commit": False})
-    consumer.assign([TopicPartition(topic, 0, 0)])
-    found, deadline = [], time.monotonic() + 60
-    while True:
-        assert time.monotonic() < deadline, (topic, isolation, len(found))
-        message = consumer.poll(1)
-        if message is None:
-            continue
-        if message.error():
-            assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
-            consumer.close()
-            return found
-        found.append(message.value())
+    return [message.value() for message in read_to_ends({"bootstrap.servers": address, "isolation.level": isolation}, topic, {0: 0}, start=0)]
 
 
 def by_kafka_python(address, topic, isolation):
@@ -183,14 +170,10 @@ def test_only_what_was_committed_counts():
         committed, everything = write_transactions(kafka.address)
         commit_offsets(kafka.address)
         write_kept(kafka.address)
-        plain = Producer({"bootstrap.servers": kafka.address})
         abandoned = transactional(kafka.address, "abandoned")
-        abandoned.begin_transaction()
-        abandoned.produce(LEDGER, value=b"abandoned", partition=0)
-        abandoned.flush()
+        transactors.begin(abandoned, LEDGER, b"abandoned", partition=0)
         for topic in [LEDGER, *OLD]:
-            plain.produce(topic, value=b"today", partition=0)
-        assert plain.flush(30) == 0
+            assert send(kafka.client, topic, [{"value": b"today", "partition": 0}]) == []
         assert by_librdkafka(kafka.address, LEDGER, "read_committed") == sorted_as(everything, committed)
         as_kafka = at_every_offset(kafka.address, LEDGER), producers_of(kafka.address, LEDGER)
         kafka.kill()

@@ -1,9 +1,8 @@
 """Administration that must take effect as in Kafka, on real processes: cordons, throttles, feature levels and group membership."""
-import contextlib
 import struct
 
 import pytest
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 
 import raw
@@ -11,6 +10,7 @@ import servers
 from admin_calls import commit_offsets
 from clusters import CLUSTER_ID, Cluster, Node
 from ours import ours, wait_for
+from traffic import subscribed
 
 pytestmark = pytest.mark.ours
 
@@ -34,9 +34,7 @@ def configure(address, broker, key, value):
 
 
 def consumer_of(cluster, topic, **settings):
-    consumer = Consumer({**cluster.client, "group.id": "g", "group.protocol": "consumer", **settings})
-    consumer.subscribe([topic])
-    return contextlib.closing(consumer)
+    return subscribed(cluster.client, "g", topic, **{"group.protocol": "consumer", **settings})
 
 
 def await_assignment(consumer):

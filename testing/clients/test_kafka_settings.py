@@ -6,12 +6,13 @@ import re
 import shutil
 
 import pytest
-from confluent_kafka import Producer, TopicPartition
+from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 
 import servers
 from admin_calls import commit_for_group, committed_offset, make_topic
 from servers import java
+from traffic import send
 
 pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.migration]
 
@@ -73,11 +74,8 @@ def use(kafka):
     change = ["configs", "--bootstrap-server", kafka.address, "--alter", "--entity-type"]
     java(*change, "brokers", "--entity-default", "--add-config", "log.retention.ms=172800000")
     java(*change, "groups", "--entity-name", GROUP, "--add-config", "consumer.session.timeout.ms=50000")
-    producer = Producer({"bootstrap.servers": kafka.address})
     for topic in ["orders", "state", "plain", "gone"]:
-        for n in range(20):
-            producer.produce(topic, key=b"%d" % (n % 3), value=b"%s %d" % (topic.encode(), n))
-    assert producer.flush(30) == 0
+        assert send(kafka.client, topic, [{"key": str(n % 3), "value": f"{topic} {n}"} for n in range(20)]) == []
     commit_for_group(kafka.client, GROUP, [TopicPartition("orders", 0, 3)])
 
 

@@ -10,10 +10,11 @@ import pytest
 
 import servers
 import tiers
-from adapters import BY_NAME, STAMP, Record
+from adapters import BY_NAME, Record
 from admin_calls import make_topic
 from legacy_clients import CODECS, JAVA, Java, KafkaPython, consume, produce, value
 from raw import Reader, string
+from traffic import STAMP
 
 PYTHON = ["0.8.2", "0.9", "0.10.0", "0.10.1", "0.11"]
 # These negotiate: what they need of Fetch is not listed by default, so that Kafka 4.3.1 and we turn them away alike.

@@ -4,14 +4,14 @@ import json
 import pathlib
 
 import pytest
-from kafka import KafkaProducer, TopicPartition, TopicPartitionReplica
+from kafka import KafkaProducer, TopicPartitionReplica
 from kafka.admin import KafkaAdminClient
 
 import servers
-from adapters import kafka_python_consumer
 from admin_calls import make_topic
 from ours import wait_for
 from servers import java
+from traffic import read_partition
 
 
 @pytest.fixture(scope="module")
@@ -45,25 +45,9 @@ def alter(server, moves):
 
 
 def fill(server, topic, partitions, records, size=2000):
-    producer = KafkaProducer(bootstrap_servers=server.address, linger_ms=5)
-    for n in range(records):
-        producer.send(topic, b"%06d" % n + b"x" * size, partition=n % partitions)
-    producer.flush()
-    producer.close()
-
-
-def everything(server, topic, partition):
-    consumer = kafka_python_consumer(bootstrap_servers=server.address, consumer_timeout_ms=5000)
-    at = TopicPartition(topic, partition)
-    consumer.assign([at])
-    consumer.seek_to_beginning(at)
-    end = consumer.end_offsets([at])[at]
-    values = []
-    while consumer.position(at) < end:
-        for records in consumer.poll(2000).values():
-            values += [int(record.value[:6]) for record in records]
-    consumer.close()
-    return values
+    with KafkaProducer(bootstrap_servers=server.address, linger_ms=5) as producer:
+        for n in range(records):
+            producer.send(topic, b"%06d" % n + b"x" * size, partition=n % partitions)
 
 
 def test_partitions_spread_and_are_listed(two, topic_name):
@@ -93,7 +77,7 @@ def test_a_replica_moves_with_its_records(two, topic_name):
     assert after[source] == {} and after[target][0][1:] == (0, False), after
     assert (pathlib.Path(target) / f"{topic_name}-0").is_dir()
     assert not (pathlib.Path(source) / f"{topic_name}-0").exists()
-    assert everything(server, topic_name, 0) == [*range(1000), *range(500)]
+    assert [int(record.value[:6]) for record in read_partition(server.address, topic_name)] == [*range(1000), *range(500)]
     assert alter(server, {(topic_name, 0): target}) == {(topic_name, 0): "NoError"}
 
 

@@ -2,8 +2,9 @@
 import pytest
 
 import servers
-from adapters import ALL, BY_NAME, CODECS, STAMP, Record
+from adapters import ALL, BY_NAME, CODECS, Record
 from admin_calls import make_topic
+from traffic import STAMP
 
 
 def corpus(adapter, big):

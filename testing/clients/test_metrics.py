@@ -18,6 +18,7 @@ import servers
 from clusters import LONG_TIMEOUTS, Cluster, Node
 from confluent_kafka import Consumer, Producer, TopicPartition
 from ours import Running, command, ours, wait_for
+from traffic import subscribed
 from watched import Watched, address_in, commit, create, http, produce, series
 
 pytestmark = pytest.mark.ours
@@ -172,8 +173,7 @@ def test_burrows_changes_are_the_admin_listeners_and_need_the_token(watched):
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_owners_and_members_of_both_protocols(watched, protocol):
     commit(watched.address, protocol, "orders", {0: 10})
-    consumer = Consumer({"bootstrap.servers": watched.address, "group.id": protocol, "group.protocol": protocol, "client.id": "reader", "enable.auto.commit": False})
-    consumer.subscribe(["orders"])
+    consumer = subscribed(watched.client, protocol, "orders", **{"group.protocol": protocol, "client.id": "reader", "enable.auto.commit": False})
     try:
         wait_for(lambda: consumer.poll(0.1) or watched.burrow(f"local/consumer/{protocol}").get("topics", {}).get("orders", [{}])[0].get("client_id") == "reader")
         wait_for(lambda: series(watched.scrape(), "kafka_consumergroup_members", consumergroup=protocol) == [1])

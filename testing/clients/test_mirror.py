@@ -6,13 +6,13 @@ import shutil
 import pytest
 import servers
 import transactors
-from adapters import read_to_ends
 from admin_calls import commit_for_group, commit_offsets, wait_until_served
 from clusters import QUIET, Cluster, Node
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from group_members import SETTINGS, fill, share_group, streams_member, take
 from migrations import WithZooKeeper
 from ours import Running, command, described, ours, wait_for
+from traffic import FROM_START, read_to_ends, subscribed
 from watched import Watched
 
 pytestmark = [pytest.mark.ours, pytest.mark.migration]
@@ -86,12 +86,10 @@ def test_kafka_with_zookeeper_is_copied_and_cut_over(tmp_path):
             assert "a transaction is open in stamped-0" in wait_for(lambda: "lag is" not in (it := ours("mirror", "cutover", *sides, "--timeout", 0, code=6).err)
                                                                     and "cannot be read" not in it and it, seconds=60)
             open_one.abort_transaction(60)
-            member = Consumer({"bootstrap.servers": source, "group.id": "readers", "enable.auto.commit": False, "auto.offset.reset": "earliest"})
-            member.subscribe(["events"])
-            assert member.poll(60).error() is None
-            commit_offsets(member, [TopicPartition("events", 1, 17, metadata="a note")])
-            wait_for(lambda: "readers still has members" in ours("mirror", "cutover", *sides, "--timeout", 0, code=6).err, seconds=60)
-            member.close()
+            with subscribed(kafka.client, "readers", "events", **FROM_START) as member:
+                assert member.poll(60).error() is None
+                commit_offsets(member, [TopicPartition("events", 1, 17, metadata="a note")])
+                wait_for(lambda: "readers still has members" in ours("mirror", "cutover", *sides, "--timeout", 0, code=6).err, seconds=60)
             assert b"Cut over, with the offsets of 2 groups" in ours("mirror", "cutover", *sides, "--quiet", 1, timeout=120).out
             assert mirror.interrupt() == 0
         finally:
@@ -103,9 +101,8 @@ def test_kafka_with_zookeeper_is_copied_and_cut_over(tmp_path):
                 # Each side compacts in its own time.
                 assert here == there or topic == "kept" and set(map(str, here)) >= set(map(str, there[-7:])), topic
         assert not list(tmp_path.glob("*/*-stray")) and "re-replicated" not in "".join(node.said() for node in cluster.nodes)
-        reader = Consumer({"bootstrap.servers": target, "group.id": "readers"})
-        [committed] = reader.committed([TopicPartition("events", 1)], 60)
-        reader.close()
+        with Consumer({"bootstrap.servers": target, "group.id": "readers"}) as reader:
+            [committed] = reader.committed([TopicPartition("events", 1)], 60)
         assert (committed.offset, committed.metadata) == (17, "a note")
         assert b"retention.ms=3600000000" in ours("kafka-topics", "--bootstrap-server", target, "--describe", "--topic", "events").out
         assert write(target, "emptied", 1) == [] and records(target, "emptied")[0][1] == 360
@@ -179,12 +176,10 @@ def test_nothing_is_left_behind_in_silence():
         ours("mirror", "cutover", *sides, "--topics", "a|jumps", "--quiet", 0)
         target.kill_and_restart()
         wait_for(lambda: records(target.address, "jumps", isolation="read_committed") == records(source.address, "jumps"))
-        member = Consumer({"bootstrap.servers": target.address, "group.id": "both"})
-        member.subscribe(["a"])
-        assert member.poll(60).offset() == 5
-        commit_for_group(source.client, "both", [TopicPartition("b", 0, 8)])
-        assert "has members at the target" in ours("mirror", "cutover", *sides, "--topics", "b", "--quiet", 0, code=1).err
-        member.close()
+        with subscribed(target.client, "both", "a") as member:
+            assert member.poll(60).offset() == 5
+            commit_for_group(source.client, "both", [TopicPartition("b", 0, 8)])
+            assert "has members at the target" in ours("mirror", "cutover", *sides, "--topics", "b", "--quiet", 0, code=1).err
         ours("mirror", "cutover", *sides, "--topics", "b", "--quiet", 0)
 
 

@@ -7,10 +7,11 @@ from confluent_kafka import Consumer, TopicPartition
 from kafka.admin import KafkaAdminClient
 
 import servers
-from adapters import BY_NAME, STAMP, Record
+from adapters import BY_NAME, Record
 from admin_calls import committed_offset, make_topic
 from ours import wait_for
 from test_groups import Member
+from traffic import STAMP, subscribed
 
 
 @pytest.fixture(scope="module")
@@ -74,8 +75,7 @@ def test_offsets_end_a_minute_after_their_group(request, topic_name):
     settings = {"offsets.retention.minutes": 1, "offsets.retention.check.interval.ms": 500, "group.initial.rebalance.delay.ms": 0}
     with servers.start(request.config.getoption("--against"), settings) as broker:
         make_topic(broker, topic_name, 1)
-        live = Consumer({"bootstrap.servers": broker.address, "group.id": "live", "enable.auto.commit": False})
-        live.subscribe([topic_name])
+        live = subscribed(broker.client, "live", topic_name, **{"enable.auto.commit": False})
         wait_for(lambda: live.poll(0.1) is None and live.assignment(), what="the live group")
         live.commit(offsets=[TopicPartition(topic_name, 0, 5)], asynchronous=False)
         begin = time.monotonic()
@@ -92,7 +92,6 @@ def test_offsets_end_a_minute_after_their_group(request, topic_name):
         assert committed_offset(broker.client, "kept", topic_name) == 8, "the last commit counts"
         assert committed_offset(broker.client, "live", topic_name) == 5, "a group in use keeps its own"
         live.close()
-        admin = KafkaAdminClient(bootstrap_servers=broker.address)
-        listed = str(admin.list_groups() if hasattr(admin, "list_groups") else admin.list_consumer_groups())
-        admin.close()
+        with KafkaAdminClient(bootstrap_servers=broker.address) as admin:
+            listed = str(admin.list_groups())
         assert "live" in listed and "kept" in listed and "left" not in listed, listed

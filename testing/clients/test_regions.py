@@ -8,11 +8,12 @@ import threading
 import pytest
 import servers
 import transactors
-from admin_calls import committed_offset, delete_records
+from admin_calls import commit_for_group, committed_offset, delete_records
 from clusters import LONG_TIMEOUTS, Cluster, Load, Node, over_quic
-from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
+from confluent_kafka import KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from ours import ours, wait_for
+from traffic import FROM_START, subscribed
 from watched import http
 
 pytestmark = pytest.mark.ours
@@ -43,16 +44,12 @@ class Region(Cluster):
         return wait_for(lambda: self.status()["replication"])[0]
 
     def commit(self, name, topic, offset):
-        with self.group(name) as consumer:
-            consumer.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False)
+        commit_for_group(self.client, name, [TopicPartition(topic, 0, offset)])
 
     def log(self, topic, partition=0):
         known = self.partitions(topic)
         leader = known[partition].leader if len(known) > partition else -1
         return self[leader].batches(topic, partition) if leader > 0 and self[leader].runs else None
-
-    def group(self, name):
-        return contextlib.closing(Consumer({**self.client, "group.id": name, "enable.auto.commit": False, "auto.offset.reset": "earliest"}))
 
     def committed(self, name, topic):
         return committed_offset(self.client, name, topic, seconds=30)
@@ -106,8 +103,7 @@ def test_topics_settings_and_groups_follow_and_writes_are_refused(tmp_path):
                              for word in (b"123456789", b"987654321", b"compact,delete")))
         wait_for(lambda: second.committed("g", "t") == 200)
         for name, expected in (("g", VALUES[200]), ("local", VALUES[0])):
-            with second.group(name) as consumer:
-                consumer.subscribe(["t"])
+            with subscribed(second.client, name, "t", **FROM_START) as consumer:
                 message = consumer.poll(60)
                 assert message.value() == expected
                 consumer.commit(message, asynchronous=False)
@@ -260,8 +256,7 @@ def test_a_switchover_verifies_both_regions_and_survives_the_loss_of_the_named_b
         assert "quorum still responds" in second.region("promote", "--force", "--from", first[1].address, code=1).err
         assert "has deleted topic gone" in second.region("switchover", code=1).err
         ours("topics", "delete", "gone", "-b", second.all)
-        with second.group("g") as consumer:
-            consumer.subscribe(["t"])
+        with subscribed(second.client, "g", "t", **FROM_START) as consumer:
             assert consumer.poll(60).value() == VALUES[100]
             first.commit("g", "t", 200)
             assert "stop its members" in second.region("switchover", code=1).err

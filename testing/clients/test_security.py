@@ -19,6 +19,7 @@ import needs
 import pytest
 import raw
 import servers
+import traffic
 from aiokafka import AIOKafkaProducer
 from aiokafka.abc import AbstractTokenProvider
 from clusters import Cluster, Node, over_quic
@@ -85,10 +86,8 @@ def test_librdkafka_aiokafka_and_our_commands_in_every_way(secured):
             return (await producer.send_and_wait("secure", b"aio")).offset
 
     for way in secured.ways():
-        first, large, errors = asyncio.run(by_aiokafka(way)), os.urandom(300_000).hex().encode(), []
-        producer = Producer(librdkafka(way))
-        producer.produce("secure", large, on_delivery=lambda error, _, errors=errors: errors.append(error))
-        assert (producer.flush(30), errors) == (0, [None]), way
+        first, large = asyncio.run(by_aiokafka(way)), os.urandom(300_000).hex().encode()
+        assert traffic.send(librdkafka(way), "secure", [{"value": large}]) == [], way
         secured.ours(way, "produce", "secure", stdin=b"ours\n")
         read = secured.ours(way, "kafka-console-consumer", "--topic", "secure", "--partition", 0, "--offset", first, "--max-messages", 3)
         assert read.out.split() == [b"aio", large, b"ours"], way

@@ -6,8 +6,8 @@ import pytest
 import servers
 from admin_calls import make_topic
 from clusters import LONG_TIMEOUTS, Cluster, Node, over_quic
-from confluent_kafka import Producer
 from ours import Running, command, ours, wait_for
+from traffic import send
 from transactors import begin, initialized
 from watched import Watched, address_in, commit, create, http, produce, wait_until_named
 
@@ -169,11 +169,8 @@ def test_a_standalone_broker_refuses_producers_before_its_disk_is_full(standalon
     wait_for(lambda: http(f"{standalone.metrics}/readyz")[:2] == (200, f"ok\nwarning: {FULL}\n"))
     create(standalone.address, ["new"])
     for topic in ("t", "new"):
-        errors = []
-        producer = Producer({"bootstrap.servers": standalone.address, "retries": 0})
-        producer.produce(topic, b"refused", on_delivery=lambda error, _, errors=errors: errors.append(error and error.name()))
-        producer.flush(60)
-        assert errors == ["KAFKA_STORAGE_ERROR"]
+        errors = send({**standalone.client, "retries": 0}, topic, [{"value": b"refused"}])
+        assert [error.name() for error in errors] == ["KAFKA_STORAGE_ERROR"]
 
     # The reserve is for transaction markers, and for what consumers and the operator need.
     transactor.commit_transaction(60)

@@ -5,12 +5,9 @@ import pytest
 
 import servers
 from servers import java
-from adapters import BY_NAME, STAMP, Record
+from adapters import BY_NAME, Record
 from admin_calls import make_topic
-
-
-def fill(broker, topic, count=30):
-    BY_NAME["confluent-kafka"].produce(broker.address, topic, [Record(b"k", b"v%d" % i, [], STAMP + i, i % 3) for i in range(count)], "none")
+from traffic import STAMP, fill
 
 
 def test_topics(broker, topic_name):

@@ -11,10 +11,10 @@ from kafka.errors import InvalidTimestampError, MessageSizeTooLargeError
 
 import raw
 import servers
-from adapters import STAMP
 from ours import wait_for
 from raw import DELETE, SET, TOPIC
 from servers import java
+from traffic import STAMP
 
 ROOT = servers.ROOT
 HERE = "testing/clients/test_topic_configs.py"

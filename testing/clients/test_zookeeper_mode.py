@@ -1,5 +1,4 @@
 """The classic tutorials with their own files and scripts. If this breaks, three brokers silently become three clusters."""
-import contextlib
 import json
 import os
 import pty
@@ -10,10 +9,10 @@ import subprocess
 
 import pytest
 import servers
-from confluent_kafka import Consumer, Producer
 from installation import Installation
 from kazoo.client import KazooClient
 from ours import wait_for
+from traffic import FROM_START, send, subscribed
 
 pytestmark = pytest.mark.ours
 STANDALONE = "runs as a single-node cluster"
@@ -26,15 +25,11 @@ def kafka(tmp_path):
 
 
 def produce(address, value):
-    producer, errors = Producer({"bootstrap.servers": address, "enable.idempotence": True}), []
-    producer.produce("t", value, on_delivery=lambda error, _: errors.append(error))
-    assert (producer.flush(60), errors) == (0, [None])
+    assert send({"bootstrap.servers": address, "enable.idempotence": True}, "t", [{"value": value}]) == []
 
 
 def consume(address, count):
-    settings = {"bootstrap.servers": address, "group.id": "g", "auto.offset.reset": "earliest", "enable.auto.commit": False}
-    with contextlib.closing(Consumer(settings)) as consumer:
-        consumer.subscribe(["t"])
+    with subscribed({"bootstrap.servers": address, **FROM_START}, "g", "t") as consumer:
         return sorted(message.value() for message in consumer.consume(count, 90))
 
 

@@ -8,9 +8,9 @@ import aiokafka
 import kafka
 import needs
 import servers
-from adapters import read_to_ends
 from admin_calls import committed_offset
 from confluent_kafka import Consumer, Producer, TopicPartition
+from traffic import read_topic
 
 
 def initialized(client: dict, transactional_id: str, seconds: float = 60) -> Producer:
@@ -82,11 +82,8 @@ def by_java(address, topic, count, ids):
 def read(address, topic, isolation="read_committed", partitions=3):
     """The values of each partition, once no transaction is open there."""
     settings = {"bootstrap.servers": address, "isolation.level": isolation, "log_level": 0}
-    watcher = Consumer({**settings, "group.id": "unused", "isolation.level": "read_uncommitted"})
-    ends = {index: watcher.get_watermark_offsets(TopicPartition(topic, index), 60)[1] for index in range(partitions)}
-    watcher.close()
-    values = {index: [] for index in ends}
-    for message in read_to_ends(settings, topic, ends):
+    values = {index: [] for index in range(partitions)}
+    for message in read_topic(settings, topic, partitions):
         values[message.partition()].append(message.value().decode())
     return values
 

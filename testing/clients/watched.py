@@ -10,8 +10,8 @@ import urllib.request
 import needs
 import raw
 import servers
-from confluent_kafka import Producer
 from ours import wait_for
+from traffic import send
 
 PAGE = servers.ROOT / "tools" / "console" / "page"
 Answer = collections.namedtuple("Answer", "status text headers")
@@ -73,10 +73,8 @@ def commit(address, group, topic, offsets):
 
 def produce(address, topic, records):
     """Each is the keywords of librdkafka's `produce`, or a value for partition 0."""
-    producer, errors = Producer({"bootstrap.servers": address, "message.max.bytes": 2 << 20}), []
-    for record in records:
-        producer.produce(topic, on_delivery=lambda error, _: errors.append(error), **(record if isinstance(record, dict) else {"value": record, "partition": 0}))
-    assert producer.flush(60) == 0 and not any(errors), errors
+    keywords = [record if isinstance(record, dict) else {"value": record, "partition": 0} for record in records]
+    assert send({"bootstrap.servers": address, "message.max.bytes": 2 << 20}, topic, keywords) == []
 
 
 def create(address, names, partitions=1):

@@ -31,6 +31,7 @@ from clusters import Cluster, Node, over_quic  # noqa: E402
 from make import anonymous  # noqa: E402
 from ours import ours, wait_for  # noqa: E402
 from secured import jaas  # noqa: E402
+from traffic import FROM_START, subscribed  # noqa: E402
 
 NEVER = 2**31 - 1
 SETTINGS = {
@@ -123,11 +124,9 @@ def populate(cluster: Deployed) -> Producer:
     cluster.run("kafka-acls", "--add", "--deny-principal", "User:bob", "--topic", "orders")
 
     for protocol in ["classic", "consumer"]:
-        member = Consumer({**cluster.client, "group.id": protocol, "group.protocol": protocol, "enable.auto.commit": False, "auto.offset.reset": "earliest"})
-        member.subscribe(["orders"])
-        assert member.poll(60).error() is None
-        commit_offsets(member, [TopicPartition("orders", index, index + 1, metadata=protocol) for index in range(3)])
-        member.close()
+        with subscribed({**cluster.client, "group.protocol": protocol}, protocol, "orders", **FROM_START) as member:
+            assert member.poll(60).error() is None
+            commit_offsets(member, [TopicPartition("orders", index, index + 1, metadata=protocol) for index in range(3)])
 
     transactors.by_confluent(cluster.address, "ledger", 4, ["finished"])
     producer = transactors.initialized(cluster.client, "open")

@@ -11,17 +11,16 @@ Left out: APIs of LATER, which the crate has no definitions for yet.
 """
 import collections
 import pathlib
-import socket
 import struct
 import subprocess
 import sys
-import threading
 import time
 
 import adapters
 import servers
 from adapters import CODECS, Record
 from ours import wait_for
+from proxies import Proxy
 
 FRAME_BYTES_MAX = 4096
 PRODUCE = 0
@@ -29,74 +28,33 @@ PRODUCE = 0
 LATER = {46, 69, 71, 72}
 
 
-class Proxy:
+class Recorder(Proxy):
     """Passes frames on unchanged and remembers those worth keeping."""
 
-    def __init__(self):
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port = self.listener.getsockname()[1]
-        self.broker_port = None
-        self.client, self.codec = "", ""
-        self.kept = {}
-        self.lock = threading.Lock()
+    def __init__(self, to):
+        self.client, self.codec, self.kept = "", "", {}
+        super().__init__(to)
 
-    @property
-    def address(self):
-        return f"127.0.0.1:{self.port}"
+    def handlers(self, to_broker, to_client):
+        client, asked = self.client, {}
 
-    def start(self, broker_port):
-        self.broker_port = broker_port
-        threading.Thread(target=self.accept, daemon=True).start()
+        def request(frame):
+            key, version, correlation = struct.unpack_from(">hhi", frame, 4)
+            asked[correlation] = (client, key, version, self.codec if key == PRODUCE else ""), frame[4:]
+            to_broker(frame)
 
-    def accept(self):
-        while True:
-            near, _ = self.listener.accept()
-            far = socket.create_connection(("127.0.0.1", self.broker_port))
-            for end in (near, far):
-                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            asked = {}
-            for source, sink, see in ((near, far, self.request), (far, near, self.response)):
-                args = (source, sink, see, self.client, asked)
-                threading.Thread(target=self.pump, args=args, daemon=True).start()
+        def response(frame):
+            self.keep(*asked.pop(struct.unpack_from(">i", frame, 4)[0]), frame[4:])
+            to_client(frame)
 
-    def pump(self, source, sink, see, client, asked):
-        try:
-            while True:
-                length = exactly(source, 4)
-                frame = exactly(source, struct.unpack(">i", length)[0])
-                see(client, asked, frame)
-                sink.sendall(length + frame)
-        except OSError:
-            pass
-        for end in (source, sink):
-            try:
-                end.shutdown(socket.SHUT_RDWR)
-            except OSError:
-                pass
+        return request, response
 
-    def request(self, client, asked, frame):
-        key, version, correlation = struct.unpack_from(">hhi", frame)
-        asked[correlation] = (client, key, version, self.codec if key == PRODUCE else ""), frame
-
-    def response(self, _client, asked, frame):
-        name, request = asked.pop(struct.unpack_from(">i", frame)[0])
-        if name[1] in LATER or max(len(request), len(frame)) >= FRAME_BYTES_MAX:
+    def keep(self, name, request, response):
+        if name[1] in LATER or max(len(request), len(response)) >= FRAME_BYTES_MAX:
             return
-        with self.lock:
-            known = self.kept.get(name)
-            if known is None or sum(map(len, known)) < len(request) + len(frame):
-                self.kept[name] = request, frame
-
-
-def exactly(source, count):
-    parts = []
-    while count:
-        part = source.recv(count)
-        if not part:
-            raise OSError("closed")
-        parts.append(part)
-        count -= len(part)
-    return b"".join(parts)
+        known = self.kept.get(name)
+        if known is None or sum(map(len, known)) < len(request) + len(response):
+            self.kept[name] = request, response
 
 
 RECORDS = [Record(b"key", b"value " * 20, [("trace", b"1"), ("trace", b"2")], partition=0),
@@ -220,10 +178,9 @@ CLIENTS = {"kafka-python": kafka_python, "librdkafka": confluent, "aiokafka": ai
 def main():
     folder = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else servers.ROOT / "kafka" / "protocol" / "tests" / "captured")
     folder.mkdir(parents=True, exist_ok=True)
-    proxy = Proxy()
+    proxy = Recorder(servers.free_port())
     failed = []
-    with servers.Kafka({"advertised.listeners": f"PLAINTEXT://{proxy.address}", "group.initial.rebalance.delay.ms": 100}) as broker:
-        proxy.start(broker.port)
+    with proxy, servers.Kafka({"advertised.listeners": f"PLAINTEXT://{proxy.address}", "group.initial.rebalance.delay.ms": 100}, proxy.to):
         for name, run in CLIENTS.items():
             proxy.client = name
             began = time.monotonic()

@@ -4,18 +4,18 @@ same standard output. Exit codes of ours are stated per case, because Kafka's do
 A case that reads runs both tools on the same topics. A case that changes something runs each tool on topics of its own, whose
 names are masked afterwards.
 """
+import asyncio
 import json
 import os
 import re
-import socket
 import subprocess
-import threading
 
 import pytest
 
 import servers
 from admin_calls import make_topic
 from ours import Running, command, without_progress
+from proxies import Proxy
 from servers import Ran, ToolHost
 from traffic import fill
 
@@ -232,58 +232,41 @@ def test_called_by_its_name(target, topics, tmp_path):
     assert (done.returncode, done.stdout, done.stderr) == (0, expect, "")
 
 
-class Slow:
-    """A proxy in front of a broker that holds each answer but the first of a connection back, until `released` is set."""
+class Slow(Proxy):
+    """Holds each answer but the first of a connection back, until it `is_released`."""
 
-    def __init__(self, target):
-        self.released, self.upstream = threading.Event(), ("127.0.0.1", target.port)
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
-        threading.Thread(target=self.serve, daemon=True).start()
+    is_released = False
 
-    def serve(self):
-        while True:
-            try:
-                client, _ = self.listener.accept()
-            except OSError:
-                return
-            server = socket.create_connection(self.upstream)
-            threading.Thread(target=self.pump, args=(client, server, False), daemon=True).start()
-            threading.Thread(target=self.pump, args=(server, client, True), daemon=True).start()
+    def handlers(self, to_broker, to_client):
+        is_first = True
 
-    def pump(self, source, sink, slow):
-        first = True
-        try:
-            while data := source.recv(1 << 16):
-                if slow and not first:
-                    self.released.wait()
-                first = False
-                sink.sendall(data)
-        except OSError:
-            pass
-        for end in (source, sink):
-            end.close()
+        def answer(frame):
+            nonlocal is_first
+            if is_first or self.is_released:
+                is_first = False
+                to_client(frame)
+            else:
+                asyncio.get_running_loop().call_later(0.01, answer, frame)
+
+        return to_broker, answer
 
 
 def test_a_slow_broker(target, topics):
     """Longer than two seconds: a sign of life on standard error, nothing of it on standard output; and a limit in time."""
-    slow = Slow(target)
-    listing = Running(command("kafka-topics", "--list", "--topic", f"{topics}-x", "--bootstrap-server", slow.address))
-    listing.await_error(f"waiting for {slow.address} to respond to Metadata … ")
-    slow.released.set()
-    assert (listing.wait(), listing.lines) == (0, [f"{topics}-x"])
-    assert without_progress("\n".join([*listing.errors, ""])) == ""
-    slow.listener.close()
+    with Slow(target.port) as slow:
+        listing = Running(command("kafka-topics", "--list", "--topic", f"{topics}-x", "--bootstrap-server", slow.address))
+        listing.await_error(f"waiting for {slow.address} to respond to Metadata … ")
+        slow.is_released = True
+        assert (listing.wait(), listing.lines) == (0, [f"{topics}-x"])
+        assert without_progress("\n".join([*listing.errors, ""])) == ""
 
 
 def test_a_broker_that_falls_silent(target, topics, tmp_path):
-    silent = Slow(target)
     file = tmp_path / "client.properties"
     file.write_text("request.timeout.ms=500\n")
-    ended = ours("kafka-topics", "--list", "--bootstrap-server", silent.address, "--command-config", file)
+    with Slow(target.port) as silent:
+        ended = ours("kafka-topics", "--list", "--bootstrap-server", silent.address, "--command-config", file)
     assert ended.code == 6 and ended.out == "" and "did not respond to Metadata within 500 ms" in ended.err, ended
-    silent.released.set()
-    silent.listener.close()
 
 
 def test_a_file_of_client_properties(target, topics, tmp_path):

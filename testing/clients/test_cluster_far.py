@@ -1,71 +1,39 @@
 """Several fetches in flight: a follower does not wait a round trip for each answer, and news does not wait for the fetches."""
 import asyncio
-import contextlib
-import threading
 
 import pytest
-import servers
 from admin_calls import delete_records
 from clusters import Cluster, ENDLESS_FETCHES, LONG_SESSIONS, Load, Node
 from ours import wait_for
+from proxies import Proxy
 
 pytestmark = pytest.mark.ours
 DELAY_S = 0.1
 FETCH = b"\0\1"
 
 
-class Line(threading.Thread):
-    """Passes frames on to a port and delays the answers. `most` is how many fetches of a follower one connection has had in flight."""
+def is_replica_fetch(frame):
+    return frame[4:6] == FETCH and frame[14:].startswith(b"ringlog-")
 
-    delay_s = DELAY_S
 
-    def __init__(self, to):
-        super().__init__(daemon=True)
-        self.to, self.port, self.most, self.ends = to, servers.free_port(), 0, threading.Event()
+class Line(Proxy):
+    """Delays the answers. `most` is how many fetches of a follower one connection has had in flight."""
 
-    def passes(self, _request):
-        return True
+    most = 0
 
-    def run(self):
-        async def serve():
-            server = await asyncio.start_server(self.connect, "127.0.0.1", self.port)
-            await asyncio.to_thread(self.ends.wait)
-            server.close()
-
-        asyncio.run(serve())
-
-    async def connect(self, requests, caller):
-        in_flight = []
+    def handlers(self, to_broker, to_client):
+        in_flight, later = [], asyncio.get_running_loop().call_later
 
         def ask(frame):
-            if not self.passes(frame):
-                raise EOFError
-            in_flight.append(frame[4:6] == FETCH and frame[14:].startswith(b"ringlog-"))
+            in_flight.append(is_replica_fetch(frame))
             self.most = max(self.most, sum(in_flight))
-            called.write(frame)
+            to_broker(frame)
 
         def answer(frame):
             in_flight.pop(0)
-            caller.write(frame)
+            to_client(frame)
 
-        async def pump(source, take):
-            while True:
-                length = await source.readexactly(4)
-                take(length + await source.readexactly(int.from_bytes(length, "big")))
-
-        with contextlib.suppress(OSError, EOFError, asyncio.CancelledError), contextlib.closing(caller):
-            answers, called = await asyncio.open_connection("127.0.0.1", self.to)
-            later = asyncio.get_running_loop().call_later
-            with contextlib.closing(called):
-                await asyncio.gather(pump(requests, ask), pump(answers, lambda frame: later(self.delay_s, answer, frame)))
-
-    def __enter__(self):
-        self.start()
-        return self
-
-    def __exit__(self, *_):
-        self.ends.set()
-        self.join()
+        return ask, lambda frame: later(DELAY_S, answer, frame)
 
 
 def test_several_fetches_are_in_flight_and_the_copies_are_equal(tmp_path):

@@ -11,7 +11,8 @@ from admin_calls import delete_records
 from clusters import LONG_TIMEOUTS, Node
 from confluent_kafka import Producer
 from ours import ours, wait_for
-from test_cluster_far import FETCH, Line
+from proxies import Proxy
+from test_cluster_far import is_replica_fetch
 from test_regions import Region, level
 
 pytestmark = pytest.mark.ours
@@ -19,14 +20,17 @@ SETTINGS = {"inter.broker.transport": "tcp", **LONG_TIMEOUTS}
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
 
 
-class LaggingLink(Line):
+class LaggingLink(Proxy):
     """While it `lags`, it drops the connections on which nodes fetch. Clients are served as before."""
 
-    delay_s = 0
     lags = False
 
-    def passes(self, frame):
-        return not (self.lags and frame[4:6] == FETCH and frame[14:].startswith(b"ringlog-"))
+    def handlers(self, to_broker, to_client):
+        def ask(frame):
+            if self.lags and is_replica_fetch(frame):
+                raise EOFError
+            to_broker(frame)
+        return ask, to_client
 
 
 @contextlib.contextmanager
@@ -307,15 +311,16 @@ def test_a_failover_is_refused_if_the_follower_has_lost_its_copy_of_the_transact
         assert values(second, "t") == ["value"]
 
 
-class ProbeCounter(Line):
+class ProbeCounter(Proxy):
     """Counts the nodes' connections whose first request is DescribeQuorum."""
 
-    delay_s = 0
     connections = 0
 
-    def passes(self, frame):
-        self.connections += frame[4:6] == b"\0\x37" and frame[8:12] == b"\0\0\0\1"
-        return True
+    def handlers(self, to_broker, to_client):
+        def ask(frame):
+            self.connections += frame[4:6] == b"\0\x37" and frame[8:12] == b"\0\0\0\1"
+            to_broker(frame)
+        return ask, to_client
 
 
 @pytest.mark.full

@@ -1,5 +1,7 @@
-"""Single calls that set up or inspect topics and offsets through a client library. `client` is the settings of a librdkafka client."""
-import contextlib
+"""Single calls that set up or inspect topics and offsets through a client library. `client` is the settings of a librdkafka client.
+
+Each call keeps its AdminClient in a variable: one that is collected abandons its requests.
+"""
 import time
 from collections.abc import Callable
 from typing import TypeVar
@@ -14,7 +16,7 @@ T = TypeVar("T")
 
 
 def make_topic(broker: servers.Broker, name: str, partitions: int, configs: dict | None = None) -> None:
-    with contextlib.closing(kafka.KafkaAdminClient(bootstrap_servers=broker.address)) as admin:
+    with kafka.KafkaAdminClient(bootstrap_servers=broker.address) as admin:
         admin.create_topics([kafka.admin.NewTopic(name, partitions, 1, topic_configs=configs or {})])
     if isinstance(broker, servers.Kafka):
         wait_until_served(broker.address, name, partitions)
@@ -22,14 +24,26 @@ def make_topic(broker: servers.Broker, name: str, partitions: int, configs: dict
 
 def wait_until_served(address: str, topic: str, partitions: int) -> None:
     """Kafka answers when its controller has the topic. Its broker hears of it later, after all that was changed before."""
-    with contextlib.closing(kafka.KafkaConsumer(bootstrap_servers=address, request_timeout_ms=60_000, allow_auto_create_topics=False)) as consumer:
+    with kafka.KafkaConsumer(bootstrap_servers=address, request_timeout_ms=60_000, allow_auto_create_topics=False) as consumer:
         consumer.end_offsets([kafka.TopicPartition(topic, partition) for partition in range(partitions)])
 
 
-def set_topic_config(client: dict, topic: str, key: str, value: str) -> None:
-    admin, entry = AdminClient(client), ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET)
-    resource = ConfigResource("topic", topic, incremental_configs=[entry])
-    admin.incremental_alter_configs([resource])[resource].result(30)
+def set_configs(client: dict, kind: str, name: str, values: dict[str, str | None]) -> None:
+    """Sets configs of a "topic" or a "broker". None deletes one."""
+    entries = [ConfigEntry(key, value, incremental_operation=AlterConfigOpType.DELETE if value is None else AlterConfigOpType.SET)
+               for key, value in values.items()]
+    admin, resource = AdminClient(client), ConfigResource(kind, name, incremental_configs=entries)
+    admin.incremental_alter_configs([resource])[resource].result(60)
+
+
+def describe_configs(client: dict, kind: str, name: str) -> dict[str, str | None]:
+    admin, resource = AdminClient(client), ConfigResource(kind, name)
+    return {key: entry.value for key, entry in admin.describe_configs([resource])[resource].result(60).items()}
+
+
+def delete_topic(client: dict, topic: str) -> None:
+    admin = AdminClient(client)
+    admin.delete_topics([topic])[topic].result(60)
 
 
 def delete_records(client: dict, topic: str, partition: int, offset: int, seconds: float | None = 30, **options: float) -> int:
@@ -59,11 +73,11 @@ def commit_offsets(consumer: Consumer, offsets: list[TopicPartition]) -> None:
 
 def commit_for_group(client: dict, group: str, offsets: list[TopicPartition]) -> None:
     """Commits without joining the group."""
-    with contextlib.closing(Consumer({**client, "group.id": group, "enable.auto.commit": False})) as consumer:
+    with Consumer({**client, "group.id": group, "enable.auto.commit": False}) as consumer:
         commit_offsets(consumer, offsets)
 
 
 def committed_offset(client: dict, group: str, topic: str, seconds: float = 60) -> int:
     """The group's offset in partition 0."""
-    with contextlib.closing(Consumer({**client, "group.id": group})) as consumer:
+    with Consumer({**client, "group.id": group}) as consumer:
         return consumer.committed([TopicPartition(topic, 0)], timeout=seconds)[0].offset

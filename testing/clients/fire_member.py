@@ -12,6 +12,7 @@ import asyncio
 import signal
 import sys
 import time
+from collections.abc import Callable
 
 ends = False
 
@@ -33,6 +34,25 @@ def end(*_):
     ends = True
 
 
+def work(poll: Callable[[], list[tuple[int, int, bytes]]], commit: Callable[[], object], refusal: type[Exception]) -> None:
+    """Until SIGTERM. `poll` returns the partition, offset and value of each record; a commit that raises `refusal` is tried again."""
+    uncommitted = False
+    while not ends:
+        records = poll()
+        if records or uncommitted:
+            uncommitted = True
+            print("".join(f"P {partition} {offset} {value.decode()}\n" for partition, offset, value in records), end="", flush=True)
+            try:
+                commit()
+                uncommitted = False
+            except refusal as error:
+                say("E", repr(error))
+
+
+def flattened(batches: dict) -> list[tuple[int, int, bytes]]:
+    return [(m.partition, m.offset, m.value) for batch in batches.values() for m in batch]
+
+
 def confluent(address, topic, group, settings):
     from confluent_kafka import Consumer, KafkaException
     # A group's members must agree on how they rebalance; the library's default is eager, as that of the others.
@@ -42,17 +62,8 @@ def confluent(address, topic, group, settings):
     consumer.subscribe([topic], on_assign=lambda c, ps: say("A", us(), -1, named(p.partition for p in ps)),
                        on_revoke=lambda c, ps: say("R", us(), named(p.partition for p in ps)),
                        on_lost=lambda c, ps: say("L", us(), named(p.partition for p in ps)))
-    uncommitted = False
-    while not ends:
-        messages = [m for m in consumer.consume(50, 0.2) if m.error() is None]
-        if messages or uncommitted:
-            uncommitted = True
-            print("".join(f"P {m.partition()} {m.offset()} {m.value().decode()}\n" for m in messages), end="", flush=True)
-            try:
-                consumer.commit(asynchronous=False)
-                uncommitted = False
-            except KafkaException as error:
-                say("E", error.args[0].name())
+    work(lambda: [(m.partition(), m.offset(), m.value()) for m in consumer.consume(50, 0.2) if m.error() is None],
+         lambda: consumer.commit(asynchronous=False), KafkaException)
     consumer.close()
 
 
@@ -74,17 +85,7 @@ def kafka_python(address, topic, group, settings):
             say("L", us(), named(p.partition for p in lost))
 
     consumer.subscribe([topic], listener=Listener())
-    uncommitted = False
-    while not ends:
-        batches = consumer.poll(timeout_ms=200)
-        if batches or uncommitted:
-            uncommitted = True
-            print("".join(f"P {m.partition} {m.offset} {m.value.decode()}\n" for batch in batches.values() for m in batch), end="", flush=True)
-            try:
-                consumer.commit()
-                uncommitted = False
-            except KafkaError as error:
-                say("E", type(error).__name__)
+    work(lambda: flattened(consumer.poll(timeout_ms=200)), consumer.commit, KafkaError)
     consumer.close()
 
 
@@ -92,7 +93,7 @@ def aiokafka(address, topic, group, settings):
     from aiokafka import AIOKafkaConsumer, ConsumerRebalanceListener
     from aiokafka.errors import KafkaError
 
-    async def run():
+    async def start():
         consumer = AIOKafkaConsumer(bootstrap_servers=address, group_id=group, auto_offset_reset="earliest", enable_auto_commit=False,
                                     **{key.replace(".", "_"): int(value) for key, value in settings.items()})
 
@@ -105,20 +106,13 @@ def aiokafka(address, topic, group, settings):
 
         await consumer.start()
         consumer.subscribe([topic], listener=Listener())
-        uncommitted = False
-        while not ends:
-            batches = await consumer.getmany(timeout_ms=200, max_records=50)
-            if batches or uncommitted:
-                uncommitted = True
-                print("".join(f"P {m.partition} {m.offset} {m.value.decode()}\n" for batch in batches.values() for m in batch), end="", flush=True)
-                try:
-                    await consumer.commit()
-                    uncommitted = False
-                except KafkaError as error:
-                    say("E", type(error).__name__)
-        await consumer.stop()
+        return consumer
 
-    asyncio.run(run())
+    # The library's heartbeats run while a call does, which is nearly always.
+    with asyncio.Runner() as loop:
+        consumer = loop.run(start())
+        work(lambda: flattened(loop.run(consumer.getmany(timeout_ms=200, max_records=50))), lambda: loop.run(consumer.commit()), KafkaError)
+        loop.run(consumer.stop())
 
 
 if __name__ == "__main__":

@@ -64,8 +64,8 @@ def ask(address, key, version, body, flexible=False):
         return response(sock, flexible)
 
 
-def send(sock, key, version, body, flexible=False):
-    header = struct.pack(">hhi", key, version, 7) + string("raw") + (b"\0" if flexible else b"")
+def send(sock, key, version, body, flexible=False, client_id="raw"):
+    header = struct.pack(">hhi", key, version, 7) + string(client_id) + (b"\0" if flexible else b"")
     sock.sendall(struct.pack(">i", len(header) + len(body)) + header + body)
 
 
@@ -198,6 +198,6 @@ def create(address, topics, validate_only=False):
     """CreateTopics, version 4. topics: (name, partitions, replicas, [(key, value)]). Answers (name, code, message)."""
     body = array([string(name) + struct.pack(">ih", partitions, replicas) + array([]) +
                   array([string(k) + string(v) for k, v in configs]) for name, partitions, replicas, configs in topics])
-    reader = ask(address, 19, 4, body + struct.pack(">i?", 10_000, validate_only))
+    reader = ask(address, 19, 4, body + struct.pack(">i?", 60_000, validate_only))
     reader.take("i")
     return reader.array(lambda: (reader.string(), reader.take("h"), reader.string()))

@@ -17,7 +17,7 @@ import needs
 import raw
 from needs import CACHE
 from ports import free_port
-from processes import START_S, Background, Stoppable, wait_for
+from processes import START_S, Background, wait_for
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
@@ -288,7 +288,7 @@ TOOLS = {
 Ran = collections.namedtuple("Ran", "code out err")
 
 
-class ToolHost(Stoppable):
+class ToolHost:
     """One JVM that runs Kafka's tools one after the other: alone, each costs a second of processor to start."""
 
     def __init__(self):
@@ -310,10 +310,6 @@ class ToolHost(Stoppable):
         assert answer, f"{tool} {' '.join(fields[1:])} did not end within {timeout} s"
         code, out, err = answer.rstrip("\n").split("\t")
         return Ran(int(code), base64.b64decode(out).decode(), base64.b64decode(err).decode())
-
-    def stop(self):
-        self.process.stdin.close()
-        self.process.wait(timeout=START_S)
 
 
 #: Tools that read no input, end by themselves and leave nothing behind in their classes: they may share a JVM.

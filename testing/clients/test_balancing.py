@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 import raw
+from admin_calls import describe_configs
 from clusters import LONG_TIMEOUTS, Cluster, Load, Node
-from confluent_kafka.admin import AdminClient, ConfigResource
 from ours import Running, command, ours, wait_for
 
 pytestmark = pytest.mark.ours
@@ -59,10 +59,9 @@ def await_copying(cluster):
 
 
 def throttles(cluster, topic):
-    resources = [ConfigResource("topic", topic), *(ConfigResource("broker", str(node.id)) for node in cluster.nodes)]
-    admin = AdminClient(cluster.client)
-    return {(it.name, key): entry.value for it in resources for key, entry in admin.describe_configs([it])[it].result(30).items()
-            if entry.value and ("replication.throttled" in key or key == "balancer.job")}
+    resources = [("topic", topic), *(("broker", str(node.id)) for node in cluster.nodes)]
+    return {(name, key): value for kind, name in resources for key, value in describe_configs(cluster.client, kind, name).items()
+            if value and ("replication.throttled" in key or key == "balancer.job")}
 
 
 def test_every_command_works_under_load(tmp_path):

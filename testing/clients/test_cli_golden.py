@@ -16,7 +16,7 @@ import servers
 from admin_calls import make_topic
 from ours import Running, command, without_progress
 from proxies import Proxy
-from servers import Ran, ToolHost
+from servers import Ran
 from traffic import fill
 
 TOOLS = ["kafka-topics", "kafka-configs", "kafka-get-offsets", "kafka-delete-records", "kafka-log-dirs"]
@@ -26,12 +26,6 @@ def ours(tool, *args, env=None):
     done = subprocess.run(command(tool, *args), capture_output=True, text=True, timeout=60, env={**os.environ, **(env or {})})
     assert "Exception" not in done.stderr and "\tat " not in done.stderr and "panicked" not in done.stderr, done.stderr
     return Ran(done.returncode, done.stdout, without_progress(done.stderr))
-
-
-@pytest.fixture(scope="module")
-def host():
-    with ToolHost() as host:
-        yield host
 
 
 def masked(text, *names):
@@ -49,11 +43,11 @@ def same(theirs, our, *names, code=0, sort=False):
     assert our.code == code, f"exit code {our.code}, expected {code}\n{our.out}\n{our.err}"
 
 
-def both(host, target, tool, *args, code=0, sort=False):
+def both(target, tool, *args, code=0, sort=False):
     """A command that changes nothing, or the same a second time."""
     args = [*args, "--bootstrap-server", target.address]
     target.await_metadata()
-    same(host.run(tool, *args), ours(tool, *args), code=code, sort=sort)
+    same(servers.hosted(tool, *args), ours(tool, *args), code=code, sort=sort)
 
 
 @pytest.fixture(scope="module")
@@ -71,68 +65,68 @@ def topics(target):
     return tag
 
 
-def test_list(host, target, topics):
-    both(host, target, "kafka-topics", "--list")
-    both(host, target, "kafka-topics", "--list", "--exclude-internal")
-    both(host, target, "kafka-topics", "--list", "--topic", f"{topics}-orders.*")
-    both(host, target, "kafka-topics", "--list", "--topic", f"{topics}-alpha,{topics}-beta")
-    both(host, target, "kafka-topics", "--list", "--topic", "nothing-like-it")
-    both(host, target, "kafka-topics", f"--list", f"--topic={topics}-x")
-    both(host, target, "kafka-topics", "-list", "-topic", f"{topics}-x")
+def test_list(target, topics):
+    both(target, "kafka-topics", "--list")
+    both(target, "kafka-topics", "--list", "--exclude-internal")
+    both(target, "kafka-topics", "--list", "--topic", f"{topics}-orders.*")
+    both(target, "kafka-topics", "--list", "--topic", f"{topics}-alpha,{topics}-beta")
+    both(target, "kafka-topics", "--list", "--topic", "nothing-like-it")
+    both(target, "kafka-topics", f"--list", f"--topic={topics}-x")
+    both(target, "kafka-topics", "-list", "-topic", f"{topics}-x")
 
 
-def test_describe(host, target, topics):
-    both(host, target, "kafka-topics", "--describe")
-    both(host, target, "kafka-topics", "--describe", "--topic", f"{topics}-beta")
-    both(host, target, "kafka-topics", "--describe", "--topic", f"{topics}-.*")
-    both(host, target, "kafka-topics", "--describe", "--topic", f"{topics}-.*", "--partition-size-limit-per-response", 2)
-    both(host, target, "kafka-topics", "--describe", "--exclude-internal", "--topics-with-overrides")
+def test_describe(target, topics):
+    both(target, "kafka-topics", "--describe")
+    both(target, "kafka-topics", "--describe", "--topic", f"{topics}-beta")
+    both(target, "kafka-topics", "--describe", "--topic", f"{topics}-.*")
+    both(target, "kafka-topics", "--describe", "--topic", f"{topics}-.*", "--partition-size-limit-per-response", 2)
+    both(target, "kafka-topics", "--describe", "--exclude-internal", "--topics-with-overrides")
     for trouble in ("under-replicated", "under-min-isr", "at-min-isr", "unavailable"):
-        both(host, target, "kafka-topics", "--describe", f"--{trouble}-partitions", "--topic", f"{topics}-.*")
+        both(target, "kafka-topics", "--describe", f"--{trouble}-partitions", "--topic", f"{topics}-.*")
 
 
-def test_topics_that_just_fill_a_table(host, tmp_path):
+def test_topics_that_just_fill_a_table():
     """Twelve fill a table of Java's, and two of these share a place in it."""
     with servers.Ringlog() as server:
         for name in ("ba", "cr", *(f"a{n}" for n in range(10))):
             make_topic(server, name, 1)
-        both(host, server, "kafka-topics", "--describe")
+        both(server, "kafka-topics", "--describe")
 
 
-def test_describe_by_id(host, target, topics):
+def test_describe_by_id(target, topics):
     out = ours("kafka-topics", "--describe", "--topic", f"{topics}-x", "--bootstrap-server", target.address).out
     topic_id = re.search(r"TopicId: (\S+)", out).group(1)
-    both(host, target, "kafka-topics", "--describe", "--topic-id", topic_id)
-    both(host, target, "kafka-topics", "--describe", "--topic-id", topic_id, "--topic", "anything", "--if-exists")
-    both(host, target, "kafka-topics", "--describe", "--topic-id", "AAAAAAAAAAAAAAAAAAAAAg", "--if-exists")
-    both(host, target, "kafka-topics", "--describe", "--topic-id", "AAAAAAAAAAAAAAAAAAAAAg", code=5)
+    both(target, "kafka-topics", "--describe", "--topic-id", topic_id)
+    both(target, "kafka-topics", "--describe", "--topic-id", topic_id, "--topic", "anything", "--if-exists")
+    both(target, "kafka-topics", "--describe", "--topic-id", "AAAAAAAAAAAAAAAAAAAAAg", "--if-exists")
+    both(target, "kafka-topics", "--describe", "--topic-id", "AAAAAAAAAAAAAAAAAAAAAg", code=5)
 
 
-def test_what_is_not_there(host, target, topics):
+def test_what_is_not_there(target, topics):
     for action in (["--describe"], ["--delete"], ["--alter", "--partitions", 9]):
-        both(host, target, "kafka-topics", *action, "--topic", f"{topics}-alpah", code=5)
-        both(host, target, "kafka-topics", *action, "--topic", f"{topics}-alpah", "--if-exists")
+        both(target, "kafka-topics", *action, "--topic", f"{topics}-alpah", code=5)
+        both(target, "kafka-topics", *action, "--topic", f"{topics}-alpah", "--if-exists")
     said = ours("kafka-topics", "--describe", "--topic", f"{topics}-alpah", "--bootstrap-server", target.address).err
     assert said == f"hint: did you mean `{topics}-alpha`?\n"
 
 
-def each(host, target, tag, steps):
+def each(target, tag, steps):
     """Runs a script with either tool on names of its own and compares step by step: (arguments, exit code of ours)."""
     theirs, our = f"{tag}J", f"{tag}R"
     for tool, args, code in steps:
         line = lambda name: [str(a).replace("{}", name) for a in args] + ["--bootstrap-server", target.address]
 
         target.await_metadata()
-        left, right = host.run(tool, *line(theirs)), ours(tool, *line(our))
+        left, right = servers.hosted(tool, *line(theirs)), ours(tool, *line(our))
         try:
             same(left._replace(out=masked(left.out, theirs)), right._replace(out=masked(right.out, our)), code=code)
         except AssertionError as error:
             raise AssertionError(f"{tool} {' '.join(map(str, args))}\n{error}") from None
 
 
-def test_create_alter_delete(host, target, topic_name):
+def test_create_alter_delete(target, topic_name):
     t = "kafka-topics"
-    each(host, target, topic_name, [
+    each(target, topic_name, [
         (t, ["--create", "--topic", "{}", "--partitions", 2, "--replication-factor", 1, "--config", "retention.ms=60000",
              "--config", "cleanup.policy=delete"], 0),
         (t, ["--create", "--topic", "{}"], 1),
@@ -147,11 +141,11 @@ def test_create_alter_delete(host, target, topic_name):
     ])
 
 
-def test_create_with_brokers_by_hand(host, target, topic_name):
+def test_create_with_brokers_by_hand(target, topic_name):
     t = "kafka-topics"
     make_topic(target, topic_name, 1)
     me = re.search(r"Leader: (\d+)", ours(t, "--describe", "--topic", topic_name, "--bootstrap-server", target.address).out).group(1)
-    each(host, target, topic_name, [
+    each(target, topic_name, [
         (t, ["--create", "--topic", "{}", "--replica-assignment", f"{me},{me},{me}"], 0),
         (t, ["--describe", "--topic", "{}"], 0),
         (t, ["--create", "--topic", "{}2", "--replica-assignment", f"{me}:{me}"], 1),
@@ -160,9 +154,9 @@ def test_create_with_brokers_by_hand(host, target, topic_name):
     ])
 
 
-def test_refusals_of_the_tool_itself(host, target, topic_name):
+def test_refusals_of_the_tool_itself(target, topic_name):
     t = "kafka-topics"
-    each(host, target, topic_name, [
+    each(target, topic_name, [
         (t, ["--create", "--topic", "{}", "--partitions", 0], 1),
         (t, ["--create", "--topic", "{}", "--replication-factor", 0], 1),
         (t, ["--create", "--topic", "{}", "--replication-factor", 40000], 1),
@@ -177,10 +171,10 @@ def test_refusals_of_the_tool_itself(host, target, topic_name):
     ["--describe", "--topics-with-overrides", "--unavailable-partitions"], ["--create", "--topic", "x", "--replica-assignment", "1", "--partitions", "1"],
     ["--list", "--zookeeper", "localhost:2181"], ["--describe", "--topic-id"], ["--create", "--topic", "x", "--partitions", "many"], ["--li"],
 ])
-def test_command_lines_that_make_no_sense(host, target, args):
+def test_command_lines_that_make_no_sense(target, args):
     """Kafka's tool ends with 1 and a stack trace or its whole help; ours with 2, one error and nothing on standard output."""
     args = [*args, "--bootstrap-server", target.address]
-    theirs, our = host.run("kafka-topics", *args), ours("kafka-topics", *args)
+    theirs, our = servers.hosted("kafka-topics", *args), ours("kafka-topics", *args)
     assert theirs.code == 1 and our.code == 2, (theirs, our)
     assert our.out == "" and our.err.startswith("error: "), our
     assert len(our.err.splitlines()) < 10, our.err
@@ -204,11 +198,11 @@ def test_without_a_broker(tool, tmp_path):
 
 
 @pytest.mark.parametrize("tool", TOOLS)
-def test_versions_and_help(host, tool, tmp_path):
-    assert ours(tool, "--version").out == host.run(tool, "--version").out == "4.3.1\n"
+def test_versions_and_help(tool, tmp_path):
+    assert ours(tool, "--version").out == servers.hosted(tool, "--version").out == "4.3.1\n"
     helped = ours(tool, "--help")
     assert helped.code == 0
-    theirs = host.run(tool, "--help")
+    theirs = servers.hosted(tool, "--help")
     shown = set(re.findall(r"^--([a-z][a-z-]+)", theirs.out + theirs.err, re.M))
     assert len(shown) >= 4, theirs
     # Options that exist in Kafka but are about what is not supported here are accepted and not advertised.
@@ -301,75 +295,75 @@ def filled(target, topics):
     return name
 
 
-def test_get_offsets(host, target, filled):
+def test_get_offsets(target, filled):
     g = "kafka-get-offsets"
-    both(host, target, g, "--topic", filled)
-    both(host, target, g, "--topic", filled, "--partitions", "0,2,11")
-    both(host, target, g, "--topic-partitions", f"{filled}:0-2,{filled}:11,nothing:3")
-    both(host, target, g, "--topic-partitions", f"{filled}:-2")
-    both(host, target, g, "--topic-partitions", f":10-", "--exclude-internal-topics")
+    both(target, g, "--topic", filled)
+    both(target, g, "--topic", filled, "--partitions", "0,2,11")
+    both(target, g, "--topic-partitions", f"{filled}:0-2,{filled}:11,nothing:3")
+    both(target, g, "--topic-partitions", f"{filled}:-2")
+    both(target, g, "--topic-partitions", f":10-", "--exclude-internal-topics")
     for point in ("latest", "-1", "earliest", "-2", "max-timestamp", "-3", "earliest-local", "-4", "latest-tiered", "-5",
                   "earliest-pending-upload", "-6", 1_700_000_000_000, 4_000_000_000_000):
-        both(host, target, g, "--topic", filled, "--time", point)
-    both(host, target, g, "--topic", "nothing-like-it", code=5)
-    both(host, target, g, "--topic", filled, "--partitions", "99", code=5)
+        both(target, g, "--topic", filled, "--time", point)
+    both(target, g, "--topic", "nothing-like-it", code=5)
+    both(target, g, "--topic", filled, "--partitions", "99", code=5)
     for wrong in (["--topic", filled, "--time", "soon"], ["--topic", filled, "--topic-partitions", filled], ["--topic", filled, "--partitions", "x"],
                   ["--topic-partitions", f"{filled}:x"]):
-        both(host, target, g, *wrong, code=2)
+        both(target, g, *wrong, code=2)
 
 
-def test_delete_records(host, target, topic_name, tmp_path):
+def test_delete_records(target, topic_name, tmp_path):
     """Both tools delete the same records of the same topic, one after the other, which changes nothing the second time."""
     make_topic(target, topic_name, 3)
     fill(target, topic_name)
     plan = tmp_path / "plan.json"
     rows = [{"topic": topic_name, "partition": p, "offset": o} for p, o in ((0, 4), (1, -1))]
     plan.write_text(json.dumps({"version": 1, "partitions": rows}))
-    both(host, target, "kafka-delete-records", "--offset-json-file", plan, sort=True)
-    both(host, target, "kafka-get-offsets", "--topic", topic_name, "--time", "earliest")
+    both(target, "kafka-delete-records", "--offset-json-file", plan, sort=True)
+    both(target, "kafka-get-offsets", "--topic", topic_name, "--time", "earliest")
     plan.write_text(json.dumps({"partitions": [{"topic": topic_name, "partition": 2, "offset": 4444}]}))
     args = ["--offset-json-file", plan, "--bootstrap-server", target.address]
-    theirs, our = host.run("kafka-delete-records", *args), ours("kafka-delete-records", *args)
+    theirs, our = servers.hosted("kafka-delete-records", *args), ours("kafka-delete-records", *args)
     words = lambda ran: re.sub(r"(Exception: ).*", r"\1<words>", ran.out)
     assert words(our) == words(theirs) and "OffsetOutOfRangeException" in our.out
     assert our.code == 1, "Kafka's tool ends with 0"
 
 
-def test_plans_that_are_none(host, target, tmp_path):
+def test_plans_that_are_none(target, tmp_path):
     plan = tmp_path / "plan.json"
     for text in ('{"partition', "{}", '{"version": 2, "partitions": []}',
                  '{"partitions": [{"topic": "t", "partition": 0, "offset": 1}, {"topic": "t", "partition": 0, "offset": 2}]}'):
         plan.write_text(text)
-        both(host, target, "kafka-delete-records", "--offset-json-file", plan, code=1)
-    both(host, target, "kafka-delete-records", "--offset-json-file", tmp_path / "none.json", code=1)
+        both(target, "kafka-delete-records", "--offset-json-file", plan, code=1)
+    both(target, "kafka-delete-records", "--offset-json-file", tmp_path / "none.json", code=1)
 
 
-def test_log_dirs(host, target, filled):
-    both(host, target, "kafka-log-dirs", "--describe", "--topic-list", filled)
-    both(host, target, "kafka-log-dirs", "--describe", "--topic-list", "nothing-like-it")
+def test_log_dirs(target, filled):
+    both(target, "kafka-log-dirs", "--describe", "--topic-list", filled)
+    both(target, "kafka-log-dirs", "--describe", "--topic-list", "nothing-like-it")
     out = ours("kafka-log-dirs", "--describe", "--topic-list", filled, "--bootstrap-server", target.address).out
     document = json.loads(out.splitlines()[-1])
     broker = document["brokers"][0]["broker"]
     assert len(document["brokers"][0]["logDirs"][0]["partitions"]) == 12
-    both(host, target, "kafka-log-dirs", "--describe", "--topic-list", filled, "--broker-list", broker)
-    both(host, target, "kafka-log-dirs", "--describe", "--broker-list", f"{broker},7777", code=5)
-    both(host, target, "kafka-log-dirs", "--describe", "--broker-list", "x", code=2)
-    both(host, target, "kafka-log-dirs", code=2)
+    both(target, "kafka-log-dirs", "--describe", "--topic-list", filled, "--broker-list", broker)
+    both(target, "kafka-log-dirs", "--describe", "--broker-list", f"{broker},7777", code=5)
+    both(target, "kafka-log-dirs", "--describe", "--broker-list", "x", code=2)
+    both(target, "kafka-log-dirs", code=2)
 
 
-def test_configs_of_topics_are_read(host, target, topics):
+def test_configs_of_topics_are_read(target, topics):
     c = "kafka-configs"
-    both(host, target, c, "--describe", "--topic", f"{topics}-beta")
-    both(host, target, c, "--describe", "--topic", f"{topics}-beta", "--all")
-    both(host, target, c, "--describe", "--entity-type", "topics", "--entity-name", f"{topics}-alpha")
-    both(host, target, c, "--describe", "--entity-type", "topics")
-    both(host, target, c, "--describe", "--topic", f"{topics}-alpah", code=5)
-    both(host, target, c, "--describe", "--topic", f"{topics}-alpah", "--all", code=5)
+    both(target, c, "--describe", "--topic", f"{topics}-beta")
+    both(target, c, "--describe", "--topic", f"{topics}-beta", "--all")
+    both(target, c, "--describe", "--entity-type", "topics", "--entity-name", f"{topics}-alpha")
+    both(target, c, "--describe", "--entity-type", "topics")
+    both(target, c, "--describe", "--topic", f"{topics}-alpah", code=5)
+    both(target, c, "--describe", "--topic", f"{topics}-alpah", "--all", code=5)
 
 
-def test_configs_of_topics_are_changed(host, target, topic_name):
+def test_configs_of_topics_are_changed(target, topic_name):
     t, c = "kafka-topics", "kafka-configs"
-    each(host, target, topic_name, [
+    each(target, topic_name, [
         (t, ["--create", "--topic", "{}"], 0),
         (c, ["--alter", "--topic", "{}", "--add-config", "retention.ms=1000,cleanup.policy=[compact,delete]"], 0),
         (c, ["--describe", "--topic", "{}"], 0),
@@ -391,10 +385,10 @@ def test_configs_of_topics_are_changed(host, target, topic_name):
     assert "hint: did you mean `retention.ms`?" in ours(c, *args).err
 
 
-def test_configs_from_a_file(host, target, topic_name, tmp_path):
+def test_configs_from_a_file(target, topic_name, tmp_path):
     file = tmp_path / "add.properties"
     file.write_text("# comment\nretention.ms = 7\nsegment.ms: 5000000\n")
-    each(host, target, topic_name, [
+    each(target, topic_name, [
         ("kafka-topics", ["--create", "--topic", "{}"], 0),
         ("kafka-configs", ["--alter", "--topic", "{}", "--add-config-file", file], 0),
         ("kafka-configs", ["--describe", "--topic", "{}"], 0),
@@ -402,21 +396,21 @@ def test_configs_from_a_file(host, target, topic_name, tmp_path):
     ])
 
 
-def test_configs_of_brokers(host, target, topics):
+def test_configs_of_brokers(target, topics):
     c = "kafka-configs"
-    both(host, target, c, "--describe", "--entity-type", "brokers")
-    both(host, target, c, "--describe", "--broker-defaults")
-    both(host, target, c, "--describe", "--entity-type", "brokers", "--entity-default")
-    both(host, target, c, "--describe", "--broker", 7777, code=5)
+    both(target, c, "--describe", "--entity-type", "brokers")
+    both(target, c, "--describe", "--broker-defaults")
+    both(target, c, "--describe", "--entity-type", "brokers", "--entity-default")
+    both(target, c, "--describe", "--broker", 7777, code=5)
     broker = broker_id(target)
-    both(host, target, c, "--describe", "--broker", broker)
-    both(host, target, c, "--describe", "--broker", broker, "--all")
+    both(target, c, "--describe", "--broker", broker)
+    both(target, c, "--describe", "--broker", broker, "--all")
     for args in (["--broker", broker], ["--broker-defaults"]):
-        both(host, target, c, "--alter", *args, "--add-config", "log.retention.ms=9000000")
-        both(host, target, c, "--describe", *args)
-        both(host, target, c, "--alter", *args, "--delete-config", "log.retention.ms")
-        both(host, target, c, "--describe", *args)
-    both(host, target, c, "--alter", "--broker", broker, "--add-config", "log.retention.ms=soon", code=1)
+        both(target, c, "--alter", *args, "--add-config", "log.retention.ms=9000000")
+        both(target, c, "--describe", *args)
+        both(target, c, "--alter", *args, "--delete-config", "log.retention.ms")
+        both(target, c, "--describe", *args)
+    both(target, c, "--alter", "--broker", broker, "--add-config", "log.retention.ms=soon", code=1)
 
 
 def broker_id(target):
@@ -424,20 +418,20 @@ def broker_id(target):
     return json.loads(text)["topics"][0]["partitions"][0]["leader"]
 
 
-def test_configs_of_loggers(host, target, topics):
+def test_configs_of_loggers(target, topics):
     c, broker = "kafka-configs", broker_id(target)
-    both(host, target, c, "--describe", "--broker-logger", 7777, code=5)
-    both(host, target, c, "--describe", "--entity-type", "broker-loggers", code=2)
-    theirs = host.run(c, "--describe", "--broker-logger", broker, "--bootstrap-server", target.address)
-    both(host, target, c, "--describe", "--broker-logger", broker)
+    both(target, c, "--describe", "--broker-logger", 7777, code=5)
+    both(target, c, "--describe", "--entity-type", "broker-loggers", code=2)
+    theirs = servers.hosted(c, "--describe", "--broker-logger", broker, "--bootstrap-server", target.address)
+    both(target, c, "--describe", "--broker-logger", broker)
     logger = re.search(r"^  (\S+)=", theirs.out, re.M).group(1)
-    both(host, target, c, "--alter", "--broker-logger", broker, "--add-config", f"{logger}=DEBUG")
-    both(host, target, c, "--describe", "--broker-logger", broker)
-    both(host, target, c, "--alter", "--broker-logger", broker, "--add-config", f"{logger}=WARN")
-    both(host, target, c, "--alter", "--broker-logger", broker, "--add-config", "no.such.logger=DEBUG", code=5)
+    both(target, c, "--alter", "--broker-logger", broker, "--add-config", f"{logger}=DEBUG")
+    both(target, c, "--describe", "--broker-logger", broker)
+    both(target, c, "--alter", "--broker-logger", broker, "--add-config", f"{logger}=WARN")
+    both(target, c, "--alter", "--broker-logger", broker, "--add-config", "no.such.logger=DEBUG", code=5)
 
 
-def test_configs_of_groups_and_client_metrics(host, target, topic_name):
+def test_configs_of_groups_and_client_metrics(target, topic_name):
     c = "kafka-configs"
     for kind, setting in (("group", "consumer.session.timeout.ms=50000"), ("client-metrics", "interval.ms=5000")):
         steps = [
@@ -447,8 +441,8 @@ def test_configs_of_groups_and_client_metrics(host, target, topic_name):
             (c, ["--alter", f"--{kind}", "{}", "--add-config", "no.such.setting=1"], 1),
             (c, ["--alter", f"--{kind}", "{}", "--delete-config", setting.split("=")[0]], 0),
         ]
-        each(host, target, f"{topic_name}-{kind}", steps)
-        both(host, target, c, "--describe", "--entity-type", "groups" if kind == "group" else kind, sort=True)
+        each(target, f"{topic_name}-{kind}", steps)
+        both(target, c, "--describe", "--entity-type", "groups" if kind == "group" else kind, sort=True)
 
 
 @pytest.mark.parametrize("args", [
@@ -458,13 +452,13 @@ def test_configs_of_groups_and_client_metrics(host, target, topic_name):
     ["--alter", "--topic", "x", "--add-config", "a=b", "--add-config-file", "f"], ["--describe", "--topic", "x", "--add-config", "a=b"],
     ["--describe", "--topic", "x", "--group", "y"], ["--describe", "--bootstrap-controller", "127.0.0.1:1", "--topic", "x"],
 ])
-def test_kafka_configs_refuses(host, target, args):
+def test_kafka_configs_refuses(target, args):
     args = [*args, "--bootstrap-server", target.address]
-    theirs, our = host.run("kafka-configs", *args), ours("kafka-configs", *args)
+    theirs, our = servers.hosted("kafka-configs", *args), ours("kafka-configs", *args)
     assert theirs.code == 1 and our.code == 2, (theirs, our)
     assert our.out == theirs.out == "" and our.err.startswith("error: "), (our, theirs)
 
 
 @pytest.mark.parametrize("args", [["--user", "u"], ["--entity-type", "clients"], ["--ip-defaults"], ["--entity-type", "users", "--entity-type", "clients"]])
-def test_nobody_has_a_quota_at_first(host, target, args):
-    both(host, target, "kafka-configs", "--describe", *args)
+def test_nobody_has_a_quota_at_first(target, args):
+    both(target, "kafka-configs", "--describe", *args)

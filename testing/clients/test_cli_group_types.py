@@ -6,9 +6,9 @@ import pytest
 import servers
 import tiers
 from clusters import Cluster, Node
-from confluent_kafka import Producer
 from group_members import SETTINGS, fill, share_consumer, share_group, share_member, streams_member, take
 from ours import command, described, ours, wait_for
+from transactors import begin, initialized
 from watched import Watched, commit, produce, series
 
 SHARE, STREAMS, CONSUMER = "kafka-share-groups", "kafka-streams-groups", "kafka-console-share-consumer"
@@ -170,12 +170,9 @@ def test_the_console_consumer_acknowledges_only_what_it_prints(target):
 @pytest.mark.full
 def test_the_console_consumer_prints_what_kafkas_does_across_transaction_markers(target):
     fill(target, "ledger", 1)
-    producer = Producer({"bootstrap.servers": target.address, "transactional.id": "ledger", "compression.type": "lz4"})
-    producer.init_transactions()
+    producer = initialized({**target.client, "compression.type": "lz4"}, "ledger")
     for n in range(3):
-        producer.begin_transaction()
-        producer.produce("ledger", f"{n}" * 200, key="k", headers={"h": "v"})
-        producer.commit_transaction()
+        begin(producer, "ledger", f"{n}" * 200, key="k", headers={"h": "v"}).commit_transaction()
     produce(target.address, "ledger", ["last"])
 
     columns = ["timestamp", "partition", "offset", "delivery", "epoch", "headers", "key"]

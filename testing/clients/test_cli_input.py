@@ -138,9 +138,8 @@ def test_a_group_without_a_name_hides_no_other(broker, small_topic):
     """Brokers take commits under the name "" and do not describe it as a group of the new protocol."""
     place = TopicPartition(small_topic, 0)
     for group in ("", f"{small_topic}-group"):
-        consumer = KafkaConsumer(bootstrap_servers=broker.address, group_id=group, enable_auto_commit=False)
-        consumer.assign([place])
-        consumer.commit({place: OffsetAndMetadata(0, "", -1)})
-        consumer.close()
+        with KafkaConsumer(bootstrap_servers=broker.address, group_id=group, enable_auto_commit=False) as consumer:
+            consumer.assign([place])
+            consumer.commit({place: OffsetAndMetadata(0, "", -1)})
     said = ours("groups", "status", "-b", broker.address).out.decode()
     assert f"group {small_topic}-group: " in said and "group : " in said

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 import raw
-from admin_calls import commit_for_group, delete_records
+from admin_calls import commit_for_group, delete_records, delete_topic
 from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Load, Node, over_quic
 from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, KafkaException, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import AdminClient
 from ours import ours, wait_for
 from traffic import FROM_START, subscribed
 
@@ -154,9 +154,8 @@ def test_without_a_majority_reads_go_on_and_writes_say_why_not(cluster):
     assert cluster.read("t") == {0: VALUES}
     [error] = cluster.write("t", [b"x"], **{"enable.idempotence": False, "retries": 0})
     assert error.code() == KafkaError.NOT_ENOUGH_REPLICAS
-    admin = AdminClient(cluster.client)
     with pytest.raises(KafkaException, match="more than half of the controllers"):
-        admin.create_topics([NewTopic("new", 1, 1)])["new"].result(30)
+        cluster.create("new", 1, 1)
 
 
 def test_a_consumer_is_sent_to_the_replica_in_its_rack(cluster):
@@ -175,8 +174,7 @@ def test_offsets_go_with_a_topic_that_is_deleted_while_their_group_has_no_coordi
         cluster.settled(place.topic)
     commit_for_group(cluster.client, "g", places)
     cluster[3].stop()
-    admin = AdminClient(cluster.client)
-    admin.delete_topics(["again"])["again"].result(30)
+    delete_topic(cluster.client, "again")
     wait_for(lambda: not any(node.knows("again") for node in cluster.nodes[:2]))
     cluster.create("again", 1)
     cluster[3].start().ready()

@@ -7,8 +7,8 @@ import struct
 
 import needs
 import pytest
+from admin_calls import delete_topic
 from clusters import LONG_SESSIONS, LONG_TIMEOUTS, Cluster, KafkaNode, Node
-from confluent_kafka.admin import AdminClient
 from ours import ours, wait_for
 
 pytestmark = pytest.mark.ours
@@ -189,12 +189,11 @@ def test_a_quorum_with_full_disks_elects_a_leader_and_deletes_a_topic(tmp_path):
                 filler.write(bytes(4096))
 
         leader.kill()
-        admin = AdminClient(cluster.client)
         others = [node for node in nodes if node is not leader]
         for node in others:
             node.says(f"broker {leader.id} is fenced")
         cluster.create("wide", 500, 2)
-        admin.delete_topics(["t"])["t"].result(60)
+        delete_topic(cluster.client, "t")
         wait_for(lambda: not any(node.knows("t") for node in others))
         assert any("is using its reserve" in node.said() for node in others)
 

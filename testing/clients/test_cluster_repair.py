@@ -128,10 +128,9 @@ def test_a_coordinator_waits_for_the_start_of_its_log(cluster):
     config = {"internal.segment.bytes": "2000", "cleanup.policy": "compact", "min.compaction.lag.ms": "3600000"}
     cluster.create("__consumer_offsets", 3, -1, replica_assignment=[[1, 2, 3]] * 3, config=config)
     cluster.create("t", 2)
-    committer = Consumer({**cluster.client, "group.id": "g"})
-    for partition in (0, 1, 1, 1):
-        commit_offsets(committer, [TopicPartition("t", partition, 77, "m" * 1200)])
-    committer.close()
+    with Consumer({**cluster.client, "group.id": "g"}) as committer:
+        for partition in (0, 1, 1, 1):
+            commit_offsets(committer, [TopicPartition("t", partition, 77, "m" * 1200)])
     cluster.settled("__consumer_offsets")
     stop_brokers(cluster)
 

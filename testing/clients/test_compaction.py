@@ -43,16 +43,14 @@ def producer(broker, **options):
 def write(broker, topic, rounds, keys, value_bytes=200, first=0, **options):
     """`rounds` versions of each key; returns offset and value of the last version of each."""
     last = {}
-    sender = producer(broker, **options)
-    for version in range(first, first + rounds):
-        sent = []
-        for key in range(keys):
-            value = f"{version}:{key}:".encode().ljust(value_bytes, b".")
-            sent.append((key, value, sender.send(topic, key=f"k{key}".encode(), value=value)))
-        for key, value, future in sent:
-            last[f"k{key}".encode()] = (future.get(30).offset, value)
-    sender.flush()
-    sender.close()
+    with producer(broker, **options) as sender:
+        for version in range(first, first + rounds):
+            sent = []
+            for key in range(keys):
+                value = f"{version}:{key}:".encode().ljust(value_bytes, b".")
+                sent.append((key, value, sender.send(topic, key=f"k{key}".encode(), value=value)))
+            for key, value, future in sent:
+                last[f"k{key}".encode()] = (future.get(30).offset, value)
     return last
 
 
@@ -61,10 +59,9 @@ def push_out(broker, topic):
     for _ in range(2):
         # Longer than segment.ms.
         time.sleep(0.6)
-        sender = producer(broker)
-        for _ in range(2):
-            sender.send(topic, key=b"roll-%d" % next(ROLLS), value=b"x").get(30)
-        sender.close()
+        with producer(broker) as sender:
+            for _ in range(2):
+                sender.send(topic, key=b"roll-%d" % next(ROLLS), value=b"x").get(30)
 
 
 def read(broker, topic):
@@ -147,10 +144,9 @@ def test_tombstones_go_after_their_retention(cleaner, topic_name):
     for topic, retention_ms in [(kept, "3600000"), (topic_name, "1000")]:
         make_topic(cleaner, topic, **{"delete.retention.ms": retention_ms})
         write(cleaner, topic, rounds=5, keys=10)
-        sender = producer(cleaner)
-        for key in range(0, 10, 2):
-            sender.send(topic, key=f"k{key}".encode(), value=None).get(30)
-        sender.close()
+        with producer(cleaner) as sender:
+            for key in range(0, 10, 2):
+                sender.send(topic, key=f"k{key}".encode(), value=None).get(30)
     push_out(cleaner, kept)
 
     def are_tombstones_gone():
@@ -166,11 +162,9 @@ def test_tombstones_go_after_their_retention(cleaner, topic_name):
 
 def test_records_without_a_key_are_refused(cleaner, topic_name):
     make_topic(cleaner, topic_name)
-    sender = producer(cleaner)
-    with pytest.raises(KafkaError) as refused:
+    with producer(cleaner) as sender, pytest.raises(KafkaError) as refused:
         sender.send(topic_name, value=b"no key").get(30)
     assert isinstance(refused.value, InvalidRecordError) or "InvalidRecord" in repr(refused.value)
-    sender.close()
 
 
 def test_a_policy_that_is_changed_takes_effect(cleaner, topic_name):
@@ -183,7 +177,7 @@ def test_a_policy_that_is_changed_takes_effect(cleaner, topic_name):
     write(cleaner, later, rounds=2, keys=1)
     compact(cleaner, later, keys=1)
     assert len([1 for _, key, _ in read(cleaner, topic_name) if not key.startswith(b"roll")]) == 100
-    admin_calls.set_topic_config(cleaner.client, topic_name, "cleanup.policy", "compact")
+    admin_calls.set_configs(cleaner.client, "topic", topic_name, {"cleanup.policy": "compact"})
     check_last(compact(cleaner, topic_name, keys=10), last)
 
 
@@ -225,9 +219,8 @@ def test_committed_offsets_survive_their_compaction(cleaner, topic_name):
         wait_for((folder / "ringlog.compacted").exists, seconds=30, every=0.2)
         server.kill_and_restart()
         for group, expected in (("a", 119), ("b", 119), ("c", 9)):
-            consumer = kafka_python_consumer(bootstrap_servers=server.address, group_id=group, enable_auto_commit=False)
-            assert consumer.committed(place) == expected, group
-            consumer.close()
+            with kafka_python_consumer(bootstrap_servers=server.address, group_id=group, enable_auto_commit=False) as consumer:
+                assert consumer.committed(place) == expected, group
 
 
 @pytest.mark.ours

@@ -117,7 +117,7 @@ def test_kafka_client_metrics(broker, topic_name):
 
 
 def test_kafka_python(broker, topic):
-    with contextlib.closing(KafkaAdminClient(bootstrap_servers=broker.address)) as admin:
+    with KafkaAdminClient(bootstrap_servers=broker.address) as admin:
         resource = KafkaPythonResource(ConfigResourceType.TOPIC, topic, {"retention.ms": "70000", "max.message.bytes": "2000"})
         admin.alter_configs([resource])
         eventually(lambda: overrides(broker, topic), {"retention.ms": "70000", "max.message.bytes": "2000"})
@@ -222,7 +222,7 @@ def quick(request):
 
 
 def earliest(broker, topic):
-    with contextlib.closing(Consumer({**broker.client, "group.id": "looks"})) as consumer:
+    with Consumer({**broker.client, "group.id": "looks"}) as consumer:
         return consumer.get_watermark_offsets(TopicPartition(topic, 0), timeout=60)[0]
 
 

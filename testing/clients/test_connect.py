@@ -5,7 +5,7 @@ import json
 
 import pytest
 import servers
-from confluent_kafka.admin import AdminClient, ConfigResource
+from admin_calls import describe_configs
 from ours import wait_for
 from processes import Background
 from watched import http
@@ -95,9 +95,7 @@ def test_standalone(broker, topic, tmp_path):
 
 
 def cleanup_policies(broker, topics):
-    admin = AdminClient({"bootstrap.servers": broker.address})
-    asked = admin.describe_configs([ConfigResource(ConfigResource.Type.TOPIC, t) for t in topics])
-    return [future.result()["cleanup.policy"].value for future in asked.values()]
+    return [describe_configs(broker.client, "topic", topic)["cleanup.policy"] for topic in topics]
 
 
 @pytest.mark.full

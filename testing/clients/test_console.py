@@ -14,13 +14,13 @@ import pytest
 import servers
 import tiers
 from clusters import LONG_TIMEOUTS, Cluster, Node
-from confluent_kafka import Producer
 from group_members import SETTINGS, fill, share_group, share_member, streams_member, take
 from ours import ours, wait_for
 from playwright.sync_api import expect, sync_playwright
 from secured import issue, jaas
 from test_regions import VALUES, Region
 from traffic import subscribed
+from transactors import begin, initialized
 from watched import Watched, address_in, check_types, commit, create, http, produce, series
 
 pytestmark = pytest.mark.ours
@@ -246,8 +246,7 @@ def test_odd_records_stay_text_and_aborted_ones_stay_out(console):
     values = [HOSTILE, b"\xff\x00", None, "é" * 100_000, '{"id":12345678901234567890,"s":"a, b"}']
     ours("configs", "set", "topic", "odd", f"message.timestamp.after.max.ms={2**63 - 1}", "-b", console.broker.address)
     produce(console.broker.address, "odd", [{"key": HOSTILE, "value": it, "headers": {HOSTILE: HOSTILE}, "partition": 0, "timestamp": 2**62} for it in values])
-    aborted = Producer({"bootstrap.servers": console.broker.address, "transactional.id": "t"})
-    aborted.init_transactions(30), aborted.begin_transaction(), aborted.produce("odd", b"aborted", partition=0), aborted.flush(30)
+    aborted = begin(initialized(console.broker.client, "t"), "odd", b"aborted", partition=0)
     console.open("topic?name=odd").says("behind an open transaction are left out: 1"), aborted.abort_transaction(30)
     for summary in console.open("topic?name=odd").says("5 shown").main.locator("summary").all():
         summary.click()

@@ -2,17 +2,16 @@
 
 `cargo xtask clients -k sigkill --kills 1000` is the long run. RINGLOG_SEED repeats the pauses of a run.
 """
-import contextlib
 import os
 import random
 import threading
 import time
 
 import pytest
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Producer, TopicPartition
 
 import servers
-from admin_calls import committed_offset, make_topic
+from admin_calls import commit_for_group, committed_offset, make_topic
 from ours import wait_for
 from traffic import read_topic
 
@@ -113,6 +112,5 @@ def last_commit(broker, topic):
 def commit_forward(broker, topic, so_far):
     """Commits a higher offset and returns it; what was committed before must still be there."""
     assert last_commit(broker, topic) >= so_far
-    with contextlib.closing(Consumer({**broker.client, "group.id": "crash", "enable.auto.commit": False})) as consumer:
-        consumer.commit(offsets=[TopicPartition(topic, 0, so_far + 1)], asynchronous=False)
+    commit_for_group(broker.client, "crash", [TopicPartition(topic, 0, so_far + 1)])
     return so_far + 1

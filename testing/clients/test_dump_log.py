@@ -3,13 +3,13 @@ metadata included, and for the internal topics of ours. If it differs, scripts t
 import itertools
 
 import pytest
-from confluent_kafka import Producer
 
 import servers
 from admin_calls import make_topic
 from ours import ours, wait_for
 from test_consumer_protocol import Member
 from traffic import subscribed
+from transactors import initialized
 
 pytestmark = pytest.mark.ours
 
@@ -44,8 +44,7 @@ def in_every_internal_topic(server):
     """Transactions that ended either way, groups of three kinds, settings of clients and groups."""
     make_topic(server, "t", 2, {"segment.bytes": "1048576", "index.interval.bytes": "0"})
     for ends, value in enumerate([b"kept", b"given up", b"kept"]):
-        producer = Producer({"bootstrap.servers": server.address, "transactional.id": f"x{ends % 2}", "linger.ms": 0})
-        producer.init_transactions()
+        producer = initialized({**server.client, "linger.ms": 0}, f"x{ends % 2}")
         producer.begin_transaction()
         for n in range(5):
             producer.produce("t", key=b"%d" % n, value=value, partition=n % 2, headers=[("h", b"1")])

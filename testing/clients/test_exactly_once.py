@@ -20,8 +20,7 @@ pytestmark = pytest.mark.ours
 def end_of(address, topic):
     """Asks anew after a while: librdkafka goes on asking a leader that was killed."""
     def ask():
-        consumer = Consumer({"bootstrap.servers": address, "group.id": "unused", "log_level": 0})
-        with contextlib.closing(consumer), contextlib.suppress(KafkaException):
+        with Consumer({"bootstrap.servers": address, "group.id": "unused", "log_level": 0}) as consumer, contextlib.suppress(KafkaException):
             return consumer.get_watermark_offsets(TopicPartition(topic, 0), 2)
     return wait_for(ask, seconds=60)[1]
 

@@ -190,11 +190,10 @@ def check_times(members):
 
 
 def committed(broker, group, topic):
-    consumer = Consumer({"bootstrap.servers": broker.address, "group.id": group})
-    partitions = [TopicPartition(topic, p) for p in range(PARTITIONS)]
-    offsets = [p.offset for p in consumer.committed(partitions, timeout=60)]
-    ends = [consumer.get_watermark_offsets(p, timeout=60)[1] for p in partitions]
-    consumer.close()
+    with Consumer({"bootstrap.servers": broker.address, "group.id": group}) as consumer:
+        partitions = [TopicPartition(topic, p) for p in range(PARTITIONS)]
+        offsets = [p.offset for p in consumer.committed(partitions, timeout=60)]
+        ends = [consumer.get_watermark_offsets(p, timeout=60)[1] for p in partitions]
     return offsets, ends
 
 

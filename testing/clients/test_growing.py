@@ -1,16 +1,14 @@
 """A single node grows into a cluster with its records, offsets and transactional ids, as docs/growing.md describes."""
-import contextlib
 import socket
 
 import pytest
 import servers
-from admin_calls import committed_offset
+from admin_calls import commit_for_group, committed_offset, describe_configs
 from clusters import CLUSTER_ID, Cluster, Node
-from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, ConfigResource
+from confluent_kafka import Producer, TopicPartition
 from ours import command, ours, wait_for
 from test_released import unpack
-from transactors import initialized
+from transactors import begin, initialized
 
 pytestmark = pytest.mark.ours
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -43,15 +41,8 @@ class FlagNode(Node):
         self.start().ready()
 
 
-def consumer(cluster):
-    return contextlib.closing(Consumer({**cluster.client, "group.id": "grown"}))
-
-
 def transact(cluster, topic, value):
-    producer = initialized(cluster.client, "grown")
-    producer.begin_transaction()
-    producer.produce(topic, value)
-    producer.commit_transaction(60)
+    begin(initialized(cluster.client, "grown"), topic, value).commit_transaction(60)
 
 
 def grow(first, *others):
@@ -71,14 +62,11 @@ def test_one_restart_and_one_command_for_each_new_node(tmp_path):
         first.start_with()
         cluster.create("t", 1, 1)
         transact(cluster, "t", b"before")
-        with consumer(cluster) as member:
-            member.commit(offsets=[TopicPartition("t", 0, 1)], asynchronous=False)
+        commit_for_group(cluster.client, "grown", [TopicPartition("t", 0, 1)])
         first.kill()
 
         grow(*nodes)
-        admin = AdminClient(cluster.client)
-        [settings] = admin.describe_configs([ConfigResource("broker", "3")]).values()
-        assert settings.result(60)["log.retention.ms"].value == "-1"
+        assert describe_configs(cluster.client, "broker", "3")["log.retention.ms"] == "-1"
         first.says("names no other controller")
         assert "names no other controller" not in nodes[1].said()
         # The controller reassigns these itself, and Kafka's tool starts no reassignment beside another.
@@ -108,10 +96,9 @@ def test_a_new_broker_retains_what_the_first_one_does(tmp_path):
 
         grow(first, second)
         first.says("log.retention.ms=31536000000 is now the cluster-wide default")
-        admin = AdminClient({"bootstrap.servers": second.address})
-        [settings] = admin.describe_configs([ConfigResource("broker", "2")]).values()
+        settings = describe_configs({"bootstrap.servers": second.address}, "broker", "2")
         keys = ["log.retention.ms", "log.cleanup.policy", "log.cleaner.delete.retention.ms"]
-        assert [settings.result(60)[key].value for key in keys] == ["31536000000", "compact", "86400000"]
+        assert [settings[key] for key in keys] == ["31536000000", "compact", "86400000"]
 
         first.kill()
         first.own = ["log.retention.hours=9000"]
@@ -123,8 +110,7 @@ def test_internal_topics_are_replicated_after_a_rebalance_between_two_nodes(tmp_
     with Cluster(nodes) as cluster:
         first.start_with()
         cluster.create("t", 1, 1)
-        with consumer(cluster) as member:
-            member.commit(offsets=[TopicPartition("t", 0, 0)], asynchronous=False)
+        commit_for_group(cluster.client, "grown", [TopicPartition("t", 0, 0)])
         first.stop()
 
         grow(first, second)
@@ -141,8 +127,7 @@ def test_status_names_an_internal_topic_that_keeps_one_replica(tmp_path):
     with Cluster(nodes) as cluster:
         first.start_with()
         cluster.create("t", 1, 1)
-        with consumer(cluster) as member:
-            member.commit(offsets=[TopicPartition("t", 0, 0)], asynchronous=False)
+        commit_for_group(cluster.client, "grown", [TopicPartition("t", 0, 0)])
         assert ours("cluster", "status", "-b", first.address).err == ""
         first.stop()
 

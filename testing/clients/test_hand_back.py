@@ -13,13 +13,13 @@ from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, Ne
 
 import raw
 import servers
-from admin_calls import commit_for_group, set_topic_config
+from admin_calls import commit_for_group, set_configs
 from ours import ours, wait_for
 from servers import java
 from test_kafka_folder import produce, read, watermarks
 from test_odd_batches import NONE, batch, records
 from traffic import STAMP, read_to_ends
-from transactors import initialized
+from transactors import begin, initialized
 
 pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.migration]
 
@@ -121,7 +121,7 @@ def test_a_folder_of_kafkas_goes_there_and_back():
         assert " retention.ms=-1 " in kept, "Kafka's file may have said so"
         all_done(admin(at).create_partitions([NewPartitions("grown", 3)]))
         all_done(admin(at).delete_topics(["gone"]))
-        set_topic_config(ringlog.client, "altered", "max.message.bytes", "2000000")
+        set_configs(ringlog.client, "topic", "altered", {"max.message.bytes": "2000000"})
         create(at, "made", 2, durability="interval", segment_ms="86400000")
         for topic, partition in [("grown", 0), ("grown", 2), ("altered", 0), ("made", 1)]:
             produce(at, topic, lines(partition, 50, b"ringlog"))
@@ -152,7 +152,7 @@ def test_a_folder_of_kafkas_goes_there_and_back():
         produce(at, "made", lines(0, 30, b"kafka again"))
         all_done(admin(at).delete_topics(["grown"]))
         create(at, "later", 1, retention_bytes="1000000000")
-        set_topic_config(kafka.client, "altered", "retention.ms", "987654321")
+        set_configs(kafka.client, "topic", "altered", {"retention.ms": "987654321"})
         commit(at, {("made", 1): 50})
         before = contents(at)
         assert kafka.terminate() in (0, 143)
@@ -209,9 +209,7 @@ def committed_of(address, topic, *keys):
 
 
 def transactional(address, name):
-    p = initialized({"bootstrap.servers": address, "transaction.timeout.ms": 600_000}, name, seconds=30)
-    p.begin_transaction()
-    return p
+    return initialized({"bootstrap.servers": address, "transaction.timeout.ms": 600_000}, name, seconds=30)
 
 
 def test_transactions_and_repeated_batches_stay_what_they_are():
@@ -222,15 +220,9 @@ def test_transactions_and_repeated_batches_stay_what_they_are():
         create(at, "latest", 1, cleanup_policy="compact", segment_bytes="1048576", min_cleanable_dirty_ratio="0.01", delete_retention_ms="1")
         create(at, "rolled", 1, segment_bytes="1048576")
         writer = transactional(at, "writer")
-        writer.produce("latest", key=b"wrong", value=b"aborted")
-        writer.flush()
-        writer.abort_transaction()
-        writer.begin_transaction()
-        writer.produce("latest", key=b"right", value=b"committed")
-        writer.commit_transaction()
-        slow = transactional(at, "slow")
-        slow.produce("rolled", key=b"half", value=b"before")
-        slow.flush()
+        begin(writer, "latest", b"aborted", key=b"wrong").abort_transaction()
+        begin(writer, "latest", b"committed", key=b"right").commit_transaction()
+        slow = begin(transactional(at, "slow"), "rolled", b"before", key=b"half")
         assert kafka.terminate() in (0, 143)
 
         ringlog = stack.enter_context(servers.Ringlog(["--override", "log.cleaner.backoff.ms=100"], data=kafka.folder / "data"))

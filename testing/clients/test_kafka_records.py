@@ -17,6 +17,7 @@ import raw
 import servers
 import transactors
 from admin_calls import committed_offset, make_topic
+from commit_history import log_directory
 from ours import ours
 from servers import java
 from traffic import read_partition, read_to_ends, send
@@ -126,13 +127,12 @@ def put_old_messages(data):
 def compact(broker):
     """Compacts the topic, and waits until its older value is gone."""
     ours("configs", "set", "topic", KEPT, "cleanup.policy=compact", "segment.ms=200", "min.cleanable.dirty.ratio=0.01", "-b", broker.address)
-    producer = KafkaProducer(bootstrap_servers=broker.address)
-    deadline = time.monotonic() + 60
-    while b"older" in by_librdkafka(broker.address, KEPT, "read_uncommitted"):
-        assert time.monotonic() < deadline, "never compacted"
-        producer.send(KEPT, key=b"tick", value=b"tick").get(30)
-        time.sleep(0.25)
-    producer.close()
+    with KafkaProducer(bootstrap_servers=broker.address) as producer:
+        deadline = time.monotonic() + 60
+        while b"older" in by_librdkafka(broker.address, KEPT, "read_uncommitted"):
+            assert time.monotonic() < deadline, "never compacted"
+            producer.send(KEPT, key=b"tick", value=b"tick").get(30)
+            time.sleep(0.25)
 
 
 def at_every_offset(address, topic):
@@ -232,21 +232,13 @@ def batch(offset, key, value, producer):
 
 def test_what_kafka_had_decided_counts_though_its_marker_is_missing(tmp_path):
     """Kafka answers a client that commits once that is decided; markers follow. A crash in between must not take it back."""
-    ids = {"t": "AAAAAAAAAAAAAAAAAAAAAw", "__transaction_state": "AAAAAAAAAAAAAAAAAAAABA"}
-    data = tmp_path / "data"
     place = struct.pack(">ih1sii", 1, 1, b"t", 1, 0)
     state = [struct.pack(">hqhib", 0, producer, 0, 60_000, step) + place + bytes(16) for producer, step in [(7, 2), (8, 1)]]
     logs = {
         "t": batch(0, b"a", b"decided", 7) + batch(1, b"b", b"undecided", 8) + batch(2, b"c", b"plain", None),
         "__transaction_state": b"".join(batch(n, struct.pack(">hh1s", 0, 1, b"%d" % n), value, None) for n, value in enumerate(state)),
     }
-    for topic, log in logs.items():
-        folder = data / f"{topic}-0"
-        folder.mkdir(parents=True)
-        (folder / "partition.metadata").write_text(f"version: 0\ntopic_id: {ids[topic]}\n")
-        (folder / f"{0:020}.log").write_bytes(log)
-    (data / "meta.properties").write_text("version=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\nnode.id=1\n")
-    with servers.Ringlog(data=data) as broker:
+    with servers.Ringlog(data=log_directory(tmp_path / "data", logs)) as broker:
         for _ in range(2):
             assert transactors.read(broker.address, "t", partitions=1) == {0: ["decided", "plain"]}
             assert by_librdkafka(broker.address, "t", "read_uncommitted") == [b"decided", b"undecided", b"plain"]

@@ -7,7 +7,7 @@ from confluent_kafka.admin import AdminClient
 
 import raw
 import servers
-from admin_calls import commit_offsets
+from admin_calls import commit_offsets, delete_topic
 from clusters import CLUSTER_ID, Cluster, Node
 from ours import ours, wait_for
 from traffic import subscribed
@@ -148,8 +148,7 @@ def test_the_offsets_topic_is_recreated_after_its_deletion(cluster):
         commit_offsets(consumer, [TopicPartition("t", 0, 0)])
 
     assert configure(cluster[1].address, "", "offsets.topic.delete.enable", "true") == 0
-    admin = AdminClient(cluster.client)
-    admin.delete_topics(["__consumer_offsets"])["__consumer_offsets"].result(30)
+    delete_topic(cluster.client, "__consumer_offsets")
     wait_for(lambda: all(raw.describe(node.address, [(raw.TOPIC, "__consumer_offsets", None)])[0][2] for node in cluster.nodes))
     with consumer_of(cluster, "t") as consumer:
         await_assignment(consumer)

@@ -7,10 +7,10 @@ import shutil
 
 import pytest
 from confluent_kafka import TopicPartition
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
+from confluent_kafka.admin import AdminClient
 
 import servers
-from admin_calls import commit_for_group, committed_offset, make_topic
+from admin_calls import commit_for_group, committed_offset, delete_topic, make_topic, set_configs
 from servers import java
 from traffic import send
 
@@ -27,8 +27,7 @@ def kafka():
         # Killed between the deletion and the new name of the folder, Kafka leaves this behind.
         deleted = kafka.folder / "deleted"
         shutil.copytree(kafka.folder / "data" / "gone-0", deleted)
-        client = AdminClient(kafka.client)
-        client.delete_topics(["gone"])["gone"].result()
+        delete_topic(kafka.client, "gone")
         make_topic(kafka, "never-written", 2, {"retention.ms": "7200000"})
         kafka.said = {entity: settings(kafka.address, entity) for entity in ["topics", "brokers", "groups"]}
         kafka.terminate()
@@ -59,18 +58,10 @@ def use(kafka):
     make_topic(kafka, "plain", 1)
     make_topic(kafka, "gone", 1)
 
-    # A client that nobody holds gives up what it was asked.
-    client = AdminClient(kafka.client)
-
-    def alter(kind, name, **values):
-        entries = [ConfigEntry(key.replace("_", "."), value, incremental_operation=AlterConfigOpType.SET if value else AlterConfigOpType.DELETE)
-                   for key, value in values.items()]
-        resource = ConfigResource(kind, name, incremental_configs=entries)
-        client.incremental_alter_configs([resource])[resource].result()
-    alter(ResourceType.TOPIC, "orders", max_message_bytes="2000000")
-    alter(ResourceType.TOPIC, "plain", retention_ms="1000")
-    alter(ResourceType.TOPIC, "plain", retention_ms=None)
-    alter(ResourceType.BROKER, "1", log_cleaner_threads="2")
+    set_configs(kafka.client, "topic", "orders", {"max.message.bytes": "2000000"})
+    set_configs(kafka.client, "topic", "plain", {"retention.ms": "1000"})
+    set_configs(kafka.client, "topic", "plain", {"retention.ms": None})
+    set_configs(kafka.client, "broker", "1", {"log.cleaner.threads": "2"})
     change = ["configs", "--bootstrap-server", kafka.address, "--alter", "--entity-type"]
     java(*change, "brokers", "--entity-default", "--add-config", "log.retention.ms=172800000")
     java(*change, "groups", "--entity-name", GROUP, "--add-config", "consumer.session.timeout.ms=50000")

@@ -13,7 +13,7 @@ import tiers
 from adapters import BY_NAME, Record
 from admin_calls import make_topic
 from legacy_clients import CODECS, JAVA, Java, KafkaPython, consume, produce, value
-from raw import Reader, string
+from raw import Reader, send, string
 from traffic import STAMP
 
 PYTHON = ["0.8.2", "0.9", "0.10.0", "0.10.1", "0.11"]
@@ -90,17 +90,14 @@ def ask(address, key, version, body):
     """The answer to one request behind its correlation id; empty where the connection was closed."""
     host, port = address.split(":")
     with socket.create_connection((host, int(port)), 60) as conn:
-        frame = struct.pack(">hhih", key, version, 7, -1) + body
-        conn.sendall(struct.pack(">i", len(frame)) + frame)
+        send(conn, key, version, body, client_id=None)
         stream = conn.makefile("rb")
         head = stream.read(4)
         return stream.read(struct.unpack(">i", head)[0])[4:] if head else b""
 
 
 def fetch_0(address, topic):
-    name = topic.encode()
-    return ask(address, 1, 0, struct.pack(">iiii", -1, 100, 1, 1) + struct.pack(">h", len(name)) + name
-               + struct.pack(">iiqi", 1, 0, 0, 1 << 20))
+    return ask(address, 1, 0, struct.pack(">iiii", -1, 100, 1, 1) + string(topic) + struct.pack(">iiqi", 1, 0, 0, 1 << 20))
 
 
 def test_zstd_is_refused_to_those_who_cannot_know_it(broker, small_topic):
@@ -141,10 +138,8 @@ def message(value, codec=0):
 
 def produce_2(address, topic, records):
     """The error code of one record set that a client of 0.10 produces."""
-    name = topic.encode()
-    answer = ask(address, 0, 2, struct.pack(">hii", -1, 30_000, 1) + struct.pack(">h", len(name)) + name
-                 + struct.pack(">iii", 1, 0, len(records)) + records)
-    return struct.unpack_from(">h", answer, 4 + 2 + len(name) + 4 + 4)[0]
+    answer = ask(address, 0, 2, struct.pack(">hii", -1, 30_000, 1) + string(topic) + struct.pack(">iii", 1, 0, len(records)) + records)
+    return struct.unpack_from(">h", answer, 4 + 2 + len(topic) + 4 + 4)[0]
 
 
 def peak_bytes(server):

@@ -1,5 +1,4 @@
 """Several log directories: Kafka's kafka-log-dirs.sh and kafka-python's admin, against ours and Kafka itself."""
-import contextlib
 import json
 import pathlib
 
@@ -38,7 +37,7 @@ def described(server, topic):
 
 def alter(server, moves):
     """Error name by (topic, partition)."""
-    with contextlib.closing(KafkaAdminClient(bootstrap_servers=server.address)) as admin:
+    with KafkaAdminClient(bootstrap_servers=server.address) as admin:
         wanted = {TopicPartitionReplica(topic, partition, 1): path for (topic, partition), path in moves.items()}
         answers = admin.alter_replica_log_dirs(wanted)
     return {(replica.topic, replica.partition): error.__name__ for replica, error in answers.items()}
@@ -105,10 +104,9 @@ def test_a_wish_for_a_partition_to_come(two, topic_name):
 
 def test_producers_of_a_partition(broker, topic):
     """kafka-transactions.sh describe-producers, which needs no transactions."""
-    producer = KafkaProducer(bootstrap_servers=broker.address, enable_idempotence=True, acks="all")
-    for n in range(5):
-        producer.send(topic, b"%d" % n, partition=1).get(30)
-    producer.close()
+    with KafkaProducer(bootstrap_servers=broker.address, enable_idempotence=True, acks="all") as producer:
+        for n in range(5):
+            producer.send(topic, b"%d" % n, partition=1).get(30)
     out, _ = java("org.apache.kafka.tools.TransactionsCommand", "--bootstrap-server", broker.address,
                   "describe-producers", "--topic", topic, "--partition", 1)
     head, line = [row.split("\t") for row in out.splitlines() if row.strip()]

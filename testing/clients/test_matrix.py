@@ -84,8 +84,7 @@ def test_a_key_goes_where_kafkas_client_sends_it(broker, topic_name):
     keys = [f"key-{i}".encode() for i in range(40)]
     places = {}
     for adapter in ALL:
-        adapter_topic = topic_name
-        adapter.produce(broker.address, adapter_topic, [Record(k, adapter.name.encode(), [], STAMP) for k in keys[:40 if adapter.name != "kcat" else 5]], "none")
+        adapter.produce(broker.address, topic_name, [Record(k, adapter.name.encode(), [], STAMP) for k in keys[:40 if adapter.name != "kcat" else 5]], "none")
     for r in BY_NAME["kafka-python"].consume(broker.address, topic_name, 40 * (len(ALL) - 1) + 5):
         places.setdefault(r.key, set()).add(r.partition)
     assert sorted(places) == sorted(keys)

@@ -282,9 +282,8 @@ def test_clients_push_their_own_metrics(watched, tmp_path):
 
     with socket.create_connection(("127.0.0.1", watched.port), 30) as sock:
         def ask(key, body):
-            frame = struct.pack(">hhi", key, 0, 7) + raw.string("push") + b"\0" + body + b"\0"
-            sock.sendall(struct.pack(">i", len(frame)) + frame)
-            return raw.receive(sock, struct.unpack(">i", raw.receive(sock, 4))[0])[9:]
+            raw.send(sock, key, 0, body + b"\0", flexible=True, client_id="push")
+            return raw.response(sock, flexible=True).data[9:]
 
         def push(subscription, codec, payload, is_last=True):
             length = len(payload) + 1

@@ -1,7 +1,6 @@
 """Pipelined requests see the log in request order. If this breaks, consumers compute a negative lag and Kafka Streams stalls."""
 import socket
 import struct
-from contextlib import closing
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -50,7 +49,7 @@ def test_list_offsets_is_not_older_than_the_fetch_before_it(tmp_path):
 def test_a_consumer_reads_its_own_asynchronous_commit(tmp_path):
     with Cluster([Node(tmp_path, 1)], {"min.insync.replicas": 1, "offsets.topic.replication.factor": 1}) as cluster:
         cluster.start().create("t", 1, 1)
-        with closing(Consumer({**cluster.client, "group.id": "g"})) as consumer:
+        with Consumer({**cluster.client, "group.id": "g"}) as consumer:
             # Waits for the coordinator, so that no later request is retried out of order.
             consumer.committed([TopicPartition("t", 0)], 60)
             consumer.commit(offsets=[TopicPartition("t", 0, 0)], asynchronous=False)

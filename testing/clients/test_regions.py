@@ -8,7 +8,7 @@ import threading
 import pytest
 import servers
 import transactors
-from admin_calls import commit_for_group, committed_offset, delete_records
+from admin_calls import commit_for_group, committed_offset, delete_records, delete_topic
 from clusters import LONG_TIMEOUTS, Cluster, Load, Node, over_quic
 from confluent_kafka import KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -111,9 +111,8 @@ def test_topics_settings_and_groups_follow_and_writes_are_refused(tmp_path):
         wait_for(lambda: second.committed("g", "t") == 200)
 
         assert [error.code() for error in second.write("t", [b"x"], **{"enable.idempotence": False})] == [KafkaError.POLICY_VIOLATION]
-        admin = AdminClient(second.client)
         with pytest.raises(KafkaException, match="make the change there"):
-            admin.create_topics([NewTopic("own", 1, 1)])["own"].result(30)
+            second.create("own", 1, 1)
         with pytest.raises(KafkaException, match="POLICY_VIOLATION"):
             delete_records(second.client, "t", 0, 100)
         assert "make the change there" in ours("configs", "set", "topic", "t", "retention.ms=1", "-b", second.all, code=1).err
@@ -400,8 +399,7 @@ def test_a_topic_that_was_deleted_on_the_follower_is_replicated_again_after_a_re
         level(first, second, "t")
         # The next start keeps this run's checkpoint of the log.
         first[1].stop(), second[1].stop()
-        admin = AdminClient(second.start().client)
-        admin.delete_topics(["t"])["t"].result(60)
+        delete_topic(second.start().client, "t")
         second[1].stop()
         second.start(), first.start()
         level(first, second, "t")

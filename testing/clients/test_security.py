@@ -145,9 +145,8 @@ def log_in(secured, mechanism, *messages):
 
 
 def send(sock, key, version, body):
-    frame = struct.pack(">hhih", key, version, 7, -1) + body
-    sock.sendall(struct.pack(">i", len(frame)) + frame)
-    return raw.Reader(raw.receive(sock, struct.unpack(">i", raw.receive(sock, 4))[0])[4:])
+    raw.send(sock, key, version, body, client_id=None)
+    return raw.response(sock)
 
 
 def test_tokens_that_are_not_the_providers_and_keys_that_rotate(secured):

@@ -12,6 +12,7 @@ from kafka.errors import InvalidTimestampError, MessageSizeTooLargeError
 import raw
 import servers
 from ours import wait_for
+from processes import Stoppable
 from raw import DELETE, SET, TOPIC
 from servers import java
 from traffic import STAMP
@@ -75,17 +76,14 @@ def made(own, name, **configs):
     return name
 
 
-class Writer:
+class Writer(Stoppable):
     """Sends batches of one record, each after the one before was acknowledged."""
 
     def __init__(self, own, topic):
         self.topic = topic
         self.producer = KafkaProducer(bootstrap_servers=own.address, acks="all", linger_ms=0, max_request_size=8 << 20)
 
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
+    def stop(self):
         self.producer.close(10)
 
     def send(self, value, timestamp=STAMP):
@@ -209,9 +207,7 @@ def test_codecs_and_their_levels(own, topic_name):
     topics = {}
     for kind, (configs, codec) in kinds.items():
         word = "uncompressed" if codec == "none" else codec
-        name = f"{topic_name}-{kind.replace('-', 'm')}"
-        answer = raw.create(own.address, [(name, 1, 1, [("compression.type", word), *configs.items()])])
-        assert answer[0][1] == 0, answer
+        name = made(own, f"{topic_name}-{kind.replace('-', 'm')}", compression_type=word, **configs)
         topics[name] = (kind, codec)
         with Writer(own, name) as writer:
             writer.send(text)

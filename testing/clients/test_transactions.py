@@ -54,9 +54,8 @@ def test_a_producer_that_never_ends_holds_readers_until_its_timeout(broker, topi
     write(slow, topic, "slow")
     write(plain, topic, "behind")
     for isolation, end in [("read_committed", 1), ("read_uncommitted", 3)]:
-        consumer = Consumer({"bootstrap.servers": broker.address, "group.id": topic, "isolation.level": isolation})
-        assert consumer.get_watermark_offsets(TopicPartition(topic, 0), 60) in [(0, end), (0, 4)]
-        consumer.close()
+        with Consumer({"bootstrap.servers": broker.address, "group.id": topic, "isolation.level": isolation}) as consumer:
+            assert consumer.get_watermark_offsets(TopicPartition(topic, 0), 60) in [(0, end), (0, 4)]
     assert transactors.read(broker.address, topic)[0] == ["before", "behind"]
     with pytest.raises(KafkaException) as raised:
         slow.commit_transaction(60)

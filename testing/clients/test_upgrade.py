@@ -1,6 +1,5 @@
 """A rolling upgrade from the binary of release 19c43844, and the rollback, under load. If this breaks, an upgrade loses records or
 cannot be undone."""
-import contextlib
 import re
 import subprocess
 import threading
@@ -11,7 +10,7 @@ import servers
 from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Load, Node, over_quic
 from confluent_kafka import Consumer, KafkaException
 from ours import Running, command, ours, wait_for
-from transactors import initialized
+from transactors import begin, initialized
 
 pytestmark = [pytest.mark.ours, pytest.mark.full]
 SETTINGS = {**LONG_TIMEOUTS, "transaction.state.log.num.partitions": 3, "metadata.log.max.record.bytes.between.snapshots": 4096}
@@ -57,7 +56,7 @@ class Reader(threading.Thread):
 
     def run(self):
         try:
-            with contextlib.closing(self.consumer):
+            with self.consumer:
                 self.consumer.subscribe(["in"])
                 while not self.ends.is_set():
                     if messages := self.consumer.consume(1000, 0.5):
@@ -183,9 +182,7 @@ def test_regions_store_nothing_new_until_the_upgrade_is_finalized(tmp_path):
             """A new topic arrives only after the follower's controller has seen the primary's transaction log."""
             producer = initialized(primary.client, "t")
             primary.create(topic, 1, 1)
-            producer.begin_transaction()
-            producer.produce(topic, b"x")
-            producer.commit_transaction(60)
+            begin(producer, topic, b"x").commit_transaction(60)
             wait_for(lambda: follower.partitions(topic) and follower.read(topic) == {0: [b"x"]})
 
         for step, (region, binary) in enumerate([(follower, new()), (primary, new()), (follower, old()), (follower, new())]):

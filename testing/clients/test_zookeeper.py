@@ -6,15 +6,15 @@ import socket
 import subprocess
 
 import pytest
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions
+from confluent_kafka.admin import AdminClient, NewPartitions
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError, NoNodeError
 
 import needs
 import servers
-from admin_calls import make_topic
+from admin_calls import make_topic, set_configs
 from clusters import LONG_TIMEOUTS, Cluster, Node
-from ours import wait_for
+from ours import ours, wait_for
 from processes import Background
 
 pytestmark = pytest.mark.ours
@@ -40,7 +40,7 @@ def started(chroot=""):
 @contextlib.contextmanager
 def connected(address):
     client = KazooClient(address)
-    client.start()
+    client.start(60)
     try:
         yield client
     finally:
@@ -105,12 +105,9 @@ def test_watches_follow_the_life_of_a_topic(node, zk, admin):
     assert events.get(timeout=60).type == "DELETED"
 
 
-def test_secrets_are_not_shown(zk, admin):
+def test_secrets_are_not_shown(node, zk):
     (me,) = zk.get_children("/brokers/ids")
-    values = {"log.retention.ms": "9000000", "my.plug.in": "hush", "my.password": "hush"}
-    entries = [ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET) for key, value in values.items()]
-    resource = ConfigResource("broker", me, incremental_configs=entries)
-    admin.incremental_alter_configs([resource])[resource].result()
+    set_configs(node.client, "broker", me, {"log.retention.ms": "9000000", "my.plug.in": "hush", "my.password": "hush"})
     assert read(zk, f"/config/brokers/{me}")["config"] == {"log.retention.ms": "9000000"}
 
 
@@ -176,6 +173,6 @@ def test_a_cluster_shows_that_its_controller_has_died(tmp_path):
 def test_a_wrong_address_ends_the_start_before_a_folder_is_made(node, tmp_path):
     for value, words in (("2181", "HOST:PORT"), ("127.0.0.1:0/a/", "like /kafka"), (node.zk_address, "If a ZooKeeper still runs")):
         where = ["--listen", "127.0.0.1:0", "--data-dir", tmp_path / "data", "--override", f"zookeeper.listener={value}"]
-        done = subprocess.run([servers.BINARY, "start", *where, *servers.HTTP_OVERRIDES], capture_output=True, text=True, timeout=60, check=False)
-        assert done.returncode != 0 and "zookeeper.listener" in done.stderr and words in done.stderr
+        ran = ours("start", *where, *servers.HTTP_OVERRIDES, code=None)
+        assert ran.code != 0 and "zookeeper.listener" in ran.err and words in ran.err
         assert not (tmp_path / "data").exists()

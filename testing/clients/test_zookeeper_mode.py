@@ -10,8 +10,8 @@ import subprocess
 import pytest
 import servers
 from installation import Installation
-from kazoo.client import KazooClient
 from ours import wait_for
+from test_zookeeper import connected
 from traffic import FROM_START, send, subscribed
 
 pytestmark = pytest.mark.ours
@@ -90,13 +90,8 @@ def test_an_ensemble_with_a_chroot_forms_in_any_order(kafka):
     kafka.wait_for_brokers(connect, [1, 2])
     wait_for(lambda: modes(kafka, (1, 2, 3)) == ["follower", "follower", "leader"])
 
-    client = KazooClient(hosts.split(",")[0])
-    client.start(60)
-    try:
+    with connected(hosts.split(",")[0]) as client:
         assert sorted(client.get_children("/")) == ["apps", "zookeeper"]
-    finally:
-        client.stop()
-        client.close()
     assert "chroot" in kafka.run("kafka-topics.sh", "--zookeeper", hosts, "--list", code=2).stderr
     assert "has the chroot path /apps/kafka" in kafka.refusal(3, f"{hosts}/other")
     assert "already running" in kafka.run("zkServer.sh", "start", "zoo1.cfg", code=1).stderr

@@ -79,10 +79,8 @@ def produce(address, topic, records):
 
 def create(address, names, partitions=1):
     for at in range(0, len(names), 1000):
-        topics = [raw.string(name) + struct.pack(">ih", partitions, 1) + raw.array([]) * 2 for name in names[at:at + 1000]]
-        answer = raw.ask(address, 19, 2, raw.array(topics) + struct.pack(">i?", 60_000, False))
-        answer.take("i")
-        assert not any(code for _, code, _ in answer.array(lambda answer=answer: (answer.string(), answer.take("h"), answer.string())))
+        created = raw.create(address, [(name, partitions, 1, []) for name in names[at:at + 1000]])
+        assert not any(code for _, code, _ in created)
 
 
 class Watched(servers.Ringlog):

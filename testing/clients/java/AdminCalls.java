@@ -305,7 +305,7 @@ public final class AdminCalls {
             TreeMap<String, ConfigEntry> entries = new TreeMap<>();
             config.entries().forEach(e -> entries.put(e.name(), e));
             if (all) {
-                entries.forEach((name, e) -> System.out.println("config of " + step + " " + name + ": " + described(e)));
+                entries.forEach((name, e) -> System.out.println("config of " + step + " " + name + ": " + masked(described(e))));
             }
             return all ? "ok" : entries.size() + " entries";
         });
@@ -316,13 +316,7 @@ public final class AdminCalls {
         describe("an unknown topic", topic("no-such-topic"), false);
         describe("a bad topic name", topic("a b"), false);
         describe("no topic name", topic(""), false);
-        Transcript.step("describe configs of the broker", () -> {
-            Config config = Transcript.get(admin.describeConfigs(List.of(BROKER), new DescribeConfigsOptions().includeSynonyms(true).includeDocumentation(true)).values().get(BROKER));
-            TreeMap<String, ConfigEntry> entries = new TreeMap<>();
-            config.entries().forEach(e -> entries.put(e.name(), e));
-            entries.forEach((name, e) -> System.out.println("config of the broker " + name + ": " + masked(described(e))));
-            return "ok";
-        });
+        describe("the broker", BROKER, true);
         describe("all brokers", BROKERS, true);
         describe("an unknown broker", new ConfigResource(Type.BROKER, "9"), false);
         describe("a broker without number", new ConfigResource(Type.BROKER, "x"), false);

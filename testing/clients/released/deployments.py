@@ -78,7 +78,7 @@ class Deployed(Cluster):
         return sorted(map(json.loads, lines), key=lambda record: (record["partition"], record["offset"]))
 
     def offsets(self, group: str) -> list[list]:
-        with contextlib.closing(Consumer({**self.client, "group.id": group})) as consumer:
+        with Consumer({**self.client, "group.id": group}) as consumer:
             committed = consumer.committed([TopicPartition(topic, index) for topic in TOPICS for index in range(3)], 60)
         return [[it.topic, it.partition, it.offset, it.metadata] for it in committed if it.offset >= 0]
 

@@ -287,23 +287,17 @@ def test_ctrl_c_commits_and_leaves(broker, topic_name):
 def test_ctrl_c_while_the_group_settles(broker, topic_name):
     """A member that holds the group up: it joined, and does not join again when another one comes."""
     make_topic(broker, topic_name, 2)
-    stuck = start("ours", broker, topic_name, topic_name, "--command-property", "session.timeout.ms=600000")
-    other = None
-    try:
+    with start("ours", broker, topic_name, topic_name, "--command-property", "session.timeout.ms=600000") as stuck:
         wait_for(lambda: (g := described(broker, topic_name)) and g["state"] == "Stable")
         stuck.process.send_signal(signal.SIGSTOP)
-        other = start("ours", broker, topic_name, topic_name)
-        wait_for(lambda: described(broker, topic_name)["state"] == "PreparingRebalance")
-        assert other.interrupt() == 0
+        with start("ours", broker, topic_name, topic_name) as other:
+            wait_for(lambda: described(broker, topic_name)["state"] == "PreparingRebalance")
+            assert other.interrupt() == 0
         assert described(broker, topic_name)["state"] == "PreparingRebalance", "it left without waiting for the rebalance"
         stuck.process.send_signal(signal.SIGCONT)
         # The one that was stopped is alone, and the one that left is gone.
         wait_for(lambda: (g := described(broker, topic_name)) and g["state"] == "Stable" and len(g["members"]) == 1)
-    finally:
-        stuck.process.send_signal(signal.SIGCONT)
         stuck.interrupt()
-        if other:
-            other.stop()
 
 
 MIXES = {

@@ -8,7 +8,7 @@ import threading
 
 import pytest
 from aiokafka import AIOKafkaConsumer
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import TopicPartition
 
 import needs
 import servers
@@ -56,39 +56,34 @@ class Member(PollingMember):
         super().__init__(getattr(self, library), address, topic, group)
 
     def kafka_python(self, address, topic, group):
-        consumer = kafka_python_consumer(topic, bootstrap_servers=address, group_id=group, auto_offset_reset="earliest",
-                                         session_timeout_ms=6000, heartbeat_interval_ms=500)
-        while self.running:
-            for batch in consumer.poll(timeout_ms=100).values():
-                self.seen += [(m.partition, m.offset) for m in batch]
-            self.owned = {tp.partition for tp in consumer.assignment()}
-        consumer.close()
+        with kafka_python_consumer(topic, bootstrap_servers=address, group_id=group, auto_offset_reset="earliest",
+                                   session_timeout_ms=6000, heartbeat_interval_ms=500) as consumer:
+            while self.running:
+                for batch in consumer.poll(timeout_ms=100).values():
+                    self.seen += [(m.partition, m.offset) for m in batch]
+                self.owned = {tp.partition for tp in consumer.assignment()}
 
     def confluent(self, address, topic, group, strategy="range"):
-        consumer = Consumer({"bootstrap.servers": address, "group.id": group, "auto.offset.reset": "earliest",
-                             "session.timeout.ms": 6000, "heartbeat.interval.ms": 500,
-                             "partition.assignment.strategy": strategy})
-        consumer.subscribe([topic])
-        while self.running:
-            m = consumer.poll(0.1)
-            if m is not None and m.error() is None:
-                self.seen.append((m.partition(), m.offset()))
-            self.owned = {tp.partition for tp in consumer.assignment()}
-        consumer.close()
+        client = {"bootstrap.servers": address, "auto.offset.reset": "earliest", "session.timeout.ms": 6000, "heartbeat.interval.ms": 500,
+                  "partition.assignment.strategy": strategy}
+        with subscribed(client, group, topic) as consumer:
+            while self.running:
+                m = consumer.poll(0.1)
+                if m is not None and m.error() is None:
+                    self.seen.append((m.partition(), m.offset()))
+                self.owned = {tp.partition for tp in consumer.assignment()}
 
     def cooperative(self, address, topic, group):
         self.confluent(address, topic, group, "cooperative-sticky")
 
     def aiokafka(self, address, topic, group):
         async def run():
-            consumer = AIOKafkaConsumer(topic, bootstrap_servers=address, group_id=group, auto_offset_reset="earliest",
-                                        session_timeout_ms=6000, heartbeat_interval_ms=500)
-            await consumer.start()
-            while self.running:
-                for batch in (await consumer.getmany(timeout_ms=100)).values():
-                    self.seen += [(m.partition, m.offset) for m in batch]
-                self.owned = {tp.partition for tp in consumer.assignment()}
-            await consumer.stop()
+            async with AIOKafkaConsumer(topic, bootstrap_servers=address, group_id=group, auto_offset_reset="earliest",
+                                        session_timeout_ms=6000, heartbeat_interval_ms=500) as consumer:
+                while self.running:
+                    for batch in (await consumer.getmany(timeout_ms=100)).values():
+                        self.seen += [(m.partition, m.offset) for m in batch]
+                    self.owned = {tp.partition for tp in consumer.assignment()}
         asyncio.run(run())
 
 

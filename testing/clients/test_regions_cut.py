@@ -2,7 +2,6 @@
 import contextlib
 import json
 import shutil
-import subprocess
 
 import pytest
 import servers
@@ -11,6 +10,7 @@ from admin_calls import delete_records
 from clusters import LONG_TIMEOUTS, Node
 from confluent_kafka import Producer
 from ours import ours, wait_for
+from processes import Background
 from proxies import Proxy
 from test_cluster_far import is_replica_fetch
 from test_regions import Region, level
@@ -33,14 +33,9 @@ class LaggingLink(Proxy):
         return ask, to_client
 
 
-@contextlib.contextmanager
 def jobs(region, folder):
     line = servers.java_command("CopyJob", region.all, "a:mid", "b:mid", "mid:out", classes=[servers.compiled(folder, "CopyJob")])
-    with subprocess.Popen(line) as process:
-        try:
-            yield
-        finally:
-            process.kill()
+    return Background(folder / "jobs.log").spawn(line, stderr=None)
 
 
 def writer(region):

@@ -168,14 +168,8 @@ impl Devices {
 }
 
 /// Copies the bytes of `bufs` after the first `skip` to `out`, which they fill.
-fn gather(bufs: &[Slice], mut skip: usize, mut out: &mut [u8]) {
-    for buf in bufs {
-        if skip >= buf.len() {
-            skip -= buf.len();
-            continue;
-        }
-        let part = &buf[skip..];
-        skip = 0;
+fn gather(bufs: &[Slice], skip: usize, mut out: &mut [u8]) {
+    for part in vectors::after(bufs, skip) {
         let (head, rest) = out.split_at_mut(part.len().min(out.len()));
         head.copy_from_slice(&part[..head.len()]);
         out = rest;

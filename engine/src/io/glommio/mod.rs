@@ -46,7 +46,7 @@ use std::future::poll_fn;
 use std::io;
 use std::mem::ManuallyDrop;
 use std::net::{TcpListener, UdpSocket};
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::RawFd;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -302,8 +302,7 @@ impl KernelDriver for GlommioDriver {
 
     /// Nothing happens where the rings were not found, which the notes say.
     fn hold(&mut self, files: &[Arc<std::fs::File>]) -> io::Result<()> {
-        let descriptors: Vec<RawFd> = files.iter().map(|file| file.as_raw_fd()).collect();
-        self.rings.iter().try_for_each(|ring| rings::hold(*ring, &descriptors))
+        self.rings.iter().try_for_each(|ring| rings::hold(*ring, files))
     }
 
     /// Its streams belong to its executor.

@@ -104,23 +104,15 @@ impl Conn {
             let bytes = match unless_blocked(uninterrupted(|| socket::send(self.fd(), bufs, *sent, iovecs))) {
                 Some(result) => result?,
                 // Waits for room, or makes use of it if it is there by now.
-                None => ready!(Pin::new(&mut *self.stream.borrow_mut()).poll_write(cx, next_piece(bufs, *sent)))?,
+                None => {
+                    let piece = vectors::after(bufs, *sent).next().unwrap_or_default();
+                    ready!(Pin::new(&mut *self.stream.borrow_mut()).poll_write(cx, piece))?
+                }
             };
             *sent += bytes;
         }
         Poll::Ready(Ok(count(*sent)))
     }
-}
-
-/// The piece that begins after the first `skip` bytes of `bufs`, which are not all.
-fn next_piece(bufs: &[Slice], mut skip: usize) -> &[u8] {
-    for buf in bufs {
-        if skip < buf.len() {
-            return &buf[skip..];
-        }
-        skip -= buf.len();
-    }
-    &[]
 }
 
 /// Puts the first bytes of a receive where it wants them, and behind them what else is there if they were a whole block.

@@ -5,7 +5,8 @@
 //!  PKTINFO      our address                                       TOS, TCLASS  ECN
 //! ```
 
-use super::{check, socket, vectors};
+use super::socket::{self, set};
+use super::{check, vectors};
 use crate::io::limits::{SEGMENTS_BYTES_MAX, SEGMENTS_MAX, UDP_SOCKET_BYTES};
 use crate::io::{DATAGRAM_PIECES_MAX, DATAGRAM_ROOM, Datagrams, Ecn};
 use crate::mem::{Buf, Slice};
@@ -54,12 +55,6 @@ fn open(address: SocketAddr, is_nonblocking: bool, is_first: bool) -> io::Result
     socket.set_reuse_port(true)?;
     let bound = socket::local(fd).unwrap_or(address);
     Ok((socket.into(), bound))
-}
-
-fn set(socket: RawFd, level: i32, option: i32, value: i32) -> io::Result<()> {
-    // SAFETY: the kernel reads the integer we own.
-    let rc = unsafe { libc::setsockopt(socket, level, option, (&raw const value).cast(), size_of::<i32>() as u32) };
-    check(rc).map(|_| ())
 }
 
 /// Room for every control message at once: our address, the traffic class, the length of each datagram.

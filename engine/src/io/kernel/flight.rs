@@ -28,9 +28,7 @@ impl Scratch {
         let message = socket::message(&mut []);
         Box::new(Scratch { iovecs: Vec::new(), message, address: None, envelope: None })
     }
-}
 
-impl Scratch {
     fn envelope(&mut self) -> &mut Envelope {
         self.envelope.get_or_insert_with(Envelope::new)
     }

@@ -1,8 +1,9 @@
 //! Whether bytes to a peer leave the machine through a network card. Loopback, bridges and the virtual cables of containers
 //! hand memory to a receiver on the same machine.
 
+use super::socket;
 use std::ffi::CStr;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 /// An address of this machine and the interface that has it.
@@ -46,34 +47,17 @@ fn locals() -> Vec<Local> {
     let (mut found, mut next) = (Vec::new(), first);
     // SAFETY: the list is ours, each entry's pointers are null or good as long as it is, and it ends with null.
     while let Some(entry) = unsafe { next.as_ref() } {
-        if let Some(address) = address(entry.ifa_addr) {
+        // SAFETY: as above; each address has the size of its family.
+        if let Some(address) = unsafe { socket::address_at(entry.ifa_addr) } {
             // SAFETY: as above; a name is always there.
             let name = unsafe { CStr::from_ptr(entry.ifa_name) };
-            found.push((address, name.to_string_lossy().into_owned()));
+            found.push((address.ip(), name.to_string_lossy().into_owned()));
         }
         next = entry.ifa_next;
     }
     // SAFETY: it came from getifaddrs, and nothing of it is used any more.
     unsafe { libc::freeifaddrs(first) };
     found
-}
-
-/// The address at `address`, which is null or of the size that its family says.
-fn address(address: *const libc::sockaddr) -> Option<IpAddr> {
-    // SAFETY: the caller's promise.
-    match i32::from(unsafe { address.as_ref() }?.sa_family) {
-        libc::AF_INET => {
-            // SAFETY: the family says that it is a sockaddr_in; the list aligns its addresses for every family.
-            let address = unsafe { std::ptr::read_unaligned(address.cast::<libc::sockaddr_in>()) };
-            Some(Ipv4Addr::from(u32::from_be(address.sin_addr.s_addr)).into())
-        }
-        libc::AF_INET6 => {
-            // SAFETY: as above, for a sockaddr_in6.
-            let address = unsafe { std::ptr::read_unaligned(address.cast::<libc::sockaddr_in6>()) };
-            Some(Ipv6Addr::from(address.sin6_addr.s6_addr).into())
-        }
-        _ => None,
-    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 use super::check;
 use std::fs;
 use std::io;
-use std::os::fd::RawFd;
+use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Mutex;
 
 /// Held by whoever makes rings.
@@ -59,9 +59,10 @@ fn rings() -> Vec<RawFd> {
 }
 
 /// Keeps `files` open for as long as `ring` lives in the kernel, which may be longer than this process.
-pub(in crate::io) fn hold(ring: RawFd, files: &[RawFd]) -> io::Result<()> {
+pub(in crate::io) fn hold(ring: RawFd, files: &[impl AsRawFd]) -> io::Result<()> {
     /// Of io_uring_register.
     const REGISTER_FILES: u32 = 2;
+    let files: Vec<RawFd> = files.iter().map(AsRawFd::as_raw_fd).collect();
     let count = files.len() as u32;
     // SAFETY: the kernel reads `count` descriptors from the slice and keeps no pointer to it.
     let rc = unsafe { libc::syscall(libc::SYS_io_uring_register, ring, REGISTER_FILES, files.as_ptr(), count) };
@@ -71,7 +72,6 @@ pub(in crate::io) fn hold(ring: RawFd, files: &[RawFd]) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::fd::AsRawFd;
 
     /// Each test opens and closes rings outside the lock, which the other would see.
     static SERIAL: Mutex<()> = Mutex::new(());

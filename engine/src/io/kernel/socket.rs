@@ -43,11 +43,15 @@ pub(in crate::io) fn connected(socket: &impl AsFd) -> Option<io::Result<()>> {
 /// What every connected socket gets: small answers leave at once, and a peer that is gone without a word is noticed in the end, also
 /// where idle connections may stay. A socket that broke meanwhile says so at its first receive.
 pub(in crate::io) fn welcome(socket: &OwnedFd) {
-    let (on, len): (i32, _) = (1, size_of::<i32>() as u32);
-    for (level, option) in [(libc::IPPROTO_TCP, libc::TCP_NODELAY), (libc::SOL_SOCKET, libc::SO_KEEPALIVE)] {
-        // SAFETY: the kernel reads the integer we own.
-        unsafe { libc::setsockopt(socket.as_raw_fd(), level, option, (&raw const on).cast(), len) };
-    }
+    let _ = set(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_NODELAY, 1);
+    let _ = set(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_KEEPALIVE, 1);
+}
+
+/// Sets an integer socket option.
+pub(super) fn set(socket: RawFd, level: i32, option: i32, value: i32) -> io::Result<()> {
+    // SAFETY: the kernel reads the integer we own.
+    let rc = unsafe { libc::setsockopt(socket, level, option, (&raw const value).cast(), size_of::<i32>() as u32) };
+    check(rc).map(|_| ())
 }
 
 /// Receives what is there into the spare room of `buf`, which is not empty; 0 is the end.
@@ -91,9 +95,7 @@ pub(in crate::io) fn shutdown(socket: RawFd) {
 
 /// Breaks the connection off when the other side takes none of what was sent for so many milliseconds.
 pub(in crate::io) fn give_up_after(socket: RawFd, millis: u32) {
-    let (level, option, len) = (libc::IPPROTO_TCP, libc::TCP_USER_TIMEOUT, size_of::<u32>() as u32);
-    // SAFETY: the kernel reads the integer we own.
-    unsafe { libc::setsockopt(socket, level, option, (&raw const millis).cast(), len) };
+    let _ = set(socket, libc::IPPROTO_TCP, libc::TCP_USER_TIMEOUT, millis as i32);
 }
 
 type NameCall = unsafe extern "C" fn(i32, *mut libc::sockaddr, *mut libc::socklen_t) -> i32;
@@ -119,16 +121,26 @@ fn name(socket: RawFd, call: NameCall) -> Option<SocketAddr> {
 
 /// An address as the kernel wrote it, if it is one of IP.
 pub(in crate::io) fn address(storage: &libc::sockaddr_storage) -> Option<SocketAddr> {
-    match i32::from(storage.ss_family) {
+    // SAFETY: the storage has room for an address of any family.
+    unsafe { address_at(std::ptr::from_ref(storage).cast()) }
+}
+
+/// As [`address`], from a pointer.
+///
+/// # Safety
+/// `address` is null or points to an address of the size that its family says.
+pub(super) unsafe fn address_at(address: *const libc::sockaddr) -> Option<SocketAddr> {
+    // SAFETY: the caller's promise.
+    match i32::from(unsafe { address.as_ref() }?.sa_family) {
         libc::AF_INET => {
-            // SAFETY: the family says that it is a sockaddr_in, which fits and needs no more alignment than the storage.
-            let address = unsafe { *std::ptr::from_ref(storage).cast::<libc::sockaddr_in>() };
+            // SAFETY: the family says that it is a sockaddr_in.
+            let address = unsafe { address.cast::<libc::sockaddr_in>().read_unaligned() };
             let ip = Ipv4Addr::from(u32::from_be(address.sin_addr.s_addr));
             Some(SocketAddr::from((ip, u16::from_be(address.sin_port))))
         }
         libc::AF_INET6 => {
             // SAFETY: as above, for a sockaddr_in6.
-            let address = unsafe { *std::ptr::from_ref(storage).cast::<libc::sockaddr_in6>() };
+            let address = unsafe { address.cast::<libc::sockaddr_in6>().read_unaligned() };
             let ip = Ipv6Addr::from(address.sin6_addr.s6_addr);
             Some(SocketAddr::from((ip, u16::from_be(address.sin6_port))))
         }

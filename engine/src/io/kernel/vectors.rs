@@ -3,22 +3,21 @@
 use crate::io::limits::IOVECS_MAX;
 use crate::mem::Slice;
 
+/// The non-empty pieces of `bufs` that follow their first `skip` bytes.
+pub(in crate::io) fn after(bufs: &[Slice], mut skip: usize) -> impl Iterator<Item = &[u8]> {
+    bufs.iter().filter_map(move |buf| {
+        let skipped = skip.min(buf.len());
+        skip -= skipped;
+        (skipped < buf.len()).then(|| &buf[skipped..])
+    })
+}
+
 /// Fills `out` with what is left of `bufs` after their first `done` bytes, at most [`IOVECS_MAX`] pieces. The pointers
 /// are good while `bufs` is held.
 pub(in crate::io) fn remaining(bufs: &[Slice], done: usize, out: &mut Vec<libc::iovec>) {
     out.clear();
-    let mut skip = done;
-    for buf in bufs {
-        if skip >= buf.len() {
-            skip -= buf.len();
-            continue;
-        }
-        if out.len() == IOVECS_MAX {
-            return;
-        }
-        let rest = &buf[skip..];
-        skip = 0;
-        out.push(libc::iovec { iov_base: rest.as_ptr().cast_mut().cast(), iov_len: rest.len() });
+    for piece in after(bufs, done).take(IOVECS_MAX) {
+        out.push(libc::iovec { iov_base: piece.as_ptr().cast_mut().cast(), iov_len: piece.len() });
     }
 }
 

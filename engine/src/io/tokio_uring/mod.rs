@@ -246,8 +246,7 @@ impl KernelDriver for TokioUringDriver {
 
     /// Nothing happens where the ring was not found, which the notes say.
     fn hold(&mut self, files: &[Arc<std::fs::File>]) -> io::Result<()> {
-        let descriptors: Vec<RawFd> = files.iter().map(|file| file.as_raw_fd()).collect();
-        self.ring.map_or(Ok(()), |ring| rings::hold(ring, &descriptors))
+        self.ring.map_or(Ok(()), |ring| rings::hold(ring, files))
     }
 
     fn release_conn(&mut self, conn: ConnId) -> Option<Loose> {

@@ -21,9 +21,9 @@ pub(super) fn of(fd: RawFd, call: Call) -> Entry {
         Call::SetLen { len } => opcode::Ftruncate::new(fd, len).build(),
         Call::Close => opcode::Close::new(fd).build(),
         Call::Accept => opcode::Accept::new(fd, null.cast(), null.cast()).flags(libc::SOCK_CLOEXEC).build(),
+        Call::Connect { to, len } => opcode::Connect::new(fd, to, len).build(),
         // The buffer's own length. Only since Linux 6.0 could this be 0: 5.19 would take that for a receive of nothing, which is
         // what a peer that has closed looks like.
-        Call::Connect { to, len } => opcode::Connect::new(fd, to, len).build(),
         Call::RecvAny => {
             opcode::Recv::new(fd, null, ANY_BYTES as u32).buf_group(bufring::GROUP).build().flags(Flags::BUFFER_SELECT)
         }

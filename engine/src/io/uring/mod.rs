@@ -375,8 +375,7 @@ impl KernelDriver for UringDriver {
 
     fn hold(&mut self, files: &[Arc<std::fs::File>]) -> io::Result<()> {
         // A ring outlives a killed process until its last op has ended, and its registered files live as long.
-        let descriptors: Vec<RawFd> = files.iter().map(|file| file.as_raw_fd()).collect();
-        rings::hold(self.queue.ring().as_raw_fd(), &descriptors)
+        rings::hold(self.queue.ring().as_raw_fd(), files)
     }
 
     fn copied_bytes(&self) -> u64 {

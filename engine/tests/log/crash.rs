@@ -2,25 +2,25 @@
 //! log is opened again and must hold a prefix of what was appended that covers everything durable, with nothing that was
 //! taken back. Then it goes on and fails again, because recovery's own leftovers are where phantoms come from.
 
-use crate::rig::{DATA, Rig, block_on, limits, new_log, recover_all, small, verify, world};
+use crate::rig::{DATA, Rig, block_on, has_journal, limits, new_log, recover_all, small, verify, world};
 use engine::io::sim::{Rng, SimWorld};
 use engine::log::{LogConfig, LogEvent, LogId, LogLimits, ReadError};
 
 /// What the log must be, as the workload knows it.
 #[derive(Default)]
-pub(crate) struct Model {
+struct Model {
     /// Base, last offset and serial number of each batch.
     batches: Vec<(i64, i64, i64)>,
-    pub(crate) durable: i64,
+    durable: i64,
     start: i64,
     /// A truncation that was asked for and is not yet said to be done.
     truncating: Option<i64>,
-    pub(crate) serial: i64,
+    serial: i64,
 }
 
 impl Model {
     /// An empty log whose batches are told from those of this one.
-    pub(crate) fn anew(&self) -> Model {
+    fn anew(&self) -> Model {
         Model { serial: self.serial, ..Model::default() }
     }
 
@@ -33,23 +33,24 @@ impl Model {
         self.durable = self.durable.min(end);
     }
 
-    pub(crate) fn learn(&mut self, events: &[LogEvent]) {
+    /// Applies those of `events` that concern `log`.
+    fn learn(&mut self, log: LogId, events: &[LogEvent]) {
         for event in events {
             match *event {
-                LogEvent::Durable { upto, .. } => self.durable = upto,
-                LogEvent::StartMoved { start, .. } => self.start = start,
-                LogEvent::Truncated { end, .. } => {
+                LogEvent::Durable { id, upto, .. } if id == log => self.durable = upto,
+                LogEvent::StartMoved { id, start, .. } if id == log => self.start = start,
+                LogEvent::Truncated { id, end, .. } if id == log => {
                     self.truncating = None;
                     self.cut(end);
                 }
-                LogEvent::Rejected { from, .. } => self.cut(from),
+                LogEvent::Rejected { id, from, .. } if id == log => self.cut(from),
                 _ => {}
             }
         }
     }
 
     /// Checks a recovered log, and takes its end for the model's.
-    pub(crate) fn check(&mut self, rig: &mut Rig, id: LogId, label: &str) {
+    fn check(&mut self, rig: &mut Rig, id: LogId, label: &str) {
         let offsets = rig.set().offsets(id);
         let promised = self.truncating.map_or(self.durable, |to| self.durable.min(to - 3));
         assert!(offsets.end >= promised, "{label}: durable {promised}, recovered {offsets:?} {:?}", rig.reports);
@@ -94,22 +95,26 @@ pub(crate) fn hot() -> LogLimits {
     LogLimits { spare_rate_min: 0, retention_check_ms: 2, ..limits() }
 }
 
-pub(crate) fn config(rng: &mut Rng) -> LogConfig {
+fn config(rng: &mut Rng) -> LogConfig {
     let retention_bytes = if rng.coin() { 60 << 10 } else { -1 };
     LogConfig { segment_bytes: 16 << 10, retention_bytes, ..small() }
 }
 
-/// Works until `turns` turns went by.
-fn work(rig: &mut Rig, id: LogId, model: &mut Model, rng: &mut Rng, turns: u64) {
+/// Works on one of the logs in each of `turns` turns.
+fn work(rig: &mut Rig, ids: &[LogId], models: &mut [Model], rng: &mut Rng, turns: u64) {
     for _ in 0..turns {
-        act(rig, id, model, rng);
+        let n = if ids.len() > 1 { rng.below(ids.len() as u64) as usize } else { 0 };
+        act(rig, ids[n], &mut models[n], rng);
         rig.turn();
-        model.learn(&std::mem::take(&mut rig.events));
+        let events = std::mem::take(&mut rig.events);
+        for (&id, model) in ids.iter().zip(models.iter_mut()) {
+            model.learn(id, &events);
+        }
     }
 }
 
 /// What a client does to a log before a turn.
-pub(crate) fn act(rig: &mut Rig, id: LogId, model: &mut Model, rng: &mut Rng) {
+fn act(rig: &mut Rig, id: LogId, model: &mut Model, rng: &mut Rng) {
     for _ in 0..rng.below(4) {
         let most = if rng.below(5) == 0 { 9000 } else { 900 };
         let (records, bytes) = (1 + rng.below(3) as i32, 100 + rng.below(most));
@@ -136,32 +141,31 @@ pub(crate) fn act(rig: &mut Rig, id: LogId, model: &mut Model, rng: &mut Rng) {
     }
 }
 
-fn run(seed: u64, turns: u64, kill: bool) {
+/// Works on `logs` logs and ends the process by `end`, four times over. Returns whether a journal was in use.
+pub(crate) fn run(seed: u64, turns: u64, logs: usize, limits: &LogLimits, end: fn(&SimWorld)) -> bool {
     let world = world(seed);
     let mut rng = Rng::new(seed ^ turns << 20);
     let config = config(&mut rng);
-    let mut model = Model::default();
+    let mut models: Vec<Model> = (0..logs).map(|_| Model::default()).collect();
+    let mut used_journal = false;
     for round in 0..4 {
-        let label = format!("seed {seed}, {turns} turns, round {round}");
-        let mut rig = Rig::simulated(&world, &config, hot());
-        let id = match rig.logs.get("t-0") {
-            Some(&id) => {
-                model.check(&mut rig, id, &label);
-                id
+        let mut rig = Rig::simulated(&world, &config, limits.clone());
+        for (n, model) in models.iter_mut().enumerate() {
+            let label = format!("seed {seed}, {turns} turns, round {round}, log {n}");
+            match rig.logs.get(&format!("t-{n}")) {
+                Some(&id) => model.check(&mut rig, id, &label),
+                None => {
+                    assert_eq!(model.durable, 0, "{label}: the whole log is gone");
+                    *model = model.anew();
+                }
             }
-            None => {
-                assert_eq!(model.durable, 0, "{label}: the whole log is gone");
-                model = model.anew();
-                rig.create("t-0", config.clone())
-            }
-        };
-        work(&mut rig, id, &mut model, &mut rng, turns / (round + 1));
-        if kill {
-            world.kill();
-        } else {
-            world.crash();
         }
+        let ids: Vec<LogId> = (0..logs).map(|n| rig.find_or_create(n as i32, &config)).collect();
+        work(&mut rig, &ids, &mut models, &mut rng, turns / (round + 1));
+        used_journal |= has_journal(&world);
+        end(&world);
     }
+    used_journal
 }
 
 #[test]
@@ -178,7 +182,7 @@ fn power_cuts_with_more_seeds() {
 fn power_cuts(seeds: std::ops::Range<u64>) {
     for seed in seeds {
         for turns in (1..120).step_by(3).chain([200, 400, 700]) {
-            run(seed, turns, false);
+            run(seed, turns, 1, &hot(), SimWorld::crash);
         }
     }
 }
@@ -187,7 +191,7 @@ fn power_cuts(seeds: std::ops::Range<u64>) {
 fn a_kill_at_any_moment_likewise() {
     for seed in 100..104 {
         for turns in (1..120).step_by(7).chain([300]) {
-            run(seed, turns, true);
+            run(seed, turns, 1, &hot(), SimWorld::kill);
         }
     }
 }
@@ -199,7 +203,7 @@ fn a_crash_while_recovering_is_one_crash_more() {
         let config = config(&mut rng);
         let mut model = Model::default();
         let (world, mut rig, id) = new_log(seed, config.clone(), hot());
-        work(&mut rig, id, &mut model, &mut rng, 150);
+        work(&mut rig, &[id], std::slice::from_mut(&mut model), &mut rng, 150);
         world.crash();
         drop(rig);
         for turns in (1..60).step_by(4) {

@@ -49,7 +49,7 @@ fn held(rig: &mut Rig, id: LogId) -> Vec<Place> {
 fn boot(world: &SimWorld) -> (Rig, LogId) {
     let limits = LogLimits { clean_backoff_ms: Some(5), scrub_interval_ms: 0, ..limits() };
     let mut rig = Rig::simulated(world, &small(), limits);
-    let id = rig.logs.get("t-0").copied().unwrap_or_else(|| rig.create("t-0", small()));
+    let id = rig.find_or_create(0, &small());
     (rig, id)
 }
 

@@ -1,9 +1,9 @@
 //! The journal: small batches of many logs become durable in one file, and nothing of them is lost, brought back or put in the
 //! wrong place by a crash at any moment, in the journal's life or in that of its logs.
 
-use crate::crash::{Model, act, config, hot};
-use crate::rig::{DATA, Rig, limits, on_every_driver, small, world};
-use engine::io::sim::{Chance, OpKind, Rng, SimWorld};
+use crate::crash::{hot, run};
+use crate::rig::{DATA, Rig, has_journal, limits, on_every_driver, small, world};
+use engine::io::sim::{Chance, OpKind, SimWorld};
 use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits};
 use std::path::Path;
 
@@ -19,17 +19,13 @@ fn roomy(limits: LogLimits) -> LogLimits {
     LogLimits { journal_bytes: 4 << 20, ..journaling(limits) }
 }
 
-fn has_journal(world: &SimWorld) -> bool {
-    world.fs_list().iter().any(|(path, _)| path.ends_with("journal-0.rjnl"))
+/// Without checkpoints, the scrub or idle work, whose I/O would be counted or take an injected fault.
+fn quiet() -> LogLimits {
+    LogLimits { checkpoint_ms: 60_000, scrub_interval_ms: 0, idle_ms: 60_000, ..limits() }
 }
 
 fn logs(rig: &mut Rig, config: &LogConfig) -> Vec<LogId> {
-    let find = |rig: &mut Rig, n: usize| {
-        let folder = format!("t-{n}");
-        let known = rig.logs.get(&folder).copied();
-        known.unwrap_or_else(|| rig.create_partition(&folder, n as i32, config.clone()))
-    };
-    (0..LOGS).map(|n| find(rig, n)).collect()
+    (0..LOGS).map(|n| rig.find_or_create(n as i32, config)).collect()
 }
 
 /// Small batches into every log until a journal is in use.
@@ -53,8 +49,7 @@ fn warmed_up(seed: u64, config: &LogConfig, limits: LogLimits, rounds: usize) ->
 #[test]
 fn small_batches_of_many_logs_share_a_write() {
     let config = LogConfig { preallocate: true, ..small() };
-    let quiet = LogLimits { checkpoint_ms: 60_000, scrub_interval_ms: 0, idle_ms: 60_000, ..limits() };
-    let (world, mut rig, ids) = warmed_up(1, &config, roomy(quiet), 1);
+    let (world, mut rig, ids) = warmed_up(1, &config, roomy(quiet()), 1);
     assert!(has_journal(&world));
     let before = world.completions();
     for &id in &ids {
@@ -154,8 +149,7 @@ fn so_does_one_that_finds_a_folder_without_its_name() {
 #[test]
 fn a_log_is_cut_after_its_journal_has_failed() {
     let config = LogConfig { preallocate: true, ..small() };
-    let quiet = LogLimits { checkpoint_ms: 60_000, scrub_interval_ms: 0, idle_ms: 60_000, ..limits() };
-    let (world, mut rig, ids) = warmed_up(1, &config, roomy(quiet), 1);
+    let (world, mut rig, ids) = warmed_up(1, &config, roomy(quiet()), 1);
     assert!(has_journal(&world));
     world.faults(|faults| faults.fail_nth(OpKind::WriteV, 1, libc::EIO));
     rig.append(ids[0], 1, 300).unwrap();
@@ -172,8 +166,7 @@ fn a_log_is_cut_after_its_journal_has_failed() {
 #[test]
 fn a_truncation_does_not_wait_for_a_journal_that_a_fenced_log_keeps_full() {
     let config = LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() };
-    let quiet = LogLimits { checkpoint_ms: 60_000, scrub_interval_ms: 0, idle_ms: 60_000, ..limits() };
-    let (world, mut rig, ids) = warmed_up(1, &config, journaling(quiet), 1);
+    let (world, mut rig, ids) = warmed_up(1, &config, journaling(quiet()), 1);
     // More logs than the journal has blocks.
     let others = Vec::from_iter((10..50).map(|n| rig.create_partition(&format!("t-{n}"), n, config.clone())));
     (0..3).for_each(|_| others.iter().for_each(|&id| rig.write(id, 1, 300)));
@@ -227,58 +220,12 @@ fn a_clean_stop_leaves_no_journal() {
     });
 }
 
-/// Logs that are written, cut, retained and recycled until the power fails, several times over.
-fn run(seed: u64, turns: u64, kill: bool) -> bool {
-    let world = world(seed);
-    let mut rng = Rng::new(seed ^ turns << 20);
-    let config = config(&mut rng);
-    let mut models: Vec<Model> = (0..LOGS).map(|_| Model::default()).collect();
-    let mut used = false;
-    for round in 0..4 {
-        let label = format!("seed {seed}, {turns} turns, round {round}");
-        let mut rig = Rig::simulated(&world, &config, journaling(hot()));
-        for (n, model) in models.iter_mut().enumerate() {
-            match rig.logs.get(&format!("t-{n}")) {
-                Some(&id) => model.check(&mut rig, id, &format!("{label}, log {n}")),
-                None => {
-                    assert_eq!(model.durable, 0, "{label}: log {n} is gone");
-                    *model = model.anew();
-                }
-            }
-        }
-        let ids = logs(&mut rig, &config);
-        for _ in 0..turns / (round + 1) {
-            let n = rng.below(LOGS as u64) as usize;
-            act(&mut rig, ids[n], &mut models[n], &mut rng);
-            rig.turn();
-            let events = std::mem::take(&mut rig.events);
-            for (id, model) in ids.iter().zip(&mut models) {
-                let of = |event: &&LogEvent| event_of(event) == Some(*id);
-                model.learn(&events.iter().filter(of).cloned().collect::<Vec<_>>());
-            }
-        }
-        used |= has_journal(&world);
-        if kill { world.kill() } else { world.crash() }
-    }
-    used
-}
-
-fn event_of(event: &LogEvent) -> Option<LogId> {
-    match event {
-        LogEvent::Durable { id, .. }
-        | LogEvent::StartMoved { id, .. }
-        | LogEvent::Truncated { id, .. }
-        | LogEvent::Rejected { id, .. } => Some(*id),
-        _ => None,
-    }
-}
-
 #[test]
 fn a_power_cut_at_any_moment_leaves_what_was_durable_and_no_phantom() {
     let mut used = 0;
     for seed in 0..16 {
         for turns in (150..450).step_by(27).chain([900]) {
-            used += u32::from(run(seed, turns, false));
+            used += u32::from(run(seed, turns, LOGS, &journaling(hot()), SimWorld::crash));
         }
     }
     assert!(used > 50, "only {used} runs had a journal");
@@ -288,7 +235,7 @@ fn a_power_cut_at_any_moment_leaves_what_was_durable_and_no_phantom() {
 fn a_kill_at_any_moment_likewise() {
     for seed in 100..104 {
         for turns in (150..400).step_by(31) {
-            run(seed, turns, true);
+            run(seed, turns, LOGS, &journaling(hot()), SimWorld::kill);
         }
     }
 }

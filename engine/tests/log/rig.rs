@@ -85,6 +85,10 @@ pub(crate) fn new_log(seed: u64, config: LogConfig, limits: LogLimits) -> (SimWo
     (world, rig, id)
 }
 
+pub(crate) fn has_journal(world: &SimWorld) -> bool {
+    world.fs_list().iter().any(|(path, _)| path.ends_with("journal-0.rjnl"))
+}
+
 /// Writes the `partition.metadata` of `t-0`, as Kafka does.
 pub(crate) fn write_topic_id(world: &SimWorld, uid: [u8; 16]) {
     let text = format!("version: 0\ntopic_id: {}\n", engine::log::base64_url(&uid));
@@ -167,6 +171,12 @@ impl Rig {
     pub(crate) fn create_partition(&mut self, folder: &str, partition: i32, config: LogConfig) -> LogId {
         let name = LogName { dir: self.data.join(folder) };
         self.set().create(name, UID, partition, config, 0)
+    }
+
+    /// The log `t-{partition}` that was recovered, or else a new one.
+    pub(crate) fn find_or_create(&mut self, partition: i32, config: &LogConfig) -> LogId {
+        let folder = format!("t-{partition}");
+        self.logs.get(&folder).copied().unwrap_or_else(|| self.create_partition(&folder, partition, config.clone()))
     }
 
     /// One turn of the loop.

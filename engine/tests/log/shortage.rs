@@ -1,7 +1,7 @@
 //! Errors that pass: no descriptors, inodes, room or memory for the moment. Whatever meets them refuses, no other log hears of it, and
 //! everything takes records again once they end, without a restart. A failed flush never passes, whatever its reason.
 
-use crate::rig::{Rig, limits, small, world};
+use crate::rig::{Rig, has_journal, limits, small, world};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
 use engine::log::{AppendError, Durability, LogConfig, LogEvent, LogId, LogLimits, Shortage};
 use libc::{EDQUOT, EMFILE, ENFILE, ENOMEM, ENOSPC};
@@ -169,8 +169,7 @@ fn a_file_system_that_reserves_no_space_serves() {
     let ids = ["a-1", "b-2"].map(|name| create(&mut rig, name, small()));
     try_all(&mut rig, &ids, 200);
     ids.iter().for_each(|id| rig.until_durable(*id));
-    let has_journal = world.fs_list().iter().any(|(path, _)| path.ends_with("journal-0.rjnl"));
-    assert!(!has_journal, "filling segments behind it could meet a full disk");
+    assert!(!has_journal(&world), "filling segments behind it could meet a full disk");
     // There is no space of its own that a log could count on, so writes find the disk full.
     world.faults(|faults| faults.fail_nth(OpKind::WriteV, 1, ENOSPC));
     try_all(&mut rig, &ids, 20);

@@ -9,9 +9,8 @@ use super::scan::{ScanLimits, Stop, scan_segment};
 use super::verify::Promises;
 use super::{RecoverHints, tasks};
 use crate::shard::Io;
-use records::batch::layout::ATTRIBUTES;
-use records::batch::{Attributes, BatchHeader};
-use records::crc::crc32c;
+use records::batch::layout::{HEADER_LEN, LENGTH_PREFIX_LEN};
+use records::batch::{BatchHeader, seal};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -85,23 +84,11 @@ pub(super) fn without_records(offsets: &Range<i64>, leader_epoch: i32) -> Vec<u8
     let (mut bytes, mut base_offset) = (Vec::new(), offsets.start);
     while base_offset < offsets.end {
         let last_offset_delta = i32::try_from(offsets.end - base_offset - 1).unwrap_or(i32::MAX - 1);
-        let mut header = BatchHeader {
-            base_offset,
-            batch_length: (records::batch::HEADER_LEN - 12) as i32,
-            leader_epoch,
-            magic: 2,
-            crc: 0,
-            attributes: Attributes(0),
-            last_offset_delta,
-            base_timestamp: -1,
-            max_timestamp: -1,
-            producer_id: -1,
-            producer_epoch: -1,
-            base_sequence: -1,
-            record_count: 0,
-        };
-        header.crc = crc32c(&header.encode()[ATTRIBUTES..]);
-        bytes.extend_from_slice(&header.encode());
+        let batch_length = (HEADER_LEN - LENGTH_PREFIX_LEN) as i32;
+        let header = BatchHeader { base_offset, batch_length, leader_epoch, last_offset_delta, ..BatchHeader::EMPTY };
+        let mut batch = header.encode();
+        seal(&mut batch);
+        bytes.extend_from_slice(&batch);
         base_offset += i64::from(last_offset_delta) + 1;
     }
     bytes

@@ -12,8 +12,8 @@ use engine::log::{
 };
 use engine::mem::Slice;
 use engine::shard::Io;
-use records::batch::layout::{ATTRIBUTES, HEADER_LEN};
-use records::batch::{AbortedTransaction, Attributes, BatchHeader, BatchView, iter_batches};
+use records::batch::layout::HEADER_LEN;
+use records::batch::{AbortedTransaction, BatchHeader, BatchView, iter_batches, seal};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -404,13 +404,8 @@ impl Drop for Rig {
 /// A batch whose bytes follow from its offset and timestamp, as a producer would send it: base offset 0, no epoch.
 pub(crate) fn batch(base: i64, records: i32, bytes: usize, timestamp: i64) -> Vec<u8> {
     let body = bytes.saturating_sub(HEADER_LEN);
-    let mut header = BatchHeader {
-        base_offset: 0,
+    let header = BatchHeader {
         batch_length: (HEADER_LEN - 12 + body) as i32,
-        leader_epoch: -1,
-        magic: 2,
-        crc: 0,
-        attributes: Attributes(0),
         last_offset_delta: records - 1,
         base_timestamp: timestamp,
         max_timestamp: timestamp,
@@ -418,11 +413,11 @@ pub(crate) fn batch(base: i64, records: i32, bytes: usize, timestamp: i64) -> Ve
         producer_epoch: 0,
         base_sequence: 0,
         record_count: records,
+        ..BatchHeader::EMPTY
     };
     let mut batch = header.encode().to_vec();
     batch.extend((0..body).map(|at| content(base ^ timestamp, at)));
-    header.crc = records::crc::crc32c(&batch[ATTRIBUTES..]);
-    batch[..HEADER_LEN].copy_from_slice(&header.encode());
+    seal(&mut batch);
     batch
 }
 

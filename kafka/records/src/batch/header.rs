@@ -91,7 +91,7 @@ pub struct BatchHeader {
 
 impl BatchHeader {
     /// A new batch at offset 0, without records or a producer.
-    pub(super) const EMPTY: BatchHeader = BatchHeader {
+    pub const EMPTY: BatchHeader = BatchHeader {
         base_offset: 0,
         batch_length: 0,
         leader_epoch: NO_LEADER_EPOCH,

@@ -88,7 +88,7 @@ impl Writer {
     }
 }
 
-/// Makes the header checksum of a frame that [`writer`] wrote what messages of magic 0 have: Kafka's first lz4 stream
+/// Makes the header checksum of a frame that [`Writer`] wrote what messages of magic 0 have: Kafka's first lz4 stream
 /// hashed the magic number as well, and clients of that time insist on it (KAFKA-3160).
 pub(crate) fn break_header_checksum(frame: &mut [u8]) {
     if let Some((head, [checksum, ..])) = frame.split_at_mut_checked(PLAIN_HEADER_LEN) {
@@ -352,10 +352,10 @@ pub(super) fn is_one_frame(input: &[u8]) -> bool {
     reader.pass_frame() == Ok(Some(0)) && !begins_a_frame(reader.rest)
 }
 
-/// What [`writer`] begins a frame with.
+/// What [`Writer`] begins a frame with.
 const HEADER: [u8; PLAIN_HEADER_LEN + 1] = [0x04, 0x22, 0x4D, 0x18, 0x60, 0x40, 0x82];
 
-/// Bytes of a block that [`writer`] writes.
+/// Bytes of a block that [`Writer`] writes.
 const BLOCK_BYTES: usize = 64 * 1024;
 
 /// As [`compress`](super::compress), behind `out` and with the hash table of an earlier call.

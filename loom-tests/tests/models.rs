@@ -19,16 +19,11 @@ fn push_through(slots: usize, count: usize) {
     loom::model(move || {
         let (mut sender, mut receiver) = ring(slots);
         let pushing = thread::spawn(move || {
-            let mut refused = 0;
             for value in 0..count {
-                let mut value = Some(value);
-                while let Some(again) = value.take().and_then(|value| sender.try_push(value).err()) {
-                    refused += 1;
-                    value = Some(again);
+                while sender.try_push(value).is_err() {
                     thread::yield_now();
                 }
             }
-            refused
         });
         let mut oracle: VecDeque<usize> = (0..count).collect();
         while !oracle.is_empty() {

@@ -1,10 +1,10 @@
 //! What Kafka's consumers can read of a batch. If this breaks, a batch is acknowledged that Java's consumers never get past, or one
 //! that the first release stored stays in their way.
 
-use crate::batch_support::{Rng, read};
+use crate::batch_support::{Rng, read, with_body};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use records::batch::{
-    Attributes, BatchBuilder, BatchView, Depth, Limits, ProduceRules, for_consumers, layout, set_log_append_time,
+    BatchBuilder, BatchView, Depth, Limits, ProduceRules, for_consumers, layout, set_log_append_time,
     set_max_timestamp, validate_produce,
 };
 use records::compress::{Codec, compress};
@@ -20,16 +20,6 @@ fn plain() -> Vec<u8> {
         builder.append(FIRST_MS + index % 50, Some(&index.to_be_bytes()), Some(&Rng(index as u64).text(330)), &[]);
     }
     builder.build()
-}
-
-/// The same records as `body` of a codec.
-fn packed(codec: Codec, body: &[u8]) -> Vec<u8> {
-    let mut batch = [&plain()[..layout::HEADER_LEN], body].concat();
-    let length = (batch.len() - layout::LENGTH_PREFIX_LEN) as i32;
-    batch[layout::BATCH_LENGTH..layout::LEADER_EPOCH].copy_from_slice(&length.to_be_bytes());
-    batch[layout::ATTRIBUTES + 1] = Attributes::default().with_codec(codec).0 as u8;
-    set_max_timestamp(&mut batch, FIRST_MS + 49);
-    batch
 }
 
 fn frame(plain: &[u8], mode: BlockMode) -> Vec<u8> {
@@ -58,7 +48,7 @@ fn lz4_that_they_cannot_read_is_refused_and_restored_where_it_is_stored() {
         ("two frames", two, 87),
         ("a skippable frame first", [&skippable[..], &frame(records, independent)].concat(), -1),
     ] {
-        let stored = packed(Codec::Lz4, &body);
+        let stored = with_body(&plain, Codec::Lz4, &body);
         assert_eq!(code_of(&stored), code, "{what}");
         assert_eq!(read(&stored), read(&plain), "{what}: what was stored is not lost");
         let (view, _) = BatchView::parse(&stored).unwrap();
@@ -88,7 +78,7 @@ fn what_they_pass_over_is_taken_and_not_lost() {
         ("zeros behind gzip", Codec::Gzip, [&gzip[..], &[0; 40]].concat()),
         ("bytes behind gzip", Codec::Gzip, [&gzip[..], b"abcdefgh"].concat()),
     ] {
-        let stored = packed(codec, &body);
+        let stored = with_body(&plain, codec, &body);
         assert_eq!(code_of(&stored), 0, "{what}");
         assert_eq!(read(&stored), read(&plain), "{what}");
         let (view, _) = BatchView::parse(&stored).unwrap();
@@ -103,11 +93,7 @@ fn snappy_in_one_block_of_any_size() {
     (0..1_000).for_each(|_| builder.append(0, None, Some(&text), &[]));
     let plain = builder.build();
     let block = snap::raw::Encoder::new().compress_vec(&plain[layout::HEADER_LEN..]).unwrap();
-    let mut batch = [&plain[..layout::HEADER_LEN], &block].concat();
-    let length = (batch.len() - layout::LENGTH_PREFIX_LEN) as i32;
-    batch[layout::BATCH_LENGTH..layout::LEADER_EPOCH].copy_from_slice(&length.to_be_bytes());
-    batch[layout::ATTRIBUTES + 1] = Codec::Snappy.id();
-    set_max_timestamp(&mut batch, 0);
+    let batch = with_body(&plain, Codec::Snappy, &block);
     assert!(plain.len() > 10_000_000 && batch.len() < 1 << 20, "{} {}", plain.len(), batch.len());
     assert_eq!(code_of(&batch), 0);
     assert_eq!(read(&batch).len(), 1_000);
@@ -116,7 +102,7 @@ fn snappy_in_one_block_of_any_size() {
 /// Some producers say nothing, or not the truth, of their records' largest timestamp.
 #[test]
 fn the_records_know_their_largest_timestamp() {
-    let mut batch = packed(Codec::Zstd, &compress(Codec::Zstd, None, &plain()[layout::HEADER_LEN..]));
+    let mut batch = with_body(&plain(), Codec::Zstd, &compress(Codec::Zstd, None, &plain()[layout::HEADER_LEN..]));
     for (claimed, largest) in [
         (FIRST_MS + 49, FIRST_MS + 49),
         (-1, FIRST_MS + 49),

@@ -2,7 +2,7 @@
 //!
 //! If this breaks, clients retry what can never succeed or give up on what would, or a bad batch is appended.
 
-use crate::batch_support::Rng;
+use crate::batch_support::{Rng, with_body};
 use records::batch::{
     Attributes, BatchBuilder, BatchError, Depth, Limits, ProduceRules, TimestampWindow, layout, patch, seal,
     set_log_append_time, validate_produce,
@@ -169,10 +169,7 @@ fn compressed_records() {
         }
         let batch = builder.build();
         check(&batch, &deep, NONE);
-        let mut cut = batch[..batch.len() - 5].to_vec();
-        let length = (cut.len() - layout::LENGTH_PREFIX_LEN) as i32;
-        cut[layout::BATCH_LENGTH..layout::LEADER_EPOCH].copy_from_slice(&length.to_be_bytes());
-        seal(&mut cut);
+        let cut = with_body(&batch, codec, &batch[layout::HEADER_LEN..batch.len() - 5]);
         check(&cut, &deep, UNKNOWN_SERVER_ERROR);
         // About 100 KB of records: a cap below them stops the stream.
         let limits = Limits { decompressed_bytes_max: 50_000 };

@@ -1,6 +1,7 @@
 //! What the batch and codec tests share: seeded randomness, plain data of several natures, and reading a batch back.
 
-use records::batch::{BatchView, Header, Limits, Record};
+use records::batch::{BatchView, Header, Limits, Record, layout, seal};
+use records::compress::Codec;
 
 /// A record that owns its bytes.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,6 +29,16 @@ pub(crate) fn read(batch: &[u8]) -> Vec<OwnedRecord> {
     };
     let records = view.records(&Limits::default()).unwrap();
     records.iter().map(|record| owned(record.unwrap())).collect()
+}
+
+/// The header of `batch` in front of another `body`, with length, codec and checksum to match.
+pub(crate) fn with_body(batch: &[u8], codec: Codec, body: &[u8]) -> Vec<u8> {
+    let mut batch = [&batch[..layout::HEADER_LEN], body].concat();
+    let length = (batch.len() - layout::LENGTH_PREFIX_LEN) as i32;
+    batch[layout::BATCH_LENGTH..layout::LEADER_EPOCH].copy_from_slice(&length.to_be_bytes());
+    batch[layout::ATTRIBUTES + 1] = codec.id();
+    seal(&mut batch);
+    batch
 }
 
 /// SplitMix64: one seed reproduces a test.

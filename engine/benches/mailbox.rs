@@ -1,46 +1,13 @@
-//! What a message between shards costs: the ring alone, an endpoint's turn, and a hop to another thread and back.
+//! What a message between shards costs: a hop to another thread and back. `regress` has the ring alone and an endpoint's turn.
 //! Waking is not in it; the drivers' conformance suite and the load generator see that.
 
-use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use engine::io::ShardId;
-use engine::mailbox::{mesh, ring};
-use std::hint::black_box;
+use criterion::{Criterion, criterion_group, criterion_main};
+use engine::mailbox::ring;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// As large as a real message: a cache line.
 type Message = [u64; 8];
-
-fn one_thread(c: &mut Criterion) {
-    let mut group = c.benchmark_group("one_thread");
-    group.throughput(Throughput::Elements(256));
-    let (mut sender, mut receiver) = ring::<Message>(256);
-    group.bench_function("ring_256_in_256_out", |b| {
-        b.iter(|| {
-            for value in 0..256 {
-                assert!(sender.try_push([value; 8]).is_ok());
-            }
-            receiver.drain().for_each(|message| {
-                black_box(message);
-            });
-        });
-    });
-    let mut ends = mesh::<Message>(2).into_iter();
-    let (Some(mut a), Some(mut b)) = (ends.next(), ends.next()) else { unreachable!("two shards have two ends") };
-    group.bench_function("endpoint_turn_of_256", |bench| {
-        bench.iter(|| {
-            for value in 0..256 {
-                assert!(a.send(ShardId(1), [value; 8]).is_ok());
-            }
-            a.flush(|_| ());
-            while let Some(message) = b.recv() {
-                black_box(message);
-            }
-            b.flush(|_| ());
-        });
-    });
-    group.finish();
-}
 
 /// Both threads spin, so this is the cache-line hand-off, not a wake-up.
 fn two_threads(c: &mut Criterion) {
@@ -71,5 +38,5 @@ fn two_threads(c: &mut Criterion) {
     assert!(echo.join().is_ok());
 }
 
-criterion_group!(benches, one_thread, two_threads);
+criterion_group!(benches, two_threads);
 criterion_main!(benches);

@@ -7,10 +7,9 @@ use engine::io::tokio_uring::TokioUringDriver;
 use engine::io::uring::{Kernel, UringDriver, UringRefused};
 use engine::io::{ConnId, Done, Driver, FileId, ListenerId, Op, OpenMode, Owner, Token};
 use engine::mem::{Buf, Slice};
-use socket2::{Domain, Socket, Type};
+use socket2::{Domain, SockRef, Socket, Type};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -23,15 +22,11 @@ pub(crate) struct Rig {
     /// Where it listens.
     pub(crate) address: SocketAddr,
     root: PathBuf,
-    net: Net,
+    /// `None` with a real driver.
+    world: Option<SimWorld>,
     next: u64,
     held: Vec<Done>,
     _folder: Option<tempfile::TempDir>,
-}
-
-enum Net {
-    Real,
-    Sim(SimWorld),
 }
 
 /// Where somebody listens and takes no more connections, for as long as this lives.
@@ -85,8 +80,8 @@ impl Rig {
         let mut driver = world.driver();
         let address = SocketAddr::from(([127, 0, 0, 1], 9092));
         let listener = driver.listen(address);
-        let (driver, net, root) = (Box::new(driver), Net::Sim(world), "/data".into());
-        let mut rig = Rig { driver, listener, address, root, net, next: 0, held: Vec::new(), _folder: None };
+        let (driver, world, root) = (Box::new(driver), Some(world), "/data".into());
+        let mut rig = Rig { driver, listener, address, root, world, next: 0, held: Vec::new(), _folder: None };
         let path = rig.root.clone();
         rig.ok(Op::MakeDir { path });
         rig
@@ -98,7 +93,7 @@ impl Rig {
         let listener = driver.adopt_listener(socket).expect("a fresh listener can be adopted");
         let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("cargo gives tests a folder");
         let root = folder.path().to_owned();
-        Rig { driver, listener, address, root, net: Net::Real, next: 0, held: Vec::new(), _folder: Some(folder) }
+        Rig { driver, listener, address, root, world: None, next: 0, held: Vec::new(), _folder: Some(folder) }
     }
 
     /// Drops the driver whatever it is doing, as a shard that fails does.
@@ -193,9 +188,9 @@ impl Rig {
     /// A connection, seen from both ends.
     pub(crate) fn connect(&mut self) -> (ConnId, Peer) {
         let accept = self.submit(Op::Accept { listener: self.listener, peer: None, local: None });
-        let peer = match &self.net {
-            Net::Real => Peer::Real(TcpStream::connect(self.address).expect("somebody listens")),
-            Net::Sim(world) => Peer::Sim(world.connect(self.listener).expect("somebody listens")),
+        let peer = match &self.world {
+            None => Peer::Real(TcpStream::connect(self.address).expect("somebody listens")),
+            Some(world) => Peer::Sim(world.connect(self.listener).expect("somebody listens")),
         };
         let done = self.wait(accept);
         let Op::Accept { peer: Some(_), local: Some(_), .. } = done.op else {
@@ -206,7 +201,7 @@ impl Rig {
 
     /// An address of this machine that answers nobody.
     pub(crate) fn deaf(&self) -> Deaf {
-        let Net::Sim(world) = &self.net else {
+        let Some(world) = &self.world else {
             // Its queue has room for one connection, and then drops whoever knocks.
             let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("descriptors are left");
             let loopback = SocketAddr::from(([127, 0, 0, 1], 0));
@@ -250,17 +245,12 @@ impl Rig {
 }
 
 impl Peer {
-    /// Sends everything, in the background where that takes time.
+    /// Sends everything.
     pub(crate) fn write(&self, bytes: &[u8]) {
         match self {
             Peer::Real(stream) => {
-                let (mut stream, bytes) = (stream.try_clone().expect("descriptors are left"), bytes.to_vec());
-                let send = move || {
-                    stream.set_nonblocking(false).and_then(|()| stream.write_all(&bytes)).expect("the node reads");
-                };
-                if std::thread::spawn(send).join().is_err() {
-                    panic!("the far end could not send");
-                }
+                let mut stream: &TcpStream = stream;
+                stream.set_nonblocking(false).and_then(|()| stream.write_all(bytes)).expect("the node reads");
             }
             Peer::Sim(peer) => peer.write(bytes),
         }
@@ -269,12 +259,7 @@ impl Peer {
     /// Offers next to no room for what it has not read.
     pub(crate) fn take_little(&self) {
         let Peer::Real(stream) = self else { panic!("the simulator has no windows") };
-        let (bytes, len): (i32, _) = (32 << 10, size_of::<i32>() as u32);
-        // SAFETY: the kernel reads the integer that lives across the call.
-        let rc = unsafe {
-            libc::setsockopt(stream.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVBUF, (&raw const bytes).cast(), len)
-        };
-        assert_eq!(rc, 0, "any size may be asked for");
+        SockRef::from(stream).set_recv_buffer_size(32 << 10).expect("any size may be asked for");
     }
 
     /// Everything until the other side closes or breaks off.

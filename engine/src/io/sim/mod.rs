@@ -110,12 +110,12 @@ impl SimWorld {
     /// The power fails: all drivers stop for ever, unsynced sectors and names are lost, kept or mixed. Go on with
     /// [`SimWorld::restart`].
     pub fn crash(&self) {
-        self.world.borrow_mut().crash(self.machine);
+        self.world.borrow_mut().end(self.machine, End::PowerCut);
     }
 
     /// The process is killed: all drivers stop for ever, ops under way happen in part, the page cache stays.
     pub fn kill(&self) {
-        self.world.borrow_mut().kill(self.machine);
+        self.world.borrow_mut().end(self.machine, End::Kill);
     }
 
     /// A new driver over the surviving disk, after a crash.

@@ -161,10 +161,7 @@ impl World {
             self.drivers[driver].ready.push(done);
         }
         if let Some(end) = ends {
-            match end {
-                End::Kill => self.kill(machine),
-                End::PowerCut => self.crash(machine),
-            }
+            self.end(machine, end);
         }
     }
 
@@ -516,19 +513,8 @@ impl World {
         limits.chain(self.events.first_key_value().map(|(key, _)| key.0)).min()
     }
 
-    /// The processes of a machine end. Ops under way happen in part; the page cache stays.
-    pub(super) fn kill(&mut self, machine: usize) {
-        self.end(machine, End::Kill);
-    }
-
-    /// The power of a machine fails.
-    pub(super) fn crash(&mut self, machine: usize) {
-        self.end(machine, End::PowerCut);
-        self.machines[machine].is_up = false;
-        self.machines[machine].disk.crash(&mut self.rng);
-    }
-
-    fn end(&mut self, machine: usize, end: End) {
+    /// The processes of a machine end. Ops under way happen in part; the page cache stays unless the power fails.
+    pub(super) fn end(&mut self, machine: usize, end: End) {
         self.machines[machine].last_end = Some(end);
         let (drivers, net) = (&self.drivers, &self.net);
         let is_its = |event: &Event| match event {
@@ -550,6 +536,10 @@ impl World {
         for conn in self.net.end(machine, end) {
             self.send_on(conn);
             self.net.forget_if_over(conn);
+        }
+        if end == End::PowerCut {
+            self.machines[machine].is_up = false;
+            self.machines[machine].disk.crash(&mut self.rng);
         }
     }
 

@@ -142,25 +142,15 @@ pub struct Gateway {
 impl Gateway {
     /// Listens; clients are served from now on. Brokers are connected to meanwhile, and what goes wrong there is logged.
     pub fn start(settings: Settings) -> Result<Gateway, StartError> {
-        Gateway::start_with(settings, Policy::default())
+        Gateway::start_for_clusters(settings, Policy::default(), None, &[])
     }
 
     /// As [`Gateway::start`], with a choice of cipher suites and hostname verification.
-    pub fn start_with(settings: Settings, policy: Policy) -> Result<Gateway, StartError> {
-        Gateway::start_with_state(settings, policy, None)
-    }
-
-    /// As [`Gateway::start_with`], with a choice of the directory that records the brokers' ports across restarts. The default is
-    /// the user's state directory. Nothing is recorded if the system chooses the ports.
-    pub fn start_with_state(
-        settings: Settings,
-        policy: Policy,
-        state_dir: Option<&Path>,
-    ) -> Result<Gateway, StartError> {
-        Gateway::start_for_clusters(settings, policy, state_dir, &[])
-    }
-
-    /// As [`Gateway::start_with_state`], but serves only one of these clusters. With none, it serves whichever the upstream leads to.
+    ///
+    /// `state_dir` records the brokers' ports across restarts. The default is the user's state directory. Nothing is recorded if the
+    /// system chooses the ports.
+    ///
+    /// The gateway serves only one of `cluster_ids`. With none, it serves whichever cluster the upstream leads to.
     pub fn start_for_clusters(
         settings: Settings,
         policy: Policy,

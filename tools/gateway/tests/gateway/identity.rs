@@ -55,8 +55,7 @@ fn one_upstream_in_another_cluster_is_passed_over() {
 #[test]
 fn a_broker_restart_moves_no_client_to_another_upstreams_cluster() {
     let (east, west) = (Plan::new(1).start(), Plan { cluster_id: Some("west"), ..Plan::new(7) }.start());
-    let upstream = gateway::parse_list(&format!("quic://{},quic://{}", east.address, west.address)).unwrap();
-    let gateway = Gateway::start_for_clusters(Settings::new(upstream), Policy::default(), None, &[]).unwrap();
+    let gateway = started(&format!("quic://{},quic://{}", east.address, west.address)).unwrap();
     let mut client = Client::to(gateway.address());
     assert_eq!(client.cluster().0, 1);
 

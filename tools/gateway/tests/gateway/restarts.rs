@@ -30,7 +30,7 @@ impl Host {
     fn start(&self, port: u16, upstream: &str) -> Result<Gateway, StartError> {
         let upstream = gateway::parse_list(upstream)?;
         let settings = Settings { listen: format!("{}:{port}", self.ip).parse().unwrap(), ..Settings::new(upstream) };
-        Gateway::start_with_state(settings, Policy::default(), Some(self.state.path()))
+        Gateway::start_for_clusters(settings, Policy::default(), Some(self.state.path()), &[])
     }
 }
 

@@ -121,6 +121,11 @@ pub fn spawn_undisturbed(name: &str, work: impl FnOnce() + Send + 'static) -> io
     spawned.map(drop)
 }
 
+/// The machine's hostname, if `/proc` has it.
+pub(crate) fn hostname() -> Option<String> {
+    std::fs::read_to_string("/proc/sys/kernel/hostname").ok().map(|name| name.trim().to_owned())
+}
+
 /// Starts a program in a session of its own: no terminal that closes takes it along.
 pub fn spawn_in_session(command: &mut Command) -> io::Result<Child> {
     let leave = || setsid().map(drop).map_err(io::Error::from);

@@ -12,7 +12,7 @@ use super::listeners::{self, Listener};
 use super::{ConfigError, Gathered, Notice, Place, folders, node_id};
 use crate::args::StartArgs;
 use crate::cluster::join::{self, Past};
-use crate::{identity, listen};
+use crate::{identity, listen, sys};
 use broker::config::value::words_of;
 use broker::settings::{ClusterSettings, ControllerListener};
 use raft::Address;
@@ -307,9 +307,7 @@ pub(crate) fn reachable(listener: &Listener) -> (String, u16) {
     let (host, port) = listener.advertised.clone().unwrap_or_default();
     let host = match listener.bind.ip() {
         _ if !host.is_empty() => host,
-        ip if ip.is_unspecified() => {
-            std::fs::read_to_string("/proc/sys/kernel/hostname").as_deref().unwrap_or("localhost").trim().to_owned()
-        }
+        ip if ip.is_unspecified() => sys::hostname().unwrap_or_else(|| "localhost".to_owned()),
         ip => ip.to_string(),
     };
     (host, if port == 0 { listener.bind.port() } else { port })

@@ -145,8 +145,8 @@ impl<'a> Controller<'a> {
             return Some(Address::new(host, self.bind.port()));
         }
         if self.announcement.voters.len() == 1 || own.is_some_and(|own| own.is_observer) {
-            let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-            let host = if listen::addresses_of(name.trim()).is_ok() { name.trim() } else { "127.0.0.1" };
+            let name = sys::hostname().unwrap_or_default();
+            let host = if listen::addresses_of(&name).is_ok() { name.as_str() } else { "127.0.0.1" };
             return Some(Address::new(host, self.bind.port()));
         }
 

@@ -118,12 +118,13 @@ fn me() -> std::io::Result<u32> {
 /// Id and user of the processes that run this program, also where its file was replaced since: this user's, or root's and everybody's.
 pub(super) fn processes() -> Result<Vec<(i32, u32)>, Failure> {
     let me = me()?;
-    let (program, system) = (program_of_name("self"), system_of("self"));
+    let (program, system) = (program_of("self"), system_of("self"));
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc").map_err(|error| Failure::failed(format!("/proc: {error}")))?.flatten() {
         let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse::<i32>().ok()) else { continue };
         let Ok(uid) = entry.metadata().map(|process| process.uid()) else { continue };
-        if (me == 0 || uid == me) && program_of(pid) == program && system_of(&pid.to_string()) == system {
+        let name = pid.to_string();
+        if (me == 0 || uid == me) && program_of(&name) == program && system_of(&name) == system {
             found.push((pid, uid));
         }
     }
@@ -132,11 +133,7 @@ pub(super) fn processes() -> Result<Vec<(i32, u32)>, Failure> {
 }
 
 /// The file that a process runs; none once it has ended.
-fn program_of(pid: i32) -> Option<PathBuf> {
-    program_of_name(&pid.to_string())
-}
-
-fn program_of_name(process: &str) -> Option<PathBuf> {
+fn program_of(process: &str) -> Option<PathBuf> {
     let path = fs::read_link(Path::new("/proc").join(process).join("exe")).ok()?;
     // The kernel adds this to the name of a file that is not there any more.
     let kept = path.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map(PathBuf::from);

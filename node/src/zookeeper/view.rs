@@ -1,11 +1,13 @@
 //! What of a metadata image ZooKeeper's clients see. Secrets are left out here.
 
+use crate::sys;
 use broker::config::resource::ResourceType;
 use broker::config::{Values, broker as keys};
 use broker::metadata::{MetadataImage, PartitionImage, TopicImage};
 use broker::settings::ListenerSettings;
 use protocol::btree::CollectBTree;
 use protocol::messages::RegisterBrokerRecord;
+use security::Protocol;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -82,12 +84,7 @@ fn topic(image: &TopicImage) -> Topic {
 fn registered(record: &RegisterBrokerRecord<'_>) -> Broker {
     let endpoints = record.end_points.iter().map(|at| Endpoint {
         listener: at.name.to_string(),
-        security_protocol: match at.security_protocol {
-            1 => "SSL",
-            2 => "SASL_PLAINTEXT",
-            3 => "SASL_SSL",
-            _ => "PLAINTEXT",
-        },
+        security_protocol: Protocol::NAMES.get(at.security_protocol as usize).copied().unwrap_or("PLAINTEXT"),
         host: at.host.to_string(),
         port: at.port,
     });
@@ -102,8 +99,7 @@ fn registered(record: &RegisterBrokerRecord<'_>) -> Broker {
 fn own_endpoint(listener: &ListenerSettings, security_protocol: &'static str) -> Endpoint {
     let (mut host, port) = listener.endpoint(listener.bind);
     if host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
-        host =
-            std::fs::read_to_string("/proc/sys/kernel/hostname").as_deref().map_or("localhost", str::trim).to_owned();
+        host = sys::hostname().unwrap_or_else(|| "localhost".to_owned());
     }
     Endpoint { listener: listener.name.clone(), security_protocol, host, port }
 }

@@ -9,6 +9,7 @@
 use super::at;
 use crate::first_users::{self, User};
 use crate::identity::replace_with_mode;
+use crate::sys;
 use cli::failure::Failure;
 use security::tls::authority::Authority;
 use std::path::Path;
@@ -26,8 +27,8 @@ pub(super) struct Secured {
 
 /// Writes the files for a cluster whose brokers are reached at `host`.
 pub(super) fn make(dir: &Path, pem: &Path, host: &str) -> Result<Secured, Failure> {
-    let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let hosts = ["localhost", "127.0.0.1", "::1", host, machine.trim()].into_iter().filter(|host| !host.is_empty());
+    let machine = sys::hostname().unwrap_or_default();
+    let hosts = ["localhost", "127.0.0.1", "::1", host, machine.as_str()].into_iter().filter(|host| !host.is_empty());
     let authority = Authority::new("Ringlog local CA").map_err(at(dir))?;
     let own = authority.issue("node", &hosts.map(str::to_owned).collect::<Vec<_>>()).map_err(at(dir))?;
     let [admin, node] = [(); 2].map(|()| security::word(&security::random::<24>(), 24));

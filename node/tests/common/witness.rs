@@ -2,7 +2,6 @@
 //! shared machine is not taken for the broker's.
 
 use super::{Broker, Client, timing};
-use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -26,23 +25,11 @@ impl Witness {
         Witness { client: broker.client_with_topic(topic, 1), topic: topic.to_owned(), produced: 0 }
     }
 
-    /// The control for [`Witness::report_p99`], with its undisturbed broker.
-    pub fn control(driver: &str) -> (Broker, Witness) {
-        let quiet = Broker::owning(super::memory_folder(), &["--io", driver]);
-        let control = Witness::new(&quiet, "control");
-        (quiet, control)
-    }
-
     /// Produces a record, which is on the disk then, and reads it.
     pub fn is_served(&mut self) {
         assert_eq!(self.client.produce(&self.topic, 0, &["x"]), (0, self.produced));
         assert_eq!(self.client.fetch(&self.topic, 0, self.produced).1, ["x"]);
         self.produced += 1;
-    }
-
-    /// The median of the windows' p99 of one produce and fetch.
-    pub fn p99(&mut self) -> Duration {
-        median((0..windows()).map(|_| self.window()).collect())
     }
 
     fn window(&mut self) -> Duration {
@@ -56,29 +43,39 @@ impl Witness {
         waits.sort_unstable();
         waits[(waits.len() * 99 / 100).saturating_sub(1)]
     }
+}
 
-    /// Reports the p99. Its baseline is the larger of `before` and the p99 of `control`, a client of an undisturbed broker on the
-    /// same machine, in the same seconds.
-    pub fn report_p99(&mut self, before: Duration, control: &mut Witness, case: &str) -> P99 {
-        let (ours, theirs): (Vec<_>, Vec<_>) = (0..windows()).map(|_| (self.window(), control.window())).unzip();
-        let p99 = P99 { beside: median(ours), control: median(theirs) };
-        timing::report_with_baseline("p99", case, p99.beside, before.max(p99.control));
-        p99
+/// A witness whose latency is compared with its own before the disturbance, and with that of an undisturbed broker's client.
+pub struct Comparison {
+    pub witness: Witness,
+    /// The median of the windows' p99 of one produce and fetch, before the disturbance.
+    before: Duration,
+    control: Witness,
+    _undisturbed: Broker,
+}
+
+impl Comparison {
+    /// Starts the second broker, warms `broker` up through the topic `honest`, and measures it.
+    pub fn begin(broker: &Broker, driver: &str) -> Comparison {
+        let mut witness = Witness::new(broker, "honest");
+        let undisturbed = Broker::owning(super::memory_folder(), &["--io", driver]);
+        let control = Witness::new(&undisturbed, "control");
+
+        (0..200).for_each(|_| witness.is_served());
+        let before = median((0..windows()).map(|_| witness.window()).collect());
+        Comparison { witness, before, control, _undisturbed: undisturbed }
     }
-}
 
-/// What honest clients waited in the same seconds.
-#[derive(Clone, Copy, Debug)]
-pub struct P99 {
-    /// Those of the broker that is bothered.
-    pub beside: Duration,
-    /// Those of another broker.
-    pub control: Duration,
-}
-
-impl fmt::Display for P99 {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:.2?} beside them (a broker without them, in the same seconds: {:.2?})", self.beside, self.control)
+    /// Reports the p99, and returns the figures as text. Its baseline is the larger of the p99 before and the control's, on the
+    /// same machine, in the same seconds.
+    pub fn report_p99(&mut self, case: &str) -> String {
+        let Comparison { witness, before, control, .. } = self;
+        let (ours, theirs): (Vec<_>, Vec<_>) = (0..windows()).map(|_| (witness.window(), control.window())).unzip();
+        let (ours, theirs) = (median(ours), median(theirs));
+        timing::report_with_baseline("p99", case, ours, theirs.max(*before));
+        format!(
+            "honest p99 {before:.2?} before, {ours:.2?} beside them (a broker without them, in the same seconds: {theirs:.2?})"
+        )
     }
 }
 

@@ -7,7 +7,7 @@
 //!
 //! 2,000 connections by default; `RINGLOG_CROWD=10000` and `cargo xtask hostile` take as long as it needs.
 
-use crate::common::witness::{Ends, Witness};
+use crate::common::witness::{Comparison, Ends};
 use crate::common::{Broker, DRIVERS, PATIENCE, memory_folder, timing, until};
 use crate::{alone, metadata_frame, without_warnings};
 use std::io::{ErrorKind, Read, Write};
@@ -130,20 +130,18 @@ fn a_crowd_costs_little_and_nobody_else() {
     for driver in DRIVERS {
         let data = memory_folder();
         let broker = without_warnings(data.path(), &["--io", driver]);
-        let mut witness = Witness::new(&broker, "honest");
-        let (_quiet, mut control) = Witness::control(driver);
-        (0..200).for_each(|_| witness.is_served());
-        let (before, before_kib, files) = (witness.p99(), broker.peak_kib(), broker.descriptors());
+        let mut honest = Comparison::begin(&broker, driver);
+        let (before_kib, files) = (broker.peak_kib(), broker.descriptors());
         let begin = Instant::now();
         let mut crowd = Crowd::gather(&broker, count);
         let gathered = begin.elapsed();
         until(|| broker.descriptors() >= files + count / 2, "the crowd is accepted");
-        let during = while_crawling(&mut crowd, || witness.report_p99(before, &mut control, driver));
+        let during = while_crawling(&mut crowd, || honest.report_p99(driver));
         let moved_kib = broker.moved_kib(before_kib);
         let allowed_kib = (TEN_THOUSAND_KIB * count as u64 / 10_000 + ANY_KIB).min(TEN_THOUSAND_KIB);
         println!(
             "figure: {driver}: {count} hostile connections in {gathered:.1?}: {moved_kib} KiB more memory at the peak \
-             (allowed {allowed_kib}), honest p99 {before:.2?} before, {during}"
+             (allowed {allowed_kib}), {during}"
         );
         assert!(broker.descriptors() >= files + count / 2, "the crowd is still there");
         assert!(moved_kib <= allowed_kib, "{driver}: {moved_kib} KiB");
@@ -160,6 +158,6 @@ fn a_crowd_costs_little_and_nobody_else() {
         }
         drop(crowd);
         until(|| broker.descriptors() <= files + 8, "descriptors come back");
-        witness.is_served();
+        honest.witness.is_served();
     }
 }

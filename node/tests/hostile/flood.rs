@@ -5,7 +5,7 @@
 //! A flood is a fixed number of connections. In a measured run it goes on for at least `RINGLOG_FLOOD_SECONDS`.
 
 use crate::alone;
-use crate::common::witness::{Ends, Witness};
+use crate::common::witness::{Comparison, Ends};
 use crate::common::{Broker, DRIVERS, PATIENCE, memory_folder, ringlog, timing, until};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -65,10 +65,8 @@ fn connections_that_come_and_go_hold_nobody_up() {
     let _alone = alone();
     for driver in DRIVERS {
         let broker = Broker::owning(memory_folder(), &["--io", driver]);
-        let mut witness = Witness::new(&broker, "honest");
-        let (_quiet, mut control) = Witness::control(driver);
-        (0..200).for_each(|_| witness.is_served());
-        let (before, before_kib, files) = (witness.p99(), broker.resident_kib(), broker.descriptors());
+        let mut honest = Comparison::begin(&broker, driver);
+        let (before_kib, files) = (broker.resident_kib(), broker.descriptors());
 
         let (address, begin, count, is_over) =
             (broker.address, Instant::now(), AtomicUsize::new(0), AtomicBool::new(false));
@@ -78,7 +76,7 @@ fn connections_that_come_and_go_hold_nobody_up() {
                 scope.spawn(|| flood(address, CONNECTIONS, &count, &is_over));
             }
             loop {
-                let during = witness.report_p99(before, &mut control, driver);
+                let during = honest.report_p99(driver);
                 if count.load(Ordering::Relaxed) >= CONNECTIONS && begin.elapsed() >= seconds() {
                     break during;
                 }
@@ -91,13 +89,11 @@ fn connections_that_come_and_go_hold_nobody_up() {
         until(|| broker.descriptors() <= files + LEFT_DESCRIPTORS, "descriptors come back");
         let left_kib = broker.resident_kib().saturating_sub(before_kib);
         let lines = broker.log_so_far().len();
-        println!(
-            "figure: {driver}: {flood}: honest p99 {before:.2?} before, {during}; {left_kib} KiB more memory afterwards, {lines} lines logged"
-        );
+        println!("figure: {driver}: {flood}: {during}; {left_kib} KiB more memory afterwards, {lines} lines logged");
         assert!(left_kib <= LEFT_KIB, "{driver}: {left_kib} KiB");
         let lines_max = 20 * 2 * (begin.elapsed().as_secs() as usize + 2);
         assert!(lines <= lines_max, "{driver}: {lines} lines for {count} connections");
-        witness.is_served();
+        honest.witness.is_served();
     }
 }
 
@@ -111,15 +107,13 @@ fn bursts_beyond_the_limit_are_turned_away() {
     let _alone = alone();
     for driver in DRIVERS {
         let broker = Broker::owning(memory_folder(), &["--io", driver, "--override", "max.connections=200"]);
-        let mut witness = Witness::new(&broker, "honest");
-        let (_quiet, mut control) = Witness::control(driver);
-        (0..200).for_each(|_| witness.is_served());
-        let (before, files) = (witness.p99(), broker.descriptors());
+        let mut honest = Comparison::begin(&broker, driver);
+        let files = broker.descriptors();
         let mut peak = 0;
         for _ in 0..3 {
             let burst: Vec<TcpStream> =
                 (0..10 * MAX).map(|_| TcpStream::connect(broker.address).expect("it listens")).collect();
-            witness.is_served();
+            honest.witness.is_served();
             peak = peak.max(broker.descriptors());
             let is_open = |mut peer: &TcpStream| {
                 peer.set_nonblocking(true).expect("a socket option");
@@ -129,11 +123,8 @@ fn bursts_beyond_the_limit_are_turned_away() {
             until(|| burst.iter().filter(|peer| is_open(peer)).count() < MAX, "connections over the limit are closed");
             peak = peak.max(broker.descriptors());
         }
-        let during = witness.report_p99(before, &mut control, driver);
-        println!(
-            "figure: {driver}: bursts of {} with {MAX} allowed: honest p99 {before:.2?} before, {during}",
-            10 * MAX
-        );
+        let during = honest.report_p99(driver);
+        println!("figure: {driver}: bursts of {} with {MAX} allowed: {during}", 10 * MAX);
         assert!(peak <= files + MAX + LEFT_DESCRIPTORS, "{driver}: {peak} descriptors");
         until(|| broker.descriptors() <= files + LEFT_DESCRIPTORS, "descriptors come back");
         assert_eq!(broker.client().list_offset("honest", 0, -2), (0, 0), "{driver}: there is room again");

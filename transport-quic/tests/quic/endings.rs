@@ -1,6 +1,5 @@
 //! The ways in which a wire or its connection ends, and what each side hears of it. If this breaks, requests are appended that were
 //! never whole, or clients wait for answers that will not come.
-#![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 use crate::world::client::{self, Answers};
 use crate::world::{World, framed};

@@ -1,6 +1,5 @@
 //! What a network does to datagrams, and where they arrive. If this breaks, clients that move lose their connections, or a loss on one
 //! wire holds up others.
-#![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 use crate::world::{Packet, SERVER, World, framed};
 use engine::io::sim::Rng;

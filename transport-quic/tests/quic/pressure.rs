@@ -1,5 +1,4 @@
 //! Peers that take nothing, send too much, or are too many. If this breaks, one client takes the memory or the time of all.
-#![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 use crate::world::{Packet, SERVER, World, framed};
 use engine::mem::Buf;

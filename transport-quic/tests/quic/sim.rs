@@ -1,6 +1,5 @@
 //! The transport over the engine's simulated network: real ops, datagrams that are joined, sockets that are given back. If this breaks,
 //! drivers meet ops that they do not allow.
-#![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 use crate::world::client::{self, Client};
 use crate::world::{framed, server};

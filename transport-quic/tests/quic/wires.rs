@@ -1,5 +1,4 @@
 //! Many wires on one connection, each as a TCP connection of its own. If this breaks, clients get the answers of others.
-#![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 use crate::world::{World, by_wire, framed};
 use transport::Limits;

@@ -1,7 +1,6 @@
 //! Shards of one server and clients around a network that only the test moves: a virtual clock, a delay, and a rule that may lose,
 //! change or repeat any datagram.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part of the world")]
-#![allow(clippy::expect_used, reason = "a broken script should fail its test")]
 
 pub mod client;
 

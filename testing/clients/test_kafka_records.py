@@ -70,8 +70,7 @@ def write_kept(address):
     """Of key k the last committed value is good; a later one was aborted."""
     producer = transactional(address, "keeper")
     for value, end in [(b"older", producer.commit_transaction), (b"good", producer.commit_transaction), (b"bad", producer.abort_transaction)]:
-        producer.begin_transaction()
-        producer.produce(KEPT, key=b"k", value=value)
+        transactors.begin(producer, KEPT, value, key=b"k")
         end()
 
 

@@ -18,7 +18,7 @@ mkdir -p "$cache"
 cache=$(cd "$cache" && pwd)
 
 has() { command -v "$1" >/dev/null; }
-has_venv() { python3 -c 'import ensurepip' 2>/dev/null; }
+has_venv() { python3 -c 'import ensurepip, sys; assert sys.version_info >= (3, 11)' 2>/dev/null; }
 # From 1.21 on, Go downloads the toolchain that a module requires.
 has_go() { has go && [ -n "$(go env GOTOOLCHAIN)" ]; }
 # An upgrade of Python breaks the virtual environments that it created.
@@ -37,7 +37,7 @@ system_tools() {
     ip:iproute2 unshare:util-linux mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs; do
     PATH=$PATH:/usr/sbin:/sbin has "${pair%:*}" || missing+=("$pair")
   done
-  has_venv || missing+=("python3 with venv:python3-venv")
+  has_venv || missing+=("python3 (3.11 or later) with venv:python3-venv")
   if $full && ! has go; then missing+=(go:golang-go); fi
   [ ${#missing[@]} != 0 ] || return 0
 

@@ -71,10 +71,13 @@ def commit_offsets(consumer: Consumer, offsets: list[TopicPartition]) -> None:
     retrying(lambda: consumer.commit(offsets=offsets, asynchronous=False), loading, seconds=60, every=0.3)
 
 
-def commit_for_group(client: dict, group: str, offsets: list[TopicPartition]) -> None:
+def commit_for_group(client: dict, group: str, offsets: list[TopicPartition], retries: bool = True) -> None:
     """Commits without joining the group."""
     with Consumer({**client, "group.id": group, "enable.auto.commit": False}) as consumer:
-        commit_offsets(consumer, offsets)
+        if retries:
+            commit_offsets(consumer, offsets)
+        else:
+            consumer.commit(offsets=offsets, asynchronous=False)
 
 
 def committed_offset(client: dict, group: str, topic: str, seconds: float = 60) -> int:

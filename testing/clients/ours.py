@@ -81,7 +81,7 @@ def serving(line: list[str]) -> Iterator[Running]:
         node.await_ready()
         yield node
     finally:
-        node.interrupt()
+        node.interrupt(40)
 
 
 def described(broker, group):

@@ -194,10 +194,10 @@ def unregister(address, broker):
     return reader.take("h"), reader.compact()
 
 
-def create(address, topics, validate_only=False):
+def create(address, topics, validate_only=False, timeout_ms=10_000):
     """CreateTopics, version 4. topics: (name, partitions, replicas, [(key, value)]). Answers (name, code, message)."""
     body = array([string(name) + struct.pack(">ih", partitions, replicas) + array([]) +
                   array([string(k) + string(v) for k, v in configs]) for name, partitions, replicas, configs in topics])
-    reader = ask(address, 19, 4, body + struct.pack(">i?", 60_000, validate_only))
+    reader = ask(address, 19, 4, body + struct.pack(">i?", timeout_ms, validate_only))
     reader.take("i")
     return reader.array(lambda: (reader.string(), reader.take("h"), reader.string()))

@@ -112,5 +112,5 @@ def last_commit(broker, topic):
 def commit_forward(broker, topic, so_far):
     """Commits a higher offset and returns it; what was committed before must still be there."""
     assert last_commit(broker, topic) >= so_far
-    commit_for_group(broker.client, "crash", [TopicPartition(topic, 0, so_far + 1)])
+    commit_for_group(broker.client, "crash", [TopicPartition(topic, 0, so_far + 1)], retries=False)
     return so_far + 1

@@ -62,7 +62,7 @@ def test_one_restart_and_one_command_for_each_new_node(tmp_path):
         first.start_with()
         cluster.create("t", 1, 1)
         transact(cluster, "t", b"before")
-        commit_for_group(cluster.client, "grown", [TopicPartition("t", 0, 1)])
+        commit_for_group(cluster.client, "grown", [TopicPartition("t", 0, 1)], retries=False)
         first.kill()
 
         grow(*nodes)
@@ -110,7 +110,7 @@ def test_internal_topics_are_replicated_after_a_rebalance_between_two_nodes(tmp_
     with Cluster(nodes) as cluster:
         first.start_with()
         cluster.create("t", 1, 1)
-        commit_for_group(cluster.client, "grown", [TopicPartition("t", 0, 0)])
+        commit_for_group(cluster.client, "grown", [TopicPartition("t", 0, 0)], retries=False)
         first.stop()
 
         grow(first, second)
@@ -127,7 +127,7 @@ def test_status_names_an_internal_topic_that_keeps_one_replica(tmp_path):
     with Cluster(nodes) as cluster:
         first.start_with()
         cluster.create("t", 1, 1)
-        commit_for_group(cluster.client, "grown", [TopicPartition("t", 0, 0)])
+        commit_for_group(cluster.client, "grown", [TopicPartition("t", 0, 0)], retries=False)
         assert ours("cluster", "status", "-b", first.address).err == ""
         first.stop()
 

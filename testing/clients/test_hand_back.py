@@ -13,7 +13,7 @@ from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, Ne
 
 import raw
 import servers
-from admin_calls import commit_for_group, set_configs
+from admin_calls import commit_for_group, set_configs, wait_until_served
 from ours import ours, wait_for
 from servers import java
 from test_kafka_folder import produce, read, watermarks
@@ -239,6 +239,7 @@ def test_transactions_and_repeated_batches_stay_what_they_are():
 
         kafka.start()
         at = kafka.address
+        wait_until_served(at, "latest", 1)
         assert committed_of(at, "latest", b"right", b"wrong") == before
         assert send_counted(at, "rolled", 4000, 0) == (0, offset), "the same batch, not a second one"
         # It was open all the while.

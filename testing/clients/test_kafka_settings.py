@@ -29,7 +29,7 @@ def kafka():
         shutil.copytree(kafka.folder / "data" / "gone-0", deleted)
         delete_topic(kafka.client, "gone")
         make_topic(kafka, "never-written", 2, {"retention.ms": "7200000"})
-        kafka.said = {entity: settings(kafka.address, entity) for entity in ["topics", "brokers", "groups"]}
+        kafka.described = {entity: settings(kafka.address, entity) for entity in ["topics", "brokers", "groups"]}
         kafka.terminate()
         data = kafka.folder / "data"
         shutil.move(deleted, data / "gone-0")
@@ -86,13 +86,13 @@ def settings(address, entity):
 def test_settings_topics_and_offsets_are_those_of_kafka(kafka):
     data = kafka.folder / "data"
     with servers.Ringlog(data=data) as ringlog:
-        for entity, before in kafka.said.items():
+        for entity, before in kafka.described.items():
             assert settings(ringlog.address, entity) == before, entity
-        assert kafka.said["topics"]["state"] == {"cleanup.policy": "compact", "segment.bytes": "2097152"}
-        assert kafka.said["topics"]["__consumer_offsets"]["cleanup.policy"] == "compact"
-        assert kafka.said["brokers"]["1"]["log.cleaner.threads"] == "2"
-        assert kafka.said["brokers"][""]["log.retention.ms"] == "172800000"
-        assert kafka.said["groups"] == {GROUP: {"consumer.session.timeout.ms": "50000"}}
+        assert kafka.described["topics"]["state"] == {"cleanup.policy": "compact", "segment.bytes": "2097152"}
+        assert kafka.described["topics"]["__consumer_offsets"]["cleanup.policy"] == "compact"
+        assert kafka.described["brokers"]["1"]["log.cleaner.threads"] == "2"
+        assert kafka.described["brokers"][""]["log.retention.ms"] == "172800000"
+        assert kafka.described["groups"] == {GROUP: {"consumer.session.timeout.ms": "50000"}}
         topics = AdminClient(ringlog.client).list_topics(timeout=60).topics
         assert {name: len(topic.partitions) for name, topic in topics.items()} == {
             "orders": 3, "state": 2, "plain": 1, "never-written": 2, "__consumer_offsets": 3}
@@ -106,7 +106,7 @@ def test_settings_topics_and_offsets_are_those_of_kafka(kafka):
         assert ringlog.terminate() == 0
         before = len(ringlog.said())
         ringlog.start()
-        assert settings(ringlog.address, "topics") == kafka.said["topics"]
+        assert settings(ringlog.address, "topics") == kafka.described["topics"]
         again = ringlog.said()[before:]
         assert "taken over" not in again, again
         # How long records are kept stands in Kafka's file, and this start was not given it.

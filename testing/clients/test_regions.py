@@ -44,7 +44,7 @@ class Region(Cluster):
         return wait_for(lambda: self.status()["replication"])[0]
 
     def commit(self, name, topic, offset):
-        commit_for_group(self.client, name, [TopicPartition(topic, 0, offset)])
+        commit_for_group(self.client, name, [TopicPartition(topic, 0, offset)], retries=False)
 
     def log(self, topic, partition=0):
         known = self.partitions(topic)

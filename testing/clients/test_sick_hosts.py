@@ -222,7 +222,7 @@ def test_consumers_name_the_partitions_that_they_cannot_read():
             make_topic(broker, topic, 1, {"internal.segment.bytes": "20000"})
             for _ in range(2):
                 produce(broker.address, topic, [b"x" * 15_000])
-        broker.terminate()
+        broker.terminate(60)
         broker.start()
         for topic, apply in damage.items():
             apply(broker.folder / f"{topic}-0" / f"{0:020}.log")

@@ -40,7 +40,7 @@ def started(chroot=""):
 @contextlib.contextmanager
 def connected(address):
     client = KazooClient(address)
-    client.start(60)
+    client.start()
     try:
         yield client
     finally:

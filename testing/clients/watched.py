@@ -79,7 +79,7 @@ def produce(address, topic, records):
 
 def create(address, names, partitions=1):
     for at in range(0, len(names), 1000):
-        created = raw.create(address, [(name, partitions, 1, []) for name in names[at:at + 1000]])
+        created = raw.create(address, [(name, partitions, 1, []) for name in names[at:at + 1000]], timeout_ms=60_000)
         assert not any(code for _, code, _ in created)
 
 

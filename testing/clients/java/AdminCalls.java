@@ -301,7 +301,7 @@ public final class AdminCalls {
     private void describe(String step, ConfigResource resource, boolean all) {
         Transcript.step("describe configs of " + step, () -> {
             Config config = Transcript.get(admin.describeConfigs(List.of(resource),
-                new DescribeConfigsOptions().includeSynonyms(true).includeDocumentation(true).timeoutMs(5_000)).values().get(resource));
+                new DescribeConfigsOptions().includeSynonyms(true).includeDocumentation(true).timeoutMs(all ? null : 5_000)).values().get(resource));
             TreeMap<String, ConfigEntry> entries = new TreeMap<>();
             config.entries().forEach(e -> entries.put(e.name(), e));
             if (all) {

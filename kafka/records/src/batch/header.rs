@@ -90,7 +90,7 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// A new batch at offset 0, without records or a producer.
+    /// A new batch at offset 0, without records or a producer. The caller sets its length and checksum.
     pub const EMPTY: BatchHeader = BatchHeader {
         base_offset: 0,
         batch_length: 0,

@@ -39,9 +39,9 @@ pub(crate) struct Coordinator {
     /// Partitions of `__consumer_offsets` altogether; 0 without that topic.
     pub(super) partition_count: i32,
     /// Topics that were deleted while a partition here was being read, by partition.
-    pub(super) deleted_meanwhile: BTreeMap<i32, BTreeSet<Arc<str>>>,
+    pub(super) deleted_meanwhile: HashMap<i32, BTreeSet<Arc<str>>>,
     /// The offsets that wait for a marker, by partition of `__consumer_offsets` and producer id.
-    pub(super) staged: BTreeMap<(i32, i64), HashMap<GroupId, BTreeSet<TopicPartition>>>,
+    pub(super) staged: HashMap<(i32, i64), HashMap<GroupId, BTreeSet<TopicPartition>>>,
     /// What it wants done.
     pub(super) fx: Effects,
     /// Heartbeats that wait for news.
@@ -61,8 +61,8 @@ impl Coordinator {
             buried: HashMap::new(),
             partitions: BTreeMap::new(),
             partition_count: 0,
-            deleted_meanwhile: BTreeMap::new(),
-            staged: BTreeMap::new(),
+            deleted_meanwhile: HashMap::new(),
+            staged: HashMap::new(),
             fx,
             holds: Holds::default(),
             share_changes: Changes::default(),

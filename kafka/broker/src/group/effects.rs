@@ -22,7 +22,7 @@ use crate::metadata::MetadataImage;
 use protocol::ErrorCode;
 use protocol::batch::HEADER_LEN;
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 /// One thing to do, in this order.
@@ -86,7 +86,7 @@ pub(crate) enum Then {
         /// The generation it was made for.
         generation: i32,
         /// By member.
-        assignment: BTreeMap<MemberId, Arc<[u8]>>,
+        assignment: HashMap<MemberId, Arc<[u8]>>,
     },
     /// A static member that came back under a new id learns it; on failure its old self is restored.
     Replace(Box<Replaced>),

@@ -23,7 +23,7 @@ use protocol::messages::group_metadata_record::{GroupMetadataKey, GroupMetadataV
 use protocol::messages::offset_commit_record::{LegacyOffsetCommitKey, OffsetCommitKey, OffsetCommitValue};
 use protocol::{Bytes, DecodeError, EncodeError, Reader, Uuid, Writer};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 const OFFSET_VALUE_VERSION: i16 = 3;
@@ -150,7 +150,7 @@ pub(crate) fn offset_tombstone(group: &GroupId, at: &TopicPartition) -> GroupRec
 }
 
 /// The group as it is now, with these assignments.
-pub(crate) fn group_metadata(group: &ClassicGroup, assignments: &BTreeMap<MemberId, Arc<[u8]>>) -> GroupRecord {
+pub(crate) fn group_metadata(group: &ClassicGroup, assignments: &HashMap<MemberId, Arc<[u8]>>) -> GroupRecord {
     let protocol = group.protocol();
     let members = group.members.iter().map(|(id, member)| MemberMetadata {
         member_id: Cow::Borrowed(id.as_str()),
@@ -369,7 +369,7 @@ mod tests {
 
     #[test]
     fn a_group_byte_for_byte() {
-        let assignments = BTreeMap::from([(MemberId::from("m"), Arc::from(*b"asg"))]);
+        let assignments = HashMap::from([(MemberId::from("m"), Arc::from(*b"asg"))]);
         let record = group_metadata(&group(), &assignments);
         assert_eq!(record.key, GROUP_KEY);
         let mut value = b"\0\x03\0\x08consumer\0\0\0\x02\0\x05range\0\x01m\0\0\0\0\0\0\0\x03\0\0\0\x01".to_vec();
@@ -380,7 +380,7 @@ mod tests {
     #[test]
     fn a_group_without_members_byte_for_byte() {
         let empty = ClassicGroup::new(&Group::new("g".into(), Incarnation(1), 0, &Default::default()), None);
-        let record = group_metadata(&empty, &BTreeMap::new());
+        let record = group_metadata(&empty, &HashMap::new());
         let value = b"\0\x03\0\0\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\0\0\0\0";
         assert_eq!(record.value.as_deref(), Some(&value[..]));
     }

@@ -12,7 +12,7 @@ use crate::group::records;
 use crate::group::timers::Timer;
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 impl ClassicGroup {
@@ -113,7 +113,7 @@ impl ClassicGroup {
         self.advance_generation();
         self.enter(State::Empty, fx.now.wall_ms);
         tracing::info!(group = %self.id, generation = self.generation, "group is empty");
-        let record = records::group_metadata(self, &BTreeMap::new());
+        let record = records::group_metadata(self, &HashMap::new());
         fx.append(self.partition, vec![record], self.pending(Then::Nothing));
     }
 

@@ -11,8 +11,7 @@ use crate::group::records;
 use crate::group::state::GroupKind;
 use crate::group::timers::Timer;
 use protocol::ErrorCode;
-use protocol::btree::CollectBTree;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// A SyncGroup request.
@@ -129,8 +128,8 @@ impl ClassicGroup {
         if std::mem::replace(storing, true) {
             return;
         }
-        let mut assignment: BTreeMap<MemberId, Arc<[u8]>> = request.assignments.into_iter().collect_map();
-        assignment.retain(|id, _| self.members.contains_key(id));
+        let assignment: HashMap<MemberId, Arc<[u8]>> =
+            request.assignments.into_iter().filter(|(id, _)| self.members.contains_key(id)).collect();
         let record = records::group_metadata(self, &assignment);
         let then = Then::Assign { generation: self.generation, assignment };
         fx.append(self.partition, vec![record], self.pending(then));
@@ -141,7 +140,7 @@ impl ClassicGroup {
         &mut self,
         fx: &mut Effects,
         generation: i32,
-        assignment: &BTreeMap<MemberId, Arc<[u8]>>,
+        assignment: &HashMap<MemberId, Arc<[u8]>>,
         result: Result<(), ErrorCode>,
     ) {
         let State::CompletingRebalance { formed, .. } = &self.state else { return };
@@ -162,7 +161,7 @@ impl ClassicGroup {
         }
     }
 
-    fn spread(&mut self, fx: &mut Effects, assignment: &BTreeMap<MemberId, Arc<[u8]>>) {
+    fn spread(&mut self, fx: &mut Effects, assignment: &HashMap<MemberId, Arc<[u8]>>) {
         let nothing: Arc<[u8]> = Arc::from([]);
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             let Some(member) = self.members.get_mut(&id) else { continue };
@@ -192,7 +191,7 @@ impl ClassicGroup {
     }
 
     /// What every member has.
-    pub(crate) fn assignments(&self) -> BTreeMap<MemberId, Arc<[u8]>> {
-        self.members.iter().map(|(id, m)| (id.clone(), m.assignment.clone())).collect_map()
+    pub(crate) fn assignments(&self) -> HashMap<MemberId, Arc<[u8]>> {
+        self.members.iter().map(|(id, m)| (id.clone(), m.assignment.clone())).collect()
     }
 }

@@ -71,8 +71,8 @@ impl ConsumerGroup {
 
     /// The assignor with the most votes; the default without any. Of two with as many, the first by name.
     pub(super) fn assignor(&self, default: Assignor) -> Assignor {
-        let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
-        for name in self.members.values().filter_map(|member| member.facts.assignor.as_deref()) {
+        let mut votes: BTreeMap<Arc<str>, usize> = BTreeMap::new();
+        for name in self.members.values().filter_map(|member| member.facts.assignor.clone()) {
             *votes.entry(name).or_default() += 1;
         }
         let most = votes.values().max().copied();

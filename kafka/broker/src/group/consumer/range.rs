@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 pub(super) fn assign(spec: &Spec) -> Vec<PartitionSet> {
     let mut order: Vec<usize> = (0..spec.members.len()).collect();
-    order.sort_by_key(|index| place(&spec.members[*index]));
+    order.sort_unstable_by_key(|index| (place(&spec.members[*index]), *index));
     let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
     for index in order {
         for topic in spec.members[index].topics.iter() {

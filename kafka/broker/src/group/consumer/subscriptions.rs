@@ -102,8 +102,9 @@ impl ConsumerGroup {
     }
 
     /// Names of all topics that somebody reads.
-    pub(super) fn topic_names(&self) -> BTreeSet<&Arc<str>> {
-        self.names.keys().chain(self.patterns.values().flat_map(|resolved| resolved.topics.iter())).collect_set()
+    pub(super) fn topic_names(&self) -> BTreeSet<&str> {
+        let matched = self.patterns.values().flat_map(|resolved| resolved.topics.iter());
+        self.names.keys().chain(matched).map(|name| &**name).collect_set()
     }
 
     /// The ids of what each member subscribes to; equal subscriptions share them.

@@ -77,13 +77,11 @@ fn heterogeneous(spec: &Spec) -> Vec<PartitionSet> {
     let mut loads: Vec<usize> = kept.iter().map(Vec::len).collect();
     let mut topics = topics_of(spec, &kept);
     // Topics that few can take first: the others can make up for them.
-    topics.sort_by_key(|topic| (topic.shares.len(), topic.id));
-    let mut free_of: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
-    for (topic, partition) in free(spec, &taken) {
-        free_of.entry(topic).or_default().push(partition);
-    }
+    topics.sort_unstable_by_key(|topic| (topic.shares.len(), topic.id));
     for topic in &mut topics {
-        spread(topic, &free_of.remove(&topic.id).unwrap_or_default(), &mut loads);
+        let count = spec.topics.get(&topic.id).copied().unwrap_or(0);
+        let free: Vec<i32> = (0..count).filter(|partition| !taken.contains(&(topic.id, *partition))).collect();
+        spread(topic, &free, &mut loads);
     }
     // Every move makes the sum of the squares of the loads smaller, so that this ends.
     loop {

@@ -5,7 +5,6 @@ use crate::group::ids::GroupId;
 use crate::group::records::GroupRecord;
 use crate::group::timers::Timer;
 use crate::metadata::{MetadataImage, TopicImage};
-use std::sync::Arc;
 
 /// The topics hash of a group that reads no topic: FNV's offset basis.
 pub(crate) const NO_TOPICS_HASH: i64 = 0xcbf2_9ce4_8422_2325_u64.cast_signed();
@@ -42,8 +41,8 @@ impl<'a> Turn<'a> {
 
 /// FNV over the ids and partition counts of those topics that exist; `names` are sorted. Kafka hashes differently, so the epoch
 /// of a group that it wrote is raised once.
-pub(crate) fn hash_topics<'a>(image: &MetadataImage, names: impl IntoIterator<Item = &'a Arc<str>>) -> i64 {
-    let topics = names.into_iter().filter_map(|name| image.topic(name));
+pub(crate) fn hash_topics(image: &MetadataImage, names: impl IntoIterator<Item = impl AsRef<str>>) -> i64 {
+    let topics = names.into_iter().filter_map(|name| image.topic(name.as_ref()));
     let bytes = topics.flat_map(|topic| topic.id.0.into_iter().chain(partition_count(topic).to_be_bytes()));
     bytes.fold(NO_TOPICS_HASH, |hash, byte| (hash ^ i64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3))
 }

@@ -10,7 +10,6 @@ use crate::io::PartitionKey;
 use crate::metadata::MetadataImage;
 use protocol::btree::CollectBTree;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 impl ShareGroup {
     /// Returns whether the member's partitions have changed.
@@ -90,8 +89,8 @@ impl ShareGroup {
         keys.filter(|key| self.topics.get(&key.topic).is_none_or(|it| !it.initialized.contains(&key.index))).collect()
     }
 
-    fn subscribed(&self) -> BTreeSet<&Arc<str>> {
-        self.members.values().flat_map(|member| member.metadata.topics.iter()).collect_set()
+    fn subscribed(&self) -> BTreeSet<&str> {
+        self.members.values().flat_map(|member| member.metadata.topics.iter()).map(|name| &**name).collect_set()
     }
 
     /// The initialized partitions of topics that exist and have subscribers.
@@ -119,7 +118,7 @@ impl ShareGroup {
 /// The partitions of those topics that exist.
 pub(super) fn partitions_of<'a>(
     image: &MetadataImage,
-    topics: impl Iterator<Item = &'a Arc<str>>,
+    topics: impl Iterator<Item = &'a str>,
 ) -> impl Iterator<Item = PartitionKey> {
     let topics = topics.filter_map(|name| image.topic(name));
     topics.flat_map(|it| (0..partition_count(it)).map(|index| PartitionKey { topic: it.id, index }))

@@ -116,7 +116,7 @@ impl Coordinator {
             if member.is_none_or(|member| member.metadata.topics != metadata.topics) {
                 // A topic that the group already reads must not lock out its members by growing.
                 let is_new = |key: &PartitionKey| state.is_none_or(|state| !state.topics.contains_key(&key.topic));
-                let partitions = partitions_of(&self.fx.image, metadata.topics.iter());
+                let partitions = partitions_of(&self.fx.image, metadata.topics.iter().map(|name| &**name));
                 check_room(&self.fx, group, state, partitions.filter(is_new))?;
             }
         }

@@ -63,8 +63,8 @@ struct Counts<'a> {
 impl Counts<'_> {
     fn into_layout(mut self) -> Result<Layout, Failure> {
         let subtopologies = &self.topology.subtopologies;
-        let absent =
-            subtopologies.iter().flat_map(|it| &it.sources).filter(|it| self.actual(it).is_none()).collect_set();
+        let sources = subtopologies.iter().flat_map(|it| &it.sources).map(|it| &**it);
+        let absent = sources.filter(|it| self.actual(it).is_none()).collect_set();
         if !absent.is_empty() {
             let detail = format!("Source topics {} are missing.", summarize(absent, "additional topics"));
             return Err(Failure::Topics(StatusCode::MissingSourceTopics.with(detail)));

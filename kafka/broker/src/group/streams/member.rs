@@ -5,7 +5,7 @@ use crate::group::ids::{InstanceId, MemberId};
 use crate::group::limits::{MEMBER_ID_COPIES, STREAMS_TASK_BYTES};
 use crate::group::memory::{Charge, MemberMemory};
 use crate::group::modern::Progress;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// Changelog offsets, summed per task.
@@ -59,7 +59,7 @@ pub(crate) struct Current {
     /// What it must revoke and may still be running. A demoted task is active here and a standby in `assigned`.
     pub(crate) revoking: Tasks,
     /// The epoch in which it got each task. Invariant: exactly the active tasks of `assigned` and `revoking`.
-    pub(crate) active_since: BTreeMap<Task, i32>,
+    pub(crate) active_since: HashMap<Task, i32>,
 }
 
 impl StreamsMember {

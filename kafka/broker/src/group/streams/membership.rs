@@ -7,7 +7,6 @@ use crate::group::effects::Effects;
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::modern::{JOINS, LEFT_FOR_NOW, Progress, Turn, cancel_timers};
 use crate::group::timers::Timer;
-use protocol::btree::CollectBTree;
 
 impl StreamsGroup {
     /// A member is gone for good, and its tasks are free.
@@ -33,7 +32,7 @@ impl StreamsGroup {
         let assigned = self.members[id].current.assigned.clone();
         let mut away = Current { epoch: LEFT_FOR_NOW, progress: Progress::Stable, assigned, ..Current::default() };
         // Its successor starts again at epoch 0.
-        away.active_since = away.actives().map(|task| (task.clone(), JOINS)).collect_map();
+        away.active_since = away.actives().map(|task| (task.clone(), JOINS)).collect();
 
         turn.fx.timers.cancel(Timer::Rebalance(turn.group.clone(), id.clone()));
         turn.records.push(records::current(turn.group, id, &away));

@@ -6,7 +6,6 @@
 use super::member::Current;
 use super::tasks::{Role, Task, Tasks};
 use crate::group::modern::Progress;
-use protocol::btree::CollectBTree;
 
 /// How a member's standby task becomes active. Each client gets the behavior of the Kafka release that it belongs to.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,7 +66,7 @@ pub(super) fn next(
     }
 
     let since = |task: &Task| current.active_since.get(task).copied().unwrap_or(target_epoch);
-    next.active_since = next.actives().map(|task| (task.clone(), since(task))).collect_map();
+    next.active_since = next.actives().map(|task| (task.clone(), since(task))).collect();
     next.previous_epoch = if next.epoch == current.epoch { current.previous_epoch } else { current.epoch };
     (next != *current).then_some(next)
 }

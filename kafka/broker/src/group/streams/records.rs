@@ -203,6 +203,6 @@ pub(super) fn decode_current(value: &CurrentValue<'_>) -> Current {
         progress: Progress::from(value.state.wrapping_sub(FIRST_STATE)),
         assigned: tasks::from_lists(assigned, |it| (&it.subtopology_id, &it.partitions)),
         revoking: tasks::from_lists(revoking, |it| (&it.subtopology_id, &it.partitions)),
-        active_since: active_since.collect_map(),
+        active_since: active_since.collect(),
     }
 }

@@ -21,6 +21,7 @@ use crate::partition::ask::PartTicket;
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, Limits};
 use protocol::btree::CollectBTree;
+use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// One thing to do.
@@ -130,7 +131,7 @@ pub(crate) struct TxnCoordinator {
     /// Ids with a record that nobody waits for, and when the log gets it, in monotonic milliseconds.
     pub(super) deferred: VecDeque<(u64, TxnId)>,
     /// Whose each append is.
-    appends: BTreeMap<u64, TxnId>,
+    appends: FxHashMap<u64, TxnId>,
     /// Until when each is waited for, in monotonic milliseconds; one that is late is not here.
     pub(super) awaited: BTreeMap<u64, u64>,
     /// The last number given to an append or to a round of markers.

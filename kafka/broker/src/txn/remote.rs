@@ -14,7 +14,7 @@ use protocol::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use protocol::{ErrorCode, VersionRange, decision_times};
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 /// From this version on brokers ask.
 pub(crate) const OF_BROKERS_SINCE: i16 = 4;
@@ -60,7 +60,7 @@ pub(crate) fn questions_answered(
     outcome: &Outcome<impl Chunk>,
 ) {
     let answer = outcome.read(AddPartitionsToTxnResponse::decode).unwrap_or_default();
-    let mut codes = BTreeMap::new();
+    let mut codes = HashMap::new();
     for topic in answer.results_by_transaction.iter().flat_map(|it| &it.topic_results) {
         codes.extend(
             topic.results_by_partition.iter().map(|it| ((&*topic.name, it.partition_index), it.partition_error_code)),
@@ -101,7 +101,7 @@ pub(crate) fn markers_answered(
     outcome: &Outcome<impl Chunk>,
 ) {
     let answer = outcome.read(WriteTxnMarkersResponse::decode).unwrap_or_default();
-    let mut codes = BTreeMap::new();
+    let mut codes = HashMap::new();
     for (marker, topic) in
         answer.markers.iter().flat_map(|marker| marker.topics.iter().map(move |topic| (marker, topic)))
     {

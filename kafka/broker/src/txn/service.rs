@@ -13,7 +13,8 @@ use crate::metadata::{Coordinated, MetadataImage, TRANSACTIONS_TOPIC, features};
 use crate::partition::ask::{PartTicket, Question};
 use protocol::ErrorCode;
 use protocol::batch::BatchView;
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// What partitions ask about one transaction, each with the name that its coordinator knows it by. Not empty.
@@ -30,16 +31,16 @@ pub(crate) struct Transactions {
     /// What partitions have asked in this turn.
     pub(crate) questions: Vec<Question>,
     /// Markers that are out at this broker's shards, by the number of their tickets, and how many have not been answered.
-    marking: BTreeMap<u64, (Markers, usize)>,
+    marking: FxHashMap<u64, (Markers, usize)>,
 
     /// Partitions of `__transaction_state` that have come from a running Kafka, and until when that may not know, in monotonic milliseconds.
-    contested: BTreeMap<i32, u64>,
+    contested: HashMap<i32, u64>,
 }
 
 impl Transactions {
     pub(crate) fn new(settings: &BrokerSettings) -> Self {
         let coordinator = TxnCoordinator::new(TxnSettings::of(settings));
-        Transactions { coordinator, questions: Vec::new(), marking: BTreeMap::new(), contested: BTreeMap::new() }
+        Transactions { coordinator, questions: Vec::new(), marking: FxHashMap::default(), contested: HashMap::new() }
     }
 
     /// Passes a request on to the coordinator. Fails at once if this shard's metadata is too old for it.

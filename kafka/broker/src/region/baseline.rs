@@ -10,7 +10,7 @@ use super::checkpoint::{Checkpoint, Committed, Positions};
 use crate::PartitionKey;
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// The pause between two baselines.
 const PAUSE_MS: u64 = 3_000;
@@ -43,7 +43,7 @@ enum Stage {
     #[default]
     Idle,
     /// The last stable offsets, and by when they had been read.
-    Begun(BTreeMap<PartitionKey, i64>, u64),
+    Begun(HashMap<PartitionKey, i64>, u64),
     Sampled(Vec<(PartitionKey, Bounds)>),
     /// What remains to be committed.
     Storing(Vec<(PartitionKey, Bounds)>),
@@ -63,7 +63,7 @@ pub(super) enum Step {
 pub(super) struct Baseline {
     stage: Stage,
     shadows: Vec<Uuid>,
-    stored: BTreeMap<PartitionKey, Bounds>,
+    stored: HashMap<PartitionKey, Bounds>,
     waived: Option<PartitionKey>,
     due_ms: u64,
     renew_ms: u64,
@@ -89,7 +89,7 @@ impl Baseline {
                 let compared = positions.iter().filter(|(_, it)| it.is_compared);
                 let stable =
                     compared.filter_map(|(key, it)| Some((*key, it.last_stable?.min(it.tail.unwrap_or(i64::MAX)))));
-                Stage::Begun(stable.collect_map(), now_ms)
+                Stage::Begun(stable.collect(), now_ms)
             }
             (Stage::Begun(stable, read_ms), Some(checkpoint)) if checkpoint.started_ms >= read_ms => Stage::Sampled(
                 positions
@@ -108,14 +108,15 @@ impl Baseline {
             (Stage::Sampled(mut all), Some(checkpoint)) => {
                 self.waived = checkpoint.waived.first().copied();
                 if now_ms >= self.renew_ms {
-                    (self.stored, self.renew_ms) = (BTreeMap::new(), now_ms + RENEW_MS);
+                    (self.stored, self.renew_ms) = (HashMap::new(), now_ms + RENEW_MS);
                 }
                 self.stored.retain(|key, _| positions.contains_key(key));
                 all.retain(|(key, bounds)| self.stored.get(key) != Some(bounds));
                 // The shadows go first: older bounds elsewhere only lengthen the scan, whereas newer ones would hide markers.
-                all.sort_by_key(|(key, _)| !self.shadows.contains(&key.topic));
+                let mut ordered: Vec<_> = all.extract_if(.., |(key, _)| self.shadows.contains(&key.topic)).collect();
+                ordered.append(&mut all);
                 self.due_ms = now_ms + PAUSE_MS;
-                Stage::Storing(all)
+                Stage::Storing(ordered)
             }
             (stage, _) => stage,
         };

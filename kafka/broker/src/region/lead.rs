@@ -10,7 +10,6 @@ use crate::config::layers::Source;
 use crate::config::resource::ResourceType;
 use crate::io::Timer;
 use crate::metadata::region::{self, GENERATION, PEER, PEER_BROKERS, PEER_ID, ROLE, RegionRole, TROUBLE};
-use protocol::btree::CollectBTree;
 use protocol::messages::describe_configs::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::{
@@ -19,7 +18,7 @@ use protocol::messages::{
 use protocol::region::{CATALOG, RESOURCE_TYPE};
 use protocol::{ErrorCode, Uuid};
 use raft::Address;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// The interval at which the catalog is polled.
 const POLL_MS: u64 = 1_000;
@@ -155,10 +154,10 @@ impl Region {
             role if role.follows() => {
                 // A name may belong to a newer topic by now.
                 let catalog = self.duties.topics.catalog.as_ref();
-                let settings = results(ResourceType::Topic)
+                let settings: HashMap<Uuid, _> = results(ResourceType::Topic)
                     .filter_map(|it| Some((*topics.get(&*it.resource_name)?, it)))
                     .filter(|(id, _)| catalog.is_none_or(|catalog| catalog.digest(*id).is_some()))
-                    .collect_map();
+                    .collect();
                 if self.copy_topics(cx, generation, &settings) {
                     self.duties.lead.due_ms = cx.now.mono_ms + POLL_AGAIN_MS;
                 }

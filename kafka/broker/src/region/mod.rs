@@ -27,6 +27,7 @@ use crate::{Chunk, PartitionKey};
 use context::Context;
 use protocol::btree::CollectBTree;
 use protocol::messages::describe_configs::DescribeConfigsResource;
+use protocol::messages::metadata::MetadataResponseTopic;
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::region::{RESOURCE_TYPE, Report};
 use protocol::{ErrorCode, Str, Uuid, VersionRange};
@@ -148,25 +149,32 @@ pub(crate) struct Region {
     is_stopped: bool,
 }
 
+impl PeerTopic {
+    fn of(topic: &MetadataResponseTopic<'_>) -> Option<PeerTopic> {
+        let is_usable = topic.error_code == 0 && !topic.topic_id.is_zero();
+        let name = topic.name.as_deref().filter(|name| is_usable && !is_shadow_name(name))?.to_owned();
+        let mut leaders = vec![(-1, LeaderEpoch::NONE); topic.partitions.len()];
+        for partition in &topic.partitions {
+            *leaders.get_mut(usize::try_from(partition.partition_index).ok()?)? =
+                (partition.leader_id, LeaderEpoch(partition.leader_epoch));
+        }
+        Some(PeerTopic { name, replication_factor: topic.partitions.first()?.replica_nodes.len(), leaders })
+    }
+}
+
 impl Peer {
     fn of(answer: &MetadataResponse<'_>) -> Option<Peer> {
         let brokers =
             answer.brokers.iter().map(|it| Some((it.node_id, Address::checked(&it.host, it.port.try_into().ok()?)?)));
-        let topics = answer.topics.iter().filter(|topic| topic.error_code == 0).filter_map(|topic| {
-            let name =
-                topic.name.as_deref().filter(|name| !is_shadow_name(name) && !topic.topic_id.is_zero())?.to_owned();
-            let mut leaders = vec![(-1, LeaderEpoch::NONE); topic.partitions.len()];
-            for partition in &topic.partitions {
-                *leaders.get_mut(usize::try_from(partition.partition_index).ok()?)? =
-                    (partition.leader_id, LeaderEpoch(partition.leader_epoch));
+        let (mut topics, mut logs) = (BTreeMap::new(), BTreeMap::new());
+        for described in &answer.topics {
+            let Some(topic) = PeerTopic::of(described) else { continue };
+            if !INTERNAL_TOPICS.contains(&&*topic.name) {
+                topics.insert(described.topic_id, topic);
+            } else if SHADOWS.iter().any(|(_, source)| *source == topic.name) {
+                logs.insert(described.topic_id, topic);
             }
-            Some((
-                topic.topic_id,
-                PeerTopic { name, replication_factor: topic.partitions.first()?.replica_nodes.len(), leaders },
-            ))
-        });
-        let (mut logs, topics): (BTreeMap<_, _>, _) = topics.partition(|(_, it)| INTERNAL_TOPICS.contains(&&*it.name));
-        logs.retain(|_, log| SHADOWS.iter().any(|(_, source)| *source == log.name));
+        }
         let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
         Some(Peer {
             replicas: partitions.flat_map(|it| it.replica_nodes.iter().copied()).collect_set(),

@@ -133,10 +133,8 @@ impl Region {
                     let shadows = SHADOWS.iter().filter_map(|(name, _)| Some(cx.image.shadow(name)?.id)).collect();
                     copy.baseline.advance(shadows, &copy.positions, reached.as_ref(), timer.now_ms);
                     let floors = copy.pending.floors(&copy.positions, timer.now_ms.saturating_sub(ROUND_MS));
-                    self.request_local_offsets(
-                        cx,
-                        reached.iter().flat_map(|it| it.offsets.keys()).chain(floors.keys()).collect_set(),
-                    );
+                    let groups = reached.iter().flat_map(|it| it.offsets.keys()).chain(floors.keys());
+                    self.request_local_offsets(cx, groups.map(String::as_str).collect_set());
                     Stage::Comparing(reached, floors)
                 }
                 Stage::Comparing(reached, floors) => {
@@ -203,10 +201,10 @@ impl Region {
     }
 
     /// A local client may have changed or deleted them since the last round.
-    fn request_local_offsets(&mut self, cx: &mut Context<'_>, groups: BTreeSet<&String>) {
+    fn request_local_offsets(&mut self, cx: &mut Context<'_>, groups: BTreeSet<&str>) {
         let mut by_leader: BTreeMap<i32, Vec<String>> = BTreeMap::new();
         for group in groups {
-            by_leader.entry(cx.group_coordinator(group)).or_default().push(group.clone());
+            by_leader.entry(cx.group_coordinator(group)).or_default().push(group.to_owned());
         }
         for (leader, groups) in by_leader {
             let (share_groups, groups): (Vec<_>, Vec<_>) =

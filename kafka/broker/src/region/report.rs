@@ -77,13 +77,15 @@ impl Duties {
 
         let trouble = image.region_value(TROUBLE).filter(|text| !text.is_empty());
         let of_groups = self.sample.iter().flat_map(|sample| &sample.problems).chain(&self.offsets.problems).cloned();
-        let others = self
-            .topics
-            .problems()
-            .chain(of_groups)
-            .chain(self.shadow_problem.clone())
-            .filter(|text| Some(&**text) != trouble);
-        report.problems = trouble.map(str::to_owned).into_iter().chain(others).take(PROBLEMS_MAX).collect();
+        report.problems.extend(trouble.map(str::to_owned));
+        for text in self.topics.problems().chain(of_groups).chain(self.shadow_problem.clone()) {
+            if report.problems.len() == PROBLEMS_MAX {
+                break;
+            }
+            if Some(text.as_str()) != trouble {
+                report.problems.push(text);
+            }
+        }
 
         let Some(primary) = self.sample.as_ref().map(|sample| &sample.primary) else { return report };
         report.partitions = primary.partitions().count() as u64;

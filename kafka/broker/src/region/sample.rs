@@ -14,7 +14,6 @@ use crate::metadata::{MetadataImage, OFFSETS_TOPIC};
 use crate::partition::lookup::LATEST;
 use crate::replication::session::by_topic;
 use crate::{Chunk, PartitionKey};
-use protocol::btree::CollectBTree;
 use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::offset_fetch::OffsetFetchRequestGroup;
 use protocol::messages::{
@@ -23,7 +22,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Uuid, VersionRange};
 use raft::Address;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// The shortest pause between rounds. Each partition adds a quarter of a millisecond, and each group offset a tenth.
 pub(super) const ROUND_MS: u64 = 1_000;
@@ -73,7 +72,7 @@ pub(super) struct Sample {
     pub(super) taken_ms: u64,
     pub(super) problems: Vec<String>,
     /// Partitions of blocked topics, which checkpoints omit: the high watermark, and when it was first seen above 0.
-    pub(super) blocked: BTreeMap<PartitionKey, (i64, u64)>,
+    pub(super) blocked: HashMap<PartitionKey, (i64, u64)>,
 }
 
 impl Region {
@@ -116,7 +115,7 @@ impl Region {
                         checkpoint.taken_ms = timer.now_ms;
 
                         let known = self.duties.sample.take().map(|it| it.blocked).unwrap_or_default();
-                        let mut blocked = BTreeMap::new();
+                        let mut blocked = HashMap::new();
                         checkpoint.ends.retain(|key, end| {
                             let Some(name) = primary.topics.get(&key.topic).map(|topic| &topic.name) else {
                                 return true;
@@ -189,7 +188,7 @@ impl Region {
             }
             Asked::Ends => {
                 let topics = primary.iter().flat_map(|it| it.topics.iter().chain(&it.logs));
-                let ids = topics.map(|(id, topic)| (&*topic.name, *id)).collect_map();
+                let ids: HashMap<&str, Uuid> = topics.map(|(id, topic)| (&*topic.name, *id)).collect();
                 let response = outcome.read(ListOffsetsResponse::decode).unwrap_or_default();
                 for (key, offset) in listed_offsets(&response, &|name| ids.get(name).copied()) {
                     checkpoint.ends.entry(key).and_modify(|end| *end = Some(offset));

@@ -13,7 +13,7 @@ use protocol::btree::CollectBTree;
 use protocol::messages::describe_configs::DescribeConfigsResult;
 use protocol::region::RETENTION_KEYS;
 use protocol::{ErrorCode, Uuid};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// New topics per request, and changed ones.
 const TOPICS_MAX: usize = 250;
@@ -25,7 +25,7 @@ const POLLED_TOPICS_MAX: usize = 20;
 pub(super) struct TopicSync {
     pub(super) catalog: Option<Catalog>,
     /// The catalog digest of the settings that each topic has here.
-    applied: BTreeMap<Uuid, u64>,
+    applied: HashMap<Uuid, u64>,
     /// The local defaults that `applied` is valid for.
     defaults: u64,
     /// The last existing topic of a full request.
@@ -85,7 +85,7 @@ impl Region {
         &mut self,
         cx: &mut Context<'_>,
         generation: i32,
-        results: &BTreeMap<Uuid, &DescribeConfigsResult<'_>>,
+        results: &HashMap<Uuid, &DescribeConfigsResult<'_>>,
     ) -> bool {
         let Some(peer) = self.peer.clone() else { return false };
         let mut outcomes = Vec::new();

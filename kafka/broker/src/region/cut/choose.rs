@@ -9,7 +9,7 @@ use super::super::checkpoint::{Committed, GroupOffsets};
 use super::evidence::{Ending, Evidence, Frontier, Kind, Log, Txn, Writes};
 use crate::PartitionKey;
 use protocol::btree::CollectBTree;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 
 /// What makes the region consistent.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(super) struct Revocation {
 
 /// The revoked transactions, which are a suffix of each producer's.
 struct Revoked<'a> {
-    from: BTreeMap<i64, Txn>,
+    from: HashMap<i64, Txn>,
     settled: &'a Frontier,
     unidentified: BTreeSet<i64>,
 }
@@ -77,7 +77,7 @@ fn incomplete<'a>(evidence: &'a Evidence, decided: &BTreeSet<Txn>) -> Revoked<'a
         marked.iter().map(|(txn, _)| *txn).filter(|txn| !decided.contains(txn) && !evidence.settled.covers(*txn));
     let unidentified =
         unknown.clone().filter(|txn| evidence.logged.covers(*txn)).map(|txn| txn.producer_id).collect_set();
-    let mut revoked = Revoked { from: BTreeMap::new(), settled: &evidence.settled, unidentified };
+    let mut revoked = Revoked { from: HashMap::new(), settled: &evidence.settled, unidentified };
     unknown.for_each(|txn| _ = revoked.insert(txn));
 
     for decision in evidence.decisions.values().flatten() {
@@ -115,7 +115,8 @@ fn revoke_dependents(evidence: &Evidence, revoked: &mut Revoked<'_>) -> bool {
     }
 
     let intact_end = |log: &Log| log.producers.values().flat_map(|it| revoked.runs(it)).fold(log.copied_end, i64::min);
-    let intact_ends = evidence.logs.iter().map(|(key, log)| (key, intact_end(log))).collect_map();
+    let intact_ends: HashMap<PartitionKey, i64> =
+        evidence.logs.iter().map(|(key, log)| (*key, intact_end(log))).collect();
     for ((_, key), commits) in &evidence.cursors {
         let has_input = |offset| {
             intact_ends.get(key).is_some_and(|end| offset <= *end)

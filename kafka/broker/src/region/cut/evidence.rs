@@ -11,7 +11,7 @@ use crate::txn::record;
 use crate::txn::state::{BUMPS_SINCE, State, TxnId};
 use protocol::batch::{BatchView, Limits, Marker};
 use protocol::region::revoked_from;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
 
 /// Stands for all input partitions that this region lacks.
@@ -33,7 +33,7 @@ impl Txn {
 
 /// The latest transaction of each producer that has some property, which its earlier ones share.
 #[derive(Debug, Default)]
-pub(super) struct Frontier(BTreeMap<i64, Txn>);
+pub(super) struct Frontier(HashMap<i64, Txn>);
 
 impl Frontier {
     pub(super) fn raise(&mut self, txn: Txn) {
@@ -138,7 +138,7 @@ pub(super) struct Evidence {
     pub(super) entries: usize,
     pub(super) cursors: BTreeMap<Cursor, Commits>,
     /// Offsets that await their marker, by partition and producer id.
-    staged: BTreeMap<(i32, i64), Vec<Staged>>,
+    staged: HashMap<(i32, i64), Vec<Staged>>,
 }
 
 impl Evidence {

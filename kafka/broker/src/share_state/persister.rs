@@ -12,7 +12,7 @@ use crate::io::{Now, ShardId};
 use crate::metadata::{Coordinated, MetadataImage};
 use crate::store::Chunk;
 use protocol::ErrorCode;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
 type Context<'a> = crate::cluster::context::Context<'a, StateCall>;
 
@@ -74,7 +74,7 @@ pub(crate) struct Persister {
     ready: Vec<Job>,
     /// By the time of their next attempt.
     backing_off: BTreeMap<u64, Vec<Job>>,
-    peers: BTreeMap<i32, Peer>,
+    peers: HashMap<i32, Peer>,
     /// Jobs without a result, wherever they are.
     open: usize,
     results: VecDeque<(Caller, ShareKey, StateResult)>,

@@ -12,7 +12,7 @@ use protocol::messages::{
     read_share_group_state_summary as summary, write_share_group_state as write,
 };
 use protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, Reader, Writer};
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// The request for jobs of one group and API, which are sorted by partition.
@@ -147,8 +147,8 @@ pub(super) fn decode_response(
     api: ApiKey,
     reader: &mut Reader<'_>,
     version: i16,
-) -> Result<BTreeMap<PartitionKey, StateResult>, DecodeError> {
-    let mut results = BTreeMap::new();
+) -> Result<HashMap<PartitionKey, StateResult>, DecodeError> {
+    let mut results = HashMap::new();
     macro_rules! decode {
         ($response:ty, |$it:ident| $state:expr) => {
             for topic in <$response>::decode(reader, version)?.results {

@@ -19,7 +19,7 @@
 use super::limits::COMPARE_WAIT_MS;
 use crate::PartitionKey;
 use crate::replication::report::{Condition, LogState};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// The log reports that the active controller has. They are not persisted: brokers repeat them while there is no leader.
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ pub(crate) struct LogReports(pub(super) BTreeMap<PartitionKey, Round>);
 pub(super) struct Round {
     pub(super) leader_epoch: i32,
     /// By broker id.
-    pub(super) logs: BTreeMap<i32, Reported>,
+    pub(super) logs: HashMap<i32, Reported>,
     /// The log has said why the partition stays offline.
     pub(super) has_warned: bool,
     /// The leader that began this round, because no follower reached it.

@@ -27,7 +27,7 @@ use protocol::messages::NoOpRecord;
 use protocol::{ErrorCode, Uuid};
 use random::Random;
 use sessions::Sessions;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The shard that has the controller.
@@ -89,7 +89,7 @@ pub struct Controller {
     /// Staged and not yet durable, oldest first; the last one's image is `newest`. The log has one append at a time.
     in_flight: VecDeque<Staged>,
     /// Published and not yet applied everywhere, by version.
-    published: BTreeMap<i64, ChangeTicket>,
+    published: VecDeque<(i64, ChangeTicket)>,
     /// The version that each shard has applied.
     applied: Vec<i64>,
     outputs: VecDeque<ControllerOutput>,
@@ -108,7 +108,7 @@ impl Controller {
             newest: Arc::clone(&image),
             durable: image,
             in_flight: VecDeque::new(),
-            published: BTreeMap::new(),
+            published: VecDeque::new(),
             applied: vec![0; usize::from(shards)],
             outputs: VecDeque::new(),
         }
@@ -151,7 +151,7 @@ impl Controller {
 
     /// The newest change that is not done yet.
     pub fn last_unfinished(&self) -> Option<ChangeTicket> {
-        let published = || self.published.values().next_back().copied();
+        let published = || self.published.back().map(|(_, ticket)| *ticket);
         self.in_flight.back().map(|staged| staged.ticket).or_else(published)
     }
 
@@ -203,7 +203,7 @@ impl Controller {
         match result {
             Ok(()) => {
                 for staged in self.in_flight.drain(..=last) {
-                    self.published.insert(staged.image.version(), staged.ticket);
+                    self.published.push_back((staged.image.version(), staged.ticket));
                     self.durable = staged.image;
                 }
                 self.outputs.push_back(ControllerOutput::Publish(Arc::clone(&self.durable)));
@@ -223,8 +223,8 @@ impl Controller {
             *applied = version.max(*applied);
         }
         let everywhere = self.applied.iter().copied().min().unwrap_or_default();
-        while let Some(entry) = self.published.first_entry().filter(|entry| *entry.key() <= everywhere) {
-            self.outputs.push_back(ControllerOutput::Done { ticket: entry.remove(), result: Ok(()) });
+        while let Some((_, ticket)) = self.published.pop_front_if(|(version, _)| *version <= everywhere) {
+            self.outputs.push_back(ControllerOutput::Done { ticket, result: Ok(()) });
         }
     }
 

@@ -22,7 +22,7 @@ use balancer::status::Status;
 use balancer::{Goal, State};
 use mover::Mover;
 use protocol::messages::DescribeLogDirsResponse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use survey::{Planned, Survey};
 
 /// Takes a step towards removing a node from the voters: see [`raft::Quorum::retire_voter`].
@@ -45,7 +45,7 @@ pub(crate) struct Balancer {
     tick_ms: u64,
     /// The metadata version with its last change. The next change waits until that is committed.
     staged_version: i64,
-    down_since_ms: BTreeMap<i32, u64>,
+    down_since_ms: HashMap<i32, u64>,
     inputs: Inputs,
     stage: Stage,
     mover: Mover,

@@ -72,8 +72,8 @@ impl Plan {
     }
 
     fn check_directories(&self, id: i32, directories: &[Uuid]) -> Result<(), Rejection> {
-        let distinct: BTreeSet<&Uuid> =
-            directories.iter().filter(|it| u128::from_be_bytes(it.0) >= RESERVED_DIRECTORIES).collect_set();
+        let distinct: BTreeSet<Uuid> =
+            directories.iter().filter(|it| u128::from_be_bytes(it.0) >= RESERVED_DIRECTORIES).copied().collect_set();
         let mut others = self.image.members().brokers.values().filter(|other| other.broker_id != id);
         let why = if directories.is_empty() || distinct.len() < directories.len() {
             "its directory ids are missing, reserved or duplicated".to_owned()

@@ -2,7 +2,7 @@
 
 use crate::slices::Budget;
 use crate::{Broker, Cluster, Condition, Move, Obstacle, State};
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 /// What a broker holds of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl Unit {
 }
 
 impl Node {
-    fn new(cluster: &Cluster, broker: &Broker, racks: &mut BTreeMap<Option<String>, usize>) -> Node {
+    fn new(cluster: &Cluster, broker: &Broker, racks: &mut HashMap<Option<String>, usize>) -> Node {
         let next_rack = racks.len();
         let limit =
             |percent| broker.disk.map_or(u128::MAX, |it| u128::from(it.total_bytes) * u128::from(percent) / 100);
@@ -77,7 +77,7 @@ impl Row {
 
 impl<'a> Layout<'a> {
     pub(crate) async fn new(cluster: &'a Cluster, budget: &mut Budget) -> Layout<'a> {
-        let (mut nodes, mut indexes, mut racks) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+        let (mut nodes, mut indexes, mut racks) = (Vec::new(), HashMap::new(), HashMap::new());
         for broker in &cluster.brokers {
             indexes.entry(broker.id).or_insert_with(|| {
                 nodes.push(Node::new(cluster, broker, &mut racks));

@@ -1,6 +1,6 @@
 //! Vote (52), asked and answered: pre-votes (KIP-996) and votes. What the winner does is in `lead`.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use protocol::ErrorCode;
 use protocol::messages::vote::{NodeEndpoint, PartitionData, PartitionResult, TopicData, TopicResult};
@@ -31,7 +31,7 @@ impl From<bool> for Vote {
 pub(super) struct Election {
     pub(super) deadline_ms: u64,
     /// By node id.
-    votes: BTreeMap<i32, Vote>,
+    votes: HashMap<i32, Vote>,
 }
 
 impl Election {

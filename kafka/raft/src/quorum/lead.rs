@@ -1,6 +1,6 @@
 //! The state Leader: appends, the high watermark, check quorum. Its requests are in `serve_*` and `change_voters`.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use protocol::batch::{BatchView, patch};
 
@@ -44,7 +44,7 @@ pub(super) struct Leader {
     pub(super) waiting_fetches: Vec<Fetch>,
     pub(super) change: Option<Change>,
     /// What static voters have said of themselves, by id, for an upgrade of `kraft.version`.
-    pub(super) reported_voters: BTreeMap<i32, Voter>,
+    pub(super) reported_voters: HashMap<i32, Voter>,
 }
 
 impl Quorum {

@@ -6,7 +6,6 @@ use crate::mem::{BLOCK, Buf, Slice};
 use glommio::GlommioError;
 use glommio::io::{BufferedFile, DmaFile, OpenOptions, ReadResult};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, IntoRawFd, OwnedFd, RawFd};
 use std::path::Path;
@@ -140,7 +139,7 @@ async fn open_again(file: &OwnedFd, write: bool) -> io::Result<DmaFile> {
 pub(super) struct Devices {
     /// Direct I/O has worked everywhere so far.
     pub(super) direct: Cell<bool>,
-    probed: RefCell<BTreeSet<u64>>,
+    probed: RefCell<Vec<u64>>,
 }
 
 impl Devices {
@@ -162,7 +161,7 @@ impl Devices {
         block.sync().await?;
         block.close().await;
         open_again(&unnamed, false).await?;
-        self.probed.borrow_mut().insert(device);
+        self.probed.borrow_mut().push(device);
         Ok(())
     }
 }

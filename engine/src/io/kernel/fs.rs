@@ -285,7 +285,7 @@ fn list(path: &Path) -> io::Result<Vec<DirEntry>> {
             Err(error) => return Err(error),
         }
     }
-    entries.sort_by(|a, b| a.name.cmp(&b.name));
+    entries.sort_unstable_by(|a, b| a.name.cmp(&b.name));
     Ok(entries)
 }
 

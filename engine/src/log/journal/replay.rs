@@ -9,7 +9,7 @@ use crate::log::limits::{STATE_BYTES_MAX, ZERO_BYTES};
 use crate::log::{DataDirError, names, tasks};
 use crate::mem::Slice;
 use crate::shard::{Io, side_by_side};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -39,8 +39,8 @@ fn live_records<'a>(path: &Path, file: &'a [u8]) -> Result<Vec<Journaled<'a>>, D
 pub(in crate::log) async fn replay(
     io: &Io,
     journals: Vec<(PathBuf, Vec<u8>)>,
-    logs: &BTreeMap<([u8; 16], i32), PathBuf>,
-    unknown: &BTreeMap<i32, PathBuf>,
+    logs: &HashMap<([u8; 16], i32), PathBuf>,
+    unknown: &HashMap<i32, PathBuf>,
 ) -> Result<(), DataDirError> {
     for (path, file) in &journals {
         let live = live_records(path, file)?;
@@ -70,7 +70,7 @@ pub(in crate::log) async fn replay(
 
 fn by_log<'a>(
     live: &[Journaled<'a>],
-    logs: &'a BTreeMap<([u8; 16], i32), PathBuf>,
+    logs: &'a HashMap<([u8; 16], i32), PathBuf>,
 ) -> BTreeMap<&'a PathBuf, Segments<'a>> {
     let mut found: BTreeMap<&PathBuf, Segments<'_>> = BTreeMap::new();
     for Journaled { place, bytes } in live {

@@ -9,8 +9,7 @@ use crate::log::journal::{load, replay};
 use crate::log::limits::STATE_BYTES_MAX;
 use crate::log::{kafka_files, names, set, tasks};
 use crate::shard::{Io, side_by_side};
-use records::btree::CollectBTree;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -142,7 +141,7 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
     let cleaned = kafka_offsets(io, &path.join(names::KAFKA_CLEANED)).await;
     let (incarnation, report) = (checkpoints.incarnation + 1, checkpoints.report.clone());
     let mut found = DataDir { path: path.to_owned(), incarnation, report, ..DataDir::default() };
-    let mut unknown = BTreeMap::new();
+    let mut unknown = HashMap::new();
     for entry in entries.into_iter().filter(|entry| entry.name != names::PRIVATE) {
         let dir = path.join(&entry.name);
         if !entry.is_dir || (entry.is_link && marks::planted!("engine: pass over folders that are links")) {
@@ -189,7 +188,7 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
             log.hints.first_dirty = cleaned.get(&place).copied();
         }
     }
-    let logs: BTreeMap<_, _> =
+    let logs: HashMap<_, _> =
         found.logs.iter().filter_map(|log| Some(((log.uid?, log.partition), log.name.dir.clone()))).collect();
     let unclaimed = checkpoints.entries.iter().filter(|(key, _)| !logs.contains_key(key));
     found.unclaimed = unclaimed.filter_map(|(_, (_, _, entry))| Promised::of(path, entry)).collect();
@@ -242,10 +241,10 @@ async fn unfinished_journals(io: &Io, data: &Path) -> io::Result<()> {
 }
 
 /// Offsets by topic and partition, as far as there is such a file.
-async fn kafka_offsets(io: &Io, path: &Path) -> BTreeMap<(String, i32), i64> {
+async fn kafka_offsets(io: &Io, path: &Path) -> HashMap<(String, i32), i64> {
     let text = tasks::read_whole(io, path, STATE_BYTES_MAX).await;
     let offsets = text.ok().and_then(|text| kafka_files::offsets(&String::from_utf8(text).ok()?));
-    offsets.into_iter().flatten().map(|(topic, partition, offset)| ((topic, partition), offset)).collect_map()
+    offsets.into_iter().flatten().map(|(topic, partition, offset)| ((topic, partition), offset)).collect()
 }
 
 /// The checkpoints of all shards that ever wrote here, merged: the latest start of the folder wins.

@@ -25,9 +25,8 @@ pub async fn settle_moves(io: &Io, dirs: &mut [DataDir]) -> Result<(), DataDirEr
             }
         }
     }
-    folders.retain(|_, folders| folders.len() > 1);
     let mut copies = Vec::new();
-    for (key, folders) in &folders {
+    for (key, folders) in folders.iter().filter(|(_, folders)| folders.len() > 1) {
         let of_this = copies_among(io, folders).await?;
         copies.extend(of_this.into_iter().map(|(at, folder)| (*key, at, folder)));
     }

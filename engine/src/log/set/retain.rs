@@ -15,7 +15,7 @@ use crate::log::{names, tasks};
 use crate::mem;
 use crate::shard::Io;
 use crate::time::Wall;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -51,7 +51,7 @@ impl Log {
 }
 
 /// The checkpoints that removals of one look wait for, by data folder.
-pub(super) type Checkpoints = BTreeMap<PathBuf, SharedCheckpoint>;
+pub(super) type Checkpoints = HashMap<PathBuf, SharedCheckpoint>;
 
 impl LogSet {
     /// Keeps retention away from `offset` and all behind it: other replicas have yet to get these records. From now on compaction

@@ -3,7 +3,7 @@
 //! A [`Meter`] is one number, the time up to which its allowance is used, so all shards share it without a lock and a client gains nothing by
 //! more connections. After silence a client may use the window's worth at once, as in Kafka.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,7 +18,7 @@ pub(crate) const CLIENT_ID: &str = "client-id";
 pub(crate) const IP: &str = "ip";
 
 /// What is counted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Kind {
     /// Bytes of Produce requests.
     Produce,
@@ -60,7 +60,7 @@ impl Kind {
 type Sharers = (Kind, Option<String>, Option<String>);
 
 /// Also by the bits of the rate: a quota that is raised leaves no debt of the old one.
-type ByQuota = BTreeMap<(Sharers, u64), Arc<Meter>>;
+type ByQuota = HashMap<(Sharers, u64), Arc<Meter>>;
 
 /// Up to when an allowance is used, in monotonic nanoseconds.
 #[derive(Debug)]
@@ -131,6 +131,7 @@ impl Meters {
             let is_rested = |meter: &Meter| meter.0.load(Ordering::Relaxed) < nanos(now_ms).saturating_sub(burst_ns);
             meters.retain(|_, meter| Arc::strong_count(meter) > 1 || !is_rested(meter));
             *sweep_at = 2 * meters.len() + 1_024;
+            meters.shrink_to(*sweep_at);
         }
         let meter = Arc::clone(
             meters.entry((sharers, per_second.to_bits())).or_insert_with(|| Arc::new(Meter(AtomicI64::new(i64::MIN)))),

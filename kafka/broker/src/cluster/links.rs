@@ -14,6 +14,7 @@ use protocol::messages::api_versions::ApiVersion;
 use protocol::messages::describe_quorum::{DescribeQuorumRequest, PartitionData, TopicData};
 use protocol::{ApiKey, DecodeError, EncodeError, Reader, VersionRange, Writer};
 use raft::Address;
+use rustc_hash::FxHashMap;
 use security::sasl::client::{Credentials, Login, Progress};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -212,7 +213,7 @@ pub(crate) struct Links<P, C> {
     failing: BTreeMap<Address, Failing>,
     handshakes: BTreeMap<Address, Handshakes>,
     /// Calls to [`IN_PROCESS`], by number. They cannot be lost, so they have no deadline, and they may end in any order.
-    local_calls: BTreeMap<u64, (InFlight, P)>,
+    local_calls: FxHashMap<u64, (InFlight, P)>,
     /// Their frames, without the length, for [`Links::handle_local_response`].
     pub(crate) local_requests: VecDeque<(u64, C)>,
     pub(crate) effects: VecDeque<ClusterEffect>,
@@ -229,7 +230,7 @@ impl<P, C: Chunk> Links<P, C> {
             next_id: 0,
             failing: BTreeMap::new(),
             handshakes: BTreeMap::new(),
-            local_calls: BTreeMap::new(),
+            local_calls: FxHashMap::default(),
             local_requests: VecDeque::new(),
             effects: VecDeque::new(),
             ended: VecDeque::new(),

@@ -12,12 +12,11 @@ use crate::replication::report;
 use crate::replication::session::by_topic;
 use crate::settings::ClusterSettings;
 use crate::{Chunk, PartitionKey, Store};
-use protocol::btree::CollectBTree;
 use protocol::messages::AssignReplicasToDirsResponse;
 use protocol::messages::alter_partition::{AlterPartitionRequest, AlterPartitionResponse, BrokerState, TopicData};
 use protocol::messages::assign_replicas_to_dirs::{self as assign, AssignReplicasToDirsRequest, DirectoryData};
 use protocol::{ErrorCode, Uuid};
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
 
 /// Partitions of one request: Kafka's controller takes at most 2,250 assignments at once, and writes at most 10,000 records.
 const PARTITIONS_MAX: usize = 2_000;
@@ -31,7 +30,7 @@ type Context<'a> = super::context::Context<'a, ReviewCall>;
 #[derive(Debug)]
 pub(crate) enum ReviewCall {
     /// ISRs, each on top of that partition epoch.
-    Proposals(BTreeMap<PartitionKey, PartitionEpoch>),
+    Proposals(FxHashMap<PartitionKey, PartitionEpoch>),
     Directories,
     Reports,
 }
@@ -144,7 +143,7 @@ impl Review {
     ) {
         for proposals in partitions.propose(me, cluster).chunks(PARTITIONS_MAX) {
             let epochs =
-                proposals.iter().map(|(key, proposal)| (*key, PartitionEpoch(proposal.partition_epoch))).collect_map();
+                proposals.iter().map(|(key, proposal)| (*key, PartitionEpoch(proposal.partition_epoch))).collect();
             let topics = by_topic(proposals.iter().cloned(), |topic_id, partitions| TopicData { topic_id, partitions });
             let request = AlterPartitionRequest { broker_id: me.broker_id, broker_epoch: me.broker_epoch, topics };
             let call = Call::fitted(request, |request, version| {
@@ -185,7 +184,7 @@ impl Review {
     fn proposals_answered(
         &mut self,
         partitions: &mut Partitions<impl Store>,
-        epochs: &BTreeMap<PartitionKey, PartitionEpoch>,
+        epochs: &FxHashMap<PartitionKey, PartitionEpoch>,
         outcome: &Outcome<impl Chunk>,
     ) {
         self.proposing -= 1;

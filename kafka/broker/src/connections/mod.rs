@@ -22,8 +22,8 @@ use heartbeat_wait::OpenHeartbeat;
 use login::Login;
 use protocol::ApiKey;
 use rustc_hash::FxHashMap;
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use throttle::Throttle;
 use traffic::Traffic;
 
@@ -117,7 +117,7 @@ pub(crate) struct Connections {
     /// What happens to them when, in monotonic milliseconds.
     pub(crate) dues: BTreeMap<(u64, ConnId), Due>,
     /// How many have reached us at each address.
-    pub(crate) counts: BTreeMap<std::net::SocketAddr, usize>,
+    pub(crate) counts: HashMap<std::net::SocketAddr, usize>,
 }
 
 impl Connections {

@@ -4,7 +4,7 @@ use crate::connections::Client;
 use crate::metadata::MetadataImage;
 use crate::quota::{Allowance, CLIENT_ID, Entity, IP, Kind, Quotas, USER};
 use protocol::btree::CollectBTree;
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(crate) struct Throttle {
     pub(crate) is_exempt: bool,
     pub(crate) has_mutation_quota: bool,
     /// Of requests whose delay the controller decides: where the answer's frame will have it.
-    pub(crate) mutations: BTreeMap<u64, usize>,
+    pub(crate) mutations: FxHashMap<u64, usize>,
     /// In monotonic milliseconds.
     pub(crate) muted_until_ms: Option<u64>,
 }

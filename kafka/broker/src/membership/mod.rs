@@ -20,8 +20,8 @@ use crate::settings::{BrokerSettings, ClusterSettings};
 use crate::{Chunk, Origin, ShardId};
 use protocol::ApiKey;
 use protocol::messages::{ApiVersionsResponse, BrokerHeartbeatResponse, BrokerRegistrationResponse};
-use raft::{Address, LeaderAndEpoch, OffsetAndEpoch, Quorum, ReplyTo};
-use std::collections::BTreeMap;
+use raft::{Address, LeaderAndEpoch, OffsetAndEpoch, Quorum};
+use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
 type Context<'a> = crate::cluster::context::Context<'a, MemberCall>;
@@ -59,8 +59,8 @@ pub(crate) struct Membership {
     neighbours: Neighbours,
     /// The end and `kraft.version` of a damaged metadata log that is being fetched again; zero otherwise.
     lost: (OffsetAndEpoch, i16),
-    /// Requests that the quorum has yet to answer.
-    asked: BTreeMap<ReplyTo, (Origin, Header)>,
+    /// Requests that the quorum has yet to answer, by their [`raft::ReplyTo`].
+    asked: FxHashMap<u64, (Origin, Header)>,
     asked_count: u64,
     /// The quorum's epoch, as of the last effect that was acted on, and the last leader that was known.
     epoch: LeaderEpoch,
@@ -99,7 +99,7 @@ impl Membership {
             watchdog: Watchdog::new(&settings.log_dirs, now.mono_ms),
             neighbours: Neighbours::default(),
             lost,
-            asked: BTreeMap::new(),
+            asked: FxHashMap::default(),
             asked_count: 0,
             epoch: LeaderEpoch(0),
             last_leader: None,

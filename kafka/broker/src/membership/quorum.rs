@@ -27,7 +27,7 @@ impl Membership {
     ) {
         self.asked_count += 1;
         let reply_to = ReplyTo(self.asked_count);
-        self.asked.insert(reply_to, (request.origin, request.header.clone()));
+        self.asked.insert(reply_to.0, (request.origin, request.header.clone()));
         self.replica.quorum.handle_request(cx.now.into(), reply_to, &cluster.controller_listener_name, body);
         cx.wake();
     }
@@ -202,7 +202,7 @@ impl Membership {
                     cx.links.call(to, lane, call, MemberCall::Quorum(id, key), deadline_ms);
                 }
                 raft::Effect::Reply(to, reply) => {
-                    let Some((origin, header)) = self.asked.remove(&to) else {
+                    let Some((origin, header)) = self.asked.remove(&to.0) else {
                         unreachable!("each request has one answer")
                     };
                     return Some(MemberEvent::Respond(origin, header, reply));

@@ -41,6 +41,7 @@ use crate::txn::ask::TxnAnswer;
 use crate::txn::service::Transactions;
 use protocol::ApiKey;
 use protocol::large_produce::TopicRef;
+use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -80,7 +81,7 @@ pub struct Broker<S: Store> {
     pub(super) group_queries: Queries<GroupGather, GroupAnswer>,
     pub(crate) persister: Persister,
     pub(super) state_requests: Queries<(Origin, Header), (PartitionKey, StateResult)>,
-    pub(super) share_descriptions: BTreeMap<u64, api::k90_describe_share_group_offsets::Description>,
+    pub(super) share_descriptions: FxHashMap<u64, api::k90_describe_share_group_offsets::Description>,
     pub(super) txn_queries: Queries<Asker<S::Chunk>, TxnAnswer>,
     pub(super) hanging: Hanging,
     pub(super) producer_ids: ProducerIds,
@@ -126,7 +127,7 @@ impl<S: Store> Broker<S> {
             group_queries: Queries::new(),
             persister: Persister::new(me),
             state_requests: Queries::new(),
-            share_descriptions: BTreeMap::new(),
+            share_descriptions: FxHashMap::default(),
             txn_queries: Queries::new(),
             hanging: Hanging::default(),
             producer_ids: ProducerIds::default(),

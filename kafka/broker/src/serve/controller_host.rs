@@ -14,7 +14,8 @@ use crate::request::{Disconnect, Header, Request};
 use crate::serve::effects::Effect;
 use crate::{Broker, Chunk, Message, Origin, Store};
 use protocol::{ApiKey, ErrorCode, Uuid};
-use std::collections::{BTreeMap, VecDeque};
+use rustc_hash::FxHashMap;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// A response that leaves when its change is done.
@@ -33,7 +34,7 @@ pub(crate) struct ControllerHost<C> {
     /// On shard 0, while the node leads the quorum.
     pub(super) controller: Option<Controller>,
     /// The headers of the envelopes whose requests are being served.
-    pub(crate) envelopes: BTreeMap<Origin, Header>,
+    pub(crate) envelopes: FxHashMap<Origin, Header>,
     /// Why the metadata log cannot be served.
     pub(super) failure: Option<String>,
     /// By order of arrival.
@@ -41,7 +42,7 @@ pub(crate) struct ControllerHost<C> {
     /// Requests that came before the first image did.
     early: Vec<Request<C>>,
     /// Requests that wait until their key or trust stores have been tried, by ticket.
-    pub(super) trials: BTreeMap<u64, (Request<C>, Planner<C>)>,
+    pub(super) trials: FxHashMap<u64, (Request<C>, Planner<C>)>,
     /// Why topics could not be made on demand, as far as the operator was told.
     refusals_told: Vec<ErrorCode>,
     /// The levels of our loggers. On shard 0.
@@ -52,11 +53,11 @@ impl<C: Chunk> ControllerHost<C> {
     pub(crate) fn new(loggers: Loggers) -> Self {
         Self {
             controller: None,
-            envelopes: BTreeMap::new(),
+            envelopes: FxHashMap::default(),
             failure: None,
             waiting: Vec::new(),
             early: Vec::new(),
-            trials: BTreeMap::new(),
+            trials: FxHashMap::default(),
             refusals_told: Vec::new(),
             loggers,
         }

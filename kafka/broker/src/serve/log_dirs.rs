@@ -5,7 +5,8 @@ use crate::io::Origin;
 use crate::limits::DIR_WISHES_MAX;
 use crate::log_dirs::{DirId, DirWish, Replica, Volume};
 use crate::request::Header;
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// One request that waits for what the shards have in the directories, and for the sizes of these.
@@ -23,9 +24,9 @@ pub(crate) struct DirGather {
 /// What this shard waits for, and what it was told to do later.
 #[derive(Debug, Default)]
 pub(crate) struct LogDirs {
-    gathers: BTreeMap<u64, DirGather>,
+    gathers: FxHashMap<u64, DirGather>,
     next: u64,
-    wishes: BTreeMap<(Arc<str>, i32), DirId>,
+    wishes: HashMap<(Arc<str>, i32), DirId>,
 }
 
 impl LogDirs {

@@ -1,11 +1,11 @@
 //! Queries that are out at coordinators, until each has its answer. Requests about partitions wait in `gather` instead.
 
 use crate::partition::ask::PartTicket;
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
 
 /// Each entry has a `W` that waits, and a slot for each of its answers `A`.
 #[derive(Debug)]
-pub(super) struct Queries<W, A>(BTreeMap<u64, Entry<W, A>>);
+pub(super) struct Queries<W, A>(FxHashMap<u64, Entry<W, A>>);
 
 #[derive(Debug)]
 struct Entry<W, A> {
@@ -17,7 +17,7 @@ struct Entry<W, A> {
 
 impl<W, A> Queries<W, A> {
     pub(super) fn new() -> Self {
-        Queries(BTreeMap::new())
+        Queries(FxHashMap::default())
     }
 
     pub(super) fn open(&mut self, id: u64, waiter: W, count: usize) {

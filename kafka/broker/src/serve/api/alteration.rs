@@ -15,7 +15,7 @@ use protocol::messages::incremental_alter_configs::{AlterConfigsResource as Reso
 use protocol::messages::{AlterConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::{ApiKey, ErrorCode};
 use security::acl;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 /// Whether the keys that are not named fall back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub(crate) fn decode<C: Chunk>(request: &Request<C>) -> Result<IncrementalAlterC
 /// Plans all resources of a request. Those that are refused leave the others alone.
 pub(crate) fn plan(planning: &Planning<'_>, asked: &[Resource<'_>], mode: Mode) -> Planned {
     let (mut plan, mut loggers) = (planning.controller.plan(), planning.loggers.clone());
-    let mut times: BTreeMap<(i8, &str), usize> = BTreeMap::new();
+    let mut times: HashMap<(i8, &str), usize> = HashMap::new();
     asked.iter().for_each(|it| *times.entry((it.resource_type, &*it.resource_name)).or_default() += 1);
     let outcomes = asked.iter().map(|resource| {
         let (kind, name) = (resource.resource_type, &*resource.resource_name);

@@ -8,7 +8,7 @@ use crate::loggers::Loggers;
 use crate::request::{Disconnect, Request};
 use protocol::messages::*;
 use protocol::{EncodeError, ErrorCode, Str, Writer};
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 /// Says what a request comes to. Sending it to the controller, writing and answering are the caller's.
 pub(crate) type Planner<C> = fn(&mut Planning<'_>, &Request<C>) -> Result<Change, Disconnect>;
@@ -171,7 +171,7 @@ pub(crate) fn invalid(message: impl Into<String>) -> Rejection {
 
 /// Each topic of a request once, at its first mention, with an error if it is named again.
 pub(super) fn once_each<T>(topics: &[T], name: fn(&T) -> &str) -> impl Iterator<Item = (&T, Result<(), Rejection>)> {
-    let mut times: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut times: HashMap<&str, usize> = HashMap::new();
     topics.iter().for_each(|topic| *times.entry(name(topic)).or_default() += 1);
     topics.iter().filter_map(move |topic| match times.remove(name(topic))? {
         1 => Some((topic, Ok(()))),

@@ -111,7 +111,8 @@ impl Describe<'_> {
     /// What was set in these layers, strongest first, under names that are no broker's key: for plug-ins, as far as anybody knows,
     /// and so perhaps secret. Those of one listener are like the key that they are based on.
     fn others(&self, layers: &[(&Values, Source)]) -> Vec<Entry> {
-        let names: BTreeSet<&String> = layers.iter().flat_map(|(values, _)| values.keys()).collect_set();
+        let names: BTreeSet<&str> =
+            layers.iter().flat_map(|(values, _)| values.keys()).map(String::as_str).collect_set();
         let others =
             names.into_iter().filter(|name| broker::find(name).is_none() && !name.starts_with(BOOTSTRAP_PREFIX));
         others.filter_map(|name| self.other(name, layers)).collect()

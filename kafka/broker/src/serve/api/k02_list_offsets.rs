@@ -18,13 +18,12 @@ use crate::partition::lookup;
 use crate::request::{Disconnect, Request};
 use crate::serve::gather::{Gather, GatherKind, Parts};
 use crate::{Broker, Store};
-use protocol::btree::CollectBTree;
 use protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,
 };
 use protocol::{ErrorCode, Uuid};
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// From this version on a partition's answer is one offset, and no list.
@@ -37,8 +36,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(ListOffsetsRequest::decode)?;
     let named =
         body.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&*topic.name, it.partition_index)));
-    let mut seen = BTreeSet::new();
-    let twice: BTreeSet<(&str, i32)> = named.filter(|place| !seen.insert(*place)).collect_set();
+    let mut seen = HashSet::new();
+    let twice: HashSet<(&str, i32)> = named.filter(|place| !seen.insert(*place)).collect();
     let mut parts = Parts::new();
     for asked in &body.topics {
         parts.topic(Arc::from(&*asked.name), Uuid::ZERO);

@@ -91,7 +91,7 @@ fn configs(asked: &CreatableTopic<'_>) -> Result<Values, Rejection> {
 fn manual(assignments: &[CreatableReplicaAssignment]) -> Result<Layout, Rejection> {
     let bad = |message: String| Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message));
     let mut sorted: Vec<&CreatableReplicaAssignment> = assignments.iter().collect();
-    sorted.sort_by_key(|assignment| assignment.partition_index);
+    sorted.sort_unstable_by_key(|assignment| assignment.partition_index);
     for (expected, assignment) in (0..).zip(&sorted) {
         if assignment.partition_index != expected {
             return bad(format!(

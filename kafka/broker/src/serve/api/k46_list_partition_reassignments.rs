@@ -7,23 +7,22 @@
 use super::answer::{Change, Planning};
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
-use protocol::btree::CollectBTree;
 use protocol::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
     OngoingTopicReassignment,
 };
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 
 /// Lists the moves that are under way.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(ListPartitionReassignmentsRequest::decode)?;
     let plan = planning.controller.plan();
-    let named: BTreeSet<(&str, i32)> = body
+    let named: HashSet<(&str, i32)> = body
         .topics
         .iter()
         .flatten()
         .flat_map(|topic| topic.partition_indexes.iter().map(|index| (&*topic.name, *index)))
-        .collect_set();
+        .collect();
     let mut response = ListPartitionReassignmentsResponse { error_message: None, ..Default::default() };
     for topic in plan.image().topics() {
         let moving =

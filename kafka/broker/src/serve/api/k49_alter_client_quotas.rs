@@ -14,13 +14,13 @@ use protocol::btree::CollectBTree;
 use protocol::messages::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AnsweredEntry, EntityData, EntryData,
 };
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::net::IpAddr;
 
 /// Alters quotas.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let (body, mut plan) = (request.body(AlterClientQuotasRequest::decode)?, planning.controller.plan());
-    let mut seen = BTreeSet::new();
+    let mut seen = HashSet::new();
     let entries = body.entries.iter().map(|entry| {
         let entity: Entity = entry
             .entity

@@ -17,9 +17,8 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     let mut plan = planning.controller.plan();
 
     // Other features depend on the metadata.version that the same request sets.
-    let mut updates: Vec<_> = body.feature_updates.iter().collect();
-    updates.sort_by_key(|update| update.feature != METADATA_VERSION);
-    let outcome = updates.into_iter().try_for_each(|update| {
+    let (first, others): (Vec<_>, Vec<_>) = body.feature_updates.iter().partition(|it| it.feature == METADATA_VERSION);
+    let outcome = first.into_iter().chain(others).try_for_each(|update| {
         let direction = match (update.upgrade_type, update.allow_downgrade) {
             (3, _) => Direction::UnsafeDowngrade,
             (2, _) | (_, true) => Direction::SafeDowngrade,

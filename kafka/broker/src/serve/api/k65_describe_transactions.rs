@@ -14,7 +14,7 @@ use protocol::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Asks the coordinators.
@@ -25,7 +25,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 
 /// Each once: its answer may be thousands of times as long.
 fn ids<C: Chunk>(request: &Request<C>) -> Result<Vec<Cow<'_, str>>, Disconnect> {
-    let (mut ids, mut seen) = (request.body(DescribeTransactionsRequest::decode)?.transactional_ids, BTreeSet::new());
+    let (mut ids, mut seen) = (request.body(DescribeTransactionsRequest::decode)?.transactional_ids, HashSet::new());
     ids.retain(|id| seen.insert(id.clone()));
     Ok(ids)
 }

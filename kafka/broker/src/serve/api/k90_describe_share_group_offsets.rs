@@ -31,7 +31,7 @@ use protocol::messages::describe_share_group_offsets::{
 };
 use protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ListOffsetsResponse};
 use protocol::{ErrorCode, Uuid};
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 const LAG_SINCE: i16 = 1;
@@ -46,10 +46,10 @@ pub(crate) struct Description {
     origin: Origin,
     header: Header,
     /// The response without offsets, and the summaries so far.
-    groups: Vec<(Group<'static>, BTreeMap<PartitionKey, StateResult>)>,
+    groups: Vec<(Group<'static>, HashMap<PartitionKey, StateResult>)>,
     /// The lookups in partitions that this broker leads, by the slot of their ticket.
     local: Vec<Lookup>,
-    offsets: BTreeMap<Lookup, i64>,
+    offsets: HashMap<Lookup, i64>,
     open: usize,
 }
 
@@ -102,7 +102,7 @@ pub(crate) fn read_offsets<S: Store>(broker: &mut Broker<S>, gather: &GroupGathe
         }
         open += partitions.len();
         lagging.extend(partitions.into_iter().filter(|_| gather.header.version >= LAG_SINCE));
-        groups.push((group, BTreeMap::new()));
+        groups.push((group, HashMap::new()));
     }
 
     let mut by_leader: BTreeMap<i32, Vec<(PartitionKey, LeaderEpoch)>> = BTreeMap::new();
@@ -130,7 +130,7 @@ pub(crate) fn read_offsets<S: Store>(broker: &mut Broker<S>, gather: &GroupGathe
 
     // This function counts as a part too, so that a request without partitions completes.
     let (origin, header, open) = (gather.origin, gather.header.clone(), open + local.len() + 1);
-    broker.share_descriptions.insert(id, Description { origin, header, groups, local, offsets: BTreeMap::new(), open });
+    broker.share_descriptions.insert(id, Description { origin, header, groups, local, offsets: HashMap::new(), open });
     broker.ask_owners(id, lookups);
     resolve(broker, id, |_| {});
 }

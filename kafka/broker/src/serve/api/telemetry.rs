@@ -11,7 +11,7 @@ use protocol::messages::keys::supported;
 use protocol::messages::{GetTelemetrySubscriptionsRequest, PushTelemetryRequest};
 use protocol::{ApiKey, ErrorCode, Uuid};
 use regex::{Regex, RegexBuilder};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// Between two pushes where no subscription says less, in milliseconds.
@@ -20,7 +20,7 @@ const INTERVAL_MS: i32 = 300_000;
 const PATTERNS_MAX: usize = 256;
 
 /// By their text; `None` for one that is too large.
-pub(crate) type Patterns = BTreeMap<String, Option<Regex>>;
+pub(crate) type Patterns = HashMap<String, Option<Regex>>;
 
 /// What all subscriptions that mean a client come to.
 pub(super) struct Wanted {

@@ -31,7 +31,8 @@ use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{ApiVersionsRequest, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
 use protocol::{ErrorCode, VersionRange};
 use raft::Address;
-use std::collections::{BTreeMap, BTreeSet};
+use rustc_hash::FxHashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// A leader's id, and which of the fetches from it is meant.
 type FetcherKey = (i32, Lane);
@@ -132,10 +133,10 @@ impl Fetcher {
 pub(crate) struct Fetchers {
     by_key: BTreeMap<FetcherKey, Fetcher>,
     /// The inverse of all `Fetcher::partitions`.
-    by_partition: BTreeMap<PartitionKey, FetcherKey>,
+    by_partition: FxHashMap<PartitionKey, FetcherKey>,
     numbers: FetcherNumbers,
     /// For the leaders in another region.
-    schedulers: BTreeMap<i32, Scheduler>,
+    schedulers: HashMap<i32, Scheduler>,
     /// By leader: where it is, and the partitions that have flushed more than it knows.
     unacknowledged: BTreeMap<i32, (Address, BTreeSet<PartitionKey>)>,
     /// Leaders that have yet to answer an acknowledgement. The next one gathers meanwhile.

@@ -1,15 +1,15 @@
 //! Which of its leader's fetchers each partition uses. A partition keeps its fetcher, so that no change to others interrupts it.
 
 use crate::PartitionKey;
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
 
 /// The fetcher numbers of one shard, for the leaders of one cluster.
 #[derive(Debug, Default)]
 pub(crate) struct FetcherNumbers {
     /// The leader and the number.
-    by_partition: BTreeMap<PartitionKey, (i32, u8)>,
+    by_partition: FxHashMap<PartitionKey, (i32, u8)>,
     /// How many partitions have each of those.
-    loads: BTreeMap<(i32, u8), usize>,
+    loads: FxHashMap<(i32, u8), usize>,
 }
 
 impl FetcherNumbers {

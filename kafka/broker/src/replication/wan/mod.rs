@@ -16,6 +16,7 @@ mod window;
 use crate::PartitionKey;
 use crate::limits::{BULK_FETCH_BYTES_MAX, QUIET_BYTES, QUIET_IN_FLIGHT, QUIET_SHARE, WAN_REVIEW_MS};
 use round_trip::RoundTrip;
+use rustc_hash::FxHashMap;
 use std::collections::BTreeMap;
 use window::Window;
 
@@ -76,8 +77,8 @@ struct Traffic {
 pub(crate) struct Scheduler {
     pub(crate) round_trip: RoundTrip,
     /// All other partitions are in the quiet queue.
-    bulk_numbers: BTreeMap<PartitionKey, u8>,
-    bulk: BTreeMap<u8, BulkQueue>,
+    bulk_numbers: FxHashMap<PartitionKey, u8>,
+    bulk: FxHashMap<u8, BulkQueue>,
     period: Period,
     last_period: Period,
     moved: Vec<PartitionKey>,

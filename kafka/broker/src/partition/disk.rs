@@ -4,7 +4,7 @@ use super::ask::{FetchAsk, Fetched, ListAsk, PartTicket};
 use super::{PartitionKey, PartitionOutput, Partitions};
 use crate::io::ReadFault;
 use crate::store::{LogId, ReadRange, Store};
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
 
 /// Who wants what was read.
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ const ERRORS_LOGGED_MAX: usize = 100;
 /// The reads of one shard, by a number that is never reused.
 #[derive(Debug)]
 pub(crate) struct Disk<C> {
-    waits: BTreeMap<u64, DiskWait<C>>,
+    waits: FxHashMap<u64, DiskWait<C>>,
     next: u64,
     /// The errors that are not logged again before `quiet_until_ms`.
     logged: Vec<String>,
@@ -33,7 +33,7 @@ pub(crate) struct Disk<C> {
 
 impl<C> Disk<C> {
     pub(super) fn new() -> Self {
-        Disk { waits: BTreeMap::new(), next: 0, logged: Vec::new(), quiet_until_ms: 0 }
+        Disk { waits: FxHashMap::default(), next: 0, logged: Vec::new(), quiet_until_ms: 0 }
     }
 
     fn open(&mut self, wait: DiskWait<C>) -> u64 {

@@ -68,6 +68,7 @@ use disk::Disk;
 use lifecycle::Adopted;
 use protocol::{ErrorCode, Uuid};
 use replay::{Replay, ReplayOf};
+use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 use state::{Parked, Partition};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -109,13 +110,13 @@ pub(crate) struct Partitions<S: Store> {
     store: S,
     settings: Arc<BrokerSettings>,
     by_key: PartitionTable<S::Chunk>,
-    by_log: BTreeMap<LogId, PartitionKey>,
+    by_log: FxHashMap<LogId, PartitionKey>,
     /// Logs that recovery found and no image has named yet.
     adopted: BTreeMap<PartitionKey, Adopted>,
     /// Partitions with parked appends.
     parked: BTreeSet<PartitionKey>,
     /// The watches of each fetch, by the shard that gathers it and its gather.
-    watching: BTreeMap<(ShardId, u64), Vec<(PartTicket, PartitionKey)>>,
+    watching: FxHashMap<(ShardId, u64), Vec<(PartTicket, PartitionKey)>>,
     /// Watches whose partition has more to read than before. They are served one at a time, because the answer to one may
     /// complete its fetch, which ends the others.
     woken: VecDeque<(PartTicket, PartitionKey)>,
@@ -180,10 +181,10 @@ impl<S: Store> Partitions<S> {
             store,
             settings,
             by_key: PartitionTable::new(),
-            by_log: BTreeMap::new(),
+            by_log: FxHashMap::default(),
             adopted: BTreeMap::new(),
             parked: BTreeSet::new(),
-            watching: BTreeMap::new(),
+            watching: FxHashMap::default(),
             woken: VecDeque::new(),
             watchers: idle::Watchers::default(),
             disk: Disk::new(),

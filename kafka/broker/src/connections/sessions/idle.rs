@@ -6,6 +6,7 @@ use crate::limits::SESSION_HEARTBEAT_MS;
 use crate::partition::PartitionKey;
 use crate::partition::idle::{IdleFetch, WatchCommand, WatchId};
 use protocol::Uuid;
+use rustc_hash::FxHashMap;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
@@ -21,7 +22,7 @@ pub(crate) struct Outbox {
 #[derive(Debug, Default)]
 pub(crate) struct IdlePartitions {
     session_id: i32,
-    by_watch: BTreeMap<WatchId, (Place, ShardId, Uuid)>,
+    by_watch: FxHashMap<WatchId, (Place, ShardId, Uuid)>,
     next_watch: WatchId,
     /// The number of watches at each shard; never 0.
     owners: BTreeMap<ShardId, usize>,
@@ -87,7 +88,7 @@ impl IdlePartitions {
         }
     }
 
-    /// Returns the partitions that were idle.
+    /// Returns the partitions that were idle, in no particular order.
     pub(super) fn unwatch_all(&mut self, outbox: &mut Outbox) -> Vec<Place> {
         outbox.fetch_counts.extend(self.fetch_counts());
         self.topics.clear();

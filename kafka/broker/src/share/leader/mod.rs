@@ -17,6 +17,7 @@ use crate::share_state::{Persister, ShareKey, StateResult};
 use crate::{Chunk, Now, PartitionKey, ShardId, Store};
 use partition::{Attempt, SharePartition};
 use protocol::ErrorCode;
+use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -45,9 +46,9 @@ pub(crate) struct Leader<C> {
     /// One for each entry, in monotonic milliseconds. It may be early.
     timers: BTreeSet<(u64, ShareKey)>,
     /// The queues that each waiting fetch is in.
-    queued: BTreeMap<RequestId, (Arc<str>, Vec<PartitionKey>)>,
+    queued: FxHashMap<RequestId, (Arc<str>, Vec<PartitionKey>)>,
     /// By the number of their tickets.
-    reads: BTreeMap<u64, (ShareKey, Read<C>)>,
+    reads: FxHashMap<u64, (ShareKey, Read<C>)>,
     next_ticket: u64,
 }
 

@@ -9,11 +9,10 @@ use protocol::metadata_record::{MetadataRecord, Note};
 impl MetadataImage {
     /// Kafka's records that make this image out of an empty one.
     pub fn records(&self) -> Vec<MetadataRecord<'_>> {
-        let mut features: Vec<_> = self.features.iter().collect();
         // Kafka reads the others by its level.
-        features.sort_by_key(|(name, _)| *name != METADATA_VERSION);
+        let (first, others): (Vec<_>, Vec<_>) = self.features.iter().partition(|(name, _)| *name == METADATA_VERSION);
         let mut records: Vec<MetadataRecord<'_>> =
-            features.into_iter().map(|(name, level)| record::feature(name, *level)).collect();
+            first.into_iter().chain(others).map(|(name, level)| record::feature(name, *level)).collect();
         records.extend(self.is_group_version_disabled.then(|| record::feature(GROUP_VERSION, 0)));
         if self.requested_kraft_version > 0 {
             records.push(record::feature(KRAFT_VERSION, self.requested_kraft_version));

@@ -9,7 +9,7 @@ use crate::io::PartitionKey;
 use crate::io::ShardId;
 use protocol::Uuid;
 use rustc_hash::FxHashMap;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The owners of partitions. An owner never changes while the process runs, because a log cannot move between shards.
@@ -60,14 +60,14 @@ impl ShardMap {
     fn extend(&mut self, topic: &TopicImage, shards: u16) {
         let mut owners = self.owners.get(&topic.id).map_or_else(Vec::new, |known| known.to_vec());
         let (count, leader_of) = (usize::from(shards), |index: usize| topic.partitions[index].replicas.first());
-        let mut loads = BTreeMap::new();
+        let mut loads = FxHashMap::default();
         for (index, owner) in owners.iter().enumerate() {
             loads.entry(leader_of(index)).or_insert_with(|| vec![0_usize; count])[usize::from(owner.0)] += 1;
         }
 
         // In this order, the partitions that a broker takes over from a failed leader are spread evenly too.
         let mut new = Vec::from_iter(owners.len()..topic.partitions.len());
-        new.sort_by_key(|index| &topic.partitions[*index].replicas);
+        new.sort_unstable_by_key(|index| (&topic.partitions[*index].replicas, *index));
         let mut next = usize::from(shard_of(topic.id, 0, shards).0) + owners.len();
         owners.resize(topic.partitions.len(), ShardId(0));
         for index in new {

@@ -6,7 +6,6 @@ use protocol::btree::CollectBTree;
 use protocol::messages::metadata::{MetadataRequestTopic, MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::{ErrorCode, Uuid};
-use std::collections::BTreeMap;
 
 /// Which topics to ask for.
 #[derive(Clone, Copy, Debug)]
@@ -80,7 +79,7 @@ pub struct Partition {
 }
 
 /// A partition by its topic and number. It is shown as `orders-0`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[expect(missing_docs, reason = "the names are Kafka's terms")]
 pub struct TopicPartition {
     pub topic: String,
@@ -245,11 +244,17 @@ impl Partition {
     }
 }
 
-/// Values under their keys, as requests have partitions under their topics.
-pub fn grouped<K: Ord, V>(pairs: impl IntoIterator<Item = (K, V)>) -> BTreeMap<K, Vec<V>> {
-    let mut groups: BTreeMap<K, Vec<V>> = BTreeMap::new();
+/// Values under their keys, as requests have partitions under their topics. Keys ascend, and values keep their order.
+pub fn grouped<K: Ord, V>(pairs: impl IntoIterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
+    let mut pairs = Vec::from_iter(pairs);
+    crate::sort::by(&mut pairs, |a, b| a.0.cmp(&b.0));
+
+    let mut groups: Vec<(K, Vec<V>)> = Vec::new();
     for (key, value) in pairs {
-        groups.entry(key).or_default().push(value);
+        match groups.last_mut() {
+            Some((last, values)) if *last == key => values.push(value),
+            _ => groups.push((key, vec![value])),
+        }
     }
     groups
 }

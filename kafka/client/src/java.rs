@@ -3,7 +3,6 @@
 //! of Scala, in which one tool is written. And the names of Kafka's exceptions, which they print as well.
 
 use protocol::ErrorCode;
-use std::collections::BTreeMap;
 
 /// `String.hashCode`: over the UTF-16 units, 31 times the sum so far plus the unit.
 pub fn string_hash(text: &str) -> i32 {
@@ -51,11 +50,12 @@ fn walk<T>(hashed: Vec<(u32, T)>, shift: u32, sorted: &mut Vec<T>) {
     if shift >= u32::BITS {
         return sorted.extend(hashed.into_iter().map(|(_, item)| item));
     }
-    let mut places: BTreeMap<u32, Vec<(u32, T)>> = BTreeMap::new();
+    let mut places: Vec<Vec<(u32, T)>> = std::iter::repeat_with(Vec::new).take(1 << PLACE_BITS).collect();
     for (hash, item) in hashed {
-        places.entry((hash >> shift) & ((1 << PLACE_BITS) - 1)).or_default().push((hash, item));
+        places[(hash >> shift) as usize & ((1 << PLACE_BITS) - 1)].push((hash, item));
     }
-    let (alone, shared): (Vec<_>, Vec<_>) = places.into_values().partition(|items| items.len() == 1);
+    places.retain(|items| !items.is_empty());
+    let (alone, shared): (Vec<_>, Vec<_>) = places.into_iter().partition(|items| items.len() == 1);
     sorted.extend(alone.into_iter().flatten().map(|(_, item)| item));
     shared.into_iter().for_each(|items| walk(items, shift + PLACE_BITS, sorted));
 }

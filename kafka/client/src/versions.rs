@@ -1,16 +1,15 @@
 //! The versions that a broker serves, which is its answer to ApiVersions, kept for as long as the connection; and those that
 //! we speak.
 
-use protocol::btree::CollectBTree;
 use protocol::client::Api;
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, VersionRange};
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 /// The versions of each API that a broker serves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Served {
-    ranges: BTreeMap<i16, VersionRange>,
+    ranges: HashMap<i16, VersionRange>,
 }
 
 impl Served {
@@ -19,7 +18,7 @@ impl Served {
         let row = |row: &protocol::messages::api_versions::ApiVersion| {
             (row.api_key, VersionRange::new(row.min_version, row.max_version))
         };
-        Served { ranges: answer.api_keys.iter().map(row).collect_map() }
+        Served { ranges: answer.api_keys.iter().map(row).collect() }
     }
 
     /// The versions of one API.

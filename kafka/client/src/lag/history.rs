@@ -6,7 +6,7 @@ use crate::failure::Failure;
 use protocol::Reader;
 use protocol::batch::{BatchError, ControlRecord, Limits, iter_batches};
 use protocol::messages::offset_commit_record::{OffsetCommitKey, OffsetCommitValue};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// How many values of the key's first two bytes mean a commit: 0 was Kafka 0.8's, 1 is today's; their fields are the same.
 const COMMIT_TYPES: std::ops::RangeInclusive<i16> = 0..=OffsetCommitKey::RECORD_TYPE;
@@ -28,14 +28,14 @@ pub struct Commits {
     /// Where to fetch next, without regard to transactions.
     pub next: i64,
     /// By producer, then by the record's key.
-    open: BTreeMap<i64, BTreeMap<Vec<u8>, Entry>>,
+    open: HashMap<i64, BTreeMap<Vec<u8>, Entry>>,
 }
 
 impl Commits {
     /// From this offset on.
     #[must_use]
     pub fn at(next: i64) -> Self {
-        Self { next, open: BTreeMap::new() }
+        Self { next, open: HashMap::new() }
     }
 
     /// Hands out what the answer to such a fetch adds.

@@ -10,8 +10,7 @@ use crate::admin::groups::plan::Place;
 use crate::admin::groups::{lag, read, reset};
 use crate::failure::Failure;
 use crate::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation};
-use protocol::btree::CollectBTree;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 /// The topic that keeps commits.
@@ -174,8 +173,8 @@ fn past_ends(
     ends: &BTreeMap<Place, i64>,
     span: Span,
     now_ms: i64,
-) -> Result<BTreeMap<Place, Vec<i64>>, Error> {
-    let mut past: BTreeMap<Place, Vec<i64>> = ends.iter().map(|(place, end)| (place.clone(), vec![*end])).collect_map();
+) -> Result<HashMap<Place, Vec<i64>>, Error> {
+    let mut past: HashMap<Place, Vec<i64>> = ends.iter().map(|(place, end)| (place.clone(), vec![*end])).collect();
     for back in 1..span.slots {
         let ago = millis(span.interval).saturating_mul(i64::try_from(back).unwrap_or(i64::MAX));
         let moments: Vec<_> = ends.keys().map(|place| (place.clone(), now_ms.saturating_sub(ago))).collect();

@@ -5,7 +5,7 @@ use super::read::{self, Committed, Group, Kind, Member};
 use super::{reset, share};
 use crate::{At, Client, Error, Isolation};
 use protocol::btree::CollectBTree;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 /// A partition that a group has committed, or that one of its members has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ fn rows(members: &[Member], committed: &BTreeMap<Place, Committed>, ends: &BTree
         crate::sort::by_key(&mut places, |(_, partition)| *partition);
         rows.extend(places.iter().map(|place| row(place, Some(at))));
     }
-    let held: BTreeSet<&Place> = members.iter().flat_map(|member| &member.assigned).collect_set();
+    let held: HashSet<&Place> = members.iter().flat_map(|member| &member.assigned).collect();
     let mut free: Vec<&Place> = committed.keys().filter(|place| !held.contains(place)).collect();
     crate::sort::by_key(&mut free, |(_, partition)| *partition);
     rows.extend(free.into_iter().map(|place| row(place, None)));

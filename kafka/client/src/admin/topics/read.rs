@@ -2,14 +2,13 @@
 
 use crate::admin::configs::resource::{Entry, Kind, Source, describe_request};
 use crate::admin::reassignments;
-use crate::{Client, Cluster, Error, Partition, Topic, TopicPartition, Topics, grouped};
-use protocol::btree::CollectBTree;
+use crate::{Client, Cluster, Error, Partition, Topic, TopicPartition, Topics};
 use protocol::messages::describe_topic_partitions::{Cursor, DescribeTopicPartitionsResponsePartition, TopicRequest};
 use protocol::messages::list_partition_reassignments::ListPartitionReassignmentsTopics;
 use protocol::messages::metadata::MetadataRequestTopic;
 use protocol::messages::{DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest, MetadataRequest};
 use protocol::{ErrorCode, Uuid};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// Partitions that one answer describes, unless the caller says otherwise.
 pub const PARTITIONS_PER_ANSWER: i32 = 2000;
@@ -128,9 +127,12 @@ pub fn without_controller(client: &mut Client, names: &[&str]) -> Result<Vec<Des
 
 /// Adds the replicas that are on the move.
 pub(crate) fn add_moves(client: &mut Client, topics: &mut [Described]) -> Result<(), Error> {
-    let mut moving = grouped(moves(client, topics)?.into_iter().map(|(at, it)| (at.topic, (at.partition, it))));
+    let mut moving: HashMap<String, BTreeMap<i32, Moving>> = HashMap::new();
+    for (at, it) in moves(client, topics)? {
+        moving.entry(at.topic).or_default().insert(at.partition, it);
+    }
     for described in topics {
-        described.moving = moving.remove(&described.topic.name).into_iter().flatten().collect_map();
+        described.moving = moving.remove(&described.topic.name).unwrap_or_default();
     }
     Ok(())
 }
@@ -167,7 +169,7 @@ pub fn by_id(client: &mut Client, id: Uuid) -> Result<Option<Described>, Error> 
 
 /// Asks DescribeTopicPartitions until the last page.
 fn paged(client: &mut Client, names: &[&str], per_answer: i32) -> Result<Vec<WithElr>, Error> {
-    let mut found: BTreeMap<String, WithElr> = BTreeMap::new();
+    let mut found: HashMap<String, WithElr> = HashMap::new();
     // The broker answers in the order of names, whatever the request's; its cursor counts on it.
     let mut sorted = names.to_vec();
     crate::sort::ascending(&mut sorted);
@@ -245,10 +247,10 @@ fn with_settings(client: &mut Client, topics: Vec<WithElr>) -> Result<Vec<Descri
 }
 
 /// The settings by topic.
-fn configs(client: &mut Client, topics: &[WithElr]) -> Result<BTreeMap<String, Vec<Entry>>, Error> {
+fn configs(client: &mut Client, topics: &[WithElr]) -> Result<HashMap<String, Vec<Entry>>, Error> {
     let request = describe_request(Kind::Topics.code(), topics.iter().map(|(topic, _)| topic.name.as_str()));
     let answer = client.any(&request)?;
-    let mut configs = BTreeMap::new();
+    let mut configs = HashMap::new();
     for result in answer.read().results {
         let name = &result.resource_name;
         Error::check(result.error_code, result.error_message.as_deref(), || format!("the settings of topic `{name}`"))?;

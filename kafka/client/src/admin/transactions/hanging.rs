@@ -12,7 +12,7 @@ use crate::{Client, Cluster, Error, TopicPartition, Topics};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use protocol::messages::ListTransactionsRequest;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 /// The leaders of this topic's partitions are the coordinators.
@@ -102,10 +102,12 @@ fn look(client: &mut Client, mut open: Vec<Open>, replica: Replica) -> Result<Ve
     }
     let known = known(client, &open)?;
     open.retain(|open| !known.iter().any(|known| owns(known, open)));
-    let places: BTreeSet<TopicPartition> = open.iter().map(|open| open.place.clone()).collect_set();
-    let mut still = BTreeSet::new();
+    let mut places = Vec::from_iter(open.iter().map(|open| open.place.clone()));
+    crate::sort::ascending(&mut places);
+    places.dedup();
+    let mut still = HashSet::new();
     let identity = |open: &Open| (open.place.clone(), open.producer.producer_id, open.start_offset());
-    for row in partitions::producers(client, &Vec::from_iter(places), replica)? {
+    for row in partitions::producers(client, &places, replica)? {
         still.extend(
             Open::among(&TopicPartition::new(&row.topic, row.partition), row.result?).map(|open| identity(&open)),
         );
@@ -121,8 +123,10 @@ fn owns(transaction: &Transaction, open: &Open) -> bool {
 
 /// What all coordinators know of the producers of `open`.
 fn known(client: &mut Client, open: &[Open]) -> Result<Vec<Transaction>, Failure> {
-    let ids: BTreeSet<i64> = open.iter().map(|open| open.producer.producer_id).collect_set();
-    let filters = ListTransactionsRequest { producer_id_filters: Vec::from_iter(ids), ..Default::default() };
+    let mut ids = Vec::from_iter(open.iter().map(|open| open.producer.producer_id));
+    crate::sort::ascending(&mut ids);
+    ids.dedup();
+    let filters = ListTransactionsRequest { producer_id_filters: ids, ..Default::default() };
     let undecided = |error: Error| {
         let failure = Failure::from(error);
         Failure { message: format!("cannot determine whether a transaction is hanging: {failure}"), ..failure }

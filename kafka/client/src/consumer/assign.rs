@@ -3,7 +3,7 @@
 
 pub(super) use crate::admin::groups::plan::Place;
 use protocol::btree::CollectBTree;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 /// A strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,8 +49,8 @@ impl Assignor {
         all.into_iter().zip(classes).find(|(it, known)| it.name() == class || *known == class).map(|(it, _)| it)
     }
 
-    /// Divides the partitions, of which `counts` says how many each topic has; topics that do not exist are not in it.
-    pub(crate) fn assign(self, members: &[Subscriber], counts: &BTreeMap<String, i32>) -> Assignment {
+    /// Divides the partitions, of which `counts` says how many each topic has. It is sorted by topic, and lacks topics that do not exist.
+    pub(crate) fn assign(self, members: &[Subscriber], counts: &[(&str, i32)]) -> Assignment {
         let mut members: Vec<&Subscriber> = members.iter().collect();
         // Static members first, by the id that survives a restart, so that restarts move nothing.
         crate::sort::by_key(&mut members, |member| {
@@ -72,9 +72,9 @@ fn wants(member: &Subscriber, topic: &str) -> bool {
     member.topics.iter().any(|wanted| wanted == topic)
 }
 
-fn range(members: &[&Subscriber], counts: &BTreeMap<String, i32>) -> Assignment {
+fn range(members: &[&Subscriber], counts: &[(&str, i32)]) -> Assignment {
     let mut assignment = empty(members);
-    for (topic, &count) in counts {
+    for &(topic, count) in counts {
         let readers: Vec<_> = members.iter().filter(|member| wants(member, topic)).collect();
         let Ok(len) = i32::try_from(readers.len()) else { continue };
         if len == 0 {
@@ -83,7 +83,7 @@ fn range(members: &[&Subscriber], counts: &BTreeMap<String, i32>) -> Assignment 
         let mut next = 0;
         for (at, reader) in (0..).zip(readers) {
             let share = count / len + i32::from(at < count % len);
-            let places = (next..next + share).map(|partition| (topic.clone(), partition));
+            let places = (next..next + share).map(|partition| (topic.to_owned(), partition));
             assignment.entry(reader.id.clone()).or_default().extend(places);
             next += share;
         }
@@ -91,10 +91,10 @@ fn range(members: &[&Subscriber], counts: &BTreeMap<String, i32>) -> Assignment 
     assignment
 }
 
-fn round_robin(members: &[&Subscriber], counts: &BTreeMap<String, i32>) -> Assignment {
+fn round_robin(members: &[&Subscriber], counts: &[(&str, i32)]) -> Assignment {
     let mut assignment = empty(members);
     let mut next = 0;
-    for (topic, &count) in counts {
+    for &(topic, count) in counts {
         if !members.iter().any(|member| wants(member, topic)) {
             continue;
         }
@@ -103,7 +103,7 @@ fn round_robin(members: &[&Subscriber], counts: &BTreeMap<String, i32>) -> Assig
                 next += 1;
             }
             let id = members[next % members.len()].id.clone();
-            assignment.entry(id).or_default().push((topic.clone(), partition));
+            assignment.entry(id).or_default().push((topic.to_owned(), partition));
             next += 1;
         }
     }
@@ -111,12 +111,12 @@ fn round_robin(members: &[&Subscriber], counts: &BTreeMap<String, i32>) -> Assig
 }
 
 /// Keeps what members own, gives what is free to whoever has least, then moves single partitions until no move helps.
-fn sticky(members: &[&Subscriber], counts: &BTreeMap<String, i32>) -> Assignment {
+fn sticky(members: &[&Subscriber], counts: &[(&str, i32)]) -> Assignment {
     let mut assignment = empty(members);
     let mut free: BTreeSet<Place> = counts
         .iter()
         .filter(|(topic, _)| members.iter().any(|member| wants(member, topic)))
-        .flat_map(|(topic, &count)| (0..count).map(|partition| (topic.clone(), partition)))
+        .flat_map(|&(topic, count)| (0..count).map(move |partition| (topic.to_owned(), partition)))
         .collect_set();
     // Who got a partition in the newest generation owns it; an older claim is of a member that was away.
     let mut claims: Vec<_> = members.iter().flat_map(|member| member.owned.iter().map(move |p| (*member, p))).collect();
@@ -159,7 +159,7 @@ fn improvement(members: &[&Subscriber], assignment: &Assignment) -> Option<(Stri
 /// Takes what another member still owns off the new owner: that one gives it up in this round and a next one follows.
 fn give_up_first(members: &[&Subscriber], mut assignment: Assignment) -> Assignment {
     for member in members {
-        let owned: BTreeSet<&Place> = member.owned.iter().collect_set();
+        let owned: HashSet<&Place> = member.owned.iter().collect();
         for (id, places) in &mut assignment {
             if *id != member.id {
                 places.retain(|place| !owned.contains(place));
@@ -185,8 +185,7 @@ mod tests {
     }
 
     fn check(assignor: Assignor, members: &[Subscriber], counts: &[(&str, i32)], expect: &str) {
-        let counts = counts.iter().map(|&(topic, count)| (topic.to_owned(), count)).collect();
-        let assignment = assignor.assign(members, &counts);
+        let assignment = assignor.assign(members, counts);
         let text = |places: &Vec<Place>| places.iter().map(|(t, p)| format!("{t}{p}")).collect::<Vec<_>>().join(" ");
         let got: Vec<_> = assignment.iter().map(|(id, places)| format!("{id}: {}", text(places))).collect();
         assert_eq!(got.join(", "), expect);
@@ -242,8 +241,7 @@ mod tests {
             let members: Vec<_> = (0..=next(4))
                 .map(|n| member(&n.to_string(), &topics[usize::try_from(next(3)).expect("small")..]))
                 .collect();
-            let counts: BTreeMap<_, _> =
-                topics.iter().map(|topic| ((*topic).to_owned(), i32::try_from(next(7)).expect("small"))).collect();
+            let counts = topics.map(|topic| (topic, i32::try_from(next(7)).expect("small")));
             for assignor in [Assignor::Range, Assignor::RoundRobin, Assignor::CooperativeSticky] {
                 let mut all: Vec<_> = assignor.assign(&members, &counts).into_values().flatten().collect();
                 all.sort();
@@ -251,7 +249,7 @@ mod tests {
                 let expect: Vec<_> = counts
                     .iter()
                     .filter(|(topic, _)| wanted(topic))
-                    .flat_map(|(topic, &count)| (0..count).map(|p| (topic.clone(), p)))
+                    .flat_map(|&(topic, count)| (0..count).map(move |p| (topic.to_owned(), p)))
                     .collect();
                 assert_eq!(all, expect, "{assignor:?}");
             }

@@ -3,7 +3,6 @@
 use super::assign::{Assignor, Place, Subscriber};
 use super::member::{Event, GroupSettings, Link, PAUSE, Protocol, Shared};
 use crate::{Client, Error};
-use protocol::btree::CollectBTree;
 use protocol::messages::consumer_protocol::TopicPartition;
 use protocol::messages::join_group::{JoinGroupRequestProtocol, JoinGroupResponse};
 use protocol::messages::leave_group::MemberIdentity;
@@ -244,7 +243,8 @@ fn divide(client: &mut Client, joined: &JoinGroupResponse<'_>) -> Result<Vec<(St
         .collect();
     let cluster = client.metadata_of(&mut members.iter().flat_map(|member| &member.topics).map(String::as_str))?;
     let count = |len: usize| i32::try_from(len).unwrap_or(i32::MAX);
-    let counts = cluster.topics.iter().map(|topic| (topic.name.clone(), count(topic.partitions.len()))).collect_map();
+    let counts =
+        Vec::from_iter(cluster.topics.iter().map(|topic| (topic.name.as_str(), count(topic.partitions.len()))));
     let chosen = joined.protocol_name.as_deref().unwrap_or_default();
     let strategy = Assignor::by_name(chosen).unwrap_or(Assignor::Range);
     Ok(strategy.assign(&members, &counts).into_iter().map(|(id, places)| (id, share(&places))).collect())

@@ -7,7 +7,7 @@ use crate::failure::Failure;
 use crate::{Error, FetchFrom, FetchLimits, Fetched, Isolation, Pipe, await_any, fetch_request};
 use protocol::ErrorCode;
 use protocol::messages::FetchRequest;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 /// Bytes that came and were not printed beyond which nothing more is asked for.
@@ -22,11 +22,11 @@ type Wanted = Vec<(Place, i64)>;
 /// A connection to each leader that is read from, with one request on its way.
 #[derive(Default)]
 pub(super) struct Fetcher {
-    pipes: BTreeMap<i32, Pipe<FetchRequest<'static>>>,
+    pipes: HashMap<i32, Pipe<FetchRequest<'static>>>,
     /// What each was asked for, and when.
     asked: BTreeMap<i32, (Wanted, Instant)>,
     /// Requests sent to each so far.
-    sent: BTreeMap<i32, usize>,
+    sent: HashMap<i32, usize>,
 }
 
 impl Fetcher {

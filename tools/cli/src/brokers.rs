@@ -6,10 +6,8 @@ use crate::io::Io;
 use crate::options::KafkaArgs;
 use clap::Args;
 use protocol::ApiKey;
-use protocol::btree::CollectBTree;
 use protocol::messages::ApiVersionsResponse;
 use protocol::messages::keys::supported;
-use std::collections::BTreeMap;
 
 /// Keys of Kafka 4.4.0 that brokers and controllers speak among themselves: clients are not told of them.
 const INTERNAL: [i16; 16] = [4, 5, 6, 7, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82];
@@ -41,22 +39,24 @@ pub fn api_versions(args: &ApiVersionsArgs, io: &mut Io<'_>) -> Outcome {
 
 /// One broker in the words of Kafka's tool, whose client speaks the versions that are known here.
 fn shown(broker: &Broker, answer: &ApiVersionsResponse<'_>) -> String {
-    let served = answer.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version)));
-    let served: BTreeMap<i16, (i16, i16)> = served.collect_map();
+    let served = &answer.api_keys;
     let known = (0..=LAST_KEY).filter(|key| !INTERNAL.contains(key));
-    let mut keys: Vec<i16> = known.chain(served.keys().copied()).collect();
+    let mut keys: Vec<i16> = known.chain(served.iter().map(|row| row.api_key)).collect();
     client::sort::ascending(&mut keys);
     keys.dedup();
     let line = |key: i16| {
         let api = ApiKey::try_from(key).ok();
         let name = api.map_or("UNKNOWN", ApiKey::name);
-        let Some((min, max)) = served.get(&key) else { return format!("\t{name}({key}): UNSUPPORTED") };
+        let Some(row) = served.iter().rfind(|row| row.api_key == key) else {
+            return format!("\t{name}({key}): UNSUPPORTED");
+        };
+        let (min, max) = (row.min_version, row.max_version);
         let range = if min == max { min.to_string() } else { format!("{min} to {max}") };
         let usable = match api.and_then(supported) {
             None => String::new(),
-            Some(ours) if ours.max < *min => " [unusable: node too new]".to_owned(),
-            Some(ours) if ours.min > *max => " [unusable: node too old]".to_owned(),
-            Some(ours) => format!(" [usable: {}]", ours.max.min(*max)),
+            Some(ours) if ours.max < min => " [unusable: node too new]".to_owned(),
+            Some(ours) if ours.min > max => " [unusable: node too old]".to_owned(),
+            Some(ours) => format!(" [usable: {}]", ours.max.min(max)),
         };
         format!("\t{name}({key}): {range}{usable}")
     };

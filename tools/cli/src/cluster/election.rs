@@ -84,7 +84,7 @@ impl ElectionArgs {
             (Some(topic), Some(index), None, false) => Ok(Some(vec![TopicPartition::new(topic, index)])),
             (None, None, Some(path), false) => file::read(path, |document| {
                 let rows = file::rows(document, "partitions", |row| Ok((file::partition(row)?, ())))?;
-                Ok(Some(rows.into_keys().collect()))
+                Ok(Some(rows.into_iter().map(|(partition, ())| partition).collect()))
             }),
             (None, None, None, true) => Ok(None),
             _ => Err(Failure::usage(

@@ -3,7 +3,7 @@
 use super::TopicPartition;
 use crate::failure::Failure;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::Path;
 
@@ -14,20 +14,21 @@ pub(super) fn read<T>(path: &Path, parse: impl FnOnce(&Value) -> Result<T, Strin
     parse(&serde_json::from_slice(&bytes).map_err(|error| wrong(format!("invalid JSON: {error}")))?).map_err(wrong)
 }
 
-/// The rows of the array `name`, each under a key that no other row has.
+/// The rows of the array `name`, sorted by a key that no other row has.
 pub(super) fn rows<K: Ord + Display, V>(
     document: &Value,
     name: &str,
     parse: impl Fn(&Value) -> Result<(K, V), String>,
-) -> Result<BTreeMap<K, V>, String> {
-    let mut rows = BTreeMap::new();
+) -> Result<Vec<(K, V)>, String> {
+    let (mut rows, mut seen) = (Vec::new(), BTreeSet::new());
     for (at, row) in array(document, name)?.iter().enumerate() {
         let (key, value) = parse(row).map_err(|why| format!("{name}[{at}].{why}"))?;
-        if rows.contains_key(&key) {
+        if !seen.insert(key.to_string()) {
             return Err(format!("{name}[{at}]: {key} is named twice"));
         }
-        rows.insert(key, value);
+        rows.push((key, value));
     }
+    client::sort::by(&mut rows, |a, b| a.0.cmp(&b.0));
     Ok(rows)
 }
 

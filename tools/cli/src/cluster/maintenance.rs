@@ -10,7 +10,7 @@ use crate::progress::{Progress, bytes, counted};
 use clap::{Args, ValueEnum};
 use client::admin::{balancing, log_dirs};
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::time::Instant;
 
 /// `ringlog cluster maintenance`.
@@ -147,7 +147,7 @@ impl MaintenanceArgs {
 
     /// How much smaller the broker's replicas of these partitions are than the largest ones.
     fn lag_bytes(&self, client: &mut Client, cluster: &Cluster, behind: &[TopicPartition]) -> Result<u64, Error> {
-        let mut sizes: BTreeMap<TopicPartition, (i64, i64)> = BTreeMap::new();
+        let mut sizes: HashMap<TopicPartition, (i64, i64)> = HashMap::new();
         for dir in log_dirs::read(client, &Vec::from_iter(cluster.brokers.iter().map(|it| it.id)), &[])? {
             for replica in dir.replicas {
                 let (own, other) = sizes.entry(TopicPartition::new(&replica.topic, replica.partition)).or_default();

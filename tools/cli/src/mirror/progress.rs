@@ -25,12 +25,10 @@ pub(super) fn witnesses(
 ) -> Result<BTreeMap<Place, Option<Witness>>, Error> {
     let mut found: BTreeMap<Place, _> =
         ends.iter().filter(|(_, end)| **end == 0).map(|(place, _)| (place.clone(), None)).collect_map();
-    let mut by_leader: BTreeMap<i32, Vec<FetchFrom<'_>>> = BTreeMap::new();
-    for ((topic, partition), end) in ends.iter().filter(|(_, end)| **end > 0) {
-        if let Ok(leader) = cluster.leader(topic, *partition) {
-            by_leader.entry(leader).or_default().push(FetchFrom { topic, partition: *partition, offset: end - 1 });
-        }
-    }
+    let by_leader =
+        client::grouped(ends.iter().filter(|(_, end)| **end > 0).filter_map(|((topic, partition), end)| {
+            Some((cluster.leader(topic, *partition).ok()?, FetchFrom { topic, partition: *partition, offset: end - 1 }))
+        }));
     let limits = FetchLimits { min_bytes: 0, partition_max_bytes: 64 << 10, ..FetchLimits::default() };
     for (leader, mut asked) in by_leader {
         // Of batches above the limit, an answer has only the first.

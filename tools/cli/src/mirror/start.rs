@@ -12,8 +12,8 @@ use crate::progress::{Signs, bytes, counted};
 use clap::Args;
 use client::admin::records::{Until, purge};
 use protocol::Uuid;
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -55,7 +55,7 @@ struct Mirror<'a> {
     sides: Sides,
     shared: Shared,
     /// By the source's broker and a number.
-    lanes: BTreeMap<(i32, usize), Running>,
+    lanes: HashMap<(i32, usize), Running>,
     /// When the last report was made, the bytes that were copied then, and its words.
     reported: (Instant, u64, String),
 }
@@ -73,8 +73,8 @@ pub(super) fn run(args: &StartArgs, io: &mut Io<'_>) -> Outcome {
         copied_bytes: Arc::default(),
     };
     let mut mirror =
-        Mirror { args, sides, shared, lanes: BTreeMap::new(), reported: (Instant::now(), 0, String::new()) };
-    let mut told: BTreeMap<String, Instant> = BTreeMap::new();
+        Mirror { args, sides, shared, lanes: HashMap::new(), reported: (Instant::now(), 0, String::new()) };
+    let mut told: HashMap<String, Instant> = HashMap::new();
     while !interrupt.is_asked() {
         match mirror.round(io).map_err(Failure::from) {
             // What is refused from the beginning is a mistake; later it may pass.
@@ -149,13 +149,10 @@ impl Mirror<'_> {
 
     /// Leaves lanes alone whose partitions are the same.
     fn assign(&mut self, look: &Look) {
-        let mut by_broker: BTreeMap<i32, Vec<(Place, Uuid)>> = BTreeMap::new();
-        for (topic, index) in look.places() {
-            if let Some((leader, copy)) = look.source.leader(topic, index).ok().zip(look.target.topic(topic)) {
-                by_broker.entry(leader).or_default().push(((topic.to_owned(), index), copy.id));
-            }
-        }
-        let mut wanted: BTreeMap<(i32, usize), Vec<(Place, Uuid)>> = BTreeMap::new();
+        let by_broker = client::grouped(look.places().into_iter().filter_map(|(topic, index)| {
+            Some((look.source.leader(topic, index).ok()?, ((topic.to_owned(), index), look.target.topic(topic)?.id)))
+        }));
+        let mut wanted: HashMap<(i32, usize), Vec<(Place, Uuid)>> = HashMap::new();
         for (broker, places) in by_broker {
             for (at, place) in places.into_iter().enumerate() {
                 wanted.entry((broker, at % usize::from(self.args.connections))).or_default().push(place);

@@ -132,12 +132,12 @@ impl State {
 
     fn merge_report(&mut self) {
         let Some(report) = self.report().cloned() else { return };
-        let extra = report.extra_topics.iter().collect_set();
+        let extra = report.extra_topics.iter().map(String::as_str).collect_set();
         for copy in &mut self.copies {
-            copy.is_extra = copy.peer_end.is_none() && extra.contains(&copy.topic);
+            copy.is_extra = copy.peer_end.is_none() && extra.contains(copy.topic.as_str());
             copy.lag_ms = copy.lag().map(|_| 0);
         }
-        for lag in report.lagging.iter().filter(|lag| !extra.contains(&lag.topic)) {
+        for lag in report.lagging.iter().filter(|lag| !extra.contains(lag.topic.as_str())) {
             if let Some(copy) = self.copy_mut(&lag.topic, lag.partition) {
                 copy.measured_end = Some(lag.primary_end).filter(|end| *end >= 0);
                 copy.lag_ms = Some(if copy.lag() == Some(0) { 0 } else { lag.lag_ms });

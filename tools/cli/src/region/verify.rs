@@ -12,7 +12,7 @@ use protocol::messages::OffsetFetchRequest;
 use protocol::messages::describe_share_group_offsets::DescribeShareGroupOffsetsResponseGroup;
 use protocol::messages::offset_fetch::OffsetFetchRequestGroup;
 use protocol::region::{LOCAL_KEYS, RETENTION_KEYS};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// Topics or groups per request.
 const BATCH: usize = 200;
@@ -22,7 +22,7 @@ const OVERRIDE: i8 = 1;
 
 type Offsets = BTreeMap<(String, i32), i64>;
 /// By key: the value, and whether it is an override.
-type Settings = BTreeMap<String, (String, bool)>;
+type Settings = HashMap<String, (String, bool)>;
 
 /// The differences that a switchover accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -242,7 +242,7 @@ fn settings(client: &mut Client, topics: &[&Topic]) -> Result<Vec<Settings>, Err
 }
 
 fn groups(client: &mut Client, cluster: &Cluster) -> Result<BTreeMap<String, Group>, Error> {
-    let names = cluster.topics.iter().map(|topic| (topic.id, topic.name.as_str())).collect_map();
+    let names: HashMap<_, _> = cluster.topics.iter().map(|topic| (topic.id, topic.name.as_str())).collect();
     let mut groups: BTreeMap<String, Group> = BTreeMap::new();
     for broker in &cluster.brokers {
         let listed = read::list_on(client, broker.id, &[], &[])?;

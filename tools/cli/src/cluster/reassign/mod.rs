@@ -20,7 +20,6 @@ use crate::java;
 use moves::{Factor, Refused, Whereabouts};
 use plan::{Assignment, Folders, Plan, Replica};
 use protocol::btree::CollectBTree;
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -61,18 +60,19 @@ fn list(client: &mut Client, io: &mut Io<'_>) -> Outcome {
 fn generate(args: &ReassignArgs, path: &Path, io: &mut Io<'_>) -> Outcome {
     let topics =
         file::read(path, |document| file::rows(document, "topics", |row| Ok((file::topic(row)?.to_owned(), ()))))?;
-    let topics: Vec<&str> = topics.keys().map(String::as_str).collect();
+    let topics: Vec<&str> = topics.iter().map(|(topic, ())| topic.as_str()).collect();
     let mut client = args.cluster.connect(io)?;
     let cluster = client.metadata(Topics::Named(&topics))?;
     topics.iter().try_for_each(|topic| cluster.require(topic).map(drop))?;
-    let mut racks = BTreeMap::new();
+    let mut racks: Vec<(i32, Option<&str>)> = Vec::new();
     for &id in &args.broker_list {
         let rack = live(&cluster, id)?.rack.as_deref().filter(|_| !args.disable_rack_aware);
-        if racks.insert(id, rack).is_some() {
+        let Err(at) = racks.binary_search_by_key(&id, |(id, _)| *id) else {
             return Err(Failure::usage(format!("--broker-list names {id} twice")));
-        }
+        };
+        racks.insert(at, (id, rack));
     }
-    if racks.values().any(Option::is_some) && racks.values().any(Option::is_none) {
+    if racks.iter().any(|(_, rack)| rack.is_some()) && racks.iter().any(|(_, rack)| rack.is_none()) {
         return Err(Failure::failed("only some of these brokers have a broker.rack").hint("add --disable-rack-aware"));
     }
     let current = with_folders(&mut client, &cluster, assignment(&cluster))?;

@@ -60,7 +60,7 @@ impl Plan {
 fn places(row: &Value) -> Result<Vec<(i32, String)>, String> {
     let brokers = file::field(row, "replicas", "ids of brokers, at least one and none twice", |list| {
         let ids: Vec<i32> = list.as_array()?.iter().map(file::number).collect::<Option<_>>()?;
-        (!ids.is_empty() && ids.iter().collect_set().len() == ids.len()).then_some(ids)
+        (!ids.is_empty() && ids.iter().copied().collect_set().len() == ids.len()).then_some(ids)
     })?;
     let folders = match row.get("log_dirs") {
         None => vec![ANY; brokers.len()],

@@ -2,11 +2,9 @@
 //! the brokers. Kafka's tool throws dice; here the same question has the same answer.
 
 use super::plan::Assignment;
-use std::collections::BTreeMap;
 
-/// Places as many replicas of each partition as it has now on the brokers of `racks`.
-pub(super) fn propose(current: &Assignment, racks: &BTreeMap<i32, Option<&str>>) -> Result<Assignment, String> {
-    let brokers: Vec<(i32, Option<&str>)> = racks.iter().map(|(id, rack)| (*id, *rack)).collect();
+/// Places as many replicas of each partition as it has now on `brokers`: ids in ascending order, each with its rack.
+pub(super) fn propose(current: &Assignment, brokers: &[(i32, Option<&str>)]) -> Result<Assignment, String> {
     let count = brokers.len();
     let mut follows = vec![0usize; count];
     let mut proposed = Assignment::new();
@@ -43,10 +41,10 @@ mod tests {
     #[test]
     fn every_broker_gets_its_share() {
         for (count, replicas) in (1..=6).flat_map(|count| (1..=count).map(move |replicas| (count, replicas))) {
-            let racks: BTreeMap<_, _> = (1..).take(count).map(|id| (id, None)).collect();
+            let racks: Vec<_> = (1..).take(count).map(|id| (id, None)).collect();
             let proposed = propose(&topic(replicas), &racks).unwrap();
             assert!(proposed.values().all(|ids| BTreeSet::from_iter(ids).len() == replicas));
-            for id in racks.keys() {
+            for (id, _) in &racks {
                 assert_eq!(proposed.values().filter(|ids| ids[0] == *id).count(), 60 / count);
                 let held = proposed.values().filter(|ids| ids.contains(id)).count();
                 assert!(held.abs_diff(60 * replicas / count) <= 1, "{replicas} on {count}: {id} holds {held}");
@@ -56,7 +54,7 @@ mod tests {
 
     #[test]
     fn racks_count_before_shares() {
-        let racks = BTreeMap::from([(1, Some("a")), (2, Some("a")), (3, Some("a")), (4, Some("b"))]);
+        let racks = [(1, Some("a")), (2, Some("a")), (3, Some("a")), (4, Some("b"))];
         assert!(propose(&topic(2), &racks).unwrap().values().all(|ids| ids.contains(&4)));
         assert_eq!(propose(&topic(5), &racks).unwrap_err(), "t-0 has 5 replicas, and --broker-list names only 4");
     }

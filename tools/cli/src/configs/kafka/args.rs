@@ -6,7 +6,6 @@ use crate::failure::{Failure, Outcome};
 use crate::options::KafkaArgs;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use client::admin::configs::resource::{Change, Kind, Resource};
-use protocol::btree::CollectBTree;
 use std::path::PathBuf;
 
 /// The options of `kafka-configs`.
@@ -109,9 +108,9 @@ impl FromArgMatches for EntityNames {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let given =
             |id| matches.indices_of(id).into_iter().flatten().zip(matches.get_many::<String>(id).into_iter().flatten());
-        let by_place: std::collections::BTreeMap<usize, &String> =
-            given("entity-name").chain(given("entity-default")).collect_map();
-        Ok(EntityNames(by_place.into_values().cloned().collect()))
+        let mut names = Vec::from_iter(given("entity-name").chain(given("entity-default")));
+        client::sort::by_key(&mut names, |(index, _)| *index);
+        Ok(EntityNames(names.into_iter().map(|(_, name)| name.clone()).collect()))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

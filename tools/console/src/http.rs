@@ -106,7 +106,11 @@ impl Request {
                 "expected at most {FIELDS_MAX} fields, each a text or of at most {FIELD_BYTES_MAX} bytes"
             ));
         }
-        fields.into_iter().map(|(name, it)| Ok((name, it.get().parse::<Value>().map_err(wrong)?))).collect()
+        let mut document = serde_json::Map::new();
+        for (name, it) in fields {
+            document.insert(name.to_owned(), it.get().parse::<Value>().map_err(wrong)?);
+        }
+        Ok(Value::Object(document))
     }
 
     pub(crate) fn segments(&self) -> Vec<String> {

@@ -50,7 +50,8 @@ impl Telemetry {
     pub(crate) fn expose(&self, out: &mut Exposition<'_>) {
         let (clients, unreadable, crowded_out) = {
             let known = lock(&self.0);
-            (known.clients.clone(), known.unreadable, known.crowded_out)
+            let clients = Vec::from_iter(known.clients.iter().map(|(instance, it)| (instance.clone(), it.clone())));
+            (clients, known.unreadable, known.crowded_out)
         };
         out.family(
             "ringlog_client_pushes_dropped_total",

@@ -153,8 +153,8 @@ fn broker_json(broker: &Broker, unix_ms: i64) -> String {
         false => format!("{listener}://{host}:{port}"),
     };
     let endpoints = json!(broker.endpoints.iter().map(url).collect::<Vec<_>>());
-    let protocols: BTreeMap<_, _> = broker.endpoints.iter().map(|at| (&at.listener, at.security_protocol)).collect();
-    let protocols = json!(protocols);
+    let mut protocols = json!({});
+    broker.endpoints.iter().for_each(|at| protocols[&at.listener] = json!(at.security_protocol));
     let rack = broker.rack.as_ref().map_or(String::new(), |rack| format!(r#""rack":{},"#, json!(rack)));
     // Clients that know only these two fields know only plaintext.
     let plain = broker.endpoints.iter().find(|at| at.security_protocol == "PLAINTEXT");

@@ -13,7 +13,7 @@ use client::{At, Client, Cluster, FetchFrom, FetchLimits, Isolation, Topics};
 use memchr::memmem::Finder;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BinaryHeap, HashMap, VecDeque};
 use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -71,7 +71,7 @@ struct Scan {
     progress: (i64, i64, usize),
     told_at: Instant,
     /// The places in the page's order of what was sent, no more than it shows.
-    shown: BTreeSet<(i64, i32, i64)>,
+    shown: BinaryHeap<(i64, i32, i64)>,
 }
 
 impl Drop for Scan {
@@ -122,7 +122,7 @@ pub(super) fn search(console: &Arc<Console>, person: &Person, request: &Request)
         limit,
         progress: (0, 0, 0),
         told_at: Instant::now(),
-        shown: BTreeSet::new(),
+        shown: BinaryHeap::new(),
     };
     if is_crowded {
         return Err(Failure::new(
@@ -175,8 +175,8 @@ impl Scan {
                 for (timestamp_ms, offset, record) in found {
                     let sign = if start == Start::Newest { -1 } else { 1 };
                     let place = (timestamp_ms.saturating_mul(sign), partition, offset * sign);
-                    self.shown.insert(place);
-                    if self.shown.len() <= self.limit || self.shown.pop_last() != Some(place) {
+                    self.shown.push(place);
+                    if self.shown.len() <= self.limit || self.shown.pop() != Some(place) {
                         writeln!(out, "{record}")?;
                     }
                 }
@@ -188,7 +188,11 @@ impl Scan {
     fn offsets(&mut self, partitions: &[i32], at: At, isolation: Isolation) -> Result<BTreeMap<i32, i64>, Failure> {
         let wanted = Vec::from_iter(partitions.iter().map(|partition| (&*self.topic, *partition, at)));
         let found = self.client.list_offsets(&self.cluster, &wanted, isolation)?;
-        found.into_iter().map(|row| Ok((row.partition, row.result?.0))).collect()
+        let mut offsets = BTreeMap::new();
+        for row in found {
+            offsets.insert(row.partition, row.result?.0);
+        }
+        Ok(offsets)
     }
 
     /// The first, or the last, `wanted` matches from `from` up to `until`, each with its time and offset.
@@ -262,11 +266,10 @@ impl Scan {
             }
             self.check_login()?;
             self.tell_progress(out)?;
-            let (mut by_leader, mut found) = (BTreeMap::<i32, Vec<FetchFrom<'_>>>::new(), VecDeque::new());
-            for (&partition, &offset) in &positions {
-                let Ok(leader) = self.cluster.leader(&self.topic, partition) else { continue };
-                by_leader.entry(leader).or_default().push(FetchFrom { topic: &self.topic, partition, offset });
-            }
+            let (topic, mut found) = (self.topic.as_str(), VecDeque::new());
+            let by_leader = client::grouped(positions.iter().filter_map(|(&partition, &offset)| {
+                Some((self.cluster.leader(topic, partition).ok()?, FetchFrom { topic, partition, offset }))
+            }));
             for (leader, from) in by_leader {
                 for row in self.client.fetch(leader, &from, &limits)? {
                     let Some(position) = positions.get_mut(&row.partition) else { continue };
@@ -347,7 +350,7 @@ impl Field {
             if outer.get().starts_with('[') {
                 serde_json::from_str::<Vec<&RawValue>>(outer.get()).ok()?.get(step.parse::<usize>().ok()?).copied()
             } else {
-                serde_json::from_str::<BTreeMap<String, &RawValue>>(outer.get()).ok()?.remove(step)
+                serde_json::from_str::<HashMap<String, &RawValue>>(outer.get()).ok()?.remove(step)
             }
         }
         let whole = (value.len() <= JSON_BYTES_MAX).then(|| serde_json::from_slice::<&RawValue>(value).ok()).flatten();

@@ -11,7 +11,7 @@ use client::lag::Window;
 use client::lag::rules::{Status, Verdict};
 use client::{Cluster, Partition, Settings as ClientSettings};
 use round::Watcher;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Condvar, Mutex, Once, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -86,7 +86,7 @@ struct Shared {
     /// Groups, or a topic of them, that the next round is to forget.
     forgotten: Vec<(String, Option<String>)>,
     /// Each group's lag at moments, oldest first.
-    lags: BTreeMap<String, Vec<(u32, f32)>>,
+    lags: HashMap<String, Vec<(u32, f32)>>,
 }
 
 impl View {
@@ -226,7 +226,7 @@ impl Watch {
 }
 
 /// Keeps a day of each group in few points: the older they are, the further apart.
-fn note_lags(lags: &mut BTreeMap<String, Vec<(u32, f32)>>, view: &View) {
+fn note_lags(lags: &mut HashMap<String, Vec<(u32, f32)>>, view: &View) {
     const POINTS_MAX: usize = 360;
     const STEP_S: u32 = 5;
     let now_s = (view.seen_ms / 1000) as u32;

@@ -33,14 +33,14 @@ pub(super) const GROUPS_AT_ONCE: usize = 200;
 
 pub(super) type Place = (Arc<str>, i32);
 /// By topic: its id, and start and ends of each partition.
-type Logs = BTreeMap<String, (Uuid, Vec<(i64, Ends)>)>;
+type Logs = HashMap<String, (Uuid, Vec<(i64, Ends)>)>;
 
 /// What is carried from round to round.
 pub(super) struct Watcher {
     judging: Judging,
     client: Option<Client>,
     /// By partition of `__consumer_offsets`.
-    commits: BTreeMap<i32, Commits>,
+    commits: HashMap<i32, Commits>,
     /// When the ends of logs were last read.
     looked_ms: Option<i64>,
     windows: BTreeMap<String, BTreeMap<Place, Arc<Window>>>,
@@ -216,7 +216,7 @@ impl Watcher {
         }
     }
 
-    fn view(&mut self, cluster: Cluster, mut members: BTreeMap<String, Members>) -> View {
+    fn view(&mut self, cluster: Cluster, mut members: HashMap<String, Members>) -> View {
         let (now_ms, judging) = (now_ms(), self.judging);
         let tolerance = Tolerance { allowed_lag: judging.allowed_lag, first_ms: FIRST_MS, ..Tolerance::default() };
         let lately_ms = now_ms - BURROWS_INTERVAL_MS * (judging.intervals as i64 - 1);
@@ -263,9 +263,9 @@ fn ends_of<'a>(logs: &'a Logs, (topic, partition): &Place) -> Option<&'a Ends> {
 }
 
 /// The members of all groups that have any, and all share groups.
-fn members(client: &mut Client, cluster: &Cluster) -> Result<(BTreeMap<String, Members>, Vec<shares::Listed>), Error> {
+fn members(client: &mut Client, cluster: &Cluster) -> Result<(HashMap<String, Members>, Vec<shares::Listed>), Error> {
     let mut share_groups = Vec::new();
-    let mut all: BTreeMap<String, Members> = BTreeMap::new();
+    let mut all: HashMap<String, Members> = HashMap::new();
     let exists = |(topic, partition): &(String, i32)| {
         cluster.topic(topic).is_some_and(|it| usize::try_from(*partition).is_ok_and(|at| at < it.partitions.len()))
     };

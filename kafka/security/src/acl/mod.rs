@@ -83,7 +83,8 @@ pub struct Authorizer {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acls {
     by_id: BTreeMap<Uuid, Arc<Acl>>,
-    by_resource: BTreeMap<Resource, Names>,
+    /// By the number of the resource type.
+    by_resource: [Names; Resource::ALL.len()],
 }
 
 /// The rules of one type of resource. No map in here has an empty value.
@@ -94,7 +95,7 @@ struct Names {
     prefixed: BTreeMap<usize, HashMap<String, ByPrincipal>>,
 }
 
-type ByPrincipal = BTreeMap<String, Vec<Arc<Acl>>>;
+type ByPrincipal = HashMap<String, Vec<Arc<Acl>>>;
 
 impl Acl {
     /// Its resource, as Kafka prints it.
@@ -183,7 +184,7 @@ impl Acls {
     pub fn insert(&mut self, id: Uuid, acl: Acl) {
         self.remove(id);
         let acl = Arc::new(acl);
-        let names = self.by_resource.entry(acl.resource).or_default().of(&acl);
+        let names = self.by_resource[acl.resource as usize].of(&acl);
         names.entry(acl.name.clone()).or_default().entry(acl.principal.clone()).or_default().push(Arc::clone(&acl));
         self.by_id.insert(id, acl);
     }
@@ -191,7 +192,7 @@ impl Acls {
     /// Removes one, if it is there.
     pub fn remove(&mut self, id: Uuid) {
         let Some(acl) = self.by_id.remove(&id) else { return };
-        let of_type = self.by_resource.entry(acl.resource).or_default();
+        let of_type = &mut self.by_resource[acl.resource as usize];
         let names = of_type.of(&acl);
         let principals = names.entry(acl.name.clone()).or_default();
         let rules = principals.entry(acl.principal.clone()).or_default();
@@ -200,15 +201,13 @@ impl Acls {
             names.remove(&acl.name);
         }
         of_type.prefixed.retain(|_, names| !names.is_empty());
-        self.by_resource.retain(|_, names| !names.literal.is_empty() || !names.prefixed.is_empty());
     }
 
     /// The rules that touch a resource, whoever they are for.
     fn about<'a>(&'a self, resource: Resource, name: &str) -> impl Iterator<Item = &'a ByPrincipal> {
-        self.by_resource.get(&resource).into_iter().flat_map(move |names| {
-            let prefixed = names.prefixed.range(..=name.len()).filter_map(|(len, names)| names.get(name.get(..*len)?));
-            names.literal.get(name).into_iter().chain(prefixed).chain(names.literal.get(WILDCARD))
-        })
+        let names = &self.by_resource[resource as usize];
+        let prefixed = names.prefixed.range(..=name.len()).filter_map(move |(len, names)| names.get(name.get(..*len)?));
+        names.literal.get(name).into_iter().chain(prefixed).chain(names.literal.get(WILDCARD))
     }
 }
 

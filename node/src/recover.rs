@@ -16,8 +16,7 @@ use engine::log::{self, FoundLog, LogSet, Promised, ShardDir};
 use engine::shard::{Io, side_by_side};
 pub use node_storage::RecoverError;
 use protocol::Uuid;
-use protocol::btree::CollectBTree;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -109,7 +108,7 @@ fn owner(map: &ShardMap, uid: Option<[u8; 16]>, partition: i32, shards: usize) -
 /// What was promised of logs that lie in none of the folders. Of several promises the highest counts: a log that was moved left one
 /// behind.
 fn not_found(dirs: &[log::DataDir]) -> Vec<Promised> {
-    let found = dirs.iter().flat_map(|dir| &dir.logs).map(|log| (log.uid, log.partition)).collect_set();
+    let found: HashSet<_> = dirs.iter().flat_map(|dir| &dir.logs).map(|log| (log.uid, log.partition)).collect();
     let mut missing: BTreeMap<([u8; 16], i32), &Promised> = BTreeMap::new();
     for lost in
         dirs.iter().flat_map(|dir| &dir.unclaimed).filter(|lost| !found.contains(&(Some(lost.uid), lost.partition)))

@@ -10,8 +10,6 @@
 
 use engine::log;
 use protocol::Uuid;
-use protocol::btree::CollectBTree;
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -240,22 +238,22 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, IdentityError> {
 /// Version 1 says `node.id`, version 0 (ZooKeeper's time) `broker.id`.
 fn parse(text: &str, path: &Path) -> Result<Meta, IdentityError> {
     let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
-    let values: BTreeMap<&str, &str> =
-        lines.filter_map(|line| line.split_once('=')).map(|(key, value)| (key.trim(), value.trim())).collect_map();
+    let pairs = Vec::from_iter(lines.filter_map(|line| line.split_once('=')));
+    let value_of = |wanted: &str| pairs.iter().rfind(|(key, _)| key.trim() == wanted).map(|&(_, value)| value.trim());
     let wrong =
         |key, value: &str, expected| IdentityError::Value { path: path.to_owned(), key, value: value.into(), expected };
-    match values.get("version").copied() {
+    match value_of("version") {
         Some("0" | "1") => {}
         other => return Err(wrong("version", other.unwrap_or("(missing)"), "0 or 1")),
     }
-    let node_id = match values.get("node.id").or_else(|| values.get("broker.id")) {
+    let node_id = match value_of("node.id").or_else(|| value_of("broker.id")) {
         None => None,
         Some(value) => match value.parse::<i32>() {
             Ok(id) if id >= 0 => Some(id),
             _ => return Err(wrong("node.id", value, "a number from 0")),
         },
     };
-    let id = |key: &str| values.get(key).map(|id| (*id).to_owned());
+    let id = |key: &str| value_of(key).map(str::to_owned);
     Ok(Meta { cluster_id: id("cluster.id"), node_id, directory_id: id("directory.id") })
 }
 

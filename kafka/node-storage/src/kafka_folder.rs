@@ -11,8 +11,7 @@ use engine::io::{DirEntry, Op};
 use engine::log::{self, DataDir, FoundLog};
 use engine::shard::Io;
 use protocol::Uuid;
-use protocol::btree::CollectBTree;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -82,15 +81,15 @@ pub async fn look(
 /// Kafka's metadata say which data folder each partition lies in. Where one of them is not among `dirs` its partitions would begin empty,
 /// and offsets would be given twice. An empty folder of a partition's name says that this is wanted.
 pub async fn refuse_missing(io: &Io, dirs: &[DataDir], kafka: &MetadataImage, node: i32) -> Result<(), RecoverError> {
-    let mut ids = BTreeSet::new();
+    let mut ids: Vec<Uuid> = Vec::new();
     for dir in dirs {
         let bytes = log::read_whole(io, &dir.path.join("meta.properties"), FILE_BYTES_MAX).await;
         let text = String::from_utf8(bytes.unwrap_or_default()).unwrap_or_default();
         let id = text.lines().find_map(|line| line.trim().strip_prefix("directory.id="));
         ids.extend(id.and_then(|id| id.parse::<Uuid>().ok()));
     }
-    let here: BTreeSet<(&str, i32)> =
-        dirs.iter().flat_map(|dir| &dir.logs).map(|log| (log.topic.as_str(), log.partition)).collect_set();
+    let here: HashSet<(&str, i32)> =
+        dirs.iter().flat_map(|dir| &dir.logs).map(|log| (log.topic.as_str(), log.partition)).collect();
     let mut missing: BTreeMap<Uuid, Vec<String>> = BTreeMap::new();
     for topic in kafka.topics() {
         for partition in &topic.partitions {
@@ -181,7 +180,7 @@ fn is_strange(log: &FoundLog) -> bool {
 /// Gives logs of Kafka's without a topic id that of their topic: what other partitions have, or Kafka's metadata; and a new one where
 /// nobody knows any. A start that ends half way has given some, which the next one finds.
 async fn give_ids(io: &Io, dirs: &mut [DataDir], kafka: Option<&MetadataImage>) -> Result<(), RecoverError> {
-    let mut ids: BTreeMap<String, Uuid> = BTreeMap::new();
+    let mut ids: HashMap<String, Uuid> = HashMap::new();
     for log in dirs.iter().flat_map(|dir| &dir.logs) {
         ids.extend(log.uid.map(|uid| (log.topic.clone(), Uuid(uid))));
     }

@@ -10,7 +10,6 @@ use broker::replication::checkpoint::HighWatermarks;
 use engine::log;
 use engine::shard::Io;
 use protocol::Uuid;
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -102,7 +101,7 @@ impl Past {
 pub fn inherit(dirs: &[PathBuf]) -> io::Result<()> {
     let text = |path: PathBuf| std::fs::read_to_string(path).unwrap_or_default();
     let keep = |name: &str, bytes: &[u8]| identity::replace(&dirs[0].join(PRIVATE).join(name), &log::seal_copy(bytes));
-    let (mut committed, mut epochs) = (HighWatermarks::default(), BTreeSet::new());
+    let (mut committed, mut epochs) = (HighWatermarks::default(), Vec::new());
     for dir in dirs {
         let offsets = log::offsets_of_text(&text(dir.join("replication-offset-checkpoint")));
         for (name, index, offset) in offsets.iter().flatten() {
@@ -116,13 +115,14 @@ pub fn inherit(dirs: &[PathBuf]) -> io::Result<()> {
             .and_then(|(_, rest)| rest.split([',', '}']).next()?.trim().parse::<i64>().ok());
         // One for the metadata alone is never marked.
         if offsets.is_some_and(|of_replicas| !of_replicas.is_empty()) {
-            epochs.insert(epoch);
+            epochs.push(epoch);
         }
     }
     if committed != HighWatermarks::default() {
         keep(&format!("{HIGH_WATERMARKS}0"), &committed.encode())?;
     }
-    match Vec::from_iter(epochs)[..] {
+    epochs.dedup();
+    match epochs[..] {
         [Some(epoch)] => keep(KAFKA_EPOCH, &epoch.to_be_bytes()),
         _ => Ok(()),
     }

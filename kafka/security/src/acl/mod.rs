@@ -95,7 +95,7 @@ struct Names {
     prefixed: BTreeMap<usize, HashMap<String, ByPrincipal>>,
 }
 
-type ByPrincipal = HashMap<String, Vec<Arc<Acl>>>;
+type ByPrincipal = BTreeMap<String, Vec<Arc<Acl>>>;
 
 impl Acl {
     /// Its resource, as Kafka prints it.

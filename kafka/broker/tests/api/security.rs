@@ -224,8 +224,10 @@ fn the_page_of_rights_is_the_table() {
     let mut page = "# ACL permissions by request\n\nThe operations that [ACLs](security.md#acls) must allow on each resource. Generated from the broker's authorization table.\n\n\
                     | Request | Cluster | Topic | Group | Transactional id | Notes |\n|---|---|---|---|---|---|\n"
         .to_owned();
-    let mut world = World::new(1, 1);
+    let mut world = World::new(1, 1).started();
     let conn = world.connect(0);
+    // The client metrics APIs are advertised only with a subscription.
+    ask(&mut world, conn, &requests::set_configs(16, "all", &[("metrics", "*")]));
     let request = ApiVersionsRequest { client_software_name: "a".into(), client_software_version: "1".into() };
     for served in ask(&mut world, conn, &request).api_keys {
         let key = ApiKey::try_from(served.api_key).unwrap();

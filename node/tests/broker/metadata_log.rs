@@ -12,10 +12,11 @@ use broker::metadata::replay::Replay;
 use broker::settings::{ClusterSettings, ControllerListener};
 use engine::io::sim::{End, OpKind, SimWorld};
 use engine::log;
-use node::cluster::quorum_log::QuorumLog;
+use node::cluster::quorum_log::{Membership, QuorumLog};
 use node::kafka_folder;
 use node::metadata_log::{self, FOLDER, MetadataLog, begin, released, share};
 use protocol::batch::iter_batches;
+use raft::{DiskOp, OffsetAndEpoch};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fs;
@@ -78,24 +79,39 @@ fn start(world: &SimWorld, settings: &BrokerSettings) -> Option<Result<(Metadata
     opened.map(|opened| opened.map_err(|error| error.to_string()))
 }
 
+/// What `op` returns on a new private log with a snapshot, while the `nth` operation of one `kind` fails.
+fn run_with_fault(kind: OpKind, nth: u64, errno: i32, op: fn(OffsetAndEpoch) -> DiskOp) -> Vec<u8> {
+    let world = world(&Files::new(), 1);
+    start(&world, &BrokerSettings::default()).expect("nothing ends it").expect("it starts");
+    let disk = world.clone();
+    let read = run(&world, move |io| async move {
+        let ours = MetadataLog::find(&io, Path::new(DATA)).await?.expect("it was begun");
+        let (mut log, found) = QuorumLog::open_private(&io, &ours).await?;
+        let offset = iter_batches(&found.log).flatten().last().map_or(found.log_start, |it| it.next_offset());
+        let end = OffsetAndEpoch { offset, epoch: 1 };
+        log.store_snapshot(end, vec![7]).await?;
+        log.note_membership(Membership { kraft_version: 0, is_only_voter: true });
+        log.on_shortage = Some(Box::new(|| true));
+        disk.faults(|faults| faults.fail_nth(kind, nth, errno));
+        Ok::<_, Box<dyn Error>>(log.run(op(end)).await?)
+    });
+    read.expect("nothing ends it").unwrap_or_else(|error| panic!("{kind:?} {nth}: {error}"))
+}
+
 #[test]
-fn a_single_node_waits_for_whatever_a_new_segment_lacks() {
-    for (nth, errno) in [(1, libc::ENOMEM), (2, libc::EMFILE)] {
-        let world = world(&Files::new(), 1);
-        start(&world, &BrokerSettings::default()).expect("nothing ends it").expect("it starts");
-        let disk = world.clone();
-        let cut = run(&world, move |io| async move {
-            let ours = MetadataLog::find(&io, Path::new(DATA)).await?.expect("it was begun");
-            let (mut log, found) = QuorumLog::open_private(&io, &ours).await?;
-            let end = iter_batches(&found.log).flatten().last().map_or(found.log_start, |it| it.next_offset());
-            log.on_shortage = Some(Box::new(|| true));
-            // A truncation opens the last segment as a roll does.
-            disk.faults(|faults| faults.fail_nth(OpKind::Open, nth, errno));
-            log.run(raft::DiskOp::Truncate(end)).await?;
-            Ok::<_, Box<dyn Error>>(())
-        });
-        assert!(matches!(cut, Some(Ok(()))), "errno {errno}: {cut:?}");
-    }
+fn a_single_node_waits_for_whatever_its_metadata_log_lacks() {
+    // A truncation opens the last segment as a roll does.
+    run_with_fault(OpKind::Open, 1, libc::ENOMEM, |end| DiskOp::Truncate(end.offset));
+    run_with_fault(OpKind::Open, 2, libc::EMFILE, |end| DiskOp::Truncate(end.offset));
+    // Deleting the snapshot flushes the directory, which must be opened for that.
+    run_with_fault(OpKind::SyncDir, 1, libc::EMFILE, |end| DiskOp::DeleteBefore(end.offset + 1));
+}
+
+#[test]
+fn a_read_for_a_follower_is_empty_without_a_file_descriptor() {
+    let read = |id| DiskOp::ReadSnapshot { id, position: 0, size_bytes: 1 };
+    assert_eq!(run_with_fault(OpKind::Open, 1, libc::EMFILE, read), [0u8; 0]);
+    assert_eq!(run_with_fault(OpKind::Open, 2, libc::EMFILE, read), [7]);
 }
 
 fn is_fenced(world: &SimWorld) -> bool {

@@ -8,6 +8,7 @@ use super::inspect::StateFile;
 use super::segment::Segment;
 use crate::metadata_log;
 use engine::io::{Op, OpenMode};
+use engine::log::Shortage;
 use engine::mem::Buf;
 use engine::shard::Io;
 use std::io;
@@ -97,17 +98,22 @@ impl QuorumLog {
         std::mem::take(&mut self.wants_snapshot)
     }
 
-    /// Turns a read for a follower that failed because of a lost file into an empty one. An exit would lose the copy in memory.
+    /// Turns a read for a follower that failed because of a lost file into an empty one: an exit would lose the copy in memory.
+    /// A read that lacks a file descriptor or memory is empty too.
     pub(super) async fn excuse(&mut self, read: io::Result<Vec<u8>>) -> io::Result<Vec<u8>> {
         let Err(error) = read else { return read };
         // The snapshot may have been stored again, with another size, since the read was queued.
         let is_stale = self.has_replaced_files && error.kind() == io::ErrorKind::UnexpectedEof;
-        if !(self.leave_lost_files().await? || is_stale) {
+        let is_shortage = Shortage::of(&error).is_some();
+        if !(is_shortage || self.leave_lost_files().await? || is_stale) {
             return Err(error);
         }
 
         // The follower asks again at once.
         self.io.sleep_until(self.io.now().plus_millis(EXCUSE_PAUSE_MS)).await;
+        if is_shortage {
+            return Ok(Vec::new());
+        }
 
         // No snapshot replaces batches that can never be committed.
         let now = self.io.now();

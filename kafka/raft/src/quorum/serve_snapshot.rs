@@ -70,7 +70,7 @@ impl Quorum {
 
     /// Answers with what was read, unless the lead was lost meanwhile.
     pub(super) fn answer_with_piece(&mut self, fetch: &SnapshotFetch, piece: Vec<u8>) {
-        // The host has lost the file, and is replacing it.
+        // The host cannot open the file now, or has lost it and is replacing it.
         if piece.is_empty() {
             return self.answer_snapshot_fetch(fetch, Err(ErrorCode::SnapshotNotFound));
         }

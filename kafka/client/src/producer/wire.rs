@@ -8,9 +8,10 @@ use super::{ProducerSettings, Tally};
 use crate::failure::Failure;
 use crate::{Client, Error, Pipe, ProduceTo, Produced, Topic, await_any, produce_request};
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use protocol::messages::{ProduceRequest, ProduceResponse};
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, HashMap};
 use std::os::fd::BorrowedFd;
 use std::time::{Duration, Instant};
 
@@ -157,16 +158,19 @@ impl Wire {
 }
 
 /// The partitions that have something to send, by leader; who has waited longest comes first.
-fn by_leader(topic: &Topic, lanes: &Lanes, now: Instant) -> Vec<(Option<i32>, Vec<i32>)> {
+fn by_leader(topic: &Topic, lanes: &Lanes, now: Instant) -> BTreeMap<Option<i32>, Vec<i32>> {
     let mut ready: Vec<(Instant, i32)> = lanes
         .iter()
         .filter_map(|(&partition, lane)| lane.sendable(now).map(|batch| (batch.since, partition)))
         .collect();
     ready.sort_unstable();
-    crate::grouped(ready.into_iter().map(|(_, partition)| {
+    let mut by_leader: BTreeMap<Option<i32>, Vec<i32>> = BTreeMap::new();
+    for (_, partition) in ready {
         let at = topic.partitions.binary_search_by_key(&partition, |known| known.index);
-        (at.ok().and_then(|at| topic.partitions[at].leader), partition)
-    }))
+        let leader = at.ok().and_then(|at| topic.partitions[at].leader);
+        by_leader.entry(leader).or_default().push(partition);
+    }
+    by_leader
 }
 
 /// Sends requests to a leader until it has as many as it may have, or there is nothing left for it.
@@ -220,8 +224,8 @@ fn answered(
 ) -> bool {
     let now = Instant::now();
     let mut is_wrong = false;
-    let mut outcomes: HashMap<i32, Result<(), Trouble>> =
-        Produced::all(response).into_iter().map(|row| (row.partition, outcome(row.result))).collect();
+    let mut outcomes: BTreeMap<i32, Result<(), Trouble>> =
+        Produced::all(response).into_iter().map(|row| (row.partition, outcome(row.result))).collect_map();
     let flies = |other: Flight| other == flight;
     for (partition, lane) in lanes.iter_mut().filter(|(_, lane)| lane.flies(flies)) {
         let missing = || Err(Trouble::from(no_leader(&settings.topic)));

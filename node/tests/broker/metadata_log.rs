@@ -79,39 +79,59 @@ fn start(world: &SimWorld, settings: &BrokerSettings) -> Option<Result<(Metadata
     opened.map(|opened| opened.map_err(|error| error.to_string()))
 }
 
-/// What `op` returns on a new private log with a snapshot, while the `nth` operation of one `kind` fails.
-fn run_with_fault(kind: OpKind, nth: u64, errno: i32, op: fn(OffsetAndEpoch) -> DiskOp) -> Vec<u8> {
+/// Runs `test` on a new private log, with the id of its snapshot of one byte.
+fn with_log(test: impl AsyncFnOnce(&mut QuorumLog, OffsetAndEpoch, SimWorld) + 'static) {
     let world = world(&Files::new(), 1);
     start(&world, &BrokerSettings::default()).expect("nothing ends it").expect("it starts");
     let disk = world.clone();
-    let read = run(&world, move |io| async move {
+    let ended = run(&world, move |io| async move {
         let ours = MetadataLog::find(&io, Path::new(DATA)).await?.expect("it was begun");
         let (mut log, found) = QuorumLog::open_private(&io, &ours).await?;
         let offset = iter_batches(&found.log).flatten().last().map_or(found.log_start, |it| it.next_offset());
         let end = OffsetAndEpoch { offset, epoch: 1 };
         log.store_snapshot(end, vec![7]).await?;
-        log.note_membership(Membership { kraft_version: 0, is_only_voter: true });
         log.on_shortage = Some(Box::new(|| true));
-        disk.faults(|faults| faults.fail_nth(kind, nth, errno));
-        Ok::<_, Box<dyn Error>>(log.run(op(end)).await?)
+        test(&mut log, end, disk).await;
+        Ok::<_, Box<dyn Error>>(())
     });
-    read.expect("nothing ends it").unwrap_or_else(|error| panic!("{kind:?} {nth}: {error}"))
+    assert!(matches!(ended, Some(Ok(()))), "{ended:?}");
 }
 
 #[test]
 fn a_single_node_waits_for_whatever_its_metadata_log_lacks() {
-    // A truncation opens the last segment as a roll does.
-    run_with_fault(OpKind::Open, 1, libc::ENOMEM, |end| DiskOp::Truncate(end.offset));
-    run_with_fault(OpKind::Open, 2, libc::EMFILE, |end| DiskOp::Truncate(end.offset));
-    // Deleting the snapshot flushes the directory, which must be opened for that.
-    run_with_fault(OpKind::SyncDir, 1, libc::EMFILE, |end| DiskOp::DeleteBefore(end.offset + 1));
+    with_log(async |log, end, disk| {
+        for (kind, nth, errno, op) in [
+            // A truncation opens the last segment as a roll does.
+            (OpKind::Open, 1, libc::ENOMEM, DiskOp::Truncate(end.offset)),
+            (OpKind::Open, 2, libc::EMFILE, DiskOp::Truncate(end.offset)),
+            // Deleting the snapshot flushes the directory, which must be opened for that.
+            (OpKind::SyncDir, 1, libc::EMFILE, DiskOp::DeleteBefore(end.offset + 1)),
+        ] {
+            disk.faults(|faults| faults.fail_nth(kind, nth, errno));
+            log.run(op).await.unwrap_or_else(|error| panic!("{kind:?} {nth}: {error}"));
+        }
+    });
 }
 
 #[test]
-fn a_read_for_a_follower_is_empty_without_a_file_descriptor() {
-    let read = |id| DiskOp::ReadSnapshot { id, position: 0, size_bytes: 1 };
-    assert_eq!(run_with_fault(OpKind::Open, 1, libc::EMFILE, read), [0u8; 0]);
-    assert_eq!(run_with_fault(OpKind::Open, 2, libc::EMFILE, read), [7]);
+fn reads_for_a_follower_are_empty_for_30_s_without_file_descriptors() {
+    with_log(async |log, id, disk| {
+        let read = DiskOp::ReadSnapshot { id, position: 0, size_bytes: 1 };
+        disk.faults(|faults| faults.short_of = libc::EMFILE);
+        log.note_membership(Membership { kraft_version: 0, is_only_voter: false });
+        let mut count = 0;
+        while let Ok(bytes) = log.run(read.clone()).await {
+            count += 1;
+            assert!(bytes.is_empty() && count < 610, "each takes 50 ms");
+        }
+        assert!(count > 590, "{count}");
+
+        // No other voter could take over.
+        log.note_membership(Membership { kraft_version: 0, is_only_voter: true });
+        assert!(log.run(read.clone()).await.expect("it goes on").is_empty());
+        disk.faults(|faults| faults.short_of = 0);
+        assert_eq!(log.run(read).await.expect("it has passed"), [7]);
+    });
 }
 
 fn is_fenced(world: &SimWorld) -> bool {

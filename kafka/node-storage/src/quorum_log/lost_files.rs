@@ -16,9 +16,11 @@ use std::path::PathBuf;
 
 /// A batch up to its magic byte.
 const HEAD_BYTES: usize = 17;
-/// For so many milliseconds, followers' reads of lost files may fail.
+/// For so many milliseconds, followers' reads may fail because of lost files or a shortage.
 const EXCUSE_MS: u64 = 30_000;
 const EXCUSE_PAUSE_MS: u64 = 50;
+/// A shortage is over when no read has failed for this long.
+const SHORTAGE_GAP_MS: u64 = 5_000;
 
 /// The files that the log consists of, each with its least size.
 pub struct Expected {
@@ -99,25 +101,42 @@ impl QuorumLog {
     }
 
     /// Turns a read for a follower that failed because of a lost file into an empty one: an exit would lose the copy in memory.
-    /// A read that lacks a file descriptor or memory is empty too.
     pub(super) async fn excuse(&mut self, read: io::Result<Vec<u8>>) -> io::Result<Vec<u8>> {
         let Err(error) = read else { return read };
+        if Shortage::of(&error).is_some() {
+            return self.excuse_shortage(error).await;
+        }
+
         // The snapshot may have been stored again, with another size, since the read was queued.
         let is_stale = self.has_replaced_files && error.kind() == io::ErrorKind::UnexpectedEof;
-        let is_shortage = Shortage::of(&error).is_some();
-        if !(is_shortage || self.leave_lost_files().await? || is_stale) {
+        if !(self.leave_lost_files().await? || is_stale) {
             return Err(error);
         }
 
         // The follower asks again at once.
         self.io.sleep_until(self.io.now().plus_millis(EXCUSE_PAUSE_MS)).await;
-        if is_shortage {
-            return Ok(Vec::new());
-        }
 
         // No snapshot replaces batches that can never be committed.
         let now = self.io.now();
         if now > self.excused_since.get_or_insert(now).plus_millis(EXCUSE_MS) { Err(error) } else { Ok(Vec::new()) }
+    }
+
+    /// A read that lacks a file descriptor or memory is empty too. If that lasts, the leader makes way for another voter, since the
+    /// majority may need this follower.
+    async fn excuse_shortage(&mut self, error: io::Error) -> io::Result<Vec<u8>> {
+        let now = self.io.now();
+        let ongoing = self.failed_reads.filter(|(_, last)| now <= last.plus_millis(SHORTAGE_GAP_MS));
+        let first = ongoing.map_or(now, |(first, _)| first);
+        self.failed_reads = Some((first, now));
+        if ongoing.is_none() {
+            tracing::warn!("{}: {error}; a follower cannot fetch metadata until this passes", self.dir.display());
+        }
+        if now > first.plus_millis(EXCUSE_MS) && !self.acknowledged.membership.is_only_voter {
+            return Err(error);
+        }
+
+        self.io.sleep_until(now.plus_millis(EXCUSE_PAUSE_MS)).await;
+        Ok(Vec::new())
     }
 
     /// Call it when the log has been cut at its start.

@@ -85,6 +85,8 @@ pub struct QuorumLog {
     lost_reader: Option<(i64, FileId)>,
     /// When a read of a lost file first failed.
     excused_since: Option<Mono>,
+    /// The first and the last read that failed in the latest shortage.
+    failed_reads: Option<(Mono, Mono)>,
     /// Commands do without one.
     reserve: Option<Reserve>,
 }
@@ -142,6 +144,7 @@ impl QuorumLog {
             has_replaced_files: false,
             lost_reader: None,
             excused_since: None,
+            failed_reads: None,
             reserve,
         };
 

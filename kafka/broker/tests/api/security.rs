@@ -277,6 +277,12 @@ fn telemetry_needs_a_subscription_and_no_acl() {
     let subscription = requests::set_configs(16, "all", &[("metrics", "*")]);
     assert_eq!(ask(&mut world, admin, &subscription).responses[0].error_code, 0);
     assert_eq!(errors(&mut world), [ErrorCode::None; 2]);
+
+    // A failed last push is no way around the interval.
+    let last = PushTelemetryRequest { client_instance_id: Uuid([1; 16]), terminating: true, ..Default::default() };
+    assert_eq!(code(ask(&mut world, alice, &last).error_code), ErrorCode::UnknownSubscriptionId);
+    assert_eq!(code(ask(&mut world, alice, &last).error_code), ErrorCode::InvalidRequest);
+    assert_eq!(errors(&mut world)[0], ErrorCode::ThrottlingQuotaExceeded);
 }
 
 #[test]

@@ -27,8 +27,10 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         Err(ErrorCode::ThrottlingQuotaExceeded)
     } else {
         let taken = unpack(&body, &wanted, bytes_max);
-        (pushes.last_ms, pushes.has_pushed, pushes.has_ended) = (now_ms, true, body.terminating && taken.is_ok());
-        pushes.may_ask = matches!(taken, Err(ErrorCode::UnknownSubscriptionId | ErrorCode::UnsupportedCompressionType));
+        (pushes.last_ms, pushes.has_pushed, pushes.has_ended) = (now_ms, true, body.terminating);
+        // The last push is exempt from the interval, so it counts even if it fails, and lifts no throttle.
+        let is_stale = matches!(taken, Err(ErrorCode::UnknownSubscriptionId | ErrorCode::UnsupportedCompressionType));
+        pushes.may_ask = is_stale && !body.terminating;
         taken
     };
     let error_code = taken.as_ref().err().map_or(0, |code| code.code());

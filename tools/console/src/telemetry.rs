@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const POINTS_MAX: (usize, usize) = (2_000, 20_000);
 /// Of one point.
 const LABELS_MAX: usize = 8;
-/// Characters of a name or a value.
+/// Bytes of a name or a value.
 const TEXT_MAX: usize = 128;
 /// The labels that are ours or Prometheus'.
 const TAKEN: [&str; 7] = ["metric", "client_id", "client_instance_id", "job", "instance", "le", "quantile"];
@@ -128,7 +128,9 @@ fn attributes(point: &[u8]) -> Option<BTreeMap<String, String>> {
 }
 
 fn short(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(&bytes[..bytes.len().min(TEXT_MAX)]).into_owned()
+    // Replacing an invalid byte takes three.
+    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(TEXT_MAX)]);
+    text[..text.floor_char_boundary(TEXT_MAX)].to_owned()
 }
 
 fn first(message: &[u8], field: u32) -> Option<Option<&[u8]>> {
@@ -184,6 +186,7 @@ mod tests {
             BTreeMap::from([("n".to_owned(), "5".to_owned()), ("topic_x".to_owned(), "t".to_owned())]),
         );
         assert_eq!(points(&data), Some(Points::from([(key, 2.5)])));
+        assert!(short(&[0xff; TEXT_MAX]).len() <= TEXT_MAX);
         for at in 1..data.len() {
             assert_eq!(points(&data[..at]), None);
             for byte in [0, 0x7f, 0x80, 0xff] {

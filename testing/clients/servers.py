@@ -148,8 +148,8 @@ class Ringlog(Broker):
     def await_metadata(self):
         """Nothing to wait for: a single node applies a change before it responds."""
 
-    def terminate(self):
-        code = super().terminate()
+    def terminate(self, seconds=START_S):
+        code = super().terminate(seconds)
         self.stop_gateway()
         return code
 

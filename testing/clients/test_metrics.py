@@ -280,21 +280,24 @@ def test_clients_push_their_own_metrics(watched, tmp_path):
     finally:
         java.stop(), [it.close() for it in consumers]
 
+    def ask(sock, key, body):
+        raw.send(sock, key, 0, body + b"\0", flexible=True, client_id="push")
+        return raw.response(sock, flexible=True).data[9:]
+
+    def push_twice(subscription, codec, payload):
+        """The errors of a client's last push, and of the same again."""
+        length = len(payload) + 1
+        body = instance + subscription + bytes([True, codec, length & 127 | 128, length >> 7]) + payload
+        with socket.create_connection(("127.0.0.1", watched.port), 30) as sock:
+            return [struct.unpack_from(">h", ask(sock, 72, body))[0] for _ in range(2)]
+
     with socket.create_connection(("127.0.0.1", watched.port), 30) as sock:
-        def ask(key, body):
-            raw.send(sock, key, 0, body + b"\0", flexible=True, client_id="push")
-            return raw.response(sock, flexible=True).data[9:]
-
-        def push(subscription, codec, payload, is_last=True):
-            length = len(payload) + 1
-            return struct.unpack_from(">h", ask(72, instance + subscription + bytes([is_last, codec, length & 127 | 128, length >> 7]) + payload))[0]
-
-        told = ask(71, bytes(16))
+        told = ask(sock, 71, bytes(16))
         instance, subscription = told[2:18], told[18:22]
-        assert ask(71, instance)[:2] == struct.pack(">h", 89)
-        bomb = gzip.compress(bytes(8 << 20))
-        assert [push(b"none", 0, b""), push(subscription, 9, b"x"), push(subscription, 1, bomb), push(subscription, 1, b"x")] == [117, 76, 118, 87]
-        assert [push(subscription, 0, b"\xff"), push(subscription, 0, b"")] == [0, 42]
+        assert ask(sock, 71, instance)[:2] == struct.pack(">h", 89)
+    bomb = gzip.compress(bytes(8 << 20))
+    pushes = [(b"none", 0, b""), (subscription, 9, b"x"), (subscription, 1, bomb), (subscription, 1, b"x"), (subscription, 0, b"\xff")]
+    assert [push_twice(*push) for push in pushes] == [[error, 42] for error in (117, 76, 118, 87, 0)]
     wait_for(lambda: series(watched.scrape("clients"), "ringlog_client_pushes_dropped_total", reason="unreadable") == [1])
     ours("configs", "unset", "client-metrics", "lag", "metrics", "interval.ms", "match", "-b", watched.address)
 

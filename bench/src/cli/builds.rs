@@ -9,18 +9,18 @@ use std::path::PathBuf;
 
 #[derive(Args)]
 pub(crate) struct Builds {
-    /// The other binary.
+    /// The baseline binary.
     earlier: PathBuf,
-    /// What the table calls it, such as its commit.
+    /// The baseline's label in the table, such as its commit.
     #[arg(long, default_value = "an earlier build")]
     name: String,
-    /// The loads.
+    /// Workloads to run.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "100b,16k")]
     loads: Vec<Load>,
-    /// Turns of each build under each load.
+    /// Runs per build and workload.
     #[arg(long, default_value_t = 100)]
     turns: usize,
-    /// A page that gets the table between its marks.
+    /// Write the table between the markers of this page.
     #[arg(long)]
     docs: Option<PathBuf>,
     #[command(flatten)]

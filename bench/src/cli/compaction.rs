@@ -16,31 +16,31 @@ const P99_GOAL: f64 = 1.5;
 
 #[derive(Args)]
 pub(crate) struct Compaction {
-    /// Gigabytes to compact, twice; one record in ten is the newest of its key. The goal is on 2.
+    /// Gigabytes to compact, twice; one record in ten is the newest of its key. The goal assumes 2.
     #[arg(long, default_value_t = 0.5)]
     gigabytes: f64,
-    /// Bytes of a batch before its compression.
+    /// Uncompressed batch size in bytes.
     #[arg(long, default_value_t = Plan::default().batch_bytes)]
     batch: usize,
-    /// Bytes of a record's value.
+    /// Record value size in bytes.
     #[arg(long, default_value_t = Plan::default().record_bytes)]
     record: usize,
-    /// Codecs of the batches.
+    /// Compression codecs.
     #[arg(long, value_delimiter = ',', default_value = "none,lz4", value_parser = codec)]
     codecs: Vec<Codec>,
-    /// Bytes of a segment.
+    /// Segment size in bytes.
     #[arg(long, default_value_t = Plan::default().segment_bytes)]
     segment: u64,
-    /// Requests a second that others send meanwhile.
+    /// Concurrent client load, in requests per second.
     #[arg(long, default_value_t = Plan::default().rate)]
     rate: f64,
-    /// Seconds in which these are measured before.
+    /// Seconds to measure that load before compaction, as a baseline.
     #[arg(long, default_value_t = Plan::default().idle.as_secs())]
     idle: u64,
-    /// Times.
+    /// Number of rounds.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Only ours.
+    /// Measure only Ringlog.
     #[arg(long)]
     ours_only: bool,
     #[command(flatten)]
@@ -49,7 +49,7 @@ pub(crate) struct Compaction {
 
 fn codec(word: &str) -> Result<Codec, String> {
     let found = Codec::ALL.into_iter().find(|codec| codec.name() == word);
-    found.ok_or_else(|| format!("{word} is no codec; there are {}", Codec::ALL.map(Codec::name).join(", ")))
+    found.ok_or_else(|| format!("unknown codec {word}; expected one of {}", Codec::ALL.map(Codec::name).join(", ")))
 }
 
 impl Compaction {

@@ -35,33 +35,33 @@ impl Rival {
 
 #[derive(Args)]
 pub(crate) struct Compare {
-    /// Scenario names, or beginnings of names (16k); all of one node when none is given.
+    /// Scenario names or prefixes (16k) [default: all single-node scenarios].
     scenarios: Vec<String>,
     /// Only these rows of the table of goals.
     #[arg(long, value_delimiter = ',')]
     rows: Vec<u8>,
-    /// A look within half an hour: fewer scenarios, short runs.
+    /// Finish within half an hour: fewer scenarios, short runs.
     #[arg(long)]
     quick: bool,
     /// Print the scenarios with their goals, and how long they will take; measure nothing.
     #[arg(long)]
     list: bool,
-    /// Who takes part.
+    /// The systems to measure.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "kafka", num_args = 0..)]
     peers: Vec<Rival>,
-    /// Pairs a scenario [default: 5, quick: 1].
+    /// Pairs of runs per scenario [default: 5, quick: 1].
     #[arg(long)]
     rounds: Option<usize>,
-    /// Measured seconds a run [default: 30, quick: 5].
+    /// Measured seconds per run [default: 30, quick: 5].
     #[arg(long)]
     seconds: Option<u64>,
-    /// Least seconds of warm-up of ours [default: 5, quick: 2].
+    /// Minimum Ringlog warm-up in seconds [default: 5, quick: 2].
     #[arg(long)]
     warm: Option<u64>,
-    /// Least seconds of warm-up of a JVM [default: 20, quick: 6].
+    /// Minimum JVM warm-up in seconds [default: 20, quick: 6].
     #[arg(long)]
     warm_jvm: Option<u64>,
-    /// Most seconds of warm-up of a JVM that is still getting faster [default: 120].
+    /// Maximum warm-up in seconds for a JVM that is still getting faster [default: 120].
     #[arg(long)]
     warm_jvm_max: Option<u64>,
     /// Gigabytes of logs before a restart [default: 20, quick: 4].
@@ -70,10 +70,10 @@ pub(crate) struct Compare {
     /// Seconds of cluster-busy; fewer cannot meet its goal [default: 3600, quick: 30].
     #[arg(long)]
     busy_seconds: Option<u64>,
-    /// A shell command that fills the processors in cluster-busy, in place of spinning threads; the scenario lasts as long as it does.
+    /// A shell command that saturates the CPUs in cluster-busy, in place of spinning threads; the scenario lasts as long as it does.
     #[arg(long, value_name = "COMMAND", conflicts_with = "busy_seconds")]
     busy_with: Option<String>,
-    /// Cuts of cluster-power-cuts; fewer cannot meet its goals [default: 100, quick: 5].
+    /// Power failures in cluster-power-cuts; fewer cannot meet its goals [default: 100, quick: 5].
     #[arg(long)]
     power_cuts: Option<u64>,
     /// Seconds of cluster-random-kills; fewer cannot meet its goals [default: 600, quick: 30].
@@ -82,10 +82,10 @@ pub(crate) struct Compare {
     /// Partitions of cluster-10k; fewer cannot meet its goal [default: 10000].
     #[arg(long, value_parser = clap::value_parser!(i32).range(3..))]
     cluster_partitions: Option<i32>,
-    /// Begin no pair that would not end within so many minutes [default: none, quick: 30].
+    /// Time limit in minutes; pairs that would exceed it are not started [default: none, quick: 30].
     #[arg(long)]
     minutes: Option<u64>,
-    /// Forget what this session has measured already.
+    /// Discard this session's earlier results.
     #[arg(long)]
     fresh: bool,
     #[command(flatten)]
@@ -96,13 +96,13 @@ pub(crate) struct Compare {
 
 #[derive(Args)]
 pub(crate) struct Files {
-    /// Results, one JSON line a pair; the comparison goes on behind what is in it.
+    /// Results file, one JSON line per pair; the comparison resumes from it.
     #[arg(long, default_value = "target/bench/results.jsonl")]
     results: PathBuf,
-    /// The report.
+    /// HTML report file.
     #[arg(long, default_value = "target/bench/report.html")]
     html: PathBuf,
-    /// Verdicts and medians for machines.
+    /// File for machine-readable verdicts and medians.
     #[arg(long, default_value = "target/bench/report.json")]
     out: PathBuf,
 }
@@ -111,7 +111,7 @@ pub(crate) struct Files {
 pub(crate) struct Report {
     #[command(flatten)]
     files: Files,
-    /// Which session of the file; the newest when none is given.
+    /// The session to report [default: the newest in the file].
     #[arg(long)]
     session: Option<String>,
     /// Also update the tables, plots and stored results of this page, such as docs/performance.md.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 #[derive(Args)]
 struct Target {
-    /// The broker.
+    /// Broker address.
     #[arg(long, default_value = "127.0.0.1:9092")]
     bootstrap: SocketAddr,
     /// Connect with TLS, and trust the CA in this PEM file.
@@ -20,13 +20,13 @@ struct Target {
     /// An existing topic.
     #[arg(long, default_value = "bench")]
     topic: String,
-    /// How many partitions of it to use.
+    /// Number of partitions to use.
     #[arg(long, default_value_t = 1)]
     partitions: i32,
-    /// Connections.
+    /// Number of connections.
     #[arg(long, default_value_t = 1)]
     connections: usize,
-    /// Print one JSON object instead of a sentence, and `begin` before it when the warm-up is over.
+    /// Print one JSON object instead of text, and `begin` before it when the warm-up is over.
     #[arg(long)]
     json: bool,
 }
@@ -36,22 +36,22 @@ struct Times {
     /// Measured seconds.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Seconds before that which are not counted, at least.
+    /// Minimum warm-up in seconds.
     #[arg(long, default_value_t = 2)]
     warm_up: u64,
-    /// Answers before that, at least.
+    /// Minimum number of completed warm-up requests.
     #[arg(long, default_value_t = 0)]
     warm_up_requests: u64,
     /// Also warm up until the rate stops rising.
     #[arg(long)]
     warm_up_until_flat: bool,
-    /// And until the JIT compiler of this local JVM is nearly idle; may be repeated.
+    /// Also warm up until the JIT compiler of this local JVM is nearly idle; may be repeated.
     #[arg(long, value_name = "PID", requires = "warm_up_until_flat")]
     jvm_pid: Vec<u32>,
-    /// Seconds after which the warm-up ends whatever was answered.
+    /// Maximum warm-up in seconds.
     #[arg(long, default_value_t = 60)]
     warm_up_max: u64,
-    /// Bytes after which it does.
+    /// Maximum warm-up in bytes.
     #[arg(long, default_value_t = u64::MAX)]
     warm_up_bytes_max: u64,
     /// Ends the run early after this many bytes.
@@ -74,16 +74,16 @@ impl Times {
 
 #[derive(Args)]
 struct Records {
-    /// Bytes of a batch; 1 for one record a batch.
+    /// Batch size in bytes; 1 for one record per batch.
     #[arg(long, default_value_t = 16_000)]
     batch: usize,
-    /// Bytes of a record's value.
+    /// Record value size in bytes.
     #[arg(long, default_value_t = 100)]
     record: usize,
-    /// Outstanding requests a connection, closed loop.
+    /// In-flight requests per connection, closed loop.
     #[arg(long, default_value_t = 1)]
     depth: usize,
-    /// Requests a second over all connections; without it, closed loop.
+    /// Requests per second across all connections; without it, closed loop.
     #[arg(long)]
     rate: Option<f64>,
     /// The acks field: 0, 1 or -1.
@@ -109,10 +109,10 @@ impl Records {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum Protocol {
-    /// Kafka's.
+    /// The Kafka protocol.
     #[default]
     Kafka,
-    /// NATS JetStream's; `--partitions` counts streams, which `compare` makes.
+    /// NATS JetStream; `--partitions` counts streams, which `compare` creates.
     Nats,
 }
 
@@ -124,7 +124,7 @@ pub(crate) struct Produce {
     times: Times,
     #[command(flatten)]
     records: Records,
-    /// What the server speaks.
+    /// Wire protocol.
     #[arg(long, value_enum, default_value_t = Protocol::Kafka)]
     protocol: Protocol,
     /// For `produce` to a cluster: the address of each partition's leader, in order.
@@ -181,7 +181,7 @@ pub(crate) struct Commit {
     target: Target,
     #[command(flatten)]
     times: Times,
-    /// Outstanding requests a connection.
+    /// In-flight requests per connection.
     #[arg(long, default_value_t = 1)]
     depth: usize,
 }
@@ -200,7 +200,7 @@ pub(crate) struct Fetch {
     target: Target,
     #[command(flatten)]
     times: Times,
-    /// Most bytes an answer may hold.
+    /// Maximum fetch response size in bytes.
     #[arg(long, default_value_t = 1_000_000)]
     max_bytes: i32,
     /// Stop when every connection has reached the end of its partition.
@@ -229,13 +229,13 @@ pub(crate) struct CatchUp {
     times: Times,
     #[command(flatten)]
     records: Records,
-    /// The topic that is read, one connection a partition; the run ends when all of it was.
+    /// The topic to consume, with one connection per partition; the run ends once it is fully read.
     #[arg(long)]
     cold_topic: String,
-    /// Its partitions.
+    /// The topic's partition count.
     #[arg(long, default_value_t = 1)]
     cold_partitions: i32,
-    /// Most bytes an answer may hold.
+    /// Maximum fetch response size in bytes.
     #[arg(long, default_value_t = 1_000_000)]
     max_bytes: i32,
 }
@@ -256,28 +256,28 @@ impl CatchUp {
 
 #[derive(Args)]
 pub(crate) struct Append {
-    /// Bytes of a batch.
+    /// Batch size in bytes.
     #[arg(long, default_value_t = 65_536)]
     block: usize,
-    /// Batches appended and not yet durable.
+    /// In-flight batches: appended but not yet durable.
     #[arg(long, default_value_t = 16)]
     depth: usize,
     /// Measured seconds.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Seconds before that.
+    /// Warm-up in seconds.
     #[arg(long, default_value_t = 2)]
     warm_up: u64,
-    /// auto, uring or posix.
+    /// I/O driver: auto, uring or posix.
     #[arg(long, default_value = "auto")]
     io: String,
-    /// Folder on the disk to be measured.
+    /// Directory on the disk to measure.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// Print one JSON object instead of a sentence.
+    /// Print one JSON object instead of text.
     #[arg(long)]
     json: bool,
-    /// Compare with the engine's library API, in so many pairs of runs (4 if no number is given).
+    /// Compare with the engine's library API, in this many pairs of runs (4 if no number is given).
     #[arg(long, value_name = "PAIRS", num_args = 0..=1, default_missing_value = "4", value_parser = clap::value_parser!(u32).range(1..))]
     library: Option<u32>,
 }

@@ -10,24 +10,24 @@ use std::path::PathBuf;
 
 #[derive(Args)]
 pub(crate) struct Drivers {
-    /// Scenario names; those that tell drivers apart when none is given.
+    /// Scenario names [default: those that are sensitive to the I/O driver].
     scenarios: Vec<String>,
     /// Values of `--io` to compare.
     #[arg(long = "with", value_delimiter = ',', default_values_t = DRIVERS.iter().map(|d| (*d).to_owned()))]
     drivers: Vec<String>,
-    /// Rounds.
+    /// Number of rounds.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Measured seconds a run.
+    /// Measured seconds per run.
     #[arg(long, default_value_t = 30)]
     seconds: u64,
-    /// Least seconds of warm-up.
+    /// Minimum warm-up in seconds.
     #[arg(long, default_value_t = 5)]
     warm: u64,
-    /// Forget what this session has measured already.
+    /// Discard this session's earlier results.
     #[arg(long)]
     fresh: bool,
-    /// Results, one JSON line a round of a scenario.
+    /// Results file, one JSON line per scenario and round.
     #[arg(long, default_value = "target/bench/drivers.jsonl")]
     results: PathBuf,
     #[command(flatten)]

@@ -8,31 +8,31 @@ use std::time::Duration;
 
 #[derive(Args)]
 pub(crate) struct Groups {
-    /// The broker.
+    /// Broker address.
     #[arg(long, default_value = "127.0.0.1:9092")]
     bootstrap: SocketAddr,
     /// An existing topic.
     #[arg(long, default_value = "bench")]
     topic: String,
-    /// Its partitions.
+    /// The topic's partition count.
     #[arg(long, default_value_t = 1_000)]
     partitions: i32,
-    /// Groups; `settle` has one.
+    /// Number of groups; `settle` uses one.
     #[arg(long, default_value_t = 1)]
     groups: usize,
-    /// Members of each.
+    /// Members per group.
     #[arg(long, default_value_t = 100)]
     members: usize,
-    /// Which protocol they speak.
+    /// Rebalance protocol.
     #[arg(long, value_enum, default_value_t = Protocol::Classic)]
     protocol: Protocol,
-    /// Milliseconds between heartbeats in the classic protocol; in the consumer protocol the broker says.
+    /// Heartbeat interval in milliseconds for the classic protocol; the broker sets it for the consumer protocol.
     #[arg(long, default_value_t = 3_000)]
     heartbeat_ms: u64,
     /// Measured seconds.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Seconds before that.
+    /// Warm-up in seconds.
     #[arg(long, default_value_t = 2)]
     warm_up: u64,
     /// Print `begin` when the warm-up is over.

@@ -9,13 +9,13 @@ use std::path::PathBuf;
 
 #[derive(Args)]
 pub(super) struct Host {
-    /// Our binary.
+    /// The Ringlog binary.
     #[arg(long, default_value = "target/release/ringlog")]
     ringlog: PathBuf,
-    /// Our I/O driver.
+    /// Ringlog's I/O driver.
     #[arg(long, default_value = "auto")]
     io: String,
-    /// Folder with Kafka's jars, as `cargo xtask install` leaves them.
+    /// Directory with Kafka's jars, as installed by `cargo xtask install`.
     #[arg(long, default_value = ".cache/kafka/libs")]
     kafka: PathBuf,
     /// Kafka's heap in MiB.
@@ -27,16 +27,16 @@ pub(super) struct Host {
     /// Kafka's num.io.threads.
     #[arg(long, default_value_t = KafkaTuning::default().io_threads)]
     kafka_io_threads: u32,
-    /// nats-server, as `cargo xtask install-peers` leaves it.
+    /// The nats-server binary, as installed by `cargo xtask install-peers`.
     #[arg(long, default_value = ".cache/bin/nats-server")]
     nats: PathBuf,
-    /// Folder on the disk to be measured.
+    /// Directory on the disk to measure.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// Processor of the broker.
+    /// CPU to pin the broker to.
     #[arg(long, default_value_t = 0)]
     broker_cpu: usize,
-    /// Processor of the load.
+    /// CPU to pin the load generator to.
     #[arg(long, default_value_t = 1)]
     load_cpu: usize,
 }

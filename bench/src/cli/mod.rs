@@ -28,41 +28,41 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand)]
 enum Cmd {
-    /// Produce as fast as the broker answers (closed loop), or at a fixed rate (open loop).
+    /// Produce as fast as the broker responds (closed loop), or at a fixed rate (open loop).
     Produce(drive::Produce),
     /// Commit offsets, each connection for a group of its own.
     Commit(drive::Commit),
-    /// Commit transactions of 10 records over 3 partitions, one right after the other.
+    /// Commit transactions of 10 records over 3 partitions, back to back.
     Transact(transactions::Transact),
-    /// One group: measure how long it takes to come to rest after a member joins or leaves.
+    /// Measure a group's rebalance time after a member joins or leaves.
     Settle(groups::Groups),
-    /// Groups whose members only say that they live.
+    /// Run idle groups whose members only send heartbeats.
     Live(groups::Groups),
-    /// Read partitions from their start, again and again.
+    /// Fetch partitions from the beginning, repeatedly.
     Fetch(drive::Fetch),
-    /// Produce at a fixed rate and measure until a long-polling consumer has each record. The topic must be empty.
+    /// Produce at a fixed rate and measure end-to-end latency to a long-polling consumer. The topic must be empty.
     EndToEnd(drive::Produce),
     /// Produce at a fixed rate while another topic is read once from its start.
     CatchUp(drive::CatchUp),
-    /// Append to our engine in this process, without broker and network.
+    /// Append to the storage engine in-process, without a broker or network.
     Append(drive::Append),
-    /// Fill a compacted topic, and measure what compacting it costs, ours and Kafka's.
+    /// Fill a compacted topic, and measure the cost of compaction on Ringlog and Kafka.
     Compaction(compaction::Compaction),
-    /// Run scenarios on Ringlog and its rivals in turn; print a table, write an HTML report. Goes on where it stopped.
+    /// Run scenarios on Ringlog and other systems in turn; print a table and write an HTML report. Resumable.
     Compare(Box<comparison::Compare>),
-    /// Run scenarios on each of our I/O drivers in turn and print the table of the four.
+    /// Run scenarios on each of Ringlog's I/O drivers in turn, and print a comparison.
     Drivers(drivers::Drivers),
-    /// Let two builds of ours take short turns under the same load, and print their ratio.
+    /// Alternate short runs of two Ringlog builds under the same load, and print their ratio.
     Builds(builds::Builds),
     /// Compare QUIC and TLS on an emulated WAN link: replication, MirrorMaker 2, Java clients, CPU. Needs root.
     Wan(wan::Wan),
     /// Compare share groups with Kafka's, RabbitMQ's quorum queues and Redis Streams.
     Queues(queues::Queues),
-    /// What TLS, access rules and quotas cost, beside Kafka.
+    /// Measure the overhead of TLS, ACLs and quotas, compared with Kafka.
     Security(security::Security),
-    /// Check the limits on startup, shutdown, and latency beside stuck disks and hostile clients.
+    /// Check the limits on startup, shutdown, and latency with stuck disks and hostile clients.
     Timing(timing::Timing),
-    /// Write the table and the report of results that are there.
+    /// Write the table and the report from existing results.
     Report(comparison::Report),
     /// Rewrite the tables and plots of performance pages from the results stored beside them.
     Docs {

@@ -27,7 +27,7 @@ pub(crate) struct Queues {
     /// The longest JVM warm-up before the first run, in seconds. Later runs reuse the JVM, and get a sixth of it.
     #[arg(long, default_value_t = 108)]
     warm_up: u32,
-    /// A page that gets the table between its markers.
+    /// Write the table between the markers of this page.
     #[arg(long)]
     docs: Option<PathBuf>,
     #[command(flatten)]

@@ -12,16 +12,16 @@ use std::path::PathBuf;
 
 #[derive(Args)]
 pub(crate) struct Security {
-    /// Counted turns of half a second, for each broker and load.
+    /// Measured half-second runs per broker and workload.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..))]
     turns: u16,
-    /// Measure Ringlog alone.
+    /// Measure only Ringlog.
     #[arg(long, conflicts_with = "docs")]
     alone: bool,
-    /// A folder in memory, for the figures of latency and of small requests.
+    /// A tmpfs directory for the latency and small-request workloads.
     #[arg(long, default_value = "/dev/shm")]
     ram: PathBuf,
-    /// A page that gets the table between its marks.
+    /// Write the table between the markers of this page.
     #[arg(long)]
     docs: Option<PathBuf>,
     #[command(flatten)]

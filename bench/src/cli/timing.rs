@@ -11,7 +11,7 @@ pub(crate) struct Timing {
     /// Runs of each workload; the median counts.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
-    /// Our binary.
+    /// The Ringlog binary.
     #[arg(long, default_value = "target/release/ringlog")]
     ringlog: PathBuf,
 }

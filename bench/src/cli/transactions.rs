@@ -8,7 +8,7 @@ use std::time::Duration;
 
 #[derive(Args)]
 pub(crate) struct Transact {
-    /// A broker that is alone, with transaction.version 2.
+    /// A single-node cluster with transaction.version 2.
     #[arg(long, default_value = "127.0.0.1:9092")]
     bootstrap: SocketAddr,
     /// An existing topic with three partitions.
@@ -20,7 +20,7 @@ pub(crate) struct Transact {
     /// Measured seconds.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Seconds before that.
+    /// Warm-up in seconds.
     #[arg(long, default_value_t = 2)]
     warm_up: u64,
     /// Print `begin` when the warm-up is over.

@@ -31,16 +31,16 @@ pub(crate) struct Wan {
     /// Measured seconds per cell.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
-    /// Cells that run side by side, each on its own link. Twice as many light ones do.
+    /// Cells to run in parallel, each on its own link; doubled for light loads.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
     jobs: u8,
-    /// Measure nothing; tell what the results have.
+    /// Report existing results; measure nothing.
     #[arg(long, conflicts_with = "names")]
     report: bool,
     /// Results are added to this file.
     #[arg(long, default_value = "target/bench/wan.jsonl")]
     results: PathBuf,
-    /// A page that gets the tables between its marks, and the plots beside it.
+    /// Write the tables between the markers of this page, and the plots beside it.
     #[arg(long)]
     docs: Option<PathBuf>,
     #[command(flatten)]

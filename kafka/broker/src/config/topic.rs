@@ -232,7 +232,7 @@ pub const KEYS: &[TopicKey] = &[
         .about("Minimum dirty ratio (uncompacted fraction of the log) that triggers compaction."),
     key("min.compaction.lag.ms", Kind::Long, Rule::Min(0), "0")
         .inherits(&[same("log.cleaner.min.compaction.lag.ms")])
-        .about("Minimum time that a record stays as it was written before compaction may drop it."),
+        .about("Minimum time that a record stays uncompacted."),
     key("min.insync.replicas", Kind::Int, Rule::Min(1), "1")
         .inherits(&[same("min.insync.replicas")])
         .about("Minimum ISR size for writes with acks=all, capped at the replication factor."),

@@ -9,16 +9,16 @@ pub(super) const KEYS: &[BrokerKey] = &[
     long("balancer.dead.broker.timeout.ms", Some("900000"), Min(1), Cluster)
         .used("Ringlog only: with balancer.enable, how long a broker may be down before its replicas are replaced."),
     int("balancer.disk.high.percent", Some("90"), Range(1, 100), Cluster)
-        .used("Ringlog only: disk use above which a rebalance relieves a broker. No planned move fills a disk beyond it."),
+        .used("Ringlog only: disk use above which a rebalance moves replicas off a broker. No planned move fills a disk beyond it."),
     int("balancer.disk.low.percent", Some("80"), Range(1, 100), Cluster)
-        .used("Ringlog only: disk use up to which a rebalance fills a broker, and down to which it relieves a full one."),
+        .used("Ringlog only: disk use up to which a rebalance fills a broker, and down to which it drains a full one."),
     boolean("balancer.enable", Some("false"), Any, Cluster)
         .used("Ringlog only: whether the controller rebalances replicas automatically, and replaces those of dead brokers."),
     long("balancer.interval.ms", Some("60000"), Min(100), Cluster)
         .used("Ringlog only: how often the balancer measures the disks and plans again."),
     string(JOB, None, Any, Cluster)
         .used("Ringlog only: the running rebalance, decommission or replication factor change. Set by those commands."),
-    string(LAST_JOB, None, Any, Cluster).used("Ringlog only: the last such job that ended. Set by the controller."),
+    string(LAST_JOB, None, Any, Cluster).used("Ringlog only: the last rebalance, decommission or replication factor change that ended. Set by the controller."),
     int("balancer.max.moves.per.broker", Some("4"), Range(1, 100), Cluster)
         .used("Ringlog only: how many replicas a job copies to one broker at a time."),
     long("balancer.throttled.rate", Some("10000000"), Min(1), Cluster)

@@ -27,6 +27,6 @@ pub(super) const KEYS: &[BrokerKey] = &[
     double("log.cleaner.min.cleanable.ratio", Some("0.5"), Fraction(0.0, 1.0), Cluster)
         .used("Minimum dirty ratio that triggers compaction, for topics without a min.cleanable.dirty.ratio."),
     long("log.cleaner.min.compaction.lag.ms", Some("0"), Min(0), Cluster)
-        .used("Minimum time that a record is safe from compaction, for topics without a min.compaction.lag.ms."),
+        .used("Minimum time that a record stays uncompacted, for topics without a min.compaction.lag.ms."),
     int("log.cleaner.threads", Some("1"), Min(0), Cluster).unused(THREADS, "Number of log cleaner threads."),
 ];

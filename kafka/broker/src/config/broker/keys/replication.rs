@@ -48,7 +48,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("replica.fetch.response.max.bytes", Some("10485760"), Min(0), Fixed)
         .used("Maximum total bytes in a follower fetch."),
     int("replica.fetch.wait.max.ms", Some("500"), Any, Fixed)
-        .used("Maximum time that a leader lets a follower wait for records."),
+        .used("Maximum wait time of a follower fetch."),
     long("replica.high.watermark.checkpoint.interval.ms", Some("5000"), Any, Fixed)
         .used("Interval between high watermark checkpoints."),
     long("replica.lag.time.max.ms", Some("30000"), Any, Fixed)

@@ -49,9 +49,9 @@ pub(super) const KEYS: &[BrokerKey] = &[
     string("sasl.mechanism.inter.broker.protocol", Some("GSSAPI"), Any, Broker)
         .used("SASL mechanism for inter-broker connections."),
     boolean("sasl.oauthbearer.allow.unverified.audience", Some("false"), Any, Fixed)
-        .used("Without an expected audience: true accepts any, false stops the start, and unset logs a warning."),
+        .used("Without an expected audience: true accepts any, false fails startup, and unset logs a warning."),
     boolean("sasl.oauthbearer.allow.unverified.issuer", Some("false"), Any, Fixed)
-        .used("Without an expected issuer: true accepts any, false stops the start, and unset logs a warning."),
+        .used("Without an expected issuer: true accepts any, false fails startup, and unset logs a warning."),
     string("sasl.oauthbearer.assertion.algorithm", Some("RS256"), Any, Fixed)
         .refused(NO_ASSERTIONS, "Signing algorithm of OAuth JWT assertions."),
     string("sasl.oauthbearer.assertion.claim.aud", None, Any, Fixed)

@@ -24,7 +24,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("group.share.max.assignment.interval.ms", Some("15000"), Min(0), Fixed)
         .used("Maximum assignment interval that a share group may configure."),
     int("group.share.max.delivery.count.limit", Some("10"), Range(5, 25), Fixed)
-        .used("Maximum number of deliveries that a share group may configure."),
+        .used("Maximum delivery count limit that a share group may configure."),
     int("group.share.max.heartbeat.interval.ms", Some("15000"), Min(1), Fixed)
         .used("Maximum heartbeat interval that a share group may configure."),
     int("group.share.max.partition.max.record.locks", Some("4000"), Range(2000, 10000), Fixed)
@@ -38,7 +38,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("group.share.min.assignment.interval.ms", Some("0"), Min(0), Fixed)
         .used("Minimum assignment interval that a share group may configure."),
     int("group.share.min.delivery.count.limit", Some("2"), Range(2, 5), Fixed)
-        .used("Minimum number of deliveries that a share group may configure."),
+        .used("Minimum delivery count limit that a share group may configure."),
     int("group.share.min.heartbeat.interval.ms", Some("5000"), Min(1), Fixed)
         .used("Minimum heartbeat interval that a share group may configure."),
     int("group.share.min.partition.max.record.locks", Some("100"), Range(100, 2000), Fixed)

@@ -135,7 +135,7 @@ fn memory_limit() -> String {
         Some(bytes) => format!("is {} KiB", bytes >> 10),
         None => "is used up".to_owned(),
     };
-    format!("The limit of locked memory {limit} for this user: raise it (ulimit -l, LimitMEMLOCK in a unit)")
+    format!("The locked-memory limit {limit} for this user: raise it (ulimit -l, LimitMEMLOCK in a unit)")
 }
 
 /// Why io_uring must not write there: the kernel finishes a short write by itself, and FUSE, for direct writes, does not tell

@@ -44,7 +44,7 @@ pub fn begin(image: &MetadataImage, data_dirs: &[PathBuf]) {
     let mut offers = settings.listeners.values().flat_map(|it| &it.offers);
     if !has_users && settings.first_users.is_empty() && offers.any(|it| matches!(it.mechanism(), Mechanism::Scram(_))) {
         tracing::warn!(
-            "SCRAM has no user yet. Add one by kafka-configs at another listener, or stop this node and run: \
+            "SCRAM has no user yet. Add one with kafka-configs on another listener, or stop this node and run: \
              ringlog kafka-storage format --config FILE --add-scram 'SCRAM-SHA-512=[name=admin,password=…]'"
         );
     }

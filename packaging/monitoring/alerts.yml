@@ -34,7 +34,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is sick: {{ $labels.cause }}."
+          summary: "{{ $labels.instance }} is unhealthy: {{ $labels.cause }}."
           action: "`ringlog cluster status` and the node's log describe the cause."
       - alert: RinglogBrokerFenced
         expr: max by (job) (ringlog_fenced_brokers) > 0

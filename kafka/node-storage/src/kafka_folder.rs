@@ -257,8 +257,8 @@ async fn put_aside(io: &Io, dirs: &mut [DataDir], kafka: &MetadataImage) -> Resu
     }
     if !names.is_empty() {
         tracing::warn!(
-            "{} directories are of topics that Kafka had deleted or did not know: they are not served and got names \
-             that end in -stray. Remove them to free their space: {}",
+            "{} directories belong to topics that Kafka had deleted or did not know: they are not served and were \
+             renamed to end in -stray. Remove them to free their space: {}",
             names.len(),
             listed(&names)
         );

@@ -67,7 +67,7 @@ struct Configured {
 fn load(file: &Path, options: &[OsString]) -> Result<Box<dyn Server>, Failure> {
     let line = ["ringlog".into(), "start".into(), file.into()].into_iter().chain(options.iter().cloned());
     let args = Cli::served_by(line.collect())
-        .ok_or_else(|| Failure::usage("what follows `--` are not options of `ringlog start`"))?;
+        .ok_or_else(|| Failure::usage("the arguments after `--` are not options of `ringlog start`"))?;
     let refused = |error: ConfigError| match error {
         ConfigError::Read { .. } => Failure::usage(error.to_string()),
         _ => Failure::failed(format!("Ringlog would not start with this file: {error}")),

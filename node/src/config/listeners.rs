@@ -311,7 +311,7 @@ fn endpoints(from: &Gathered, key: &str) -> Result<Vec<Endpoint>, ConfigError> {
     match twice {
         Some((_, endpoint)) => {
             let why = format!(
-                "each listener must have a different name, and {} is there twice; give one of them another name, with its \
+                "each listener must have a different name, and {} is listed twice; give one of them another name, with its \
                  protocol in listener.security.protocol.map",
                 endpoint.name
             );

@@ -94,7 +94,8 @@ fn look_up(setting: &dyn Fn(&str) -> Option<String>, provider: &str, what: &str)
             }
         }
         _ => Err(format!(
-            "{class} cannot run here; there are FileConfigProvider, DirectoryConfigProvider and EnvVarConfigProvider of {PACKAGE}*"
+            "{class} cannot be loaded; the supported providers are FileConfigProvider, DirectoryConfigProvider and \
+             EnvVarConfigProvider of {PACKAGE}*"
         )),
     }
 }

@@ -22,7 +22,7 @@ fn of_proc(file: &str, key: &str) -> Option<u64> {
 }
 
 pub(super) fn of_process(observed: &Observed, is_serving: bool, out: &mut Exposition<'_>) {
-    out.family("ringlog_build_info", Gauge, "The version.").series(&[("version", &env!("CARGO_PKG_VERSION"))], 1);
+    out.family("ringlog_build_info", Gauge, "Ringlog version.").series(&[("version", &env!("CARGO_PKG_VERSION"))], 1);
     out.family("ringlog_serving", Gauge, "1 if all shards have started and respond.").series(&[], u8::from(is_serving));
     let cpu = nix::time::clock_gettime(nix::time::ClockId::CLOCK_PROCESS_CPUTIME_ID)
         .map(|it| std::time::Duration::from(it).as_secs_f64());

@@ -27,8 +27,10 @@ pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {
 
     type OfReport = fn(&Report) -> f64;
     let each: [(&str, &str, OfReport); 5] = [
-        ("lag_records", "Offsets that the follower region lacks.", |it| it.lag_records as f64),
-        ("lag_seconds", "Age of the oldest record that the follower region lacks.", |it| it.lag_ms as f64 / 1e3),
+        ("lag_records", "Replication lag of the follower region, in offsets.", |it| it.lag_records as f64),
+        ("lag_seconds", "Replication lag of the follower region: age of the oldest unreplicated record.", |it| {
+            it.lag_ms as f64 / 1e3
+        }),
         ("group_offsets_lag_seconds", "Age of the follower region's group offsets.", |it| {
             it.offsets_lag_ms as f64 / 1e3
         }),
@@ -45,8 +47,10 @@ pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {
     let Some(report) = reports.first().filter(|_| role.follows()) else { return };
     type OfPartition = fn(&PartitionLag) -> f64;
     let each: [(&str, &str, OfPartition); 2] = [
-        ("records", "Offsets that a lagging partition lacks.", |it| it.lag_records as f64),
-        ("seconds", "Age of the oldest record that a lagging partition lacks.", |it| it.lag_ms as f64 / 1e3),
+        ("records", "Replication lag of a lagging partition, in offsets.", |it| it.lag_records as f64),
+        ("seconds", "Replication lag of a lagging partition: age of the oldest unreplicated record.", |it| {
+            it.lag_ms as f64 / 1e3
+        }),
     ];
     for (unit, help, value) in each {
         out.family(&format!("ringlog_region_partition_lag_{unit}"), Gauge, help);

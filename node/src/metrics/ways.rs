@@ -50,7 +50,7 @@ pub(super) fn of(config: &Config, broker: &BrokerSettings, probes: &Arc<Probes>,
     let is_internal = |name: &str| broker.inter_broker_listener() == Some(name);
     let anonymous = listeners().filter(|(_, it)| !it.has_login()).min_by_key(|(it, _)| !is_internal(&it.name));
     let guests = match with_login.or(anonymous) {
-        None => Err("the console logs in by SCRAM or PLAIN, and no listener offers that over TCP to clients without a certificate".to_owned()),
+        None => Err("the console authenticates with SCRAM or PLAIN, and no listener offers that over TCP to clients without a certificate".to_owned()),
         Some((listener, _)) if with_login.is_none() && !broker.has_inter_broker_listener() => {
             Ok(Guests { settings: settings(listener, by_door(Guest::Anonymous)), mechanisms: Vec::new() })
         }

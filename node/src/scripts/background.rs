@@ -70,7 +70,7 @@ impl Daemon<'_> {
         };
         let no_log = |error: io::Error| {
             Failure::failed(format!("the {role}'s log {}: {error}", path.display()))
-                .hint(format!("name a directory that can be written with {FOLDER}=DIR"))
+                .hint(format!("name a writable directory with {FOLDER}=DIR"))
         };
         let mut log = opened.map_err(no_log)?;
         let before = log.seek(SeekFrom::End(0)).map_err(no_log)?;

@@ -21,7 +21,7 @@ pub struct StorageArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Action {
-    /// Print a new id for a cluster.
+    /// Generate a cluster id.
     RandomUuid,
     /// Validate the settings, and write the cluster id to new log directories. The first start does the rest.
     Format(FormatArgs),
@@ -45,7 +45,7 @@ struct FormatArgs {
     config: PathBuf,
     #[command(flatten)]
     founding: Founding,
-    /// No effect: log directories that have an id keep it and are no error.
+    /// No effect: log directories that are already formatted are always skipped.
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
     /// No effect: every log directory begins with the same feature levels.

@@ -40,7 +40,10 @@ fn auto_starts_whatever_memory_may_be_locked() {
         let is_slower = broker.started.iter().any(|line| line.contains("I/O driver  posix"));
         assert!(warnings.len() <= 1 && (!is_slower || warnings.len() == 1), "{warnings:?}");
         for line in warnings {
-            assert!(line.contains(&format!("locked memory is {kib} KiB")) && line.contains("ulimit -l"), "{line}");
+            assert!(
+                line.contains(&format!("locked-memory limit is {kib} KiB")) && line.contains("ulimit -l"),
+                "{line}"
+            );
         }
         broker.kill();
     }

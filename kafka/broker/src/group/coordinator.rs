@@ -156,7 +156,7 @@ impl Coordinator {
         match then {
             Then::Nothing => {
                 if let Err(error) = result {
-                    tracing::warn!(group = %id, ?error, "the record of a group without members was not stored");
+                    tracing::warn!(group = %id, ?error, "the metadata of an empty group was not stored");
                 }
             }
             Then::Forget { removed, ticket } => {

@@ -48,7 +48,7 @@ impl Membership {
         } else if timer.is_due(self.warn_ms) {
             self.warn_ms = timer.after(WARN_AGAIN_MS);
             let meanwhile = if is_ready {
-                "Partitions keep their leaders, and nothing can be changed"
+                "Partitions keep their leaders, and metadata cannot be changed"
             } else {
                 "This node waits, as it also does while another node has its node.id"
             };

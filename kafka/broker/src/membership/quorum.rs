@@ -107,7 +107,7 @@ impl Membership {
             Ok(end) => self.uncommitted = Some((ticket, Offset(end))),
             Err(raft::AppendError::NotLeader(_)) => {}
             Err(error) => {
-                tracing::error!("a change of the metadata cannot be written: {error}");
+                tracing::error!("a metadata change cannot be written: {error}");
                 quorum.resign(now);
             }
         }
@@ -223,7 +223,7 @@ impl Membership {
                         cx.settings.node_id
                     )));
                 }
-                raft::Effect::Alarm(alarm) => tracing::error!("the quorum of the controllers: {alarm}"),
+                raft::Effect::Alarm(alarm) => tracing::error!("controller quorum: {alarm}"),
                 raft::Effect::Stopped => return Some(MemberEvent::Left),
             }
         }

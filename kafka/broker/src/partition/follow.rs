@@ -55,7 +55,7 @@ enum Setback {
     Outdated,
     #[error("its leader lacks its committed records from offset {0} on")]
     Committed(i64),
-    #[error("its controller has yet to hear from the other region")]
+    #[error("its controller has not reached the other region yet")]
     Generation,
     #[error(transparent)]
     Store(#[from] VerbatimRefused),

@@ -31,7 +31,8 @@ impl<S: Store> Partitions<S> {
             // The election has made a pass due at once, which comes first.
             let Some(repair) = partition.repair.as_mut().filter(|it| it.due_ms > Some(self.now_ms)) else { continue };
             tracing::warn!(
-                "{}-{} won an unclean election with a damaged log, and gives up what no running replica can supply of {lost} offset(s)",
+                "{}-{} won an unclean election with a damaged log, and discards those of its {lost} unreadable \
+                 offset(s) that no running replica can supply",
                 partition.name,
                 key.index
             );

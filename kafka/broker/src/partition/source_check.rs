@@ -83,7 +83,7 @@ impl<S: Store> Partitions<S> {
                 if is_damaged && !std::mem::replace(&mut check.has_warned, true) {
                     tracing::warn!(
                         "{}-{} is not re-replicated yet, because its leader, broker {}, cannot read offset {}. If the leader's \
-                         repair keeps failing, give the records up with kafka-delete-records",
+                         repair keeps failing, discard the records with kafka-delete-records",
                         partition.name,
                         fetch.key.index,
                         fetch.peer,

@@ -17,7 +17,7 @@ impl Consumer<'_> {
         match self.look() {
             Ok(cluster) => {
                 if std::mem::take(&mut self.troubled) {
-                    self.sink.notice("the cluster is back".to_owned());
+                    self.sink.notice("the cluster is reachable again".to_owned());
                 }
                 self.refreshed = Some(Instant::now());
                 self.on_cluster(cluster)

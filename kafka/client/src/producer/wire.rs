@@ -119,7 +119,7 @@ impl Wire {
             Entry::Vacant(place) => {
                 let pipe = place.insert(client.pipe(leader)?.up_to_version(self.version_max));
                 if std::mem::take(&mut self.is_troubled) {
-                    self.notice = Some("the cluster is back".to_owned());
+                    self.notice = Some("the cluster is reachable again".to_owned());
                 }
                 pipe
             }

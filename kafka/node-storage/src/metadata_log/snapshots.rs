@@ -113,7 +113,7 @@ impl Writer {
         while let Some((id, bytes)) = self.next.take() {
             let path = dir.join(id.file_name());
             if let Err(error) = log::replace(io, &path, bytes).await {
-                tracing::warn!(file = %path.display(), %error, "snapshot not written: a start reads more of the log instead");
+                tracing::warn!(file = %path.display(), %error, "snapshot not written: startup replays more of the log instead");
                 continue;
             }
             let all = ids(io, &self.ours).await.unwrap_or_default();

@@ -55,7 +55,7 @@ fn query(address: SocketAddr, host: &str, protection: &Protection) -> Result<Str
     };
     if api_versions(&mut stream).is_none() {
         return Ok(
-            "no response to ApiVersions, so it is still starting, requires TLS, or is no Kafka listener".to_owned()
+            "no response to ApiVersions, so it is still starting, requires TLS, or is not a Kafka listener".to_owned()
         );
     }
 

@@ -71,7 +71,7 @@ pub(super) fn report(differences: &BTreeMap<Difference, Vec<String>>) {
         let here = pairs(&difference.here);
         let command = difference.command(topics);
         tracing::warn!(
-            "topics with other settings than Kafka had keep theirs ({here}): {}. To take Kafka's, which may delete older records as \
+            "topics whose settings differ from Kafka's keep theirs ({here}): {}. To take Kafka's, which may delete older records as \
              Kafka did: {command}",
             super::takeover::listed(topics)
         );

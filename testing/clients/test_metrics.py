@@ -88,7 +88,7 @@ def test_counts_are_those_of_what_was_done(watched):
     ours("topics", "delete", "counted", "-b", watched.address)
     for name in ("messagesin", "bytesout", "totalproducerequests"):
         assert series(watched.scrape(), f"kafka_server_brokertopicmetrics_{name}_total")[0] >= series(text, f"kafka_server_brokertopicmetrics_{name}_total")[0]
-    assert "kafka_" not in watched.scrape("ringlog") and "there are ringlog,jmx" in watched.scrape("jvm")
+    assert "kafka_" not in watched.scrape("ringlog") and "expected any of ringlog,jmx" in watched.scrape("jvm")
 
 
 def test_prometheus_takes_the_metrics_and_every_panel_has_data(watched, tmp_path):

@@ -229,7 +229,7 @@ def test_old_messages_are_taken_over_and_copied(tmp_path):
         assert "--override for log.retention.hours" in second.migrate("step", code=1)
         other = tmp_path / "other.properties"
         other.write_text(second.file.read_text() + "log.retention.ms=1\n")
-        assert "has another log.retention.ms" in ours("migrate", "check", other, "--", *second.overrides, code=1).err
+        assert "whose log.retention.ms differs" in ours("migrate", "check", other, "--", *second.overrides, code=1).err
         assert "--start has failed" in second.migrate("step", "--start", "false", "--", *second.overrides, code=1)
         assert "--override for log.retention.hours" in second.migrate("step", code=1) and status(second)["waits_for"]
         for file in (second.data / "old-0-0").glob("0*"):

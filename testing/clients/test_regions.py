@@ -348,7 +348,7 @@ def test_switchovers_leave_exactly_one_region_writable(tmp_path):
         ours("topics", "delete", "gone", "-b", first.all)
         interrupt(first, second.all, "second")
         assert "is switching over to cluster second" in third.region("switchover", code=1).err
-        assert "takes records again" in second.region("switchover", code=1).err
+        assert "accepts writes again" in second.region("switchover", code=1).err
         wait_for(lambda: first.status()["role"] == "first")
 
         second.region("switchover", "--keep-extra-topics")

@@ -39,7 +39,7 @@ pub enum Command {
     Mirror(mirror::MirrorArgs),
     /// Install links named after Kafka's tools into a directory.
     InstallLinks(links::InstallLinksArgs),
-    /// Print a script that completes commands and options in a shell.
+    /// Print a shell completion script.
     Completions(completions::CompletionsArgs),
     /// Write a man page for each command.
     Manuals(manuals::ManualsArgs),

@@ -32,7 +32,7 @@ const TOOLS: &[(&str, Theirs)] = &[
     ("kafka-replica-verification", Works("compares replicas")),
     ("kafka-run-class", Works("runs any class of Kafka's; for EndToEndLatency there is `ringlog kafka-e2e-latency`")),
     ("kafka-share-consumer-perf-test", Works("measures a share consumer's throughput")),
-    ("kafka-streams-application-reset", Works("resets an application of Kafka Streams")),
+    ("kafka-streams-application-reset", Works("resets a Kafka Streams application")),
     ("kafka-verifiable-consumer", Works("a consumer for system tests")),
     ("kafka-verifiable-producer", Works("a producer for system tests")),
     ("kafka-verifiable-share-consumer", Works("a share consumer for system tests")),

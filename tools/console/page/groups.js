@@ -14,7 +14,7 @@ export function groups(/** @type {AbortSignal} */ signal) {
     textual("State", (it) => it.state),
     numeric("Members", (it) => it.verdict?.members),
     numeric("Lag", (it) => it.verdict?.lag),
-    numeric("Lag in time", (it) => it.verdict?.lag_ms, duration),
+    numeric("Time lag", (it) => it.verdict?.lag_ms, duration),
     textual("Reason", (it) => it.verdict?.reason),
   ], { empty: "There is no group yet. One appears when a consumer joins or commits." }));
   const bar = h("div", { class: "bar" }, list.box);

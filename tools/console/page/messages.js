@@ -101,7 +101,7 @@ export function messages(signal, topic) {
 }
 
 export function produce(/** @type {string} */ topic) {
-  const [key, partition] = [h("input", { placeholder: "none" }), h("input", { type: "number", min: 0, placeholder: "by the key" })];
+  const [key, partition] = [h("input", { placeholder: "none" }), h("input", { type: "number", min: 0, placeholder: "chosen by key" })];
   const [value, headers] = [h("textarea", { rows: 8 }), h("textarea", { rows: 2, placeholder: "name=value, one per line" })];
   const isNull = h("input", { type: "checkbox", change: () => { value.disabled = isNull.checked; } });
   async function send() {

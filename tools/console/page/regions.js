@@ -28,7 +28,7 @@ function summary(/** @type {RegionStatus} */ status) {
       textual("Follower", (it) => it.cluster_id),
       numeric("Partitions", (it) => it.partitions),
       numeric("Lag in records", (it) => it.lag_records),
-      numeric("Lag in time", (it) => it.lag_ms, duration),
+      numeric("Time lag", (it) => it.lag_ms, duration),
       numeric("Age of group offsets", (it) => it.offsets_lag_ms, duration),
       numeric("Measured", (it) => it.age_ms, (ms) => `${duration(ms)} ago`),
     ], { empty: "No follower has reported to the active controller." }),
@@ -41,7 +41,7 @@ export function regions(/** @type {AbortSignal} */ signal) {
     linked("Topic", "topic", (it) => it.topic),
     numeric("Partition", (it) => it.partition, String),
     numeric("Lag in records", (it) => it.lag_records),
-    numeric("Lag in time", (it) => it.lag_ms, duration),
+    numeric("Time lag", (it) => it.lag_ms, duration),
     { title: "State", key: (it) => it.stall, cell: (it) => (it.stall ? h("span", { class: "bad" }, `Not replicated: ${it.stall}`) : "Replicating") },
     textual("Follower", (it) => it.follower),
   ], { empty: "No partition lagged at the last measurement." }));

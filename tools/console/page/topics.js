@@ -93,7 +93,7 @@ function consumers(signal, name) {
     status("Status", (it) => it.status),
     numeric("Assigned partitions", (it) => it.assigned),
     numeric("Lag", (it) => it.lag),
-    numeric("Lag in time", (it) => it.lag_ms, duration),
+    numeric("Time lag", (it) => it.lag_ms, duration),
   ], { empty: "No group consumes this topic." })));
   return region;
 }

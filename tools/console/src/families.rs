@@ -70,13 +70,13 @@ pub(crate) fn of_kafka_exporter(view: &View, out: &mut Exposition<'_>) {
     let each: [Family<Value>; 7] = [
         ("current_offset", "The high watermark.", |_, offsets| Some(offsets?.1)),
         ("oldest_offset", "Log start offset.", |_, offsets| Some(offsets?.0)),
-        ("in_sync_replica", "Replicas in sync.", |it, _| Some(it.isr.len() as i64)),
+        ("in_sync_replica", "In-sync replicas.", |it, _| Some(it.isr.len() as i64)),
         ("leader", "The leader's id, or -1.", |it, _| Some(it.leader.unwrap_or(-1).into())),
         ("leader_is_preferred", "1 if the preferred replica is the leader.", |it, _| {
             Some((it.leader.as_ref() == it.replicas.first()).into())
         }),
         ("replicas", "Replicas.", |it, _| Some(it.replicas.len() as i64)),
-        ("under_replicated_partition", "1 if a replica is not in sync.", |it, _| {
+        ("under_replicated_partition", "1 if the partition is under-replicated.", |it, _| {
             Some((it.isr.len() < it.replicas.len()).into())
         }),
     ];

@@ -177,7 +177,7 @@ async fn accept(
         None => loop {
             sleep(Duration::from_secs(1)).await;
             if let Ok(listener) = tokio::net::TcpListener::bind(local).await {
-                tracing::info!("{local} has become free, and is served");
+                tracing::info!("{local} has become free; listening on it now");
                 break listener;
             }
         },

@@ -11,7 +11,7 @@ const FAMILIES: [&str; 6] = ["ringlog", "jmx", "clients", "groups", "kafka_expor
 pub(crate) fn answer(console: &Arc<Console>, request: &Request) -> Response {
     let is_browser = request.header("user-agent").is_some_and(|it| it.starts_with("Mozilla/"));
     if request.local.ip().is_loopback() && is_browser && !request.is_for_localhost() {
-        return Response::new(403, TEXT, "a browser gets this port as localhost or 127.0.0.1 only\n");
+        return Response::new(403, TEXT, "browsers must address this port as localhost or 127.0.0.1\n");
     } else if !request.is_reading() {
         return Response::new(405, TEXT, "metrics.listener is read-only; use admin.listener\n");
     }
@@ -48,7 +48,7 @@ fn metrics(console: &Arc<Console>, request: &Request) -> Response {
         return Response::new(
             400,
             TEXT,
-            format!("there are no families `{unknown}`; there are {}\n", FAMILIES.join(",")),
+            format!("unknown metric family `{unknown}`; expected any of {}\n", FAMILIES.join(",")),
         );
     }
     let [ours, jmx, clients, groups, exporter, burrow] = FAMILIES.map(|name| asked.split(',').any(|it| it == name));

@@ -77,7 +77,7 @@ pub(crate) async fn serve(
         answers(recv, to_client, &shared, own_host, cluster)
     );
     let Err(end) = ended else { return };
-    tracing::debug!("a client is closed: {end}");
+    tracing::debug!("client connection closed: {end}");
     let why = match &end {
         End::Broker => return,
         End::Lost(why) => return stream.tell_loss(why),
@@ -92,7 +92,9 @@ pub(crate) async fn serve(
             CloseCode::RequestRefused
         }
         End::Broken(why) => {
-            tracing::warn!("{target:?} sent {why}; its client is closed, so that no address bypasses the gateway");
+            tracing::warn!(
+                "{target:?} sent {why}; its client is disconnected, so that no address bypasses the gateway"
+            );
             CloseCode::RequestRefused
         }
     };

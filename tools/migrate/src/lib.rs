@@ -142,8 +142,9 @@ impl StepArgs {
         let mut child =
             server.spawn_in_session(Command::new("sh").args(["-c", line]).stdin(Stdio::null())).map_err(failed)?;
         self.wait(io, |_| {
-            Ok(matches!(child.try_wait(), Ok(None))
-                .then(|| format!("the command of {option} has not returned; what it starts belongs in the background")))
+            Ok(matches!(child.try_wait(), Ok(None)).then(|| {
+                format!("the command of {option} has not returned; it must start the process in the background")
+            }))
         })?;
         let status = child.wait().map_err(failed)?;
         if status.success() { Ok(()) } else { Err(Failure::failed(format!("{option} has failed ({status})"))) }

@@ -137,7 +137,7 @@ impl Local {
         let Some((theirs, ours)) = vital(&theirs).zip(vital(&self.file)) else { return Ok(()) };
         match theirs.keys().chain(ours.keys()).find(|key| theirs.get(*key) != ours.get(*key)) {
             Some(key) => Err(Failure::failed(format!(
-                "Kafka runs with {named}, which has another {key} than {}",
+                "Kafka runs with {named}, whose {key} differs from that in {}",
                 self.file.display()
             ))
             .hint("name that file")),
@@ -187,8 +187,7 @@ impl Local {
             let _ = std::os::unix::fs::lchown(made, Some(uid), Some(gid));
         }
         let no_log = |error| {
-            Failure::failed(format!("{}: {error}", path.display()))
-                .hint("name a directory that can be written with LOG_DIR=DIR")
+            Failure::failed(format!("{}: {error}", path.display())).hint("name a writable directory with LOG_DIR=DIR")
         };
         Ok((path.clone(), log.map_err(no_log)?))
     }

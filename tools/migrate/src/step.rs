@@ -68,7 +68,7 @@ fn refuse(
     if !args.accept_pause {
         let pauses = judge::pauses(survey, id).join("; ");
         found.extend((!pauses.is_empty()).then(|| {
-            Failure::failed(pauses).hint("add replicas or voters first, or let them pause with --accept-pause")
+            Failure::failed(pauses).hint("add replicas or voters first, or accept the downtime with --accept-pause")
         }));
     }
     let first = judge::order(survey, to).into_iter().find(|other| survey.nodes[other].hello.is_some());
@@ -94,7 +94,7 @@ fn refuse(
         if args.start.is_some() && local.server.needs_join() {
             found.push(
                 Failure::failed("the file names no other node, so Ringlog would run as a single-node cluster")
-                    .hint("let --start give it --join, and repeat that at the end of this line: -- --join"),
+                    .hint("add --join to the --start command, and repeat that at the end of this line: -- --join"),
             );
         }
     }
@@ -264,7 +264,7 @@ fn await_sync(
             return Ok(Some(format!("{to} does not respond yet")));
         }
         let is_new = survey.nodes[&id].votes && answers_since.get_or_insert_with(Instant::now).elapsed() < SETTLES;
-        Ok(judge::unwell(&survey, Some(id)).or_else(|| is_new.then(|| format!("controller {id} catches up"))))
+        Ok(judge::unwell(&survey, Some(id)).or_else(|| is_new.then(|| format!("controller {id} is catching up"))))
     })?;
     match (ended, surveyor) {
         (None, Some(surveyor)) => Ok((surveyor, survey)),

@@ -211,7 +211,7 @@ impl Header {
         };
         let find = |name: &String| {
             position(name).ok_or_else(|| {
-                let failure = wrong(format!("there is no column `{name}`, but {}", names.join(", ")));
+                let failure = wrong(format!("there is no column `{name}`; the columns are {}", names.join(", ")));
                 let failure = failure.did_you_mean(name, names.iter().map(String::as_str));
                 if failure.hints.is_empty() { failure.hint(ABOVE) } else { failure }
             })
@@ -386,7 +386,7 @@ mod tests {
         check(&of("", ""), "value,key\nv,k\n-,k\n", &["k v", "k ~"]);
         check(&of("", ""), "key,value,x\nk,v,1\n", &[r#"~ {"key":"k","value":"v","x":"1"}"#]);
         check(&of("ID", ""), table, &[r#"7 {"id":"7","name":"Ann"}"#, r#"~ {"id":null,"name":null}"#]);
-        check(&of("nme", ""), table, &["line 1: there is no column `nme`, but id, name"]);
+        check(&of("nme", ""), table, &["line 1: there is no column `nme`; the columns are id, name"]);
     }
 
     #[test]

@@ -63,7 +63,7 @@ impl Deserializer {
         known.map(|(_, it)| *it).ok_or_else(|| {
             let names = joined(NAMES.iter().map(|(name, _)| format!("{name}Deserializer")), ", ");
             Failure::usage(format!(
-                "there is no deserializer {name} here; there are {names} (with or without {PACKAGE})"
+                "unsupported deserializer {name}; expected one of {names} (with or without {PACKAGE})"
             ))
         })
     }

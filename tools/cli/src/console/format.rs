@@ -145,7 +145,7 @@ fn kind_of(class: &str) -> Result<Kind, Failure> {
     let short = PACKAGES.iter().find_map(|package| class.strip_prefix(package)).unwrap_or(class);
     let known = KINDS.iter().find(|(name, _)| *name == short);
     let names = joined(KINDS.iter().map(|(name, _)| name), ", ");
-    let unknown = || Failure::usage(format!("there is no formatter {class} here; there are {names}"));
+    let unknown = || Failure::usage(format!("unsupported formatter {class}; expected one of {names}"));
     known.map(|(_, kind)| *kind).ok_or_else(unknown)
 }
 

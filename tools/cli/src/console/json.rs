@@ -125,7 +125,7 @@ pub(super) fn event<'a>(line: &'a [u8], number: u64, key: &str) -> Parsed<'a> {
         Some(_) => return Err(wrong(format!("`{key}` must be a string or a number to be used as the key"))),
         None => {
             let names = object.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-            return Err(wrong(format!("there is no field `{key}`, but {names}")));
+            return Err(wrong(format!("there is no field `{key}`; the fields are {names}")));
         }
     };
     let (key, value) = (Some(Cow::Owned(text.into_bytes())), Some(Cow::Borrowed(line)));
@@ -191,7 +191,7 @@ mod tests {
             assert_eq!(read.typed.value.as_deref(), Some(&line[..]), "the line stays as it is");
         }
         for (field, expect) in [
-            ("usr", "line 4: there is no field `usr`, but n, tags, user"),
+            ("usr", "line 4: there is no field `usr`; the fields are n, tags, user"),
             ("tags", "line 4: `tags` must be a string or a number to be used as the key"),
         ] {
             assert_eq!(event(line, 4, field).expect_err("no key").message, expect);

@@ -38,7 +38,7 @@ pub struct ProducerArgs {
     /// Maximum number of retries [default: 3].
     #[arg(long, value_name = "N")]
     message_send_max_retries: Option<u32>,
-    /// Milliseconds before each retry [default: 100].
+    /// Retry backoff in milliseconds [default: 100].
     #[arg(long, value_name = "MS")]
     retry_backoff_ms: Option<u64>,
     /// Linger time for batching, in milliseconds [default: 1000].
@@ -47,7 +47,7 @@ pub struct ProducerArgs {
     /// Required acks: all, -1 (the same), 1 for the leader, 0 for none [default: -1].
     #[arg(long, value_name = "ACKS", allow_hyphen_values = true)]
     request_required_acks: Option<String>,
-    /// Milliseconds that the broker has to acknowledge [default: 1500].
+    /// Request timeout in milliseconds [default: 1500].
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
     request_timeout_ms: Option<u64>,
     /// Milliseconds after which metadata is refreshed [default: 300000].
@@ -153,7 +153,7 @@ impl ProducerArgs {
 
     fn reader(&self) -> Result<LineReader, Failure> {
         if let Some(class) = self.line_reader.as_ref().filter(|class| class.rsplit('.').next() != Some(READER)) {
-            return Err(Failure::usage(format!("there is no reader {class} here; there is {READER}")));
+            return Err(Failure::usage(format!("unsupported reader {class}; expected {READER}")));
         }
         let properties =
             from_file_and_options(self.reader_config.as_deref(), &[&self.property, &self.reader_property])?;

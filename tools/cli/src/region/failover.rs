@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// By then a healthy broker knows of a changed role.
 const PROPAGATION: Duration = Duration::from_secs(3);
 
-pub(super) const FORCE: &str = "`ringlog region failover --force` promotes it as it is, and loses what it lacks";
+pub(super) const FORCE: &str = "`ringlog region failover --force` promotes it as it is, and loses unreplicated records";
 const SWITCH: &str = "`ringlog region switchover` swaps the roles without loss";
 
 /// Promotes the region if neither the command nor the controller gets a response from the primary.
@@ -72,7 +72,7 @@ pub(super) fn check_known(state: &State) -> Outcome {
         ));
     }
     let Some(copy) = state.copies.iter().find(|copy| copy.is_offline) else { return Ok(()) };
-    let text = format!("{}-{} has no reachable leader, so what it lacks is unknown", copy.topic, copy.partition);
+    let text = format!("{}-{} has no reachable leader, so its replication lag is unknown", copy.topic, copy.partition);
     Err(Failure::failed(text).hint("bring its node back, or promote with --force"))
 }
 

@@ -126,7 +126,7 @@ fn await_equal(client: &mut Client, primary: &mut Client, tolerance: Tolerance) 
 /// Lets the primary take records again after a `failure`.
 fn give_back(primary: &mut Client, failure: &Failure) -> Failure {
     let outcome = match state::set(primary, &[(ROLE, "promoted")]) {
-        Ok(()) => "takes records again",
+        Ok(()) => "accepts writes again",
         Err(_) => "stays read-only until `ringlog region switchover` there or here",
     };
     refusal(failure).hint(format!("the other region {outcome}; see `ringlog region status`")).hint(FORCE)

@@ -242,7 +242,7 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
         [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()].contains(&request.peer.to_canonical());
     if !is_here && console.node.has_rule_by_host(person.user.as_deref().unwrap_or("ANONYMOUS")) {
         return Err(denied(
-            "an ACL for this user names a host, and brokers see the console's; open it on the broker's machine",
+            "an ACL for this user names a host, but brokers see the console's address; open the console on the broker's machine",
         ));
     }
     let response = match name.strip_prefix("api/") {

@@ -196,8 +196,7 @@ fn job(target: &Target, dirs: &[PathBuf], dry_run: bool) -> Result<Job, Trouble>
             None if !dry_run => identity::complete(path, &identity).map_err(Trouble::unusable)?,
             id => id.unwrap_or_else(|| Uuid::default().to_string()),
         };
-        let wrong =
-            |_| Trouble::InTheWay(format!("{}: directory.id={id} is not an id as Kafka writes them", path.display()));
+        let wrong = |_| Trouble::InTheWay(format!("{}: directory.id={id} is not a valid Kafka UUID", path.display()));
         Ok(Folder { path: path.to_owned(), id: id.parse().map_err(wrong)? })
     };
     let folders = dirs.iter().map(|dir| folder(dir)).collect::<Result<Vec<_>, _>>()?;

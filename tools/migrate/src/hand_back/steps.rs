@@ -229,7 +229,7 @@ fn check_metadata(job: &Job, known: &Known) -> Result<(), Trouble> {
     let elsewhere = elsewhere(image, kafka, node);
     if !elsewhere.is_empty() {
         return Err(Trouble::InTheWay(format!(
-            "Kafka's metadata in {} have partitions that exist on other brokers only, and Kafka would lose them: {}. \
+            "Kafka's metadata in {} has partitions that exist on other brokers only, and Kafka would lose them: {}. \
              To go back without them, move that directory away, and hand back with a file that names this node \
              alone; or copy what was created here into the cluster, with MirrorMaker for example",
             job.metadata.path.join(FOLDER).display(),
@@ -238,7 +238,7 @@ fn check_metadata(job: &Job, known: &Known) -> Result<(), Trouble> {
     }
     if !kafka.is_understood() {
         return Err(Trouble::InTheWay(format!(
-            "the metadata of Kafka in {} were written by a newer Kafka than this Ringlog knows: parts of them would \
+            "Kafka's metadata in {} was written by a newer Kafka than this Ringlog knows: parts of it would \
              be lost. A newer Ringlog can hand the directory back",
             job.metadata.path.display()
         )));

@@ -23,7 +23,7 @@ pub struct FeaturesArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Action {
-    /// Print the levels that a node supports, and those of the cluster.
+    /// Print a node's supported feature levels, and the cluster's finalized levels.
     Describe {
         /// The node to query.
         #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
@@ -51,7 +51,7 @@ enum Action {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Print the levels of a release of Kafka; needs no cluster.
+    /// Print the feature levels of a Kafka release; needs no cluster.
     VersionMapping {
         /// The release.
         #[arg(long, value_name = "RELEASE", default_value = levels::DEFAULT)]
@@ -67,10 +67,10 @@ enum Action {
 
 #[derive(Clone, Debug, Args)]
 struct Wanted {
-    /// All features as this release of Kafka has them: 4.3, or 3.9-IV0.
+    /// Set all features to the levels of this Kafka release: 4.3, or 3.9-IV0.
     #[arg(long, value_name = "RELEASE", value_parser = levels::of_release, conflicts_with_all = ["metadata", "feature"])]
     release_version: Option<i16>,
-    /// Only metadata.version as this release has it (deprecated).
+    /// Set only metadata.version to the level of this release (deprecated).
     #[arg(long, value_name = "RELEASE", value_parser = levels::of_release)]
     metadata: Option<i16>,
     /// A feature and its level; may be repeated.

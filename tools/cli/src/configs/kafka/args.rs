@@ -61,19 +61,19 @@ pub struct ConfigsArgs {
     /// The quotas of one client id.
     #[arg(long, value_name = "NAME", help_heading = "Entities", allow_hyphen_values = true)]
     pub(super) client: Option<String>,
-    /// The quotas of each client id without its own.
+    /// Default quotas for client ids.
     #[arg(long, help_heading = "Entities")]
     pub(super) client_defaults: bool,
     /// The quotas and SCRAM credentials of one user.
     #[arg(long, value_name = "NAME", help_heading = "Entities", allow_hyphen_values = true)]
     pub(super) user: Option<String>,
-    /// The quotas of each user without its own.
+    /// Default quotas for users.
     #[arg(long, help_heading = "Entities")]
     pub(super) user_defaults: bool,
-    /// The quotas of one address.
+    /// The quotas of one IP address.
     #[arg(long, value_name = "NAME", help_heading = "Entities", allow_hyphen_values = true)]
     pub(super) ip: Option<String>,
-    /// The quotas of each address without its own.
+    /// Default quotas for IP addresses.
     #[arg(long, help_heading = "Entities")]
     pub(super) ip_defaults: bool,
     /// Accepted for compatibility; there is no prompt.

@@ -53,7 +53,7 @@ pub struct ConsumerPerfArgs {
     /// Print a line per reporting interval instead of the summary.
     #[arg(long)]
     show_detailed_stats: bool,
-    /// Milliseconds between those lines.
+    /// Reporting interval in milliseconds.
     #[arg(long, value_name = "MS", default_value = "5000", value_parser = positive)]
     reporting_interval: u64,
     /// How times are printed, in UTC: the numeric fields of Java's SimpleDateFormat.

@@ -298,24 +298,12 @@ impl Producers {
             last_offset: base_offset + i64::from(distance(batch.first, batch.last)),
             timestamp,
         };
-        let id = batch.producer_id;
-        let Some(known) = self.by_id.get_mut(&id).filter(|it| it.epoch == batch.epoch && !it.batches.is_empty()) else {
-            let mut producer = self.take_in_epoch(id, batch.epoch, now_ms);
+        self.update(batch.producer_id, batch.epoch, now_ms, |producer| {
+            if producer.batches.len() == PRODUCER_BATCHES_MAX {
+                producer.batches.pop_front();
+            }
             producer.batches.push_back(remembered);
-            return self.put(id, producer);
-        };
-
-        // A producer with batches is neither dropped nor doubted, and needs no room, so it is updated in place.
-        debug_assert!(!self.dropped.contains_key(&id) && !self.doubted.contains_key(&id));
-        if known.batches.len() == PRODUCER_BATCHES_MAX {
-            known.batches.pop_front();
-        }
-        known.batches.push_back(remembered);
-        if let Some(by_age) = &mut self.by_age {
-            by_age.remove(&(known.seen_ms, id));
-            by_age.insert((now_ms, id));
-        }
-        known.seen_ms = now_ms;
+        });
     }
 
     /// Takes in the log's next batch, of whatever kind.
@@ -326,9 +314,8 @@ impl Producers {
             let open: Vec<i64> = self.transactions.open().map(|(id, _)| id).collect();
             return open.into_iter().for_each(|id| self.transactions.end(id, offset, true));
         } else if let Some(marker) = batch.marker {
-            let mut producer = self.take_in_epoch(producer_id, epoch, now_ms);
-            producer.marker = Some(LastMarker { offset, timestamp, coordinator_epoch: marker.coordinator_epoch });
-            self.put(producer_id, producer);
+            let last = LastMarker { offset, timestamp, coordinator_epoch: marker.coordinator_epoch };
+            self.update(producer_id, epoch, now_ms, |producer| producer.marker = Some(last));
             return match revoked_from(marker, offset) {
                 Some(first) => self.transactions.revoke(producer_id, first, offset),
                 None => self.transactions.end(producer_id, offset, marker.is_commit),
@@ -340,13 +327,29 @@ impl Producers {
         }
     }
 
-    /// Takes out a producer that has just written in `epoch`, or a new one.
-    fn take_in_epoch(&mut self, id: i64, epoch: i16, seen_ms: i64) -> Producer {
-        let (batches, marker) = match self.take(id) {
-            Some(old) if old.epoch == epoch => (old.batches, old.marker),
-            old => (VecDeque::new(), old.and_then(|old| old.marker)),
+    /// Applies `change` to a producer that has just written in `epoch`. A known one stays in place, because a transactional
+    /// producer gets a new epoch with every commit.
+    fn update(&mut self, id: i64, epoch: i16, seen_ms: i64, change: impl FnOnce(&mut Producer)) {
+        let Some(known) = self.by_id.get_mut(&id) else {
+            let mut new = Producer { epoch, seen_ms, batches: VecDeque::new(), marker: None };
+            change(&mut new);
+            return self.put(id, new);
         };
-        Producer { epoch, seen_ms, batches, marker }
+
+        if known.batches.is_empty() {
+            self.dropped.remove(&id);
+            self.doubted.remove(&id);
+        } else if known.epoch != epoch {
+            known.batches.clear();
+        }
+        debug_assert!(!self.dropped.contains_key(&id) && !self.doubted.contains_key(&id), "only without batches");
+
+        if let Some(by_age) = &mut self.by_age {
+            by_age.remove(&(known.seen_ms, id));
+            by_age.insert((seen_ms, id));
+        }
+        (known.epoch, known.seen_ms) = (epoch, seen_ms);
+        change(known);
     }
 
     /// Forgets the batches from offset `from` on: storage dropped them before they were acknowledged.

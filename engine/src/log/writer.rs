@@ -13,6 +13,9 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
 
+/// The newest marks, which are searched first: the durable position is usually among them.
+const RECENT_MARKS: usize = 16;
+
 /// Full blocks are written beside a write in flight only in pieces of at least this many bytes: less is better shared
 /// with the next write.
 const PARALLEL_MIN: u64 = 64 << 10;
@@ -423,8 +426,10 @@ impl Writer {
 
     /// The last of the marks at or below `position`.
     fn last_mark(&self, position: u64) -> Option<Mark> {
-        let count = self.marks.partition_point(|mark| mark.position <= position);
-        self.marks.get(count.checked_sub(1)?).copied()
+        // A journaled log keeps thousands of marks until its segment is written, and a binary search of them misses the CPU cache.
+        let recent = self.marks.iter().rev().take(RECENT_MARKS).find(|mark| mark.position <= position);
+        let older = || self.marks.get(self.marks.partition_point(|mark| mark.position <= position).checked_sub(1)?);
+        recent.or_else(older).copied()
     }
 
     fn needs_stopper(&self, range: &Range<u64>) -> bool {

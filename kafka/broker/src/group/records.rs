@@ -272,7 +272,10 @@ fn group_key(group: &GroupId) -> Vec<u8> {
     reason = "every text was held against RECORD_TEXT_BYTES_MAX where it came in, and nothing is external"
 )]
 pub(crate) fn prefixed(number: i16, encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> Vec<u8> {
-    let mut writer = Writer::from_vec(number.to_be_bytes().to_vec());
+    const TYPICAL_BYTES: usize = 96;
+    let mut bytes = Vec::with_capacity(TYPICAL_BYTES);
+    bytes.extend_from_slice(&number.to_be_bytes());
+    let mut writer = Writer::from_vec(bytes);
     encode(&mut writer).expect("every text fits a classic string");
     writer.into_bytes().expect("no external bytes")
 }

@@ -9,6 +9,9 @@ use super::layout::{self, HEADER_LEN};
 use super::records::Header;
 use super::varint::{put_varint, put_varlong, varlong_len};
 
+/// Enough bytes for a batch with a marker or a typical coordinator record.
+const INITIAL_CAPACITY: usize = 192;
+
 /// A batch in the making: describe it, [`append`](Self::append) the records, [`build`](Self::build).
 ///
 /// ```
@@ -38,7 +41,9 @@ impl BatchBuilder {
     /// An uncompressed batch at offset 0 without a producer id.
     #[must_use]
     pub fn new() -> Self {
-        BatchBuilder { header: BatchHeader::EMPTY, codec: Codec::None, level: None, bytes: vec![0; HEADER_LEN] }
+        let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
+        bytes.extend_from_slice(&[0; HEADER_LEN]);
+        BatchBuilder { header: BatchHeader::EMPTY, codec: Codec::None, level: None, bytes }
     }
 
     /// Allocates room for `bytes` of encoded records at once, so that appending does not move them.

@@ -22,7 +22,7 @@ use protocol::ErrorCode;
 use protocol::batch::{BatchView, Limits};
 use protocol::btree::CollectBTree;
 use rustc_hash::FxHashMap;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 /// One thing to do.
 #[derive(Debug)]
@@ -83,8 +83,9 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    fn new(partition: i32, durable: Option<Transaction>, id_charge: Charge) -> Self {
-        Entry { partition, durable, writes: VecDeque::new(), abort_ms: 0, marking: None, _id_charge: id_charge }
+    fn new(partition: i32, durable: Option<Transaction>, id_charge: Charge) -> Box<Self> {
+        let writes = VecDeque::new();
+        Box::new(Entry { partition, durable, writes, abort_ms: 0, marking: None, _id_charge: id_charge })
     }
 
     pub(super) fn newest(&self) -> Option<&Transaction> {
@@ -117,7 +118,8 @@ pub(crate) struct TxnCoordinator {
     /// As of the current call.
     pub(super) now: Now,
     pub(super) partitions: BTreeMap<i32, Load>,
-    pub(super) entries: BTreeMap<TxnId, Entry>,
+    /// Its order is random, so iterate with [`TxnCoordinator::ids_where`].
+    pub(super) entries: HashMap<TxnId, Box<Entry>>,
     long_ids: LongIds,
     pub(super) held: BTreeMap<TxnId, VecDeque<Held>>,
     /// When an id may have something to do, in monotonic milliseconds.
@@ -179,7 +181,7 @@ impl TxnCoordinator {
         self.now = now;
         let Some(load @ Load::Reading) = self.partitions.get_mut(&partition) else { return };
         *load = Load::Done;
-        let mut prepared = Vec::new();
+        let mut prepared = BTreeSet::new();
         for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.partition == partition) {
             let Some(known) = &entry.durable else { continue };
             let spent_ms = now.wall_ms.saturating_sub(known.started_ms).max(0);
@@ -201,12 +203,18 @@ impl TxnCoordinator {
     /// A partition is not ours any more: who waits is told to look elsewhere.
     pub(crate) fn unload(&mut self, partition: i32) {
         self.partitions.remove(&partition);
-        let gone = self.entries.extract_if(.., |_, entry| entry.partition == partition);
-        for (ticket, _) in gone.flat_map(|(_, entry)| entry.writes).flat_map(|write| write.answers) {
+        let gone = self.ids_where(|_, entry| entry.partition == partition);
+        let gone = gone.iter().filter_map(|id| self.entries.remove(id));
+        for (ticket, _) in gone.flat_map(|entry| entry.writes).flat_map(|write| write.answers) {
             self.outputs.push_back(TxnOutput::Answer(ticket, Err(ErrorCode::NotCoordinator)));
         }
         let orphans: Vec<TxnId> = self.held.keys().filter(|id| self.home_of(id).is_err()).cloned().collect();
         orphans.iter().for_each(|id| self.refuse_held(id, ErrorCode::NotCoordinator));
+    }
+
+    /// The ids that pass a filter, sorted so that the coordinator is deterministic.
+    pub(super) fn ids_where(&self, is_wanted: impl Fn(&str, &Entry) -> bool) -> BTreeSet<TxnId> {
+        self.entries.iter().filter(|(id, entry)| is_wanted(id, entry)).map(|(id, _)| id.clone()).collect_set()
     }
 
     /// The partition of an id that is served here and now.
@@ -244,32 +252,34 @@ impl TxnCoordinator {
     fn list(&self, filter: &Filter) -> TxnAnswer {
         self.partitions.values().try_for_each(|load| load.check())?;
         let producer_ids: BTreeSet<i64> = filter.producer_ids.iter().copied().collect_set();
-        let known = self.entries.iter().filter_map(|(id, entry)| Some((id, entry.durable.as_ref()?)));
-        let wanted = known.filter(|(id, it)| {
+        let wanted = self.ids_where(|id, entry| {
+            let Some(it) = &entry.durable else { return false };
             filter.states.as_ref().is_none_or(|states| states.contains(&it.state))
                 && (producer_ids.is_empty() || producer_ids.contains(&it.producer_id))
                 && filter.duration_ms.is_none_or(|ms| self.now.wall_ms.saturating_sub(it.started_ms) > ms)
                 && filter.pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
         });
-        Ok(Told::Transactions(wanted.map(|(id, it)| (id.clone(), it.clone())).collect()))
+        let listed = wanted.into_iter().filter_map(|id| self.entries[&id].durable.clone().map(|it| (id, it)));
+        Ok(Told::Transactions(listed.collect()))
     }
 
     fn serve(&mut self, id: &TxnId, asked: Held) {
         let is_full = self.entries.len() >= IDS_MAX || !self.long_ids.has_room_for(id);
-        let is_one_too_many = is_full && !self.entries.contains_key(id);
+        let entry = self.entries.get(id);
+        let is_one_too_many = is_full && entry.is_none();
         if is_one_too_many && !std::mem::replace(&mut self.has_warned, true) {
             tracing::warn!(
                 "this core has {IDS_MAX} transactional ids, or too many long ones, and accepts no more; lower transactional.id.expiration.ms, or reuse ids"
             );
         }
-        let oldest = self.entries.get(id).and_then(|entry| entry.writes.front()?.token);
+        let oldest = entry.and_then(|entry| entry.writes.front()?.token);
         let is_late = oldest.is_some_and(|token| !self.awaited.contains_key(&token));
         if let Some(code) =
             self.home_of(id).err().or((is_one_too_many || is_late).then_some(ErrorCode::CoordinatorNotAvailable))
         {
             return self.outputs.push_back(TxnOutput::Answer(asked.ticket, Err(code)));
         }
-        let known = self.entries.get(id).and_then(Entry::newest);
+        let known = entry.and_then(|entry| entry.newest());
         if known.is_some_and(|known| known.state.is_prepared()) {
             marks::reached!("coordinator: a request waited for the end of a transaction");
             return self.hold(id, asked);

@@ -172,36 +172,38 @@ impl TxnCoordinator {
     }
 
     fn abort_overdue(&mut self) {
-        let means = &mut Means { settings: &self.settings, ids: &mut self.ids, now_ms: self.now.wall_ms };
-        let mut aborts = Vec::new();
-        for (id, entry) in self.entries.iter().filter(|(_, it)| self.partitions.get(&it.partition) == Some(&Load::Done))
-        {
+        let due = self.ids_where(|_, entry| {
             // The longest timeout of all is that of a two-phase commit, which somebody else decides (KIP-939).
-            let open = entry.newest().filter(|it| it.state == State::Ongoing && it.timeout_ms != i32::MAX);
-            if let Some(open) = open.filter(|_| entry.abort_ms < self.now.mono_ms) {
+            entry.newest().is_some_and(|it| it.state == State::Ongoing && it.timeout_ms != i32::MAX)
+                && (entry.abort_ms < self.now.mono_ms || self.settings.is_read_only)
+                && self.partitions.get(&entry.partition) == Some(&Load::Done)
+        });
+        for id in due {
+            let entry = &self.entries[&id];
+            let Some(open) = entry.newest() else { continue };
+            if entry.abort_ms < self.now.mono_ms {
                 tracing::info!(
                     "the transaction of {id:?} is aborted: its transaction.timeout.ms of {} has expired",
                     open.timeout_ms
                 );
-                aborts.push((id.clone(), fence(open, means)));
-            } else if let Some(open) = open.filter(|_| means.settings.is_read_only) {
+            } else {
                 tracing::info!("the transaction of {id:?} is aborted: this region is read-only");
-                aborts.push((id.clone(), fence(open, means)));
             }
-        }
-        for (id, aborted) in aborts {
+
+            let means = &mut Means { settings: &self.settings, ids: &mut self.ids, now_ms: self.now.wall_ms };
+            let aborted = fence(open, means);
             marks::reached!("coordinator: a transaction timed out");
             if aborted.is_some() { self.write(&id, aborted) } else { self.want_ids() }
         }
     }
 
     fn forget_silent(&mut self) {
-        let silent = self.entries.iter().filter(|(_, entry)| {
+        let silent = self.ids_where(|_, entry| {
             entry.newest().is_some_and(|it| {
                 matches!(it.state, State::Empty | State::CompleteCommit | State::CompleteAbort)
                     && self.now.wall_ms.saturating_sub(it.updated_ms) >= self.settings.expiration_ms
             })
         });
-        silent.map(|(id, _)| id.clone()).collect::<Vec<_>>().iter().for_each(|id| self.write(id, None));
+        silent.iter().for_each(|id| self.write(id, None));
     }
 }

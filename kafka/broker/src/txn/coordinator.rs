@@ -122,8 +122,10 @@ pub(crate) struct TxnCoordinator {
     pub(super) entries: HashMap<TxnId, Box<Entry>>,
     long_ids: LongIds,
     pub(super) held: BTreeMap<TxnId, VecDeque<Held>>,
-    /// When an id may have something to do, in monotonic milliseconds.
-    pub(super) timers: BTreeSet<(u64, TxnId)>,
+    /// The deadline of each held request, in monotonic milliseconds.
+    pub(super) hold_timers: BTreeSet<(u64, TxnId)>,
+    /// When an id's markers may be due again, in monotonic milliseconds.
+    pub(super) retry_timers: BTreeSet<(u64, TxnId)>,
     /// When all ids are looked at for their timeouts, and for their age.
     pub(super) sweeps_ms: (u64, u64),
     pub(crate) ids: Block,
@@ -326,20 +328,28 @@ impl TxnCoordinator {
         if held.len() >= HELD_MAX {
             return self.outputs.push_back(TxnOutput::Answer(asked.ticket, Err(ErrorCode::ConcurrentTransactions)));
         }
-        self.timers.insert((asked.until_ms, id.clone()));
+        self.hold_timers.insert((asked.until_ms, id.clone()));
         held.push_back(asked);
     }
 
     /// Looks again at the requests that wait for an id.
     pub(super) fn serve_held(&mut self, id: &TxnId) {
-        for asked in self.held.remove(id).unwrap_or_default() {
+        for asked in self.take_held(id) {
             self.serve(id, asked);
         }
     }
 
     fn refuse_held(&mut self, id: &TxnId, code: ErrorCode) {
-        let held = self.held.remove(id).unwrap_or_default();
+        let held = self.take_held(id);
         self.outputs.extend(held.into_iter().map(|asked| TxnOutput::Answer(asked.ticket, Err(code))));
+    }
+
+    fn take_held(&mut self, id: &TxnId) -> VecDeque<Held> {
+        let held = self.held.remove(id).unwrap_or_default();
+        for asked in &held {
+            self.hold_timers.remove(&(asked.until_ms, id.clone()));
+        }
+        held
     }
 
     pub(super) fn want_ids(&mut self) {
@@ -543,5 +553,6 @@ mod tests {
         it.on_time(later);
         assert_eq!(settle(&mut it, later), 1);
         assert_eq!(it.entries[&id].durable.as_ref().map(|it| it.state), Some(State::CompleteCommit));
+        assert!(it.next_deadline() > Some(HOLD_MS), "the request that waited for a producer id has left a timer");
     }
 }

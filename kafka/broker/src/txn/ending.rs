@@ -111,17 +111,16 @@ impl TxnCoordinator {
         let marking = self.entries.get_mut(id).and_then(|entry| entry.marking.as_mut());
         if let Some(marking) = marking.filter(|marking| marking.retry_ms.is_none()) {
             marking.pause_ms = (marking.pause_ms * 2).clamp(RETRY_MS_MIN, RETRY_MS_MAX);
-            self.timers.insert((*marking.retry_ms.insert(self.now.mono_ms + marking.pause_ms), id.clone()));
+            self.retry_timers.insert((*marking.retry_ms.insert(self.now.mono_ms + marking.pause_ms), id.clone()));
         }
     }
 
     /// When [`TxnCoordinator::on_time`] has something to do, in monotonic milliseconds.
     pub(crate) fn next_deadline(&self) -> Option<u64> {
         let sweep_ms = (!self.entries.is_empty()).then_some(self.sweeps_ms.0.min(self.sweeps_ms.1));
-        self.timers
-            .first()
+        let timers = self.hold_timers.first().into_iter().chain(self.retry_timers.first());
+        timers
             .map(|(ms, _)| *ms)
-            .into_iter()
             .chain(sweep_ms)
             .chain(self.deferred.front().map(|(ms, _)| *ms))
             .chain(self.awaited.values().next().copied())
@@ -135,9 +134,7 @@ impl TxnCoordinator {
         while let Some((_, id)) = self.deferred.pop_front_if(|(ms, _)| *ms <= now.mono_ms) {
             self.unwritten.push_back(id);
         }
-        while self.timers.first().is_some_and(|(ms, _)| *ms <= now.mono_ms)
-            && let Some((_, id)) = self.timers.pop_first()
-        {
+        while let Some(id) = pop_due(&mut self.hold_timers, now) {
             if let Some(held) = self.held.get_mut(&id) {
                 while let Some(asked) = held.pop_front_if(|asked| asked.until_ms <= now.mono_ms) {
                     let is_known = self.entries.contains_key(&id);
@@ -149,6 +146,8 @@ impl TxnCoordinator {
                     self.held.remove(&id);
                 }
             }
+        }
+        while let Some(id) = pop_due(&mut self.retry_timers, now) {
             let marking = self.entries.get_mut(&id).and_then(|entry| entry.marking.as_mut());
             if marking.is_some_and(|marking| marking.retry_ms.take_if(|ms| *ms <= now.mono_ms).is_some()) {
                 self.go_on(&id);
@@ -206,4 +205,9 @@ impl TxnCoordinator {
         });
         silent.iter().for_each(|id| self.write(id, None));
     }
+}
+
+fn pop_due(timers: &mut BTreeSet<(u64, TxnId)>, now: Now) -> Option<TxnId> {
+    timers.first().filter(|(ms, _)| *ms <= now.mono_ms)?;
+    timers.pop_first().map(|(_, id)| id)
 }

@@ -275,8 +275,11 @@ fn read_records(places: &[Place]) -> Result<Known, LogDirsError> {
 pub fn remembered(data: &Path) -> Vec<PathBuf> {
     let text = fs::read(data.join(RECORD)).ok();
     let text = text.as_deref().and_then(|file| open_copy(file).ok()).map(String::from_utf8_lossy).unwrap_or_default();
-    let lines =
-        text.lines().filter_map(|line| line.split_once('=')).filter(|(key, _)| !["version", "metadata"].contains(key));
+
+    // A backup has the id of its original, at another path.
+    let own_id = identity::directory_id(data).ok().flatten().unwrap_or_default();
+    let is_other = |key: &str| !["version", "metadata", &own_id].contains(&key);
+    let lines = text.lines().filter_map(|line| line.split_once('=')).filter(|(key, _)| is_other(key));
     lines.map(|(_, path)| PathBuf::from(path)).filter(|path| path != data).collect()
 }
 

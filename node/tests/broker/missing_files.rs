@@ -136,3 +136,14 @@ fn a_copy_without_its_hidden_part_is_refused() {
     succeeds(Command::new("sh").args(["-c", &copy]));
     Broker::start(new.path(), &[]).stop();
 }
+
+#[test]
+fn verify_reports_a_partition_that_a_backup_lacks_and_its_original_has() {
+    let (data, backup) = (written_by(|broker| drop(broker.client_with_batch("t", &["a", "b"]))), folder());
+    succeeds(Command::new("cp").arg("-a").arg(data.path().join(".")).arg(backup.path()));
+    assert_eq!(run("verify", backup.path()).0, 0);
+
+    fs::remove_dir_all(backup.path().join("t-0")).expect("it is there");
+    let (code, report) = run("verify", backup.path());
+    assert!(code == 1 && report.contains("offsets 0 to 1"), "{report}");
+}

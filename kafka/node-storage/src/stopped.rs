@@ -1,9 +1,10 @@
 //! What a stopped broker's data folders say together: its metadata, read from the log without changing anything, and what its checkpoints
 //! promise of partitions whose folders are not there. For commands that work on files.
 
-use crate::log_dirs;
+use crate::member::MEMBER;
 use crate::metadata_log::{self, read_at_rest, released};
 use crate::quorum_log::Inspected;
+use crate::{identity, log_dirs};
 use broker::metadata::MetadataImage;
 use engine::io::posix::PosixDriver;
 use engine::log::{Advice, Finding, Promised, base64_url};
@@ -34,6 +35,21 @@ pub fn metadata_of_member(data: &Path) -> Option<MetadataImage> {
     Some(replay.ok()??.image().clone())
 }
 
+/// The id and the metadata of the node that `data` is a log directory of, whether its metadata log is private or shared.
+pub fn node_of(data: &Path) -> Option<(i32, MetadataImage)> {
+    let image = shared_home(data).map_or_else(|| metadata(data), |home| metadata_of_member(&home))?;
+    // Without meta.properties, only a single node is known by its metadata.
+    let only_node =
+        || image.topics().next()?.partition(0)?.replicas.first().copied().filter(|id| image.is_cluster_of(*id));
+    let stored = || Some(identity::stored(data).ok()??.node_id);
+    Some((stored().or_else(only_node)?, image))
+}
+
+/// The log directory of the same node that has a shared metadata log.
+pub fn shared_home(data: &Path) -> Option<PathBuf> {
+    std::iter::once(data.to_owned()).chain(log_dirs::remembered(data)).find(|dir| dir.join(MEMBER).exists())
+}
+
 /// Runs a task to its end, on a blocking driver of its own.
 pub fn run<T: 'static>(task: impl AsyncFnOnce(&Io) -> io::Result<T> + 'static) -> io::Result<T> {
     let io = Io::new(Box::new(PosixDriver::new()?));
@@ -53,12 +69,13 @@ fn entries(dir: &Path) -> Vec<PathBuf> {
     fs::read_dir(dir).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path())).collect()
 }
 
-/// Partitions that the metadata lists and of which records were acknowledged, without a folder anywhere.
+/// Partitions that the metadata assigns to this node and of which records were acknowledged, without a folder anywhere.
 pub fn missing_folders(data: &Path, unclaimed: &[Promised]) -> Vec<Finding> {
-    let Some(image) = metadata(data).filter(|_| !unclaimed.is_empty()) else { return Vec::new() };
+    let Some((node_id, image)) = node_of(data).filter(|_| !unclaimed.is_empty()) else { return Vec::new() };
     let others = log_dirs::remembered(data);
     let finding = |lost: &Promised| {
-        let topic = image.topic_by_id(Uuid(lost.uid)).filter(|topic| topic.partition(lost.partition).is_some())?;
+        let topic = image.topic_by_id(Uuid(lost.uid))?;
+        topic.partition(lost.partition).filter(|partition| partition.replicas.contains(&node_id))?;
         let folder = format!("{}-{}", topic.name, lost.partition);
         let is_elsewhere = others.iter().any(|dir| dir.join(&folder).exists());
         (!is_elsewhere && !lost.offsets.is_empty()).then(|| Finding {

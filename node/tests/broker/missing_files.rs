@@ -3,8 +3,9 @@
 
 use crate::common::{
     Broker, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR, assert_contains, files_with_extension, folder, output, program,
-    refused, ringlog, succeeds, until, written_by,
+    refused, ringlog, ringlog_at, succeeds, until, written_by,
 };
+use crate::growing::reserve;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -75,6 +76,25 @@ fn missing_segments_are_missed_until_they_are_given_up() {
         let (code, said) = run("accept-loss", &log);
         assert!(code == 0 && said.contains("nothing was changed"), "{count}: {said}");
     }
+}
+
+#[test]
+fn a_single_node_with_a_controller_listener_can_accept_the_loss_of_a_partition() {
+    let (data, (_first, listen), (_second, controller)) = (written(), reserve(), reserve());
+    let start = || Broker::spawn(ringlog_at(&listen, data.path(), &["--controller", &controller]));
+    start().stop();
+    let log = data.path().join("t-0");
+    fs::remove_dir_all(&log).expect("it is there");
+
+    let (code, report) = run("verify", data.path());
+    assert!(code == 1 && report.contains("offsets 0 to 11") && report.contains("accept-loss"), "{report}");
+    start().stop();
+    assert_eq!(run("accept-loss", &log).0, 0);
+    assert_eq!(run("verify", data.path()).0, 0);
+
+    let broker = start();
+    assert_eq!(broker.client().produce("t", 0, &["next"]), (0, 12));
+    broker.stop();
 }
 
 /// The stop cannot be clean then, and still says how far the records went.

@@ -6,11 +6,10 @@ use crate::Outcome;
 use cli::progress::{Progress, Signs};
 use engine::log::{Advice, Finding, TopicSeal, Verified, accept_loss, log_of_folder, verify};
 use node_storage::data_dir;
-use node_storage::log_dirs;
 use node_storage::member::MEMBER;
 use node_storage::metadata_log;
 use node_storage::quorum_log::FLUSHED;
-use node_storage::stopped::{self, inspect_member, metadata, missing_folders};
+use node_storage::stopped::{self, inspect_member, missing_folders, node_of};
 use node_storage::sys;
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
@@ -114,8 +113,7 @@ fn accept_one(folder: &Path) -> Result<(), String> {
     let _held = hold(data)?.ok_or_else(|| format!("{} is not a log directory: it has no {LOCK}", data.display()))?;
     let sealed = ["ringlog.origin", "ringlog.adopted"].iter().find_map(|name| std::fs::read(folder.join(name)).ok());
     let sealed = sealed.and_then(|file| TopicSeal::from_file(&file).ok().flatten()).map(|seal| seal.topic_id());
-    let listed = || metadata(data)?.topic(topic).map(|topic| topic.id.0);
-    let uid = sealed.or_else(listed).ok_or("the metadata knows no such partition")?;
+    let uid = sealed.map_or_else(|| topic_id_of_only_replica(data, topic, partition), Ok)?;
     let path = folder.clone();
     let given_up = stopped::run(async move |io| accept_loss(io, &path, uid, partition).await);
     let given_up = given_up.map_err(|error| error.to_string())?;
@@ -133,6 +131,19 @@ fn accept_one(folder: &Path) -> Result<(), String> {
         );
     }
     Ok(())
+}
+
+/// The topic id for a partition whose directory is gone. Its records are not lost if another broker has a replica.
+fn topic_id_of_only_replica(data: &Path, topic: &str, partition: i32) -> Result<[u8; 16], &'static str> {
+    const UNKNOWN: &str = "the metadata knows no such partition";
+    let (node_id, image) = node_of(data).ok_or(UNKNOWN)?;
+    let topic = image.topic(topic).ok_or(UNKNOWN)?;
+    if topic.partition(partition).ok_or(UNKNOWN)?.replicas.iter().any(|replica| *replica != node_id) {
+        return Err(
+            "another broker has a replica of this partition: start this node, which fetches the records from there",
+        );
+    }
+    Ok(topic.id.0)
 }
 
 /// Keeps every node out, or says who is in. A folder without the file was never any node's.
@@ -158,12 +169,12 @@ fn hold(dir: &Path) -> Result<Option<File>, String> {
 
 fn print(dir: &Path, verified: &Verified, seconds: f64) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    // Only a node's first log directory has the marker.
-    let is_member = dir.join(MEMBER).exists() || log_dirs::remembered(dir).iter().any(|it| it.join(MEMBER).exists());
+    let is_member = stopped::shared_home(dir).is_some();
+    let has_peers = is_member && node_of(dir).is_none_or(|(node_id, image)| !image.is_cluster_of(node_id));
     for finding in &verified.findings {
         let is_refetched = finding.advice == Advice::NextStart && finding.file.ends_with(metadata_log::FOLDER);
         let refetch = is_refetched.then_some("start the node. That succeeds only if another node has an intact copy");
-        match refetch.or(advice_in_cluster(finding.advice)).filter(|_| is_member) {
+        match refetch.filter(|_| is_member).or(advice_in_cluster(finding.advice).filter(|_| has_peers)) {
             Some(advice) => writeln!(out, "{}", finding.to_string().replace(&finding.advice.to_string(), advice))?,
             None => writeln!(out, "{finding}")?,
         }

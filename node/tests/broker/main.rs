@@ -9,6 +9,7 @@
 mod common;
 
 mod bad_bytes;
+mod conversion;
 mod copies;
 mod deletions;
 mod dump_log;

@@ -26,17 +26,22 @@ use std::sync::Arc;
 
 type Files = BTreeMap<PathBuf, Vec<u8>>;
 
-const DATA: &str = "/data";
+pub(crate) const DATA: &str = "/data";
 const FIRST: &str = "__cluster_metadata-0/00000000000000000000.log";
 
 /// Unpacks the archives of released data.
-const PYTHON: skips::Need = skips::Need::Program { name: "python3", package: "python3" };
+pub(crate) const PYTHON: skips::Need = skips::Need::Program { name: "python3", package: "python3" };
 
-/// The metadata in a log directory of a release.
-fn of_release(name: &str) -> Files {
+/// The files in a log directory of a release.
+pub(crate) fn unpack(name: &str) -> Files {
     let (temp, archive) = (folder(), format!("../testing/clients/released/{name}.tar.xz"));
     succeeds(Command::new("python3").args(["-m", "tarfile", "-e", &archive]).arg(temp.path()));
-    let mut all = contents(&temp.path().join("data"));
+    contents(&temp.path().join("data"))
+}
+
+/// The metadata among them.
+fn of_release(name: &str) -> Files {
+    let mut all = unpack(name);
     all.retain(|path, _| (path.starts_with(".ringlog") && !path.ends_with("reserve")) || path.starts_with(FOLDER));
     all
 }
@@ -47,7 +52,7 @@ fn of_kafka() -> Files {
     all.into_iter().map(|(name, bytes)| (Path::new(FOLDER).join(name), bytes)).collect()
 }
 
-fn world(files: &Files, seed: u64) -> SimWorld {
+pub(crate) fn world(files: &Files, seed: u64) -> SimWorld {
     let world = SimWorld::new(seed);
     world.write_file(Path::new(DATA).join(released::HOME).join("made"), &[]).expect("there is room");
     files.iter().for_each(|(path, bytes)| world.write_file(Path::new(DATA).join(path), bytes).expect("there is room"));
@@ -235,15 +240,19 @@ fn the_log_of_the_second_release_is_converted_wherever_its_start_ends() {
     assert!(error.expect_err("a batch is lost").contains("missing from offset"));
 }
 
-/// Shares the log as a start with a controller listener does. `None` when it was ended meanwhile.
-fn start_shared(world: &SimWorld) -> Option<MetadataImage> {
+pub(crate) fn with_controller_listener() -> BrokerSettings {
     let advertised = raft::Address { host: "one".to_owned(), port: 9093 };
     let cluster = ClusterSettings {
         controller: Some(ControllerListener { bind: ([127, 0, 0, 1], 9093).into(), advertised }),
         directory_ids: vec![protocol::Uuid([9; 16])],
         ..ClusterSettings::new(&BTreeMap::new())
     };
-    let settings = Arc::new(BrokerSettings { cluster: Some(cluster), ..BrokerSettings::default() });
+    BrokerSettings { cluster: Some(cluster), ..BrokerSettings::default() }
+}
+
+/// Shares the log as a start with a controller listener does. `None` when it was ended meanwhile.
+fn start_shared(world: &SimWorld) -> Option<MetadataImage> {
+    let settings = Arc::new(with_controller_listener());
     let shared = run(world, |io| async move {
         let data = Path::new(DATA);
         if share::is_private(&io, data).await? {

@@ -1,0 +1,115 @@
+//! A release's whole log directory goes through the node's own recovery, with or without a controller listener, and the power fails
+//! twice on the way. If this breaks, an interrupted upgrade loses topics or records.
+
+use crate::hand_back::run;
+use crate::metadata_log::{DATA, PYTHON, unpack, with_controller_listener, world};
+use broker::log_dirs::LogDir;
+use broker::metadata::MetadataImage;
+use broker::{BrokerSettings, ShardId};
+use engine::io::sim::{End, SimWorld};
+use engine::log;
+use node::live::Live;
+use node::metadata_log::{self, FOLDER, share};
+use node::shards::ShardSettings;
+use node::{driver, kafka_folder, recover};
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+fn shard_settings(broker: &BrokerSettings) -> ShardSettings {
+    let log_dirs = vec![LogDir { path: DATA.to_owned(), is_offline: false }];
+    let admission = Arc::new(transport::Admission::unlimited());
+    ShardSettings {
+        shards: 1,
+        cores: None,
+        driver: driver::Kind::Posix,
+        rings: driver::Rings::default(),
+        data_dirs: vec![DATA.into()],
+        log_dirs: vec![DATA.into()],
+        running: Vec::new(),
+        log_limits: log::LogLimits::default(),
+        cold_bytes: 1 << 20,
+        limits: transport::Limits::default(),
+        live: Live { data_dirs: Vec::new(), admission, descriptors: usize::MAX, zookeeper: None, renewal: None },
+        share_connections: false,
+        security: Default::default(),
+        pushes: None,
+        broker: Arc::new(BrokerSettings { log_dirs, ..broker.clone() }),
+    }
+}
+
+/// Returns false if recovery was interrupted.
+fn start(world: &SimWorld, broker: &BrokerSettings) -> bool {
+    let settings = shard_settings(broker);
+    let opened = run(world, |io| async move {
+        let found = recover::scan(&io, &settings).await?;
+        recover::open(&io, ShardId(0), &settings, found).await.map(drop)
+    });
+    opened.map(|opened| opened.expect("the log directory opens")).is_some()
+}
+
+/// The offsets of each partition. Its topic must be in the metadata, and its batches intact.
+fn partitions(world: &SimWorld) -> BTreeMap<(String, i32), Range<i64>> {
+    let read = run(world, |io| async move {
+        let data = Path::new(DATA);
+        let image = if share::is_shared(&io, data).await? {
+            kafka_folder::read_log(&io, &data.join(FOLDER), None).await?.expect("it has a snapshot").image().clone()
+        } else {
+            metadata_log::read_at_rest(&io, data, MetadataImage::default()).await?
+        };
+
+        let mut all = BTreeMap::new();
+        for found in log::scan_data_dir(&io, data).await?.logs.into_iter().filter(|it| it.topic != metadata_log::TOPIC)
+        {
+            assert_eq!(image.topic(&found.topic).map(|topic| topic.id.0), found.uid, "{}", found.topic);
+            let log = log::recover(&io, found.name, found.hints).await?;
+            assert!(log.damage.is_empty(), "{:?}", log.damage);
+            all.insert((found.topic, found.partition), log.start..log.end);
+        }
+        Ok::<_, Box<dyn Error>>(all)
+    });
+    read.map_or_else(|| partitions(world), |read| read.expect("it is readable"))
+}
+
+/// Interrupts the first start after every `stride`-th operation, and the second one elsewhere.
+fn interrupt_every(stride: usize) {
+    if !skips::require(PYTHON) {
+        return;
+    }
+    for release in ["f56da71-killed", "19c43844-killed"] {
+        let files = unpack(release);
+        let expected = partitions(&world(&files, 0));
+        assert!(expected.values().filter(|offsets| !offsets.is_empty()).count() >= 5, "{expected:?}");
+
+        for settings in [BrokerSettings::default(), with_controller_listener()] {
+            let calm = world(&files, 0);
+            assert!(start(&calm, &settings));
+            let steps = calm.completions();
+            for (nth, end) in (1..steps).step_by(stride).flat_map(|nth| [(nth, End::PowerCut), (nth, End::Kill)]) {
+                let world = world(&files, nth);
+                for (after, end) in [(nth, end), (1 + nth * 7 % steps, End::PowerCut)] {
+                    world.end_after(after, end);
+                    start(&world, &settings);
+                }
+
+                // A second start with less to do leaves its power cut to whatever runs next.
+                assert!(start(&world, &settings) || start(&world, &settings));
+                assert_eq!(partitions(&world), expected, "{release}: {end:?} after {nth} of {steps}");
+                assert_eq!(world.read_file("/data/.ringlog/member").is_ok(), settings.cluster().has_quorum_address());
+            }
+        }
+    }
+}
+
+#[test]
+fn an_interrupted_conversion_keeps_every_partition() {
+    interrupt_every(97);
+}
+
+#[test]
+#[ignore = "full tier: exhaustive"]
+fn a_conversion_may_be_interrupted_after_every_operation() {
+    interrupt_every(1);
+}

@@ -2,6 +2,7 @@
 
 pub mod acls;
 pub mod balancing;
+pub mod cluster;
 pub mod configs;
 pub mod groups;
 pub mod health;

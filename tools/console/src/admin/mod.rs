@@ -16,7 +16,6 @@ use crate::{Console, Guests, Ways, lock};
 use client::exit::Exit;
 use client::failure::Failure;
 use client::{Client, Settings};
-use protocol::messages::DescribeClusterRequest;
 use security::acl::Operation;
 use security::sasl::client::Credentials;
 use serde_json::{Value, json};
@@ -153,9 +152,7 @@ impl Person {
 
     /// For what the node tells by itself, and no broker would refuse.
     fn needs(&self, operation: Operation) -> Result<(), Failure> {
-        let request = DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
-        let allowed = self.connect()?.any(&request)?.read().cluster_authorized_operations;
-        if allowed > 0 && allowed >> operation as u32 & 1 == 1 {
+        if client::admin::cluster::allows(&mut self.connect()?, operation)? {
             return Ok(());
         }
         Err(Failure::new(Exit::Denied, format!("this needs the {operation} permission on the cluster")))

@@ -4,18 +4,14 @@ use super::ends::Ends;
 use super::shares::{self, Samples};
 use super::{Group, Judging, Row, View};
 use crate::now_ms;
-use client::admin::groups::read::{Member, classic_member, consumer_member};
-use client::admin::groups::{share, streams};
+use client::admin::groups::any;
+use client::admin::groups::read::Member;
 use client::failure::Failure;
 use client::lag::history::{Commits, Entry};
 use client::lag::rules::{Status, Tolerance, judge};
 use client::lag::{Commit, Partition, Window};
 use client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation, Settings, Topics};
 use protocol::btree::CollectBTree;
-use protocol::messages::{
-    ConsumerGroupDescribeRequest, DescribeGroupsRequest, ListGroupsRequest, ShareGroupDescribeRequest,
-    StreamsGroupDescribeRequest,
-};
 use protocol::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -269,53 +265,16 @@ fn members(client: &mut Client, cluster: &Cluster) -> Result<(HashMap<String, Me
     let exists = |(topic, partition): &(String, i32)| {
         cluster.topic(topic).is_some_and(|it| usize::try_from(*partition).is_ok_and(|at| at < it.partitions.len()))
     };
-    let mut add = |group: &str, described: &mut dyn Iterator<Item = Member>| {
-        for Member { host, client, assigned, .. } in described {
-            let (members, owner) = (all.entry(group.to_owned()).or_default(), Arc::new((host, client)));
-            members.count += 1;
-            let places = assigned.into_iter().filter(exists).map(|(topic, partition)| (topic.into(), partition));
-            members.owners.extend(places.map(|place| (place, Arc::clone(&owner))));
-        }
-    };
     for broker in cluster.brokers.iter().map(|it| it.id) {
-        let listed = client.broker(broker, &ListGroupsRequest::default())?;
-        let listed = listed.read().groups;
-        let of_type = |name: &'static str| listed.iter().filter(move |it| it.group_type.eq_ignore_ascii_case(name));
-        let active =
-            |name| Vec::from_iter(of_type(name).filter(|it| it.group_state != "Empty").map(|it| it.group_id.clone()));
-        share_groups.extend(of_type("share").map(|it| shares::Listed {
-            id: it.group_id.to_string(),
-            coordinator: broker,
-            has_members: it.group_state != "Empty",
-        }));
-
-        let alive = listed.iter().filter(|it| it.protocol_type == "consumer" && it.group_state != "Empty");
-        let (new, classic): (Vec<_>, Vec<_>) = alive.partition(|it| it.group_type.eq_ignore_ascii_case("consumer"));
-        for part in classic.chunks(GROUPS_AT_ONCE) {
-            let groups = part.iter().map(|it| it.group_id.clone()).collect();
-            let request = DescribeGroupsRequest { groups, ..Default::default() };
-            for group in client.broker(broker, &request)?.read().groups {
-                add(&group.group_id, &mut group.members.iter().map(classic_member));
-            }
-        }
-        for part in new.chunks(GROUPS_AT_ONCE) {
-            let group_ids = part.iter().map(|it| it.group_id.clone()).collect();
-            let request = ConsumerGroupDescribeRequest { group_ids, ..Default::default() };
-            for group in client.broker(broker, &request)?.read().groups {
-                add(&group.group_id, &mut group.members.iter().map(consumer_member));
-            }
-        }
-        for part in active("share").chunks(GROUPS_AT_ONCE) {
-            let request = ShareGroupDescribeRequest { group_ids: part.to_vec(), ..Default::default() };
-            for group in client.broker(broker, &request)?.read().groups {
-                add(&group.group_id, &mut share::members(&group).into_iter());
-            }
-        }
-        for part in active("streams").chunks(GROUPS_AT_ONCE) {
-            let request = StreamsGroupDescribeRequest { group_ids: part.to_vec(), ..Default::default() };
-            for group in client.broker(broker, &request)?.read().groups {
-                add(&group.group_id, &mut streams::members(&group).into_iter());
-            }
+        let listed =
+            any::members_on(client, broker, GROUPS_AT_ONCE, |group, Member { host, client, assigned, .. }| {
+                let (members, owner) = (all.entry(group.to_owned()).or_default(), Arc::new((host, client)));
+                members.count += 1;
+                let places = assigned.into_iter().filter(exists).map(|(topic, partition)| (topic.into(), partition));
+                members.owners.extend(places.map(|place| (place, Arc::clone(&owner))));
+            })?;
+        for it in listed.into_iter().filter(|it| it.kind.eq_ignore_ascii_case("share")) {
+            share_groups.push(shares::Listed { id: it.id, coordinator: broker, has_members: it.state != "Empty" });
         }
     }
     Ok((all, share_groups))

@@ -1,10 +1,14 @@
 //! Operations on consumer, share and streams groups alike. A share group's start offsets take the place of committed offsets.
 
 use super::plan::Place;
-use super::read::{self, Committed, Group, Kind, Listed};
+use super::read::{self, Committed, Group, Kind, Listed, Member};
 use super::{change, share, streams};
 use crate::{Client, Error};
-use protocol::ErrorCode;
+use protocol::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, ListGroupsRequest, ShareGroupDescribeRequest,
+    StreamsGroupDescribeRequest,
+};
+use protocol::{ErrorCode, Str};
 use std::collections::BTreeMap;
 
 /// All groups that consume topics, so not those of Kafka Connect's workers, for example.
@@ -38,6 +42,48 @@ fn if_of_this_type(described: Result<Group, Error>) -> Result<Option<Group>, Err
         ) => Ok(None),
         described => described.map(Some),
     }
+}
+
+/// Lists the groups that one broker coordinates, and calls `visit` with the group id for each member that consumes topics.
+///
+/// For monitoring: it does not retry, and ignores error codes, so that one failing group does not hide the others.
+/// A request describes up to `batch_size` groups, which must be positive.
+pub fn members_on(
+    client: &mut Client,
+    broker: i32,
+    batch_size: usize,
+    mut visit: impl FnMut(&str, Member),
+) -> Result<Vec<Listed>, Error> {
+    let listed = read::listed_in(&client.broker(broker, &ListGroupsRequest::default())?.read());
+    let active = |is_wanted: fn(&Listed) -> bool| {
+        Vec::from_iter(listed.iter().filter(|it| it.state != "Empty" && is_wanted(it)).map(|it| Str::from(&it.id)))
+    };
+
+    for ids in active(|it| it.protocol == "consumer" && !it.kind.eq_ignore_ascii_case("consumer")).chunks(batch_size) {
+        let request = DescribeGroupsRequest { groups: ids.to_vec(), ..Default::default() };
+        for group in client.broker(broker, &request)?.read().groups {
+            group.members.iter().for_each(|it| visit(&group.group_id, read::classic_member(it)));
+        }
+    }
+    for ids in active(|it| it.protocol == "consumer" && it.kind.eq_ignore_ascii_case("consumer")).chunks(batch_size) {
+        let request = ConsumerGroupDescribeRequest { group_ids: ids.to_vec(), ..Default::default() };
+        for group in client.broker(broker, &request)?.read().groups {
+            group.members.iter().for_each(|it| visit(&group.group_id, read::consumer_member(it)));
+        }
+    }
+    for ids in active(|it| it.kind.eq_ignore_ascii_case("share")).chunks(batch_size) {
+        let request = ShareGroupDescribeRequest { group_ids: ids.to_vec(), ..Default::default() };
+        for group in client.broker(broker, &request)?.read().groups {
+            share::members(&group).into_iter().for_each(|it| visit(&group.group_id, it));
+        }
+    }
+    for ids in active(|it| it.kind.eq_ignore_ascii_case("streams")).chunks(batch_size) {
+        let request = StreamsGroupDescribeRequest { group_ids: ids.to_vec(), ..Default::default() };
+        for group in client.broker(broker, &request)?.read().groups {
+            streams::members(&group).into_iter().for_each(|it| visit(&group.group_id, it));
+        }
+    }
+    Ok(listed)
 }
 
 /// A group's type. A missing group counts as classic, since a commit creates one.

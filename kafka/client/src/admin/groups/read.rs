@@ -5,7 +5,7 @@ use crate::{Broker, Client, CoordinatorKind, Error, Topics};
 use protocol::messages::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
 use protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest, ListGroupsRequest,
-    OffsetFetchRequest, consumer_group_describe, describe_groups,
+    ListGroupsResponse, OffsetFetchRequest, consumer_group_describe, describe_groups,
 };
 use protocol::{ApiKey, ErrorCode, Reader};
 use std::collections::{BTreeMap, BTreeSet};
@@ -135,13 +135,17 @@ pub fn list_on(client: &mut Client, broker: i32, states: &[String], types: &[Str
         client.broker(broker, &ListGroupsRequest { states_filter: text(states), types_filter: text(types) })?;
     let response = answer.read();
     Error::check(response.error_code, None, || format!("groups of broker {broker}"))?;
+    Ok(listed_in(&response))
+}
+
+pub(super) fn listed_in(response: &ListGroupsResponse<'_>) -> Vec<Listed> {
     let groups = response.groups.iter().map(|group| Listed {
         id: group.group_id.to_string(),
         kind: if group.group_type.is_empty() { "Unknown".to_owned() } else { title(&group.group_type) },
         state: group.group_state.to_string(),
         protocol: group.protocol_type.to_string(),
     });
-    Ok(groups.collect())
+    groups.collect()
 }
 
 fn title(text: &str) -> String {

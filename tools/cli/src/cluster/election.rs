@@ -1,15 +1,14 @@
 //! `kafka-leader-election`: Kafka 4.3.1's options and standard output.
 
-use super::{TopicPartition, file, grouped, joined};
+use super::{TopicPartition, file, joined};
 use crate::client::{Client, Error};
 use crate::failure::{self, Failure, Outcome};
 use crate::io::Io;
 use crate::java;
 use crate::options::KafkaArgs;
 use clap::{Args, ValueEnum};
+use client::admin::cluster::{ElectionType, elect_leaders};
 use protocol::ErrorCode;
-use protocol::messages::ElectLeadersRequest;
-use protocol::messages::elect_leaders::TopicPartitions;
 use std::path::PathBuf;
 
 /// The options of `kafka-leader-election`.
@@ -38,9 +37,9 @@ pub struct ElectionArgs {
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Election {
     /// The first replica, if it is in sync.
-    Preferred = 0,
+    Preferred,
     /// Any live replica, if the partition has no leader. Records that it lacks are lost.
-    Unclean = 1,
+    Unclean,
 }
 
 /// Partitions, each with why it got no new leader, if it got none.
@@ -54,7 +53,9 @@ pub fn run(args: &ElectionArgs, io: &mut Io<'_>) -> Outcome {
     let election =
         args.election_type.ok_or_else(|| Failure::usage("--election-type is missing: preferred or unclean"))?;
     let partitions = args.partitions()?;
-    let results = elect(&mut args.cluster.connect(io)?, election, partitions.as_deref())?;
+    let kind = if matches!(election, Election::Unclean) { ElectionType::Unclean } else { ElectionType::Preferred };
+    let mut results = elect_leaders(&mut args.cluster.connect(io)?, kind, partitions.as_deref())?;
+    in_javas_order(&mut results);
     let (mut elected, rest): (Results, Results) = results.into_iter().partition(|(_, error)| error.is_none());
     let is_needless = |error: &Error| error.code() == Some(ErrorCode::ElectionNotNeeded);
     let (mut needless, mut failed): (Results, Results) =
@@ -96,29 +97,8 @@ impl ElectionArgs {
 
 /// Lets the first replicas lead; of how many that was done.
 pub(super) fn preferred(client: &mut Client, partitions: &[TopicPartition]) -> Result<usize, Error> {
-    Ok(elect(client, Election::Preferred, Some(partitions))?.iter().filter(|(_, error)| error.is_none()).count())
-}
-
-fn elect(client: &mut Client, election: Election, partitions: Option<&[TopicPartition]>) -> Result<Results, Error> {
-    let topic_partitions = partitions.map(|partitions| {
-        let topics = grouped(partitions.iter().map(|partition| (partition.topic.as_str(), partition.partition)));
-        topics.into_iter().map(|(topic, partitions)| TopicPartitions { topic: topic.into(), partitions }).collect()
-    });
-    let timeout_ms = client.settings().request_timeout_ms();
-    let request = ElectLeadersRequest { election_type: election as i8, topic_partitions, timeout_ms };
-    let answer = client.active(&request, |response| response.error_code)?;
-    let response = answer.read();
-    Error::check(response.error_code, None, || "the election".to_owned())?;
-    let mut results = Vec::new();
-    for topic in &response.replica_election_results {
-        for row in &topic.partition_result {
-            let partition = TopicPartition::new(&topic.topic, row.partition_id);
-            let error = Error::check(row.error_code, row.error_message.as_deref(), || partition.to_string()).err();
-            results.push((partition, error));
-        }
-    }
-    in_javas_order(&mut results);
-    Ok(results)
+    let results = elect_leaders(client, ElectionType::Preferred, Some(partitions))?;
+    Ok(results.iter().filter(|(_, error)| error.is_none()).count())
 }
 
 fn in_javas_order(results: &mut Results) {

@@ -10,6 +10,7 @@ use crate::io::Io;
 use crate::options::ControllerArgs;
 use crate::properties::Entry;
 use clap::{ArgGroup, Args, Subcommand};
+use client::admin::cluster::unregister_controller;
 use client::admin::quorum::{self, Quorum};
 use protocol::Uuid;
 use protocol::messages::describe_quorum::ReplicaState;
@@ -111,8 +112,8 @@ pub fn run(args: &QuorumArgs, io: &mut Io<'_>) -> Outcome {
             }
 
             if !dry_run {
-                nodes::unregister_controller(&mut args.cluster.connect(io)?, id).map_err(|failure| {
-                    failure.hint(format!("retry with kafka-cluster unregister-controller --id {id}"))
+                unregister_controller(&mut args.cluster.connect(io)?, id).map_err(|error| {
+                    Failure::from(error).hint(format!("retry with kafka-cluster unregister-controller --id {id}"))
                 })?;
             }
             format!("{} KRaft controller {id}", if dry_run { "DRY RUN of unregistering" } else { "Unregistered" })

@@ -1,12 +1,12 @@
 //! `kafka-cluster`: the cluster's id, its nodes, and taking a node's registration away.
 
-use crate::client::{Client, Endpoints, Error, Nodes, Topics};
+use crate::client::{Client, Endpoints, Nodes, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::java;
 use crate::options::ControllerArgs;
 use clap::{Args, Subcommand};
-use protocol::messages::{UnregisterBrokerRequest, UnregisterControllerRequest};
+use client::admin::cluster::{unregister_broker, unregister_controller};
 
 /// The options of `kafka-cluster`.
 #[derive(Clone, Debug, Args)]
@@ -74,9 +74,7 @@ pub fn run(args: &ClusterArgs, io: &mut Io<'_>) -> Outcome {
     match args.action {
         Action::ClusterId { .. } => writeln!(io.out, "Cluster ID: {}", cluster_id(&mut client)?)?,
         Action::Unregister { id, .. } => {
-            let answer = client.active(&UnregisterBrokerRequest { broker_id: id }, |response| response.error_code)?;
-            let response = answer.read();
-            Error::check(response.error_code, response.error_message.as_deref(), || format!("broker {id}"))?;
+            unregister_broker(&mut client, id)?;
             writeln!(io.out, "Broker {id} is no longer registered.")?;
             if let Ok(cluster) = client.metadata(Topics::All) {
                 let partitions = cluster.topics.iter().flat_map(|topic| &topic.partitions);
@@ -101,12 +99,6 @@ pub fn run(args: &ClusterArgs, io: &mut Io<'_>) -> Outcome {
         }
     }
     Ok(())
-}
-
-pub(super) fn unregister_controller(client: &mut Client, id: i32) -> Outcome {
-    let answer = client.active(&UnregisterControllerRequest { controller_id: id }, |response| response.error_code)?;
-    let response = answer.read();
-    Ok(Error::check(response.error_code, response.error_message.as_deref(), || format!("controller {id}"))?)
 }
 
 pub(super) fn cluster_id(client: &mut Client) -> Result<String, Failure> {

@@ -7,9 +7,8 @@ use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::ControllerArgs;
 use clap::{Args, Subcommand};
+use client::admin::cluster::{Direction, update_features};
 use levels::METADATA;
-use protocol::messages::UpdateFeaturesRequest;
-use protocol::messages::update_features::FeatureUpdateKey;
 
 /// The options of `kafka-features`.
 #[derive(Clone, Debug, Args)]
@@ -82,14 +81,6 @@ struct Wanted {
 }
 
 type Level = (String, i16);
-
-/// The kinds of change, with their numbers in UpdateFeatures.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Direction {
-    Up = 1,
-    Down = 2,
-    DownWithLoss = 3,
-}
 
 struct Update {
     verb: &'static str,
@@ -169,25 +160,12 @@ fn describe(client: &mut Client, node: Option<i32>, io: &mut Io<'_>) -> Outcome 
 
 fn apply(client: &mut Client, update: &Update, io: &mut Io<'_>) -> Outcome {
     let Update { verb, direction, levels, dry_run } = update;
-    let rows = levels.iter().map(|(name, level)| FeatureUpdateKey {
-        feature: name.as_str().into(),
-        max_version_level: *level,
-        allow_downgrade: false,
-        upgrade_type: *direction as i8,
-    });
-    let timeout_ms = client.settings().request_timeout_ms();
-    let request = UpdateFeaturesRequest { timeout_ms, feature_updates: rows.collect(), validate_only: *dry_run };
-    let answer = client.active(&request, |response| response.error_code)?;
-    let response = answer.read();
+    let results = update_features(client, levels, *direction, *dry_run)?;
     let (done, not_done) = if *dry_run { ("can be", "Can not") } else { ("was", "Could not") };
     let mut refusal = None;
-    for (name, level) in levels {
-        // From version 2 on, all features fare alike and have no rows.
-        let row = response.results.iter().find(|row| response.error_code == 0 && row.feature == name.as_str());
-        let (code, message) =
-            row.map_or((response.error_code, &response.error_message), |row| (row.error_code, &row.error_message));
+    for ((name, level), result) in levels.iter().zip(results) {
         let to = if *verb == "disable" { String::new() } else { format!(" to {level}") };
-        match Error::check(code, message.as_deref(), String::new) {
+        match result {
             Ok(()) => writeln!(io.out, "{name} {done} {verb}d{to}.")?,
             Err(error) => writeln!(io.out, "{not_done} {verb} {name}{to}. {}", refusal.insert(error).words())?,
         }

@@ -1,9 +1,10 @@
-//! DescribeLogDirs, sent to every broker.
+//! The log directories of brokers, and moves of replicas between them (KIP-113).
 
-use crate::{Client, Cluster, Error};
+use crate::{Client, Cluster, Error, TopicPartition};
 use protocol::ErrorCode;
-use protocol::messages::DescribeLogDirsRequest;
+use protocol::messages::alter_replica_log_dirs::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::describe_log_dirs::DescribeLogDirsResult;
+use protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 
 /// One folder of one broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +45,18 @@ pub fn read(client: &mut Client, brokers: &[i32], topics: &[String]) -> Result<V
         dirs.extend(response.results.iter().map(|result| LogDir::new(broker, result, topics)));
     }
     Ok(dirs)
+}
+
+/// Moves a replica to a log directory. False if its broker has not heard of the replica yet.
+pub fn move_replica(client: &mut Client, broker: i32, partition: &TopicPartition, path: &str) -> Result<bool, Error> {
+    let TopicPartition { topic, partition: index } = partition;
+    let topics = vec![AlterReplicaLogDirTopic { name: topic.as_str().into(), partitions: vec![*index] }];
+    let request = AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path: path.into(), topics }] };
+    let answer = client.broker(broker, &request)?;
+    let code = answer.read().results.first().and_then(|topic| topic.partitions.first()).map(|row| row.error_code);
+    let Some(code) = code.filter(|code| *code != ErrorCode::ReplicaNotAvailable.code()) else { return Ok(false) };
+    Error::check(code, None, || format!("{partition} to {path} of broker {broker}"))?;
+    Ok(true)
 }
 
 /// Brokers that were asked for and are not there.

@@ -1,8 +1,27 @@
-//! The partitions whose replicas are being moved: ListPartitionReassignments.
+//! Moves of replicas between brokers (KIP-455): listing, starting, cancelling and throttling them.
 
+use super::configs::resource::Resource;
 use super::topics::read::Moving;
-use crate::{Client, Error, TopicPartition};
-use protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
+use crate::{Client, Error, TopicPartition, grouped};
+use protocol::ErrorCode;
+use protocol::messages::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
+use protocol::messages::incremental_alter_configs::AlterableConfig;
+use protocol::messages::{
+    AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+};
+use std::collections::BTreeMap;
+
+/// The partitions that the controller does not move, and why.
+pub type Refused = BTreeMap<TopicPartition, Error>;
+
+/// Whether a partition may end with more or fewer replicas than it has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Factor {
+    /// It may.
+    Free,
+    /// The controller rejects such a move.
+    Fixed,
+}
 
 /// All reassignments in progress. Waits for an active controller.
 pub fn list(client: &mut Client) -> Result<Vec<(TopicPartition, Moving)>, Error> {
@@ -26,4 +45,59 @@ pub fn listed_in(response: ListPartitionReassignmentsResponse<'_>) -> Result<Vec
         }
     }
     Ok(all)
+}
+
+/// Moves partitions to these brokers; without any, back to where they were.
+pub fn alter<'p>(
+    client: &mut Client,
+    targets: impl Iterator<Item = (&'p TopicPartition, Option<Vec<i32>>)>,
+    factor: Factor,
+) -> Result<Refused, Error> {
+    let rows = targets
+        .map(|(at, replicas)| (at.topic.as_str(), ReassignablePartition { partition_index: at.partition, replicas }));
+    let topics =
+        grouped(rows).into_iter().map(|(name, partitions)| ReassignableTopic { name: name.into(), partitions });
+    let request = AlterPartitionReassignmentsRequest {
+        timeout_ms: client.settings().request_timeout_ms(),
+        allow_replication_factor_change: factor == Factor::Free,
+        topics: topics.collect(),
+    };
+    let answer = client.active(&request, |response| response.error_code)?;
+    let response = answer.read();
+    Error::check(response.error_code, response.error_message.as_deref(), || "reassignments".to_owned())?;
+    let mut refused = Refused::new();
+    for topic in &response.responses {
+        for row in &topic.partitions {
+            let partition = TopicPartition::new(&topic.name, row.partition_index);
+            if let Err(error) = Error::check(row.error_code, row.error_message.as_deref(), || partition.to_string()) {
+                refused.insert(partition, error);
+            }
+        }
+    }
+    Ok(refused)
+}
+
+/// Changes throttle settings (KIP-73) on `broker`, or else on the active controller. A setting without a value is deleted.
+pub fn set_throttle(
+    client: &mut Client,
+    broker: Option<i32>,
+    resource: &Resource,
+    settings: &[(&str, Option<String>)],
+) -> Result<(), Error> {
+    let configs = settings.iter().map(|(name, value)| AlterableConfig {
+        name: (*name).into(),
+        config_operation: value.is_none().into(),
+        value: value.as_deref().map(Into::into),
+    });
+    let request = resource.alter_request(configs.collect(), false);
+    let answer = match broker {
+        Some(id) => client.broker(id, &request)?,
+        None => client.active(&request, |response| response.responses.first().map_or(0, |row| row.error_code))?,
+    };
+    let what = || format!("the throttle of {} {}", resource.kind.singular(), resource.name);
+    // A topic that was deleted meanwhile has no throttle.
+    for row in answer.read().responses.iter().filter(|it| it.error_code != ErrorCode::UnknownTopicOrPartition.code()) {
+        Error::check(row.error_code, row.error_message.as_deref(), what)?;
+    }
+    Ok(())
 }

@@ -17,7 +17,9 @@ use crate::exit::Exit;
 use crate::failure::{self, Failure, Outcome};
 use crate::io::Io;
 use crate::java;
-use moves::{Factor, Refused, Whereabouts};
+use client::admin::log_dirs;
+use client::admin::reassignments::{self, Factor, Refused};
+use moves::Whereabouts;
 use plan::{Assignment, Folders, Plan, Replica};
 use protocol::btree::CollectBTree;
 use std::path::Path;
@@ -121,7 +123,7 @@ fn execute(args: &ReassignArgs, plan: &Plan, client: &mut Client, io: &mut Io<'_
 
     let factor = if args.disallow_replication_factor_change { Factor::Fixed } else { Factor::Free };
     let targets = plan.replicas.iter().map(|(partition, brokers)| (partition, Some(brokers.clone())));
-    tell_refused("Error reassigning partition(s):", moves::to_brokers(client, targets, factor)?, io)?;
+    tell_refused("Error reassigning partition(s):", reassignments::alter(client, targets, factor)?, io)?;
     let (s, partitions) = (plural(plan.replicas.len()), joined(plan.replicas.keys(), ","));
     writeln!(io.out, "Successfully started partition reassignment{s} for {partitions}")?;
     move_to_folders(client, plan.folders.clone(), Duration::from_millis(args.timeout), io)
@@ -183,7 +185,7 @@ fn cancel(args: &ReassignArgs, plan: &Plan, client: &mut Client, io: &mut Io<'_>
     if active.is_empty() {
         writeln!(io.out, "None of the specified partition reassignments are active.")?;
     } else {
-        let refused = moves::to_brokers(client, active.keys().map(|partition| (partition, None)), Factor::Free)?;
+        let refused = reassignments::alter(client, active.keys().map(|partition| (partition, None)), Factor::Free)?;
         tell_refused(&format!("Error cancelling partition reassignment{} for:", plural(refused.len())), refused, io)?;
         let (s, partitions) = (plural(active.len()), joined(active.keys(), ","));
         writeln!(io.out, "Successfully cancelled partition reassignment{s} for: {partitions}")?;
@@ -204,7 +206,7 @@ fn move_to_folders(client: &mut Client, mut waiting: Folders, within: Duration, 
     let begun = Instant::now();
     loop {
         for (replica, folder) in std::mem::take(&mut waiting) {
-            if moves::to_folder(client, &replica, &folder)? {
+            if log_dirs::move_replica(client, replica.broker, &replica.partition, &folder)? {
                 let which = format!("replica {} with broker {}", replica.partition, replica.broker);
                 writeln!(io.out, "Successfully started moving log directory to {folder} for {which} ")?;
             } else {

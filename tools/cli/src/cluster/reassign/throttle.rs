@@ -4,9 +4,8 @@ use super::moves::Ongoing;
 use super::plan::Assignment;
 use crate::client::{Client, Endpoints, Error, Topics};
 use crate::cluster::joined;
-use protocol::ErrorCode;
-use protocol::messages::IncrementalAlterConfigsRequest;
-use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use client::admin::configs::resource::{Kind, Resource};
+use client::admin::reassignments::set_throttle;
 use std::collections::{BTreeMap, BTreeSet};
 
 const SENDERS: &str = "leader.replication.throttled.replicas";
@@ -71,31 +70,14 @@ pub(super) fn apply(client: &mut Client, changes: &Changes) -> Result<Vec<i32>, 
     };
     let mut down = Vec::new();
     for (owner, settings) in changes {
-        let (resource_type, kind, name) = match owner {
-            Owner::Topic(name) => (2, "topic", name.clone()),
-            Owner::Broker(id) => (4, "broker", id.to_string()),
+        let resource = match owner {
+            Owner::Topic(name) => Resource::new(Kind::Topics, name),
+            Owner::Broker(id) => Resource::new(Kind::Brokers, id.to_string()),
         };
-        let configs = settings.iter().map(|(name, value)| AlterableConfig {
-            name: (*name).into(),
-            config_operation: value.is_none().into(),
-            value: value.as_deref().map(Into::into),
-        });
-        let resource =
-            AlterConfigsResource { resource_type, resource_name: name.as_str().into(), configs: configs.collect() };
-        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-        let answer = match (owner, &live) {
-            (Owner::Broker(id), Some(live)) if live.iter().all(|broker| broker.id != *id) => {
-                down.push(*id);
-                continue;
-            }
-            (Owner::Broker(id), Some(_)) => client.broker(*id, &request)?,
-            _ => client.active(&request, |response| response.responses.first().map_or(0, |row| row.error_code))?,
-        };
-        // A topic that was deleted meanwhile has no throttle.
-        for row in
-            answer.read().responses.iter().filter(|row| row.error_code != ErrorCode::UnknownTopicOrPartition.code())
-        {
-            Error::check(row.error_code, row.error_message.as_deref(), || format!("the throttle of {kind} {name}"))?;
+        match (owner, &live) {
+            (Owner::Broker(id), Some(live)) if live.iter().all(|broker| broker.id != *id) => down.push(*id),
+            (Owner::Broker(id), Some(_)) => set_throttle(client, Some(*id), &resource, settings)?,
+            _ => set_throttle(client, None, &resource, settings)?,
         }
     }
     Ok(down)

@@ -9,6 +9,7 @@ pub mod health;
 pub mod json;
 pub mod log_dirs;
 pub mod quorum;
+pub mod quotas;
 pub mod reassignments;
 pub mod records;
 pub mod region;

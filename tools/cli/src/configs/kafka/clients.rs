@@ -1,20 +1,16 @@
 //! `kafka-configs` for users, clients and ips: their quotas, and the SCRAM credentials of users.
 
 use super::ConfigsArgs;
-use crate::client::{Client, Error};
+use crate::client::Client;
 use crate::console::numbers;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use client::admin::configs::resource::Change;
-use client::admin::users;
+pub(super) use client::admin::quotas::Part;
+use client::admin::{quotas, users};
 use client::text::joined;
-use protocol::messages::alter_client_quotas::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
-use protocol::messages::describe_client_quotas::{ComponentData, DescribeClientQuotasRequest};
 use security::sasl::Mechanism;
 use security::sasl::scram::{Hash, Salted};
-
-/// A type of entity as the protocol names it, and a name: empty for the default, none for any.
-pub(super) type Part = (&'static str, Option<String>);
 
 /// Describes or alters; `parts` has the user first.
 pub(super) fn run(args: &ConfigsArgs, parts: &[Part], io: &mut Io<'_>) -> Outcome {
@@ -54,21 +50,10 @@ fn alter_quotas(client: &mut Client, parts: &[Part], changes: &[Change]) -> Outc
             })?),
             _ => None,
         };
-        Ok(OpData { key: change.name().to_owned().into(), value: value.unwrap_or(0.0), remove: value.is_none() })
+        Ok((change.name().to_owned(), value))
     };
-    let entity =
-        parts.iter().map(|(kind, name)| EntityData { entity_type: (*kind).into(), entity_name: own_name(name) });
-    let entry = EntryData { entity: entity.collect(), ops: changes.iter().map(op).collect::<Result<_, Failure>>()? };
-    let answer = client.any(&AlterClientQuotasRequest { entries: vec![entry], validate_only: false })?;
-    Ok(answer
-        .read()
-        .entries
-        .iter()
-        .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref(), String::new))?)
-}
-
-fn own_name(name: &Option<String>) -> Option<protocol::Str<'_>> {
-    name.as_deref().filter(|name| !name.is_empty()).map(Into::into)
+    let values: Vec<(String, Option<f64>)> = changes.iter().map(op).collect::<Result<_, Failure>>()?;
+    Ok(quotas::alter(client, parts, &values)?)
 }
 
 /// One request for each: a broker takes a user once in a request, so Kafka's tool fails for two mechanisms.
@@ -90,20 +75,13 @@ fn alter_credentials(client: &mut Client, user: &str, changes: &[(Hash, &Change)
 }
 
 fn describe(client: &mut Client, parts: &[Part], io: &mut Io<'_>) -> Outcome {
-    let components = parts.iter().map(|(kind, name)| {
-        let match_type = name.as_ref().map_or(2, |name| i8::from(name.is_empty()));
-        ComponentData { entity_type: (*kind).into(), match_type, match_: own_name(name) }
-    });
-    let answer = client.any(&DescribeClientQuotasRequest { components: components.collect(), strict: true })?;
-    let response = answer.read();
-    Error::check(response.error_code, response.error_message.as_deref(), String::new)?;
-    for mut entry in response.entries.unwrap_or_default() {
-        client::sort::by(&mut entry.entity, |one, other| other.entity_type.cmp(&one.entity_type));
-        let whose = entry.entity.iter().map(|it| {
-            let kind = if it.entity_type == "user" { "user-principal" } else { &it.entity_type };
-            it.entity_name.as_ref().map_or_else(|| format!("the default {kind}"), |name| format!("{kind} '{name}'"))
+    for mut entry in quotas::describe(client, parts)? {
+        client::sort::by(&mut entry.entity, |one, other| other.0.cmp(&one.0));
+        let whose = entry.entity.iter().map(|(kind, name)| {
+            let kind = if kind == "user" { "user-principal" } else { kind.as_str() };
+            name.as_ref().map_or_else(|| format!("the default {kind}"), |name| format!("{kind} '{name}'"))
         });
-        let values = entry.values.iter().map(|it| format!("{}={}", it.key, numbers::text(it.value)));
+        let values = entry.values.iter().map(|(key, value)| format!("{key}={}", numbers::text(*value)));
         writeln!(io.out, "Quota configs for {} are {}", joined(whose, ", "), joined(values, ", "))?;
     }
     let name = match parts {

@@ -1,12 +1,17 @@
-//! A region's `region.*` keys, which are defaults of all brokers, and its controller's replication reports.
+//! A region's `region.*` keys, which are defaults of all brokers, its controller's replication reports, and inherited log ends.
 
 use super::configs::resource::{BROKER_DEFAULTS, describe_request};
-use crate::{Client, Error};
+use crate::{Client, Cluster, Error};
 use protocol::btree::CollectBTree;
+use protocol::messages::OffsetForLeaderEpochRequest;
 use protocol::messages::incremental_alter_configs::AlterableConfig;
+use protocol::messages::offset_for_leader_epoch::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::region::{RESOURCE_TYPE, Report, STATUS};
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// The bits of a leader epoch below its region's generation.
+const EPOCH_MASK: i32 = (1 << 20) - 1;
 
 /// The keys that have a value.
 pub fn values(client: &mut Client) -> Result<BTreeMap<String, String>, Error> {
@@ -33,6 +38,24 @@ pub fn reports(client: &mut Client, within: Duration) -> Result<Vec<Report>, Err
     let result = answer.read().results.pop().ok_or_else(|| Error::omitted(what()))?;
     Error::check(result.error_code, result.error_message.as_deref(), what)?;
     Ok(Report::decode(result.configs.iter().map(|it| &*it.name)))
+}
+
+/// Where the previous generation's records end in the partitions of this leader. Omits partitions with errors.
+pub fn inherited_ends(client: &mut Client, cluster: &Cluster, leader: i32) -> Result<Vec<(String, i32, i64)>, Error> {
+    let topics = cluster.topics.iter().filter(|topic| !topic.is_internal).map(|topic| {
+        let partitions = topic.partitions.iter().filter(|it| it.leader == Some(leader)).map(|it| {
+            let leader_epoch = (it.leader_epoch.max(0) & !EPOCH_MASK) - 1;
+            OffsetForLeaderPartition { partition: it.index, leader_epoch, ..Default::default() }
+        });
+        OffsetForLeaderTopic { topic: topic.name.as_str().into(), partitions: partitions.collect() }
+    });
+    let answer = client.broker(leader, &OffsetForLeaderEpochRequest { replica_id: -1, topics: topics.collect() })?;
+    let mut ends = Vec::new();
+    for topic in answer.read().topics {
+        let found = topic.partitions.iter().filter(|it| it.error_code == 0 && it.end_offset >= 0);
+        ends.extend(found.map(|it| (topic.topic.to_string(), it.partition, it.end_offset)));
+    }
+    Ok(ends)
 }
 
 fn what() -> String {

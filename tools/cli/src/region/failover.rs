@@ -3,10 +3,11 @@
 use super::cut::{self, IfStuck};
 use super::primary::{HOW_TO_REACH, Primary};
 use super::state::{self, ROLE, State};
-use super::{set_aside, watch};
+use super::watch;
 use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
+use client::admin::region::inherited_ends;
 use std::time::{Duration, Instant};
 
 /// By then a healthy broker knows of a changed role.
@@ -83,10 +84,7 @@ pub(super) fn finish(client: &mut Client, mut last: State, if_stuck: IfStuck, io
 
     // Records may have arrived since `last`.
     if let Ok(cluster) = client.metadata(Topics::All) {
-        let ends = cluster
-            .brokers
-            .iter()
-            .flat_map(|it| set_aside::inherited_ends(client, &cluster, it.id).unwrap_or_default());
+        let ends = cluster.brokers.iter().flat_map(|it| inherited_ends(client, &cluster, it.id).unwrap_or_default());
         for (topic, partition, end) in ends {
             if let Some(copy) = last.copy_mut(&topic, partition) {
                 (copy.end, copy.is_offline) = (end, false);

@@ -1,20 +1,17 @@
 //! `ringlog region set-aside`: the records that a failover has aborted. They are still in their partitions, and the revocations that
 //! follow the old primary's last records say where.
 
-use crate::client::{Client, Cluster, FetchFrom, FetchLimits, Fetched, Topics};
+use crate::client::{Client, FetchFrom, FetchLimits, Fetched, Topics};
 use crate::console::json_lines;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::table::Table;
+use client::admin::region::inherited_ends;
 use protocol::batch::{Marker, iter_batches};
-use protocol::messages::OffsetForLeaderEpochRequest;
-use protocol::messages::offset_for_leader_epoch::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::region::{SET_ASIDE_MS, revoked_from};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The bits of a leader epoch below its region's generation.
-const EPOCH_MASK: i32 = (1 << 20) - 1;
 /// So many partitions fit one response with the default limits.
 const FETCH_PARTITIONS_MAX: usize = 40;
 
@@ -86,28 +83,6 @@ pub(super) fn print_summary(client: &mut Client, io: &mut Io<'_>) -> Outcome {
         io.out,
         "\n`ringlog region set-aside` prints their records; compacted topics keep them for {minutes} minutes"
     )?)
-}
-
-/// Where the previous generation's records end in the partitions of this leader.
-pub(super) fn inherited_ends(
-    client: &mut Client,
-    cluster: &Cluster,
-    leader: i32,
-) -> Result<Vec<(String, i32, i64)>, Failure> {
-    let topics = cluster.topics.iter().filter(|topic| !topic.is_internal).map(|topic| {
-        let partitions = topic.partitions.iter().filter(|it| it.leader == Some(leader)).map(|it| {
-            let leader_epoch = (it.leader_epoch.max(0) & !EPOCH_MASK) - 1;
-            OffsetForLeaderPartition { partition: it.index, leader_epoch, ..Default::default() }
-        });
-        OffsetForLeaderTopic { topic: topic.name.as_str().into(), partitions: partitions.collect() }
-    });
-    let answer = client.broker(leader, &OffsetForLeaderEpochRequest { replica_id: -1, topics: topics.collect() })?;
-    let mut ends = Vec::new();
-    for topic in answer.read().topics {
-        let found = topic.partitions.iter().filter(|it| it.error_code == 0 && it.end_offset >= 0);
-        ends.extend(found.map(|it| (topic.topic.to_string(), it.partition, it.end_offset)));
-    }
-    Ok(ends)
 }
 
 fn find(client: &mut Client, io: &mut Io<'_>) -> Result<Vec<Revoked>, Failure> {

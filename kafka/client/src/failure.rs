@@ -2,6 +2,7 @@
 
 use crate::exit::Exit;
 use crate::{Error, SettingsError, Unreachable};
+use protocol::ErrorCode;
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -131,6 +132,9 @@ impl From<Error> for Failure {
             Error::Unreachable(Unreachable { named_by_cluster: true, .. }) => failure.hint(
                 "the cluster advertises this address for a broker (its advertised.listeners): the address must work from this machine",
             ).hint("a cluster without a majority of its controllers keeps listing brokers that have stopped: see ringlog cluster status"),
+            Error::Unreachable(Unreachable { attempts, .. }) if attempts.iter().any(|(_, cause)| matches!(cause, crate::Cause::NotKafka(_))) => {
+                failure.hint("check the port in --bootstrap-server; a TLS or SASL listener needs --command-config with security.protocol")
+            }
             Error::Unreachable(_) => {
                 failure.hint("is the broker running, and is this its address? see --bootstrap-server, and quic:// for one with --transport quic")
             }
@@ -138,6 +142,13 @@ impl From<Error> for Failure {
                 failure.hint("this is a controller's listener; --bootstrap-server takes a broker's")
             }
             Error::NotServed { .. } => failure.hint("the broker is older than this tool, or cannot do this yet"),
+            Error::Refused { code: ErrorCode::SecurityDisabled, .. } => failure.hint(
+                "to enable ACLs, set authorizer.class.name and super.users on every node and restart; see docs/security.md",
+            ),
+            // Kafka has no error code of its own for a read-only setting.
+            Error::Refused { message: Some(message), .. } if message.contains("Cannot update these configs dynamically") => {
+                failure.hint("set it in server.properties or with --override, and restart each broker")
+            }
             _ => failure,
         }
     }
@@ -176,6 +187,12 @@ mod tests {
         let failure = Failure::not_found("topic `ordrs` does not exist").did_you_mean("ordrs", ["orders", "x"]);
         assert_eq!(reported(&failure), "error: topic `ordrs` does not exist\nhint: did you mean `orders`?\n");
         assert_eq!(reported(&failure.already_said()), "hint: did you mean `orders`?\n");
+
+        let no_authorizer = Error::refused(ErrorCode::SecurityDisabled, "ACLs");
+        assert!(reported(&Failure::from(no_authorizer)).contains("authorizer.class.name"));
+        let message = Some("Cannot update these configs dynamically: [num.partitions]".to_owned());
+        let read_only = Error::Refused { what: "broker 1".to_owned(), code: ErrorCode::InvalidRequest, message };
+        assert!(reported(&Failure::from(read_only)).contains("hint: set it in server.properties"));
     }
 
     #[test]
@@ -188,6 +205,10 @@ mod tests {
         assert!(reported(&failure(false)).contains("\n  a:1: connection refused"));
         assert!(!reported(&failure(false)).contains("advertised.listeners"));
         assert!(reported(&failure(true)).contains("advertised.listeners"));
+
+        let attempts = vec![(Address::new("a", 1), Cause::NotKafka("it closed the connection".to_owned()))];
+        let text = reported(&Failure::from(Error::from(Unreachable { attempts, named_by_cluster: false })));
+        assert!(text.contains("security.protocol") && !text.contains("quic"), "{text}");
     }
 
     #[test]

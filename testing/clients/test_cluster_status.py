@@ -64,7 +64,10 @@ def test_controllers_that_recovery_left_as_observers_are_reported(tmp_path):
         wait_for(lambda: status(survivor) == (1, {2: ["not_voter"], 3: ["not_voter"]}))
 
         for node in others:
-            line = ("kafka-metadata-quorum", "--bootstrap-server", survivor.address, "--command-config", node.file, "add-controller")
+            # A server's file has ssl.* keys without security.protocol.
+            file = node.file.with_suffix(".tls")
+            file.write_text(node.file.read_text() + "\nssl.keystore.type=PEM\n")
+            line = ("kafka-metadata-quorum", "--bootstrap-server", survivor.address, "--command-config", file, "add-controller")
             wait_for(lambda line=line: ours(*line, code=None).code == 0)
         wait_for(lambda: status(survivor) == (0, {}))
 

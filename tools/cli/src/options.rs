@@ -118,9 +118,20 @@ impl ClusterArgs {
 impl ControllerArgs {
     /// Connects, telling the user about settings without effect.
     pub fn connect(&self, io: &mut Io<'_>) -> Result<Client, Failure> {
-        let Some(list) = &self.bootstrap_controller else { return self.common.connect(io) };
+        self.connect_with_default(None, io)
+    }
+
+    /// Connects with `protocol` if the properties file has no `security.protocol`.
+    pub(crate) fn connect_with_default(&self, protocol: Option<Protocol>, io: &mut Io<'_>) -> Result<Client, Failure> {
+        let Some(list) = &self.bootstrap_controller else {
+            let (mut settings, _) = self.common.settings(io, &[])?;
+            settings.protocol = settings.protocol.or(protocol);
+            return Ok(Client::connect(settings)?);
+        };
+
         self.common.refuse_zookeeper()?;
         let (mut settings, _) = self.common.as_ours().settings(io, &[])?;
+        settings.protocol = settings.protocol.or(protocol);
         settings.lead_to(list).map_err(|error| Failure::usage(format!("--bootstrap-controller: {error}")))?;
         Ok(Client::connect_to_controllers(settings)?)
     }

@@ -89,7 +89,9 @@ pub fn run(args: &QuorumArgs, io: &mut Io<'_>) -> Outcome {
             if !dry_run {
                 // Most of a server's settings mean nothing to a client, and deserve no notice here.
                 let quiet = &mut Io { out: io.out, err: &mut std::io::sink(), watched: io.watched, cluster: None };
-                quorum::add_voter(&mut args.cluster.connect(quiet)?, voter.id, directory, &voter.listeners)?;
+                // Its ssl.* and sasl.* keys are for its listeners, so Kafka's default protocol applies despite them.
+                let mut client = args.cluster.connect_with_default(Some(security::Protocol::Plaintext), quiet)?;
+                quorum::add_voter(&mut client, voter.id, directory, &voter.listeners)?;
             }
             let done = if dry_run { "DRY RUN of adding" } else { "Added" };
             let endpoints = joined(voter.listeners.iter().map(|(name, address)| format!("{name}://{address}")), ", ");

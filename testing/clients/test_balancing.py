@@ -78,6 +78,7 @@ def test_every_command_works_under_load(tmp_path):
             await_factor(cluster, "t", 3)
             for text, code, reason in [
                 ("topics set-replication-factor t 4", 1, "too few brokers"),
+                ("topics set-replication-factor t 4", 1, "replication factor 4 (eligible brokers: 3)"),
                 ("topics set-replication-factor t 1", 1, "below min.insync.replicas=2"),
                 ("topics set-replication-factor u 2", 5, "does not exist"),
                 ("cluster decommission 3", 1, "too few brokers"),

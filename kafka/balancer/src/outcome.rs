@@ -72,8 +72,8 @@ impl fmt::Display for Obstacle {
         match self {
             Obstacle::TooFewBrokers { partition, needed, available } => write!(
                 f,
-                "too few brokers: {partition} needs {needed}, and only {available} can hold it. Add or start a broker, or end \
-                 one's maintenance{}",
+                "too few brokers: {partition} needs replication factor {needed} (eligible brokers: {available}). Add or start \
+                 a broker, or take one out of maintenance{}",
                 if *available > 0 { ", or use a lower replication factor" } else { "" }
             ),
             Obstacle::TooFewRacks { partition, needed, available } => write!(

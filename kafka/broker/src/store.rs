@@ -106,7 +106,7 @@ impl BatchFacts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendRefused {
     /// An earlier write or flush failed; the log takes nothing until a restart has verified it.
-    #[error("the log was fenced after an I/O error")]
+    #[error("the replica is offline; the broker's log has the cause")]
     Fenced,
     /// The disk has no room; appends work again once it has.
     #[error("the disk is full")]

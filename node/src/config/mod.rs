@@ -93,7 +93,7 @@ pub enum ConfigError {
     PeerAddress(String),
     /// A node of a cluster cannot do without this key.
     #[error(
-        "this is a node of a cluster, by its settings or its log directory, and has no {key}: start it with a file that has a line like {key}={example}, or with its --node-id, --controller and --join"
+        "the settings or the log directory belong to a node of a cluster, but the configuration has no {key}: add a line like {key}={example} to server.properties, or pass the node's --node-id, --controller and --join"
     )]
     Missing {
         /// The key.

@@ -56,10 +56,14 @@ impl Telemetry {
         out.family(
             "ringlog_client_pushes_dropped_total",
             Kind::Counter,
-            "Pushes of clients' metrics that were not kept.",
+            "Client telemetry pushes (KIP-714) that were dropped.",
         );
         out.series(&[("reason", &"unreadable")], unreadable).series(&[("reason", &"too_many")], crowded_out);
-        out.family("ringlog_client_metric", Kind::Untyped, "What a client has last pushed; sums are totals.");
+        out.family(
+            "ringlog_client_metric",
+            Kind::Untyped,
+            "Latest value of a client metric (KIP-714); sums are cumulative.",
+        );
         for (instance, (client_id, _, points)) in clients.iter().filter(|(_, (_, until, _))| *until > Instant::now()) {
             for ((name, attributes), value) in points.iter() {
                 let mut labels: Vec<Label<'_>> = vec![(TAKEN[0], name), (TAKEN[1], client_id), (TAKEN[2], instance)];

@@ -273,7 +273,7 @@ impl Checkpoints {
                     checkpoints.add(file);
                 }
                 Err(error) => {
-                    tracing::warn!(file = %path.display(), %error, "checkpoint unusable: recovery verifies more of the logs");
+                    tracing::warn!(file = %path.display(), %error, "checkpoint unusable: log recovery takes longer");
                     checkpoints.report.push(Repair::rebuild(
                         path.clone(),
                         format!("checkpoint, {error}: recovery verifies more of the logs"),

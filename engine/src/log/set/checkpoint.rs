@@ -80,7 +80,7 @@ impl LogSet {
             if let Err(error) = written
                 && !had_failed
             {
-                tracing::warn!(data = %data.display(), %error, "checkpoint not written, will retry: a restart until then verifies more");
+                tracing::warn!(data = %data.display(), %error, "checkpoint not written, will retry: until then, log recovery after a crash takes longer");
             }
             flag.set(false);
         });

@@ -89,7 +89,7 @@ impl<'a> Report<'a> {
             return Ok(());
         }
         let change = |[old, new]: [i64; 2]| if old == new { old.to_string() } else { format!("{old} -> {new}") };
-        let mut table = Table::new(&["BROKER", "REPLICAS", "LEADERS", "FETCHES"]);
+        let mut table = Table::new(&["BROKER", "REPLICAS", "PREFERRED LEADERS", "BYTES TO COPY"]);
         for (id, load) in &self.loads {
             table.row(vec![id.to_string(), change(load.replicas), change(load.leaders), bytes(load.fetched_bytes)]);
         }

@@ -139,7 +139,7 @@ pub(crate) const INTERNAL_SEGMENT_BYTES: TopicKey = key("internal.segment.bytes"
 pub(crate) const MAX_DECOMPRESSED_MESSAGE_BYTES: TopicKey =
     key("max.decompressed.message.bytes", Kind::Int, Rule::Range(1, 2_147_483_639), "2147483639")
         .inherits(&[same("max.decompressed.message.bytes")])
-        .about("Maximum size of one record of a compressed batch, after decompression. Checked when it is produced.");
+        .about("Maximum size of one record of a compressed batch, after decompression. Checked when it is produced. The whole batch is limited to 32 times max.message.bytes, and at most 128 MiB.");
 
 /// Keys that Kafka 4.4 added. They are described only where they are set, so that a copy of a topic's configuration suits older brokers.
 pub const SINCE_4_4: &[TopicKey] = &[
@@ -217,7 +217,7 @@ pub const KEYS: &[TopicKey] = &[
         .about("Maximum time that a record may wait before compaction considers it."),
     key("max.message.bytes", Kind::Int, Rule::Min(0), "1048588")
         .inherits(&[same("message.max.bytes")])
-        .about("Maximum record batch size, in bytes as sent."),
+        .about("Maximum record batch size, in bytes as sent. It may decompress to 32 times this, and at most 128 MiB."),
     key("message.timestamp.after.max.ms", Kind::Long, Rule::Min(0), "3600000")
         .inherits(&[same("log.message.timestamp.after.max.ms")])
         .about("How far a record's timestamp may be in the future. Has no effect with LogAppendTime."),
@@ -252,7 +252,7 @@ pub const KEYS: &[TopicKey] = &[
     key("remote.log.delete.on.disable", Kind::Boolean, Rule::Any, "false")
         .about("Whether turning tiered storage off deletes what it had stored."),
     key("remote.storage.enable", Kind::Boolean, Rule::Any, "false")
-        .about("Whether the topic's old segments move to tiered storage."),
+        .about("Tiered storage is not supported: only false is accepted."),
     key("retention.bytes", Kind::Long, Rule::Any, "-1")
         .inherits(&[same("log.retention.bytes")])
         .about("Size that a partition may reach before its oldest segments are deleted; -1 sets no limit."),

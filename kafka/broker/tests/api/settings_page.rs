@@ -123,8 +123,10 @@ fn with_effect(key: &BrokerKey) -> Vec<String> {
 /// DescribeConfigs reports Kafka's default. A description that ends in "250 unless set." has the one in effect.
 fn effective_default(key: &BrokerKey) -> String {
     let kafka = code(key.default.unwrap_or_default());
-    let last_clause = key.about.strip_suffix(" unless set.").and_then(|text| text.rsplit(['.', ';']).next());
-    match last_clause.map(str::trim).filter(|clause| clause.starts_with(|first: char| first.is_ascii_digit())) {
+    let last_clause =
+        key.about.strip_suffix(" unless set.").and_then(|text| text.rsplit(". ").next()?.rsplit(';').next());
+    let is_value = |clause: &&str| clause.starts_with(|first: char| first.is_ascii_digit() || first == '.');
+    match last_clause.map(str::trim).filter(is_value) {
         Some(own) => format!("{own} (Kafka: {kafka})"),
         None => kafka,
     }

@@ -27,7 +27,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     ),
     list("log.cleanup.policy", Some("delete"), AnyOf(&["compact", "delete"]), Cluster)
         .used("Whether old data is deleted, compacted or both, for topics without a cleanup.policy."),
-    list("log.dir", Some("/tmp/kafka-logs"), Any, Fixed).used("Log directory, if log.dirs is not set."),
+    list("log.dir", Some("/tmp/kafka-logs"), Any, Fixed).used("Log directory, if log.dirs is not set; ./ringlog-data unless set."),
     long("log.dir.failure.timeout.ms", Some("30000"), Min(1), Fixed).unused(
         RECOVERY,
         "How long a broker that cannot report a failed log directory to the controller waits before it stops.",

@@ -10,7 +10,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     boolean("auto.leader.rebalance.enable", Some("true"), Any, Fixed)
         .used("Whether preferred leader election runs automatically."),
     int("broker.heartbeat.interval.ms", Some("2000"), Any, Fixed)
-        .used("Interval between broker heartbeats to the controller. 250 at most."),
+        .used("Interval between broker heartbeats to the controller, capped at 250 ms; 250 unless set."),
     int("broker.session.timeout.ms", Some("9000"), Any, Fixed)
         .used("Time without a heartbeat after which the controller fences a broker. 1500 for a Ringlog broker unless set."),
     boolean("controlled.shutdown.enable", Some("true"), Any, Fixed)

@@ -236,9 +236,10 @@ def reassign(host, page):
     host.await_topic("orders", replicas=[1, 2, 3])
 
 
-def rolling_restart(hosts, status="ringlog cluster status"):
+def rolling_restart(hosts, safe_to_stop="ringlog cluster safe-to-stop NODE_ID --wait 600", status="ringlog cluster status"):
     hosts[0].await_healthy(status)
     for host in hosts:
+        host.run(safe_to_stop.replace("NODE_ID", str(host.settings["node.id"])))
         host.terminate()
         host.serve("ringlog server.properties")
         # Another broker's metadata could still be from before this restart.
@@ -326,7 +327,7 @@ def test_set_up_restart_and_reassign(network, page):
     first.await_topic("orders", configs={"min.insync.replicas": "2"})
 
     # The preferred leader restarts last, which leaves the election something to do.
-    rolling_restart([hosts[0], hosts[2], hosts[1]], page.take("status"))
+    rolling_restart([hosts[0], hosts[2], hosts[1]], page.take("safe-to-stop"), page.take("status"))
     first.run(page.take("preferred"))
     first.await_topic("orders", leader=2)
 

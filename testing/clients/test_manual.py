@@ -326,10 +326,14 @@ def test_set_up_restart_and_reassign(network, page):
     first.run(page.take("configs set broker"))
     first.await_topic("orders", configs={"min.insync.replicas": "2"})
 
+    # With two replicas, neither is safe to stop until the topic's min ISR is 1.
+    first.run("ringlog cluster safe-to-stop 2", code=1)
+    first.run("ringlog configs set topic orders min.insync.replicas=1")
     # The preferred leader restarts last, which leaves the election something to do.
     rolling_restart([hosts[0], hosts[2], hosts[1]], page.take("safe-to-stop"), page.take("status"))
     first.run(page.take("preferred"))
     first.await_topic("orders", leader=2)
+    first.run("ringlog configs unset topic orders min.insync.replicas")
 
     reassign(first, page)
     first.run(page.take("set-replication-factor"))

@@ -3,7 +3,7 @@
 
 use crate::member::MEMBER;
 use crate::metadata_log::{self, read_at_rest, released};
-use crate::quorum_log::Inspected;
+use crate::quorum_log::{Inspected, image_of};
 use crate::{identity, log_dirs};
 use broker::metadata::MetadataImage;
 use engine::io::posix::PosixDriver;
@@ -30,6 +30,14 @@ pub fn metadata(data: &Path) -> Option<MetadataImage> {
 
 /// What the metadata log of a cluster's node says, be it Kafka's or ours. Its end may not be committed, and the node may be running.
 pub fn metadata_of_member(data: &Path) -> Option<MetadataImage> {
+    // Our own marks tell a torn write from damage, so whatever a start accepts is accepted here.
+    if data.join(MEMBER).exists()
+        && let Ok(log) = inspect_member(data)
+        && log.incompleteness().is_none()
+    {
+        return image_of(&log.found, MetadataImage::default()).filter(|image| image.version() > 0);
+    }
+
     let folder = data.join(metadata_log::FOLDER);
     let replay = run(async move |io| crate::kafka_folder::read_log(io, &folder, None).await.map_err(io::Error::other));
     Some(replay.ok()??.image().clone())

@@ -30,6 +30,7 @@ mod moves;
 mod produce_fetch;
 mod properties;
 mod quic;
+mod quickstart;
 mod refused_uring;
 mod shipped_files;
 mod spread;

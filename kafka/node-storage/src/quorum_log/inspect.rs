@@ -8,6 +8,8 @@ use super::{FLUSHED, STATE, id_of};
 use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER};
 use broker::cluster::FoundMetadata;
 use broker::controller::recovery;
+use broker::metadata::MetadataImage;
+use broker::metadata::replay::Replay;
 use broker::metadata::snapshot::{self, SnapshotId};
 use engine::log::{self, Advice, Finding};
 use engine::shard::Io;
@@ -233,6 +235,16 @@ impl Inspected {
             Err("the metadata log has a batch with a corrupt leader epoch".to_owned())
         }
     }
+}
+
+/// Replays a log onto `empty`; `None` if it has records that only Kafka can read.
+pub fn image_of(found: &FoundMetadata, empty: MetadataImage) -> Option<MetadataImage> {
+    let mut replay = Replay::new(empty);
+    if let Some((id, bytes)) = found.snapshot.as_ref().filter(|(id, _)| id.offset > 0) {
+        replay.restore(id.offset, bytes).ok()?;
+    }
+    replay.batches(&found.log).ok()?;
+    Some(replay.image().clone())
 }
 
 /// Makes the checks of both the quorum and the image, either of which would stop the node.

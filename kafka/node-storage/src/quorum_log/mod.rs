@@ -17,7 +17,7 @@ mod scrub;
 mod segment;
 
 pub use acknowledged::Membership;
-pub use inspect::Inspected;
+pub use inspect::{Inspected, image_of};
 pub use merge::Merged;
 pub use scrub::scrub;
 

@@ -8,13 +8,12 @@ use super::{Trouble, say};
 use broker::PartitionKey;
 use broker::metadata::MetadataImage;
 use broker::metadata::features::RINGLOG_VERSION;
-use broker::metadata::replay::Replay;
 use engine::io::Op;
 use engine::log::{self, FoundLog};
 use engine::shard::Io;
 use node_storage::member::MEMBER;
 use node_storage::metadata_log::{self, FOLDER};
-use node_storage::quorum_log::QuorumLog;
+use node_storage::quorum_log::{QuorumLog, image_of};
 use node_storage::{checkpoints, kafka_folder, member};
 use protocol::Uuid;
 use std::path::Path;
@@ -92,13 +91,7 @@ async fn close_metadata(io: &Io, job: &Job) -> Result<Option<MetadataImage>, Box
     metadata_log::share::finish(io, &job.metadata.path).await?;
     let (log, found) = QuorumLog::open(io, &job.metadata.path).await?;
     remove_outdated(io, &log.dir).await?;
-    let mut replay = Replay::new(MetadataImage::new(Arc::clone(&job.settings)));
-    let restored = found
-        .snapshot
-        .as_ref()
-        .filter(|(id, _)| id.offset > 0)
-        .map_or(Ok(()), |(id, bytes)| replay.restore(id.offset, bytes));
-    Ok(restored.and_then(|()| replay.batches(&found.log)).is_ok().then(|| replay.image().clone()))
+    Ok(image_of(&found, MetadataImage::new(Arc::clone(&job.settings))))
 }
 
 /// Removes the [`OUTDATED`] files of the metadata log in `dir`.

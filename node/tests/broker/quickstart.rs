@@ -1,0 +1,74 @@
+//! After Kafka's quickstart, a single node has a controller listener and a shared metadata log, but still no other copy of anything.
+//! If this breaks, it fails where a node without that listener recovers.
+
+use crate::common::{self, Broker, files_with_extension, folder, program, succeeds};
+use crate::growing::reserve;
+use node::metadata_log::FOLDER;
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+struct Node {
+    data: PathBuf,
+    file: PathBuf,
+    _held: (tempfile::TempDir, [socket2::Socket; 2]),
+}
+
+impl Node {
+    fn formatted() -> Node {
+        let (temp, (first, listen), (second, controller)) = (folder(), reserve(), reserve());
+        let (data, file) = (temp.path().join("data"), temp.path().join("server.properties"));
+        let text = format!(
+            "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\nlog.retention.ms=-1\n\
+             listeners=PLAINTEXT://{listen},CONTROLLER://{controller}\ncontroller.quorum.bootstrap.servers={controller}\n\
+             admin.listener=\nmetrics.listener=\nlog.dirs={}\n",
+            data.display()
+        );
+        fs::write(&file, text).unwrap();
+        succeeds(
+            program(&["kafka-storage", "format", "--standalone", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c"]).arg(&file),
+        );
+        Node { data, file, _held: (temp, [first, second]) }
+    }
+
+    /// It has stopped cleanly, with one record in the topic `t`.
+    fn served() -> Node {
+        let node = Node::formatted();
+        let broker = node.start();
+        drop(broker.client_with_batch("t", &["a"]));
+        broker.stop();
+        assert!(node.data.join(".ringlog/member").exists(), "the metadata log is shared");
+        node
+    }
+
+    fn command(&self, name: &str) -> Command {
+        program(&[name, self.file.to_str().unwrap()])
+    }
+
+    fn start(&self) -> Broker {
+        Broker::spawn(self.command("start"))
+    }
+
+    fn assert_serves(&self, topic: &str) {
+        let broker = self.start();
+        assert_eq!(broker.client().fetch_all(topic, 0), ["a"]);
+        broker.stop();
+        let (code, report, _) = common::verify(&self.data);
+        assert_eq!(code, 0, "{report}");
+    }
+
+    fn metadata_files(&self, extension: &str) -> Vec<PathBuf> {
+        files_with_extension(&self.data.join(FOLDER), extension)
+    }
+}
+
+#[test]
+fn a_torn_write_to_the_metadata_log_is_truncated() {
+    let node = Node::served();
+    for byte in [0, 0xff] {
+        node.start().kill();
+        let segment = node.metadata_files("log").pop().unwrap();
+        fs::write(&segment, [fs::read(&segment).unwrap(), vec![byte; 512]].concat()).unwrap();
+        node.assert_serves("t");
+    }
+}

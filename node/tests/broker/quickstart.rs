@@ -72,3 +72,34 @@ fn a_torn_write_to_the_metadata_log_is_truncated() {
         node.assert_serves("t");
     }
 }
+
+#[test]
+fn the_snapshot_of_a_clean_stop_and_the_log_replace_each_other() {
+    let node = Node::served();
+    for extension in ["checkpoint", "log", "checkpoint", "log"] {
+        common::flip(&node.metadata_files(extension).pop().unwrap(), 70, 1);
+        assert_eq!(common::verify(&node.data).0, 1, "{extension}");
+        node.assert_serves("t");
+    }
+    assert!(node.metadata_files("checkpoint").len() <= 3);
+
+    // Records after the snapshot are in a segment of their own.
+    let covered = node.metadata_files("log").pop().unwrap();
+    let broker = node.start();
+    drop(broker.client_with_batch("later", &["a"]));
+    broker.kill();
+    common::flip(&covered, 70, 1);
+    node.assert_serves("later");
+}
+
+#[test]
+fn damage_that_no_snapshot_covers_stops_the_start() {
+    let node = Node::served();
+    node.start().kill();
+    let segments = node.metadata_files("log");
+    common::flip(segments.last().unwrap(), 70, 1);
+
+    common::assert_contains(&common::refused(node.command("start")), &["metadata log"]);
+    common::assert_contains(&common::verify(&node.data).1, &["is damaged", "restore its backup"]);
+    assert_eq!(node.metadata_files("log"), segments);
+}

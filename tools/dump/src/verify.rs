@@ -174,7 +174,7 @@ fn print(dir: &Path, verified: &Verified, seconds: f64) -> io::Result<()> {
     for finding in &verified.findings {
         let is_refetched = finding.advice == Advice::NextStart && finding.file.ends_with(metadata_log::FOLDER);
         let refetch = is_refetched.then_some("start the node. That succeeds only if another node has an intact copy");
-        match refetch.filter(|_| is_member).or(advice_in_cluster(finding.advice).filter(|_| has_peers)) {
+        match refetch.or(advice_in_cluster(finding.advice)).filter(|_| has_peers) {
             Some(advice) => writeln!(out, "{}", finding.to_string().replace(&finding.advice.to_string(), advice))?,
             None => writeln!(out, "{finding}")?,
         }
@@ -198,7 +198,8 @@ fn advice_in_cluster(advice: Advice) -> Option<&'static str> {
         ),
         Advice::RestoreFile => Some(
             "do not restore a backup onto one node of a cluster. Rebuild the node from an empty log directory while the other \
-             replicas are in sync. If this is the only voter's metadata log, replace it by a broker's copy instead",
+             replicas are in sync. If this is the only voter's metadata log, replace it by a broker's copy instead. A single-node \
+             cluster has neither: restore its backup",
         ),
         Advice::NextStart | Advice::PutBackCopy | Advice::CheckDevice => None,
     }

@@ -191,7 +191,7 @@ impl MetadataReplica {
     /// A snapshot that spares the next start the replay, unless the newest one does.
     pub(crate) fn last_snapshot(&self) -> Option<(OffsetAndEpoch, Vec<u8>)> {
         let (id, _) = self.quorum.snapshot_header(self.image().version(), 0).filter(|_| !self.is_in_transaction())?;
-        (id > self.snapshot.0).then(|| (id, snapshot::encode(self.image())))
+        (id > self.snapshot.0 && self.replay.is_understood()).then(|| (id, snapshot::encode(self.image())))
     }
 
     /// It is durable. The log is kept from the snapshot before it on, for followers that are a little behind.

@@ -1,6 +1,7 @@
 //! Reads and checks a cluster node's metadata log without changing it. What startup does about damage is in `refetch`.
 //!
 //! Invalid bytes beyond the acknowledged end are a torn write. Anything invalid or missing before it is damage.
+//! The only voter cannot fetch its log again, so it does without a damaged file if the others have all that it acknowledged.
 
 use super::acknowledged::{ACKNOWLEDGED, Acknowledged};
 use super::segment::{Segment, batch_ends};
@@ -42,6 +43,8 @@ pub struct Inspected {
     pub(super) state_file: StateFile,
     /// The first problem that makes the log unusable.
     pub(super) damage: Option<String>,
+    /// Damage that the other files make up for, and the files that were not read because of it, oldest first.
+    pub(super) bypassed: Option<(String, Vec<PathBuf>)>,
 }
 
 /// How `quorum-state` compares with its copy.
@@ -58,11 +61,38 @@ pub(super) enum StateFile {
 impl Inspected {
     /// Reads the log in the log directory `data`. An I/O error is damage only if it persists, and is confined to one file.
     pub async fn read(io: &Io, data: &Path) -> io::Result<Inspected> {
+        let whole = Inspected::read_without(io, data, &[]).await?;
+        let (Some(damage), Some(newest), true) = (&whole.damage, whole.snapshots.last(), whole.is_only_voter()) else {
+            return Ok(whole);
+        };
+
+        // The newest snapshot and the segments before it hold the same metadata.
+        let dir = data.join(FOLDER);
+        let mut candidates = vec![vec![dir.join(newest.file_name())]];
+        if whole.found.snapshot.is_some() {
+            let segments = metadata_log::segments(&dir, &metadata_log::list(io, &dir).await.map_err(io::Error::other)?);
+            let before =
+                Vec::from_iter(segments.into_iter().filter(|(base, _)| *base < newest.end_offset).map(|it| it.1));
+            // The last of them may also have newer records.
+            candidates = vec![before[..before.len().saturating_sub(1)].to_vec(), before];
+        }
+
+        // The snapshot at offset 0 comes from formatting, and no log stands for it.
+        for redundant in candidates.into_iter().filter(|files| !files.is_empty() && newest.end_offset > 0) {
+            let rest = Inspected::read_without(io, data, &redundant).await?;
+            if rest.damage.is_none() && rest.end() >= id_of(newest) {
+                return Ok(Inspected { bypassed: Some((damage.clone(), redundant)), ..rest });
+            }
+        }
+        Ok(whole)
+    }
+
+    async fn read_without(io: &Io, data: &Path, skipped: &[PathBuf]) -> io::Result<Inspected> {
         let mut inspected = Inspected { data: data.to_owned(), ..Inspected::default() };
         inspected.read_marks(io).await?;
 
         let of_state = inspected.read_state(io).await?;
-        let of_files = inspected.read_log(io).await?;
+        let of_files = inspected.read_log(io, skipped).await?;
         inspected.damage = of_state.or(of_files).or_else(|| inspected.check_offsets().err());
         Ok(inspected)
     }
@@ -105,6 +135,10 @@ impl Inspected {
     pub fn findings(&self) -> Vec<Finding> {
         let finding = |file, what, advice| Finding { file, position: 0, offsets: None, what, advice };
         let dir = self.data.join(FOLDER);
+        if let Some((what, _)) = &self.bypassed {
+            return vec![finding(dir, format!("{what}; its other files have all the metadata"), Advice::NextStart)];
+        }
+
         let of_state = match (self.incompleteness(), self.state_file) {
             (Some(what), _) if self.obstacle().is_some() => return vec![finding(dir, what, Advice::RestoreFile)],
             (Some(what), _) => {
@@ -115,6 +149,10 @@ impl Inspected {
             (None, StateFile::Corrupt) => "corrupt",
         };
         vec![finding(dir.join(STATE), of_state.to_owned(), Advice::NextStart)]
+    }
+
+    fn is_only_voter(&self) -> bool {
+        self.acknowledged.is_some_and(|it| it.membership.is_only_voter && !it.is_refetching)
     }
 
     fn snapshot_id(&self) -> OffsetAndEpoch {
@@ -159,9 +197,10 @@ impl Inspected {
     }
 
     /// Reads the newest snapshot and the segments, up to the first damage, which it returns.
-    async fn read_log(&mut self, io: &Io) -> io::Result<Option<String>> {
+    async fn read_log(&mut self, io: &Io, skipped: &[PathBuf]) -> io::Result<Option<String>> {
         let dir = self.data.join(FOLDER);
-        let entries = metadata_log::list(io, &dir).await.map_err(io::Error::other)?;
+        let mut entries = metadata_log::list(io, &dir).await.map_err(io::Error::other)?;
+        entries.retain(|entry| !skipped.iter().any(|path| path.ends_with(&entry.name)));
         self.snapshots = entries.iter().filter_map(|entry| SnapshotId::of_file(&entry.name)).collect_set();
         if let Some(id) = self.snapshots.last() {
             let path = dir.join(id.file_name());
@@ -228,6 +267,8 @@ impl Inspected {
         let follows_snapshot = |it: OffsetAndEpoch| it.offset <= snapshot.offset || it.epoch >= snapshot.epoch;
         let are_epochs_valid = ends().is_sorted()
             && (!self.meets_snapshot() || ends().all(follows_snapshot))
+            // Only a follower's log can diverge from its snapshot.
+            && (!self.is_only_voter() || ends().all(|it| it.offset != snapshot.offset || it == snapshot))
             && acknowledged.is_none_or(|acknowledged| ends().any(|it| it == acknowledged));
         if are_epochs_valid {
             Ok(())

@@ -120,14 +120,15 @@ impl QuorumLog {
     ) -> io::Result<(QuorumLog, FoundMetadata)> {
         assert!(inspected.damage.is_none(), "a damaged log is never written to");
         let (end, end_of_segments) = (inspected.end(), inspected.end_of_segments());
-        let Inspected { data, found, segments, snapshots, flushed, acknowledged, state_file, is_private, .. } =
-            inspected;
+        let Inspected {
+            data, found, segments, snapshots, flushed, acknowledged, state_file, is_private, bypassed, ..
+        } = inspected;
         let mut log = QuorumLog {
             io: io.clone(),
             dir: data.join(FOLDER),
             segments,
             active: None,
-            rolls: false,
+            rolls: snapshots.last().is_some_and(|newest| newest.end_offset == end_of_segments),
             end: end_of_segments,
             snapshots,
             flushed: open(io, data.join(FLUSHED), OpenMode::Write).await?,
@@ -154,6 +155,16 @@ impl QuorumLog {
             log.call(Op::SyncDir { path }).await?;
         }
         log.restore_text_files(state_file).await?;
+        if let Some((damage, files)) = bypassed {
+            tracing::warn!(
+                "{}: {damage}. Its other files have all the metadata, and replace that part",
+                log.dir.display()
+            );
+            for path in files {
+                log::unlink(io, &path).await?;
+                log.sync_dir().await?;
+            }
+        }
 
         log.open_last().await?;
         if let (Some(last), Some((file, _))) = (log.segments.last(), log.active)
@@ -179,6 +190,10 @@ impl QuorumLog {
     /// Whether this is the log of a node without a controller listener.
     pub fn is_private(&self) -> bool {
         self.acknowledged_file.is_none()
+    }
+
+    fn is_only_voter(&self) -> bool {
+        self.is_private() || self.acknowledged.membership.is_only_voter
     }
 
     /// While the log is being fetched again: the end that it had, and the `kraft.version` there.
@@ -257,9 +272,10 @@ impl QuorumLog {
         self.corrupt_snapshots.remove(&name_of(id));
         (self.rolls, self.has_lost_files) = (true, false);
 
-        // After the snapshot of a clean stop, the quorum no longer asks for this.
-        if let Some(previous) = self.snapshots.iter().rev().nth(1).filter(|_| self.is_private()) {
-            self.delete_before(previous.end_offset).await?;
+        // After the snapshot of a clean stop, the quorum no longer asks for this. A follower may be reading the previous two.
+        let kept = if self.is_private() { 2 } else { 3 };
+        if let Some(oldest) = self.snapshots.iter().rev().nth(kept - 1).filter(|_| self.is_only_voter()) {
+            self.delete_before(oldest.end_offset).await?;
         }
         Ok(())
     }

@@ -3,8 +3,7 @@
 //! | A private log | Because |
 //! |---|---|
 //! | stores no election state | No other node has seen a vote or an unflushed record, so the log's last epoch is enough |
-//! | keeps its segments, and falls back to an older snapshot | It cannot be fetched again |
-//! | waits when the disk is full | No other node could take over |
+//! | keeps all its segments | It cannot be fetched again |
 
 use super::segment::Segment;
 use super::{FLUSHED, Inspected, QuorumLog, Reserve, id_of};

@@ -13,8 +13,8 @@ use engine::log::{self, FoundLog};
 use engine::shard::Io;
 use node_storage::member::MEMBER;
 use node_storage::metadata_log::{self, FOLDER};
-use node_storage::quorum_log::{QuorumLog, image_of};
-use node_storage::{checkpoints, kafka_folder, member};
+use node_storage::quorum_log::{Inspected, QuorumLog, image_of};
+use node_storage::{checkpoints, member};
 use protocol::Uuid;
 use std::path::Path;
 use std::sync::Arc;
@@ -76,8 +76,8 @@ pub(super) async fn go_through(
 
 /// Kafka cannot join a cluster that has finalized our feature. A log that cannot be read is judged when it is closed.
 async fn check_features(io: &Io, home: &Path) -> Result<(), Trouble> {
-    let log = kafka_folder::read_log(io, &home.join(FOLDER), None).await.ok().flatten();
-    if log.is_some_and(|log| log.image().features().contains_key(RINGLOG_VERSION)) {
+    let image = Inspected::read(io, home).await.ok().and_then(|log| image_of(&log.found, MetadataImage::default()));
+    if image.is_some_and(|image| image.features().contains_key(RINGLOG_VERSION)) {
         return Err(Trouble::InTheWay(format!(
             "the cluster has finalized {RINGLOG_VERSION}, so Kafka cannot join it. Start this node, disable the feature, and hand \
              back again:\nringlog kafka-features --bootstrap-server HOST:PORT disable --feature {RINGLOG_VERSION}"

@@ -92,7 +92,11 @@ impl<S: Store> Broker<S> {
     /// The process stops.
     pub(in crate::serve) fn store_for_next_start(&mut self) {
         self.effects.extend(self.cluster.review.checkpoint(&mut self.partitions).map(Effect::Cluster));
-        if let Some(membership) = self.cluster.membership.as_ref().filter(|it| !it.is_leaving()) {
+
+        // Without peers, a snapshot is the only other copy of what the log holds.
+        if let Some(membership) =
+            self.cluster.membership.as_ref().filter(|it| !it.is_leaving() || !self.image.has_peers())
+        {
             self.effects.extend(membership.last_snapshot().map(Effect::Cluster));
         }
     }

@@ -175,7 +175,7 @@ impl ClusterFiles {
                         match log.store_snapshot(id, bytes).await {
                             // The log has the same records, or the next check of its files asks for another snapshot.
                             Err(error) if log::Shortage::of(&error).is_some() => continue,
-                            Err(error) if log.is_private() => {
+                            Err(error) if log.is_only_voter() => {
                                 tracing::warn!(
                                     "{}: {error}; without this snapshot startup replays more of the log",
                                     log.dir.display()

@@ -39,7 +39,7 @@ pub(super) struct Closing {
 /// Time between two counts of the logs that are left, in milliseconds.
 const COUNT_MS: u64 = 500;
 
-/// How long a stop waits for a snapshot that only spares the next start some reading, in milliseconds.
+/// How long a stop waits for a snapshot that the next start can do without, in milliseconds.
 const SNAPSHOT_MS: u64 = 2_000;
 
 impl Closing {

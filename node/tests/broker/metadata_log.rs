@@ -119,6 +119,24 @@ fn a_single_node_waits_for_whatever_its_metadata_log_lacks() {
 }
 
 #[test]
+fn a_shared_log_waits_for_a_file_descriptor_only_on_the_only_voter() {
+    let world = world(&Files::new(), 1);
+    let disk = world.clone();
+    let waited = run(&world, |io| async move {
+        let (mut log, found) = QuorumLog::open(&io, Path::new(DATA)).await.expect("it is new");
+        log.on_shortage = Some(Box::new(|| true));
+        let mut waited = Vec::new();
+        for is_only_voter in [true, false] {
+            log.note_membership(Membership { kraft_version: 1, is_only_voter });
+            disk.faults(|faults| faults.fail_nth(OpKind::Open, 1, libc::EMFILE));
+            waited.push(log.run(DiskOp::SaveState(found.state.text(1, &raft::VoterSet::default()))).await.is_ok());
+        }
+        waited
+    });
+    assert_eq!(waited, Some(vec![true, false]));
+}
+
+#[test]
 fn reads_for_a_follower_are_empty_for_30_s_without_file_descriptors() {
     with_log(async |log, id, disk| {
         let read = DiskOp::ReadSnapshot { id, position: 0, size_bytes: 1 };

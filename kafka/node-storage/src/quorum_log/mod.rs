@@ -51,7 +51,7 @@ const INCOMING: &str = "incoming.checkpoint.part";
 
 /// A private log keeps all segments, so a snapshot ends only one of at least this size.
 const PRIVATE_SEGMENT_BYTES: u64 = 1 << 20;
-/// How often a private log retries a write that lacks space or a file descriptor.
+/// How often the only voter retries a write that lacks space or a file descriptor.
 const SHORTAGE_RETRY_MS: u64 = 200;
 
 /// The open folder.
@@ -192,7 +192,8 @@ impl QuorumLog {
         self.acknowledged_file.is_none()
     }
 
-    fn is_only_voter(&self) -> bool {
+    /// Whether no other controller could take over.
+    pub fn is_only_voter(&self) -> bool {
         self.is_private() || self.acknowledged.membership.is_only_voter
     }
 
@@ -531,7 +532,7 @@ impl QuorumLog {
     /// Whether `error` is a shortage, and another attempt may succeed: some of the reserve was released, or time has passed.
     async fn make_room(&self, error: &io::Error) -> bool {
         let Some(shortage) = log::Shortage::of(error) else { return false };
-        let may_wait = self.on_shortage.as_ref().is_some_and(|notify| notify()) && self.is_private();
+        let may_wait = self.on_shortage.as_ref().is_some_and(|notify| notify()) && self.is_only_voter();
         if let Some(reserve) = self.reserve.as_ref().filter(|_| shortage == log::Shortage::Room)
             && reserve.release().await
         {

@@ -103,3 +103,11 @@ fn damage_that_no_snapshot_covers_stops_the_start() {
     common::assert_contains(&common::verify(&node.data).1, &["is damaged", "restore its backup"]);
     assert_eq!(node.metadata_files("log"), segments);
 }
+
+#[test]
+fn hand_back_refuses_a_missing_partition() {
+    let node = Node::served();
+    fs::remove_dir_all(node.data.join("t-0")).unwrap();
+    let (code, _, error) = common::output(&mut node.command("hand-back"));
+    assert!(code == 1 && error.contains("the directory of t-0 is missing"), "{error}");
+}

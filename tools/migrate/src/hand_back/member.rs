@@ -42,7 +42,7 @@ pub(super) async fn go_through(
     }
     let dirs = steps::scan(io, job).await?;
     let is_partition = |log: &FoundLog| log.topic != metadata_log::TOPIC;
-    let found: Vec<FoundLog> = dirs.into_iter().flat_map(|dir| dir.logs).filter(is_partition).collect();
+    let found: Vec<FoundLog> = dirs.iter().flat_map(|dir| dir.logs.clone()).filter(is_partition).collect();
     let folders: Vec<_> = found.iter().map(|log| log.name.dir.clone()).collect();
     say(&format!(
         "{shown} goes back to Kafka, as node {} of its cluster: {} replicas.",
@@ -52,6 +52,7 @@ pub(super) async fn go_through(
     let image = close_metadata(io, job)
         .await
         .map_err(|why| Trouble::InTheWay(format!("{}: {why}", home.join(FOLDER).display())))?;
+    steps::refuse_missing(image.as_ref(), &dirs, |replicas| replicas == [job.settings.node_id])?;
     if let Some(copy) = image.iter().flat_map(MetadataImage::topics).find(|topic| topic.settings.is_mirrored) {
         return Err(Trouble::InTheWay(format!(
             "{} is a mirror topic, which Kafka would let producers write to. Start Ringlog, and run `ringlog mirror cutover` first",

@@ -263,7 +263,7 @@ fn elsewhere(image: &MetadataImage, kafka: &Replay, node: i32) -> Vec<String> {
 pub async fn carry_out(io: &Io, job: &Job, known: &Known, dirs: Vec<DataDir>) -> Result<Done, Trouble> {
     let mut done = Done::default();
     let mut broker_epoch = -1;
-    refuse_missing(known, &dirs)?;
+    refuse_missing(known.image.as_ref(), &dirs, |_| true)?;
     let found: Vec<FoundLog> = dirs.into_iter().flat_map(|dir| dir.logs).collect();
     let mut folders: Vec<PathBuf> = found.iter().map(|log| log.name.dir.clone()).collect();
     if let Some(image) = &known.image {
@@ -307,13 +307,20 @@ pub(super) async fn let_go(io: &Io, job: &Job, folders: &[PathBuf], broker_epoch
 }
 
 /// A partition whose folder is gone would begin anew at Kafka, and nobody would hear that records are missing.
-fn refuse_missing(known: &Known, dirs: &[DataDir]) -> Result<(), Trouble> {
-    let Some(image) = &known.image else { return Ok(()) };
+/// `is_only_copy` gets a partition's replicas.
+pub(super) fn refuse_missing(
+    image: Option<&MetadataImage>,
+    dirs: &[DataDir],
+    is_only_copy: impl Fn(&[i32]) -> bool,
+) -> Result<(), Trouble> {
+    let Some(image) = image else { return Ok(()) };
     let is_found = |uid, partition| {
         dirs.iter().flat_map(|dir| &dir.logs).any(|log| (log.uid, log.partition) == (Some(uid), partition))
     };
     for lost in dirs.iter().flat_map(|dir| &dir.unclaimed).filter(|lost| !lost.offsets.is_empty()) {
-        let topic = image.topic_by_id(Uuid(lost.uid)).filter(|topic| topic.partition(lost.partition).is_some());
+        let topic = image
+            .topic_by_id(Uuid(lost.uid))
+            .filter(|topic| topic.partition(lost.partition).is_some_and(|it| is_only_copy(&it.replicas)));
         if let Some(topic) = topic.filter(|_| !is_found(lost.uid, lost.partition)) {
             return Err(Trouble::InTheWay(format!(
                 "the directory of {}-{} is missing in {}, and it had records. Start Ringlog: it reports how to recover",

@@ -2,7 +2,7 @@
 
 use crate::budget::CleanerShare;
 use crate::cluster::files::ClusterFiles;
-use crate::cluster::owners;
+use crate::cluster::{owners, standalone};
 use crate::kafka_folder::{self, Kafka};
 use crate::metadata_log::{self, MetadataLog, begin, released, share};
 use crate::shards::ShardSettings;
@@ -15,6 +15,7 @@ use engine::io::Op;
 use engine::log::{self, FoundLog, LogSet, Promised, ShardDir};
 use engine::shard::{Io, side_by_side};
 pub use node_storage::RecoverError;
+use node_storage::quorum_log::{Inspected, image_of};
 use protocol::Uuid;
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -142,17 +143,18 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
         }
 
         let known = ours.read(io, MetadataImage::default()).await?;
-        if found.topics.iter().any(|topic| known.topic(&topic.name).is_none() && !known.was_deleted(topic.id)) {
+        let is_unknown = |topic: &FoundTopic| known.topic(&topic.name).is_none() && !known.was_deleted(topic.id);
+        if found.topics.iter().any(is_unknown) && !has_optional_listener(io, data).await {
             let why = "these topics are not in the metadata yet. Start once without --join and --controller";
             return Err(metadata_log::at(&data.join(TAKE_OVER))(why).into());
         }
         share::begin(io, data, &ours, &settings.broker).await?;
+        share::finish(io, data).await?;
         found
     } else {
-        // The controllers say which logs count, whichever broker wrote them.
-        Found::of(dirs, Kafka::default())
+        share::finish(io, data).await?;
+        scan_shared(io, settings, dirs).await?
     };
-    share::finish(io, data).await?;
     if !settings.broker.core_ports.is_empty() {
         return Ok(found);
     }
@@ -166,6 +168,29 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
     let on_disk = on_disk.into_iter().map(|(uid, index)| broker::PartitionKey { topic: Uuid(uid), index });
     let shard_map = Some(Arc::new(owners::choose(io, settings, on_disk).await?));
     Ok(Found { shard_map, ..found })
+}
+
+/// In a cluster, the controllers say which logs count. A single node with an optional listener takes over another broker's topics.
+async fn scan_shared(io: &Io, settings: &ShardSettings, mut dirs: Vec<log::DataDir>) -> Result<Found, RecoverError> {
+    let data = &settings.data_dirs[0];
+    let image = async {
+        let log = Inspected::read(io, data).await.ok().filter(|log| log.incompleteness().is_none())?;
+        image_of(&log.found, MetadataImage::default())
+    };
+    if !has_optional_listener(io, data).await || image.await.is_none_or(|it| !it.is_cluster_of(settings.broker.node_id))
+    {
+        return Ok(Found::of(dirs, Kafka::default()));
+    }
+
+    kafka_folder::give_ids(io, &mut dirs, None).await?;
+    let mut found = Found::of(dirs, Kafka::default());
+    found.topics = never_served(io, &found.logs, &pending_take_over(io, data).await).await;
+    note_take_over(io, data, &found.topics).await?;
+    Ok(found)
+}
+
+async fn has_optional_listener(io: &Io, data: &Path) -> bool {
+    log::read_whole(io, &data.join(standalone::MARKER), TEXT_BYTES_MAX).await.is_ok()
 }
 
 /// Finds, converts or creates the private metadata log, and finds the topics that another broker has left.

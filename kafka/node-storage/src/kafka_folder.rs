@@ -179,7 +179,7 @@ fn is_strange(log: &FoundLog) -> bool {
 
 /// Gives logs of Kafka's without a topic id that of their topic: what other partitions have, or Kafka's metadata; and a new one where
 /// nobody knows any. A start that ends half way has given some, which the next one finds.
-async fn give_ids(io: &Io, dirs: &mut [DataDir], kafka: Option<&MetadataImage>) -> Result<(), RecoverError> {
+pub async fn give_ids(io: &Io, dirs: &mut [DataDir], kafka: Option<&MetadataImage>) -> Result<(), RecoverError> {
     let mut ids: HashMap<String, Uuid> = HashMap::new();
     for log in dirs.iter().flat_map(|dir| &dir.logs) {
         ids.extend(log.uid.map(|uid| (log.topic.clone(), Uuid(uid))));

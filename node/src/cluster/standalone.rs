@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// An empty file in the first log directory.
-const MARKER: &str = ".ringlog/standalone";
+pub(crate) const MARKER: &str = ".ringlog/standalone";
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 
 /// Makes the listener of a newly formatted node optional, if `config` describes a dynamic quorum.

@@ -111,3 +111,15 @@ fn hand_back_refuses_a_missing_partition() {
     let (code, _, error) = common::output(&mut node.command("hand-back"));
     assert!(code == 1 && error.contains("the directory of t-0 is missing"), "{error}");
 }
+
+#[test]
+fn partitions_that_are_copied_in_are_served() {
+    const SEGMENT: &str = "00000000000000000000.log";
+    let (source, node) = (Node::served(), Node::formatted());
+    for topic in ["before-the-first-start", "afterwards"] {
+        let dir = node.data.join(format!("{topic}-0"));
+        fs::create_dir(&dir).unwrap();
+        fs::copy(source.data.join("t-0").join(SEGMENT), dir.join(SEGMENT)).unwrap();
+        node.assert_serves(topic);
+    }
+}

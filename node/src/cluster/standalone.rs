@@ -48,9 +48,11 @@ pub(crate) fn is_optional(dirs: &[PathBuf]) -> Option<bool> {
     match Past::of(dirs) {
         Past::Unused | Past::Alone => Some(true),
         Past::Joined if home.join(STAGING).exists() => Some(true),
-        Past::Joined => stopped::metadata_of_member(home)
-            .zip(join::stored(dirs).ok().flatten())
-            .map(|(image, own)| image.is_cluster_of(own.node_id)),
+        Past::Joined => {
+            let image = stopped::metadata_of_member(home)?;
+            let stored_id = join::stored(dirs).ok()?.map(|own| own.node_id);
+            Some(image.is_cluster_of(stored_id.or_else(|| Some(image.quorum().voters().first()?.0))?))
+        }
         Past::Member | Past::Newer => Some(false),
     }
 }
@@ -83,6 +85,12 @@ fn with_listener(closed: &Config, args: &StartArgs) -> Result<Config, String> {
         );
     }
 
+    if closed.data_dirs.iter().any(|dir| has_new_directory_id(dir)) {
+        return Err(
+            "meta.properties lacks the directory.id of the only voter; `ringlog cluster recover` fixes that".to_owned()
+        );
+    }
+
     let open = Config::load(&StartArgs { is_member: true, ..args.clone() }).map_err(|error| error.to_string())?;
     let cluster = open.cluster.as_ref().ok_or("the settings name no quorum")?;
     let controller = cluster.controller.as_ref().ok_or("this node is not a controller")?;
@@ -110,6 +118,14 @@ fn with_listener(closed: &Config, args: &StartArgs) -> Result<Config, String> {
         }
     }
     Ok(open)
+}
+
+/// Whether `dir` has a shared metadata log whose voter it is not. Only a node without the listener elects itself then.
+fn has_new_directory_id(dir: &Path) -> bool {
+    let is_shared = dir.join(join::MEMBER).exists() && !dir.join(STAGING).exists();
+    let Some(image) = is_shared.then(|| stopped::metadata_of_member(dir)).flatten() else { return false };
+    let own = identity::directory_id(dir).ok().flatten().and_then(|id| id.parse().ok());
+    image.quorum().voters().iter().all(|(_, directory)| Some(*directory) != own)
 }
 
 /// Whether a stored dynamic config gives some address a connection limit of 0.

@@ -123,3 +123,13 @@ fn partitions_that_are_copied_in_are_served() {
         node.assert_serves(topic);
     }
 }
+
+#[test]
+fn a_node_with_a_new_directory_id_starts_without_the_listener() {
+    let node = Node::served();
+    for name in ["meta.properties", ".ringlog/log-dirs"] {
+        fs::remove_file(node.data.join(name)).unwrap();
+    }
+    node.assert_serves("t");
+    assert!(node.start().logged("stays closed").contains("directory.id"));
+}

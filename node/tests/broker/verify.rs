@@ -2,9 +2,10 @@
 //! operator with a doubtful disk could only wait for a consumer to complain.
 
 use crate::common::{
-    Broker, CORRUPT_MESSAGE, assert_contains, files, flip, folder, output, program, refused, ringlog, verify,
-    written_by,
+    Broker, CORRUPT_MESSAGE, assert_contains, files, flip, folder, output, program, refused, ringlog, ringlog_at,
+    succeeds, verify, written_by,
 };
+use crate::growing::reserve;
 use std::fs;
 use std::path::PathBuf;
 
@@ -63,14 +64,34 @@ fn records_that_rot_are_named_and_never_served() {
     }
 }
 
+/// Replicates the topic `t` of the stopped node with these `log.dirs` to a second broker.
+fn replicate(log_dirs: &str) {
+    let [(_a, listen), (_b, controller), (_c, other)] = [reserve(), reserve(), reserve()];
+    let mut first = program(&["--listen", &listen, "--controller", &controller]);
+    for setting in [log_dirs, "log.retention.ms=-1", "balancer.disk.low.percent=100", "balancer.disk.high.percent=100"]
+    {
+        first.args(["--override", setting]);
+    }
+    let (first, data) = (Broker::spawn(first), folder());
+    let second = Broker::spawn(ringlog_at(&other, data.path(), &["--node-id", "2", "--join", &controller]));
+    succeeds(&mut program(&["topics", "set-replication-factor", "t", "2", "-b", &listen]));
+    second.stop();
+    first.stop();
+}
+
 #[test]
 fn a_cluster_node_is_advised_to_replicate_instead_of_restoring() {
     let (data, begins) = written();
+    replicate(&format!("log.dirs={}", data.path().display()));
     flip(&data.path().join(SEGMENT), begins[2] + 65, 4);
-    fs::write(data.path().join(".ringlog/member"), "").expect("ours");
     let (code, text, _) = verify(data.path());
     assert!(code == 1 && text.contains("offsets 2 to 2") && text.contains("What to do: start the node"), "{text}");
     assert!(!text.contains("back from a"), "{text}");
+
+    fs::remove_dir_all(data.path().join("t-0")).expect("ours");
+    assert_contains(&verify(data.path()).1, &["offsets 0 to 4", "What to do: start the node"]);
+    let (code, _, error) = output(program(&["accept-loss"]).arg(data.path().join("t-0")));
+    assert!(code == 2 && error.contains("another broker has a replica"), "{error}");
 }
 
 #[test]
@@ -82,7 +103,7 @@ fn every_log_directory_of_a_cluster_node_gets_that_advice() {
     broker.client().seed_topic("t", 2, &["value"]);
     broker.stop();
 
-    fs::write(dirs[0].join(".ringlog/member"), "").expect("ours");
+    replicate(&listed);
     let is_segment = |path: &PathBuf| path.to_string_lossy().contains("/b/t-") && path.ends_with(&SEGMENT[4..]);
     fs::remove_file(files(&dirs[1]).into_iter().find(is_segment).expect("a partition")).expect("ours");
     let (code, text, _) = verify(&dirs[1]);

@@ -100,7 +100,8 @@ fn damage_that_no_snapshot_covers_stops_the_start() {
     common::flip(segments.last().unwrap(), 70, 1);
 
     common::assert_contains(&common::refused(node.command("start")), &["metadata log"]);
-    common::assert_contains(&common::verify(&node.data).1, &["is damaged", "restore its backup"]);
+    let (_, report, _) = common::verify(&node.data);
+    assert!(report.contains("restore its backup") && !report.contains("empty log directory"), "{report}");
     assert_eq!(node.metadata_files("log"), segments);
 }
 

@@ -169,12 +169,22 @@ fn hold(dir: &Path) -> Result<Option<File>, String> {
 
 fn print(dir: &Path, verified: &Verified, seconds: f64) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    let is_member = stopped::shared_home(dir).is_some();
-    let has_peers = is_member && node_of(dir).is_none_or(|(node_id, image)| !image.is_cluster_of(node_id));
+    let home = stopped::shared_home(dir);
+    let has_peers = home.is_some() && node_of(dir).is_none_or(|(node_id, image)| !image.is_cluster_of(node_id));
+    let is_only_voter = home.is_some_and(|home| inspect_member(&home).is_ok_and(|log| log.is_only_voter()));
     for finding in &verified.findings {
-        let is_refetched = finding.advice == Advice::NextStart && finding.file.ends_with(metadata_log::FOLDER);
-        let refetch = is_refetched.then_some("start the node. That succeeds only if another node has an intact copy");
-        match refetch.or(advice_in_cluster(finding.advice)).filter(|_| has_peers) {
+        let is_metadata = finding.file.ends_with(metadata_log::FOLDER);
+        let advice = match finding.advice {
+            Advice::RestoreFile if is_metadata && is_only_voter => Some(
+                "this node is the only voter. Replace this directory by a broker's copy or, in a single-node cluster, restore its backup",
+            ),
+            _ if !has_peers => None,
+            Advice::NextStart if is_metadata && !is_only_voter => {
+                Some("start the node. That succeeds only if another node has an intact copy")
+            }
+            advice => advice_in_cluster(advice),
+        };
+        match advice {
             Some(advice) => writeln!(out, "{}", finding.to_string().replace(&finding.advice.to_string(), advice))?,
             None => writeln!(out, "{finding}")?,
         }
@@ -198,8 +208,7 @@ fn advice_in_cluster(advice: Advice) -> Option<&'static str> {
         ),
         Advice::RestoreFile => Some(
             "do not restore a backup onto one node of a cluster. Rebuild the node from an empty log directory while the other \
-             replicas are in sync. If this is the only voter's metadata log, replace it by a broker's copy instead. A single-node \
-             cluster has neither: restore its backup",
+             replicas are in sync. If this is the only voter's metadata log, replace it by a broker's copy instead",
         ),
         Advice::NextStart | Advice::PutBackCopy | Advice::CheckDevice => None,
     }

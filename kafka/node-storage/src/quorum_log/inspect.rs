@@ -151,7 +151,8 @@ impl Inspected {
         vec![finding(dir.join(STATE), of_state.to_owned(), Advice::NextStart)]
     }
 
-    fn is_only_voter(&self) -> bool {
+    /// Whether the quorum had no other voter at the last flush.
+    pub fn is_only_voter(&self) -> bool {
         self.acknowledged.is_some_and(|it| it.membership.is_only_voter && !it.is_refetching)
     }
 

@@ -199,6 +199,9 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     if let Some(cluster) = &mut config.cluster {
         cluster.directory_ids = directory_ids(&places, &identity)?;
         cluster.metadata_directory = places.paths().iter().position(|path| *path == paths[0]).unwrap_or(0);
+    } else if is_controller_optional {
+        // Writes a missing id, which `cluster recover` needs to reopen the listener.
+        directory_ids(&places, &identity)?;
     }
     if config.core_endpoints {
         endpoints::check_id(identity.node_id)?;

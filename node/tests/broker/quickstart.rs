@@ -128,9 +128,15 @@ fn partitions_that_are_copied_in_are_served() {
 #[test]
 fn a_node_with_a_new_directory_id_starts_without_the_listener() {
     let node = Node::served();
-    for name in ["meta.properties", ".ringlog/log-dirs"] {
+    fs::write(node.data.join("meta.properties"), "version=1\nnode.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\n").unwrap();
+    for name in [".ringlog/meta.properties.rcpy", ".ringlog/log-dirs"] {
         fs::remove_file(node.data.join(name)).unwrap();
     }
     node.assert_serves("t");
-    assert!(node.start().logged("stays closed").contains("directory.id"));
+    let broker = node.start();
+    assert!(broker.logged("stays closed").contains("directory.id"));
+    broker.stop();
+
+    succeeds(program(&["cluster", "recover", "--yes"]).arg(&node.file));
+    assert!(node.start().started.iter().any(|line| line.trim().starts_with("controller")));
 }

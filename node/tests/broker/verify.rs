@@ -64,6 +64,16 @@ fn records_that_rot_are_named_and_never_served() {
     }
 }
 
+#[test]
+fn a_missing_topic_id_file_is_left_to_the_next_start() {
+    let (data, _) = written();
+    fs::remove_file(data.path().join("t-0/partition.metadata")).expect("ours");
+    let (code, text, _) = verify(data.path());
+    assert!(code == 1 && text.contains("1 findings") && text.contains("next start"), "{text}");
+    Broker::start(data.path(), &[]).stop();
+    assert_eq!(verify(data.path()).0, 0);
+}
+
 /// Replicates the topic `t` of the stopped node with these `log.dirs` to a second broker.
 fn replicate(log_dirs: &str) {
     let [(_a, listen), (_b, controller), (_c, other)] = [reserve(), reserve(), reserve()];

@@ -44,7 +44,8 @@ pub(super) async fn verify(
     let kinds: Vec<_> = entries.iter().map(|entry| FileKind::of(&entry.name)).collect();
     let ours = kinds.contains(&FileKind::Origin);
     let sealed = ours || kinds.contains(&FileKind::Adopted);
-    let uid = topic(io, dir, partition, sealed.then_some(ours), verified).await;
+    let has_text = entries.iter().any(|entry| entry.name == names::PARTITION_METADATA);
+    let uid = topic(io, dir, partition, has_text, sealed.then_some(ours), verified).await;
     let gaps_below = mark(io, dir, kinds.contains(&FileKind::Compacted), verified).await;
     for swap in names::offsets(&entries, FileKind::Swap) {
         verified.note(&names::swap(dir, swap), "a compaction that was not finished", Advice::NextStart);
@@ -76,10 +77,18 @@ pub(super) async fn verify(
     Ok(uid)
 }
 
-/// The topic id; `sealed` says by which file of ours, if there is one.
-async fn topic(io: &Io, dir: &Path, partition: i32, sealed: Option<bool>, verified: &mut Verified) -> Option<[u8; 16]> {
+/// The topic id. `exists` is about `partition.metadata`; `sealed` says by which file of ours, if there is one.
+async fn topic(
+    io: &Io,
+    dir: &Path,
+    partition: i32,
+    exists: bool,
+    sealed: Option<bool>,
+    verified: &mut Verified,
+) -> Option<[u8; 16]> {
     let path = dir.join(names::PARTITION_METADATA);
-    let text = whole(io, &path, STATE_BYTES_MAX, verified).await?;
+    // A crash while a log is created can leave the seal alone. The next start restores the file from it.
+    let text = if exists || sealed.is_none() { whole(io, &path, STATE_BYTES_MAX, verified).await? } else { Vec::new() };
     let said = std::str::from_utf8(&text).ok().and_then(kafka_files::topic_id);
     let seal = match sealed {
         None => None,

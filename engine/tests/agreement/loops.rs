@@ -78,6 +78,9 @@ impl LoopDisk {
             assert!(Instant::now() < end, "{reason}");
             std::thread::sleep(Duration::from_millis(5));
         }
+
+        // A mount namespace that was created meanwhile keeps the dead file system alive, until its mount point is removed.
+        std::fs::remove_dir(&self.point).and_then(|()| std::fs::create_dir(&self.point)).expect("it is unmounted");
         say(Command::new("mount").arg(&self.device).arg(&self.point)).expect("its journal is good");
     }
 }

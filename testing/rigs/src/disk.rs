@@ -122,6 +122,10 @@ impl Disk {
     /// Power is back: the file system is mounted anew, which replays its journal. No process uses it any more.
     pub fn power_up(&self) -> Result<(), DiskError> {
         unmount(&self.mount)?;
+
+        // A mount namespace that was created meanwhile keeps the dead file system alive, until its mount point is removed.
+        let recreated = fs::remove_dir(&self.mount).and_then(|()| fs::create_dir(&self.mount));
+        recreated.map_err(|error| DiskError::File { path: self.mount.clone(), error })?;
         self.mount()
     }
 

@@ -59,6 +59,14 @@ pub(crate) fn is_optional(dirs: &[PathBuf]) -> Option<bool> {
 
 /// The configuration with an optional listener open, or else `closed`.
 pub(crate) fn open(closed: Config, args: &StartArgs) -> Config {
+    if closed.data_dirs.iter().any(|dir| has_new_directory_id(dir)) {
+        tracing::info!(
+            "the controller listener stays closed, so no other node can join: meta.properties lacks the directory.id of the only \
+             voter. To open it, stop the node and run `ringlog cluster recover`"
+        );
+        return closed;
+    }
+
     with_listener(&closed, args).unwrap_or_else(|why| {
         tracing::info!(
             "the controller listener stays closed, so no other node can join: {why}. To open it, start with --join; see docs/growing.md"
@@ -82,12 +90,6 @@ fn with_listener(closed: &Config, args: &StartArgs) -> Result<Config, String> {
     if is_restricted {
         return Err(
             "this node restricts its clients, and that listener gives full access unless it is secured too".to_owned()
-        );
-    }
-
-    if closed.data_dirs.iter().any(|dir| has_new_directory_id(dir)) {
-        return Err(
-            "meta.properties lacks the directory.id of the only voter; `ringlog cluster recover` fixes that".to_owned()
         );
     }
 

@@ -101,7 +101,7 @@ fn damage_that_no_snapshot_covers_stops_the_start() {
 
     common::assert_contains(&common::refused(node.command("start")), &["metadata log"]);
     let (_, report, _) = common::verify(&node.data);
-    assert!(report.contains("restore its backup") && !report.contains("empty log directory"), "{report}");
+    assert!(report.contains("restore the whole log directory") && !report.contains("empty log directory"), "{report}");
     assert_eq!(node.metadata_files("log"), segments);
 }
 
@@ -134,7 +134,8 @@ fn a_node_with_a_new_directory_id_starts_without_the_listener() {
     }
     node.assert_serves("t");
     let broker = node.start();
-    assert!(broker.logged("stays closed").contains("directory.id"));
+    let line = broker.logged("stays closed");
+    assert!(line.contains("directory.id") && !line.contains("--join"), "{line}");
     broker.stop();
 
     succeeds(program(&["cluster", "recover", "--yes"]).arg(&node.file));

@@ -176,7 +176,8 @@ fn print(dir: &Path, verified: &Verified, seconds: f64) -> io::Result<()> {
         let is_metadata = finding.file.ends_with(metadata_log::FOLDER);
         let advice = match finding.advice {
             Advice::RestoreFile if is_metadata && is_only_voter => Some(
-                "this node is the only voter. Replace this directory by a broker's copy or, in a single-node cluster, restore its backup",
+                "this node is the only voter. Replace this directory by a broker's copy or, in a single-node cluster, restore \
+                 the whole log directory from a backup",
             ),
             _ if !has_peers => None,
             Advice::NextStart if is_metadata && !is_only_voter => {

@@ -152,16 +152,21 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let places = Places::open(&config.data_dirs)?;
     let dirs = places.usable();
     if is_controller_optional && standalone::is_optional(&config.data_dirs) != Some(true) {
-        let why = "the metadata log is unreadable, or a node has just joined. Check it with `ringlog verify`, and start again: with \
-                   --join if the cluster has other nodes";
-        return Err(ShardsError::Cluster(format!("{}: {why}", dirs[0].path.display())).into());
+        let refusal =
+            crate::stopped::inspect(&dirs[0].path).map_or_else(|error| Some(error.to_string()), |log| log.refusal());
+        let why = refusal.as_deref().unwrap_or(
+            "a node has just joined, or the metadata log has unknown records. Start again, with --join if the cluster has other nodes",
+        );
+        return Err(
+            ShardsError::Cluster(format!("{}: {why}", dirs[0].path.join(metadata_log::FOLDER).display())).into()
+        );
     }
     let mut adoptions = Adoptions(dirs.iter().filter_map(|dir| dir.adoption()).collect());
     // Recovery shares a private log, and marks the log directory when that cannot fail any more.
-    let is_shared = past != join::Past::Alone && !dirs[0].path.join(metadata_log::share::STAGING).exists();
+    let is_shared = past != join::Past::Alone;
     if let Some(cluster) = config.cluster.as_ref().filter(|cluster| is_shared && cluster.controller.is_some()) {
         // Shard 0 would refuse too, but only after recovery has changed the log directories.
-        let checked = crate::stopped::inspect_member(&dirs[0].path).and_then(|log| log.check_startable(cluster));
+        let checked = crate::stopped::inspect(&dirs[0].path).and_then(|log| log.check_startable(cluster));
         checked.map_err(|error| LogDirsError::Io { path: dirs[0].path.join(metadata_log::FOLDER), error })?;
     }
     let (sockets, zookeeper) = early.map_or_else(bind, Ok)?;

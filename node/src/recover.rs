@@ -15,7 +15,7 @@ use engine::io::Op;
 use engine::log::{self, FoundLog, LogSet, Promised, ShardDir};
 use engine::shard::{Io, side_by_side};
 pub use node_storage::RecoverError;
-use node_storage::quorum_log::{Inspected, image_of};
+use node_storage::quorum_log::Inspected;
 use protocol::Uuid;
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -136,25 +136,24 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
     }
     log::settle_moves(io, &mut dirs).await?;
 
-    let found = if share::is_private(io, data).await? {
+    let (found, image) = if share::is_private(io, data).await? {
         let (found, ours) = scan_private(io, settings, dirs).await?;
         if stays_private {
             return Ok(found);
         }
 
-        let known = ours.read(io, MetadataImage::default()).await?;
+        let known = ours.read(io, MetadataImage::new(settings.broker.clone())).await?;
         let is_unknown = |topic: &FoundTopic| known.topic(&topic.name).is_none() && !known.was_deleted(topic.id);
         if found.topics.iter().any(is_unknown) && !has_optional_listener(io, data).await {
             let why = "these topics are not in the metadata yet. Start once without --join and --controller";
             return Err(metadata_log::at(&data.join(TAKE_OVER))(why).into());
         }
         share::begin(io, data, &ours, &settings.broker).await?;
-        share::finish(io, data).await?;
-        found
+        (found, Some(known))
     } else {
-        share::finish(io, data).await?;
         scan_shared(io, settings, dirs).await?
     };
+    share::finish(io, data).await?;
     if !settings.broker.core_ports.is_empty() {
         return Ok(found);
     }
@@ -166,27 +165,34 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
         on_disk.extend(marked.map_err(|error| RecoverError::Home { path: path.clone(), error })?);
     }
     let on_disk = on_disk.into_iter().map(|(uid, index)| broker::PartitionKey { topic: Uuid(uid), index });
-    let shard_map = Some(Arc::new(owners::choose(io, settings, on_disk).await?));
+    let shard_map = Some(Arc::new(owners::choose(io, settings, image.as_ref(), on_disk).await?));
     Ok(Found { shard_map, ..found })
 }
 
 /// In a cluster, the controllers say which logs count. A single node with an optional listener takes over another broker's topics.
-async fn scan_shared(io: &Io, settings: &ShardSettings, mut dirs: Vec<log::DataDir>) -> Result<Found, RecoverError> {
+/// Also returns the metadata, if that or the choice of shards needs it. Damage is reported when the log is opened.
+async fn scan_shared(
+    io: &Io,
+    settings: &ShardSettings,
+    mut dirs: Vec<log::DataDir>,
+) -> Result<(Found, Option<MetadataImage>), RecoverError> {
     let data = &settings.data_dirs[0];
-    let image = async {
-        let log = Inspected::read(io, data).await.ok().filter(|log| log.incompleteness().is_none())?;
-        image_of(&log.found, MetadataImage::default())
-    };
-    if !has_optional_listener(io, data).await || image.await.is_none_or(|it| !it.is_cluster_of(settings.broker.node_id))
-    {
-        return Ok(Found::of(dirs, Kafka::default()));
+    let is_foreign = |log: &FoundLog| log.topic != metadata_log::TOPIC && log.hints.recovery_point.is_none();
+    let pending = pending_take_over(io, data).await;
+    let may_take_over = (!pending.is_empty() || dirs.iter().flat_map(|dir| &dir.logs).any(is_foreign))
+        && has_optional_listener(io, data).await;
+
+    let log = if may_take_over || settings.shards > 1 { Inspected::read(io, data).await.ok() } else { None };
+    let image = log.and_then(|log| log.image(MetadataImage::new(settings.broker.clone())));
+    if !may_take_over || image.as_ref().is_none_or(|it| !it.is_cluster_of(settings.broker.node_id)) {
+        return Ok((Found::of(dirs, Kafka::default()), image));
     }
 
     kafka_folder::give_ids(io, &mut dirs, None).await?;
     let mut found = Found::of(dirs, Kafka::default());
-    found.topics = never_served(io, &found.logs, &pending_take_over(io, data).await).await;
+    found.topics = never_served(io, &found.logs, &pending).await;
     note_take_over(io, data, &found.topics).await?;
-    Ok(found)
+    Ok((found, image))
 }
 
 async fn has_optional_listener(io: &Io, data: &Path) -> bool {

@@ -23,13 +23,7 @@ impl Survivor {
             return Err(io::Error::other(reason));
         }
 
-        let mut replay = Replay::new(recovery::empty_image());
-        if let Some((id, bytes)) = inspected.found.snapshot.as_ref().filter(|(id, _)| id.offset > 0) {
-            replay.restore(id.offset, bytes).map_err(io::Error::other)?;
-        }
-        if inspected.meets_snapshot() {
-            replay.batches(&inspected.found.log).map_err(io::Error::other)?;
-        }
+        let replay = inspected.replay(recovery::empty_image()).map_err(io::Error::other)?;
         if replay.image().version() == 0 {
             return Err(io::Error::other("the metadata log is empty"));
         }

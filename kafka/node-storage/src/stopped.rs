@@ -3,7 +3,7 @@
 
 use crate::member::MEMBER;
 use crate::metadata_log::{self, read_at_rest, released};
-use crate::quorum_log::{Inspected, image_of};
+use crate::quorum_log::Inspected;
 use crate::{identity, log_dirs};
 use broker::metadata::MetadataImage;
 use engine::io::posix::PosixDriver;
@@ -32,10 +32,10 @@ pub fn metadata(data: &Path) -> Option<MetadataImage> {
 pub fn metadata_of_member(data: &Path) -> Option<MetadataImage> {
     // Our own marks tell a torn write from damage, so whatever a start accepts is accepted here.
     if data.join(MEMBER).exists()
-        && let Ok(log) = inspect_member(data)
+        && let Ok(log) = inspect(data)
         && log.incompleteness().is_none()
     {
-        return image_of(&log.found, MetadataImage::default()).filter(|image| image.version() > 0);
+        return log.image(MetadataImage::default()).filter(|image| image.version() > 0);
     }
 
     let folder = data.join(metadata_log::FOLDER);
@@ -67,8 +67,8 @@ pub fn run<T: 'static>(task: impl AsyncFnOnce(&Io) -> io::Result<T> + 'static) -
     outcome
 }
 
-/// Reads and checks the metadata log of a cluster's node.
-pub fn inspect_member(data: &Path) -> io::Result<Inspected> {
+/// Reads and checks the metadata log.
+pub fn inspect(data: &Path) -> io::Result<Inspected> {
     let data = data.to_owned();
     run(async move |io| Inspected::read(io, &data).await)
 }

@@ -2,7 +2,6 @@
 
 use super::quorum_log::{Membership, QuorumLog, scrub};
 use super::{Inbox, checkpoints};
-use crate::metadata_log::{FOLDER, MetadataLog, share};
 use crate::recover::RecoverError;
 use crate::store::EngineStore;
 use broker::cluster::{ClusterInput, FoundMetadata, incarnation_id};
@@ -68,23 +67,18 @@ impl ClusterFiles {
     pub async fn open(io: &Io, me: ShardId, data: &Path, broker: &mut Broker<EngineStore>) -> Result<(), RecoverError> {
         let private = data.join(PRIVATE);
         let (mut log, mut metadata) = (None, FoundMetadata::default());
-        if me == ShardId(0) && !share::is_private(io, data).await? {
-            let opened = QuorumLog::start(io, data, broker.image().settings().cluster())
-                .await
-                .map_err(|error| RecoverError::Home { path: data.join(FOLDER), error })?;
+        if me == ShardId(0) {
+            let opened = QuorumLog::start(io, data, broker.image().settings().cluster()).await?;
             if let Some((end, kraft_version)) = opened.0.loss() {
                 broker.adopt_metadata_loss(end, kraft_version);
             }
             (log, metadata) = (Some(opened.0), opened.1);
+        }
+        if log.as_ref().is_some_and(|log| !log.is_private()) {
             let own = incarnation_id(broker.image().settings());
             metadata.predecessors = note_incarnation(io, data, own)
                 .await
                 .map_err(|error| RecoverError::Home { path: private.join(INCARNATIONS), error })?;
-        } else if me == ShardId(0)
-            && let Some(ours) = MetadataLog::find(io, data).await?
-        {
-            let opened = QuorumLog::open_private(io, &ours).await?;
-            (log, metadata) = (Some(opened.0), opened.1);
         }
         let high_watermarks = high_watermarks(io, data).await?;
         broker.adopt_cluster(metadata, high_watermarks);

@@ -9,10 +9,10 @@ use crate::args::StartArgs;
 use crate::config::cluster::{is_bound_to, reachable};
 use crate::config::{Config, listeners::Listener};
 use crate::identity;
-use crate::metadata_log::share::STAGING;
 use crate::stopped;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
 use broker::config::resource::ResourceType;
+use broker::metadata::MetadataImage;
 use raft::Address;
 use security::Protocol;
 use std::path::{Path, PathBuf};
@@ -47,7 +47,6 @@ pub(crate) fn is_optional(dirs: &[PathBuf]) -> Option<bool> {
     let Some(home) = dirs.iter().find(|dir| dir.join(MARKER).exists()) else { return Some(false) };
     match Past::of(dirs) {
         Past::Unused | Past::Alone => Some(true),
-        Past::Joined if home.join(STAGING).exists() => Some(true),
         Past::Joined => {
             let image = stopped::metadata_of_member(home)?;
             let stored_id = join::stored(dirs).ok()?.map(|own| own.node_id);
@@ -59,7 +58,8 @@ pub(crate) fn is_optional(dirs: &[PathBuf]) -> Option<bool> {
 
 /// The configuration with an optional listener open, or else `closed`.
 pub(crate) fn open(closed: Config, args: &StartArgs) -> Config {
-    if closed.data_dirs.iter().any(|dir| has_new_directory_id(dir)) {
+    let node = closed.data_dirs.iter().find_map(|dir| stopped::node_of(dir));
+    if node.as_ref().is_some_and(|(_, image)| closed.data_dirs.iter().any(|dir| has_new_directory_id(dir, image))) {
         tracing::info!(
             "the controller listener stays closed, so no other node can join: meta.properties lacks the directory.id of the only \
              voter. To open it, stop the node and run `ringlog cluster recover`"
@@ -67,7 +67,8 @@ pub(crate) fn open(closed: Config, args: &StartArgs) -> Config {
         return closed;
     }
 
-    with_listener(&closed, args).unwrap_or_else(|why| {
+    let blocks_addresses = node.is_some_and(|(id, image)| blocks_addresses_dynamically(id, &image));
+    with_listener(&closed, args, blocks_addresses).unwrap_or_else(|why| {
         tracing::info!(
             "the controller listener stays closed, so no other node can join: {why}. To open it, start with --join; see docs/growing.md"
         );
@@ -75,7 +76,7 @@ pub(crate) fn open(closed: Config, args: &StartArgs) -> Config {
     })
 }
 
-fn with_listener(closed: &Config, args: &StartArgs) -> Result<Config, String> {
+fn with_listener(closed: &Config, args: &StartArgs, blocks_addresses: bool) -> Result<Config, String> {
     if args.listen.is_some() || !is_set(closed, BOOTSTRAP) {
         return Err("this start's settings do not include it".to_owned());
     }
@@ -86,7 +87,7 @@ fn with_listener(closed: &Config, args: &StartArgs) -> Result<Config, String> {
             .iter()
             .chain(closed.connections_per_ip_overrides.values())
             .any(|max| *max == 0)
-        || blocks_addresses_dynamically(&closed.data_dirs);
+        || blocks_addresses;
     if is_restricted {
         return Err(
             "this node restricts its clients, and that listener gives full access unless it is secured too".to_owned()
@@ -123,28 +124,18 @@ fn with_listener(closed: &Config, args: &StartArgs) -> Result<Config, String> {
 }
 
 /// Whether `dir` has a shared metadata log whose voter it is not. Only a node without the listener elects itself then.
-fn has_new_directory_id(dir: &Path) -> bool {
-    let is_shared = dir.join(join::MEMBER).exists() && !dir.join(STAGING).exists();
-    let Some(image) = is_shared.then(|| stopped::metadata_of_member(dir)).flatten() else { return false };
+fn has_new_directory_id(dir: &Path, image: &MetadataImage) -> bool {
     let own = identity::directory_id(dir).ok().flatten().and_then(|id| id.parse().ok());
-    image.quorum().voters().iter().all(|(_, directory)| Some(*directory) != own)
+    dir.join(join::MEMBER).exists() && image.quorum().voters().iter().all(|(_, directory)| Some(*directory) != own)
 }
 
 /// Whether a stored dynamic config gives some address a connection limit of 0.
-fn blocks_addresses_dynamically(dirs: &[PathBuf]) -> bool {
-    let read = if Past::of(dirs) == Past::Joined { stopped::metadata_of_member } else { stopped::metadata };
-    let (Some(image), Ok(Some(own))) = (dirs.iter().find_map(|dir| read(dir)), join::stored(dirs)) else {
-        return false;
-    };
-
-    ["", &own.node_id.to_string()].into_iter().filter_map(|name| image.configs(ResourceType::Broker, name)).any(
-        |values| {
-            let overrides =
-                values.get(PER_IP_OVERRIDES).and_then(|list| per_ip_overrides(list).ok()).unwrap_or_default();
-            values.get("max.connections.per.ip").is_some_and(|max| max.trim().parse() == Ok(0_usize))
-                || overrides.iter().any(|(_, max)| *max == 0)
-        },
-    )
+fn blocks_addresses_dynamically(node_id: i32, image: &MetadataImage) -> bool {
+    ["", &node_id.to_string()].into_iter().filter_map(|name| image.configs(ResourceType::Broker, name)).any(|values| {
+        let overrides = values.get(PER_IP_OVERRIDES).and_then(|list| per_ip_overrides(list).ok()).unwrap_or_default();
+        values.get("max.connections.per.ip").is_some_and(|max| max.trim().parse() == Ok(0_usize))
+            || overrides.iter().any(|(_, max)| *max == 0)
+    })
 }
 
 fn is_set(config: &Config, key: &str) -> bool {

@@ -73,7 +73,7 @@ fn start(world: &SimWorld, settings: &BrokerSettings) -> Option<Result<(Metadata
                 begin::begin(&io, &[data.to_owned()], &first_image(known, &found, &mut || 7)).await?
             }
         };
-        let (_, found) = QuorumLog::open_private(&io, &ours).await?;
+        let (_, found) = QuorumLog::start(&io, data, empty.settings().cluster()).await?;
         let image = metadata_log::read_at_rest(&io, data, empty).await?;
         assert_eq!(
             iter_batches(&found.log).flatten().last().map_or(found.log_start, |it| it.next_offset()),
@@ -90,8 +90,7 @@ fn with_log(test: impl AsyncFnOnce(&mut QuorumLog, OffsetAndEpoch, SimWorld) + '
     start(&world, &BrokerSettings::default()).expect("nothing ends it").expect("it starts");
     let disk = world.clone();
     let ended = run(&world, move |io| async move {
-        let ours = MetadataLog::find(&io, Path::new(DATA)).await?.expect("it was begun");
-        let (mut log, found) = QuorumLog::open_private(&io, &ours).await?;
+        let (mut log, found) = QuorumLog::start(&io, Path::new(DATA), BrokerSettings::default().cluster()).await?;
         let offset = iter_batches(&found.log).flatten().last().map_or(found.log_start, |it| it.next_offset());
         let end = OffsetAndEpoch { offset, epoch: 1 };
         log.store_snapshot(end, vec![7]).await?;

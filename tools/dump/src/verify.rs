@@ -9,7 +9,7 @@ use node_storage::data_dir;
 use node_storage::member::MEMBER;
 use node_storage::metadata_log;
 use node_storage::quorum_log::FLUSHED;
-use node_storage::stopped::{self, inspect_member, missing_folders, node_of};
+use node_storage::stopped::{self, missing_folders, node_of};
 use node_storage::sys;
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
@@ -60,23 +60,19 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
         verified.findings.retain(|finding| !finding.file.starts_with(&log));
         verified.unreadable &= verified.findings.iter().any(|finding| finding.advice == Advice::CheckDevice);
     }
-    let whole_file = |file, what, advice| Finding { file, position: 0, offsets: None, what, advice };
-    if !is_member {
-        verified.findings.extend(of_metadata);
-    } else {
-        match inspect_member(dir) {
-            Ok(inspected) => verified.findings.extend(inspected.findings()),
-            Err(error) => {
-                verified.findings.push(whole_file(log, format!("cannot be read: {error}"), Advice::CheckDevice));
-                verified.unreadable = true;
-            }
-        }
-    }
+    verified.unreadable |= of_metadata.iter().any(|finding| finding.advice == Advice::CheckDevice);
+    verified.findings.extend(of_metadata);
     verified.findings.extend(missing_folders(dir, &verified.unclaimed));
     let orphans = data_dir::orphans(dir).map_err(|error| format!("cannot be listed: {error}"))?;
     if let Some(log) = orphans.first() {
         let what = format!("missing, and {log} was written by ringlog: what was acknowledged is in it");
-        verified.findings.push(whole_file(dir.join(".ringlog"), what, Advice::RestoreFile));
+        verified.findings.push(Finding {
+            file: dir.join(".ringlog"),
+            position: 0,
+            offsets: None,
+            what,
+            advice: Advice::RestoreFile,
+        });
     }
     drop(progress);
     // A reader that has seen enough, such as head, is no failure.
@@ -171,12 +167,12 @@ fn print(dir: &Path, verified: &Verified, seconds: f64) -> io::Result<()> {
     let mut out = io::stdout().lock();
     let home = stopped::shared_home(dir);
     let has_peers = home.is_some() && node_of(dir).is_none_or(|(node_id, image)| !image.is_cluster_of(node_id));
-    let is_only_voter = home.is_some_and(|home| inspect_member(&home).is_ok_and(|log| log.is_only_voter()));
+    let is_only_voter = home.is_some_and(|home| stopped::inspect(&home).is_ok_and(|log| log.is_only_voter()));
     for finding in &verified.findings {
         let is_metadata = finding.file.ends_with(metadata_log::FOLDER);
         let advice = match finding.advice {
-            Advice::RestoreFile if is_metadata && is_only_voter => Some(
-                "this node is the only voter. Replace this directory by a broker's copy or, in a single-node cluster, restore \
+            Advice::RestoreFile if is_only_voter && finding.file.starts_with(dir.join(metadata_log::FOLDER)) => Some(
+                "this node is the only voter. Replace __cluster_metadata-0 by a broker's copy or, in a single-node cluster, restore \
                  the whole log directory from a backup",
             ),
             _ if !has_peers => None,

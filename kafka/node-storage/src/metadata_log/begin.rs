@@ -19,7 +19,7 @@ use broker::metadata::replay::Replay;
 use broker::metadata::snapshot::SnapshotId;
 use broker::metadata::{MetadataImage, first_segment};
 use broker::partition::METADATA_LOG;
-use engine::io::Op;
+use engine::io::{DirEntry, Op};
 use engine::log;
 use engine::shard::Io;
 use protocol::batch::iter_batches;
@@ -27,7 +27,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The first segment until it counts.
-pub(super) const STAGED: &str = "ringlog.first";
+pub(crate) const STAGED: &str = "ringlog.first";
 
 /// Begins the log with what `image` has. Its version is where the log of the first release ends.
 pub async fn begin(io: &Io, data_dirs: &[PathBuf], image: &MetadataImage) -> Result<MetadataLog, MetadataLogError> {
@@ -77,15 +77,20 @@ pub async fn begin(io: &Io, data_dirs: &[PathBuf], image: &MetadataImage) -> Res
 pub async fn finish(io: &Io, ours: &MetadataLog) -> Result<(), MetadataLogError> {
     let (dir, private) = (ours.dir(), ours.home.join(PRIVATE));
     let (entries, name) = (list(io, &dir).await?, segment_name(ours.from));
-    // Kafka may have left an empty segment of that name. Any other is ours, and the staged file a backup's.
-    let is_named = entries.iter().any(|entry| entry.name == name && entry.len > 0);
-    if is_named || !entries.iter().any(|entry| entry.name == STAGED) {
+    if !is_staged(&entries, ours.from) {
         return Ok(());
     }
     // A process that was killed may have made the mark without flushing it.
     io.call(Op::SyncDir { path: private.clone() }).await.result.map_err(at(&private))?;
     io.call(Op::Rename { from: dir.join(STAGED), to: dir.join(name) }).await.result.map_err(at(&dir))?;
     io.call(Op::SyncDir { path: dir.clone() }).await.result.map(drop).map_err(at(&dir))
+}
+
+/// Whether the first segment, at offset `from`, has yet to get its name.
+pub(crate) fn is_staged(entries: &[DirEntry], from: i64) -> bool {
+    // Kafka may have left an empty segment of that name. Any other is ours, and the staged file a backup's.
+    let name = segment_name(from);
+    entries.iter().any(|entry| entry.name == STAGED) && !entries.iter().any(|entry| entry.name == name && entry.len > 0)
 }
 
 /// What the log in Kafka's place says so far, which is nothing where there is none; or why ours cannot go on there.

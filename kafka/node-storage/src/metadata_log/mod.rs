@@ -1,6 +1,6 @@
 //! The life of a private metadata log, that of a node without a controller listener. [`begin`] creates it in place of a format step,
-//! [`released`] reads the log of release f56da71, [`snapshots`] chooses where a replay starts, and [`share`] opens it to other nodes.
-//! `cluster::quorum_log` writes it; `kafka/broker/METADATA.md` has the layout.
+//! [`released`] reads the log of release f56da71, and [`share`] opens it to other nodes.
+//! [`quorum_log`](crate::quorum_log) reads and writes it; `kafka/broker/METADATA.md` has the layout.
 
 pub mod begin;
 pub mod released;
@@ -8,9 +8,10 @@ pub mod share;
 pub mod snapshots;
 
 use crate::checkpoints::PRIVATE;
-use crate::quorum_log::private;
+use crate::quorum_log::verify::finding;
+use crate::quorum_log::{FLUSHED, Inspected};
 use broker::metadata::MetadataImage;
-use broker::metadata::replay::{Replay, ReplayError};
+use broker::metadata::replay::Replay;
 use broker::metadata::snapshot::SnapshotId;
 use engine::io::{DirEntry, Op};
 use engine::log;
@@ -80,7 +81,7 @@ impl MetadataLog {
     }
 
     /// Opens the log as one of the engine's.
-    #[deprecated(note = "use `QuorumLog::open_private`")]
+    #[deprecated(note = "use `QuorumLog::open`")]
     pub async fn recover(&self, io: &Io, hints: log::RecoverHints) -> Result<log::RecoveredLog, MetadataLogError> {
         log::recover(io, log::LogName { dir: self.dir() }, hints).await.map_err(at(&self.dir()))
     }
@@ -96,43 +97,27 @@ impl MetadataLog {
         } else {
             flushed(&log::scan_data_dir(io, &self.home).await.map_err(at(&self.home))?)
         };
-        private::convert(io, self, flushed).await
+
+        // That release wrote the same segments through the engine. Both steps can be repeated after a crash.
+        let (mut marks, path) = (Inspected::of(self), self.home.join(FLUSHED));
+        marks.read_marks(io).await.map_err(at(&path))?;
+        if let Some(flushed) = flushed.filter(|it| *it > marks.flushed) {
+            log::replace(io, &path, log::seal_copy(&flushed.to_be_bytes())).await.map_err(at(&path))?;
+        }
+
+        // The engine's indexes would not follow further appends.
+        match log::remove_our_files(io, &self.dir()).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(at(&self.dir())),
+        }
     }
 
-    pub(crate) fn missing(&self, offset: i64) -> MetadataLogError {
-        at(&self.dir())(format!(
-            "the metadata log is missing from offset {offset} on, or is corrupt there. It has the topics and their settings: \
-             restore its files, or the whole log directory. Without a backup, see docs/data-folders.md"
-        ))
-    }
-
-    /// What the log comes to. Changes nothing.
+    /// Replays the log onto `empty`. Changes nothing, and fails if flushed records are missing.
     pub async fn read(&self, io: &Io, empty: MetadataImage) -> Result<MetadataImage, MetadataLogError> {
-        let (dir, mut replay) = (self.dir(), Replay::new(empty));
-        if let Some((end, bytes)) = snapshots::newest(io, self, i64::MAX).await?.usable {
-            replay.restore(end, &bytes).map_err(at(&dir))?;
-        }
-        let is_begun = replay.next_offset() > self.from;
-        let entries = list(io, &dir).await?;
-        let mut files = segments(&dir, &entries);
-        files.drain(..files.partition_point(|(base, _)| *base <= replay.next_offset()).saturating_sub(1));
-        // A start ended before it gave the first segment its name.
-        files.extend(
-            entries.iter().any(|entry| entry.name == begin::STAGED).then(|| (self.from, dir.join(begin::STAGED))),
-        );
-        for (base, path) in files {
-            let bytes = log::read_whole(io, &path, 2 * FILE_BYTES_MAX).await.map_err(at(&path))?;
-            let start =
-                if base < replay.next_offset() { private::position_of(&bytes, replay.next_offset()) } else { Some(0) };
-            match replay.batches(&bytes[start.unwrap_or(bytes.len())..]) {
-                // Behind the last batch there may be reserved space, or a torn write.
-                Ok(_) | Err(ReplayError::Batch { .. }) => {}
-                Err(error) => return Err(at(&path)(error)),
-            }
-        }
-        Some(replay.finish().map_err(at(&dir))?)
-            .filter(|image| is_begun || (image.version() > self.from && image.cluster_id().is_some()))
-            .ok_or_else(|| self.missing(self.from))
+        let dir = self.dir();
+        let log = Inspected::of(self).read_files(io).await.map_err(at(&dir))?;
+        log.refusal().map_or(Ok(()), Err).map_err(at(&dir))?;
+        log.replay(empty).and_then(Replay::finish).map_err(at(&dir))
     }
 }
 
@@ -144,22 +129,18 @@ pub async fn read_at_rest(io: &Io, data: &Path, empty: MetadataImage) -> Result<
     }
 }
 
-/// What is wrong with the private metadata log of a log directory.
+/// What is wrong with the metadata log of a log directory.
 pub async fn verify(io: &Io, data: &Path) -> Vec<log::Finding> {
     let findings = async {
-        let Some(ours) = MetadataLog::find(io, data).await? else {
+        if !share::is_shared(io, data).await? && MetadataLog::find(io, data).await?.is_none() {
             return released::refuse_outdated(io, data).await.map(|()| Vec::new());
-        };
-        let mut findings = private::verify(io, &ours).await?;
-        if findings.is_empty() {
-            ours.read(io, MetadataImage::default()).await?;
         }
-        findings.extend(snapshots::verify(io, &ours).await?);
-        Ok(findings)
+        let read = async { Inspected::read(io, data).await?.findings(io).await };
+        Ok(read.await.unwrap_or_else(|error| {
+            vec![finding(&data.join(FOLDER), format!("cannot be read: {error}"), log::Advice::CheckDevice)]
+        }))
     };
-    findings.await.unwrap_or_else(|MetadataLogError { path, reason }| {
-        vec![log::Finding { file: path, position: 0, offsets: None, what: reason, advice: log::Advice::RestoreFile }]
-    })
+    findings.await.unwrap_or_else(|error| vec![finding(&error.path, error.reason, log::Advice::RestoreFile)])
 }
 
 /// Whether a Kafka left metadata in the data folder. For the boot, before there is a driver.

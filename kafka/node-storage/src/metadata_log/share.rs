@@ -12,7 +12,7 @@
 
 use super::{APART, FOLDER, MetadataLog, MetadataLogError, PRIVATE, at, list, released};
 use crate::member::{MEMBER, Past};
-use crate::quorum_log::{FLUSHED, QuorumLog};
+use crate::quorum_log::FLUSHED;
 use broker::BrokerSettings;
 use broker::controller::plan::shared_image;
 use broker::metadata::MetadataImage;
@@ -25,7 +25,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// The shared log, until it is in place.
-pub const STAGING: &str = ".ringlog/sharing";
+pub(crate) const STAGING: &str = ".ringlog/sharing";
 /// The private log afterwards. It is never read again.
 const RETIRED: &str = ".ringlog/before-sharing";
 
@@ -37,6 +37,11 @@ pub async fn is_private(io: &Io, data: &Path) -> Result<bool, MetadataLogError> 
 /// Whether it has a log that other nodes may have fetched.
 pub async fn is_shared(io: &Io, data: &Path) -> Result<bool, MetadataLogError> {
     exists(io, &data.join(MEMBER)).await
+}
+
+/// Whether only the first two steps are certain to be done.
+pub(crate) async fn is_unfinished(io: &Io, data: &Path) -> Result<bool, MetadataLogError> {
+    Ok(exists(io, &data.join(STAGING)).await? && is_shared(io, data).await?)
 }
 
 /// Does the first two steps.
@@ -57,8 +62,6 @@ pub async fn begin(
         }
     }
 
-    // Opening proves that no flushed record is missing.
-    QuorumLog::open_private(io, ours).await?;
     let image = ours.read(io, MetadataImage::new(Arc::clone(settings))).await?;
     let image = shared_image(image).ok_or_else(|| at(&dir)("a node without the controller role cannot share it"))?;
 

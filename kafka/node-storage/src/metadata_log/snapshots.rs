@@ -1,9 +1,9 @@
-//! The `.checkpoint` files beside the metadata log. The log keeps all that ours cover, so one that is lost costs a longer replay and
-//! nothing else. Kafka's, from before our first offset, are never removed: its log may begin behind one.
+//! The snapshot API of release 19c43844. A node uses [`quorum_log`](crate::quorum_log) instead.
 
-use super::{FILE_BYTES_MAX, MetadataLog, MetadataLogError, list, segments};
-use broker::metadata::snapshot::{self, Reader, SnapshotId};
-use engine::log::{self, Advice, Finding};
+use super::{MetadataLog, MetadataLogError, at, list};
+use crate::quorum_log::Inspected;
+use broker::metadata::snapshot::SnapshotId;
+use engine::log;
 use engine::shard::Io;
 use protocol::batch::BatchView;
 use std::cell::Cell;
@@ -20,55 +20,25 @@ pub struct Newest {
 }
 
 /// Finds it for a log that ends at `end`.
+#[deprecated(note = "use `Inspected::read`")]
 pub async fn newest(io: &Io, ours: &MetadataLog, end: i64) -> Result<Newest, MetadataLogError> {
-    let (mut found, start) = (Newest::default(), log_start(io, ours).await?);
-    for id in ids(io, ours).await?.into_iter().rev().filter(|id| id.end_offset > 0) {
-        // A Kafka that is started behind half a hand-back drops the whole log for its checkpoint.
-        let (path, is_kafkas) = (ours.dir().join(id.file_name()), id.end_offset <= ours.from.max(start));
-        if is_kafkas && found.usable.is_some() {
-            break;
-        }
-        let read = log::read_whole(io, &path, FILE_BYTES_MAX).await.map_err(|error| error.to_string());
-        match read.and_then(|bytes| Ok((snapshot::check(&bytes).map_err(|error| error.to_string())?, bytes))) {
-            Ok((reader, bytes)) if is_kafkas || (reader == Reader::Ringlog && id.end_offset <= end) => {
-                found.usable.get_or_insert((id.end_offset, bytes));
-                continue;
-            }
-            Ok(_) => {}
-            Err(reason) => tracing::warn!("{}: {reason}; another snapshot or the log is read instead", path.display()),
-        }
-        found.useless.extend((!is_kafkas).then_some(path));
-    }
-    if found.usable.as_ref().map_or(0, |(end, _)| *end) < start {
-        // They may be all that is left.
-        found.useless.clear();
-    }
-    Ok(found)
-}
+    let (dir, mut log) = (ours.dir(), Inspected::of(ours));
+    let mut entries = list(io, &dir).await?;
+    let start = super::segments(&dir, &entries).first().map_or(i64::MAX, |(base, _)| *base);
+    let is_ahead =
+        |name: &str| SnapshotId::of_file(name).is_some_and(|id| id.end_offset > end.max(ours.from).max(start));
+    let mut useless = Vec::from_iter(entries.extract_if(.., |it| is_ahead(&it.name)).map(|it| dir.join(it.name)));
 
-async fn log_start(io: &Io, ours: &MetadataLog) -> Result<i64, MetadataLogError> {
-    let dir = ours.dir();
-    Ok(segments(&dir, &list(io, &dir).await?).first().map_or(i64::MAX, |(base, _)| *base))
-}
-
-/// Our snapshots that are not what was written.
-pub(super) async fn verify(io: &Io, ours: &MetadataLog) -> Result<Vec<Finding>, MetadataLogError> {
-    let mut findings = Vec::new();
-    for id in ids(io, ours).await?.into_iter().filter(|id| id.end_offset > ours.from) {
-        let file = ours.dir().join(id.file_name());
-        let (what, advice) = match log::read_whole(io, &file, FILE_BYTES_MAX).await.map(|bytes| snapshot::check(&bytes))
-        {
-            Ok(Ok(_)) => continue,
-            Ok(Err(error)) => (error.to_string(), Advice::NextStart),
-            Err(error) => (error.to_string(), Advice::CheckDevice),
-        };
-        findings.push(Finding { file, position: 0, offsets: None, what, advice });
-    }
-    Ok(findings)
+    log.read_snapshots(io, &entries).await.map_err(at(&dir))?;
+    let usable = log.found.snapshot.map(|(id, bytes)| (id.offset, bytes));
+    useless.extend(log.unusable_snapshots.into_iter().map(|(path, _)| path));
+    // They may be all that is left.
+    useless.retain(|_| usable.as_ref().map_or(0, |(end, _)| *end) >= start);
+    Ok(Newest { usable, useless })
 }
 
 /// Oldest first.
-pub(crate) async fn ids(io: &Io, ours: &MetadataLog) -> Result<Vec<SnapshotId>, MetadataLogError> {
+async fn ids(io: &Io, ours: &MetadataLog) -> Result<Vec<SnapshotId>, MetadataLogError> {
     let mut ids: Vec<_> =
         list(io, &ours.dir()).await?.iter().filter_map(|entry| SnapshotId::of_file(&entry.name)).collect();
     ids.sort_unstable();

@@ -9,7 +9,8 @@
 //! The result is written like a [refetch](super::refetch), so an interrupted merge can be repeated.
 
 use super::acknowledged::ACKNOWLEDGED;
-use super::inspect::{Inspected, check_snapshot};
+use super::inspect::Inspected;
+use super::read::check_snapshot;
 use super::{QuorumLog, id_of};
 use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER};
 use broker::metadata::snapshot::SnapshotId;

@@ -4,26 +4,35 @@
 //! Segments are made and removed one by one, each durably, so a crash leaves no hole. `acknowledged` records how far the log was
 //! flushed, `inspect` checks the files against that, `refetch` replaces a damaged log, `merge` rebuilds it when all voters' are
 //! damaged, `lost_files` notices files that disappear at run time, and `reserve` keeps it writable on a full disk.
-//! `scrub` finds corruption at run time, and `private` opens the log of a node without a controller listener.
+//! `scrub` finds corruption at run time.
+//!
+//! The log of a node that has never had a controller listener is *private*:
+//!
+//! | A private log | Because |
+//! |---|---|
+//! | stores no election state | No other node has seen a vote or an unflushed record, so the log's last epoch is enough |
+//! | retains all its segments | No other node has a copy, and no heartbeats or elections make it grow |
 
 mod acknowledged;
 mod inspect;
 mod lost_files;
 mod merge;
-pub(crate) mod private;
+mod read;
 mod refetch;
 mod reserve;
 mod scrub;
 mod segment;
+pub(crate) mod verify;
 
 pub use acknowledged::Membership;
-pub use inspect::{Inspected, image_of};
+pub use inspect::Inspected;
 pub use merge::Merged;
 pub use scrub::scrub;
 
-use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER};
+use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER, MetadataLogError, at, share};
 use acknowledged::{ACKNOWLEDGED, Acknowledged};
 use broker::cluster::FoundMetadata;
+use broker::controller::limits::SNAPSHOT_EVERY_BYTES;
 use broker::metadata::snapshot::SnapshotId;
 use broker::settings::ClusterSettings;
 use engine::io::{FileId, Op, OpenMode};
@@ -71,7 +80,7 @@ pub struct QuorumLog {
     corrupt_snapshots: BTreeSet<SnapshotId>,
     flushed: FileId,
     acknowledged: Acknowledged,
-    /// `None` for a [private] log.
+    /// `None` for a private log.
     acknowledged_file: Option<FileId>,
     /// Called when a write lacks space or a file descriptor. Returns whether the node serves clients, so that it can wait.
     pub on_shortage: Option<Box<dyn Fn() -> bool>>,
@@ -95,6 +104,9 @@ impl QuorumLog {
     /// Opens or makes the folder in the data folder `data`. Fails if the log lacks records that the node has acknowledged.
     pub async fn open(io: &Io, data: &Path) -> io::Result<(QuorumLog, FoundMetadata)> {
         let inspected = Inspected::read(io, data).await?;
+        if let Some(refusal) = inspected.refusal().filter(|_| inspected.is_only_voter()) {
+            return Err(io::Error::other(refusal));
+        }
         if let Some(reason) = inspected.incompleteness() {
             return Err(io::Error::other(format!("{reason}. Start the node first, and wait until it is ready")));
         }
@@ -102,14 +114,21 @@ impl QuorumLog {
     }
 
     /// Opens the log of a node that starts. A damaged log is set aside, so the quorum must be told of [`QuorumLog::loss`].
-    pub async fn start(io: &Io, data: &Path, cluster: &ClusterSettings) -> io::Result<(QuorumLog, FoundMetadata)> {
-        let inspected = Inspected::read(io, data).await?;
-        inspected.check_startable(cluster)?;
-        let inspected = inspected.without_damage(io).await?;
+    pub async fn start(
+        io: &Io,
+        data: &Path,
+        cluster: &ClusterSettings,
+    ) -> Result<(QuorumLog, FoundMetadata), MetadataLogError> {
+        let inspected = Inspected::read(io, data).await.map_err(at(&data.join(FOLDER)))?;
+        let dir = inspected.dir.clone();
+        inspected.check_startable(cluster).map_err(at(&dir))?;
+        let inspected = inspected.without_damage(io).await.map_err(at(&dir))?;
 
-        let reserve = Reserve::open(io, data, cluster.bytes_between_snapshots).await?;
+        let bytes_between =
+            inspected.private_from.map_or(cluster.bytes_between_snapshots, |_| Some(SNAPSHOT_EVERY_BYTES));
+        let reserve = Reserve::open(io, &inspected.data, bytes_between).await.map_err(at(&dir))?;
         reserve.refill().await;
-        QuorumLog::resume(io, inspected, Some(reserve)).await
+        QuorumLog::resume(io, inspected, Some(reserve)).await.map_err(at(&dir))
     }
 
     /// Truncates a torn tail, and makes the rest of an undamaged log durable.
@@ -120,9 +139,12 @@ impl QuorumLog {
     ) -> io::Result<(QuorumLog, FoundMetadata)> {
         assert!(inspected.damage.is_none(), "a damaged log is never written to");
         let (end, end_of_segments) = (inspected.end(), inspected.end_of_segments());
-        let Inspected {
-            data, found, segments, snapshots, flushed, acknowledged, state_file, is_private, bypassed, ..
-        } = inspected;
+        let Inspected { data, found, segments, snapshots, acknowledged, state_file, .. } = inspected;
+        let flushed = inspected.flushed.max(found.log_start);
+        if inspected.dir != data.join(FOLDER) {
+            share::finish(io, &data).await.map_err(io::Error::other)?;
+        }
+
         let mut log = QuorumLog {
             io: io.clone(),
             dir: data.join(FOLDER),
@@ -133,7 +155,7 @@ impl QuorumLog {
             snapshots,
             flushed: open(io, data.join(FLUSHED), OpenMode::Write).await?,
             acknowledged: Acknowledged { state: found.state, ..acknowledged.unwrap_or_default() },
-            acknowledged_file: if is_private {
+            acknowledged_file: if inspected.private_from.is_some() {
                 None
             } else {
                 Some(open(io, data.join(ACKNOWLEDGED), OpenMode::Write).await?)
@@ -155,15 +177,20 @@ impl QuorumLog {
             log.call(Op::SyncDir { path }).await?;
         }
         log.restore_text_files(state_file).await?;
-        if let Some((damage, files)) = bypassed {
-            tracing::warn!(
-                "{}: {damage}. Its other files have all the metadata, and replace that part",
-                log.dir.display()
-            );
-            for path in files {
-                log::unlink(io, &path).await?;
-                log.sync_dir().await?;
+        for (path, error) in inspected.unusable_snapshots {
+            if let Some(error) = error {
+                tracing::warn!("{}: {error}; another snapshot or the log is read instead", path.display());
             }
+            log::unlink(io, &path).await?;
+            log.sync_dir().await?;
+        }
+        if let Some(damage) = inspected.covered_damage {
+            tracing::warn!(
+                "{}: {damage}. The snapshot at offset {} replaces that part",
+                log.dir.display(),
+                found.log_start
+            );
+            log.drop_covered_segments(&found).await?;
         }
 
         log.open_last().await?;
@@ -185,6 +212,23 @@ impl QuorumLog {
             log.store_acknowledged().await?;
         }
         Ok((log, found))
+    }
+
+    /// Makes the log start at its snapshot. Until the last deletion, a restart finds damage again and repeats this.
+    async fn drop_covered_segments(&mut self, found: &FoundMetadata) -> io::Result<()> {
+        let (start, first) = (found.log_start, &self.segments[0]);
+        let batches = &found.log[..(first.size_bytes - first.below(start).1) as usize];
+        self.replace(&metadata_log::segment_name(start), batches).await?;
+        self.segments[0] = Segment::new(start);
+        assert_eq!(self.segments[0].note(batches), batches.len(), "they were checked");
+
+        let entries = metadata_log::list(&self.io, &self.dir).await.map_err(io::Error::other)?;
+        for (base, _) in metadata_log::segments(&self.dir, &entries) {
+            if base < start && !self.is_private() {
+                self.remove(&metadata_log::segment_name(base)).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Whether this is the log of a node without a controller listener.
@@ -460,7 +504,7 @@ impl QuorumLog {
         }
         let name = name_of(id).file_name();
         let bytes = log::read_whole(&self.io, &self.dir.join(&name), FILE_BYTES_MAX).await?;
-        inspect::check_snapshot(id, &bytes).map_err(|_| corrupt(&name))
+        read::check_snapshot(id, &bytes).map(drop).map_err(|_| corrupt(&name))
     }
 
     async fn read_file(&self, name: &str, at: u64, size_bytes: usize) -> io::Result<Vec<u8>> {

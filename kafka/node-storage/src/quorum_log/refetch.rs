@@ -23,30 +23,37 @@ use std::path::{Path, PathBuf};
 impl Inspected {
     /// Fails if the log is damaged and this node cannot fetch it again.
     pub fn check_startable(&self, cluster: &ClusterSettings) -> io::Result<()> {
-        match (&self.damage, self.obstacle()) {
-            (Some(damage), Some(obstacle)) if cluster.controller.is_some() || !cluster.has_quorum_address() => {
-                Err(io::Error::other(format!("{damage}, and {obstacle}")))
+        match self.refusal() {
+            Some(refusal)
+                if cluster.controller.is_some() || !cluster.has_quorum_address() || self.private_from.is_some() =>
+            {
+                Err(io::Error::other(refusal))
             }
-            (None, _) if self.is_half_recovered() => {
+            _ if self.damage.is_none() && self.is_half_recovered() => {
                 Err(io::Error::other("`ringlog cluster recover` was interrupted on this node. Run it again"))
             }
             _ => Ok(()),
         }
     }
 
-    /// Why a controller could not fetch this log again, and what the operator can do.
-    pub(super) fn obstacle(&self) -> Option<&'static str> {
-        match self.acknowledged {
-            None => Some(
-                "this controller has no record of what it acknowledged, so it must not vote. Nothing was changed. If the other \
-                 replicas are in sync, start it with an empty log directory",
+    /// Damage after which a controller could not fetch this log again, and what the operator can do.
+    pub fn refusal(&self) -> Option<String> {
+        let damage = self.damage.as_ref()?;
+        Some(match self.acknowledged {
+            None if self.private_from.is_some() => format!(
+                "{damage}. It has the topics and their settings: restore its files, or the whole log directory. Without a backup, \
+                 see docs/data-folders.md"
             ),
-            Some(acknowledged) if acknowledged.membership.is_only_voter => Some(
-                "this node is the only voter, so there is no quorum to fetch it from. Nothing was changed. Restore the files of this \
-                 directory; a broker that was up to date has a copy of them",
+            None => format!(
+                "{damage}, and this controller has no record of what it acknowledged, so it must not vote. Nothing was changed. If \
+                 the other replicas are in sync, start it with an empty log directory"
             ),
-            Some(_) => None,
-        }
+            Some(acknowledged) if acknowledged.membership.is_only_voter => format!(
+                "{damage}, and this node is the only voter, so there is no quorum to fetch it from. Nothing was changed. Restore the \
+                 files of this directory; a broker that was up to date has a copy of them. For a single node, see docs/data-folders.md"
+            ),
+            Some(_) => return None,
+        })
     }
 
     /// Replaces a damaged log by an empty one that is to be fetched again. An undamaged log is returned as it is.
@@ -66,12 +73,14 @@ impl Inspected {
 
     /// Sets the log aside. Returns the empty log that takes its place, and the old one's new name.
     pub(super) async fn emptied(self, io: &Io) -> io::Result<(Inspected, Option<PathBuf>)> {
+        assert!(self.private_from.is_none(), "no other node has a copy of a private log");
         let aside = set_aside(io, &self.data.join(FOLDER)).await?;
 
         // Only a node that does not vote gets here without the record.
         let unrecorded =
             Acknowledged { end: OffsetAndEpoch { epoch: 0, offset: self.flushed }, ..Acknowledged::default() };
         let emptied = Inspected {
+            dir: self.data.join(FOLDER),
             data: self.data,
             found: FoundMetadata { state: self.found.state, ..FoundMetadata::default() },
             acknowledged: Some(Acknowledged { is_refetching: true, ..self.acknowledged.unwrap_or(unrecorded) }),

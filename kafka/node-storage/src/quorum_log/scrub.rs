@@ -3,8 +3,9 @@
 //! A pass runs beside the log's writes, so it only yields suspects. [`QuorumLog::confirm_corruption`] reads those again while the log
 //! is idle. A corrupt file is then replaced like a [lost](super::lost_files) one.
 
-use super::segment::Segment;
-use super::{QuorumLog, id_of, inspect, private};
+use super::read::check_snapshot;
+use super::segment::{Segment, has_valid_epochs};
+use super::{QuorumLog, id_of};
 use crate::metadata_log;
 use broker::metadata::snapshot::SnapshotId;
 use engine::io::{Op, OpenMode};
@@ -56,14 +57,14 @@ async fn corruption(io: &Io, dir: &Path, name: &str, written: u64, bytes_per_s: 
         Err(error) => return (error.raw_os_error() == Some(libc::EIO)).then(|| error.to_string()),
     };
     if let Some(id) = snapshot {
-        return inspect::check_snapshot(id_of(&id), &bytes).err().map(|error| format!("corrupt snapshot: {error}"));
+        return check_snapshot(id_of(&id), &bytes).err().map(|error| format!("corrupt snapshot: {error}"));
     }
 
     let valid = Segment::new(base).note(&bytes);
     if (valid as u64) < written || bytes[valid..].iter().any(|byte| *byte != 0) {
         return Some(format!("the batch at byte {valid} is corrupt"));
     }
-    (!private::has_valid_epochs(&bytes[..valid])).then(|| "a batch has a corrupt leader epoch".to_owned())
+    (!has_valid_epochs(&bytes[..valid])).then(|| "a batch has a corrupt leader epoch".to_owned())
 }
 
 /// Bypasses the page cache, which would hide what the device holds.

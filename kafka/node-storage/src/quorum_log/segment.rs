@@ -1,6 +1,6 @@
 //! The in-memory index of one segment of the metadata log.
 
-use protocol::batch::iter_batches;
+use protocol::batch::{BatchView, iter_batches};
 use raft::OffsetAndEpoch;
 
 pub(super) struct Segment {
@@ -45,4 +45,29 @@ impl Segment {
 /// The end of every batch, oldest first.
 pub(super) fn batch_ends(segments: &[Segment]) -> impl DoubleEndedIterator<Item = OffsetAndEpoch> {
     segments.iter().flat_map(|segment| &segment.batches).map(|(end, _)| *end)
+}
+
+/// The position of `offset` in a segment. The batches before it may be corrupt, because a snapshot covers them.
+pub(super) fn position_of(segment: &[u8], offset: i64) -> Option<usize> {
+    let mut batches = iter_batches(segment);
+    let mut intact = batches.by_ref().map_while(|batch| batch.ok().filter(|it| it.check_crc().is_ok()));
+    let walked = intact.any(|batch| batch.next_offset() == offset).then(|| batches.position());
+
+    let starts_there = |at: &usize| {
+        segment[*at..].starts_with(&offset.to_be_bytes())
+            && BatchView::parse(&segment[*at..]).is_ok_and(|(batch, _)| batch.check_crc().is_ok())
+    };
+    walked
+        .filter(|at| *at == segment.len() || starts_there(at))
+        .or_else(|| (0..segment.len()).find(starts_there))
+        .or(walked)
+}
+
+/// No checksum covers a batch's epoch, but only an election changes it.
+pub(super) fn has_valid_epochs(segment: &[u8]) -> bool {
+    let batches = || iter_batches(segment).map_while(Result::ok);
+    batches().zip(batches().skip(1)).all(|(before, batch)| {
+        batch.leader_epoch() == before.leader_epoch()
+            || (batch.is_control() && batch.leader_epoch() > before.leader_epoch())
+    })
 }

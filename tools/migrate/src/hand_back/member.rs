@@ -13,7 +13,7 @@ use engine::log::{self, FoundLog};
 use engine::shard::Io;
 use node_storage::member::MEMBER;
 use node_storage::metadata_log::{self, FOLDER};
-use node_storage::quorum_log::{Inspected, QuorumLog, image_of};
+use node_storage::quorum_log::{Inspected, QuorumLog};
 use node_storage::{checkpoints, member};
 use protocol::Uuid;
 use std::path::Path;
@@ -77,7 +77,7 @@ pub(super) async fn go_through(
 
 /// Kafka cannot join a cluster that has finalized our feature. A log that cannot be read is judged when it is closed.
 async fn check_features(io: &Io, home: &Path) -> Result<(), Trouble> {
-    let image = Inspected::read(io, home).await.ok().and_then(|log| image_of(&log.found, MetadataImage::default()));
+    let image = Inspected::read(io, home).await.ok().and_then(|log| log.image(MetadataImage::default()));
     if image.is_some_and(|image| image.features().contains_key(RINGLOG_VERSION)) {
         return Err(Trouble::InTheWay(format!(
             "the cluster has finalized {RINGLOG_VERSION}, so Kafka cannot join it. Start this node, disable the feature, and hand \
@@ -89,10 +89,9 @@ async fn check_features(io: &Io, home: &Path) -> Result<(), Trouble> {
 
 /// Ends the metadata log with its last whole batch; what it comes to, unless it has records that only a Kafka can read.
 async fn close_metadata(io: &Io, job: &Job) -> Result<Option<MetadataImage>, Box<dyn std::error::Error>> {
-    metadata_log::share::finish(io, &job.metadata.path).await?;
-    let (log, found) = QuorumLog::open(io, &job.metadata.path).await?;
+    let (log, _) = QuorumLog::open(io, &job.metadata.path).await?;
     remove_outdated(io, &log.dir).await?;
-    Ok(image_of(&found, MetadataImage::new(Arc::clone(&job.settings))))
+    Ok(Inspected::read(io, &job.metadata.path).await?.image(MetadataImage::new(Arc::clone(&job.settings))))
 }
 
 /// Removes the [`OUTDATED`] files of the metadata log in `dir`.

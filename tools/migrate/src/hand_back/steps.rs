@@ -105,8 +105,10 @@ pub async fn open(io: &Io, job: &Job) -> Result<Vec<DataDir>, Trouble> {
     // What a crash left behind the last batch of the metadata is cut.
     if let Some(ours) = MetadataLog::find(io, data).await.map_err(Trouble::unusable)? {
         ours.prepare(io, &dirs[0]).await.map_err(Trouble::unusable)?;
-        let damaged = |error| Trouble::InTheWay(format!("{error}. `ringlog verify` says what is damaged"));
-        QuorumLog::open_private(io, &ours).await.map_err(damaged)?;
+        let damaged = |error| {
+            Trouble::InTheWay(format!("{}: {error}. `ringlog verify` says what is damaged", ours.dir().display()))
+        };
+        QuorumLog::open(io, data).await.map_err(damaged)?;
         super::member::remove_outdated(io, &ours.dir()).await.map_err(Trouble::unusable)?;
     } else {
         released::open(io, data, MetadataImage::default()).await.map_err(Trouble::unusable)?;

@@ -243,7 +243,7 @@ def test_the_quickstarts_controller_listener_is_optional_until_a_node_joins(tmp_
         # A log that cannot be read is no evidence of a peer.
         log = node.data / "__cluster_metadata-0"
         log.rename(tmp_path / "away")
-        assert "unreadable" in ours(node.file, code=1).err
+        assert "the metadata log is damaged or missing from offset 0" in ours(node.file, code=1).err
         (tmp_path / "away").rename(log)
 
         restart(node, node.file)

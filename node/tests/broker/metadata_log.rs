@@ -53,8 +53,13 @@ fn of_kafka() -> Files {
 }
 
 pub(crate) fn world(files: &Files, seed: u64) -> SimWorld {
-    let world = SimWorld::new(seed);
+    let world = disk_with(files, seed);
     world.write_file(Path::new(DATA).join(released::HOME).join("made"), &[]).expect("there is room");
+    world
+}
+
+pub(crate) fn disk_with(files: &Files, seed: u64) -> SimWorld {
+    let world = SimWorld::new(seed);
     files.iter().for_each(|(path, bytes)| world.write_file(Path::new(DATA).join(path), bytes).expect("there is room"));
     world
 }
@@ -276,7 +281,6 @@ fn start_shared(world: &SimWorld) -> Option<MetadataImage> {
             let ours = MetadataLog::find(&io, data).await?.expect("it was begun");
             share::begin(&io, data, &ours, &settings).await?;
         }
-        share::finish(&io, data).await?;
 
         let (id, bytes) = QuorumLog::open(&io, data).await?.1.snapshot.expect("a shared log starts with one");
         let mut replay = Replay::default();

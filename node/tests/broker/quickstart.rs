@@ -3,9 +3,13 @@
 
 use crate::common::{self, Broker, files_with_extension, folder, program, succeeds};
 use crate::growing::reserve;
+use crate::hand_back::{contents, run};
+use crate::metadata_log::{DATA, disk_with};
+use engine::io::sim::End;
+use node::cluster::quorum_log::QuorumLog;
 use node::metadata_log::FOLDER;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 struct Node {
@@ -93,13 +97,58 @@ fn the_snapshot_of_a_clean_stop_and_the_log_replace_each_other() {
 }
 
 #[test]
+fn any_snapshots_may_be_corrupt_while_the_log_reaches_back_to_an_intact_one() {
+    for corrupt in [0..2, 1..3] {
+        let node = Node::served();
+        node.assert_serves("t");
+        let snapshots = &node.metadata_files("checkpoint")[corrupt];
+        snapshots.iter().for_each(|file| common::flip(file, 70, 1));
+
+        let (_, report, _) = common::verify(&node.data);
+        assert!(snapshots.iter().all(|file| report.contains(file.to_str().unwrap())), "{report}");
+        node.assert_serves("t");
+    }
+}
+
+#[test]
+fn the_covered_part_of_a_corrupt_segment_is_dropped_wherever_the_power_fails() {
+    let node = Node::served();
+    let broker = node.start();
+    drop(broker.client_with_batch("later", &["a"]));
+    broker.kill();
+
+    // A snapshot that is taken under load ends inside a segment.
+    let [covered, newer] = &node.metadata_files("log")[..] else { panic!("a segment starts after each snapshot") };
+    fs::write(covered, [covered, newer].map(|file| fs::read(file).unwrap()).concat()).unwrap();
+    fs::remove_file(newer).unwrap();
+    common::flip(covered, 70, 1);
+
+    let mut files = contents(&node.data);
+    files.retain(|_, bytes| bytes.len() < 1 << 16);
+    let open = |io| async move { QuorumLog::open(&io, Path::new(DATA)).await.unwrap().1.log };
+    let expected = run(&disk_with(&files, 0), open).unwrap();
+    for nth in 1.. {
+        let world = disk_with(&files, nth);
+        world.end_after(nth, End::PowerCut);
+        if run(&world, open).is_some() {
+            break;
+        }
+        assert!(run(&world, open).unwrap() == expected, "after {nth} operations");
+    }
+    node.assert_serves("later");
+}
+
+#[test]
 fn damage_that_no_snapshot_covers_stops_the_start() {
     let node = Node::served();
     node.start().kill();
     let segments = node.metadata_files("log");
     common::flip(segments.last().unwrap(), 70, 1);
 
-    common::assert_contains(&common::refused(node.command("start")), &["metadata log"]);
+    common::assert_contains(
+        &common::refused(node.command("start")),
+        &["damaged or missing from offset", "the only voter"],
+    );
     let (_, report, _) = common::verify(&node.data);
     assert!(report.contains("restore the whole log directory") && !report.contains("empty log directory"), "{report}");
     assert_eq!(node.metadata_files("log"), segments);

@@ -54,6 +54,8 @@ impl Past {
         match fs::read(data.join(MEMBER)) {
             Ok(bytes) => Past::of_member_file(&bytes),
             _ if data.join(MEMBER).exists() => Past::Member,
+            // Sharing has left this file, and the member file is lost.
+            _ if data.join(released::HOME).is_file() => Past::Joined,
             _ if data.join(released::HOME).exists() => Past::Alone,
             _ => Past::Unused,
         }
@@ -92,7 +94,8 @@ impl Past {
         }
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
         fs::File::create(data.join(NOT_BY_FIRST))?;
-        identity::replace(&path, self.text().as_bytes())?;
+        let past = if Past::of_folder(data) == Past::Joined { Past::Joined } else { self };
+        identity::replace(&path, past.text().as_bytes())?;
         fs::File::open(data)?.sync_all()
     }
 }

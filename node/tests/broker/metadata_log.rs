@@ -330,6 +330,8 @@ fn sharing_ended_every(stride: usize) {
             }
             let got = start_shared(&world).or_else(|| start_shared(&world));
             assert!(got.as_ref() == Some(&expect), "{end:?} after {nth} of {steps}");
+            let home = Path::new(DATA).join(released::HOME);
+            assert!(world.read_file(home).is_ok(), "release f56da71 needs a directory there");
         }
     }
 }

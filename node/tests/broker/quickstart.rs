@@ -190,3 +190,13 @@ fn a_node_with_a_new_directory_id_starts_without_the_listener() {
     succeeds(program(&["cluster", "recover", "--yes"]).arg(&node.file));
     assert!(node.start().started.iter().any(|line| line.trim().starts_with("controller")));
 }
+
+#[test]
+fn a_lost_member_file_is_restored() {
+    let node = Node::served();
+    let path = node.data.join(".ringlog/member");
+    let before = fs::read(&path).unwrap();
+    fs::remove_file(&path).unwrap();
+    node.assert_serves("t");
+    assert_eq!(fs::read(&path).unwrap(), before);
+}

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | The snapshot is written to a staging directory | Nothing has changed, and the node also starts without the listener |
 //! | `.ringlog/member` is written | The node needs its listener, and the next start does the remaining steps |
-//! | The private log is moved to `.ringlog/before-sharing` | The same |
+//! | The private log is moved to `.ringlog/before-sharing`, and a file replaces `.ringlog/cluster` | The same |
 //! | The staging directory becomes `__cluster_metadata-0` | The log is shared |
 
 use super::{APART, FOLDER, MetadataLog, MetadataLogError, PRIVATE, at, list, released};
@@ -36,7 +36,14 @@ pub async fn is_private(io: &Io, data: &Path) -> Result<bool, MetadataLogError> 
 
 /// Whether it has a log that other nodes may have fetched.
 pub async fn is_shared(io: &Io, data: &Path) -> Result<bool, MetadataLogError> {
-    exists(io, &data.join(MEMBER)).await
+    Ok(exists(io, &data.join(MEMBER)).await? || is_fenced(io, data).await?)
+}
+
+async fn is_fenced(io: &Io, data: &Path) -> Result<bool, MetadataLogError> {
+    Ok(list(io, &data.join(PRIVATE))
+        .await?
+        .iter()
+        .any(|it| Path::new(released::HOME).ends_with(&it.name) && !it.is_dir))
 }
 
 /// Whether only the first two steps are certain to be done.
@@ -84,9 +91,15 @@ pub async fn finish(io: &Io, data: &Path) -> Result<(), MetadataLogError> {
     }
 
     make_dir(io, data, RETIRED).await?;
-    for from in [FOLDER, APART, FLUSHED, released::HOME].map(|name| data.join(name)) {
-        rename(io, &from, &data.join(RETIRED).join(from.file_name().unwrap_or_default())).await?;
+    if !is_fenced(io, data).await? {
+        for from in [FOLDER, APART, FLUSHED, released::HOME].map(|name| data.join(name)) {
+            rename(io, &from, &data.join(RETIRED).join(from.file_name().unwrap_or_default())).await?;
+        }
     }
+
+    // Release f56da71 would create its directory again and start without topics. It fails on a file.
+    let fence = data.join(released::HOME);
+    log::replace(io, &fence, Vec::new()).await.map_err(at(&fence))?;
     rename(io, &data.join(STAGING), &data.join(FOLDER)).await?;
     tracing::info!("converted the metadata log to the format that other nodes can replicate");
     Ok(())

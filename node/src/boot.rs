@@ -151,15 +151,9 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let early = if config.data_dirs.iter().any(|dir| dir.exists()) { None } else { Some(bind()?) };
     let places = Places::open(&config.data_dirs)?;
     let dirs = places.usable();
-    if is_controller_optional && standalone::is_optional(&config.data_dirs) != Some(true) {
-        let refusal =
-            crate::stopped::inspect(&dirs[0].path).map_or_else(|error| Some(error.to_string()), |log| log.refusal());
-        let why = refusal.as_deref().unwrap_or(
-            "a node has just joined, or the metadata log has unknown records. Start again, with --join if the cluster has other nodes",
-        );
-        return Err(
-            ShardsError::Cluster(format!("{}: {why}", dirs[0].path.join(metadata_log::FOLDER).display())).into()
-        );
+    if is_controller_optional {
+        let log = dirs[0].path.join(metadata_log::FOLDER);
+        standalone::check(&dirs[0].path).map_err(|why| ShardsError::Cluster(format!("{}: {why}", log.display())))?;
     }
     let mut adoptions = Adoptions(dirs.iter().filter_map(|dir| dir.adoption()).collect());
     // Recovery shares a private log, and marks the log directory when that cannot fail any more.

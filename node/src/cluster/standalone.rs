@@ -49,10 +49,31 @@ pub(crate) fn is_optional(dirs: &[PathBuf]) -> Option<bool> {
         Past::Unused | Past::Alone => Some(true),
         Past::Joined => {
             let image = stopped::metadata_of_member(home)?;
-            let stored_id = join::stored(dirs).ok()?.map(|own| own.node_id);
-            Some(image.is_cluster_of(stored_id.or_else(|| Some(image.quorum().voters().first()?.0))?))
+            Some(image.is_cluster_of(image.quorum().voters().first()?.0))
         }
         Past::Member | Past::Newer => Some(false),
+    }
+}
+
+/// Checks again that the listener is optional, with the log directories locked, and that this node can elect itself.
+pub(crate) fn check(home: &Path) -> Result<(), String> {
+    if matches!(Past::of(&[home.to_owned()]), Past::Unused | Past::Alone) {
+        return Ok(());
+    }
+    let log = stopped::inspect(home).map_err(|error| error.to_string())?;
+    log.refusal().map_or(Ok(()), Err)?;
+
+    let replay = log.replay(MetadataImage::default()).map_err(|error| error.to_string())?;
+    let voter = replay.image().quorum().voters().first().map(|(id, _)| *id);
+    let voter = voter.filter(|id| log.incompleteness().is_none() && replay.image().is_cluster_of(*id));
+    match (voter, identity::stored(home)) {
+        (None, _) => Err("another node has joined this one. Start again, with --join".to_owned()),
+        (Some(voter), Ok(Some(own))) if own.node_id != voter => Err(format!(
+            "this is the metadata log of node {voter}, but meta.properties has node.id={}. The id of a voter cannot change: set \
+             node.id={voter} there and in the settings",
+            own.node_id
+        )),
+        _ => Ok(()),
     }
 }
 

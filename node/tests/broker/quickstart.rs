@@ -200,3 +200,18 @@ fn a_lost_member_file_is_restored() {
     node.assert_serves("t");
     assert_eq!(fs::read(&path).unwrap(), before);
 }
+
+#[test]
+fn a_changed_node_id_is_refused() {
+    let node = Node::served();
+    fs::remove_file(node.data.join(".ringlog/meta.properties.rcpy")).unwrap();
+    let change = |from, to| {
+        for file in [&node.file, &node.data.join("meta.properties")] {
+            fs::write(file, fs::read_to_string(file).unwrap().replace(from, to)).unwrap();
+        }
+    };
+    change("node.id=1", "node.id=2");
+    common::assert_contains(&common::refused(node.command("start")), &["set node.id=1"]);
+    change("node.id=2", "node.id=1");
+    node.assert_serves("t");
+}

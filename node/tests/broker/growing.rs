@@ -1,4 +1,4 @@
-//! Mistakes while a single node grows with options: each message names the cause, and advice that works.
+//! A single node grows with options. After a mistake, the message names the cause, and advice that works.
 
 use crate::common::{Broker, assert_contains, folder, program, refused, ringlog, ringlog_at, succeeds};
 use socket2::{Domain, Socket, Type};
@@ -57,5 +57,30 @@ fn a_controller_port_that_is_in_use_is_blamed_on_its_holder() {
         let data = folder();
         let text = refused(ringlog_at(&listen, data.path(), &["--controller", controller]));
         assert_contains(&text, &[controller.as_str(), cause, "with --controller"]);
+    }
+}
+
+#[test]
+fn min_insync_replicas_becomes_cluster_wide_with_the_first_peer() {
+    const KEY: &str = "min.insync.replicas";
+    let (data, other) = (folder(), folder());
+    let [(_a, listen), (_b, controller), (_c, second)] = [(); 3].map(|()| reserve());
+    let _first = Broker::spawn(ringlog_at(&listen, data.path(), &["--controller", &controller]));
+    let configs = |args: &[&str]| program(&[&["configs"], args, &["-b", &listen]].concat());
+    let cluster_wide = || {
+        let mut describe =
+            program(&["kafka-configs", "--describe", "--broker-defaults", "--bootstrap-server", &listen]);
+        succeeds(&mut describe)
+    };
+
+    assert!(!cluster_wide().contains(KEY));
+    succeeds(&mut configs(&["set", "broker", "default", "min.insync.replicas=3"]));
+    succeeds(&mut configs(&["unset", "broker", "default", KEY]));
+    succeeds(&mut configs(&["set", "broker", "1", "min.insync.replicas=2"]));
+
+    let _second = Broker::spawn(ringlog_at(&second, other.path(), &["--node-id", "2", "--join", &controller]));
+    assert_contains(&cluster_wide(), &["min.insync.replicas=2"]);
+    for args in [["unset", "broker", "default", KEY], ["set", "broker", "1", "min.insync.replicas=2"]] {
+        assert_contains(&refused(configs(&args)), &["while ELR is enabled"]);
     }
 }

@@ -52,6 +52,7 @@ impl Plan {
         drop(names);
         if old.is_none() {
             self.share_retention();
+            self.share_min_isr(id);
         }
 
         let old = self.image.broker(id);
@@ -88,6 +89,7 @@ impl Plan {
     /// Registers a controller.
     pub fn register_controller(&mut self, new: RegisterControllerRecord<'static>) {
         if self.image.members().controllers.get(&new.controller_id) != Some(&new) {
+            self.share_min_isr(new.controller_id);
             self.push(new.into());
         }
     }

@@ -99,6 +99,7 @@ impl Plan {
         };
 
         check_sizes(&changed)?;
+        let pins_min_isr = self.image.has_elr() && self.image.has_peers();
         match target {
             Target::Broker(_) if !self.image.supports_cordons() && changed.contains_key(cordon::KEY) => {
                 let message = "The cordoned.log.dirs configuration value cannot be set because it requires \
@@ -106,11 +107,11 @@ impl Plan {
                 Err(Rejection::new(ErrorCode::InvalidConfig, message))
             }
             // Controller and leader must agree on when the high watermark stands still.
-            Target::Broker(_) if self.image.has_elr() && changed.contains_key(MIN_ISR) => {
+            Target::Broker(_) if pins_min_isr && changed.contains_key(MIN_ISR) => {
                 let message = "Broker-level min.insync.replicas cannot be altered while ELR is enabled.";
                 Err(Rejection::new(ErrorCode::InvalidConfig, message))
             }
-            Target::AllBrokers if self.image.has_elr() && !values.contains_key(MIN_ISR) => {
+            Target::AllBrokers if pins_min_isr && before.contains_key(MIN_ISR) && !values.contains_key(MIN_ISR) => {
                 let message = "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.";
                 Err(Rejection::new(ErrorCode::InvalidConfig, message))
             }

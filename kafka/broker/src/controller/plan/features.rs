@@ -143,15 +143,18 @@ impl Plan {
         self.image.levels().find(|(name, _)| *name == feature).map_or(0, |(_, level)| level)
     }
 
-    /// With eligible leader replicas all brokers have one `min.insync.replicas`, whatever their files say.
-    pub(super) fn push_level(&mut self, name: &str, level: i16) {
+    fn push_level(&mut self, name: &str, level: i16) {
         self.push(record::feature(name, level));
         if name == RINGLOG_VERSION {
             self.follow_ringlog_version();
         }
-        if name != ELR_VERSION || level == 0 {
-            return;
+        if name == ELR_VERSION && level > 0 {
+            self.pin_min_isr();
         }
+    }
+
+    /// With eligible leader replicas all brokers have one `min.insync.replicas`, whatever their files say.
+    pub(super) fn pin_min_isr(&mut self) {
         let before = self.image.clone();
         let has_own = |broker: &str| {
             before.configs(ResourceType::Broker, broker).is_some_and(|values| values.contains_key(MIN_ISR))

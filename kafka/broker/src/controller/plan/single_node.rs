@@ -1,5 +1,6 @@
 //! A cluster of one node: how its broker registers, and what changes when it grows.
 
+use super::features::MIN_ISR;
 use super::{Layout, Plan, auto_topic};
 use crate::config::resource::ResourceType;
 use crate::config::{Source, Values, topic};
@@ -75,6 +76,21 @@ impl Plan {
         }
     }
 
+    /// Makes the only broker's `min.insync.replicas` cluster-wide before `peer` registers, as eligible leader replicas require.
+    /// Until then the controller and the leader read the same settings, so the operator may set it anywhere.
+    pub(super) fn share_min_isr(&mut self, peer: i32) {
+        if !self.image.has_elr() || peer == self.image.settings().node_id {
+            return;
+        }
+        let before = self.image.clone();
+        if let [only] = before.brokers()[..]
+            && let Some(value) = before.configs(ResourceType::Broker, &only.to_string()).and_then(|it| it.get(MIN_ISR))
+        {
+            self.push(record::config(ResourceType::Broker, "", MIN_ISR, Some(value)));
+        }
+        self.pin_min_isr();
+    }
+
     /// Gives the internal topics that a single node created their configured replication factor, once there are enough brokers.
     pub(super) fn replicate_internal_topics(&mut self) {
         let before = self.image.clone();
@@ -129,7 +145,7 @@ pub fn shared_image(private: MetadataImage) -> Option<MetadataImage> {
         plan.push(record::feature(name, 0));
     }
     if private.metadata_version() >= ELR_SINCE {
-        plan.push_level(ELR_VERSION, 1);
+        plan.push(record::feature(ELR_VERSION, 1));
     }
 
     // A node sets this itself for Kafka's records if it does not know their retention. New nodes must not expire them either.

@@ -443,6 +443,19 @@ fn two_snapshots_are_kept_and_a_damaged_one_costs_a_longer_replay() {
 }
 
 #[test]
+fn a_corrupt_snapshot_shows_how_far_the_log_must_reach() {
+    let data = served();
+    let snapshot = files_with_extension(&data.path().join(FOLDER), "checkpoint").pop().unwrap();
+    flip(&snapshot, 200, 1);
+    let log = fs::read(data.path().join(FIRST)).unwrap();
+    fs::write(data.path().join(FIRST), &log[..log.len() - 1]).unwrap();
+    fs::write(data.path().join(".ringlog/metadata-flushed"), "").unwrap();
+
+    let said = refused(ringlog(data.path(), &[]));
+    assert!(said.contains(snapshot.to_str().unwrap()) && snapshot.exists(), "{said}");
+}
+
+#[test]
 fn a_flipped_bit_is_found_and_is_harmless_below_a_snapshot() {
     let data = served();
     let covered = fs::read(data.path().join(FIRST)).expect("it is there").len();

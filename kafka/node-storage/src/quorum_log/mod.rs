@@ -218,7 +218,9 @@ impl QuorumLog {
     async fn drop_covered_segments(&mut self, found: &FoundMetadata) -> io::Result<()> {
         let (start, first) = (found.log_start, &self.segments[0]);
         let batches = &found.log[..(first.size_bytes - first.below(start).1) as usize];
-        self.replace(&metadata_log::segment_name(start), batches).await?;
+        if first.base < start || batches.is_empty() {
+            self.replace(&metadata_log::segment_name(start), batches).await?;
+        }
         self.segments[0] = Segment::new(start);
         assert_eq!(self.segments[0].note(batches), batches.len(), "they were checked");
 

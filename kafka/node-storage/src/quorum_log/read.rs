@@ -67,7 +67,12 @@ impl Inspected {
             }
 
             let path = self.dir.join(id.file_name());
-            let bytes = self.read_file(io, &path, FILE_BYTES_MAX).await?.ok_or_else(|| unreadable(&path));
+            // The snapshot at offset 0 comes from formatting, and no log stands for it.
+            let is_dispensable = is_superseded || (self.is_only_voter() && id.end_offset > 0);
+            let bytes = match self.read_file(io, &path, FILE_BYTES_MAX).await {
+                Err(error) if is_dispensable && log::Shortage::of(&error).is_none() => Err(error.to_string()),
+                read => read?.ok_or_else(|| unreadable(&path)),
+            };
             match bytes.and_then(|bytes| Ok((check_snapshot(id_of(&id), &bytes)?, bytes))) {
                 // An interrupted hand-back wrote it, without our own records. It counts if Kafka has since dropped the log for it.
                 Ok((Reader::Kafka, _)) if self.private_from.is_some() && !is_kafkas && id.end_offset > log_start => {
@@ -77,9 +82,12 @@ impl Inspected {
                     self.found.snapshot.get_or_insert((id_of(&id), bytes));
                     self.snapshots.extend((!is_kafkas).then_some(id));
                 }
-                Err(_) if is_kafkas => {}
-                // The snapshot at offset 0 comes from formatting, and no log stands for it.
-                Err(error) if is_superseded || (self.is_only_voter() && id.end_offset > 0) => {
+                Err(_) if is_kafkas && log_start < id.end_offset => {}
+                Err(error) if is_dispensable && !is_kafkas => {
+                    if !is_superseded {
+                        // A snapshot has only durable records.
+                        self.flushed = self.flushed.max(id.end_offset);
+                    }
                     self.unusable_snapshots.push((path, Some(error)));
                 }
                 Err(error) => return Ok(Some(format!("the metadata snapshot {} is corrupt: {error}", id.file_name()))),

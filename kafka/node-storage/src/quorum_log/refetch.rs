@@ -38,7 +38,10 @@ impl Inspected {
 
     /// Damage after which a controller could not fetch this log again, and what the operator can do.
     pub fn refusal(&self) -> Option<String> {
-        let damage = self.damage.as_ref()?;
+        let mut damage = self.damage.clone()?;
+        if let Some((path, _)) = self.unusable_snapshots.iter().find(|(_, error)| error.is_some()) {
+            damage = format!("the snapshot {} is corrupt; {damage}", path.display());
+        }
         Some(match self.acknowledged {
             None if self.private_from.is_some() => format!(
                 "{damage}. It has the topics and their settings: restore its files, or the whole log directory. Without a backup, \
@@ -46,7 +49,7 @@ impl Inspected {
             ),
             None => format!(
                 "{damage}, and this controller has no record of what it acknowledged, so it must not vote. Nothing was changed. If \
-                 the other replicas are in sync, start it with an empty log directory"
+                 the other replicas are in sync, start it with an empty log directory. Restore a single node from a backup"
             ),
             Some(acknowledged) if acknowledged.membership.is_only_voter => format!(
                 "{damage}, and this node is the only voter, so there is no quorum to fetch it from. Nothing was changed. Restore the \

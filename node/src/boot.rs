@@ -190,7 +190,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     if past == join::Past::Alone && config.shares_metadata_log() {
         std::fs::create_dir_all(paths[0].join(metadata_log::released::HOME)).map_err(system("write to .ringlog"))?;
     } else if is_shared {
-        if !paths[0].join(join::MEMBER).exists() {
+        if !node_storage::member::is_member(&paths[0]) {
             crate::cluster::files::inherit(&paths).map_err(system("keep Kafka's high watermarks"))?;
         }
         past.mark(&paths[0]).map_err(system("write .ringlog/member"))?;

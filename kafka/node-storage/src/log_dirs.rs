@@ -13,7 +13,7 @@
 
 use crate::data_dir::{DataDir, DataDirError};
 use crate::identity::{self, IdentityError};
-use crate::member::MEMBER;
+use crate::member::is_member;
 use broker::log_dirs::LogDir;
 use engine::log::{open_copy, seal_copy};
 use protocol::btree::CollectBTree;
@@ -333,9 +333,8 @@ fn holds_partitions(dir: &Path) -> io::Result<bool> {
 
 /// The folder that has the metadata, or that will.
 fn home_of(places: &[Place], known: &Known, ids: &[Option<String>]) -> Result<usize, LogDirsError> {
-    let has = |place: &Place| {
-        place.state.as_ref().is_ok_and(|dir| dir.path.join(METADATA).is_dir() || dir.path.join(MEMBER).exists())
-    };
+    let has =
+        |place: &Place| place.state.as_ref().is_ok_and(|dir| dir.path.join(METADATA).is_dir() || is_member(&dir.path));
     let homes: Vec<usize> = (0..places.len()).filter(|at| has(&places[*at])).collect();
     if let [first, second, ..] = homes[..] {
         let (first, second) = (places[first].configured.clone(), places[second].configured.clone());

@@ -29,6 +29,11 @@ const KAFKA_EPOCH: &str = "kafka-epoch";
 /// Starts that may fail in a row before the last registration is forgotten.
 const INCARNATIONS_MAX: usize = 250;
 
+/// Whether `data` has a shared metadata log. The fence that sharing leaves shows that even if [`MEMBER`] is lost.
+pub fn is_member(data: &Path) -> bool {
+    data.join(MEMBER).exists() || data.join(released::HOME).is_file()
+}
+
 /// What a data folder has been so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Past {
@@ -54,8 +59,7 @@ impl Past {
         match fs::read(data.join(MEMBER)) {
             Ok(bytes) => Past::of_member_file(&bytes),
             _ if data.join(MEMBER).exists() => Past::Member,
-            // Sharing has left this file, and the member file is lost.
-            _ if data.join(released::HOME).is_file() => Past::Joined,
+            _ if is_member(data) => Past::Joined,
             _ if data.join(released::HOME).exists() => Past::Alone,
             _ => Past::Unused,
         }
@@ -92,10 +96,12 @@ impl Past {
             tracing::warn!("{} is corrupt, and is rewritten", path.display());
             return identity::replace(&path, past.text().as_bytes());
         }
+        if is_member(data) {
+            return identity::replace(&path, Past::Joined.text().as_bytes());
+        }
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
         fs::File::create(data.join(NOT_BY_FIRST))?;
-        let past = if Past::of_folder(data) == Past::Joined { Past::Joined } else { self };
-        identity::replace(&path, past.text().as_bytes())?;
+        identity::replace(&path, self.text().as_bytes())?;
         fs::File::open(data)?.sync_all()
     }
 }

@@ -1,7 +1,7 @@
 //! What a stopped broker's data folders say together: its metadata, read from the log without changing anything, and what its checkpoints
 //! promise of partitions whose folders are not there. For commands that work on files.
 
-use crate::member::MEMBER;
+use crate::member::is_member;
 use crate::metadata_log::{self, read_at_rest, released};
 use crate::quorum_log::Inspected;
 use crate::{identity, log_dirs};
@@ -31,7 +31,7 @@ pub fn metadata(data: &Path) -> Option<MetadataImage> {
 /// What the metadata log of a cluster's node says, be it Kafka's or ours. Its end may not be committed, and the node may be running.
 pub fn metadata_of_member(data: &Path) -> Option<MetadataImage> {
     // Our own marks tell a torn write from damage, so whatever a start accepts is accepted here.
-    if data.join(MEMBER).exists()
+    if is_member(data)
         && let Ok(log) = inspect(data)
         && log.incompleteness().is_none()
     {
@@ -55,7 +55,7 @@ pub fn node_of(data: &Path) -> Option<(i32, MetadataImage)> {
 
 /// The log directory of the same node that has a shared metadata log.
 pub fn shared_home(data: &Path) -> Option<PathBuf> {
-    std::iter::once(data.to_owned()).chain(log_dirs::remembered(data)).find(|dir| dir.join(MEMBER).exists())
+    std::iter::once(data.to_owned()).chain(log_dirs::remembered(data)).find(|dir| is_member(dir))
 }
 
 /// Runs a task to its end, on a blocking driver of its own.

@@ -4,7 +4,6 @@
 //! plaintext controller listener, and release 19c43844 never opened it. So the listener is *optional*: each start opens it only if that
 //! gives no one more access and changes nothing for clients. It becomes required with the first peer, or with `--join`.
 
-use super::join::{self, Past};
 use crate::args::StartArgs;
 use crate::config::cluster::{is_bound_to, reachable};
 use crate::config::{Config, listeners::Listener};
@@ -13,6 +12,7 @@ use crate::stopped;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
 use broker::config::resource::ResourceType;
 use broker::metadata::MetadataImage;
+use node_storage::member::{Past, is_member};
 use raft::Address;
 use security::Protocol;
 use std::path::{Path, PathBuf};
@@ -57,7 +57,7 @@ pub(crate) fn is_optional(dirs: &[PathBuf]) -> Option<bool> {
 
 /// Checks again that the listener is optional, with the log directories locked, and that this node can elect itself.
 pub(crate) fn check(home: &Path) -> Result<(), String> {
-    if matches!(Past::of(&[home.to_owned()]), Past::Unused | Past::Alone) {
+    if !is_member(home) {
         return Ok(());
     }
     let log = stopped::inspect(home).map_err(|error| error.to_string())?;
@@ -147,7 +147,7 @@ fn with_listener(closed: &Config, args: &StartArgs, blocks_addresses: bool) -> R
 /// Whether `dir` has a shared metadata log whose voter it is not. Only a node without the listener elects itself then.
 fn has_new_directory_id(dir: &Path, image: &MetadataImage) -> bool {
     let own = identity::directory_id(dir).ok().flatten().and_then(|id| id.parse().ok());
-    dir.join(join::MEMBER).exists() && image.quorum().voters().iter().all(|(_, directory)| Some(*directory) != own)
+    is_member(dir) && image.quorum().voters().iter().all(|(_, directory)| Some(*directory) != own)
 }
 
 /// Whether a stored dynamic config gives some address a connection limit of 0.

@@ -197,6 +197,7 @@ fn a_lost_member_file_is_restored() {
     let path = node.data.join(".ringlog/member");
     let before = fs::read(&path).unwrap();
     fs::remove_file(&path).unwrap();
+    assert!(succeeds(node.command("hand-back").arg("--dry-run")).contains("as node 1 of its cluster"));
     node.assert_serves("t");
     assert_eq!(fs::read(&path).unwrap(), before);
 }

@@ -6,7 +6,7 @@ use crate::Outcome;
 use cli::progress::{Progress, Signs};
 use engine::log::{Advice, Finding, TopicSeal, Verified, accept_loss, log_of_folder, verify};
 use node_storage::data_dir;
-use node_storage::member::MEMBER;
+use node_storage::member::is_member;
 use node_storage::metadata_log;
 use node_storage::quorum_log::FLUSHED;
 use node_storage::stopped::{self, missing_folders, node_of};
@@ -54,8 +54,8 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
     {
         finding.advice = Advice::RestoreFile;
     }
-    let (log, is_member) = (dir.join(metadata_log::FOLDER), dir.join(MEMBER).exists());
-    if is_member || dir.join(FLUSHED).exists() {
+    let log = dir.join(metadata_log::FOLDER);
+    if is_member(dir) || dir.join(FLUSHED).exists() {
         // The engine does not write the metadata log, and does not know what was acknowledged of it.
         verified.findings.retain(|finding| !finding.file.starts_with(&log));
         verified.unreadable &= verified.findings.iter().any(|finding| finding.advice == Advice::CheckDevice);

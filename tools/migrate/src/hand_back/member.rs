@@ -11,7 +11,6 @@ use broker::metadata::features::RINGLOG_VERSION;
 use engine::io::Op;
 use engine::log::{self, FoundLog};
 use engine::shard::Io;
-use node_storage::member::MEMBER;
 use node_storage::metadata_log::{self, FOLDER};
 use node_storage::quorum_log::{Inspected, QuorumLog};
 use node_storage::{checkpoints, member};
@@ -31,7 +30,7 @@ pub(super) async fn go_through(
     shown: &str,
 ) -> Result<Option<Done>, Trouble> {
     let home = &job.folders[0].path;
-    if !home.join(MEMBER).exists() || *home != job.metadata.path {
+    if !member::is_member(home) || *home != job.metadata.path {
         return Err(steps::misplaced_metadata(job));
     }
     steps::check_folders(io, job).await?;

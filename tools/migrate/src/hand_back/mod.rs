@@ -14,7 +14,7 @@ use engine::shard::Io;
 use node_storage::data_dir::{self, DataDirError};
 use node_storage::identity;
 use node_storage::log_dirs::{LogDirsError, Places};
-use node_storage::member::MEMBER;
+use node_storage::member::is_member;
 use node_storage::metadata_log::{has_kafkas, released};
 use node_storage::stopped;
 use protocol::Uuid;
@@ -95,7 +95,7 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
     if dirs.len() < target.dirs.len() {
         return Err(Trouble::Unusable("not all directories can be used, and Kafka needs all of them".to_owned()));
     }
-    let is_member = dirs.iter().any(|dir| dir.join(MEMBER).exists());
+    let is_member = dirs.iter().any(|dir| is_member(dir));
     let job = if is_member || dirs.iter().any(|dir| dir.join(released::HOME).is_dir()) {
         Some(job(&target, &dirs, dry_run)?)
     } else {

@@ -163,6 +163,15 @@ fn hand_back_refuses_a_missing_partition() {
 }
 
 #[test]
+fn hand_back_makes_min_insync_replicas_cluster_wide() {
+    let node = Node::served();
+    fs::write(&node.file, fs::read_to_string(&node.file).unwrap() + "min.insync.replicas=2\n").unwrap();
+    succeeds(&mut node.command("hand-back"));
+    let image = node::stopped::metadata_of_member(&node.data).unwrap();
+    assert_eq!(image.layers().cluster["min.insync.replicas"], "2");
+}
+
+#[test]
 fn partitions_that_are_copied_in_are_served() {
     const SEGMENT: &str = "00000000000000000000.log";
     let (source, node) = (Node::served(), Node::formatted());

@@ -24,7 +24,7 @@ pub(crate) use features::Direction;
 pub(crate) use inherited::passed_over;
 pub(crate) use internal::defaults as internal_defaults;
 pub(crate) use region::PeerTopic;
-pub use single_node::shared_image;
+pub use single_node::{min_isr_batch, shared_image};
 pub use takeover::{FoundTopic, TakeOver, first_image, listed};
 
 use super::limits::PARTITIONS_PER_REQUEST_MAX;

@@ -12,14 +12,15 @@
 
 use super::{APART, FOLDER, MetadataLog, MetadataLogError, PRIVATE, at, list, released};
 use crate::member::{MEMBER, Past};
-use crate::quorum_log::FLUSHED;
+use crate::quorum_log::{FLUSHED, Inspected, QuorumLog};
 use broker::BrokerSettings;
-use broker::controller::plan::shared_image;
+use broker::controller::plan::{min_isr_batch, shared_image};
 use broker::metadata::MetadataImage;
 use broker::metadata::snapshot::{self, SnapshotId};
 use engine::io::Op;
 use engine::log;
 use engine::shard::Io;
+use raft::DiskOp;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -103,6 +104,18 @@ pub async fn finish(io: &Io, data: &Path) -> Result<(), MetadataLogError> {
     rename(io, &data.join(STAGING), &data.join(FOLDER)).await?;
     tracing::info!("converted the metadata log to the format that other nodes can replicate");
     Ok(())
+}
+
+/// Writes the records that sharing leaves for the first peer, before a stopped node that never had one goes back to Kafka.
+pub async fn complete_for_kafka(io: &Io, data: &Path, image: &MetadataImage) -> io::Result<()> {
+    let inspected = Inspected::read(io, data).await?;
+    let is_single = inspected.is_only_voter() && image.is_cluster_of(image.settings().node_id);
+    let Some(batch) = min_isr_batch(image).filter(|_| is_single) else { return Ok(()) };
+
+    // This node led the last epoch, so no other log has a record at that offset.
+    let (mut log, _) = QuorumLog::open(io, data).await?;
+    log.run(DiskOp::Append(batch)).await?;
+    log.run(DiskOp::Flush).await.map(drop)
 }
 
 async fn exists(io: &Io, path: &Path) -> Result<bool, MetadataLogError> {

@@ -59,6 +59,9 @@ pub(super) async fn go_through(
         )));
     }
     let logs = steps::prepare_all(io, job, found.into_iter().filter(|log| log.uid.is_some()).collect()).await?;
+    if let Some(image) = image.as_ref().filter(|_| has_file) {
+        metadata_log::share::complete_for_kafka(io, home, image).await.map_err(Trouble::unusable)?;
+    }
     let known = checkpoints::high_watermarks(io, home).await.map_err(Trouble::unusable)?;
     let committed = |log: &Handed| {
         let offset = known.get(&PartitionKey { topic: Uuid(log.found.uid?), index: log.found.partition });

@@ -50,9 +50,9 @@ impl Plan {
             return Err(Rejection::new(ErrorCode::UnsupportedVersion, format!("it lacks {name}={}", self.level(name))));
         }
         drop(names);
-        if old.is_none() {
+        if old.is_none() && id != self.image.settings().node_id {
             self.share_retention();
-            self.share_min_isr(id);
+            self.share_min_isr();
         }
 
         let old = self.image.broker(id);
@@ -89,7 +89,9 @@ impl Plan {
     /// Registers a controller.
     pub fn register_controller(&mut self, new: RegisterControllerRecord<'static>) {
         if self.image.members().controllers.get(&new.controller_id) != Some(&new) {
-            self.share_min_isr(new.controller_id);
+            if new.controller_id != self.image.settings().node_id {
+                self.share_min_isr();
+            }
             self.push(new.into());
         }
     }

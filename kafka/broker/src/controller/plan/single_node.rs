@@ -4,6 +4,7 @@ use super::features::MIN_ISR;
 use super::{Layout, Plan, auto_topic};
 use crate::config::resource::ResourceType;
 use crate::config::{Source, Values, topic};
+use crate::metadata::batches::{Batches, NO_TIMESTAMP};
 use crate::metadata::features::{self, DIRECTORIES_SINCE, ELR_SINCE, ELR_VERSION};
 use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY};
 use crate::metadata::quorum::QuorumState;
@@ -76,10 +77,10 @@ impl Plan {
         }
     }
 
-    /// Makes the only broker's `min.insync.replicas` cluster-wide before `peer` registers, as eligible leader replicas require.
+    /// Makes the only broker's `min.insync.replicas` cluster-wide before a peer registers, as eligible leader replicas require.
     /// Until then the controller and the leader read the same settings, so the operator may set it anywhere.
-    pub(super) fn share_min_isr(&mut self, peer: i32) {
-        if !self.image.has_elr() || peer == self.image.settings().node_id {
+    pub(super) fn share_min_isr(&mut self) {
+        if !self.image.has_elr() {
             return;
         }
         let before = self.image.clone();
@@ -155,6 +156,17 @@ pub fn shared_image(private: MetadataImage) -> Option<MetadataImage> {
         plan.push(record::config(ResourceType::Broker, "", RETENTION, Some("-1")));
     }
     Some(plan.image)
+}
+
+/// The batch that makes a single node's `min.insync.replicas` cluster-wide, as Kafka expects; `None` if nothing is to change.
+pub fn min_isr_batch(image: &MetadataImage) -> Option<Vec<u8>> {
+    let mut plan = Plan::new(image.clone());
+    plan.share_min_isr();
+    (!plan.records.is_empty()).then(|| {
+        let mut out = Batches::new(image.version(), image.quorum().epoch, NO_TIMESTAMP);
+        out.data(plan.records, image.metadata_version());
+        out.bytes
+    })
 }
 
 /// This node's broker, unfenced, without an epoch and an incarnation.

@@ -5,7 +5,7 @@
 use super::super::{names, producer_ids};
 use super::differences::{self, Difference};
 use super::inherited::{self, Dropped};
-use super::{Plan, internal};
+use super::{Layout, Plan, auto_topic, internal};
 use crate::config::Values;
 use crate::config::resource::ResourceType;
 use crate::metadata::{INTERNAL_TOPICS, MetadataImage, TRANSACTIONS_TOPIC, TopicImage, record};
@@ -100,6 +100,14 @@ impl Plan {
         }
         if let Some(image) = kafka.and_then(|kafka| kafka.topic(&topic.name)) {
             self.compare_partitions(&mut topic, image, account);
+        } else if self.image.topic_by_id(topic.id).is_none()
+            && INTERNAL_TOPICS.contains(&topic.name.as_str())
+            && topic.leader_epochs.contains(&None)
+            && let Layout::Count { partitions: Some(count), .. } = auto_topic(&self.image, &topic.name).layout
+        {
+            // A partition has no directory before its first write, and the count decides which one has a group's records.
+            let count = usize::try_from(count).unwrap_or(0).max(topic.leader_epochs.len());
+            topic.leader_epochs.resize(count, None);
         }
         let have = self.image.topic_by_id(topic.id).map(|known| known.partitions.len());
         if have.is_none() {
@@ -374,6 +382,17 @@ mod tests {
         assert_eq!(overrides(&plan, "t"), values(&[("retention.bytes", "-1"), ("retention.ms", "-1")]));
         assert!(plan.image().topic(OFFSETS).expect("there").settings.cleanup_policy.compact);
         assert_eq!(account.without_settings, (vec!["t".to_owned()], 2));
+    }
+
+    #[test]
+    fn a_sparse_internal_topic_gets_its_configured_partition_count() {
+        for (name, first, count) in
+            [(OFFSETS, None, 50), (TRANSACTIONS_TOPIC, None, 50), (OFFSETS, Some(0), 2), ("t", None, 2)]
+        {
+            let mut plan = empty();
+            plan.take_over(&TakeOver { topics: vec![found(name, ID, &[first, Some(0)])], ..TakeOver::default() });
+            assert_eq!(plan.image().topic(name).unwrap().partitions.len(), count, "{name}");
+        }
     }
 
     #[test]

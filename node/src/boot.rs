@@ -151,17 +151,21 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let early = if config.data_dirs.iter().any(|dir| dir.exists()) { None } else { Some(bind()?) };
     let places = Places::open(&config.data_dirs)?;
     let dirs = places.usable();
-    if is_controller_optional {
-        let log = dirs[0].path.join(metadata_log::FOLDER);
-        standalone::check(&dirs[0].path).map_err(|why| ShardsError::Cluster(format!("{}: {why}", log.display())))?;
-    }
     let mut adoptions = Adoptions(dirs.iter().filter_map(|dir| dir.adoption()).collect());
     // Recovery shares a private log, and marks the log directory when that cannot fail any more.
     let is_shared = past != join::Past::Alone;
-    if let Some(cluster) = config.cluster.as_ref().filter(|cluster| is_shared && cluster.controller.is_some()) {
-        // Shard 0 would refuse too, but only after recovery has changed the log directories.
-        let checked = crate::stopped::inspect(&dirs[0].path).and_then(|log| log.check_startable(cluster));
-        checked.map_err(|error| LogDirsError::Io { path: dirs[0].path.join(metadata_log::FOLDER), error })?;
+    // Shard 0 would refuse too, but only after recovery has changed the log directories.
+    let checked = match config.cluster.as_ref().filter(|cluster| is_shared && cluster.controller.is_some()) {
+        _ if is_controller_optional => standalone::check(&dirs[0].path, config.node_id),
+        Some(cluster) => crate::stopped::inspect(&dirs[0].path).and_then(|log| log.check_startable(cluster)),
+        None => Ok(()),
+    };
+    if let Err(error) = checked {
+        // Without a backup, the operator goes on by removing `.ringlog`, which has the journals.
+        dirs.iter()
+            .try_for_each(|dir| crate::stopped::replay_journals(&dir.path))
+            .map_err(system("replay a journal"))?;
+        return Err(LogDirsError::Io { path: dirs[0].path.join(metadata_log::FOLDER), error }.into());
     }
     let (sockets, zookeeper) = early.map_or_else(bind, Ok)?;
     let controller = config.controller().map(|own| own.bind);

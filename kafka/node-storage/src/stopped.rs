@@ -21,8 +21,7 @@ pub fn metadata(data: &Path) -> Option<MetadataImage> {
     let known = log_dirs::remembered(data);
     let homes = std::iter::once(data.to_owned()).chain(known);
     let home = homes.into_iter().find(|dir| dir.join(released::HOME).is_dir())?;
-    let is_journal = |path: &PathBuf| path.extension().is_some_and(|kind| kind == "rjnl");
-    if entries(&home.join(METADATA_PRIVATE)).iter().any(is_journal) {
+    if has_journal(&home.join(METADATA_PRIVATE)) {
         return None;
     }
     run(async move |io| read_at_rest(io, &home, MetadataImage::default()).await.map_err(io::Error::other)).ok()
@@ -73,8 +72,17 @@ pub fn inspect(data: &Path) -> io::Result<Inspected> {
     run(async move |io| Inspected::read(io, &data).await)
 }
 
-fn entries(dir: &Path) -> Vec<PathBuf> {
-    fs::read_dir(dir).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path())).collect()
+/// Moves the acknowledged records that a crash has left in journals to their segments. Without a journal, nothing is changed.
+pub fn replay_journals(data: &Path) -> io::Result<()> {
+    if !has_journal(&data.join(crate::checkpoints::PRIVATE)) {
+        return Ok(());
+    }
+    let data = data.to_owned();
+    run(async move |io| engine::log::scan_data_dir(io, &data).await.map(drop).map_err(io::Error::other))
+}
+
+fn has_journal(dir: &Path) -> bool {
+    fs::read_dir(dir).into_iter().flatten().flatten().any(|entry| entry.path().extension() == Some("rjnl".as_ref()))
 }
 
 /// Partitions that the metadata assigns to this node and of which records were acknowledged, without a folder anywhere.

@@ -9,9 +9,11 @@ use crate::config::cluster::{is_bound_to, reachable};
 use crate::config::{Config, listeners::Listener};
 use crate::identity;
 use crate::stopped;
+use broker::config::Values;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
 use broker::config::resource::ResourceType;
 use broker::metadata::MetadataImage;
+use broker::settings::ClusterSettings;
 use node_storage::member::{Past, is_member};
 use raft::Address;
 use security::Protocol;
@@ -56,23 +58,22 @@ pub(crate) fn is_optional(dirs: &[PathBuf]) -> Option<bool> {
 }
 
 /// Checks again that the listener is optional, with the log directories locked, and that this node can elect itself.
-pub(crate) fn check(home: &Path) -> Result<(), String> {
+pub(crate) fn check(home: &Path, configured_id: Option<i32>) -> io::Result<()> {
     if !is_member(home) {
         return Ok(());
     }
-    let log = stopped::inspect(home).map_err(|error| error.to_string())?;
-    log.refusal().map_or(Ok(()), Err)?;
+    let log = stopped::inspect(home)?;
+    log.check_startable(&ClusterSettings::new(&Values::new()))?;
 
-    let replay = log.replay(MetadataImage::default()).map_err(|error| error.to_string())?;
+    let replay = log.replay(MetadataImage::default()).map_err(io::Error::other)?;
     let voter = replay.image().quorum().voters().first().map(|(id, _)| *id);
     let voter = voter.filter(|id| log.incompleteness().is_none() && replay.image().is_cluster_of(*id));
-    match (voter, identity::stored(home)) {
-        (None, _) => Err("another node has joined this one. Start again, with --join".to_owned()),
-        (Some(voter), Ok(Some(own))) if own.node_id != voter => Err(format!(
-            "this is the metadata log of node {voter}, but meta.properties has node.id={}. The id of a voter cannot change: set \
-             node.id={voter} there and in the settings",
-            own.node_id
-        )),
+    match (voter, identity::stored(home).ok().flatten().map(|own| own.node_id).or(configured_id)) {
+        (None, _) => Err(io::Error::other("another node has joined this one. Start again, with --join")),
+        (Some(voter), Some(own)) if own != voter => Err(io::Error::other(format!(
+            "this is the metadata log of node {voter}, not {own}. The id of a voter cannot change: set node.id={voter} in \
+             meta.properties and in the settings"
+        ))),
         _ => Ok(()),
     }
 }

@@ -9,6 +9,7 @@ use engine::io::sim::End;
 use node::cluster::quorum_log::QuorumLog;
 use node::metadata_log::FOLDER;
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -152,6 +153,37 @@ fn damage_that_no_snapshot_covers_stops_the_start() {
     let (_, report, _) = common::verify(&node.data);
     assert!(report.contains("restore the whole log directory") && !report.contains("empty log directory"), "{report}");
     assert_eq!(node.metadata_files("log"), segments);
+}
+
+#[test]
+fn recovery_without_a_backup_keeps_journaled_records() {
+    let node = Node::served();
+    let broker = node.start();
+    // Flushes that wait side by side start a journal, however slow the machine is.
+    let (mut client, batch, mut written) = (broker.client_with_topic("many", 32), common::batch_of(&["a"]), 0);
+    let mut rounds_with_journal = 0;
+    let write = || {
+        let frames = Vec::from_iter((0..32).map(|index| client.produce_frame(9, "many", index, &batch)));
+        client.stream.write_all(&frames.concat()).unwrap();
+        frames.iter().for_each(|_| assert_eq!(client.produced(9), (0, written)));
+        written += 1;
+        rounds_with_journal += usize::from(!files_with_extension(&node.data.join(".ringlog"), "rjnl").is_empty());
+        rounds_with_journal == 5
+    };
+    common::until(write, "a journal");
+    broker.kill();
+
+    fs::remove_dir_all(node.data.join(FOLDER)).unwrap();
+    common::assert_contains(&common::refused(node.command("start")), &["docs/data-folders.md"]);
+    fs::remove_dir_all(node.data.join(".ringlog")).unwrap();
+    fs::write(node.data.join(".kafka_cleanshutdown"), "").unwrap();
+    node.start().stop();
+
+    let broker = node.start();
+    for index in 0..32 {
+        assert_eq!(broker.client().fetch_all("many", index).len() as i64, written);
+        assert_eq!(broker.client().produce("many", index, &["b"]), (0, written));
+    }
 }
 
 #[test]

@@ -241,6 +241,10 @@ fn a_lost_member_file_is_restored() {
     assert!(succeeds(node.command("hand-back").arg("--dry-run")).contains("as node 1 of its cluster"));
     node.assert_serves("t");
     assert_eq!(fs::read(&path).unwrap(), before);
+
+    // A node that has joined has no fence.
+    [path, node.data.join(".ringlog/cluster")].iter().for_each(|file| fs::remove_file(file).unwrap());
+    common::assert_contains(&common::refused(node.command("hand-back")), &["member is missing"]);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use engine::shard::Io;
 use node_storage::data_dir::{self, DataDirError};
 use node_storage::identity;
 use node_storage::log_dirs::{LogDirsError, Places};
-use node_storage::member::is_member;
+use node_storage::member::{INCARNATIONS, MEMBER, is_member};
 use node_storage::metadata_log::{has_kafkas, released};
 use node_storage::stopped;
 use protocol::Uuid;
@@ -98,6 +98,12 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
     let is_member = dirs.iter().any(|dir| is_member(dir));
     let job = if is_member || dirs.iter().any(|dir| dir.join(released::HOME).is_dir()) {
         Some(job(&target, &dirs, dry_run)?)
+    } else if let Some(dir) = dirs.iter().find(|dir| dir.join(PRIVATE).join(INCARNATIONS).exists()) {
+        let path = dir.join(MEMBER);
+        return Err(Trouble::InTheWay(format!(
+            "{} is missing. Start the node in its cluster, stop it, and hand back again",
+            path.display()
+        )));
     } else {
         None
     };

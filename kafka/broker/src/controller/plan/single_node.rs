@@ -90,6 +90,11 @@ impl Plan {
             self.push(record::config(ResourceType::Broker, "", MIN_ISR, Some(value)));
         }
         self.pin_min_isr();
+        if let Some(value) =
+            self.image.layers().cluster.get(MIN_ISR).filter(|it| before.layers().cluster.get(MIN_ISR) != Some(it))
+        {
+            tracing::info!("{MIN_ISR}={value} is now the cluster-wide default, which overrides the nodes' files");
+        }
     }
 
     /// Gives the internal topics that a single node created their configured replication factor, once there are enough brokers.

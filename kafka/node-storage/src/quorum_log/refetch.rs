@@ -39,8 +39,8 @@ impl Inspected {
     /// Damage after which a controller could not fetch this log again, and what the operator can do.
     pub fn refusal(&self) -> Option<String> {
         let mut damage = self.damage.clone()?;
-        if let Some((path, _)) = self.unusable_snapshots.iter().find(|(_, error)| error.is_some()) {
-            damage = format!("the snapshot {} is corrupt; {damage}", path.display());
+        if let Some((path, Some(error))) = self.unusable_snapshots.iter().find(|(_, error)| error.is_some()) {
+            damage = format!("the snapshot {} cannot be used ({error}); {damage}", path.display());
         }
         Some(match self.acknowledged {
             None if self.private_from.is_some() => format!(

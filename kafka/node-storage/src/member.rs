@@ -16,6 +16,9 @@ use std::{fs, io};
 /// In the first data folder of a node of a cluster: the version of its layout and, for [`Past::Joined`], [`JOINED`].
 pub const MEMBER: &str = ".ringlog/member";
 
+/// A copy of [`MEMBER`] where release f56da71 needs a directory, so that it fails instead of starting without topics.
+pub const FENCE: &str = released::HOME;
+
 const VERSION: &str = "version=1";
 
 const JOINED: &str = "joined=true";
@@ -29,9 +32,9 @@ const KAFKA_EPOCH: &str = "kafka-epoch";
 /// Starts that may fail in a row before the last registration is forgotten.
 const INCARNATIONS_MAX: usize = 250;
 
-/// Whether `data` has a shared metadata log. The fence that sharing leaves shows that even if [`MEMBER`] is lost.
+/// Whether `data` has a shared metadata log. Its [`FENCE`] shows that even if [`MEMBER`] is lost.
 pub fn is_member(data: &Path) -> bool {
-    data.join(MEMBER).exists() || data.join(released::HOME).is_file()
+    data.join(MEMBER).exists() || data.join(FENCE).is_file()
 }
 
 /// What a data folder has been so far.
@@ -56,10 +59,9 @@ impl Past {
     }
 
     fn of_folder(data: &Path) -> Past {
-        match fs::read(data.join(MEMBER)) {
+        match fs::read(data.join(MEMBER)).or_else(|_| fs::read(data.join(FENCE))) {
             Ok(bytes) => Past::of_member_file(&bytes),
             _ if data.join(MEMBER).exists() => Past::Member,
-            _ if is_member(data) => Past::Joined,
             _ if data.join(released::HOME).exists() => Past::Alone,
             _ => Past::Unused,
         }
@@ -86,6 +88,16 @@ impl Past {
 
     /// Writes down that the folder is a member's, unless it is already. A corrupt file is rewritten.
     pub fn mark(self, data: &Path) -> io::Result<()> {
+        self.write_member(data)?;
+        let fence = data.join(FENCE);
+        if !fence.exists() {
+            // A full disk must not fail the start, and the next one tries again.
+            let _ = identity::replace(&fence, Past::of_folder(data).text().as_bytes());
+        }
+        Ok(())
+    }
+
+    fn write_member(self, data: &Path) -> io::Result<()> {
         let path = data.join(MEMBER);
         if path.exists() {
             let Ok(stored) = fs::read(&path) else { return Ok(()) };
@@ -97,7 +109,7 @@ impl Past {
             return identity::replace(&path, past.text().as_bytes());
         }
         if is_member(data) {
-            return identity::replace(&path, Past::Joined.text().as_bytes());
+            return identity::replace(&path, Past::of_folder(data).text().as_bytes());
         }
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
         fs::File::create(data.join(NOT_BY_FIRST))?;
@@ -158,6 +170,18 @@ pub async fn note_incarnation(io: &Io, data: &Path, own: Uuid) -> io::Result<Pre
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lost_member_file_is_restored_from_the_fence() {
+        for past in [Past::Member, Past::Joined] {
+            let data = tempfile::tempdir().unwrap();
+            past.mark(data.path()).unwrap();
+            fs::remove_file(data.path().join(MEMBER)).unwrap();
+            assert_eq!(Past::of_folder(data.path()), past);
+            Past::Member.mark(data.path()).unwrap();
+            assert_eq!(fs::read_to_string(data.path().join(MEMBER)).unwrap(), past.text());
+        }
+    }
 
     #[test]
     fn a_flipped_bit_in_the_member_file_is_repaired_unless_it_spells_a_newer_version() {

@@ -242,7 +242,7 @@ fn a_lost_member_file_is_restored() {
     node.assert_serves("t");
     assert_eq!(fs::read(&path).unwrap(), before);
 
-    // A node that has joined has no fence.
+    // Release 19c43844 wrote no fence.
     [path, node.data.join(".ringlog/cluster")].iter().for_each(|file| fs::remove_file(file).unwrap());
     common::assert_contains(&common::refused(node.command("hand-back")), &["member is missing"]);
 }

@@ -11,7 +11,7 @@
 //! | The staging directory becomes `__cluster_metadata-0` | The log is shared |
 
 use super::{APART, FOLDER, MetadataLog, MetadataLogError, PRIVATE, at, list, released};
-use crate::member::{MEMBER, Past};
+use crate::member::{FENCE, MEMBER, Past};
 use crate::quorum_log::{FLUSHED, Inspected, QuorumLog};
 use broker::BrokerSettings;
 use broker::controller::plan::{min_isr_batch, shared_image};
@@ -41,10 +41,7 @@ pub async fn is_shared(io: &Io, data: &Path) -> Result<bool, MetadataLogError> {
 }
 
 async fn is_fenced(io: &Io, data: &Path) -> Result<bool, MetadataLogError> {
-    Ok(list(io, &data.join(PRIVATE))
-        .await?
-        .iter()
-        .any(|it| Path::new(released::HOME).ends_with(&it.name) && !it.is_dir))
+    Ok(list(io, &data.join(PRIVATE)).await?.iter().any(|it| Path::new(FENCE).ends_with(&it.name) && !it.is_dir))
 }
 
 /// Whether only the first two steps are certain to be done.
@@ -98,9 +95,8 @@ pub async fn finish(io: &Io, data: &Path) -> Result<(), MetadataLogError> {
         }
     }
 
-    // Release f56da71 would create its directory again and start without topics. It fails on a file.
-    let fence = data.join(released::HOME);
-    log::replace(io, &fence, Vec::new()).await.map_err(at(&fence))?;
+    let fence = data.join(FENCE);
+    log::replace(io, &fence, Past::Joined.text().into_bytes()).await.map_err(at(&fence))?;
     rename(io, &data.join(STAGING), &data.join(FOLDER)).await?;
     tracing::info!("converted the metadata log to the format that other nodes can replicate");
     Ok(())

@@ -24,14 +24,16 @@ const IMAGES_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 const PATIENCE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Whether the node starts from a private metadata log: it has one, or `--controller` is all that it knows of a quorum.
+/// Whether the node starts from a private metadata log: it has one, was formatted with `--standalone`, or `--controller` is all that it
+/// knows of a quorum.
 pub(crate) fn is_first_node(config: &Config, args: &StartArgs) -> bool {
     let knows_only_itself = args.controller.is_some()
         && args.join.is_none()
         && config.statics.get("controller.quorum.bootstrap.servers") == args.controller.as_ref();
+    let opens_listener = args.join_address().is_none() && (args.join.is_some() || args.controller.is_some());
     match Past::of(&config.data_dirs) {
         Past::Alone => true,
-        Past::Unused => knows_only_itself,
+        Past::Unused => knows_only_itself || (opens_listener && super::standalone::is_marked(&config.data_dirs)),
         Past::Member | Past::Joined | Past::Newer => false,
     }
 }

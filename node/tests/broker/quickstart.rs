@@ -68,6 +68,15 @@ impl Node {
 }
 
 #[test]
+fn the_first_start_may_require_the_listener() {
+    let node = Node::formatted();
+    let broker = Broker::spawn(program(&[node.file.to_str().unwrap(), "--join"]));
+    drop(broker.client_with_batch("t", &["a"]));
+    broker.stop();
+    node.assert_serves("t");
+}
+
+#[test]
 fn a_torn_write_to_the_metadata_log_is_truncated() {
     let node = Node::served();
     for byte in [0, 0xff] {

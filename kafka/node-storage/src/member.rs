@@ -89,10 +89,10 @@ impl Past {
     /// Writes down that the folder is a member's, unless it is already. A corrupt file is rewritten.
     pub fn mark(self, data: &Path) -> io::Result<()> {
         self.write_member(data)?;
-        let fence = data.join(FENCE);
-        if !fence.exists() {
+        let (fence, text) = (data.join(FENCE), Past::of_folder(data).text().into_bytes());
+        if !fence.is_dir() && !fs::read(&fence).is_ok_and(|stored| stored == text) {
             // A full disk must not fail the start, and the next one tries again.
-            let _ = identity::replace(&fence, Past::of_folder(data).text().as_bytes());
+            let _ = identity::replace(&fence, &text);
         }
         Ok(())
     }
@@ -175,6 +175,8 @@ mod tests {
     fn a_lost_member_file_is_restored_from_the_fence() {
         for past in [Past::Member, Past::Joined] {
             let data = tempfile::tempdir().unwrap();
+            past.mark(data.path()).unwrap();
+            fs::write(data.path().join(FENCE), "").unwrap();
             past.mark(data.path()).unwrap();
             fs::remove_file(data.path().join(MEMBER)).unwrap();
             assert_eq!(Past::of_folder(data.path()), past);

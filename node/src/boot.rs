@@ -162,9 +162,9 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     };
     if let Err(error) = checked {
         // Without a backup, the operator goes on by removing `.ringlog`, which has the journals.
-        dirs.iter()
-            .try_for_each(|dir| crate::stopped::replay_journals(&dir.path))
-            .map_err(system("replay a journal"))?;
+        for error in dirs.iter().filter_map(|dir| crate::stopped::replay_journals(&dir.path).err()) {
+            tracing::error!("a journal was not replayed, so keep its file: {error}");
+        }
         return Err(LogDirsError::Io { path: dirs[0].path.join(metadata_log::FOLDER), error }.into());
     }
     let (sockets, zookeeper) = early.map_or_else(bind, Ok)?;

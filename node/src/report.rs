@@ -5,6 +5,7 @@ use crate::config::Transports;
 use crate::driver::Choice;
 use crate::shards::Contents;
 use crate::transports::{self, Prepared};
+use client::text::{counted, joined};
 use std::fmt::Write;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -87,10 +88,10 @@ impl Report<'_> {
             return format!("ready: brokers can connect to the controller at {address}");
         }
         let way = if self.transports.tcp { "" } else { " through `ringlog gateway`" };
-        let named = |address: &SocketAddr| transports::client_address(self.transports, *address);
-        let addresses: Vec<String> = self.listeners.iter().map(|(_, address)| named(address)).collect();
-        let (topics, partitions) = (counted(contents.topics, "topic"), counted(contents.partitions, "partition"));
-        format!("ready: Kafka clients can connect{way} to {} ({topics}, {partitions})", addresses.join(", "))
+        let addresses = self.listeners.iter().map(|(_, at)| transports::client_address(self.transports, *at));
+        let topics = counted(contents.topics as u64, "topic");
+        let partitions = counted(contents.partitions as u64, "partition");
+        format!("ready: Kafka clients can connect{way} to {} ({topics}, {partitions})", joined(addresses, ", "))
     }
 
     /// What Kafka logs once it serves, for those who wait for it: Testcontainers looks for one of these in a container's output.
@@ -109,21 +110,14 @@ impl Report<'_> {
     }
 
     fn shards_line(&self) -> String {
-        let count = counted(self.shards, "shard");
+        let count = counted(self.shards as u64, "shard");
         let place = match (self.cores, self.quota) {
-            (Some(cores), _) => {
-                let cores: Vec<String> = cores.iter().map(ToString::to_string).collect();
-                format!("pinned to core {}", cores.join(", "))
-            }
-            (None, Some(quota)) => format!("not pinned, with the time of {}", counted(quota, "core")),
+            (Some(cores), _) => format!("pinned to core {}", joined(cores, ", ")),
+            (None, Some(quota)) => format!("not pinned, with the time of {}", counted(quota as u64, "core")),
             (None, None) => "more than cores, not pinned".to_owned(),
         };
         format!("{count}, {place}; sized for {} MiB of memory", self.memory_bytes >> 20)
     }
-}
-
-fn counted(count: usize, one: &str) -> String {
-    if count == 1 { format!("1 {one}") } else { format!("{count} {one}s") }
 }
 
 #[cfg(test)]

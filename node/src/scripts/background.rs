@@ -26,7 +26,7 @@ const FILE: &str = "server.log";
 /// Where a command without a place of its own has it, and one whose place cannot be written.
 const HERE: &str = "logs";
 /// How the last line of a start begins.
-const READY: &str = "ready: ";
+pub(crate) const READY: &str = "ready: ";
 /// In the last line of the banner, which a node prints once its ports and logs are open.
 const BANNER_END: &str = "\n  durability ";
 /// In the warning of a node that needs a controller before it can open them.
@@ -60,8 +60,7 @@ impl Daemon<'_> {
     /// Returns two lines: the node's state, and its process and log.
     pub(super) fn start(self, io: &mut Io<'_>) -> Result<String, Failure> {
         let Daemon { role, line, log_dir, log_name, args } = self;
-        let (path, opened) = match log_dir.or(std::env::var_os(FOLDER).filter(|dir| !dir.is_empty()).map(PathBuf::from))
-        {
+        let (path, opened) = match log_dir.or_else(|| variable(FOLDER)) {
             Some(named) => open(&named, &log_name),
             None => match script().and_then(|script| beside(&script)).map(|folder| open(&folder, &log_name)) {
                 Some((path, Ok(log))) => (path, Ok(log)),
@@ -75,9 +74,8 @@ impl Daemon<'_> {
         let mut log = opened.map_err(no_log)?;
         let before = log.seek(SeekFrom::End(0)).map_err(no_log)?;
 
-        let program = std::env::current_exe().map_err(|error| Failure::failed(format!("this program: {error}")))?;
-        let mut command = Command::new(program);
-        command.args(line).env_remove(SCRIPT_VARIABLE).stdin(Stdio::null());
+        let mut command = program()?;
+        command.args(line).env_remove(SCRIPT_VARIABLE);
         command.stdout(log.try_clone().map_err(no_log)?).stderr(log);
         let mut node = sys::spawn_in_session(&mut command)
             .map_err(|error| Failure::failed(format!("the {role} cannot be started: {error}")))?;
@@ -115,6 +113,18 @@ impl Daemon<'_> {
         }
         Ok(format!("{state}\nprocess {}, log {}", node.id(), path.display()))
     }
+}
+
+/// This program once more.
+pub(crate) fn program() -> Result<Command, Failure> {
+    let path = std::env::current_exe().map_err(|error| Failure::failed(format!("this program: {error}")))?;
+    let mut command = Command::new(path);
+    command.stdin(Stdio::null());
+    Ok(command)
+}
+
+pub(super) fn variable(name: &str) -> Option<PathBuf> {
+    std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
 }
 
 /// When to stop waiting for a node whose ports are open; never if it needs no other node.

@@ -9,7 +9,7 @@ mod stop;
 mod storage;
 mod zookeeper;
 
-pub(crate) use background::said_since;
+pub(crate) use background::{READY, program, said_since};
 pub(crate) use stop::command_line;
 
 use crate::args::StartArgs;

@@ -1,6 +1,6 @@
 //! `zookeeper-server-start`, `zookeeper-server-stop` and `zkServer`: they manage a [controller](crate::ensemble::controller).
 
-use super::background::{self, Daemon};
+use super::background::{self, Daemon, variable};
 use super::{Ignored, Script, Todo, stop};
 use crate::args::{Cli, Command, StartArgs};
 use crate::ensemble::controller::{self, Controller};
@@ -139,10 +139,6 @@ impl ZkServerArgs {
         let inside = dir.unwrap_or_else(|| home().unwrap_or_default().join("conf")).join(&name);
         if name.components().count() > 1 || (!inside.exists() && name.exists()) { name } else { inside }
     }
-}
-
-fn variable(name: &str) -> Option<PathBuf> {
-    std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
 }
 
 fn status(cfg: &ZooCfg, io: &mut Io<'_>) -> Outcome {

@@ -9,12 +9,12 @@
 //!
 //! Once `cluster.properties` is there nothing is formatted again: a voter that lost its data must not pass for a founder.
 
-use super::{ClusterStartArgs, at, process, secure};
+use super::{ClusterStartArgs, at, secure};
 use crate::args::StartArgs;
 use crate::commands::failed;
 use crate::config::Config;
 use crate::config::tls::LINKS;
-use crate::{data_dir, first_users, identity};
+use crate::{data_dir, first_users, identity, scripts};
 use cli::client::address::DEFAULT_PORT;
 use cli::client::{Address, read_file};
 use cli::failure::{Failure, Outcome};
@@ -298,7 +298,7 @@ impl Layout {
         let cluster_id = known.map_or_else(identity::random_id, Ok).map_err(at(&self.dir))?;
         for NodeFiles { id, properties, .. } in empty {
             let done =
-                process::program()?.args(["format", &format!("--cluster-id={cluster_id}")]).arg(&properties).output();
+                scripts::program()?.args(["format", &format!("--cluster-id={cluster_id}")]).arg(&properties).output();
             let done = done.map_err(at(&properties))?;
             if !done.status.success() {
                 let said = String::from_utf8_lossy(&done.stderr);

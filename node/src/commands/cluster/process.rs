@@ -6,13 +6,13 @@
 use super::at;
 use super::layout::NodeFiles;
 use crate::args::Cli;
-use crate::scripts::{command_line, said_since};
+use crate::scripts::{READY, command_line, program, said_since};
 use crate::sys;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use cli::process;
 use std::fs::{self, File, OpenOptions};
-use std::process::{Child, Command, Stdio};
+use std::process::Child;
 
 /// Lines of a log that are shown when a node has trouble.
 const LAST_LINES: usize = 5;
@@ -29,14 +29,6 @@ enum State {
     Child(Child),
     Alone { pid: i32 },
     Ended,
-}
-
-/// This program once more.
-pub(super) fn program() -> Result<Command, Failure> {
-    let path = std::env::current_exe().map_err(|error| Failure::failed(format!("this program: {error}")))?;
-    let mut command = Command::new(path);
-    command.stdin(Stdio::null());
-    Ok(command)
 }
 
 impl Process {
@@ -90,7 +82,7 @@ impl Process {
         if !self.runs() {
             return Err(Failure::failed(format!("node {} did not start; {}", self.files.id, self.last_words())));
         }
-        Ok(matches!(self.state, State::Alone { .. }) || self.said().lines().any(|line| line.starts_with("ready: ")))
+        Ok(matches!(self.state, State::Alone { .. }) || self.said().lines().any(|line| line.starts_with(READY)))
     }
 
     /// That the node has ended or is back, once.

@@ -240,28 +240,19 @@ impl Shards {
                 .map_err(system("start a thread"))?;
             shards.orders.push(to_shard);
         }
-        shards.bring_up(settings, signals, probes, to_main)
-    }
 
-    fn bring_up(
-        mut self,
-        settings: &ShardSettings,
-        signals: Signals,
-        probes: Vec<Sender<Probe>>,
-        to_main: Sender<Report>,
-    ) -> Result<Spawned, ShardsError> {
         let mut wakers: Vec<Option<Arc<dyn Waker>>> = vec![None; settings.shards];
         for _ in 0..settings.shards {
-            if let Report::Up { shard, waker, caps } = self.next()? {
+            if let Report::Up { shard, waker, caps } = shards.next()? {
                 wakers[shard] = Some(waker);
-                self.caps = caps;
+                shards.caps = caps;
             }
         }
         let wakers: Vec<_> = wakers.into_iter().flatten().collect();
         let stages = Arc::new(Stages::new(wakers.clone()));
-        self.observed = Some((probes.into_iter().zip(wakers.clone()).collect(), Arc::clone(&stages)));
+        shards.observed = Some((probes.into_iter().zip(wakers.clone()).collect(), Arc::clone(&stages)));
         watch_signals(signals, Arc::clone(&stages), to_main)?;
-        Ok(Spawned { shards: self, wakers, stages })
+        Ok(Spawned { shards, wakers, stages })
     }
 
     /// Lets clients in, and returns once every shard serves.

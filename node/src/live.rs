@@ -82,7 +82,7 @@ impl Live {
     /// Applies `listener.name.NAME.max.connections`, and exempts the inter-broker listener from `max.connections`.
     pub(crate) fn limit_listeners(&self, settings: &BrokerSettings, layers: Layers<'_>) {
         // As in Kafka, a broker's only listener is not exempt: the limit would apply to no connection.
-        let exempt = settings.cluster.as_ref().filter(|_| settings.listeners.len() > 1);
+        let exempt = settings.inter_broker_listener().filter(|_| settings.listeners.len() > 1);
         let brokers = ConnectionBudget::of_brokers(self.descriptors, chosen(layers, "max.connections.per.ip"));
         self.admission.limit_listeners(|name| {
             let own = |values: &Values| {
@@ -90,9 +90,7 @@ impl Live {
             };
             ListenerLimits {
                 max: [layers.broker, layers.cluster, layers.statics].into_iter().find_map(own).unwrap_or(usize::MAX),
-                exemption: exempt
-                    .filter(|it| it.inter_broker_listener_name == name)
-                    .map(|_| (brokers.max, brokers.per_ip_max)),
+                exemption: exempt.filter(|it| *it == name).map(|_| (brokers.max, brokers.per_ip_max)),
             }
         });
     }

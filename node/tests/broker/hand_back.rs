@@ -6,6 +6,7 @@ use crate::common::{
     Broker, assert_contains, files, files_with_extension, folder, output, program, read_back, refused, ringlog,
 };
 use crate::growing::reserve;
+use crate::metadata_log::{DATA, disk_with};
 use broker::BrokerSettings;
 use broker::metadata::quorum::QuorumState;
 use broker::metadata::replay::Replay;
@@ -105,17 +106,7 @@ struct Disk {
     job: Job,
 }
 
-const DATA: &str = "/data";
-
 impl Disk {
-    fn world(&self, seed: u64) -> SimWorld {
-        let world = SimWorld::new(seed);
-        for (path, bytes) in &self.files {
-            world.write_file(Path::new(DATA).join(path), bytes).expect("there is room");
-        }
-        world
-    }
-
     /// Hands back as the command does. `None` when the power failed meanwhile.
     fn hand_back(&self, world: &SimWorld) -> Option<Done> {
         let job = self.job.clone();
@@ -178,12 +169,12 @@ fn cut_power(stride: usize) {
         settings: Arc::new(BrokerSettings::new(1, Vec::new(), BTreeMap::new())),
     };
     let disk = Disk { files: contents(&data), job };
-    let world = disk.world(0);
+    let world = disk_with(&disk.files, 0);
     disk.hand_back(&world).expect("nothing fails");
     let steps = world.completions();
     assert!(steps > 50, "{steps}");
     for nth in (1..steps).step_by(stride) {
-        let world = disk.world(nth);
+        let world = disk_with(&disk.files, nth);
         world.end_after(nth, End::PowerCut);
         if disk.hand_back(&world).is_some() {
             continue;

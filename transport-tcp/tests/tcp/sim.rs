@@ -1,6 +1,7 @@
 //! The transport on the simulator's network, where bytes dribble in pieces of any size: every frame of every connection is
 //! echoed whole and in order, whatever the seed.
 
+use crate::world::framed;
 use engine::io::sim::{SimPeer, SimWorld};
 use engine::mem::{Buf, Slice};
 use engine::shard::Io;
@@ -55,7 +56,7 @@ impl Echo {
 
 fn stream(seed: u64) -> Vec<u8> {
     let lens = [1, 5, 100, 40_000, 7, 150_000, 3, 1_200_000, 12].iter().map(|len| len + seed as usize % 5);
-    lens.flat_map(|len| [&(len as i32).to_be_bytes()[..], &vec![len as u8; len]].concat()).collect()
+    lens.flat_map(|len| framed(&vec![len as u8; len])).collect()
 }
 
 #[test]

@@ -61,8 +61,8 @@ const UNSAFE_LIVES_IN: &[&str] = &[
     "xtask/",
 ];
 
-/// All Rust files of the project, without build output.
-fn sources(root: &Path) -> Vec<PathBuf> {
+/// All Rust files below `root`, without build output.
+pub(crate) fn sources(root: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![root.to_path_buf()];
     while let Some(folder) = folders.pop() {

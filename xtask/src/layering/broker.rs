@@ -18,12 +18,10 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
     let lib = read(&sources.join("lib.rs"))?;
     let exports = exports(&lib);
 
-    let (mut wrong, mut pending) = (Vec::new(), vec![sources.clone()]);
-    while let Some(path) = pending.pop() {
+    let mut wrong = Vec::new();
+    for path in crate::tidy::sources(&sources) {
         let file = path.strip_prefix(&sources).unwrap_or(&path).to_string_lossy();
-        if let Ok(entries) = path.read_dir() {
-            pending.extend(entries.flatten().map(|entry| entry.path()));
-        } else if file.ends_with(".rs") && file != "lib.rs" {
+        if file != "lib.rs" {
             wrong.extend(violations(&file, &read(&path)?, &exports));
         }
     }

@@ -12,7 +12,7 @@ use crate::client::{At, Client};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::ClusterArgs;
-use crate::progress::{Progress, Signs};
+use crate::progress::{Progress, Signs, counted};
 use crate::topic_filter::TopicFilter;
 use clap::{Args, ValueEnum};
 use client::consumer::{self, Bound, Plan, Reset, Source};
@@ -118,8 +118,7 @@ pub fn produce(args: &ProduceArgs, io: &mut Io<'_>) -> Outcome {
     let input = args.input()?;
     let written = typing::run(Client::connect(client)?, settings, &input, &interrupt, io)?;
     interrupt.end_line(io);
-    let what = if written == 1 { "record" } else { "records" };
-    let _ = writeln!(io.err, "{written} {what} written to {}", args.topic);
+    let _ = writeln!(io.err, "{} written to {}", counted(written, "record"), args.topic);
     Ok(())
 }
 

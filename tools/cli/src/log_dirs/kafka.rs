@@ -44,17 +44,16 @@ pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
         parts(&args.broker_list).iter().map(|id| id.parse().map_err(|_| wrong(id))).collect::<Result<_, _>>()?;
     let mut client = args.cluster.connect(io)?;
     let cluster = client.metadata(Topics::None)?;
+    let all = cluster.brokers.iter().map(|broker| broker.id);
     let missing = log_dirs::missing(&cluster, &wanted);
     if !missing.is_empty() {
-        let known: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
         return Err(Failure::not_found(format!(
             "--broker-list: no broker {}; there are {}",
             joined(&missing, ","),
-            joined(&known, ",")
+            joined(all, ",")
         )));
     }
-    let mut brokers: Vec<i32> =
-        cluster.brokers.iter().map(|broker| broker.id).filter(|id| wanted.is_empty() || wanted.contains(id)).collect();
+    let mut brokers: Vec<i32> = all.filter(|id| wanted.is_empty() || wanted.contains(id)).collect();
     java::hash_order(&mut brokers, 16, |id| *id);
     writeln!(io.out, "Querying brokers for log directories information")?;
     let dirs = log_dirs::read(&mut client, &brokers, &parts(&args.topic_list))?;

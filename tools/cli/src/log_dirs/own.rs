@@ -8,6 +8,7 @@ use crate::progress;
 use crate::table::{Table, or_dash};
 use clap::Args;
 use client::admin::log_dirs::{self, LogDir};
+use client::text::joined;
 use serde_json::{Value, json};
 use std::io::IsTerminal;
 
@@ -35,11 +36,10 @@ pub struct LogDirsArgs {
 pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
     let mut client = args.cluster.connect(io)?;
     let cluster = client.metadata(Topics::None)?;
-    if let Some(id) = log_dirs::missing(&cluster, &args.brokers).first() {
-        let known: Vec<String> = cluster.brokers.iter().map(|broker| broker.id.to_string()).collect();
-        return Err(Failure::not_found(format!("there is no broker {id}; there are {}", known.join(", "))));
-    }
     let all = cluster.brokers.iter().map(|broker| broker.id);
+    if let Some(id) = log_dirs::missing(&cluster, &args.brokers).first() {
+        return Err(Failure::not_found(format!("there is no broker {id}; there are {}", joined(all, ", "))));
+    }
     let brokers: Vec<i32> = all.filter(|id| args.brokers.is_empty() || args.brokers.contains(id)).collect();
     let dirs = log_dirs::read(&mut client, &brokers, &args.topics)?;
     match args.output {

@@ -10,6 +10,7 @@ use clap::{Args, Subcommand};
 use client::admin::topics::change::{self, MorePartitions, NewTopic};
 use client::admin::topics::read::{self, Described};
 use client::admin::topics::{IfMissing, creation_failure, delete_existing, no_such_topic};
+use client::text::joined;
 use protocol::ErrorCode;
 use serde_json::{Value, json};
 
@@ -182,7 +183,7 @@ fn print_one(topic: &Described, io: &mut Io<'_>) -> Outcome {
     let mut table = Table::new(&["PARTITION", "LEADER", "REPLICAS", "IN SYNC"]);
     for partition in &topic.topic.partitions {
         let leader = partition.leader.map_or_else(|| "none".to_owned(), |id| id.to_string());
-        let ids = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
+        let ids = |ids: &[i32]| joined(ids, ",");
         table.row(vec![partition.index.to_string(), leader, ids(&partition.replicas), ids(&partition.isr)]);
     }
     Ok(table.print(io.out)?)

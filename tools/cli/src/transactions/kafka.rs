@@ -14,6 +14,7 @@ use clap::{Args, Subcommand};
 use client::admin::transactions::coordinators;
 use client::admin::transactions::hanging::{self, Scope};
 use client::admin::transactions::partitions::{self, Marker, Replica};
+use client::text::joined;
 use client::time::now_ms;
 use protocol::messages::ListTransactionsRequest;
 
@@ -178,7 +179,7 @@ fn describe(client: &mut Client, id: &str, io: &mut Io<'_>) -> Outcome {
         ("TransactionTimeoutMs", found.timeout_ms.to_string()),
         ("CurrentTransactionStartTimeMs", or_none(found.start_ms)),
         ("TransactionDurationMs", or_none(found.start_ms.map(|start| now_ms() - start))),
-        ("TopicPartitions", found.places.iter().map(TopicPartition::to_string).collect::<Vec<_>>().join(",")),
+        ("TopicPartitions", joined(&found.places, ",")),
     ];
     Ok(print_tabbed(&cells.each_ref().map(|(head, _)| *head), vec![cells.map(|(_, cell)| cell).into()], io.out)?)
 }

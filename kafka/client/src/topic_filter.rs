@@ -20,7 +20,7 @@ impl TopicFilter {
         let plain = plain.trim_matches('\'');
         let compiled = Regex::new(&format!("^(?:{plain})$"));
         let wrong = |error: regex::Error| {
-            let text = format!("{option}: `{text}` is not a valid regular expression: {}", last_line(&error));
+            let text = format!("{option}: `{text}` is not a valid regular expression: {}", regex_cause(&error));
             Failure::usage(text).hint(
                 "a dot matches any character, \\. a literal dot; look-around and back-references are not supported",
             )
@@ -34,8 +34,10 @@ impl TopicFilter {
     }
 }
 
+/// Why a regular expression is invalid, in one line.
+///
 /// The crate draws the place over several lines and says what is wrong in the last.
-fn last_line(error: &regex::Error) -> String {
+pub fn regex_cause(error: &regex::Error) -> String {
     let text = error.to_string();
     text.lines().last().unwrap_or_default().trim().trim_start_matches("error: ").to_owned()
 }

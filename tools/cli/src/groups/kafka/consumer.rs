@@ -8,6 +8,7 @@ use crate::failure::{Failure, Outcome};
 use crate::groups::print;
 use crate::io::Io;
 use crate::java;
+use crate::topic_filter::regex_cause;
 use clap::Args;
 use client::admin::groups::read::{self, Kind};
 use client::admin::groups::{change, if_found, lag, plan, reset};
@@ -97,9 +98,7 @@ fn validate_regex(pattern: &str, io: &mut Io<'_>) -> Outcome {
     match regex::Regex::new(pattern) {
         Ok(_) => Ok(writeln!(io.out, "The regular expression `{pattern}` is valid.")?),
         Err(error) => {
-            let text = error.to_string();
-            let cause = text.lines().last().unwrap_or_default().trim().trim_start_matches("error: ");
-            writeln!(io.out, "The regular expression `{pattern}` is invalid: {cause}.")?;
+            writeln!(io.out, "The regular expression `{pattern}` is invalid: {}.", regex_cause(&error))?;
             Err(Failure::failed("").already_said())
         }
     }

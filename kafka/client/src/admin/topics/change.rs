@@ -94,12 +94,10 @@ pub fn grow(client: &mut Client, topics: &[MorePartitions]) -> Result<Vec<PerTop
     let answer = client.controller(&request, codes)?;
     let response = answer.read();
     let result = |name: &str| {
-        let row = response
-            .results
-            .iter()
-            .find(|row| row.name == name)
-            .ok_or_else(|| Error::omitted(format!("topic `{name}`")))?;
-        Error::check(row.error_code, row.error_message.as_deref(), || format!("topic `{name}`"))
+        let what = || format!("topic `{name}`");
+        let row = response.results.iter().find(|row| row.name == name);
+        let row = row.ok_or_else(|| Error::omitted(what()))?;
+        Error::check(row.error_code, row.error_message.as_deref(), what)
     };
     Ok(topics.iter().map(|more| (more.topic.clone(), result(&more.topic))).collect())
 }
@@ -120,12 +118,10 @@ pub fn delete(client: &mut Client, names: &[&str]) -> Result<Vec<PerTopic>, Erro
     let answer = client.controller(&request, codes)?;
     let response = answer.read();
     let result = |name: &str| {
-        let row = response
-            .responses
-            .iter()
-            .find(|row| row.name.as_deref() == Some(name))
-            .ok_or_else(|| Error::omitted(format!("topic `{name}`")))?;
-        Error::check(row.error_code, row.error_message.as_deref(), || format!("topic `{name}`"))
+        let what = || format!("topic `{name}`");
+        let row = response.responses.iter().find(|row| row.name.as_deref() == Some(name));
+        let row = row.ok_or_else(|| Error::omitted(what()))?;
+        Error::check(row.error_code, row.error_message.as_deref(), what)
     };
     Ok(names.iter().map(|name| ((*name).to_owned(), result(name))).collect())
 }

@@ -129,7 +129,7 @@ impl Duties {
         let blocked = self.sample.as_ref().and_then(|it| it.blocked.get(&key).copied());
         // Without a pending checkpoint, the newest one has been reached.
         let end = pending.newest().and_then(|it| it.ends.get(&key).copied()).or(blocked.map(|(end, _)| Some(end)));
-        let exists = image.topic_by_id(key.topic).is_some_and(|topic| topic.partition(key.index).is_some());
+        let exists = image.partition(key).is_some();
         let (copied, stall) = match position {
             _ if !exists => (Some(0), Some("does not exist in the follower")),
             Some(Position { tail: Some(tail), .. }) => (Some(*tail), Some("has a divergent tail")),

@@ -44,7 +44,7 @@ impl<S: Store> Broker<S> {
         for PartitionChange { topic, partition, what } in changes {
             let key = PartitionKey { topic: topic.id, index: partition };
             if let Some(state) = topic.partition(partition).filter(|it| it.leader == self.settings.node_id)
-                && let Some(before) = old.topic_by_id(topic.id).and_then(|it| it.partition(partition))
+                && let Some(before) = old.partition(key)
             {
                 self.replication_counters.count_isr_change(before, state);
             }

@@ -3,6 +3,7 @@
 //! Deviations: both keys are served only while there is a subscription, so that clients of other brokers notice nothing. What is known of a
 //! client's pushes belongs to its connection, not to its instance id.
 
+use crate::config::value::words_of;
 use crate::connections::Conn;
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
@@ -97,9 +98,7 @@ pub(super) fn wanted(
     }
     let (mut metrics, mut interval_ms) = (BTreeSet::new(), None::<i32>);
     for values in image.client_metrics_names().filter_map(|name| image.client_metrics(name)) {
-        let list = |key: &str| {
-            values.get(key).map_or("", String::as_str).split(',').map(str::trim).filter(|it| !it.is_empty())
-        };
+        let list = |key: &str| words_of(values.get(key).map_or("", String::as_str));
         let is_meant = list("match").filter_map(|pair| pair.split_once('=')).all(|(selector, pattern)| {
             let whole = || RegexBuilder::new(&format!("^(?:{})$", pattern.trim())).size_limit(1 << 20).build().ok();
             let pattern = patterns.entry(pattern.to_owned()).or_insert_with(whole);

@@ -34,8 +34,7 @@ impl<C> Cluster<C> {
         let (health, me, silent_ms) = (image.health(), settings.node_id, settings.cluster().unheard_ms());
         let is_silent =
             || partitions.has_silent_followers(silent_ms) || self.fetchers.has_silent_leader(silent_ms, now.mono_ms);
-        let shares_isr =
-            || image.topics().flat_map(|topic| &topic.partitions).any(|it| it.isr.len() > 1 && it.isr.contains(&me));
+        let shares_isr = || image.partitions().any(|it| it.isr.len() > 1 && it.isr.contains(&me));
         let is_replaced_for_disk =
             health.is_fenced_for_disk || (health.has(DirHealth::Hanging) && health.has_lost_controller);
         // Brokers that still replicate are not stranded by an outage of the controllers.

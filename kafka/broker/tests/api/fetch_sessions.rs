@@ -23,9 +23,7 @@ fn ask(
 
 #[test]
 fn a_session_tells_what_changed() {
-    for mut world in worlds() {
-        world.topic("t", 3, &[]);
-        let producer = world.connect(0);
+    for (mut world, producer, _) in worlds_with_topic(3) {
         let (code, id, told) = ask(&mut world, (0, 0), &ALL);
         assert_eq!((code, told), (ErrorCode::None, vec![(0, 0), (1, 0), (2, 0)]));
         assert!(id > 0);

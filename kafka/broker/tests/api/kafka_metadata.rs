@@ -6,11 +6,11 @@
 
 #![expect(clippy::expect_used, reason = "the helpers of this test, too, end it")]
 
-use broker::config::Values;
 use broker::config::resource::ResourceType;
 use broker::controller::plan::{TakeOver, first_image};
 use broker::metadata::replay::Replay;
 use broker::metadata::{MetadataImage, first_segment, record, snapshot};
+use broker::testing::values;
 use protocol::Writer;
 use protocol::batch::{Limits, iter_batches};
 use protocol::metadata_record::{MetadataRecord, QuorumRecord};
@@ -67,8 +67,7 @@ fn what_was_done_on_that_kafka() {
     let topics: Vec<_> = image.topics().map(|topic| (&*topic.name, topic.partitions.len())).collect();
     assert_eq!(topics, [("__consumer_offsets", 5), ("again", 2), ("orders", 3), ("plain", 2), ("state", 2)]);
     let said = |owner, name: &str, pairs: &[(&str, &str)]| {
-        let expect: Values = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        assert_eq!(image.configs(owner, name).cloned().unwrap_or_default(), expect, "{name}");
+        assert_eq!(image.configs(owner, name).cloned().unwrap_or_default(), values(pairs), "{name}");
     };
     said(ResourceType::Topic, "orders", &[("max.message.bytes", "2000000"), ("retention.ms", "86400000")]);
     said(ResourceType::Topic, "state", &[("cleanup.policy", "compact"), ("segment.bytes", "2097152")]);

@@ -42,7 +42,7 @@ fn a_reset_takes_effect_after_rewinds() {
         each_group(&[], |rig| {
             use initialize_share_group_state::*;
             let partitions = vec![PartitionData { partition: 0, state_epoch, start_offset: 0 }];
-            let topics = vec![InitializeStateData { topic_id: topic_id(rig, "t"), partitions }];
+            let topics = vec![InitializeStateData { topic_id: rig.topic_id("t"), partitions }];
             rig.ask(0, &InitializeShareGroupStateRequest { group_id: GROUP.into(), topics });
             read(rig, 0).unwrap();
             write(rig, (state_epoch, 0), 4, &[]).unwrap();
@@ -133,7 +133,7 @@ fn a_fetch_from_an_empty_partition_shows_no_start_offset_until_its_first_record(
     each_rig(&[], |rig| {
         heartbeat(rig, "a", 0).unwrap();
         settle(rig);
-        let topic = share_fetch::FetchTopic { topic_id: topic_id(rig, "t"), partitions: vec![Default::default()] };
+        let topic = share_fetch::FetchTopic { topic_id: rig.topic_id("t"), partitions: vec![Default::default()] };
         let request = ShareFetchRequest {
             group_id: Some(GROUP.into()),
             member_id: Some("a".into()),

@@ -3,7 +3,6 @@
 pub(super) use crate::transactions::rig::{Rig, Told, told};
 use broker::Store;
 use broker::testing::Memory;
-use protocol::Uuid;
 use protocol::batch::{Limits, iter_batches};
 use protocol::messages::*;
 
@@ -33,10 +32,6 @@ pub(super) fn each_group(statics: &[(&str, &str)], test: impl Fn(&mut Rig)) {
 pub(super) fn settle(rig: &mut Rig) {
     rig.world.run();
     rig.world.advance(500);
-}
-
-pub(super) fn topic_id(rig: &Rig, name: &str) -> Uuid {
-    rig.world.brokers[0].image().topic(name).unwrap().id
 }
 
 pub(super) fn heartbeat_request(member: &str, member_epoch: i32) -> ShareGroupHeartbeatRequest<'static> {
@@ -104,7 +99,7 @@ pub(super) fn send_write(
     let (state_batches, delivery_complete_count) = (batches.iter().map(batch).collect(), batches.len() as i32);
     let partition =
         PartitionData { partition: 0, state_epoch, leader_epoch, start_offset, delivery_complete_count, state_batches };
-    let topics = vec![WriteStateData { topic_id: topic_id(rig, "t"), partitions: vec![partition] }];
+    let topics = vec![WriteStateData { topic_id: rig.topic_id("t"), partitions: vec![partition] }];
     rig.send(1, &WriteShareGroupStateRequest { group_id: GROUP.into(), topics })
 }
 
@@ -121,7 +116,7 @@ pub(super) fn write(rig: &mut Rig, epochs: (i32, i32), start_offset: i64, batche
 pub(super) fn read(rig: &mut Rig, leader_epoch: i32) -> Told<(i64, Vec<Batch>)> {
     use read_share_group_state::*;
     let topic =
-        ReadStateData { topic_id: topic_id(rig, "t"), partitions: vec![PartitionData { partition: 0, leader_epoch }] };
+        ReadStateData { topic_id: rig.topic_id("t"), partitions: vec![PartitionData { partition: 0, leader_epoch }] };
     let response = rig.ask(0, &ReadShareGroupStateRequest { group_id: GROUP.into(), topics: vec![topic] });
     let state = &response.results[0].partitions[0];
     let batches =
@@ -130,7 +125,7 @@ pub(super) fn read(rig: &mut Rig, leader_epoch: i32) -> Told<(i64, Vec<Batch>)> 
 }
 
 pub(super) fn state_log(rig: &mut Rig) -> (&mut Memory, broker::LogId) {
-    let (shard, log) = rig.world.log_of(topic_id(rig, STATE_TOPIC), 0);
+    let (shard, log) = rig.world.log_of(rig.topic_id(STATE_TOPIC), 0);
     (rig.world.brokers[shard].store_mut(), log)
 }
 

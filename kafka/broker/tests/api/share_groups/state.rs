@@ -65,7 +65,7 @@ fn late_duplicates_revive_no_records() {
             [(2, -1, Ok(())), (2, 0, Ok(())), (1, -1, Err(ErrorCode::FencedStateEpoch))]
         {
             let partitions = vec![PartitionData { partition: 0, state_epoch, start_offset }];
-            let topics = vec![InitializeStateData { topic_id: topic_id(rig, "t"), partitions }];
+            let topics = vec![InitializeStateData { topic_id: rig.topic_id("t"), partitions }];
             let response = rig.ask(0, &InitializeShareGroupStateRequest { group_id: GROUP.into(), topics });
             assert_eq!(told(response.results[0].partitions[0].error_code), expected);
         }
@@ -105,7 +105,7 @@ fn a_failed_append_is_followed_by_a_snapshot() {
 #[test]
 fn find_coordinator_validates_the_key_and_creates_the_topic() {
     each_rig(&[("log.retention.bytes", "1")], |rig| {
-        let key = format!("a:b:{}:0", topic_id(rig, "t"));
+        let key = format!("a:b:{}:0", rig.topic_id("t"));
         for (version, key, expected) in [
             (5, &*key, Err(ErrorCode::InvalidRequest)),
             (6, "g:t:0", Err(ErrorCode::InvalidRequest)),

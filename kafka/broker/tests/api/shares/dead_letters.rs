@@ -17,7 +17,7 @@ fn enable(q: &mut Queue<'_>) {
 /// The header values and the value of each record.
 fn letters(q: &Queue<'_>) -> Vec<String> {
     let world = &q.rig.world;
-    let (shard, log) = world.log_of(world.brokers[0].image().topic("dlq.g").unwrap().id, 0);
+    let (shard, log) = world.log_of(q.rig.topic_id("dlq.g"), 0);
     let mut letters = Vec::new();
     for batch in iter_batches(&world.brokers[shard].store().bytes_of(log)) {
         for record in batch.unwrap().records(&Limits::default()).unwrap().iter().map(Result::unwrap) {

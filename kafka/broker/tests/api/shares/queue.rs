@@ -50,7 +50,7 @@ pub(super) fn each_queue(test: impl Fn(&mut Queue<'_>)) {
 
 pub(super) fn each_queue_with(statics: &[(&str, &str)], test: impl Fn(&mut Queue<'_>)) {
     each_rig_with(&[statics, &[("share.coordinator.state.topic.num.partitions", "2")]].concat(), |rig| {
-        let topic = rig.world.brokers[0].image().topic("t").unwrap().id;
+        let topic = rig.topic_id("t");
         let coordinator_keys = vec![format!("g:{topic}:0").into()];
         rig.ask(6, &FindCoordinatorRequest { key_type: 2, coordinator_keys, ..Default::default() });
 

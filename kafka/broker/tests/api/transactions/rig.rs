@@ -3,10 +3,10 @@
 use crate::calls::{Calls, encoded};
 use broker::ConnId;
 use broker::testing::{Memory, World, settings_with};
-use protocol::ErrorCode;
 use protocol::batch::{BatchBuilder, Limits, Marker, iter_batches};
 use protocol::client::Api;
 use protocol::messages::*;
+use protocol::{ErrorCode, Uuid};
 use requests::Transactional;
 use std::collections::BTreeSet;
 
@@ -91,9 +91,13 @@ impl Rig {
         self.world.advance(1);
     }
 
+    pub(crate) fn topic_id(&self, name: &str) -> Uuid {
+        self.world.brokers[0].image().topic(name).unwrap().id
+    }
+
     /// The storage that has `t-<index>`, and that log.
     pub(crate) fn log(&mut self, index: i32) -> (&mut Memory, broker::LogId) {
-        let (shard, log) = self.world.log_of(self.world.brokers[0].image().topic("t").unwrap().id, index);
+        let (shard, log) = self.world.log_of(self.topic_id("t"), index);
         (self.world.brokers[shard].store_mut(), log)
     }
 

@@ -122,7 +122,7 @@ fn no_transaction_begins_while_a_kafka_may_take_itself_for_its_coordinator() {
     for (fenced, first) in [(false, Err(NotEnoughReplicas)), (true, Ok(0))] {
         each_rig(|rig| {
             let producer = rig.init();
-            let topic = rig.world.brokers[0].image().topic("__transaction_state").unwrap().id;
+            let topic = rig.topic_id("__transaction_state");
             let led_by = |replicas: &[i32], epoch| {
                 Vec::from_iter((0..3).map(|index| record::partition(topic, index, replicas.to_vec(), epoch)))
             };

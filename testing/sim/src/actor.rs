@@ -107,7 +107,7 @@ impl Actor {
     /// A partition as any of the nodes would describe it, however far behind that is.
     pub(crate) fn look_up(&mut self, key: PartitionKey) -> Option<PartitionImage> {
         let id = self.any_node();
-        self.scene.node(id).image()?.topic_by_id(key.topic)?.partition(key.index).cloned()
+        self.scene.node(id).image()?.partition(key).cloned()
     }
 
     pub(crate) fn leader_of(&mut self, key: PartitionKey) -> Option<i32> {

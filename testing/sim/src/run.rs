@@ -149,7 +149,7 @@ pub(crate) fn play(scene: &Scene, tell: &mut dyn FnMut(&str)) -> Checked {
         ran |= resume(scene, &mut tasks)?;
         if now >= inspect_at && !scene.plan.is_garbled {
             inspect_at = now.plus_millis(INSPECT_MS);
-            scene.image().topics().flat_map(|topic| &topic.partitions).try_for_each(|it| scene.inspect(key_of(it)))?;
+            scene.image().partitions().try_for_each(|it| scene.inspect(key_of(it)))?;
         }
         if !ran {
             let nodes = scene.nodes.borrow();

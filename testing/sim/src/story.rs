@@ -120,7 +120,7 @@ fn total_lag(scene: &Scene) -> i64 {
 
 /// Restarts those among the nodes that keep a replica out of service.
 fn restart_unwell(scene: &Scene, among: fn(&Node) -> bool) {
-    let mut keys: Vec<_> = scene.image().topics().flat_map(|topic| &topic.partitions).map(key_of).collect();
+    let mut keys: Vec<_> = scene.image().partitions().map(key_of).collect();
     keys.retain(|key| !scene.log(*key).is_damaged);
     let is_unwell = |node: &Node| {
         node.image().is_some_and(|image| image.health().has(DirHealth::Failed))
@@ -286,7 +286,7 @@ async fn finish(me: &mut Actor) -> Checked {
             scene.check_whole()
         );
         scene.check_whole()?;
-        for key in scene.image().topics().flat_map(|topic| &topic.partitions).map(key_of) {
+        for key in scene.image().partitions().map(key_of) {
             let log = scene.log(key);
             let replicas: Vec<_> = scene.nodes.borrow().iter().map(|node| node.replica(key)).collect();
             let are_level =

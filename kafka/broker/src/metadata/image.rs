@@ -291,12 +291,13 @@ impl MetadataImage {
         self.topics.values()
     }
 
-    pub(crate) fn partition(&self, key: PartitionKey) -> Option<&PartitionImage> {
+    /// The partition of that topic id and index.
+    pub fn partition(&self, key: PartitionKey) -> Option<&PartitionImage> {
         self.topic_by_id(key.topic)?.partition(key.index)
     }
 
     /// All partitions, by topic name and index.
-    pub(crate) fn partitions(&self) -> impl Iterator<Item = &PartitionImage> {
+    pub fn partitions(&self) -> impl Iterator<Item = &PartitionImage> {
         self.topics().flat_map(|topic| &topic.partitions)
     }
 

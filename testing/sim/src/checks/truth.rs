@@ -50,7 +50,7 @@ impl Truth {
         let failed = node.machine.struck().into_iter().find(|it| it.0 == Chance::SyncError).map_or(0, |it| it.1);
         let ended = if std::mem::replace(&mut self.failed_flushes, failed) < failed { Ended::PowerCut } else { ended };
 
-        self.recovering = self.newest.topics().flat_map(|topic| &topic.partitions).map(key_of).collect();
+        self.recovering = self.newest.partitions().map(key_of).collect();
         self.logs.values_mut().for_each(|log| log.recovers_from = log.recovers_from.max(Some(ended)));
         self.note_damage(node);
     }
@@ -110,7 +110,7 @@ impl Truth {
         }
         let old = std::mem::replace(&mut self.newest, Arc::clone(image));
         for (topic, state) in image.topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
-            let before = old.topic_by_id(topic.id).and_then(|topic| topic.partition(state.partition_id));
+            let before = old.partition(key_of(state));
             if before == Some(state) {
                 continue;
             }
@@ -140,9 +140,7 @@ impl Truth {
 
     /// Every replica that can be elected has flushed all that is committed, and none has deleted more than it may.
     pub(crate) fn inspect(&mut self, key: PartitionKey, nodes: &[Node]) -> Checked {
-        let Some(state) = self.newest.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index)) else {
-            return Ok(());
-        };
+        let Some(state) = self.newest.partition(key) else { return Ok(()) };
         let log = self.logs.entry(key).or_default();
         // The cluster would copy it anew, and so hide the fault.
         for node in nodes.iter().filter(|node| !node.may_be_damaged) {

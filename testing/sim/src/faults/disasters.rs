@@ -51,7 +51,7 @@ pub(crate) async fn leave_one_down(me: &mut Actor) -> Checked {
     // A single survivor may have a torn write, and then rightly waits for a second log.
     me.until(PATIENCE_MS, |scene| {
         let image = scene.image();
-        for state in image.topics().flat_map(|topic| &topic.partitions) {
+        for state in image.partitions() {
             let has_new_leader =
                 state.leader >= 0 && image.broker_epoch(state.leader) != before.broker_epoch(state.leader);
             let survivors = state.replicas.iter().filter(|id| **id != absent).count();
@@ -166,8 +166,7 @@ pub(crate) async fn lose_disks(me: &mut Actor) -> Checked {
     let (image, mut others, mut victims) = (me.scene.image(), me.scene.ids(), Vec::new());
     while victims.len() < 2 && !others.is_empty() {
         victims.push(me.take_any(&mut others));
-        let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
-        if partitions.any(|partition| partition.replicas.iter().all(|id| victims.contains(id))) {
+        if image.partitions().any(|partition| partition.replicas.iter().all(|id| victims.contains(id))) {
             victims.pop();
         }
     }

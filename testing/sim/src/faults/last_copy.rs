@@ -153,7 +153,7 @@ fn plain_partition(scene: &Scene) -> Option<(PartitionKey, Vec<i32>)> {
 }
 
 fn state(scene: &Scene, key: PartitionKey) -> Checked<PartitionImage> {
-    let state = scene.image().topic_by_id(key.topic).and_then(|topic| topic.partition(key.index)).cloned();
+    let state = scene.image().partition(key).cloned();
     Ok(state.ok_or("a partition is deleted while the operator is held")?)
 }
 

@@ -142,8 +142,7 @@ fn batches(machine: &SimWorld) -> Checked<Vec<(PathBuf, u64, Vec<u8>)>> {
 pub(crate) async fn lose_quorum(me: &mut Actor) -> Checked {
     let (image, voters) = (me.scene.image(), 1..=me.scene.plan.voters as i32);
     let keeps_all = |survivor: &i32| {
-        let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
-        partitions.all(|partition| partition.replicas.iter().any(|id| id == survivor || !voters.contains(id)))
+        image.partitions().all(|partition| partition.replicas.iter().any(|id| id == survivor || !voters.contains(id)))
     };
     let candidates: Vec<i32> = voters.clone().filter(keeps_all).collect();
     if candidates.is_empty() {

@@ -3,7 +3,7 @@
 
 use super::single_node;
 use crate::actor::Actor;
-use crate::checks::Checked;
+use crate::checks::{Checked, key_of};
 use crate::plan::Feature;
 use engine::io::sim::{Chance, End, SimFaults, SimLink};
 
@@ -54,11 +54,8 @@ async fn ambush(me: &mut Actor) -> Option<i32> {
     for _ in 0..100 {
         me.sleep(10).await;
         let (new, mut ids) = (me.scene.image(), Vec::new());
-        for state in new.topics().flat_map(|topic| &topic.partitions) {
-            let Some(before) = old.topic_by_id(state.topic_id).and_then(|topic| topic.partition(state.partition_id))
-            else {
-                continue;
-            };
+        for state in new.partitions() {
+            let Some(before) = old.partition(key_of(state)) else { continue };
             ids.extend(Some(state.leader).filter(|id| ![-1, before.leader].contains(id)));
             ids.extend(state.replicas.iter().filter(|id| !before.replicas.contains(id)));
             ids.extend(state.isr.iter().filter(|id| !before.isr.contains(id)));

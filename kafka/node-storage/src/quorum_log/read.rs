@@ -158,7 +158,7 @@ async fn read_optional(io: &Io, path: &Path) -> io::Result<Option<Vec<u8>>> {
 }
 
 fn unreadable(path: &Path) -> String {
-    format!("every read of {} fails with an I/O error", path.display())
+    format!("every read of {} fails with an I/O error: {}", path.display(), io::Error::from_raw_os_error(libc::EIO))
 }
 
 #[cfg(test)]

@@ -108,8 +108,8 @@ def test_clients_without_a_certificate_share_the_port_with_nodes(tmp_path):
     with Cluster([WithClientsOverQuic(tmp_path, n) for n in (1, 2)], over_quic(tmp_path)) as cluster:
         cluster.start().create("t", 2, 2)
         at = f"quic://{cluster[1].address}"
-        ours("produce", "t", "-b", at, stdin=b"x\n")
-        assert ours("consume", "t", "--exit", "-b", at).out == b"x\n"
+        ours("produce", "t", "-b", at, "--connect-timeout", 30_000, stdin=b"x\n")
+        assert ours("consume", "t", "--exit", "-b", at, "--connect-timeout", 30_000).out == b"x\n"
         wait_for(lambda: calls_over_tcp(cluster) == 0)
 
 

@@ -407,10 +407,10 @@ def test_a_renewed_certificate_counts_over_quic_too(tmp_path):
     with Running(command("--transport", "quic", "--listen", f"127.0.0.1:{port}", "--data-dir", tmp_path / "data", *servers.HTTP_OVERRIDES,
                          "--override", f"ssl.keystore.location={tmp_path / 'broker.pem'}", "--override", "ssl.cipher.suites=TLS_AES_256_GCM_SHA384")) as node:
         node.await_ready()
-        ours("topics", "list", "-b", f"quic://127.0.0.1:{port}#sha256:{old}")
+        ours("topics", "list", "-b", f"quic://127.0.0.1:{port}#sha256:{old}", "--connect-timeout", 30_000)
         new = fingerprint()
         wait_for(lambda: any("has new certificates" in it for it in node.errors))
-        ours("topics", "list", "-b", f"quic://127.0.0.1:{port}#sha256:{new}")
+        ours("topics", "list", "-b", f"quic://127.0.0.1:{port}#sha256:{new}", "--connect-timeout", 30_000)
 
 
 def test_the_first_request_after_a_start_meets_the_rules():

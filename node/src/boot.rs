@@ -30,6 +30,7 @@ use broker::metadata::features::BOOTSTRAP_PREFIX;
 use broker::settings::ListenerSettings;
 use broker::store::Durability;
 use engine::log::LogLimits;
+use node_storage::member::is_member;
 use protocol::ApiKey;
 use protocol::Uuid;
 use std::io;
@@ -102,10 +103,12 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
 
 /// As [`start`], with more transports beside the built-in ones. If one has a dialer, it carries the links.
 pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), StartError> {
-    let mut config = crate::ensemble::configure(args)?;
+    // Each step that reads the metadata log passes it on, so that it is decoded once.
+    let mut unlocked_log = None;
+    let mut config = crate::ensemble::configure(args, Config::load_keeping(args, &mut unlocked_log)?)?;
     let is_controller_optional = !config.shares_metadata_log() && standalone::is_marked(&config.data_dirs);
     if is_controller_optional {
-        config = standalone::open(config, args);
+        config = standalone::open(config, args, unlocked_log.as_ref());
     }
     notice::tell(&config.notices);
     let renewal = Renewal::start(&config.security, &config.statics).map_err(system("start a thread"))?;
@@ -155,18 +158,24 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     // Recovery shares a private log, and marks the log directory when that cannot fail any more.
     let is_shared = past != join::Past::Alone;
     // Shard 0 would refuse too, but only after recovery has changed the log directories.
-    let checked = match config.cluster.as_ref().filter(|cluster| is_shared && cluster.controller.is_some()) {
-        _ if is_controller_optional => standalone::check(&dirs[0].path, config.node_id),
-        Some(cluster) => crate::stopped::inspect(&dirs[0].path).and_then(|log| log.check_startable(cluster)),
-        None => Ok(()),
+    let home = &dirs[0].path;
+    let needs_check = if is_controller_optional { is_member(home) } else { is_shared && config.controller().is_some() };
+    let check = || -> io::Result<_> {
+        let mut log = crate::stopped::inspect(home)?;
+        unlocked_log.into_iter().for_each(|earlier| log.reuse(earlier));
+        match config.cluster.as_ref().filter(|_| !is_controller_optional) {
+            Some(cluster) => log.check_startable(cluster)?,
+            None => standalone::check(&log, home, config.node_id)?,
+        }
+        Ok(Arc::new(log))
     };
-    if let Err(error) = checked {
+    let checked_log = needs_check.then(check).transpose().map_err(|error| {
         // Without a backup, the operator goes on by removing `.ringlog`, which has the journals.
         for error in dirs.iter().filter_map(|dir| crate::stopped::replay_journals(&dir.path).err()) {
             tracing::error!("a journal was not replayed, so keep its file: {error}");
         }
-        return Err(LogDirsError::Io { path: dirs[0].path.join(metadata_log::FOLDER), error }.into());
-    }
+        LogDirsError::Io { path: home.join(metadata_log::FOLDER), error }
+    })?;
     let (sockets, zookeeper) = early.map_or_else(bind, Ok)?;
     let controller = config.controller().map(|own| own.bind);
     let controller_socket = match controller.map(|address| endpoints::ControllerSockets::bind(address, &config)) {
@@ -194,7 +203,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     if past == join::Past::Alone && config.shares_metadata_log() {
         std::fs::create_dir_all(paths[0].join(metadata_log::released::HOME)).map_err(system("write to .ringlog"))?;
     } else if is_shared {
-        if !node_storage::member::is_member(&paths[0]) {
+        if !is_member(&paths[0]) {
             crate::cluster::files::inherit(&paths).map_err(system("keep Kafka's high watermarks"))?;
         }
         past.mark(&paths[0]).map_err(system("write .ringlog/member"))?;
@@ -242,7 +251,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     places.keep();
     places.remember()?;
     adoptions.0.clear();
-    let mut shards = spawned.open_logs()?;
+    let mut shards = spawned.open_logs(checked_log)?;
     let of = |bound: &Bound| bound.addresses().map(|at| (bound.name.clone(), at)).collect::<Vec<_>>();
     let addresses: Vec<(String, SocketAddr)> = sockets.iter().flat_map(of).collect();
     let notes = shards.caps.notes.clone();

@@ -50,6 +50,8 @@ pub struct Found {
     nameless: BTreeMap<PathBuf, bool>,
     /// For the shard count that [`scan`] was given. Without one, partitions are placed by their hash, as core endpoints require.
     shard_map: Option<Arc<ShardMap>>,
+    /// The shared metadata log, if it was read. Shard 0 reads it again when it opens it, but need not decode it again.
+    metadata: Option<Arc<Inspected>>,
     /// Topics that this broker has never served, for the controller.
     pub topics: Vec<FoundTopic>,
     /// What Kafka's metadata say of them.
@@ -66,6 +68,7 @@ impl Found {
             promised: not_found(&dirs),
             nameless: BTreeMap::new(),
             shard_map: None,
+            metadata: None,
             topics: Vec::new(),
             kafka,
         };
@@ -124,6 +127,15 @@ fn not_found(dirs: &[log::DataDir]) -> Vec<Promised> {
 
 /// Lists the data folders. Takes their clean marks: a crash from here on is one.
 pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverError> {
+    scan_with(io, settings, None).await
+}
+
+/// As [`scan`]. `metadata` is the shared metadata log, if it was read since the log directories were locked.
+pub(crate) async fn scan_with(
+    io: &Io,
+    settings: &ShardSettings,
+    mut metadata: Option<Arc<Inspected>>,
+) -> Result<Found, RecoverError> {
     let data_dirs = &settings.data_dirs[..];
     let data = &data_dirs[0];
     let stays_private = !settings.broker.cluster().has_quorum_address() && !share::is_shared(io, data).await?;
@@ -151,11 +163,11 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
         share::begin(io, data, &ours, &settings.broker).await?;
         (found, Some(known))
     } else {
-        scan_shared(io, settings, dirs).await?
+        scan_shared(io, settings, dirs, &mut metadata).await?
     };
     share::finish(io, data).await?;
     if !settings.broker.core_ports.is_empty() {
-        return Ok(found);
+        return Ok(Found { metadata, ..found });
     }
 
     let logs = found.logs.iter().filter_map(|log| Some((log.uid?, log.partition)));
@@ -166,7 +178,7 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
     }
     let on_disk = on_disk.into_iter().map(|(uid, index)| broker::PartitionKey { topic: Uuid(uid), index });
     let shard_map = Some(Arc::new(owners::choose(io, settings, image.as_ref(), on_disk).await?));
-    Ok(Found { shard_map, ..found })
+    Ok(Found { shard_map, metadata, ..found })
 }
 
 /// In a cluster, the controllers say which logs count. A single node with an optional listener takes over another broker's topics.
@@ -175,6 +187,7 @@ async fn scan_shared(
     io: &Io,
     settings: &ShardSettings,
     mut dirs: Vec<log::DataDir>,
+    log: &mut Option<Arc<Inspected>>,
 ) -> Result<(Found, Option<MetadataImage>), RecoverError> {
     let data = &settings.data_dirs[0];
     let is_foreign = |log: &FoundLog| log.topic != metadata_log::TOPIC && log.hints.recovery_point.is_none();
@@ -182,8 +195,11 @@ async fn scan_shared(
     let may_take_over = (!pending.is_empty() || dirs.iter().flat_map(|dir| &dir.logs).any(is_foreign))
         && has_optional_listener(io, data).await;
 
-    let log = if may_take_over || settings.shards > 1 { Inspected::read(io, data).await.ok() } else { None };
-    let image = log.and_then(|log| log.image(MetadataImage::new(settings.broker.clone())));
+    let needs_image = may_take_over || settings.shards > 1;
+    if needs_image && log.is_none() {
+        *log = Inspected::read(io, data).await.ok().map(Arc::new);
+    }
+    let image = log.as_ref().filter(|_| needs_image).and_then(|log| log.image(MetadataImage::default()));
     if !may_take_over || image.as_ref().is_none_or(|it| !it.is_cluster_of(settings.broker.node_id)) {
         return Ok((Found::of(dirs, Kafka::default()), image));
     }
@@ -344,6 +360,9 @@ pub async fn open(
 
     // Nothing can be served without the metadata; without one partition, all others can.
     ClusterFiles::open(io, me, &settings.data_dirs[0], &mut broker).await?;
+    if let Some((log, restored)) = found.metadata.as_ref().and_then(|log| Some((log, log.restored()?))) {
+        broker.reuse_snapshot(&log.found, restored);
+    }
     broker.store().cluster.iter().for_each(|files| files.schedule_scrub(&settings.log_limits));
     for (log, recovered) in open_logs(io, found.logs).await {
         match recovered {

@@ -23,6 +23,7 @@ use broker::{BrokerSettings, ShardId};
 use engine::io::{Caps, Waker};
 use engine::log::{LogLimits, ShutdownError};
 use engine::shard::Io;
+use node_storage::quorum_log::Inspected;
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
@@ -128,6 +129,7 @@ enum Order {
         wakers: Vec<Arc<dyn Waker>>,
         stages: Arc<Stages>,
         scan: bool,
+        metadata: Option<Arc<Inspected>>,
     },
     Adopt(Box<Found>),
     /// With the highest producer id in the logs of all shards.
@@ -167,12 +169,12 @@ pub(crate) struct Spawned {
 }
 
 impl Spawned {
-    /// Recovers and opens all logs.
-    pub(crate) fn open_logs(self) -> Result<Shards, ShardsError> {
+    /// Recovers and opens all logs. For `metadata`, see [`recover::scan_with`].
+    pub(crate) fn open_logs(self, mut metadata: Option<Arc<Inspected>>) -> Result<Shards, ShardsError> {
         let Spawned { mut shards, wakers, stages } = self;
         for (shard, inbox) in shards.orders.iter().enumerate() {
-            shards
-                .send(inbox, Order::Begin { wakers: wakers.clone(), stages: Arc::clone(&stages), scan: shard == 0 })?;
+            let (wakers, stages) = (wakers.clone(), Arc::clone(&stages));
+            shards.send(inbox, Order::Begin { wakers, stages, scan: shard == 0, metadata: metadata.take() })?;
         }
         let Report::Scanned(found) = shards.next()? else { return Err(ShardsError::Gone) };
         for (inbox, share) in shards.orders.iter().zip(found.shares(wakers.len())) {
@@ -197,7 +199,7 @@ impl Shards {
         signals: Signals,
     ) -> Result<Shards, ShardsError> {
         let bindings = transports::bindings(settings, sockets, controller, prepared, &[]).map_err(system("listen"))?;
-        Shards::spawn(settings, bindings, signals)?.open_logs()
+        Shards::spawn(settings, bindings, signals)?.open_logs(None)
     }
 
     /// Starts the threads, and waits until each has its I/O driver.
@@ -447,14 +449,13 @@ impl Member {
         driver.hold(&settings.running).map_err(system("register the log directories' locks"))?;
         let report = |report| to_main.send(report).map_err(|_| ShardsError::Gone);
         report(Report::Up { shard, waker: driver.waker(), caps: driver.caps().clone() })?;
-        let Ok(Order::Begin { wakers, stages, scan }) = inbox.recv() else { return Err(ShardsError::Gone) };
+        let Ok(Order::Begin { wakers, stages, scan, metadata }) = inbox.recv() else { return Err(ShardsError::Gone) };
         driver.set_peers(wakers);
         let io = Io::new(driver);
         if scan {
             let (task_io, task_settings) = (io.clone(), settings.clone());
-            report(Report::Scanned(
-                io.block_on(async move { recover::scan(&task_io, &task_settings).await }, |_| {})?.into(),
-            ))?;
+            let scan = async move { recover::scan_with(&task_io, &task_settings, metadata).await };
+            report(Report::Scanned(io.block_on(scan, |_| {})?.into()))?;
         }
         let Ok(Order::Adopt(found)) = inbox.recv() else { return Err(ShardsError::Gone) };
         let me = ShardId(u16::try_from(shard).unwrap_or_else(|_| unreachable!("the command line allows 1024")));

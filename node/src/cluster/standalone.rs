@@ -15,6 +15,7 @@ use broker::config::resource::ResourceType;
 use broker::metadata::MetadataImage;
 use broker::settings::ClusterSettings;
 use node_storage::member::{Past, is_member};
+use node_storage::quorum_log::Inspected;
 use raft::Address;
 use security::Protocol;
 use std::path::{Path, PathBuf};
@@ -45,12 +46,14 @@ pub(crate) fn is_marked(dirs: &[PathBuf]) -> bool {
 }
 
 /// Whether the log directories are marked, and no other node depends on the listener; `None` if the metadata is unreadable.
-pub(crate) fn is_optional(dirs: &[PathBuf]) -> Option<bool> {
+/// Leaves the shared metadata log in `log`, if it had to read it.
+pub(crate) fn is_optional(dirs: &[PathBuf], log: &mut Option<Inspected>) -> Option<bool> {
     let Some(home) = dirs.iter().find(|dir| dir.join(MARKER).exists()) else { return Some(false) };
     match Past::of(dirs) {
         Past::Unused | Past::Alone => Some(true),
         Past::Joined => {
-            let image = stopped::metadata_of_member(home)?;
+            *log = stopped::inspect(home).ok();
+            let image = image_of(log.as_ref()).or_else(|| stopped::metadata_of_member(home))?;
             Some(image.is_cluster_of(image.quorum().voters().first()?.0))
         }
         Past::Member | Past::Newer => Some(false),
@@ -58,11 +61,7 @@ pub(crate) fn is_optional(dirs: &[PathBuf]) -> Option<bool> {
 }
 
 /// Checks again that the listener is optional, with the log directories locked, and that this node can elect itself.
-pub(crate) fn check(home: &Path, configured_id: Option<i32>) -> io::Result<()> {
-    if !is_member(home) {
-        return Ok(());
-    }
-    let log = stopped::inspect(home)?;
+pub(crate) fn check(log: &Inspected, home: &Path, configured_id: Option<i32>) -> io::Result<()> {
     log.check_startable(&ClusterSettings::new(&Values::new()))?;
 
     let replay = log.replay(MetadataImage::default()).map_err(io::Error::other)?;
@@ -79,8 +78,9 @@ pub(crate) fn check(home: &Path, configured_id: Option<i32>) -> io::Result<()> {
 }
 
 /// The configuration with an optional listener open, or else `closed`.
-pub(crate) fn open(closed: Config, args: &StartArgs) -> Config {
-    let node = closed.data_dirs.iter().find_map(|dir| stopped::node_of(dir));
+pub(crate) fn open(closed: Config, args: &StartArgs, log: Option<&Inspected>) -> Config {
+    let known = |dir: &Path| Some((identity::stored(dir).ok()??.node_id, image_of(log)?));
+    let node = closed.data_dirs.iter().find_map(|dir| known(dir).or_else(|| stopped::node_of(dir)));
     if node.as_ref().is_some_and(|(_, image)| closed.data_dirs.iter().any(|dir| has_new_directory_id(dir, image))) {
         tracing::info!(
             "the controller listener stays closed, so no other node can join: meta.properties lacks the directory.id of the only \
@@ -158,6 +158,10 @@ fn blocks_addresses_dynamically(node_id: i32, image: &MetadataImage) -> bool {
         values.get("max.connections.per.ip").is_some_and(|max| max.trim().parse() == Ok(0_usize))
             || overrides.iter().any(|(_, max)| *max == 0)
     })
+}
+
+fn image_of(log: Option<&Inspected>) -> Option<MetadataImage> {
+    log?.image(MetadataImage::default()).filter(|image| image.version() > 0)
 }
 
 fn is_set(config: &Config, key: &str) -> bool {

@@ -9,7 +9,7 @@ fn environment(text: &str) -> Environment {
 }
 
 fn start(text: &str) -> Result<Config, ConfigError> {
-    Config::from_sources(&args(&[]), None, &environment(text))
+    Config::from_sources(&args(&[]), None, &environment(text), &mut None)
 }
 
 /// What is served, as `NAME BIND`, with ` as HOST:PORT` where clients are told so.
@@ -214,7 +214,7 @@ fn overrides_and_flags_are_stronger() {
         ..args(&["log.retention.hours=24", "node.id=5"])
     };
     let environment = environment(&format!("{APACHE}\nKAFKA_LOG_RETENTION_MS=5\nKAFKA_BROKER_ID=1"));
-    let config = Config::from_sources(&start, None, &environment).expect("a start");
+    let config = Config::from_sources(&start, None, &environment, &mut None).expect("a start");
     assert_eq!(served(&config), ["PLAINTEXT 127.0.0.1:1"]);
     assert_eq!((config.data_dirs, config.node_id), (vec![PathBuf::from("/c")], Some(5)));
     assert_eq!(config.statics.get("log.retention.ms"), None);
@@ -223,7 +223,7 @@ fn overrides_and_flags_are_stronger() {
 #[test]
 fn beside_a_file_they_are_named_and_not_read() {
     let file = Some((Path::new("server.properties"), b"listeners=PLAINTEXT://127.0.0.1:7".as_slice()));
-    let load = |text| Config::from_sources(&args(&[]), file, &environment(text)).expect("a start");
+    let load = |text| Config::from_sources(&args(&[]), file, &environment(text), &mut None).expect("a start");
     let config = load("KAFKA_NODE_ID=7\nKAFKA_CFG_LISTENERS=PLAINTEXT://:9092\nKAFKA_HEAP_OPTS=x\nKAFKA_TOPIC=t");
     assert_eq!((served(&config), config.node_id), (vec!["PLAINTEXT 127.0.0.1:7".to_owned()], None));
     let [warning] = &warnings(&config)[..] else { panic!("{:?}", config.notices) };
@@ -234,7 +234,7 @@ fn beside_a_file_they_are_named_and_not_read() {
 
 fn in_container(file: &str, variables: &str) -> Result<Config, ConfigError> {
     let file = Some((Path::new("server.properties"), file.as_bytes()));
-    Config::from_sources(&args(&[]), file, &environment(&format!("RINGLOG_CONTAINER=1\n{variables}")))
+    Config::from_sources(&args(&[]), file, &environment(&format!("RINGLOG_CONTAINER=1\n{variables}")), &mut None)
 }
 
 #[test]
@@ -332,7 +332,7 @@ fn a_placeholder_never_becomes_a_password() {
 fn whitespace_around_a_value_does_not_void_it() {
     let variables = [("KAFKA_NODE_ID", " 7"), ("KAFKA_SOCKET_REQUEST_MAX_BYTES", "5000\n")];
     let environment = Environment::new(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
-    let config = Config::from_sources(&args(&[]), None, &environment).expect("a start");
+    let config = Config::from_sources(&args(&[]), None, &environment, &mut None).expect("a start");
     assert_eq!((config.node_id, config.request_bytes_max), (Some(7), 5_000));
 }
 

@@ -38,6 +38,7 @@ use broker::config::broker::{self as table, Standing};
 use broker::config::value::{decimal, words_of};
 use broker::settings::{ClusterSettings, ControllerListener};
 use listeners::Listener;
+use node_storage::quorum_log::Inspected;
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -237,6 +238,11 @@ impl Config {
 
     /// Reads the properties file, if one is named, or else the environment, and puts everything together.
     pub fn load(args: &StartArgs) -> Result<Self, ConfigError> {
+        Self::load_keeping(args, &mut None)
+    }
+
+    /// As [`Config::load`]. If the result depends on the metadata log, that is left in `log`.
+    pub(crate) fn load_keeping(args: &StartArgs, log: &mut Option<Inspected>) -> Result<Self, ConfigError> {
         let file = match &args.properties {
             None => None,
             Some(path) => {
@@ -246,18 +252,19 @@ impl Config {
             }
         };
         let file = file.as_ref().map(|(path, bytes)| (*path, bytes.as_slice()));
-        Self::from_sources(args, file, &zookeeper::environment(file))
+        Self::from_sources(args, file, &zookeeper::environment(file), log)
     }
 
     /// As [`Config::load`], with the file's bytes at hand, in an environment without a word for a broker.
     pub fn from_parts(args: &StartArgs, file: Option<(&Path, &[u8])>) -> Result<Self, ConfigError> {
-        Self::from_sources(args, file, &Environment::default())
+        Self::from_sources(args, file, &Environment::default(), &mut None)
     }
 
     fn from_sources(
         args: &StartArgs,
         file: Option<(&Path, &[u8])>,
         environment: &Environment,
+        log: &mut Option<Inspected>,
     ) -> Result<Self, ConfigError> {
         let mut notices = Vec::new();
         let quic = args.transport.contains(&Transport::Quic);
@@ -301,7 +308,7 @@ impl Config {
         zookeeper::add_membership(&mut from, &data_dirs, &mut notices)?;
         // An unreadable log must not open the listener. Boot reads it again, with the directories locked.
         let is_controller_optional = !wants_peers
-            && standalone::is_optional(&data_dirs) != Some(false)
+            && standalone::is_optional(&data_dirs, log) != Some(false)
             && cluster::key_with_others(&from).is_none();
         let past = match cluster::past(&from, &data_dirs) {
             _ if is_controller_optional => Past::Alone,

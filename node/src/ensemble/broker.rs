@@ -38,15 +38,14 @@ const CONNECTION_TIMEOUT_MS: u64 = 18_000;
 const PROTECTIONS: [&str; 4] =
     ["authorizer.class.name", "delegation.token.secret.key", "zookeeper.set.acl", "zookeeper.ssl.client.enable"];
 
-/// Loads a node's configuration. A ZooKeeper-mode broker first looks for its controllers, which can block.
-pub(crate) fn configure(args: &StartArgs) -> Result<Config, StartError> {
-    let mut config = load(args)?;
+/// Completes a node's configuration. A ZooKeeper-mode broker first looks for its controllers, which can block.
+pub(crate) fn configure(args: &StartArgs, loaded: Config) -> Result<Config, StartError> {
+    let mut config = with_membership(args, loaded)?;
     yield_client_port(&mut config);
     Ok(config)
 }
 
-fn load(args: &StartArgs) -> Result<Config, StartError> {
-    let config = Config::load(args)?;
+fn with_membership(args: &StartArgs, config: Config) -> Result<Config, StartError> {
     let Some(connect) = config.statics.get(CONNECT).filter(|text| !text.is_empty()).cloned() else { return Ok(config) };
     let broker = Broker { args, config: &config, connect: &connect };
     let refused = |why| StartError::Ensemble(format!("{LOG_PREFIX}{connect}: {why}"));

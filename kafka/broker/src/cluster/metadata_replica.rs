@@ -46,12 +46,13 @@ pub(crate) struct MetadataReplica {
 }
 
 impl MetadataReplica {
-    /// Goes on from what is on disk. For `lost_end`, see [`Recovery::lost_until`].
+    /// Goes on from what is on disk. `restored` is its snapshot, if decoded. For `lost_end`, see [`Recovery::lost_until`].
     pub(crate) fn new(
         now: Now,
         settings: &Arc<BrokerSettings>,
         cluster: &ClusterSettings,
         found: &FoundMetadata,
+        restored: Option<Replay>,
         lost_end: OffsetAndEpoch,
     ) -> Result<Self, Box<dyn Error>> {
         let (mut replay, mut checked, mut snapshot) =
@@ -59,8 +60,12 @@ impl MetadataReplica {
         if let Some((id, bytes)) = &found.snapshot {
             (checked, snapshot) = (SnapshotReader::new(*id).read(bytes)?.finish()?, (*id, bytes.len()));
             // What formatting wrote reaches the image through the log.
-            if id.offset > 0 {
+            if id.offset > 0 && (restored.is_none() || cfg!(debug_assertions)) {
                 replay.restore(id.offset, bytes)?;
+            }
+            if let Some(restored) = restored.map(|it| it.rebased(&empty_image(settings))) {
+                debug_assert_eq!(restored.image(), replay.image(), "`rebase` misses an effect of the settings");
+                replay = restored;
             }
         }
         let mut recovery = Recovery::new(found.state, checked, found.log_start)?.lost_until(lost_end);

@@ -15,6 +15,7 @@ use crate::cluster::{ClusterInput, FoundMetadata};
 use crate::controller::ChangeTicket;
 use crate::io::{LeaderEpoch, Now, Offset};
 use crate::limits::CONTROLLER_WAIT_MS;
+use crate::metadata::replay::Replay;
 use crate::request::Header;
 use crate::settings::{BrokerSettings, ClusterSettings};
 use crate::{Chunk, Origin, ShardId};
@@ -88,13 +89,14 @@ impl Membership {
     pub(crate) fn new(
         now: Now,
         settings: &Arc<BrokerSettings>,
-        cluster: &ClusterSettings,
         shards: u16,
         found: FoundMetadata,
+        restored: Option<Replay>,
         lost: (OffsetAndEpoch, i16),
     ) -> Result<Membership, String> {
         Ok(Membership {
-            replica: MetadataReplica::new(now, settings, cluster, &found, lost.0).map_err(|error| error.to_string())?,
+            replica: MetadataReplica::new(now, settings, settings.cluster(), &found, restored, lost.0)
+                .map_err(|error| error.to_string())?,
             member: Member::new(settings, found.predecessors),
             watchdog: Watchdog::new(&settings.log_dirs, now.mono_ms),
             neighbours: Neighbours::default(),

@@ -84,6 +84,13 @@ impl Replay {
         Self { image, before: None, early: BTreeMap::new(), unknown: None }
     }
 
+    /// Turns a replay onto the default image into one onto `empty`. Startup reads the log before it has the node's settings.
+    #[must_use]
+    pub fn rebased(mut self, empty: &MetadataImage) -> Self {
+        self.both().for_each(|image| image.rebase(empty));
+        self
+    }
+
     /// The offset that comes next.
     pub fn next_offset(&self) -> i64 {
         self.image.version()

@@ -17,9 +17,10 @@ use raft::OffsetAndEpoch;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 /// What the files hold.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct Inspected {
     /// The log directory.
     pub(super) data: PathBuf,
@@ -42,6 +43,8 @@ pub struct Inspected {
     pub(super) covered_damage: Option<String>,
     /// Snapshots that startup deletes, each with its corruption, if that is the reason.
     pub(crate) unusable_snapshots: Vec<(PathBuf, Option<String>)>,
+    /// The snapshot, and the snapshot with the log, replayed onto the default image on first use.
+    pub(super) replays: OnceLock<Result<Box<[Replay; 2]>, ReplayError>>,
 }
 
 /// How `quorum-state` compares with its copy.
@@ -109,15 +112,35 @@ impl Inspected {
 
     /// Replays the log onto `empty`, with any uncommitted records.
     pub fn replay(&self, empty: MetadataImage) -> Result<Replay, ReplayError> {
-        let mut replay = Replay::new(empty);
+        let replays = self.replays.get_or_init(|| self.decode().map(Box::new));
+        let [_, whole] = replays.as_deref().map_err(ReplayError::clone)?;
+        Ok(whole.clone().rebased(&empty))
+    }
+
+    /// The snapshot alone, if a replay has decoded it.
+    pub fn restored(&self) -> Option<&Replay> {
+        self.replays.get()?.as_ref().ok()?.first()
+    }
+
+    /// Keeps what an `earlier` read has decoded, unless the records have changed since.
+    pub fn reuse(&mut self, earlier: Inspected) {
+        let (old, new) = (&earlier.found, &self.found);
+        if (&old.snapshot, old.log_start, &old.log) == (&new.snapshot, new.log_start, &new.log) {
+            self.replays = earlier.replays;
+        }
+    }
+
+    fn decode(&self) -> Result<[Replay; 2], ReplayError> {
+        let mut restored = Replay::default();
         // What formatting wrote reaches the image through the log.
         if let Some((id, bytes)) = self.found.snapshot.as_ref().filter(|(id, _)| id.offset > 0) {
-            replay.restore(id.offset, bytes)?;
+            restored.restore(id.offset, bytes)?;
         }
+        let mut whole = restored.clone();
         if self.meets_snapshot() {
-            replay.batches(&self.found.log)?;
+            whole.batches(&self.found.log)?;
         }
-        Ok(replay)
+        Ok([restored, whole])
     }
 
     /// The result of [`Inspected::replay`]; `None` if the log is incomplete, or has records that only Kafka can read.
@@ -186,7 +209,7 @@ impl Inspected {
         // The mark of a private log may lag after a power cut. But such a log has a segment, and its first one is a whole transaction.
         if let Some(from) = self.private_from {
             let is_begun = || {
-                let image = self.replay(MetadataImage::default()).and_then(Replay::finish);
+                let image = self.decode().and_then(|[_, whole]| whole.finish());
                 image.map_or(true, |image| image.cluster_id().is_some())
             };
             if self.segments.is_empty()

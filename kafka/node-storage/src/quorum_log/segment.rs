@@ -3,6 +3,7 @@
 use protocol::batch::{BatchView, iter_batches};
 use raft::OffsetAndEpoch;
 
+#[derive(Debug)]
 pub(super) struct Segment {
     pub(super) base: i64,
     pub(super) size_bytes: u64,

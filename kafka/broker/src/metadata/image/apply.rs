@@ -59,6 +59,17 @@ impl MetadataImage {
         Ok(next)
     }
 
+    /// Makes an image that was replayed onto the default image equal to one that was replayed onto `empty`.
+    pub(crate) fn rebase(&mut self, empty: &MetadataImage) {
+        assert_eq!(empty.version, 0, "its records would be lost");
+        (self.settings, self.node_name) = (Arc::clone(&empty.settings), Arc::clone(&empty.node_name));
+        self.cluster_id = self.cluster_id.take().or_else(|| empty.cluster_id.clone());
+        if self.settings.cluster().has_quorum_address() {
+            self.requested_kraft_version = 0;
+        }
+        self.resolve_all();
+    }
+
     /// Everything below this offset of the metadata log is part of the image now.
     pub fn advance(&mut self, version: i64) {
         assert!(version >= self.version, "the metadata goes back from {} to {version}", self.version);

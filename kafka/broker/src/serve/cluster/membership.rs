@@ -36,9 +36,8 @@ impl<C> Cluster<C> {
 impl<S: Store> Broker<S> {
     /// Takes this node's place in the quorum.
     pub(in crate::serve) fn start_quorum(&mut self) {
-        let found = std::mem::take(&mut self.cluster.found);
-        match Membership::new(self.now, &self.settings, self.settings.cluster(), self.shards, found, self.cluster.lost)
-        {
+        let (found, restored) = (std::mem::take(&mut self.cluster.found), self.cluster.restored.take().map(|it| *it));
+        match Membership::new(self.now, &self.settings, self.shards, found, restored, self.cluster.lost) {
             Ok(membership) => self.cluster.membership = Some(Box::new(membership)),
             Err(reason) => self.give_up(reason),
         }

@@ -21,6 +21,7 @@ use crate::controller::producer_ids::Block;
 use crate::fetcher::{FetchCall, Fetchers};
 use crate::io::{LeaderEpoch, Timer};
 use crate::membership::{MemberCall, Membership};
+use crate::metadata::replay::Replay;
 use crate::quota::Kind;
 use crate::region::{Region, RegionCall};
 use crate::replication::checkpoint::HighWatermarks;
@@ -73,6 +74,8 @@ pub(crate) struct Cluster<C> {
     pub(super) links: Links<Purpose, C>,
     /// From recovery until the start.
     found: FoundMetadata,
+    /// The snapshot in `found`, if recovery has decoded it.
+    restored: Option<Box<Replay>>,
     /// The end and `kraft.version` of a damaged metadata log that is being fetched again; zero otherwise.
     lost: (raft::OffsetAndEpoch, i16),
     /// On shard 0, from the start on.
@@ -96,6 +99,7 @@ impl<C: Chunk> Cluster<C> {
         Cluster {
             links: Links::new(settings),
             found: FoundMetadata::default(),
+            restored: None,
             lost: Default::default(),
             membership: None,
             forwards: Forwards::new(),
@@ -120,6 +124,11 @@ impl<S: Store> Broker<S> {
     /// Takes what recovery found on a node of a cluster. Call it as [`Broker::adopt`]; `metadata` counts on shard 0.
     pub fn adopt_cluster(&mut self, metadata: FoundMetadata, high_watermarks: HighWatermarks) {
         (self.cluster.found, self.partitions.checkpointed) = (metadata, high_watermarks);
+    }
+
+    /// Takes the decoded snapshot of an `earlier` read, if that is the adopted one. Call it after [`Broker::adopt_cluster`].
+    pub fn reuse_snapshot(&mut self, earlier: &FoundMetadata, restored: &Replay) {
+        self.cluster.restored = (earlier.snapshot == self.cluster.found.snapshot).then(|| Box::new(restored.clone()));
     }
 
     /// The adopted metadata log replaces a damaged one, which reached `end` and had this `kraft.version`. On shard 0, before the start.

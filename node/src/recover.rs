@@ -138,7 +138,8 @@ pub(crate) async fn scan_with(
 ) -> Result<Found, RecoverError> {
     let data_dirs = &settings.data_dirs[..];
     let data = &data_dirs[0];
-    let stays_private = !settings.broker.cluster().has_quorum_address() && !share::is_shared(io, data).await?;
+    let stage = share::Stage::of(io, data).await?;
+    let stays_private = !settings.broker.cluster().has_quorum_address() && !stage.is_shared();
     make_home(io, data, &data.join(if stays_private { released::HOME } else { ".ringlog" })).await?;
     let mut dirs = Vec::new();
     for path in data_dirs {
@@ -148,7 +149,7 @@ pub(crate) async fn scan_with(
     }
     log::settle_moves(io, &mut dirs).await?;
 
-    let (found, image) = if share::is_private(io, data).await? {
+    let (found, image) = if stays_private || stage == share::Stage::Private {
         let (found, ours) = scan_private(io, settings, dirs).await?;
         if stays_private {
             return Ok(found);

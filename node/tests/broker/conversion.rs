@@ -54,7 +54,7 @@ fn start(world: &SimWorld, broker: &BrokerSettings) -> bool {
 fn partitions(world: &SimWorld) -> BTreeMap<(String, i32), Range<i64>> {
     let read = run(world, |io| async move {
         let data = Path::new(DATA);
-        let image = if share::is_shared(&io, data).await? {
+        let image = if share::Stage::of(&io, data).await?.is_shared() {
             kafka_folder::read_log(&io, &data.join(FOLDER), None).await?.expect("it has a snapshot").image().clone()
         } else {
             metadata_log::read_at_rest(&io, data, MetadataImage::default()).await?

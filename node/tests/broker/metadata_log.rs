@@ -293,7 +293,7 @@ fn start_shared(world: &SimWorld) -> Option<MetadataImage> {
     let settings = Arc::new(with_controller_listener());
     let shared = run(world, |io| async move {
         let data = Path::new(DATA);
-        if share::is_private(&io, data).await? {
+        if share::Stage::of(&io, data).await? == share::Stage::Private {
             let ours = MetadataLog::find(&io, data).await?.expect("it was begun");
             share::begin(&io, data, &ours, &settings).await?;
         }

@@ -132,7 +132,7 @@ pub async fn read_at_rest(io: &Io, data: &Path, empty: MetadataImage) -> Result<
 /// What is wrong with the metadata log of a log directory.
 pub async fn verify(io: &Io, data: &Path) -> Vec<log::Finding> {
     let findings = async {
-        if !share::is_shared(io, data).await? && MetadataLog::find(io, data).await?.is_none() {
+        if !share::Stage::of(io, data).await?.is_shared() && MetadataLog::find(io, data).await?.is_none() {
             return released::refuse_outdated(io, data).await.map(|()| Vec::new());
         }
         let read = async { Inspected::read(io, data).await?.findings(io).await };

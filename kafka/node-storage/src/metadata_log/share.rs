@@ -17,7 +17,7 @@ use broker::BrokerSettings;
 use broker::controller::plan::{min_isr_batch, shared_image};
 use broker::metadata::MetadataImage;
 use broker::metadata::snapshot::{self, SnapshotId};
-use engine::io::Op;
+use engine::io::{DirEntry, Op};
 use engine::log;
 use engine::shard::Io;
 use raft::DiskOp;
@@ -30,23 +30,36 @@ pub(crate) const STAGING: &str = ".ringlog/sharing";
 /// The private log afterwards. It is never read again.
 const RETIRED: &str = ".ringlog/before-sharing";
 
-/// Whether the log directory `data` has a private log, in any release's format.
-pub async fn is_private(io: &Io, data: &Path) -> Result<bool, MetadataLogError> {
-    Ok(exists(io, &data.join(released::HOME)).await? && !is_shared(io, data).await?)
+/// How far sharing has come in a log directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// It has no log of ours.
+    Unused,
+    /// It has a private log, in any release's format.
+    Private,
+    /// Only the first two steps are certain to be done.
+    Unfinished,
+    /// Other nodes may have fetched its log.
+    Shared,
 }
 
-/// Whether it has a log that other nodes may have fetched.
-pub async fn is_shared(io: &Io, data: &Path) -> Result<bool, MetadataLogError> {
-    Ok(exists(io, &data.join(MEMBER)).await? || is_fenced(io, data).await?)
-}
+impl Stage {
+    /// That of the log directory `data`.
+    pub async fn of(io: &Io, data: &Path) -> Result<Stage, MetadataLogError> {
+        let entries = list(io, &data.join(PRIVATE)).await?;
+        let has = |path| find(&entries, path).is_some();
+        Ok(match has(MEMBER) || is_fenced(&entries) {
+            true if has(STAGING) => Stage::Unfinished,
+            true => Stage::Shared,
+            false if has(released::HOME) => Stage::Private,
+            false => Stage::Unused,
+        })
+    }
 
-async fn is_fenced(io: &Io, data: &Path) -> Result<bool, MetadataLogError> {
-    Ok(list(io, &data.join(PRIVATE)).await?.iter().any(|it| Path::new(FENCE).ends_with(&it.name) && !it.is_dir))
-}
-
-/// Whether only the first two steps are certain to be done.
-pub(crate) async fn is_unfinished(io: &Io, data: &Path) -> Result<bool, MetadataLogError> {
-    Ok(exists(io, &data.join(STAGING)).await? && is_shared(io, data).await?)
+    /// Whether the shared log is the one that counts.
+    pub fn is_shared(self) -> bool {
+        matches!(self, Stage::Unfinished | Stage::Shared)
+    }
 }
 
 /// Does the first two steps.
@@ -82,14 +95,15 @@ pub async fn begin(
     log::replace(io, &member, Past::Joined.text().into_bytes()).await.map_err(at(&member))
 }
 
-/// Does the remaining steps, if there are any. For a log directory that is not [private](is_private).
+/// Does the remaining steps, if there are any. For a log directory that is not [private](Stage::Private).
 pub async fn finish(io: &Io, data: &Path) -> Result<(), MetadataLogError> {
-    if !exists(io, &data.join(STAGING)).await? {
+    let entries = list(io, &data.join(PRIVATE)).await?;
+    if find(&entries, STAGING).is_none() {
         return Ok(());
     }
 
     make_dir(io, data, RETIRED).await?;
-    if !is_fenced(io, data).await? {
+    if !is_fenced(&entries) {
         for from in [FOLDER, APART, FLUSHED, released::HOME].map(|name| data.join(name)) {
             rename(io, &from, &data.join(RETIRED).join(from.file_name().unwrap_or_default())).await?;
         }
@@ -114,8 +128,13 @@ pub async fn complete_for_kafka(io: &Io, data: &Path, image: &MetadataImage) -> 
     log.run(DiskOp::Flush).await.map(drop)
 }
 
-async fn exists(io: &Io, path: &Path) -> Result<bool, MetadataLogError> {
-    Ok(list(io, path.parent().unwrap_or(path)).await?.iter().any(|entry| path.ends_with(&entry.name)))
+/// `entries` are those of `.ringlog`.
+fn find<'e>(entries: &'e [DirEntry], path: &str) -> Option<&'e DirEntry> {
+    entries.iter().find(|entry| Path::new(path).ends_with(&entry.name))
+}
+
+fn is_fenced(entries: &[DirEntry]) -> bool {
+    find(entries, FENCE).is_some_and(|entry| !entry.is_dir)
 }
 
 async fn make_dir(io: &Io, data: &Path, name: &str) -> Result<(), MetadataLogError> {

@@ -62,12 +62,13 @@ impl Inspected {
     /// Reads the log in the log directory `data`. An I/O error is damage only if it persists, and is confined to one file.
     pub async fn read(io: &Io, data: &Path) -> io::Result<Inspected> {
         let locate = async {
-            if share::is_private(io, data).await?
+            let stage = share::Stage::of(io, data).await?;
+            if stage == share::Stage::Private
                 && let Some(ours) = MetadataLog::find(io, data).await?
             {
                 return Ok(Inspected::of(&ours));
             }
-            let dir = data.join(if share::is_unfinished(io, data).await? { share::STAGING } else { FOLDER });
+            let dir = data.join(if stage == share::Stage::Unfinished { share::STAGING } else { FOLDER });
             Ok::<_, metadata_log::MetadataLogError>(Inspected { data: data.to_owned(), dir, ..Inspected::default() })
         };
         locate.await.map_err(io::Error::other)?.read_files(io).await

@@ -150,6 +150,19 @@ pub struct StartArgs {
 }
 
 impl StartArgs {
+    /// Parses a valid line that cannot be another command's. Defining all commands would take a tenth of a broker's startup.
+    fn parse_alone(line: &[OsString]) -> Option<StartArgs> {
+        let line = match line.get(1).map(|word| word.to_string_lossy()).as_deref() {
+            Some("start") => &line[1..],
+            Some(word) if !(word.starts_with("--") || word.contains('/') || word.ends_with(".properties")) => {
+                return None;
+            }
+            _ => line,
+        };
+        let matches = StartArgs::augment_args(clap::Command::new("ringlog")).try_get_matches_from(line).ok()?;
+        StartArgs::from_arg_matches(&matches).ok()
+    }
+
     /// The address after `--join`.
     pub(crate) fn join_address(&self) -> Option<&str> {
         self.join.as_ref()?.as_deref()
@@ -206,7 +219,8 @@ impl Cli {
     /// The command that was meant by a first word that is none. Such a word counts as a properties file, unless no such file
     /// exists and a command has nearly the same name.
     pub fn nearest_command(word: &OsStr) -> Option<String> {
-        let word = word.to_str().filter(|word| !word.starts_with('-') && !Path::new(word).exists())?;
+        let word =
+            word.to_str().filter(|word| *word != "start" && !word.starts_with('-') && !Path::new(word).exists())?;
         let program = Cli::command();
         let names: Vec<&str> = program.get_subcommands().map(clap::Command::get_name).chain(["help"]).collect();
         if names.contains(&word) || cli::applet::tool(&program, word.as_ref()).is_some() {
@@ -219,6 +233,9 @@ impl Cli {
     pub fn command_of(line: Vec<OsString>) -> Result<Command, clap::Error> {
         if let Some(script) = scripts::called(&line) {
             return script.map(Command::Script);
+        }
+        if let Some(start) = StartArgs::parse_alone(&line) {
+            return Ok(Command::Start(start.resolved()));
         }
         let program = crate::help::grouped(Cli::command());
         let line = cli::applet::normal(&program, line);
@@ -254,7 +271,11 @@ mod tests {
     fn start(line: &str) -> StartArgs {
         let cli = Cli::try_parse_from(line.split_whitespace()).unwrap_or_else(|error| panic!("{line}: {error}"));
         match cli.into_command() {
-            Command::Start(args) => args,
+            Command::Start(args) => {
+                let short = Cli::served_by(line.split_whitespace().map(OsString::from).collect());
+                assert_eq!(format!("{short:?}"), format!("{:?}", Some(&args)), "{line}");
+                args
+            }
             _ => panic!("{line} starts nothing"),
         }
     }

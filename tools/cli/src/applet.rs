@@ -151,6 +151,11 @@ pub fn is_kafkas(name: &str) -> bool {
     ["kafka-", "zookeeper-", "zk"].iter().any(|begin| name.starts_with(begin))
 }
 
+/// Whether the program's own name is one. Unlike [`as_called`] it needs no command definitions, which take milliseconds to build.
+pub fn is_called_as_kafkas(args: &[OsString]) -> bool {
+    args.first().and_then(|program| Path::new(program).file_name()?.to_str()).is_some_and(is_kafkas)
+}
+
 /// The tool of `program` with this name, with or without `.sh`.
 pub fn tool<'p>(program: &'p clap::Command, word: &OsStr) -> Option<&'p clap::Command> {
     bare(word).filter(|name| is_kafkas(name)).and_then(|name| program.find_subcommand(name))
@@ -164,7 +169,7 @@ pub fn as_called(program: &clap::Command, args: &[OsString]) -> Option<Vec<OsStr
 
 /// Runs the tool whose name the program was called by, if it was.
 pub fn run_as_called(args: &[OsString]) -> Option<ExitCode> {
-    let line = as_called(&Called::command(), args)?;
+    let line = is_called_as_kafkas(args).then(|| as_called(&Called::command(), args))??;
     Some(match Called::try_parse_from(line) {
         Ok(called) => io::on_process(|io| called.applet.run(io)),
         Err(error) => answer(&error),

@@ -331,8 +331,9 @@ impl Store for EngineStore {
     }
 
     fn is_blocked(&self, topic: &str, partition: i32) -> bool {
-        let folder = format!("{topic}-{partition}");
-        self.nameless.iter().any(|(path, is_unreadable)| *is_unreadable && path.ends_with(&folder))
+        self.nameless
+            .iter()
+            .any(|(path, is_unreadable)| *is_unreadable && path.ends_with(format!("{topic}-{partition}")))
     }
 
     fn configure(&mut self, log: LogId, settings: &LogSettings) {

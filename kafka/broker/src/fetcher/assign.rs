@@ -31,7 +31,7 @@ impl Fetchers {
         cluster: &ClusterSettings,
     ) {
         let mut keys = std::mem::take(&mut self.to_assign);
-        if std::mem::take(&mut self.is_outdated) {
+        if partitions.has_peers && std::mem::take(&mut self.is_outdated) {
             keys.extend(partitions.keys());
         } else if keys.is_empty() {
             return;

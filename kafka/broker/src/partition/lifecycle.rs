@@ -106,6 +106,7 @@ impl<S: Store> Partitions<S> {
         }
         for key in Vec::from_iter(self.by_key.keys().copied()) {
             self.store.retain_from(self.by_key[&key].log, self.by_key[&key].high_watermark);
+            self.by_key.announce(key);
             self.note_damage(key);
         }
     }
@@ -119,6 +120,9 @@ impl<S: Store> Partitions<S> {
         rules: AppendRules,
         leader_epoch: i32,
     ) {
+        if self.has_peers || self.is_adopted(&key) {
+            self.by_key.announce(key);
+        }
         let adopted = match self.adopted.remove(&key) {
             Some(adopted) => {
                 self.store.configure(adopted.log, &spec.settings);

@@ -69,10 +69,11 @@ impl<C> PartitionTable<C> {
         self.entries.get_mut(key).map(|entry| &mut entry.partition.watches)
     }
 
+    /// Notifies only the review. Call [`PartitionTable::announce`] too if it may be fetched or checkpointed.
     pub(super) fn insert(&mut self, key: PartitionKey, partition: Partition<C>) {
         self.entries.insert(key, Box::new(Entry { partition, subscribers: 0 }));
         self.keys.insert(key);
-        self.announce(key);
+        self.changes[Subscriber::Review as usize].insert(key);
     }
 
     pub(super) fn remove(&mut self, key: &PartitionKey) -> Option<Partition<C>> {

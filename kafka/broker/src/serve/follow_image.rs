@@ -28,7 +28,8 @@ impl<S: Store> Broker<S> {
         let old = std::mem::replace(&mut self.image, image);
         let is_replicated =
             |it: &PartitionChange| it.topic.partition(it.partition).is_some_and(|it| it.replicas.len() > 1);
-        if self.image.has_peers() || self.image.round().is_some() || changes.iter().any(is_replicated) {
+        let is_linked = self.image.round().is_some() || self.image.region_role().follows();
+        if self.image.has_peers() || is_linked || changes.iter().any(is_replicated) {
             self.partitions.note_peers();
         }
         self.coordinators_follow_image(&old);
@@ -58,7 +59,9 @@ impl<S: Store> Broker<S> {
                 }
                 (false, _) => self.partitions.follow_removal(&self.image, key),
             }
-            self.cluster.fetchers.reassign(key);
+            if self.partitions.has_peers {
+                self.cluster.fetchers.reassign(key);
+            }
             if topic.internal && led != self.partitions.leads(&key) {
                 self.coordinate(&topic.name, key);
             }

@@ -13,6 +13,7 @@ pub(super) mod streams_topics;
 
 use crate::api::k90_describe_share_group_offsets::{EndsCall, remote_ends_read};
 use crate::cluster::forward::{ForwardCall, Forwards};
+use crate::cluster::health::DirHealth;
 use crate::cluster::links::{Lane, Links, Outcome};
 use crate::cluster::review::{Review, ReviewCall};
 use crate::cluster::{ClusterInput, FoundMetadata};
@@ -299,7 +300,10 @@ impl<S: Store> Broker<S> {
                 matches!(lane, Lane::Verifications | Lane::Markers | Lane::ShareState) && !alive.contains(to)
             });
         }
-        if !has_same_members || self.image.features() != old.features() {
+        // The partitions of the first image are all under review.
+        if self.has_image
+            && ((self.partitions.has_peers && !has_same_members) || self.image.features() != old.features())
+        {
             self.partitions.unsettle_all();
         }
         if self.image.health() != old.health() || self.image.controller_address() != old.controller_address() {
@@ -307,7 +311,9 @@ impl<S: Store> Broker<S> {
         }
         if self.image.health().dirs != old.health().dirs {
             self.partitions.configure_log_dirs(&self.image);
-            self.partitions.follow_health(&self.image);
+            if old.health().dirs.iter().chain(&self.image.health().dirs).any(|dir| *dir != DirHealth::Healthy) {
+                self.partitions.follow_health(&self.image);
+            }
         }
         if self.image.generation() != old.generation() {
             // Another region has handed out the ids that this shard has left.

@@ -116,6 +116,16 @@ pub(super) fn decide(
     new
 }
 
+/// Whether an [`Election::AsNeeded`] is certain to change nothing. It is much cheaper than holding one.
+pub(super) fn is_stable(image: &MetadataImage, partition: &PartitionImage) -> bool {
+    let PartitionImage { isr, adding_replicas, removing_replicas, eligible_leader_replicas, last_known_elr, .. } =
+        partition;
+    isr.contains(&partition.leader)
+        && isr.iter().all(|id| image.is_usable(partition, *id))
+        && (adding_replicas.is_empty() && removing_replicas.is_empty())
+        && (eligible_leader_replicas.is_none() && last_known_elr.is_none())
+}
+
 /// Whether another broker leads or is waited for, and the replica of `broker` cannot be elected before it has caught up.
 pub fn is_dispensable(partition: &PartitionImage, broker: i32) -> bool {
     let eligible = [&partition.eligible_leader_replicas, &partition.last_known_elr].into_iter().flatten().flatten();

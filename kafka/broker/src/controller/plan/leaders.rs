@@ -77,7 +77,14 @@ impl Plan {
     pub fn elect_all(&mut self, election: Election, mut concerned: impl FnMut(&PartitionImage) -> bool) {
         let before = self.image.clone();
         for partition in before.partitions().filter(|partition| concerned(partition)) {
-            self.change_partition(partition, partition.clone(), election);
+            let is_stable = election == Election::AsNeeded
+                && !self.maintenance.contains(&partition.leader)
+                && elect::is_stable(&before, partition);
+            if !is_stable || cfg!(debug_assertions) {
+                let planned = self.records.len();
+                self.change_partition(partition, partition.clone(), election);
+                assert!(!is_stable || self.records.len() == planned, "an election changes {partition:?}");
+            }
         }
     }
 

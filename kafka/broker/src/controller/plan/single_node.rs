@@ -35,12 +35,13 @@ impl Plan {
         // A follower region may have fetched records that a crash has lost, and finds that out by the new leader epoch.
         // So does a share group that has acknowledged them.
         let needs_epoch = can_replicate || before.topic(SHARE_STATE_TOPIC).is_some();
+        self.records.reserve(if needs_epoch { before.partitions().count() } else { 0 });
         for own in before.partitions().filter(|it| it.leader != me || it.replicas != [me] || needs_epoch) {
             let change = PartitionChangeRecord {
                 topic_id: own.topic_id,
                 partition_id: own.partition_id,
                 leader: me,
-                isr: Some(vec![me]),
+                isr: (own.isr != [me]).then(|| vec![me]),
                 replicas: (own.replicas != [me]).then(|| vec![me]),
                 directories: (own.directories == [LOST_DIRECTORY]).then(|| vec![UNASSIGNED_DIRECTORY]),
                 eligible_leader_replicas: own.eligible_leader_replicas.as_ref().map(|_| Vec::new()),

@@ -158,7 +158,7 @@ pub async fn read_whole(io: &Io, path: &Path, max: u64) -> io::Result<Vec<u8>> {
     if file.len > max {
         return Err(io::Error::new(io::ErrorKind::InvalidData, format!("{} bytes, at most {max} expected", file.len)));
     }
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(file.len as usize);
     while (bytes.len() as u64) < file.len {
         let room = (file.len as usize - bytes.len()).min(super::limits::ZERO_BYTES);
         let buf = file.read(bytes.len() as u64, Buf::with_capacity(room)).await?;

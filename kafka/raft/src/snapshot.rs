@@ -5,6 +5,7 @@
 //! ```
 
 use protocol::batch::iter_batches;
+use std::borrow::Cow;
 
 use crate::control::{ControlBatch, Controls};
 use crate::limits::{BATCH_BYTES_MAX, SNAPSHOT_OFFSET_MAX};
@@ -43,8 +44,12 @@ impl SnapshotReader {
     /// Takes the next bytes.
     pub fn read(mut self, piece: &[u8]) -> Result<Self, LogError> {
         self.snapshot.size_bytes += piece.len() as u64;
-        self.partial.extend_from_slice(piece);
-        let mut batches = iter_batches(&self.partial);
+        let mut bytes = Cow::Borrowed(piece);
+        if !self.partial.is_empty() {
+            self.partial.extend_from_slice(piece);
+            bytes = Cow::Owned(std::mem::take(&mut self.partial));
+        }
+        let mut batches = iter_batches(&bytes);
         for batch in batches.by_ref() {
             let batch = match batch {
                 Err(error) if error.is_partial() => break,
@@ -60,7 +65,8 @@ impl SnapshotReader {
                 self.snapshot.membership = membership;
             }
         }
-        self.partial.drain(..batches.position());
+        let used = batches.position();
+        self.partial = if used == 0 { bytes.into_owned() } else { bytes[used..].to_vec() };
         if self.partial.len() > BATCH_BYTES_MAX { Err(LogError::TooLarge(self.partial.len())) } else { Ok(self) }
     }
 

@@ -275,7 +275,7 @@ fn list(path: &Path) -> io::Result<Vec<DirEntry>> {
             continue;
         }
         let is_link = kind.is_symlink();
-        match std::fs::metadata(entry.path()) {
+        match if is_link { std::fs::metadata(entry.path()) } else { entry.metadata() } {
             Ok(found) if found.is_dir() => entries.push(DirEntry { name, is_dir: true, is_link, len: 0 }),
             Ok(found) => entries.push(DirEntry { name, is_dir: false, is_link, len: found.len() }),
             // A link to nothing, or to itself.

@@ -9,7 +9,8 @@ use crate::log::journal::{load, replay};
 use crate::log::limits::STATE_BYTES_MAX;
 use crate::log::{kafka_files, names, set, tasks};
 use crate::shard::{Io, side_by_side};
-use std::collections::{BTreeMap, HashMap};
+use std::cmp::Reverse;
+use std::collections::HashMap;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -190,8 +191,8 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
     }
     let logs: HashMap<_, _> =
         found.logs.iter().filter_map(|log| Some(((log.uid?, log.partition), log.name.dir.clone()))).collect();
-    let unclaimed = checkpoints.entries.iter().filter(|(key, _)| !logs.contains_key(key));
-    found.unclaimed = unclaimed.filter_map(|(_, (_, _, entry))| Promised::of(path, entry)).collect();
+    let unclaimed = checkpoints.entries.iter().filter(|(_, _, it)| !logs.contains_key(&(it.uid, it.partition)));
+    found.unclaimed = unclaimed.filter_map(|(_, _, entry)| Promised::of(path, entry)).collect();
     let may_be_journaled =
         |log: &&FoundLog| !journals.is_empty() && !log.name.dir.ends_with(super::moves::KAFKA_METADATA);
     for log in found.logs.iter().filter(|log| log.uid.is_none()).filter(may_be_journaled) {
@@ -250,15 +251,21 @@ async fn kafka_offsets(io: &Io, path: &Path) -> HashMap<(String, i32), i64> {
 /// The checkpoints of all shards that ever wrote here, merged: the latest start of the folder wins.
 struct Checkpoints {
     incarnation: u64,
-    entries: BTreeMap<([u8; 16], i32), (u64, bool, CheckpointEntry)>,
+    /// With the incarnation and the clean mark of their files. After the merge: one for each log, by [`sort_key`].
+    entries: Vec<(u64, bool, CheckpointEntry)>,
     report: Vec<Repair>,
+}
+
+/// Orders as the bytes do, with one integer comparison.
+fn sort_key(uid: [u8; 16], partition: i32) -> (u128, i32) {
+    (u128::from_be_bytes(uid), partition)
 }
 
 impl Checkpoints {
     /// Reads and merges them into one file without the clean mark.
     async fn take(io: &Io, data: &Path) -> io::Result<Checkpoints> {
         let dir = names::private(data);
-        let mut checkpoints = Checkpoints { incarnation: 0, entries: BTreeMap::new(), report: Vec::new() };
+        let mut checkpoints = Checkpoints { incarnation: 0, entries: Vec::new(), report: Vec::new() };
         let mut merged = Vec::new();
         for entry in tasks::list(io, &dir).await?.into_iter().filter(|entry| entry.name.ends_with(names::CHECKPOINT)) {
             let path = dir.join(&entry.name);
@@ -282,8 +289,9 @@ impl Checkpoints {
             }
             merged.push(path);
         }
+        checkpoints.merge();
         let entries =
-            checkpoints.entries.values().map(|&(_, _, entry)| CheckpointEntry { active_bytes: 0, ..entry }).collect();
+            checkpoints.entries.iter().map(|&(_, _, entry)| CheckpointEntry { active_bytes: 0, ..entry }).collect();
         // Not this start's number: what its shards write is newer than the merger.
         let file = CheckpointFile { incarnation: checkpoints.incarnation, clean: false, entries };
         let path = names::merged_checkpoint(data);
@@ -297,16 +305,20 @@ impl Checkpoints {
 
     fn add(&mut self, file: CheckpointFile) {
         self.incarnation = self.incarnation.max(file.incarnation);
-        for entry in file.entries {
-            let key = (entry.uid, entry.partition);
-            if self.entries.get(&key).is_none_or(|&(known, _, _)| known <= file.incarnation) {
-                self.entries.insert(key, (file.incarnation, file.clean, entry));
-            }
-        }
+        self.entries.extend(file.entries.into_iter().map(|entry| (file.incarnation, file.clean, entry)));
+    }
+
+    /// Keeps each log's entry of the latest start, and of those the one that was added last.
+    fn merge(&mut self) {
+        self.entries.reverse();
+        self.entries.sort_by_key(|(incarnation, _, it)| (sort_key(it.uid, it.partition), Reverse(*incarnation)));
+        self.entries.dedup_by_key(|(_, _, it)| sort_key(it.uid, it.partition));
     }
 
     fn hints(&self, uid: [u8; 16], partition: i32) -> RecoverHints {
-        let known = self.entries.get(&(uid, partition)).filter(|_| uid != [0; 16]);
+        let at =
+            self.entries.binary_search_by_key(&sort_key(uid, partition), |(_, _, it)| sort_key(it.uid, it.partition));
+        let known = at.ok().map(|at| &self.entries[at]).filter(|_| uid != [0; 16]);
         known.map_or_else(RecoverHints::default, |&(incarnation, clean, entry)| RecoverHints {
             clean: clean && incarnation == self.incarnation,
             recovery_point: Some(entry.durable),

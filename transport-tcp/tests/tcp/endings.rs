@@ -138,21 +138,6 @@ fn too_many_connections_are_refused_with_the_limit() {
     assert_eq!(world.log[6..], ["closed 0: the peer closed the connection", "opened 6"]);
 }
 
-#[test]
-fn stopping_serves_what_was_asked_and_takes_nothing_more() {
-    let mut world = World::new(Limits::default());
-    let (quiet, asking) = (world.connect(), world.connect());
-    world.send(asking, &framed(b"r0"));
-    world.transport.stop();
-    world.run();
-    assert!(world.peer(quiet).was_given_back && !world.peer(asking).was_given_back);
-    world.reply(asking, 0, b"a0");
-    world.run();
-    assert_eq!(world.peer(asking).incoming, framed(b"a0"));
-    assert!(world.peer(asking).was_given_back);
-    assert_eq!(world.log[2..], ["closed 0: the server is stopping", "closed 1: the server is stopping"]);
-}
-
 /// Each connection has a time at which it is idle, ten minutes from now: a flood must not leave millions of them.
 #[test]
 fn connections_that_come_and_go_leave_no_times() {

@@ -24,17 +24,6 @@ fn answers_leave_in_the_order_of_requests() {
 }
 
 #[test]
-fn a_silent_answer_holds_nothing_up() {
-    let (mut world, a) = World::connected(Limits::default());
-    world.send(a, &[framed(b"acks=0"), framed(b"r1")].concat());
-    world.reply(a, 1, b"a1");
-    let conn = world.conn(a);
-    world.transport.no_reply(conn, 0);
-    world.run();
-    assert_eq!(world.peer(a).incoming, framed(b"a1"));
-}
-
-#[test]
 fn closing_comes_after_the_answers_before_it() {
     let (mut world, a) = World::connected(Limits::default());
     world.send(a, &[framed(b"good"), framed(b"bad"), framed(b"late")].concat());

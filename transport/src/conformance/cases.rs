@@ -186,6 +186,7 @@ pub fn stop_completes_pending_requests(fixture: Fixture) {
 
     pair.reply(wire, seq, b"last");
     pair.expect_response(wire, b"last");
+    assert!(matches!(pair.expect_closed(wire), CloseReason::Stopping));
     assert!(pair.receive(wire.link).is_err());
     pair.expect_drained();
 }

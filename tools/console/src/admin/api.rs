@@ -201,16 +201,11 @@ fn topic(person: &Person, name: &str) -> Result<Value, Failure> {
     let mut client = person.connect()?;
     let cluster = client.metadata(Topics::Named(&[name]))?;
     let partitions = &cluster.require(name)?.partitions;
-    let mut offsets = |at| {
-        let found = client.list_offsets(
-            &cluster,
-            &Vec::from_iter(partitions.iter().map(|it| (name, it.index, at))),
-            Isolation::default(),
-        );
-        Vec::from_iter(found.into_iter().flatten().map(|row| row.result.ok().map(|(offset, _)| offset)))
-    };
+    let wanted = Vec::from_iter(partitions.iter().map(|it| (name, it.index)));
+    let mut offsets = |at| client.offsets(&cluster, &wanted, at, Isolation::default()).unwrap_or_default();
     let (starts, ends) = (offsets(At::Earliest), offsets(At::Latest));
-    let rows = partitions.iter().enumerate().map(|(at, it)| {
+    let rows = partitions.iter().map(|it| {
+        let at = &(name.to_owned(), it.index);
         json!({ "partition": it.index, "leader": it.leader, "replicas": it.replicas, "isr": it.isr, "start": starts.get(at), "end": ends.get(at) })
     });
     Ok(json!({ "name": name, "partitions": Value::from_iter(rows) }))

@@ -2,10 +2,11 @@
 //! what it is sent, and can be told to answer late or to refuse.
 
 use crate::frames::testing;
+use protocol::client::Incoming;
 use protocol::messages::{FetchRequest, OffsetCommitRequest, ProduceRequest};
 use protocol::{Reader, RequestHeader};
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -118,10 +119,7 @@ impl Logs {
 }
 
 fn serve(mut socket: TcpStream, logs: &Mutex<Logs>) {
-    let mut prefix = [0; 4];
-    while socket.read_exact(&mut prefix).is_ok() {
-        let mut frame = vec![0; u32::from_be_bytes(prefix) as usize];
-        socket.read_exact(&mut frame).unwrap();
+    while let Ok(frame) = Incoming::default().read(&mut socket) {
         let mut body = Reader::new(&frame);
         let header = RequestHeader::decode(&mut body).unwrap();
         let (answer, delay) = {

@@ -3,11 +3,12 @@
 #![allow(missing_docs, clippy::expect_used, clippy::should_implement_trait, reason = "test support")]
 
 use super::Address;
+use protocol::client::Incoming;
 use protocol::messages::api_versions::ApiVersion;
 use protocol::messages::metadata::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{ApiVersionsResponse, InitProducerIdRequest, InitProducerIdResponse, MetadataResponse};
 use protocol::{ApiKey, Reader, RequestHeader, ResponseHeader, Writer};
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -35,10 +36,7 @@ pub struct Peer {
 impl Peer {
     /// The next request; none when the client has hung up.
     pub fn next(&mut self) -> Option<Asked> {
-        let mut len = [0; 4];
-        self.stream.read_exact(&mut len).ok()?;
-        let mut frame = vec![0; u32::from_be_bytes(len) as usize];
-        self.stream.read_exact(&mut frame).ok()?;
+        let frame = Incoming::default().read(&mut self.stream).ok()?;
         let mut reader = Reader::new(&frame);
         let header = RequestHeader::decode(&mut reader).expect("a header of ours");
         let key = ApiKey::try_from(header.api_key).expect("a key of ours");

@@ -2,8 +2,7 @@
 
 use protocol::compress::{Codec, compress};
 use protocol::messages::ProduceRequest;
-use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
-use protocol::{ApiKey, Records, RequestHeader, ResponseHeader, Str, Uuid, Writer, legacy, supported};
+use protocol::{ApiKey, RequestHeader, ResponseHeader, Str, Uuid, Writer, legacy, supported};
 
 use crate::messages::sample;
 use crate::recovery;
@@ -35,10 +34,8 @@ pub fn requests() -> Vec<Vec<u8>> {
 pub fn large_produces() -> Vec<Vec<u8>> {
     let request = |version: i16, bytes: usize| {
         let records = vec![9; bytes];
-        let partition = PartitionProduceData { index: 5, records: Records::Bytes(&records), mirror_at: -1 };
-        let topic =
-            TopicProduceData { name: "orders".into(), topic_id: Uuid([7; 16]), partition_data: vec![partition] };
-        let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 1000, topic_data: vec![topic] };
+        let mut request = ProduceRequest { timeout_ms: 1000, ..requests::produce("orders", 5, &records) };
+        request.topic_data[0].topic_id = Uuid([7; 16]);
         let mut writer = Writer::from_vec(header(0, version));
         request.encode(&mut writer, version).expect("a request of ours can be encoded");
         [&[0, 200][..], &writer.into_bytes().unwrap_or_default()].concat()

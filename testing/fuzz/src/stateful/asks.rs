@@ -3,7 +3,7 @@
 use protocol::batch::BatchBuilder;
 use protocol::compress::Codec;
 use protocol::messages::*;
-use protocol::{ApiKey, EncodeError, Records, Str, Writer, supported};
+use protocol::{ApiKey, EncodeError, Str, Writer, supported};
 
 use super::rogue::{Learned, frame};
 use crate::messages::sample;
@@ -96,23 +96,16 @@ fn produce(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> {
     let value = vec![v.byte; if v.byte % 8 == 7 { 40_000 } else { 20 }];
     (0..=v.byte % 3).for_each(|_| batch.append(1_700_000_000_000, Some(b"k"), Some(&value), &[]));
     let records = batch.build();
-    let records = Records::Bytes(&records);
-    let partition = produce::PartitionProduceData { index: i32::from(v.byte / 64), records, mirror_at: -1 };
-    let (name, topic_id) = (v.topic(), v.learned.topic_id);
-    let topic = produce::TopicProduceData { name, topic_id, partition_data: vec![partition] };
+    let topic = v.topic();
+    let mut request = requests::produce(&topic, i32::from(v.byte / 64), &records);
+    request.topic_data[0].topic_id = v.learned.topic_id;
     let acks = if v.byte % 16 == 9 { 0 } else { -1 };
-    ProduceRequest { transactional_id: None, acks, timeout_ms: 1_000, topic_data: vec![topic] }.encode(w, v.version)
+    ProduceRequest { acks, timeout_ms: 1_000, ..request }.encode(w, v.version)
 }
 
 fn fetch(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> {
-    let fetch_offset = v.near(0);
-    let partition = fetch::FetchPartition {
-        fetch_offset,
-        partition_max_bytes: 1 << (v.byte % 21),
-        ..fetch::FetchPartition::default()
-    };
-    let (topic, topic_id) = (v.topic(), v.learned.topic_id);
-    let topics = vec![fetch::FetchTopic { topic, topic_id, partitions: vec![partition] }];
+    let mut topics = requests::fetch_by_id(v.learned.topic_id, 0, v.near(0), 1 << (v.byte % 21)).topics;
+    topics[0].topic = v.topic();
     let (session_id, session_epoch) = match v.byte % 3 {
         0 => (0, -1),
         1 => (0, 0),
@@ -126,27 +119,17 @@ fn fetch(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> {
 
 fn list_offsets(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> {
     let timestamp = [-1, -2, -3, 0, 1_700_000_000_000, i64::MAX, -4, -5][usize::from(v.byte / 16 % 8)];
-    let partition = list_offsets::ListOffsetsPartition { timestamp, ..Default::default() };
-    let topic = list_offsets::ListOffsetsTopic { name: v.topic(), partitions: vec![partition] };
-    ListOffsetsRequest { topics: vec![topic], ..Default::default() }.encode(w, v.version)
+    ListOffsetsRequest { replica_id: 0, ..requests::list_offsets(&v.topic(), 0, timestamp) }.encode(w, v.version)
 }
 
 fn offset_commit(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> {
-    let partition = offset_commit::OffsetCommitRequestPartition {
-        committed_offset: v.near(1),
-        committed_metadata: Some("words".into()),
-        ..Default::default()
-    };
-    let (name, topic_id) = (v.topic(), v.learned.topic_id);
-    let topic = offset_commit::OffsetCommitRequestTopic { name, topic_id, partitions: vec![partition] };
-    let joined = v.bit(5) && !v.learned.member.is_empty();
-    let request = OffsetCommitRequest {
-        group_id: v.group(),
-        generation_id_or_member_epoch: if joined { v.learned.generation } else { -1 },
-        member_id: if joined { v.member() } else { "".into() },
-        topics: vec![topic],
-        ..Default::default()
-    };
+    let (group, topic) = (v.group(), v.topic());
+    let mut request = requests::offset_commit(&group, &topic, 0, v.near(1));
+    request.topics[0].topic_id = v.learned.topic_id;
+    request.topics[0].partitions[0].committed_metadata = Some("words".into());
+    if v.bit(5) && !v.learned.member.is_empty() {
+        (request.generation_id_or_member_epoch, request.member_id) = (v.learned.generation, v.member());
+    }
     request.encode(w, v.version)
 }
 
@@ -239,16 +222,10 @@ fn create_topics(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> {
         ("max.message.bytes", "100"),
         ("no.such.key", "1"),
     ];
-    let (name, value) = configs[usize::from(v.byte / 8 % 8)];
-    let config = create_topics::CreatableTopicConfig { name: name.into(), value: Some(value.into()) };
-    let topic = create_topics::CreatableTopic {
-        name: v.topic(),
-        num_partitions: [1, 3, -1, 0][usize::from(v.byte / 64)],
-        replication_factor: if v.bit(2) { 1 } else { -1 },
-        configs: vec![config],
-        ..Default::default()
-    };
-    CreateTopicsRequest { topics: vec![topic], timeout_ms: 1_000, validate_only: false }.encode(w, v.version)
+    let (topic, config) = (v.topic(), configs[usize::from(v.byte / 8 % 8)]);
+    let partitions = [1, 3, -1, 0][usize::from(v.byte / 64)];
+    let request = requests::create_topic(&topic, partitions, if v.bit(2) { 1 } else { -1 }, &[config]);
+    CreateTopicsRequest { timeout_ms: 1_000, ..request }.encode(w, v.version)
 }
 
 fn delete_topics(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> {
@@ -262,9 +239,8 @@ fn delete_topics(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> {
 }
 
 fn delete_records(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> {
-    let partition = delete_records::DeleteRecordsPartition { partition_index: 0, offset: v.near(1) };
-    let topic = delete_records::DeleteRecordsTopic { name: v.topic(), partitions: vec![partition] };
-    DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1_000 }.encode(w, v.version)
+    DeleteRecordsRequest { timeout_ms: 1_000, ..requests::delete_records(&v.topic(), 0, v.near(1)) }
+        .encode(w, v.version)
 }
 
 fn init_producer_id(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> {

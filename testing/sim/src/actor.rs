@@ -3,7 +3,7 @@
 use crate::checks::{Checked, Violation, ensure, name_of};
 use crate::cluster::process::NEVER;
 use crate::net::peer::Peer;
-use crate::net::wire::{Answer, Link};
+use crate::net::wire::{self, Link};
 use crate::plan::pick;
 use crate::scene::Scene;
 use broker::PartitionKey;
@@ -12,7 +12,7 @@ use engine::io::ConnId;
 use engine::io::sim::Rng;
 use engine::time::Mono;
 use protocol::ErrorCode;
-use protocol::client::Api;
+use protocol::client::{Answer, Api, InFlight};
 use protocol::messages::FindCoordinatorRequest;
 use std::cell::Cell;
 use std::pin::Pin;
@@ -49,6 +49,8 @@ pub(crate) struct Actor {
     pub(crate) request_ms: u64,
     /// When the last request was sent, all shards of its node had the newest metadata.
     pub(crate) was_current: bool,
+    /// The API of the last response, which violations name.
+    pub(crate) last_api: &'static str,
     wait: Wait,
     /// With the node that it leads to.
     link: Option<(i32, Link)>,
@@ -72,6 +74,7 @@ impl Actor {
             request_ms: if scene.plan.is_single() { LONG_REQUEST_MS } else { REQUEST_MS },
             name: name.to_owned(),
             was_current: false,
+            last_api: "",
             starts: 0,
             gateway: None,
             wait: Rc::clone(&wait),
@@ -119,8 +122,8 @@ impl Actor {
         let (to, request) =
             (self.any_node(), FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() });
         let Some(answer) = self.ask(to, 3, &request).await? else { return Ok(None) };
-        let response = answer.read::<FindCoordinatorRequest<'_>>(&self.name)?;
-        Ok(self.succeeded(&answer, response.error_code)?.then_some(response.node_id))
+        let response = answer.read();
+        Ok(self.succeeded(response.error_code)?.then_some(response.node_id))
     }
 
     /// Whether the last response must reflect all that was acknowledged before its request.
@@ -128,8 +131,8 @@ impl Actor {
         self.was_current || self.scene.plan.is_single()
     }
 
-    /// Whether `code` is a success. An error that no fault explains is a violation.
-    pub(crate) fn succeeded(&self, answer: &Answer, code: i16) -> Checked<bool> {
+    /// Whether `code`, from the last response, is a success. An error that no fault explains is a violation.
+    pub(crate) fn succeeded(&self, code: i16) -> Checked<bool> {
         use ErrorCode as Code;
         let is_troubled = self.scene.nodes.borrow().iter().any(|node| node.may_be_damaged);
         let may_be_unavailable = is_troubled || !self.was_current || !self.scene.plan.is_single();
@@ -144,15 +147,12 @@ impl Actor {
             }
             _ => false,
         };
-        ensure!(
-            is_explained,
-            Violation::Code { who: self.name.clone(), what: answer.asked.key.name(), code: name_of(code) }
-        );
+        ensure!(is_explained, Violation::Code { who: self.name.clone(), what: self.last_api, code: name_of(code) });
         Ok(false)
     }
 
     /// The same for a request about a partition, which may have been deleted meanwhile.
-    pub(crate) fn succeeded_for(&self, key: PartitionKey, answer: &Answer, code: i16) -> Checked<bool> {
+    pub(crate) fn succeeded_for(&self, key: PartitionKey, code: i16) -> Checked<bool> {
         let is_gone = [
             ErrorCode::UnknownTopicOrPartition,
             ErrorCode::UnknownTopicId,
@@ -161,7 +161,7 @@ impl Actor {
         ]
         .iter()
         .any(|it| it.code() == code);
-        if is_gone && !self.scene.exists(key) { Ok(false) } else { self.succeeded(answer, code) }
+        if is_gone && !self.scene.exists(key) { Ok(false) } else { self.succeeded(code) }
     }
 
     pub(crate) async fn sleep(&self, ms: u64) {
@@ -268,7 +268,15 @@ impl Actor {
     }
 
     /// The next answer; `None` if the connection is lost or given up.
-    pub(crate) async fn receive(&mut self) -> Checked<Option<Answer>> {
+    pub(crate) async fn receive<Q: Api>(&mut self) -> Checked<Option<Answer<Q>>> {
+        let Some((asked, frame)) = self.receive_frame().await? else { return Ok(None) };
+        self.last_api = asked.key.name();
+        let malformed = |error| Violation::Answer { who: self.name.clone(), what: self.last_api, error };
+        Ok(Some(wire::decode(&asked, frame).map_err(|error| malformed(error.to_string()))?))
+    }
+
+    /// The same without decoding its body.
+    pub(crate) async fn receive_frame(&mut self) -> Checked<Option<(InFlight, Vec<u8>)>> {
         let began = self.now();
         while let Some((to, link)) = &mut self.link {
             let calm_since = self.scene.calm_since.get().filter(|_| self.request_ms >= LONG_REQUEST_MS);
@@ -294,7 +302,7 @@ impl Actor {
         Ok(None)
     }
 
-    pub(crate) async fn ask<Q: Api>(&mut self, to: i32, version: i16, request: &Q) -> Checked<Option<Answer>> {
+    pub(crate) async fn ask<Q: Api>(&mut self, to: i32, version: i16, request: &Q) -> Checked<Option<Answer<Q>>> {
         self.send(to, version, request);
         self.receive().await
     }

@@ -18,8 +18,6 @@ use broker::metadata::region::{CUT, PEER, ROLE, RegionRole, generation_of};
 use protocol::batch::{BatchBuilder, iter_batches};
 use protocol::messages::FindCoordinatorRequest;
 use protocol::messages::create_topics::CreateTopicsRequest;
-use protocol::messages::fetch::FetchRequest;
-use protocol::messages::incremental_alter_configs::IncrementalAlterConfigsRequest;
 use protocol::messages::produce::ProduceRequest;
 use protocol::region::{CUT_CONSISTENT, CUT_PENDING, SHADOW_TRANSACTIONS};
 use std::cell::{Cell, RefCell};
@@ -30,7 +28,6 @@ use std::sync::Arc;
 const TOPIC: &str = "t";
 const PARTITIONS: i32 = 2;
 const GROUP: &str = "group";
-const WHO: &str = "a client of the regions";
 
 /// Leader epoch and checksum of each batch, by partition and offset. A batch has one record.
 type Log = BTreeMap<(i32, i64), (i32, u32)>;
@@ -323,7 +320,7 @@ async fn write(mut me: Actor, side: usize, shared: Rc<Shared>) -> Checked {
 async fn send(me: &mut Actor, to: i32, version: i16, request: ProduceRequest<'_>) -> Checked<Option<i64>> {
     let request = ProduceRequest { timeout_ms: 2_000, ..request };
     let Some(answer) = me.ask(to, version, &request).await? else { return Ok(None) };
-    let result = &answer.read::<ProduceRequest<'_>>(WHO)?.responses[0].partition_responses[0];
+    let result = &answer.read().responses[0].partition_responses[0];
     Ok((result.error_code == 0).then_some(result.base_offset))
 }
 
@@ -365,7 +362,7 @@ async fn set(me: &mut Actor, side: usize, values: &[(&str, &str)], is_right: fn(
     loop {
         let to = me.pick(&ids(&me.scene, side));
         if let Some(answer) = me.ask(to, 1, &request).await?
-            && answer.read::<IncrementalAlterConfigsRequest<'_>>(WHO)?.responses[0].error_code == 0
+            && answer.read().responses[0].error_code == 0
         {
             break;
         }
@@ -484,7 +481,7 @@ async fn read(me: &mut Actor, side: usize) -> Checked<Option<Log>> {
             let Some(answer) = me.ask(to, 12, &requests::fetch(TOPIC, partition, fetch_offset)).await? else {
                 return Ok(None);
             };
-            let part = &answer.read::<FetchRequest<'_>>(WHO)?.responses[0].partitions[0];
+            let part = &answer.read().responses[0].partitions[0];
             if part.error_code != 0 {
                 return Ok(None);
             }
@@ -510,7 +507,7 @@ async fn find_coordinator(me: &mut Actor, side: usize, key: &str, key_type: i8) 
     let to = me.pick(&ids(&me.scene, side));
     let request = FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() };
     let Some(answer) = me.ask(to, 3, &request).await? else { return Ok(None) };
-    let found = answer.read::<FindCoordinatorRequest<'_>>(WHO)?;
+    let found = answer.read();
     Ok((found.error_code == 0).then_some(found.node_id))
 }
 
@@ -522,5 +519,5 @@ async fn commit(me: &mut Actor, side: usize, committed_offset: i64) -> Checked {
 /// The group's offset in a region, if its coordinator says it.
 async fn committed(me: &mut Actor, side: usize) -> Checked<Option<i64>> {
     let Some(to) = find_coordinator(me, side, GROUP, 0).await? else { return Ok(None) };
-    fetch_one(me, to, &requests::offset_fetch(GROUP, TOPIC, 0), WHO).await
+    fetch_one(me, to, &requests::offset_fetch(GROUP, TOPIC, 0)).await
 }

@@ -177,9 +177,9 @@ pub(super) async fn create(me: &mut Actor, spec: &TopicSpec) -> Checked<bool> {
     let (to, request) = (me.any_node(), CreateTopicsRequest { timeout_ms: TIMEOUT_MS, ..request });
     let Some(answer) = me.ask(to, 7, &request).await? else { return Ok(false) };
 
-    let result = answer.read::<CreateTopicsRequest<'_>>(&me.name)?.topics.pop().ok_or("no result")?;
+    let result = answer.read().topics.pop().ok_or("no result")?;
     let is_repeated = result.error_code == ErrorCode::TopicAlreadyExists.code();
-    if is_repeated || lacks_brokers(me, result.error_code) || !me.succeeded(&answer, result.error_code)? {
+    if is_repeated || lacks_brokers(me, result.error_code) || !me.succeeded(result.error_code)? {
         return Ok(false);
     }
     update(me, name, |topic| topic.id = Some(result.topic_id));
@@ -241,8 +241,8 @@ async fn delete(me: &mut Actor, name: &str) -> Checked {
     }
     let (to, request) = (me.any_node(), DeleteTopicsRequest { timeout_ms: TIMEOUT_MS, ..requests::delete_topic(name) });
     let Some(answer) = me.ask(to, 5, &request).await? else { return Ok(()) };
-    let code = answer.read::<DeleteTopicsRequest<'_>>(&me.name)?.responses.first().ok_or("no result")?.error_code;
-    if code != ErrorCode::UnknownTopicOrPartition.code() && me.succeeded(&answer, code)? {
+    let code = answer.read().responses.first().ok_or("no result")?.error_code;
+    if code != ErrorCode::UnknownTopicOrPartition.code() && me.succeeded(code)? {
         update(me, name, |topic| topic.state = TopicState::Deleted);
     }
     Ok(())
@@ -254,9 +254,9 @@ async fn add_partition(me: &mut Actor, name: &str) -> Checked {
     let (to, request) =
         (me.any_node(), CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false });
     let Some(answer) = me.ask(to, 3, &request).await? else { return Ok(()) };
-    let code = answer.read::<CreatePartitionsRequest<'_>>(&me.name)?.results.first().ok_or("no result")?.error_code;
+    let code = answer.read().results.first().ok_or("no result")?.error_code;
     // The topic may have so many already.
-    if code != ErrorCode::InvalidPartitions.code() && !lacks_brokers(me, code) && me.succeeded(&answer, code)? {
+    if code != ErrorCode::InvalidPartitions.code() && !lacks_brokers(me, code) && me.succeeded(code)? {
         update(me, name, |topic| topic.partition_count = count);
     }
     Ok(())
@@ -267,7 +267,7 @@ async fn verify(me: &mut Actor) -> Checked<bool> {
     let to = me.any_node();
     let answer = me.ask(to, 12, &MetadataRequest { topics: None, ..Default::default() }).await?;
     let Some(answer) = answer.filter(|_| me.must_be_current()) else { return Ok(false) };
-    let response = answer.read::<MetadataRequest<'_>>(&me.name)?;
+    let response = answer.read();
 
     for (name, topic) in &mut me.scene.truth.borrow_mut().catalog.topics {
         let found = response.topics.iter().find(|it| it.name.as_deref() == Some(name));

@@ -84,5 +84,5 @@ async fn alter(me: &mut Actor, values: &[(&str, Option<&str>)]) -> Checked<bool>
         vec![AlterConfigsResource { resource_type: 4, resource_name: "".into(), configs: configs.collect() }];
     let (to, request) = (me.any_node(), IncrementalAlterConfigsRequest { resources, validate_only: false });
     let Some(answer) = me.ask(to, 1, &request).await? else { return Ok(false) };
-    Ok(answer.read::<IncrementalAlterConfigsRequest<'_>>(&me.name)?.responses.iter().all(|it| it.error_code == 0))
+    Ok(answer.read().responses.iter().all(|it| it.error_code == 0))
 }

@@ -82,7 +82,7 @@ pub(super) async fn verify(me: &mut Actor, to: i32) -> Checked<bool> {
         DescribeConfigsRequest { resources: wanted.into_iter().map(describe).collect(), ..Default::default() };
     let Some(answer) = me.ask(to, 4, &request).await?.filter(|_| me.must_be_current()) else { return Ok(false) };
 
-    for result in answer.read::<DescribeConfigsRequest<'_>>(&me.name)?.results {
+    for result in answer.read().results {
         let (kind, name) = (result.resource_type, &*result.resource_name);
         let source = OTHERS.iter().find(|it| (it.0, it.1) == (kind, name)).map_or(TOPIC_SOURCE, |it| it.2);
         let own = result.configs.iter().filter(|it| it.config_source == source);
@@ -143,28 +143,25 @@ async fn send(
     let to = resource.1.parse().unwrap_or(me.any_node());
     let steps =
         alteration.steps.iter().map(|(key, value)| (key.as_str().into(), value.as_deref().map(protocol::Str::from)));
-    if alteration.replaces {
+    let code = if alteration.replaces {
         let configs = steps.map(|(name, value)| alter_configs::AlterableConfig { name, value }).collect();
         let resources = vec![alter_configs::AlterConfigsResource { resource_type, resource_name, configs }];
-        me.send(to, 2, &AlterConfigsRequest { resources, validate_only });
+        let answer = me.ask(to, 2, &AlterConfigsRequest { resources, validate_only }).await?;
+        answer.map(|answer| answer.read().responses.first().map(|it| it.error_code).ok_or("no result"))
     } else {
         let configs = steps
             .map(|(name, value)| incremental::AlterableConfig { name, config_operation: value.is_none().into(), value })
             .collect();
         let resources = vec![incremental::AlterConfigsResource { resource_type, resource_name, configs }];
-        me.send(to, 1, &IncrementalAlterConfigsRequest { resources, validate_only });
-    }
-
-    let Some(answer) = me.receive().await? else { return Ok(None) };
-    let code = if alteration.replaces {
-        answer.read::<AlterConfigsRequest<'_>>(&me.name)?.responses.first().ok_or("no result")?.error_code
-    } else {
-        answer.read::<IncrementalAlterConfigsRequest<'_>>(&me.name)?.responses.first().ok_or("no result")?.error_code
+        let answer = me.ask(to, 1, &IncrementalAlterConfigsRequest { resources, validate_only }).await?;
+        answer.map(|answer| answer.read().responses.first().map(|it| it.error_code).ok_or("no result"))
     };
+
+    let Some(code) = code.transpose()? else { return Ok(None) };
     if matches!(ErrorCode::try_from(code), Ok(ErrorCode::InvalidConfig | ErrorCode::InvalidRequest)) {
         return Ok(Some(false));
     }
-    Ok(me.succeeded(&answer, code)?.then_some(true))
+    Ok(me.succeeded(code)?.then_some(true))
 }
 
 fn is_weak(values: &Values) -> bool {

@@ -7,8 +7,6 @@ use crate::plan::Feature;
 use broker::PartitionKey;
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
-use protocol::messages::fetch::FetchRequest;
-use protocol::messages::list_offsets::ListOffsetsRequest;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -159,9 +157,9 @@ impl Fetcher {
         request.topics[0].topic_id = positions[0].0.topic;
         (request.max_wait_ms, request.min_bytes, request.max_bytes) = (self.max_wait_ms, 1, 1 << 20);
         let Some(answer) = me.ask(from, self.version, &request).await? else { return Ok(false) };
-        let response = answer.read::<FetchRequest<'_>>(&me.name)?;
+        let response = answer.read();
 
-        let mut is_complete = me.succeeded(&answer, response.error_code)?;
+        let mut is_complete = me.succeeded(response.error_code)?;
         for part in response.responses.iter().flat_map(|topic| &topic.partitions) {
             let at = positions
                 .iter()
@@ -176,7 +174,7 @@ impl Fetcher {
                 ensure!(may_be_gone || *next < log.deletable, "out of range: offset {next} of {}", log.name);
                 *next = log.committed.min(*next).max(log.start);
                 continue;
-            } else if !me.succeeded_for(key, &answer, part.error_code)? {
+            } else if !me.succeeded_for(key, part.error_code)? {
                 continue;
             }
 
@@ -216,8 +214,8 @@ async fn list_offset(me: &mut Actor, id: i32, key: PartitionKey, timestamp: i64)
     let topic = me.scene.log(key).topic.clone();
     let (version, request) = (me.pick(&[5, 7]), requests::list_offsets(&topic, key.index, timestamp));
     let Some(answer) = me.ask(id, version, &request).await? else { return Ok(()) };
-    let found = &answer.read::<ListOffsetsRequest<'_>>(&me.name)?.topics[0].partitions[0];
-    if !me.succeeded_for(key, &answer, found.error_code)? || !me.must_be_current() || !me.scene.exists(key) {
+    let found = &answer.read().topics[0].partitions[0];
+    if !me.succeeded_for(key, found.error_code)? || !me.must_be_current() || !me.scene.exists(key) {
         return Ok(());
     }
 

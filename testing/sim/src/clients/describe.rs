@@ -3,7 +3,6 @@
 use super::{admin, configs, log_dirs, member};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, Violation, ensure};
-use crate::net::wire::Answer;
 use crate::plan::Feature;
 use broker::PartitionKey;
 use protocol::messages::describe_producers::TopicRequest;
@@ -75,29 +74,29 @@ async fn check(me: &mut Actor, api: ApiKey, key: PartitionKey) -> Checked<bool> 
     }
 }
 
-fn wrong(me: &Actor, answer: &Answer, got: impl std::fmt::Debug) -> Violation {
-    Violation::Told { who: me.name.clone(), what: answer.asked.key.name(), got: format!("{got:?}") }
+fn wrong(me: &Actor, got: impl std::fmt::Debug) -> Violation {
+    Violation::Told { who: me.name.clone(), what: me.last_api, got: format!("{got:?}") }
 }
 
 async fn versions(me: &mut Actor, to: i32) -> Checked<bool> {
     let request = ApiVersionsRequest { client_software_name: "sim".into(), client_software_version: "1".into() };
     let Some(answer) = me.ask(to, 4, &request).await? else { return Ok(false) };
-    let response = answer.read::<ApiVersionsRequest<'_>>(&me.name)?;
+    let response = answer.read();
     let mut used = APIS.into_iter().chain([ApiKey::OffsetDelete, ApiKey::DeleteGroups, ApiKey::AlterReplicaLogDirs]);
-    ensure!(used.all(|api| response.api_keys.iter().any(|it| it.api_key == api as i16)), wrong(me, &answer, &response));
-    me.succeeded(&answer, response.error_code)
+    ensure!(used.all(|api| response.api_keys.iter().any(|it| it.api_key == api as i16)), wrong(me, &response));
+    me.succeeded(response.error_code)
 }
 
 async fn cluster(me: &mut Actor, to: i32) -> Checked<bool> {
     let Some(answer) = me.ask(to, 2, &DescribeClusterRequest { endpoint_type: 1, ..Default::default() }).await? else {
         return Ok(false);
     };
-    let response = answer.read::<DescribeClusterRequest>(&me.name)?;
+    let response = answer.read();
     let ids = Vec::from_iter(response.brokers.iter().filter(|it| !it.is_fenced).map(|it| it.broker_id));
     let is_whole = ids == me.scene.ids() && ids.contains(&response.controller_id);
     let is_ours = me.scene.node(to).setup.broker.cluster_id.as_deref() == Some(&*response.cluster_id);
     let is_right = is_ours && (is_whole || !me.scene.plan.is_single());
-    ensure!(!me.succeeded(&answer, response.error_code)? || is_right, wrong(me, &answer, &response));
+    ensure!(!me.succeeded(response.error_code)? || is_right, wrong(me, &response));
     Ok(is_whole)
 }
 
@@ -107,9 +106,9 @@ async fn topic_pages(me: &mut Actor, to: i32) -> Checked<bool> {
     loop {
         let request = DescribeTopicPartitionsRequest { topics: Vec::new(), response_partition_limit: 3, cursor };
         let Some(answer) = me.ask(to, 0, &request).await?.filter(|_| me.was_current) else { return Ok(false) };
-        let response = answer.read::<DescribeTopicPartitionsRequest<'_>>(&me.name)?;
+        let response = answer.read();
         for topic in &response.topics {
-            ensure!(topic.name.as_deref() != Some(VALIDATED_TOPIC) && topic.error_code == 0, wrong(me, &answer, topic));
+            ensure!(topic.name.as_deref() != Some(VALIDATED_TOPIC) && topic.error_code == 0, wrong(me, topic));
             seen.extend(
                 topic.partitions.iter().map(|it| PartitionKey { topic: topic.topic_id, index: it.partition_index }),
             );
@@ -128,9 +127,9 @@ async fn topic_pages(me: &mut Actor, to: i32) -> Checked<bool> {
 async fn config_resources(me: &mut Actor, to: i32) -> Checked<bool> {
     let (keys, request) = (me.scene.partitions(), ListConfigResourcesRequest { resource_types: vec![configs::TOPIC] });
     let Some(answer) = me.ask(to, 1, &request).await?.filter(|_| me.was_current) else { return Ok(false) };
-    let response = answer.read::<ListConfigResourcesRequest>(&me.name)?;
+    let response = answer.read();
     let is_listed = |key| response.config_resources.iter().any(|it| *it.resource_name == *me.scene.log(key).topic);
-    ensure!(keys.into_iter().all(|key| is_listed(key) || !me.scene.exists(key)), wrong(me, &answer, &response));
+    ensure!(keys.into_iter().all(|key| is_listed(key) || !me.scene.exists(key)), wrong(me, &response));
     Ok(true)
 }
 
@@ -140,8 +139,8 @@ async fn unregister(me: &mut Actor, to: i32) -> Checked<bool> {
     let (broker_id, expected) =
         if is_only { (1, ErrorCode::InvalidRequest) } else { (99, ErrorCode::BrokerIdNotRegistered) };
     let Some(answer) = me.ask(to, 0, &UnregisterBrokerRequest { broker_id }).await? else { return Ok(false) };
-    let code = answer.read::<UnregisterBrokerRequest>(&me.name)?.error_code;
-    ensure!(code == expected.code() || !me.succeeded(&answer, code)?, "unregistered: broker {broker_id}");
+    let code = answer.read().error_code;
+    ensure!(code == expected.code() || !me.succeeded(code)?, "unregistered: broker {broker_id}");
     Ok(code == expected.code())
 }
 
@@ -149,8 +148,8 @@ async fn validate_topic(me: &mut Actor, to: i32) -> Checked<bool> {
     let request = requests::create_topic(VALIDATED_TOPIC, 2, 1, &[]);
     let request = CreateTopicsRequest { timeout_ms: 2_000, validate_only: true, ..request };
     let Some(answer) = me.ask(to, 7, &request).await? else { return Ok(false) };
-    let code = answer.read::<CreateTopicsRequest<'_>>(&me.name)?.topics.first().ok_or("no result")?.error_code;
-    Ok(!admin::lacks_brokers(me, code) && me.succeeded(&answer, code)?)
+    let code = answer.read().topics.first().ok_or("no result")?.error_code;
+    Ok(!admin::lacks_brokers(me, code) && me.succeeded(code)?)
 }
 
 /// Every producer id was given to a producer.
@@ -158,11 +157,11 @@ async fn producers(me: &mut Actor, to: i32, key: PartitionKey) -> Checked<bool> 
     let topics =
         vec![TopicRequest { name: me.scene.log(key).topic.clone().into(), partition_indexes: vec![key.index] }];
     let Some(answer) = me.ask(to, 0, &DescribeProducersRequest { topics }).await? else { return Ok(false) };
-    let result = &answer.read::<DescribeProducersRequest<'_>>(&me.name)?.topics[0].partitions[0];
+    let result = &answer.read().topics[0].partitions[0];
     let are_known =
         result.active_producers.iter().all(|it| me.scene.truth.borrow().producer_ids.contains(&it.producer_id));
-    ensure!(are_known, wrong(me, &answer, result));
-    me.succeeded_for(key, &answer, result.error_code)
+    ensure!(are_known, wrong(me, result));
+    me.succeeded_for(key, result.error_code)
 }
 
 /// The newest leader epoch does not end below what was committed.
@@ -174,11 +173,11 @@ async fn epoch_end(me: &mut Actor, to: i32, key: PartitionKey) -> Checked<bool> 
     let Some(answer) = me.ask(to, 4, &OffsetForLeaderEpochRequest { replica_id: -1, topics }).await? else {
         return Ok(false);
     };
-    let result = &answer.read::<OffsetForLeaderEpochRequest<'_>>(&me.name)?.topics[0].partitions[0];
+    let result = &answer.read().topics[0].partitions[0];
     if result.error_code == 0 && result.leader_epoch == leader_epoch {
         me.scene.log(key).ends_at(result.end_offset, &known)?;
     }
-    me.succeeded_for(key, &answer, result.error_code)
+    me.succeeded_for(key, result.error_code)
 }
 
 /// A group that has an offset throughout the request is listed by its coordinator.
@@ -187,15 +186,15 @@ async fn list_groups(me: &mut Actor, to: i32) -> Checked<bool> {
         Vec::from_iter(me.scene.truth.borrow().groups.iter().map(|(name, it)| (name.clone(), it.acknowledged.clone())));
     let version = me.scene.image().version();
     let Some(answer) = me.ask(to, 5, &ListGroupsRequest::default()).await? else { return Ok(false) };
-    let response = answer.read::<ListGroupsRequest<'_>>(&me.name)?;
-    if !me.succeeded(&answer, response.error_code)? || !me.must_be_current() || me.scene.image().version() != version {
+    let response = answer.read();
+    if !me.succeeded(response.error_code)? || !me.must_be_current() || me.scene.image().version() != version {
         return Ok(false);
     }
 
     for group in &response.groups {
         let is_valid = GROUP_STATES.contains(&&*group.group_state)
             && ["classic", "consumer", "share"].contains(&&*group.group_type);
-        ensure!(is_valid, wrong(me, &answer, group));
+        ensure!(is_valid, wrong(me, group));
     }
     for (name, offsets) in before.into_iter().filter(|(name, _)| me.scene.coordinates(to, name)) {
         let has_offset = offsets
@@ -212,32 +211,30 @@ async fn group_members(me: &mut Actor, api: ApiKey) -> Checked<bool> {
     let group = me.pick(&groups);
     let Some(to) = me.find_coordinator(&group, 0).await? else { return Ok(false) };
     let (groups, include_authorized_operations) = (vec![group.clone().into()], true);
-    if api == ApiKey::DescribeGroups {
-        me.send(to, 6, &DescribeGroupsRequest { groups, include_authorized_operations });
-    } else {
-        me.send(to, 1, &ConsumerGroupDescribeRequest { group_ids: groups, include_authorized_operations });
-    }
-    let Some(answer) = me.receive().await? else { return Ok(false) };
 
     let mut assigned = Vec::new();
     let (code, state) = if api == ApiKey::DescribeGroups {
-        let found = answer.read::<DescribeGroupsRequest<'_>>(&me.name)?.groups.remove(0);
+        let request = DescribeGroupsRequest { groups, include_authorized_operations };
+        let Some(answer) = me.ask(to, 6, &request).await? else { return Ok(false) };
+        let found = answer.read().groups.remove(0);
         for it in &found.members {
             assigned.extend(
                 member::assigned(&it.member_assignment)?.into_iter().map(|index| (index, it.member_id.to_string())),
             );
         }
-        (found.error_code, found.group_state)
+        (found.error_code, found.group_state.to_string())
     } else {
-        let found = answer.read::<ConsumerGroupDescribeRequest<'_>>(&me.name)?.groups.remove(0);
+        let request = ConsumerGroupDescribeRequest { group_ids: groups, include_authorized_operations };
+        let Some(answer) = me.ask(to, 1, &request).await? else { return Ok(false) };
+        let found = answer.read().groups.remove(0);
         for it in &found.members {
             let partitions = it.assignment.topic_partitions.iter().flat_map(|topic| &topic.partitions);
             assigned.extend(partitions.map(|index| (*index, it.member_id.to_string())));
         }
-        (found.error_code, found.group_state)
+        (found.error_code, found.group_state.to_string())
     };
 
-    ensure!(code != 0 || GROUP_STATES.contains(&&*state), wrong(me, &answer, &state));
+    ensure!(code != 0 || GROUP_STATES.contains(&&*state), wrong(me, &state));
     let mut owners = BTreeMap::new();
     for (partition, second) in assigned {
         if let Some(first) = owners.insert(partition, second.clone()) {
@@ -245,5 +242,5 @@ async fn group_members(me: &mut Actor, api: ApiKey) -> Checked<bool> {
         }
     }
     // The group may use the other protocol.
-    Ok(code == ErrorCode::GroupIdNotFound.code() || me.succeeded(&answer, code)?)
+    Ok(code == ErrorCode::GroupIdNotFound.code() || me.succeeded(code)?)
 }

@@ -15,7 +15,6 @@ use security::acl::{Operation, Pattern, Permission, Resource};
 use std::cell::RefCell;
 use std::rc::Rc;
 
-const WHO: &str = "the guest";
 /// For which a change of the rules is looked for in the metadata, in milliseconds.
 const CHANGE_MS: u64 = 2_000;
 /// So many of the last deleted ACLs are tested by every request.
@@ -37,7 +36,7 @@ struct Withdrawn {
 pub(crate) async fn host(mut me: Actor) -> Checked {
     let (scene, all) = (Rc::clone(&me.scene), Rc::new(RefCell::new(Vec::new())));
     let withdrawn = Rc::clone(&all);
-    Actor::spawn(&scene, WHO, |me| visit(me, withdrawn));
+    Actor::spawn(&scene, "the guest", |me| visit(me, withdrawn));
     let (resource, pattern, operation, permission_type) =
         (Resource::Topic as i8, Pattern::Literal as i8, Operation::Describe as i8, Permission::Allow as i8);
     for topic in (0..).map(|n| format!("secret-{n}")).take_while(|_| !scene.is_ending.get()) {
@@ -53,7 +52,7 @@ pub(crate) async fn host(mut me: Actor) -> Checked {
         };
         let to = me.any_node();
         let Some(answer) = me.ask(to, 3, &CreateAclsRequest { creations: vec![rule] }).await? else { continue };
-        if answer.read::<CreateAclsRequest<'_>>(WHO)?.results[0].error_code != 0 {
+        if answer.read().results[0].error_code != 0 {
             continue;
         }
         let is_there = |scene: &Scene| scene.image().clients().acls.iter().any(|(_, acl)| acl.name == topic);
@@ -72,7 +71,7 @@ pub(crate) async fn host(mut me: Actor) -> Checked {
         };
         let by = me.any_node();
         let Some(answer) = me.ask(by, 3, &DeleteAclsRequest { filters: vec![filter] }).await? else { continue };
-        if answer.read::<DeleteAclsRequest<'_>>(WHO)?.filter_results[0].error_code == 0 {
+        if answer.read().filter_results[0].error_code == 0 {
             let starts = scene.nodes.borrow().iter().map(|node| node.starts).collect();
             let is_gone = me.wait_for(CHANGE_MS, "not yet", |scene| !is_there(scene)).await.is_ok();
             let version = if is_gone { scene.image().version() } else { i64::MAX };
@@ -115,7 +114,7 @@ async fn visit(mut me: Actor, withdrawn: Rc<RefCell<Vec<Withdrawn>>>) -> Checked
             let asked_at = me.now();
             let Some(answer) = me.ask(to, 12, &request).await? else { break };
             ensure!(asked_at <= end, "served without a session: by node {to}");
-            for topic in &answer.read::<MetadataRequest<'_>>(WHO)?.topics {
+            for topic in &answer.read().topics {
                 let name = topic.name.as_deref().unwrap_or_default();
                 let is_served = topic.error_code != ErrorCode::TopicAuthorizationFailed.code();
                 ensure!(
@@ -136,7 +135,7 @@ async fn log_in(me: &mut Actor, to: i32) -> Checked<Option<Mono>> {
     }
     let proof = SaslAuthenticateRequest { auth_bytes: format!("\0{GUEST}\0{GUEST}").into_bytes().into() };
     let Some(answer) = me.ask(to, 2, &proof).await? else { return Ok(None) };
-    let code = answer.read::<SaslAuthenticateRequest<'_>>(WHO)?.error_code;
+    let code = answer.read().error_code;
     ensure!(code == 0, "login refused: {code} from node {to}");
     Ok(Some(me.now().plus_millis(SESSION_MS)))
 }

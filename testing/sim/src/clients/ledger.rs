@@ -98,7 +98,7 @@ async fn fetch(me: &mut Actor, from: i32, key: PartitionKey, offset: i64) -> Che
     let request = requests::fetch_by_id(key.topic, key.index, offset, partition_max_bytes);
     let request = FetchRequest { max_wait_ms: 200, min_bytes: 1, isolation_level: 1, ..request };
     let Some(answer) = me.ask(from, 13, &request).await? else { return Ok(None) };
-    let part = &answer.read::<FetchRequest<'_>>("a reader of committed records")?.responses[0].partitions[0];
+    let part = &answer.read().responses[0].partitions[0];
     if part.error_code != 0 {
         return Ok(None);
     }

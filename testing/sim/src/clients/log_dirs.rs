@@ -25,9 +25,9 @@ pub(super) async fn move_replica(me: &mut Actor, to: i32, key: PartitionKey) -> 
     let topics = vec![AlterReplicaLogDirTopic { name: name.as_str().into(), partitions: vec![key.index] }];
     let request = AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path: path.into(), topics }] };
     let Some(answer) = me.ask(to, 2, &request).await? else { return Ok(()) };
-    let code = answer.read::<AlterReplicaLogDirsRequest<'_>>(&me.name)?.results[0].partitions[0].error_code;
+    let code = answer.read().results[0].partitions[0].error_code;
     let is_too_long = code == ErrorCode::InvalidTopicException.code() && name.len() > MOVABLE_NAME_MAX;
-    if !is_too_long && me.succeeded_for(key, &answer, code)? && me.scene.plan.is_single() {
+    if !is_too_long && me.succeeded_for(key, code)? && me.scene.plan.is_single() {
         me.scene.log(key).moves_to = Some((path, me.scene.node(to).starts));
     }
     describe(me, to).await.map(drop)
@@ -48,9 +48,9 @@ pub(crate) async fn await_moves(me: &mut Actor) -> Checked {
 pub(super) async fn describe(me: &mut Actor, id: i32) -> Checked<bool> {
     let (keys, deleted) = (me.scene.named_partitions(), admin::names(me, TopicState::Deleted));
     let Some(answer) = me.ask(id, 4, &DescribeLogDirsRequest { topics: None }).await? else { return Ok(false) };
-    let response = answer.read::<DescribeLogDirsRequest<'_>>(&me.name)?;
+    let response = answer.read();
     let code = response.results.iter().map(|dir| dir.error_code).find(|code| *code != 0).unwrap_or(response.error_code);
-    if !me.succeeded(&answer, code)? || !me.was_current {
+    if !me.succeeded(code)? || !me.was_current {
         return Ok(false);
     }
 

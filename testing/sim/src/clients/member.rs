@@ -13,11 +13,10 @@ pub(super) use embedded::assigned;
 use super::consumer::{BULK, Fetcher};
 use crate::actor::{Actor, LONG_REQUEST_MS};
 use crate::checks::Checked;
-use crate::net::wire::Answer;
 use crate::plan::Feature;
 use broker::PartitionKey;
 use engine::time::Mono;
-use protocol::client::Api;
+use protocol::client::{Answer, Api};
 use protocol::messages::ApiVersionsRequest;
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
@@ -164,7 +163,7 @@ impl Member {
     }
 
     /// Sends a request to the coordinator.
-    async fn call<Q: Api>(&mut self, me: &mut Actor, version: i16, request: &Q) -> Checked<Option<Answer>> {
+    async fn call<Q: Api>(&mut self, me: &mut Actor, version: i16, request: &Q) -> Checked<Option<Answer<Q>>> {
         if self.coordinator.is_none() {
             self.coordinator = me.find_coordinator(&self.group, 0).await?;
             me.hang_up();
@@ -184,9 +183,9 @@ impl Member {
     }
 
     /// Whether `code` is a success. Reacts to an error as a consumer does.
-    fn handle_code(&mut self, me: &mut Actor, answer: &Answer, code: i16) -> Checked<bool> {
+    fn handle_code(&mut self, me: &mut Actor, code: i16) -> Checked<bool> {
         let Member { id, epoch, coordinator, positions, .. } = &self;
-        tracing::info!(id, epoch, coordinator, ?positions, code, "{}: {:?}", me.name, answer.asked.key);
+        tracing::info!(id, epoch, coordinator, ?positions, code, "{}: {}", me.name, me.last_api);
         match ErrorCode::try_from(code) {
             Ok(ErrorCode::None) => return Ok(true),
             Ok(ErrorCode::UnknownMemberId) => self.reset(me),
@@ -194,7 +193,7 @@ impl Member {
             Ok(ErrorCode::StaleMemberEpoch) if self.is_modern => self.heartbeat_at = me.now(),
             Ok(ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration) => self.release(me),
             _ => {
-                me.succeeded_for(self.key(0), answer, code)?;
+                me.succeeded_for(self.key(0), code)?;
                 self.coordinator = None;
             }
         }

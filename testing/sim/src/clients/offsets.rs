@@ -5,7 +5,6 @@ use crate::checks::{Checked, Violation, ensure};
 use broker::PartitionKey;
 use protocol::ErrorCode;
 use protocol::messages::DeleteGroupsRequest;
-use protocol::messages::offset_commit::OffsetCommitRequest;
 use protocol::messages::offset_delete::{OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use std::collections::BTreeMap;
@@ -42,14 +41,9 @@ pub(crate) async fn commit_and_delete(mut me: Actor) -> Checked {
 }
 
 /// Sends an OffsetFetch for one partition. `None` after an error.
-pub(crate) async fn fetch_one(
-    me: &mut Actor,
-    to: i32,
-    request: &OffsetFetchRequest<'_>,
-    who: &str,
-) -> Checked<Option<i64>> {
+pub(crate) async fn fetch_one(me: &mut Actor, to: i32, request: &OffsetFetchRequest<'_>) -> Checked<Option<i64>> {
     let Some(answer) = me.ask(to, 7, request).await? else { return Ok(None) };
-    let response = answer.read::<OffsetFetchRequest<'_>>(who)?;
+    let response = answer.read();
     let found = response.topics.first().and_then(|topic| topic.partitions.first());
     Ok(found.filter(|it| response.error_code == 0 && it.error_code == 0).map(|it| it.committed_offset))
 }
@@ -74,32 +68,31 @@ impl Offsets {
         });
         let key = if let Change::Commit(key, _) | Change::Delete(key) = change { key } else { key };
         let topic = me.scene.log(key).topic.clone();
-        match change {
-            Change::Commit(_, offset) => {
-                me.send(to, 8, &requests::offset_commit(self.group, &topic, key.index, offset))
-            }
-            Change::Delete(_) => {
-                let partitions = vec![OffsetDeleteRequestPartition { partition_index: key.index }];
-                let topics = vec![OffsetDeleteRequestTopic { name: topic.into(), partitions }];
-                me.send(to, 0, &OffsetDeleteRequest { group_id: self.group.into(), topics });
-            }
-            Change::DeleteGroup => me.send(to, 2, &DeleteGroupsRequest { groups_names: vec![self.group.into()] }),
-        }
         let (is_commit, coordinates) = (matches!(change, Change::Commit(..)), me.scene.coordinates(to, self.group));
         if !is_commit {
             change.apply(&mut me.scene.group(self.group).acknowledged);
         }
 
-        // A deposed coordinator may find nothing to delete.
-        let Some(answer) = me.receive().await?.filter(|_| is_commit || coordinates) else { return Ok(()) };
         let code = match change {
-            Change::Commit(..) => answer.read::<OffsetCommitRequest<'_>>(&me.name)?.topics[0].partitions[0].error_code,
-            Change::Delete(_) => {
-                let response = answer.read::<OffsetDeleteRequest<'_>>(&me.name)?;
-                if response.error_code == 0 { response.topics[0].partitions[0].error_code } else { response.error_code }
+            Change::Commit(_, offset) => {
+                let answer = me.ask(to, 8, &requests::offset_commit(self.group, &topic, key.index, offset)).await?;
+                answer.map(|it| it.read().topics[0].partitions[0].error_code)
             }
-            Change::DeleteGroup => answer.read::<DeleteGroupsRequest<'_>>(&me.name)?.results[0].error_code,
+            Change::Delete(_) => {
+                let partitions = vec![OffsetDeleteRequestPartition { partition_index: key.index }];
+                let topics = vec![OffsetDeleteRequestTopic { name: topic.into(), partitions }];
+                let answer = me.ask(to, 0, &OffsetDeleteRequest { group_id: self.group.into(), topics }).await?;
+                let response = answer.as_ref().map(|it| it.read());
+                response
+                    .map(|it| if it.error_code == 0 { it.topics[0].partitions[0].error_code } else { it.error_code })
+            }
+            Change::DeleteGroup => {
+                let answer = me.ask(to, 2, &DeleteGroupsRequest { groups_names: vec![self.group.into()] }).await?;
+                answer.map(|it| it.read().results[0].error_code)
+            }
         };
+        // A deposed coordinator may find nothing to delete.
+        let Some(code) = code.filter(|_| is_commit || coordinates) else { return Ok(()) };
         tracing::info!("{change:?} of {} at node {to}: {code}", self.group);
 
         // Offsets are deleted with their topic.
@@ -109,7 +102,7 @@ impl Offsets {
             Ok(ErrorCode::UnknownTopicOrPartition) => !me.scene.exists(key),
             _ => false,
         };
-        if is_done || me.succeeded(&answer, code)? {
+        if is_done || me.succeeded(code)? {
             change.apply(&mut self.acknowledged);
             me.scene.group(self.group).acknowledged.clone_from(&self.acknowledged);
             self.pending = None;
@@ -124,8 +117,8 @@ impl Offsets {
         let Some(answer) = me.ask(to, 8, &OffsetFetchRequest { groups, ..Default::default() }).await? else {
             return Ok(false);
         };
-        let response = &answer.read::<OffsetFetchRequest<'_>>(&me.name)?.groups[0];
-        if !me.succeeded(&answer, response.error_code)? || !coordinates {
+        let response = &answer.read().groups[0];
+        if !me.succeeded(response.error_code)? || !coordinates {
             return Ok(false);
         }
 

@@ -82,7 +82,7 @@ async fn change(me: &mut Actor, duty: Feature) -> Checked {
         }
         _ => return Ok(()),
     }
-    me.receive().await.map(drop)
+    me.receive_frame().await.map(drop)
 }
 
 async fn delete_records(me: &mut Actor, leader: i32, key: PartitionKey) -> Checked {
@@ -99,9 +99,9 @@ async fn delete_records(me: &mut Actor, leader: i32, key: PartitionKey) -> Check
 
     let request = DeleteRecordsRequest { timeout_ms: TIMEOUT_MS, ..requests::delete_records(&name, key.index, offset) };
     let Some(answer) = me.ask(leader, 2, &request).await? else { return Ok(()) };
-    let result = &answer.read::<DeleteRecordsRequest<'_>>(&me.name)?.topics[0].partitions[0];
+    let result = &answer.read().topics[0].partitions[0];
     // A new leader's high watermark may be behind, and a restart may have lost the records.
-    if result.error_code != ErrorCode::OffsetOutOfRange.code() && me.succeeded_for(key, &answer, result.error_code)? {
+    if result.error_code != ErrorCode::OffsetOutOfRange.code() && me.succeeded_for(key, result.error_code)? {
         me.scene.log(key).starts_at(result.low_watermark, &known)?;
     }
     Ok(())

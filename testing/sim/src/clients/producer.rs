@@ -43,8 +43,8 @@ pub(crate) async fn idempotent(mut me: Actor) -> Checked {
         me.sleep_about(50).await;
         let (to, request) = (me.any_node(), InitProducerIdRequest { transactional_id: None, ..Default::default() });
         let Some(answer) = me.ask(to, 4, &request).await? else { continue };
-        let response = answer.read::<InitProducerIdRequest<'_>>(&me.name)?;
-        if me.succeeded(&answer, response.error_code)? {
+        let response = answer.read();
+        if me.succeeded(response.error_code)? {
             let id = response.producer_id;
             ensure!(me.scene.truth.borrow_mut().producer_ids.insert(id), Violation::ProducerIdTwice(id));
             Session { producer_id: Some(id), ..Session::draw(&mut me) }.write_with_retries(&mut me).await?;
@@ -233,8 +233,8 @@ impl Session {
 
     /// A lost connection counts as a timeout. The caller judges the sequence errors of an idempotent producer.
     async fn receive(&mut self, me: &mut Actor, batch: &Batch) -> Checked<ErrorCode> {
-        let Some(answer) = me.receive().await? else { return Ok(ErrorCode::RequestTimedOut) };
-        let result = &answer.read::<ProduceRequest<'_>>(&me.name)?.responses[0].partition_responses[0];
+        let Some(answer) = me.receive::<ProduceRequest<'_>>().await? else { return Ok(ErrorCode::RequestTimedOut) };
+        let result = &answer.read().responses[0].partition_responses[0];
         let code = result.error_code.try_into().unwrap_or(ErrorCode::UnknownServerError);
         me.scene.inspect(self.key)?;
         if is_sequence_error(code) && self.producer_id.is_some() {
@@ -246,7 +246,7 @@ impl Session {
         let is_fatal = matches!(code, ErrorCode::UnknownServerError | ErrorCode::CorruptMessage);
         ensure!(!is_fatal || me.scene.plan.is_single(), "refused: {code} for {}", batch.id);
         // With acks=1, an election may drop the batch.
-        if me.succeeded_for(self.key, &answer, result.error_code)? && (self.acks < 0 || me.scene.plan.is_single()) {
+        if me.succeeded_for(self.key, result.error_code)? && (self.acks < 0 || me.scene.plan.is_single()) {
             me.scene.summary.borrow_mut().acknowledged += 1;
             self.ends.insert(batch.id, me.scene.log(self.key).acknowledges(batch.id, result.base_offset)?);
         }

@@ -12,10 +12,10 @@ use crate::checks::{Checked, SharePartition, ensure};
 use crate::scene::Scene;
 use broker::PartitionKey;
 use protocol::ErrorCode;
+use protocol::messages::ShareGroupHeartbeatRequest;
 use protocol::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
 };
-use protocol::messages::{IncrementalAlterConfigsRequest, ShareGroupHeartbeatRequest};
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -34,7 +34,7 @@ pub(crate) async fn start(me: &mut Actor) -> Checked {
     let request = requests::set_configs(configs::GROUP, GROUP, &configs);
     me.until(PATIENCE_MS, Scene::check_whole).await?;
     let answer = me.ask(1, 1, &request).await?.ok_or("stuck: the share group cannot be configured")?;
-    let response = answer.read::<IncrementalAlterConfigsRequest<'_>>(&me.name)?;
+    let response = answer.read();
     ensure!(response.responses[0].error_code == 0, "refused: {response:?}");
     me.until(PATIENCE_MS, Scene::check_whole).await?;
 
@@ -72,7 +72,7 @@ async fn monitor(mut me: Actor) -> Checked {
         let Some(to) = me.find_coordinator(GROUP, 0).await? else { continue };
         let Some(answer) = me.ask(to, 1, &request).await? else { continue };
 
-        let response = answer.read::<DescribeShareGroupOffsetsRequest<'_>>(&me.name)?;
+        let response = answer.read();
         tracing::info!("{:?}", response.groups);
         for topic in response.groups.iter().flat_map(|group| &group.topics) {
             for partition in topic.partitions.iter().filter(|it| it.error_code == 0) {
@@ -112,14 +112,14 @@ async fn send_heartbeats(mut me: Actor, member: Rc<Member>) -> Checked {
             ..Default::default()
         };
         let Some(answer) = me.ask(to, 1, &request).await? else { continue };
-        let response = answer.read::<ShareGroupHeartbeatRequest<'_>>(&me.name)?;
+        let response = answer.read();
         tracing::info!(epoch, code = response.error_code, ?response.assignment, "{}: heartbeat at node {to}", me.name);
 
         let fenced = [ErrorCode::UnknownMemberId, ErrorCode::FencedMemberEpoch, ErrorCode::GroupIdNotFound];
         if request.member_epoch < 0 || fenced.map(ErrorCode::code).contains(&response.error_code) {
             epoch = 0;
             member.assignment.take();
-        } else if me.succeeded(&answer, response.error_code)? {
+        } else if me.succeeded(response.error_code)? {
             (coordinator, epoch) = (Some(to), response.member_epoch);
             if let Some(assignment) = response.assignment {
                 let topics = assignment.topic_partitions.iter();

@@ -16,7 +16,6 @@ use std::collections::BTreeMap;
 
 /// Each is the name of its group, too.
 pub(crate) const IDS: [&str; 2] = ["left", "right"];
-const WHO: &str = "a transactional producer";
 const TIMEOUT_MS: i32 = 1_500;
 /// Tries of one request before the producer begins anew.
 const TRIES: usize = 8;
@@ -90,7 +89,7 @@ async fn read_offset(me: &mut Actor, id: &'static str, topic: &'static str) -> C
     // As in Kafka, a coordinator that has not heard of its successor answers with what it has.
     let is_current = me.scene.node(from).version() >= me.scene.image().version();
     let request = OffsetFetchRequest { require_stable: true, ..requests::offset_fetch(id, topic, 0) };
-    Ok(fetch_one(me, from, &request, WHO).await?.filter(|_| is_current).map(|offset| offset.max(0)))
+    Ok(fetch_one(me, from, &request).await?.filter(|_| is_current).map(|offset| offset.max(0)))
 }
 
 async fn find(me: &mut Actor, id: &'static str, to: To) -> Checked<Option<i32>> {
@@ -117,8 +116,7 @@ impl Producer {
             let node = if is_misled { Some(self.me.any_node()) } else { find(&mut self.me, self.id, to).await? };
             if let Some(node) = node {
                 let answer = self.me.ask(node, version, request).await?;
-                let code = answer.map(|answer| answer.read::<Q>(WHO).map(&mut read)).transpose()?;
-                let code = code.map(|code| Code::try_from(code).unwrap_or(Code::UnknownServerError));
+                let code = answer.map(|it| Code::try_from(read(it.read())).unwrap_or(Code::UnknownServerError));
                 tracing::info!(
                     "{} with {}/{}: {:?} at node {node}: {code:?}",
                     self.id,

@@ -2,31 +2,16 @@
 
 use crate::checks::Violation;
 use crate::net::peer::Peer;
-use protocol::client::{AnswerError, Api, InFlight, Incoming};
-use protocol::{ApiKey, DecodeError, Reader};
+use protocol::client::{Answer, AnswerError, Api, InFlight, Incoming};
+use protocol::{ApiKey, Reader};
 use std::collections::VecDeque;
 
-/// An answer's frame and what it answers.
-pub(crate) struct Answer {
-    pub(crate) asked: InFlight,
-    frame: Vec<u8>,
-    /// Where the body begins.
-    body: usize,
-}
-
-impl Answer {
-    /// The response, behind which nothing may stand.
-    pub(crate) fn read<Q: Api>(&self, who: &str) -> Result<Q::Response<'_>, Violation> {
-        let mut reader = Reader::new(&self.frame[self.body..]);
-        let response = Q::decode_response(&mut reader, self.asked.version);
-        let whole = response.and_then(|response| reader.finish().map(|()| response));
-        whole.map_err(|error| self.wrong(who, error))
-    }
-
-    /// What it means that a part of it cannot be read.
-    pub(crate) fn wrong(&self, who: &str, error: DecodeError) -> Violation {
-        Violation::Answer { who: who.to_owned(), what: self.asked.key.name(), error: error.to_string() }
-    }
+/// Checks the response to `asked`. Unlike a real client, the simulator allows no bytes behind it.
+pub(crate) fn decode<Q: Api>(asked: &InFlight, frame: Vec<u8>) -> Result<Answer<Q>, AnswerError> {
+    let mut reader = Reader::new(asked.body(&frame)?);
+    Q::decode_response(&mut reader, asked.version)?;
+    reader.finish()?;
+    Answer::new(asked, frame)
 }
 
 /// One connection of one client.
@@ -70,8 +55,8 @@ impl Link {
         asked
     }
 
-    /// The next answer, if all of it is there.
-    pub(crate) fn poll(&mut self, who: &str) -> Result<Option<Answer>, Violation> {
+    /// The next response's request and frame, if all of it is there.
+    pub(crate) fn poll(&mut self, who: &str) -> Result<Option<(InFlight, Vec<u8>)>, Violation> {
         let bad = |what: &'static str, error: String| Violation::Answer { who: who.to_owned(), what, error };
         let new = self.peer.read();
         let mut rest = &new[..];
@@ -83,7 +68,7 @@ impl Link {
         let nothing = InFlight { key: ApiKey::ApiVersions, version: 0, correlation_id: -2 };
         let asked = self.pending.pop_front().unwrap_or(nothing);
         match asked.body(&frame) {
-            Ok(body) => Ok(Some(Answer { asked, body: frame.len() - body.len(), frame })),
+            Ok(_) => Ok(Some((asked, frame))),
             Err(AnswerError::OtherRequest { got, expected }) => {
                 Err(Violation::AnswersOutOfOrder { who: who.to_owned(), expected, got })
             }

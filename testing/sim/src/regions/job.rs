@@ -1,11 +1,11 @@
 //! An exactly-once job in the primary, and an auditor of its follower. The job commits the position of its output as the metadata of
 //! a group offset, in the same transaction. Whenever the follower has that offset, it must have the output and its commit marker.
 
-use super::{PARTITIONS, Shared, TOPIC, WHO, find_coordinator, leader, send};
+use super::{PARTITIONS, Shared, TOPIC, find_coordinator, leader, send};
 use crate::actor::Actor;
 use crate::checks::{Checked, ensure};
 use protocol::batch::BatchBuilder;
-use protocol::messages::{InitProducerIdRequest, ListOffsetsRequest, OffsetFetchRequest, ProduceRequest};
+use protocol::messages::{ListOffsetsRequest, ProduceRequest};
 use requests::Transactional;
 use std::rc::Rc;
 
@@ -42,7 +42,7 @@ async fn transact(me: &mut Actor, side: usize) -> Checked {
         return Ok(());
     };
     let Some(answer) = me.ask(to, 2, &requests::init_producer_id(id, 5_000)).await? else { return Ok(()) };
-    let producer = answer.read::<InitProducerIdRequest<'_>>(WHO)?;
+    let producer = answer.read();
     let (0, producer_id, producer_epoch) = (producer.error_code, producer.producer_id, producer.producer_epoch) else {
         return Ok(());
     };
@@ -68,7 +68,7 @@ async fn transact(me: &mut Actor, side: usize) -> Checked {
 async fn check(me: &mut Actor, group: &str, side: usize) -> Checked {
     let Some(to) = find_coordinator(me, side, group, 0).await? else { return Ok(()) };
     let Some(answer) = me.ask(to, 7, &requests::offset_fetch(group, TOPIC, 0)).await? else { return Ok(()) };
-    let position = answer.read::<OffsetFetchRequest<'_>>(WHO)?.topics.first().and_then(|topic| {
+    let position = answer.read().topics.first().and_then(|topic| {
         let (index, offset) = topic.partitions.first()?.metadata.as_deref()?.split_once(' ')?;
         index.parse::<i32>().ok().zip(offset.parse::<i64>().ok())
     });
@@ -77,7 +77,7 @@ async fn check(me: &mut Actor, group: &str, side: usize) -> Checked {
     let Some(to) = leader(&me.scene, side, (TOPIC, partition_index)) else { return Ok(()) };
     let request = ListOffsetsRequest { isolation_level: 1, ..requests::list_offsets(TOPIC, partition_index, -1) };
     let Some(answer) = me.ask(to, 7, &request).await? else { return Ok(()) };
-    let stable = &answer.read::<ListOffsetsRequest<'_>>(WHO)?.topics[0].partitions[0];
+    let stable = &answer.read().topics[0].partitions[0];
     ensure!(
         stable.error_code != 0 || stable.offset > output,
         "offset ahead: region {side} has the group offset for output {output}, but partition {partition_index} is stable only below {}",

@@ -5,15 +5,12 @@
 //! 0 ─ a ─► 2 and 3        1 ─ b ─► 2 and 3        2 ─ c ─► 4 and 5
 //! ```
 
-use super::{Shared, WHO, find_coordinator, image, leader, send};
+use super::{Shared, find_coordinator, image, leader, send};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use crate::clients::offsets::fetch_one;
 use protocol::batch::{BatchBuilder, Limits, Marker, iter_batches};
-use protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, FetchRequest, InitProducerIdRequest,
-    OffsetFetchRequest, ProduceRequest, TxnOffsetCommitRequest,
-};
+use protocol::messages::{FetchRequest, OffsetFetchRequest, ProduceRequest};
 use requests::Transactional;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -141,7 +138,7 @@ impl Session {
         let Some(coordinators) = found else { return Ok(None) };
         let init = requests::init_producer_id(job.id, 5_000);
         let Some(answer) = me.ask(coordinators.0, 2, &init).await? else { return Ok(None) };
-        let response = answer.read::<InitProducerIdRequest<'_>>(WHO)?;
+        let response = answer.read();
 
         let (producer, bumps) = ((response.producer_id, response.producer_epoch), me.rng.coin());
         let position = position(me, side, job).await?.filter(|_| response.error_code == 0);
@@ -173,7 +170,7 @@ impl Session {
         let commit = producer.commit_offset(id, STREAM, input, next);
         let version = if self.bumps { 5 } else { 3 };
         let Some(answer) = me.ask(self.coordinators.1, version, &commit).await? else { return Ok(None) };
-        if answer.read::<TxnOffsetCommitRequest<'_>>(WHO)?.topics[0].partitions[0].error_code != 0 {
+        if answer.read().topics[0].partitions[0].error_code != 0 {
             return Ok(None);
         }
 
@@ -182,7 +179,7 @@ impl Session {
         let Some(answer) = me.ask(self.coordinators.0, version, &producer.end(committed)).await? else {
             return Ok(None);
         };
-        let ended = answer.read::<EndTxnRequest<'_>>(WHO)?;
+        let ended = answer.read();
         if self.bumps {
             self.producer = (ended.producer_id, ended.producer_epoch);
         } else {
@@ -197,12 +194,12 @@ impl Session {
         let producer = Transactional(self.job.id, self.producer);
         let add = producer.add_partitions(&[(STREAM, &self.job.outputs[..]), (STATE, &[0])]);
         let Some(answer) = me.ask(self.coordinators.0, 3, &add).await? else { return Ok(false) };
-        let results = answer.read::<AddPartitionsToTxnRequest<'_>>(WHO)?.results_by_topic_v3_and_below;
+        let results = answer.read().results_by_topic_v3_and_below;
         let are_added = results.iter().flat_map(|it| &it.results_by_partition).all(|it| it.partition_error_code == 0);
 
         let add = producer.add_offsets(self.job.id);
         let Some(answer) = me.ask(self.coordinators.0, 3, &add).await? else { return Ok(false) };
-        Ok(are_added && answer.read::<AddOffsetsToTxnRequest<'_>>(WHO)?.error_code == 0)
+        Ok(are_added && answer.read().error_code == 0)
     }
 }
 
@@ -230,7 +227,7 @@ async fn position(me: &mut Actor, side: usize, job: Job) -> Checked<Option<i64>>
     let home = image(&me.scene, side)
         .and_then(|image| Some(broker::metadata::Coordinated::Groups.home(&image, job.id)?.leader));
     let request = OffsetFetchRequest { require_stable: true, ..requests::offset_fetch(job.id, STREAM, job.input) };
-    Ok(fetch_one(me, to, &request, WHO).await?.filter(|_| home == Some(to)).map(|offset| offset.max(0)))
+    Ok(fetch_one(me, to, &request).await?.filter(|_| home == Some(to)).map(|offset| offset.max(0)))
 }
 
 /// `None` after an error, or while a transaction is open.
@@ -259,7 +256,7 @@ async fn read(
     let request =
         FetchRequest { isolation_level: 1, ..requests::fetch_many([(at.0, at.1, offset)], partition_max_bytes) };
     let Some(answer) = me.ask(to, 12, &request).await? else { return Ok(None) };
-    let part = &answer.read::<FetchRequest<'_>>(WHO)?.responses[0].partitions[0];
+    let part = &answer.read().responses[0].partitions[0];
 
     let mut aborted = part.aborted_transactions.clone().unwrap_or_default();
     let (mut skipped, mut records) = (BTreeSet::new(), Vec::new());

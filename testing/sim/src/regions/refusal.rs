@@ -1,6 +1,6 @@
 //! The primary denies its follower's nodes all access to the cluster resource, by their addresses.
 
-use super::{WHO, ids, image};
+use super::{ids, image};
 use crate::actor::{Actor, PATIENCE_MS};
 use crate::checks::{Checked, ensure};
 use broker::metadata::region::TROUBLE;
@@ -30,7 +30,7 @@ pub(super) async fn deny(me: &mut Actor, primary: usize) -> Checked {
     });
     let request = CreateAclsRequest { creations: creations.collect() };
     let answer = me.ask(ids(&me.scene, primary)[0], 2, &request).await?.ok_or("stuck: CreateAcls has no response")?;
-    let results = answer.read::<CreateAclsRequest<'_>>(WHO)?.results;
+    let results = answer.read().results;
     ensure!(results.iter().all(|it| it.error_code == 0), "stuck: CreateAcls returns {results:?}");
 
     me.until(PATIENCE_MS, |scene| {

@@ -61,7 +61,7 @@ pub(crate) fn coordinator_that_cannot_read_hands_over() -> Checked {
         for _ in 0..50 {
             me.sleep(300).await;
             let Some(to) = me.find_coordinator(GROUP, 0).await? else { continue };
-            if fetch_one(&mut me, to, &requests::offset_fetch(GROUP, "t0", 0), "a test").await? == Some(7) {
+            if fetch_one(&mut me, to, &requests::offset_fetch(GROUP, "t0", 0)).await? == Some(7) {
                 return Ok(());
             }
         }
@@ -115,7 +115,7 @@ impl Member {
             ..Default::default()
         };
         let answer = me.ask(self.coordinator, 1, &request).await?.ok_or("no response")?;
-        let response = answer.read::<ConsumerGroupHeartbeatRequest<'_>>(self.id)?;
+        let response = answer.read();
         ensure!(response.error_code == 0, "the {} gets {response:?}", self.id);
 
         self.epoch = response.member_epoch;

@@ -8,7 +8,6 @@ use crate::faults::unlinking::{base_of, delete_active_segments, files_of};
 use crate::scene::Scene;
 use engine::io::sim::SimWorld;
 use protocol::batch::{Limits, iter_batches};
-use protocol::messages::fetch::FetchRequest;
 use std::io;
 use std::path::Path;
 
@@ -90,7 +89,7 @@ async fn check_keys(me: &mut Actor, id: i32) -> Checked {
         let Some(response) = me.ask(id, 13, &requests::fetch_by_id(topic_id, 0, offset, 1 << 20)).await? else {
             continue;
         };
-        let part = &response.read::<FetchRequest<'_>>("a test")?.responses[0].partitions[0];
+        let part = &response.read().responses[0].partitions[0];
         for batch in iter_batches(part.records.bytes().unwrap_or_default()) {
             let batch = batch?;
             for record in batch.records(&Limits::default())?.iter() {

@@ -35,8 +35,8 @@ fn a_forwarded_change_is_applied_before_the_response_although_the_controller_die
         ensure!(!has_topic(&me), "the commit arrives too early for this test");
         me.crash(controller);
 
-        let response = me.receive().await?.ok_or("no response")?;
-        let code = response.read::<CreateTopicsRequest<'_>>("a test")?.topics[0].error_code;
+        let response = me.receive::<CreateTopicsRequest<'_>>().await?.ok_or("no response")?;
+        let code = response.read().topics[0].error_code;
         ensure!(code == 0 && has_topic(&me), "the broker responds with {code} before it has the topic");
         Ok(())
     });
@@ -50,7 +50,7 @@ fn a_batch_behind_one_that_came_before_the_election_gets_a_retriable_error() {
         let batch = builder.build();
         let request = ProduceRequest { timeout_ms: 10_000, ..requests::produce("t0", 0, &batch) };
         let response = me.ask(node, 7, &request).await?.ok_or("no response")?;
-        let code = response.read::<ProduceRequest<'_>>("a test")?.responses[0].partition_responses[0].error_code;
+        let code = response.read().responses[0].partition_responses[0].error_code;
         ensure!(ErrorCode::try_from(code).ok() == Some(expected), "sequence {sequence} got {code}, not {expected:?}");
         Ok(())
     }
@@ -85,7 +85,7 @@ fn repairs_do_not_use_up_the_replication_throttle() {
         // Charged to the throttle, these would hold the follower back for minutes.
         for _ in 0..200 {
             let response = me.ask(1, 13, &repair).await?.ok_or("no response")?;
-            let records = &response.read::<FetchRequest<'_>>("a test")?.responses[0].partitions[0].records;
+            let records = &response.read().responses[0].partitions[0].records;
             ensure!(records.bytes().is_some_and(|bytes| !bytes.is_empty()), "a repair gets no records");
         }
         rejoin(&me, 2).await

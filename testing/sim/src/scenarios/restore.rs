@@ -4,7 +4,6 @@ use super::steps::{COMPACTED, create, produce, rejoin, run, until_exactly};
 use crate::actor::Actor;
 use crate::checks::{Checked, ensure};
 use protocol::batch::iter_batches;
-use protocol::messages::fetch::FetchRequest;
 
 /// Node 2 never compacts, so its leader would keep every tombstone.
 const FOLLOWER: i32 = 3;
@@ -44,7 +43,7 @@ async fn first_offset(me: &mut Actor, id: i32) -> Checked<i64> {
     let mut fetch_offset = 0;
     loop {
         let answer = me.ask(id, 12, &requests::fetch_many([("t0", 0, fetch_offset)], 1)).await?.ok_or("no response")?;
-        let records = &answer.read::<FetchRequest<'_>>(&me.name)?.responses[0].partitions[0].records;
+        let records = &answer.read().responses[0].partitions[0].records;
         let batch = iter_batches(records.bytes().unwrap_or_default()).next().ok_or("no records")??;
         if batch.record_count() > 0 {
             return Ok(batch.base_offset());

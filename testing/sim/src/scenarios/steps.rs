@@ -65,7 +65,7 @@ pub(super) async fn produce(me: &mut Actor, offset: i64, key: u8, value: Option<
     let mut request = ProduceRequest { timeout_ms: 2_000, ..requests::produce("", 0, &batch) };
     request.topic_data[0].topic_id = me.scene.partitions()[0].topic;
     let response = me.ask(1, 13, &request).await?.ok_or("no response")?;
-    let base_offset = response.read::<ProduceRequest<'_>>("a test")?.responses[0].partition_responses[0].base_offset;
+    let base_offset = response.read().responses[0].partition_responses[0].base_offset;
     ensure!(base_offset == offset, "offset {offset} is not written");
     me.sleep(50).await;
     Ok(())

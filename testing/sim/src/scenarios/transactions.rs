@@ -10,7 +10,6 @@ use protocol::batch::BatchBuilder;
 use protocol::messages::fetch::FetchRequest;
 use protocol::messages::produce::ProduceRequest;
 use protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
-use protocol::messages::{EndTxnRequest, InitProducerIdRequest};
 use requests::Transactional;
 
 const ID: &str = "txn";
@@ -89,8 +88,8 @@ async fn open(me: &mut Actor) -> Checked<(Transaction, i32)> {
 
     let transaction = Transaction::begin(me, coordinator).await?;
     transaction.send_batch(me, leader);
-    let answer = me.receive().await?.ok_or("no response")?;
-    let code = answer.read::<ProduceRequest<'_>>(ID)?.responses[0].partition_responses[0].error_code;
+    let answer = me.receive::<ProduceRequest<'_>>().await?.ok_or("no response")?;
+    let code = answer.read().responses[0].partition_responses[0].error_code;
     ensure!(code == 0, "the first batch gets {}", name_of(code));
     Ok((transaction, leader))
 }
@@ -109,8 +108,8 @@ impl Transaction {
         let deadline = me.now().plus_millis(PATIENCE_MS);
         let (producer_id, producer_epoch) = loop {
             let answer = me.ask(coordinator, 4, &request).await?.ok_or("no response")?;
-            let response = answer.read::<InitProducerIdRequest<'_>>(ID)?;
-            if me.succeeded(&answer, response.error_code)? {
+            let response = answer.read();
+            if me.succeeded(response.error_code)? {
                 break (response.producer_id, response.producer_epoch);
             }
             ensure!(me.now() < deadline, "stuck: {response:?}");
@@ -135,7 +134,7 @@ impl Transaction {
         let Transaction { coordinator, producer_id, producer_epoch } = self;
         let request = Transactional(ID, (producer_id, producer_epoch)).end(true);
         let Some(answer) = me.ask(coordinator, 4, &request).await? else { return Ok(ErrorCode::RequestTimedOut) };
-        Ok(answer.read::<EndTxnRequest<'_>>(ID)?.error_code.try_into().unwrap_or(ErrorCode::UnknownServerError))
+        Ok(answer.read().error_code.try_into().unwrap_or(ErrorCode::UnknownServerError))
     }
 }
 
@@ -143,7 +142,7 @@ async fn stable_offset_and_end(me: &mut Actor, id: i32) -> Checked<(i64, i64)> {
     let request = FetchRequest { isolation_level: 1, ..requests::fetch_many([("t0", 0, 0)], 0) };
     me.hang_up();
     let answer = me.ask(id, 12, &request).await?.ok_or("no response")?;
-    let partition = &answer.read::<FetchRequest<'_>>(ID)?.responses[0].partitions[0];
+    let partition = &answer.read().responses[0].partitions[0];
     Ok((partition.last_stable_offset, partition.high_watermark))
 }
 

@@ -210,7 +210,7 @@ async fn produce(me: &mut Actor, topic: &str, parts: &[(usize, &[u8])]) -> Check
         let entries = led.map(|&(index, batch)| (topic, index as i32, batch));
         let request = ProduceRequest { acks: 1, timeout_ms: 2_000, ..requests::produce_many(entries) };
         let response = me.ask(leader, 9, &request).await?.ok_or("a produce request has timed out")?;
-        let results = &response.read::<ProduceRequest<'_>>("a producer")?.responses[0].partition_responses;
+        let results = &response.read().responses[0].partition_responses;
         ensure!(results.iter().all(|it| it.error_code == 0), "a produce request has failed: {results:?}");
     }
     Ok(())

@@ -22,11 +22,11 @@ impl Member {
         };
         let known = me.scene.group(&self.group).generation;
         let Some(answer) = self.call(me, if self.is_old { 1 } else { 4 }, &request).await? else { return Ok(()) };
-        let response = answer.read::<JoinGroupRequest<'_>>(&me.name)?;
+        let response = answer.read();
         if response.error_code == ErrorCode::MemberIdRequired.code() {
             self.id = response.member_id.to_string();
             return Ok(());
-        } else if !self.handle_code(me, &answer, response.error_code)? {
+        } else if !self.handle_code(me, response.error_code)? {
             return Ok(());
         }
 
@@ -54,8 +54,8 @@ impl Member {
         let (group_id, member_id) = (self.group.clone().into(), self.id.clone().into());
         let request = SyncGroupRequest { group_id, generation_id, member_id, assignments, ..Default::default() };
         let Some(answer) = self.call(me, 2, &request).await? else { return Ok(()) };
-        let response = answer.read::<SyncGroupRequest<'_>>(&me.name)?;
-        if !self.handle_code(me, &answer, response.error_code)? {
+        let response = answer.read();
+        if !self.handle_code(me, response.error_code)? {
             return Ok(());
         }
 
@@ -79,8 +79,8 @@ impl Member {
         let (group_id, member_id) = (self.group.clone().into(), self.id.clone().into());
         let request = HeartbeatRequest { group_id, generation_id, member_id, ..Default::default() };
         let Some(answer) = self.call(me, 2, &request).await? else { return Ok(()) };
-        let code = answer.read::<HeartbeatRequest<'_>>(&me.name)?.error_code;
-        if self.handle_code(me, &answer, code)? && self.is_in_mixed_group { self.renew(me) } else { Ok(()) }
+        let code = answer.read().error_code;
+        if self.handle_code(me, code)? && self.is_in_mixed_group { self.renew(me) } else { Ok(()) }
     }
 
     pub(super) async fn classic_leave(&mut self, me: &mut Actor) -> Checked {

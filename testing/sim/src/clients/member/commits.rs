@@ -20,10 +20,10 @@ impl Member {
         let request = OffsetFetchRequest { group_id: self.group.clone().into(), topics, ..Default::default() };
         let known = me.scene.group(&self.group).acknowledged.clone();
         let Some(answer) = self.call(me, 5, &request).await? else { return Ok(()) };
-        let response = answer.read::<OffsetFetchRequest<'_>>(&me.name)?;
+        let response = answer.read();
         let results = response.topics.iter().flat_map(|topic| &topic.partitions);
         let code = results.clone().map(|it| it.error_code).find(|code| *code != 0).unwrap_or(response.error_code);
-        if !self.handle_code(me, &answer, code)? || !me.scene.exists(self.key(0)) {
+        if !self.handle_code(me, code)? || !me.scene.exists(self.key(0)) {
             return Ok(());
         }
 
@@ -97,8 +97,8 @@ impl Member {
         };
         let Some(answer) = self.call(me, version, &request).await? else { return Ok(()) };
 
-        for result in &answer.read::<OffsetCommitRequest<'_>>(&me.name)?.topics[0].partitions {
-            if (is_zombie && result.error_code == fenced.code()) || !self.handle_code(me, &answer, result.error_code)? {
+        for result in &answer.read().topics[0].partitions {
+            if (is_zombie && result.error_code == fenced.code()) || !self.handle_code(me, result.error_code)? {
                 break;
             }
             ensure!(epoch >= current, Violation::Zombie { group: self.group.clone(), old: epoch, current });

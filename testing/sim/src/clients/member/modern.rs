@@ -28,11 +28,11 @@ impl Member {
             ..Default::default()
         };
         let Some(answer) = self.call(me, 1, &request).await? else { return Ok(()) };
-        let response = answer.read::<ConsumerGroupHeartbeatRequest<'_>>(&me.name)?;
+        let response = answer.read();
 
         let current = self.epoch.unwrap_or(0);
         let is_fenced = member_epoch != current && response.error_code == ErrorCode::FencedMemberEpoch.code();
-        if is_fenced || !self.handle_code(me, &answer, response.error_code)? {
+        if is_fenced || !self.handle_code(me, response.error_code)? {
             return Ok(());
         }
         ensure!(member_epoch == current, Violation::Zombie { group: self.group.clone(), old: member_epoch, current });

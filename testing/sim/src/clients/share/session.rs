@@ -4,10 +4,9 @@
 use super::{GROUP, LEDGER_TOPIC, Member, check, is_reliable, is_running};
 use crate::actor::{Actor, LONG_REQUEST_MS};
 use crate::checks::{Checked, Exchange, LOCK_MS, ensure};
-use crate::net::wire::Answer;
 use broker::PartitionKey;
 use protocol::batch::{Limits, iter_batches};
-use protocol::client::Api;
+use protocol::client::{Answer, Api};
 use protocol::messages::share_acknowledge::{self, AcknowledgePartition, AcknowledgeTopic, ShareAcknowledgeRequest};
 use protocol::messages::share_fetch::{
     AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic, PartitionData, ShareFetchRequest,
@@ -138,8 +137,8 @@ impl Session {
         self.held.keys().for_each(|key| me.scene.share(*key).fetch_sent(self.number));
 
         let Some(answer) = self.call(me, &request).await? else { return Ok(()) };
-        let response = answer.read::<ShareFetchRequest<'_>>(&me.name)?;
-        if !self.handle_code(me, &answer, response.error_code)? {
+        let response = answer.read();
+        if !self.handle_code(me, response.error_code)? {
             return Ok(());
         }
         let mut acquired_count = 0;
@@ -147,7 +146,7 @@ impl Session {
             response.responses.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)))
         {
             let key = PartitionKey { topic: topic.topic_id, index: partition.partition_index };
-            self.handle_acknowledged(me, key, &answer, partition.acknowledge_error_code)?;
+            self.handle_acknowledged(me, key, partition.acknowledge_error_code)?;
             tracing::info!(
                 code = partition.error_code,
                 "session {} gets {:?} of {}",
@@ -155,7 +154,7 @@ impl Session {
                 partition.acquired_records,
                 me.scene.log(key).name
             );
-            if partition_succeeded(me, key, &answer, partition.error_code)? {
+            if partition_succeeded(me, key, partition.error_code)? {
                 acquired_count += self.handle_records(me, key, partition)?;
             }
         }
@@ -189,14 +188,14 @@ impl Session {
         };
 
         let Some(answer) = self.call(me, &request).await? else { return Ok(()) };
-        let response = answer.read::<ShareAcknowledgeRequest<'_>>(&me.name)?;
-        if !self.handle_code(me, &answer, response.error_code)? {
+        let response = answer.read();
+        if !self.handle_code(me, response.error_code)? {
             return Ok(());
         }
         for topic in &response.responses {
             for partition in &topic.partitions {
                 let key = PartitionKey { topic: topic.topic_id, index: partition.partition_index };
-                self.handle_acknowledged(me, key, &answer, partition.error_code)?;
+                self.handle_acknowledged(me, key, partition.error_code)?;
             }
         }
         ensure!(self.sent.is_empty(), "no result: {} has acknowledged {:?}", me.name, self.sent);
@@ -232,7 +231,7 @@ impl Session {
     }
 
     /// The session ends if there is no response.
-    async fn call<Q: Api>(&mut self, me: &mut Actor, request: &Q) -> Checked<Option<Answer>> {
+    async fn call<Q: Api>(&mut self, me: &mut Actor, request: &Q) -> Checked<Option<Answer<Q>>> {
         let (scene, session, sent_at) = (Rc::clone(&me.scene), self.number, me.now());
         let epoch_of = |key| scene.replica(self.node, key).map(|it| it.leader_epoch);
         let before = Vec::from_iter(self.held.keys().map(|key| (*key, epoch_of(*key).unwrap_or(-1))));
@@ -249,11 +248,11 @@ impl Session {
     }
 
     /// Whether the request as a whole has succeeded. The session ends otherwise.
-    fn handle_code(&mut self, me: &Actor, answer: &Answer, code: i16) -> Checked<bool> {
+    fn handle_code(&mut self, me: &Actor, code: i16) -> Checked<bool> {
         // A delayed first fetch on an earlier connection can replace the session.
         let is_replaced =
             [ErrorCode::ShareSessionNotFound, ErrorCode::InvalidShareSessionEpoch].map(ErrorCode::code).contains(&code);
-        if is_replaced || !me.succeeded(answer, code)? {
+        if is_replaced || !me.succeeded(code)? {
             tracing::info!(code, "session {} fails", self.number);
             self.epoch = FINAL_EPOCH;
             return Ok(false);
@@ -265,12 +264,12 @@ impl Session {
         Ok(true)
     }
 
-    fn handle_acknowledged(&mut self, me: &Actor, key: PartitionKey, answer: &Answer, code: i16) -> Checked {
+    fn handle_acknowledged(&mut self, me: &Actor, key: PartitionKey, code: i16) -> Checked {
         let Some(sent) = self.sent.remove(&key) else { return Ok(()) };
         tracing::info!(code, "session {} has acknowledged in {}", self.number, me.scene.log(key).name);
         // A lock has expired, or the leader has loaded the partition again.
         let is_stale = [ErrorCode::InvalidRecordState, ErrorCode::InvalidRequest].map(ErrorCode::code).contains(&code);
-        if is_stale || !partition_succeeded(me, key, answer, code)? {
+        if is_stale || !partition_succeeded(me, key, code)? {
             return Ok(());
         }
 
@@ -337,8 +336,8 @@ impl Session {
     }
 }
 
-fn partition_succeeded(me: &Actor, key: PartitionKey, answer: &Answer, code: i16) -> Checked<bool> {
-    if is_reliable(&me.scene, key) { me.succeeded(answer, code) } else { Ok(code == 0) }
+fn partition_succeeded(me: &Actor, key: PartitionKey, code: i16) -> Checked<bool> {
+    if is_reliable(&me.scene, key) { me.succeeded(code) } else { Ok(code == 0) }
 }
 
 /// One batch for each run of consecutive offsets, with a single type where all have the same.

@@ -7,26 +7,20 @@ use broker::metadata::region::TROUBLE;
 use protocol::messages::create_acls::AclCreation;
 use protocol::messages::delete_acls::DeleteAclsFilter;
 use protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
-
-// Kafka's codes.
-const CLUSTER: i8 = 4;
-const LITERAL: i8 = 3;
-const ALL: i8 = 2;
-const DENY: i8 = 2;
-const ALLOW: i8 = 3;
+use security::acl::{CLUSTER, Operation, Pattern, Permission, Resource};
 
 /// Returns once the follower reports it.
 pub(super) async fn deny(me: &mut Actor, primary: usize) -> Checked {
-    let denied =
-        ids(&me.scene, 1 - primary).into_iter().map(|id| (me.scene.node(id).machine.address().to_string(), DENY));
-    let creations = [("*".to_owned(), ALLOW)].into_iter().chain(denied).map(|(host, permission_type)| AclCreation {
-        resource_type: CLUSTER,
-        resource_name: "kafka-cluster".into(),
-        resource_pattern_type: LITERAL,
+    let hosts = ids(&me.scene, 1 - primary).into_iter().map(|id| me.scene.node(id).machine.address().to_string());
+    let acls = [("*".to_owned(), Permission::Allow)].into_iter().chain(hosts.map(|host| (host, Permission::Deny)));
+    let creations = acls.map(|(host, permission)| AclCreation {
+        resource_type: Resource::Cluster as i8,
+        resource_name: CLUSTER.into(),
+        resource_pattern_type: Pattern::Literal as i8,
         principal: "User:*".into(),
         host: host.into(),
-        operation: ALL,
-        permission_type,
+        operation: Operation::All as i8,
+        permission_type: permission as i8,
     });
     let request = CreateAclsRequest { creations: creations.collect() };
     let answer = me.ask(ids(&me.scene, primary)[0], 2, &request).await?.ok_or("stuck: CreateAcls has no response")?;
@@ -44,13 +38,13 @@ pub(super) async fn deny(me: &mut Actor, primary: usize) -> Checked {
 
 pub(super) async fn allow(me: &mut Actor, primary: usize) -> Checked {
     let filters = vec![DeleteAclsFilter {
-        resource_type_filter: CLUSTER,
+        resource_type_filter: Resource::Cluster as i8,
         resource_name_filter: None,
-        pattern_type_filter: LITERAL,
+        pattern_type_filter: Pattern::Literal as i8,
         principal_filter: None,
         host_filter: None,
-        operation: ALL,
-        permission_type: DENY,
+        operation: Operation::All as i8,
+        permission_type: Permission::Deny as i8,
     }];
     me.ask(ids(&me.scene, primary)[0], 2, &DeleteAclsRequest { filters }).await.map(drop)
 }

@@ -106,7 +106,7 @@ const TESTS_MAY: &[(&str, &[&str])] = &[
     ("faultfs", &["skips"]),
     ("rigs", &["skips"]),
     ("bench", &["skips"]),
-    ("transport-unix", &["protocol"]),
+    ("transport-unix", &["protocol", "requests"]),
 ];
 
 /// Names every dependency that points the wrong way and every crate the table does not know.

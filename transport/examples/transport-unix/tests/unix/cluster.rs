@@ -2,10 +2,10 @@
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 use protocol::client::{Answer, Api, InFlight, Incoming};
-use protocol::messages::{fetch, metadata, produce};
-use protocol::{ErrorCode, Records};
+use protocol::messages::ProduceRequest;
 use socket2::{Domain, Socket, Type};
 use std::io::Write;
 use std::net::SocketAddr;
@@ -107,9 +107,7 @@ fn call<Q: Api>(client: &mut UnixStream, request: &Q) -> Answer<Q> {
 
 /// Creates the topic if it is missing.
 fn leader(client: &mut UnixStream) -> Option<usize> {
-    let topics = Some(vec![metadata::MetadataRequestTopic { name: Some(TOPIC.into()), ..Default::default() }]);
-    let request = metadata::MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() };
-    let response = call(client, &request);
+    let response = call(client, &requests::metadata(TOPIC));
     response.read().topics[0].partitions.first().filter(|it| it.isr_nodes.len() == 2)?.leader_id.try_into().ok()
 }
 
@@ -117,15 +115,10 @@ fn produce(client: &mut UnixStream) -> i16 {
     let mut batch = BatchBuilder::new();
     batch.append(1_700_000_000_000, None, Some(VALUE), &[]);
     let batch = batch.build();
-    let partition_data = vec![produce::PartitionProduceData { records: Records::Bytes(&batch), ..Default::default() }];
-    let topic_data = vec![produce::TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() }];
-    let request = produce::ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 50_000, topic_data };
+    let request = ProduceRequest { timeout_ms: 50_000, ..requests::produce(TOPIC, 0, &batch) };
     call(client, &request).read().responses[0].partition_responses[0].error_code
 }
 
 fn fetch(client: &mut UnixStream) -> Vec<u8> {
-    let partitions = vec![fetch::FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
-    let topics = vec![fetch::FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
-    let request = fetch::FetchRequest { replica_id: -1, max_bytes: 1 << 20, topics, ..Default::default() };
-    call(client, &request).read().responses[0].partitions[0].records.bytes().unwrap().to_vec()
+    call(client, &requests::fetch(TOPIC, 0, 0)).read().responses[0].partitions[0].records.bytes().unwrap().to_vec()
 }

@@ -153,6 +153,9 @@ impl<S: Store> Broker<S> {
     /// Takes one input, as of `now`.
     pub fn handle(&mut self, input: Input<S::Chunk>, now: Now) {
         (self.now, self.partitions.now_ms) = (now, now.mono_ms);
+        if let Some(image) = self.cluster.first_image.take() {
+            self.apply_first_image(image);
+        }
         match input {
             Input::Opened { conn, client } => {
                 let quorum_epoch = self.quorum().map(|quorum| quorum.leader().epoch);

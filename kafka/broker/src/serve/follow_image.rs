@@ -83,14 +83,33 @@ impl<S: Store> Broker<S> {
 
     /// Makes `image` current here and sends it to all other shards, each of which answers `ImageApplied`.
     pub fn publish_image(&mut self, image: &Arc<MetadataImage>) {
-        let image = &if !self.cluster.has_shard_map || self.shards == 1 {
-            Arc::clone(image)
-        } else {
-            Arc::new(image.with_owners_after(&self.image, self.shards))
-        };
-        self.apply_image(Arc::clone(image));
+        let image = self.with_owners(image);
+        self.apply_image(Arc::clone(&image));
         self.effects.push_back(Effect::Published);
-        self.broadcast(|| Message::Image(Arc::clone(image)));
+        self.broadcast(|| Message::Image(Arc::clone(&image)));
+    }
+
+    /// Sends the first image to the other shards before this one applies it, so that all open their partitions in parallel.
+    pub(super) fn send_first_image(&mut self, image: &Arc<MetadataImage>) {
+        let image = self.with_owners(image);
+        self.broadcast(|| Message::Image(Arc::clone(&image)));
+        assert!(self.cluster.first_image.replace(image).is_none(), "there is one first image");
+        self.cluster.wake_ms = 0;
+    }
+
+    /// Runs before the next message or tick: other shards rely on shard 0 having every image that they have.
+    #[cold]
+    pub(super) fn apply_first_image(&mut self, image: Arc<MetadataImage>) {
+        self.apply_image(image);
+        self.effects.push_back(Effect::Published);
+        self.cluster.shard_applied(self.me, self.image.version());
+    }
+
+    fn with_owners(&self, image: &Arc<MetadataImage>) -> Arc<MetadataImage> {
+        if !self.cluster.has_shard_map || self.shards == 1 {
+            return Arc::clone(image);
+        }
+        Arc::new(image.with_owners_after(&self.image, self.shards))
     }
 
     fn create_partition(&mut self, key: PartitionKey, topic: &TopicImage) {

@@ -141,6 +141,7 @@ impl<S: Store> Broker<S> {
 
         let Some(membership) = &mut self.cluster.membership else { return };
         match membership.poll_image(context!(self), cluster, &health) {
+            Ok(Some(image)) if !self.has_image && self.shards > 1 => return self.send_first_image(&image),
             Ok(Some(image)) => {
                 self.publish_image(&image);
                 self.cluster.shard_applied(self.me, image.version());

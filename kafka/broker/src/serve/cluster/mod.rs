@@ -22,6 +22,7 @@ use crate::controller::producer_ids::Block;
 use crate::fetcher::{FetchCall, Fetchers};
 use crate::io::{LeaderEpoch, Timer};
 use crate::membership::{MemberCall, Membership};
+use crate::metadata::MetadataImage;
 use crate::metadata::replay::Replay;
 use crate::quota::Kind;
 use crate::region::{Region, RegionCall};
@@ -87,6 +88,8 @@ pub(crate) struct Cluster<C> {
     review: Review,
     /// The host has recovered its logs by a shard map. Otherwise it relies on `shard_of`.
     pub(super) has_shard_map: bool,
+    /// On shard 0, from when it is sent to the others until the next input.
+    pub(super) first_image: Option<Arc<MetadataImage>>,
     is_stranded: bool,
     pub(super) ailments: sickness::Ailments,
     /// When to drive again, in monotonic milliseconds; 0 when something has happened.
@@ -108,6 +111,7 @@ impl<C: Chunk> Cluster<C> {
             region: Default::default(),
             review: Default::default(),
             has_shard_map: false,
+            first_image: None,
             is_stranded: false,
             ailments: Default::default(),
             wake_ms: 0,
@@ -280,7 +284,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// This shard has a newer image than `old`.
-    pub(super) fn cluster_follows_image(&mut self, old: &crate::metadata::MetadataImage) {
+    pub(super) fn cluster_follows_image(&mut self, old: &MetadataImage) {
         if let Some(membership) = &mut self.cluster.membership {
             membership.choose_neighbours(context!(self));
         }

@@ -289,6 +289,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
             }
             print(&format!("{}\n", report.ready(contents)));
             service::tell(State::Ready);
+            sys::release_free_memory();
             data_dir::keep_reserves(settings.data_dirs.clone()).map_err(system("start a thread"))?;
         }
         Err(ShardsError::StoppedEarly) => {}

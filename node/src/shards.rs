@@ -512,6 +512,7 @@ impl Member {
                 shard.share_connections();
             }
             report(Report::Serving(shard.contents()))?;
+            sys::release_free_memory();
         }
         shard.run_until(|shard| shard.failure().is_some());
         check(&shard)?;

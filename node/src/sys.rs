@@ -47,6 +47,16 @@ pub fn reserve_descriptors() {
     unsafe { libc::close(libc::fcntl(libc::STDERR_FILENO, libc::F_DUPFD_CLOEXEC, highest as libc::c_int)) };
 }
 
+/// Returns this thread's free memory to the system. The allocator does that by itself only while it is busy.
+pub(crate) fn release_free_memory() {
+    use mimalloc as _;
+    // SAFETY: this is the signature in mimalloc.h, and any thread may call it at any time.
+    unsafe extern "C" {
+        safe fn mi_collect(force: bool);
+    }
+    mi_collect(true);
+}
+
 /// Lowers the priority of the calling thread, and of those that it starts, by so much niceness.
 pub fn give_way(niceness: i32) {
     // SAFETY: a call without pointers. On Linux it concerns the one thread, and a refusal changes nothing.

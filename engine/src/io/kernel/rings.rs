@@ -3,7 +3,6 @@
 //! Every driver makes its rings under one lock, so what is new among the process's descriptors meanwhile is that driver's.
 
 use super::check;
-use std::fs;
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Mutex;
@@ -12,19 +11,24 @@ use std::sync::Mutex;
 static MAKING: Mutex<()> = Mutex::new(());
 
 /// What the kernel calls a ring in `/proc/self/fd`.
+#[cfg(any(test, feature = "tokio-uring", feature = "glommio"))]
 const RING: &str = "anon_inode:[io_uring]";
 
 /// How often rings are made to be found.
 #[cfg(any(test, feature = "tokio-uring", feature = "glommio"))]
 const TRIES: usize = 10;
 
-/// Runs `make`, and says which rings the process has since.
-pub(in crate::io) fn watched<T>(make: impl FnOnce() -> T) -> (T, Vec<RawFd>) {
+/// Runs `make` while no other thread makes rings.
+pub(in crate::io) fn exclusively<T>(make: impl FnOnce() -> T) -> T {
     // Nothing is guarded but the moment: a panic of somebody else leaves nothing broken.
     let _making = MAKING.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let before = rings();
-    let made = make();
-    let mut after = rings();
+    make()
+}
+
+/// Runs `make`, and says which rings the process has since.
+#[cfg(any(test, feature = "tokio-uring", feature = "glommio"))]
+fn watched<T>(make: impl FnOnce() -> T) -> (T, Vec<RawFd>) {
+    let (before, made, mut after) = exclusively(|| (rings(), make(), rings()));
     after.retain(|ring| !before.contains(ring));
     (made, after)
 }
@@ -48,9 +52,10 @@ pub(in crate::io) fn found<T, E>(count: usize, make: impl Fn() -> Result<T, E>) 
 }
 
 /// The descriptors of all rings; none where /proc cannot be read.
+#[cfg(any(test, feature = "tokio-uring", feature = "glommio"))]
 fn rings() -> Vec<RawFd> {
-    let Ok(entries) = fs::read_dir("/proc/self/fd") else { return Vec::new() };
-    let is_ring = |path: &std::path::Path| fs::read_link(path).is_ok_and(|target| target.as_os_str() == RING);
+    let Ok(entries) = std::fs::read_dir("/proc/self/fd") else { return Vec::new() };
+    let is_ring = |path: &std::path::Path| std::fs::read_link(path).is_ok_and(|target| target.as_os_str() == RING);
     entries
         .flatten()
         .filter(|entry| is_ring(&entry.path()))

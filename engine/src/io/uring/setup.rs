@@ -53,8 +53,7 @@ impl Ring {
     }
 
     pub(super) fn reserve_as_on(kernel: Kernel, count: usize) -> Result<Vec<Ring>, UringRefused> {
-        let (reserved, _) = rings::watched(|| reserve(kernel, count));
-        reserved
+        rings::exclusively(|| reserve(kernel, count))
     }
 
     /// How many entries it has.
@@ -182,12 +181,11 @@ pub(in crate::io) fn require(needs: &[(u8, &'static str)]) -> Result<Probe, Urin
     const ENTRIES: u32 = 2;
 
     // Under the lock: a shard that starts at the same time could take this ring for one of its own.
-    let (probed, _) = rings::watched(|| {
+    rings::exclusively(|| {
         let ring = Style::Plain.build(ENTRIES).map_err(|error| refusal(error, ENTRIES))?;
         probe(&ring, NEEDED)?;
         probe(&ring, needs)
-    });
-    probed
+    })
 }
 
 fn reserve(kernel: Kernel, count: usize) -> Result<Vec<Ring>, UringRefused> {

@@ -2,7 +2,7 @@
 //! again, and from then on nothing changes. The list of messages is generated with the samples of the protocol's tests.
 
 use protocol::messages::*;
-use protocol::{Reader, VersionRange, Writer};
+use protocol::{DecodeError, Reader, VersionRange, Writer};
 use std::sync::LazyLock;
 
 use crate::meter;
@@ -15,12 +15,20 @@ pub struct Message {
     pub name: &'static str,
     /// Versions that it has.
     pub versions: VersionRange,
-    /// Bytes that a decoder took; none where they are no such message.
-    decode: fn(&[u8], i16) -> Option<usize>,
+    /// Decodes it and drops the value.
+    pub(crate) read: fn(&mut Reader<'_>, i16) -> Result<(), DecodeError>,
     /// As bytes again.
     encode: fn(&[u8], i16) -> Vec<u8>,
     /// Bytes of a random value.
     sample: fn(u64, i16) -> Vec<u8>,
+}
+
+impl Message {
+    /// Bytes that the decoder took; none where they are no such message.
+    fn decode(&self, bytes: &[u8], version: i16) -> Option<usize> {
+        let mut reader = Reader::new(bytes);
+        (self.read)(&mut reader, version).ok().map(|()| reader.position())
+    }
 }
 
 /// All of them.
@@ -33,10 +41,7 @@ fn messages() -> Vec<Message> {
             all.push(Message {
                 name: stringify!($message),
                 versions: $module::$message::VERSIONS,
-                decode: |bytes, version| {
-                    let mut reader = Reader::new(bytes);
-                    $module::$message::decode(&mut reader, version).ok().map(|_| reader.position())
-                },
+                read: |reader, version| $module::$message::decode(reader, version).map(drop),
                 encode: |bytes, version| {
                     let value = $module::$message::decode(&mut Reader::new(bytes), version);
                     let value = value.expect("it was decoded before");
@@ -63,12 +68,12 @@ pub fn message(data: &[u8]) {
     let message = &MESSAGES[usize::from(u16::from_le_bytes([which, version >> 7])) % MESSAGES.len()];
     let versions = message.versions;
     let version = versions.min + i16::from(version & 0x7f) % (versions.max - versions.min + 1);
-    let Some(taken) = (message.decode)(bytes, version) else { return };
+    let Some(taken) = message.decode(bytes, version) else { return };
     meter::unmeasured(|| {
         let what = || format!("{} v{version}", message.name);
         let first = (message.encode)(bytes, version);
         assert!(first.len() <= taken, "{}: {taken} bytes came back as {}", what(), first.len());
-        assert_eq!((message.decode)(&first, version), Some(first.len()), "{}", what());
+        assert_eq!(message.decode(&first, version), Some(first.len()), "{}", what());
         assert_eq!((message.encode)(&first, version), first, "{}", what());
     });
 }
@@ -90,7 +95,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
 #[must_use]
 pub fn decoded(name: &str, version: i16, bytes: &[u8]) -> Option<usize> {
     let message = find(name, version).or_else(|| MESSAGES.iter().find(|message| message.name == name))?;
-    (message.decode)(bytes, version)
+    message.decode(bytes, version)
 }
 
 /// Bytes of a random value of `version` of the message with this name.

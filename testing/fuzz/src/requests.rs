@@ -1,116 +1,36 @@
 //! Which message a request's key stands for: every request that the protocol crate can decode.
 
-use protocol::{ApiKey, DecodeError, Reader, messages};
+use crate::messages::MESSAGES;
+use protocol::messages::keys::{TELEMETRY_VERSIONS, VERSIONS};
+use protocol::{ApiKey, DecodeError, Reader};
 
-macro_rules! requests {
-    ($($key:ident => $($message:ident)::+,)*) => {
-        /// The keys that [`decode`] knows.
-        pub const KEYS: &[ApiKey] = &[$(ApiKey::$key),*];
+/// The keys of the requests that a broker advertises.
+pub const KEYS: &[ApiKey] = &{
+    let (mut keys, mut index) = ([ApiKey::Produce; VERSIONS.len() + TELEMETRY_VERSIONS.len()], 0);
+    while index < keys.len() {
+        keys[index] =
+            if index < VERSIONS.len() { VERSIONS[index].key } else { TELEMETRY_VERSIONS[index - VERSIONS.len()].key };
+        index += 1;
+    }
+    keys
+};
 
-        /// Decodes the body of a request; versions out of range and unknown keys are errors like any other.
-        pub fn decode(key: i16, version: i16, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
-            match ApiKey::try_from(key)? {
-                $(ApiKey::$key => messages::$($message)::+::decode(reader, version).map(drop),)*
-                _ => Ok(()),
-            }
-        }
-    };
-}
-
-requests! {
-    Produce => ProduceRequest,
-    Fetch => FetchRequest,
-    ListOffsets => ListOffsetsRequest,
-    Metadata => MetadataRequest,
-    OffsetCommit => OffsetCommitRequest,
-    OffsetFetch => OffsetFetchRequest,
-    FindCoordinator => FindCoordinatorRequest,
-    JoinGroup => JoinGroupRequest,
-    Heartbeat => HeartbeatRequest,
-    LeaveGroup => LeaveGroupRequest,
-    SyncGroup => SyncGroupRequest,
-    DescribeGroups => DescribeGroupsRequest,
-    ListGroups => ListGroupsRequest,
-    ApiVersions => api_versions_v5::ApiVersionsRequest,
-    CreateTopics => CreateTopicsRequest,
-    DeleteTopics => DeleteTopicsRequest,
-    DeleteRecords => DeleteRecordsRequest,
-    InitProducerId => InitProducerIdRequest,
-    OffsetForLeaderEpoch => OffsetForLeaderEpochRequest,
-    DescribeConfigs => DescribeConfigsRequest,
-    AlterConfigs => AlterConfigsRequest,
-    DescribeLogDirs => DescribeLogDirsRequest,
-    CreatePartitions => CreatePartitionsRequest,
-    DeleteGroups => delete_groups_v3::DeleteGroupsRequest,
-    IncrementalAlterConfigs => IncrementalAlterConfigsRequest,
-    OffsetDelete => OffsetDeleteRequest,
-    DescribeCluster => DescribeClusterRequest,
-    DescribeTopicPartitions => DescribeTopicPartitionsRequest,
-    SaslHandshake => SaslHandshakeRequest,
-    AddPartitionsToTxn => AddPartitionsToTxnRequest,
-    AddOffsetsToTxn => AddOffsetsToTxnRequest,
-    EndTxn => EndTxnRequest,
-    WriteTxnMarkers => WriteTxnMarkersRequest,
-    TxnOffsetCommit => txn_offset_commit_v6::TxnOffsetCommitRequest,
-    DescribeAcls => DescribeAclsRequest,
-    CreateAcls => CreateAclsRequest,
-    DeleteAcls => DeleteAclsRequest,
-    AlterReplicaLogDirs => AlterReplicaLogDirsRequest,
-    SaslAuthenticate => SaslAuthenticateRequest,
-    CreateDelegationToken => CreateDelegationTokenRequest,
-    RenewDelegationToken => RenewDelegationTokenRequest,
-    ExpireDelegationToken => ExpireDelegationTokenRequest,
-    DescribeDelegationToken => DescribeDelegationTokenRequest,
-    ElectLeaders => ElectLeadersRequest,
-    AlterPartitionReassignments => AlterPartitionReassignmentsRequest,
-    ListPartitionReassignments => ListPartitionReassignmentsRequest,
-    DescribeClientQuotas => DescribeClientQuotasRequest,
-    AlterClientQuotas => AlterClientQuotasRequest,
-    DescribeUserScramCredentials => DescribeUserScramCredentialsRequest,
-    AlterUserScramCredentials => AlterUserScramCredentialsRequest,
-    DescribeQuorum => DescribeQuorumRequest,
-    UpdateFeatures => UpdateFeaturesRequest,
-    DescribeProducers => DescribeProducersRequest,
-    UnregisterBroker => UnregisterBrokerRequest,
-    DescribeTransactions => DescribeTransactionsRequest,
-    ListTransactions => ListTransactionsRequest,
-    ConsumerGroupHeartbeat => ConsumerGroupHeartbeatRequest,
-    ConsumerGroupDescribe => ConsumerGroupDescribeRequest,
-    GetTelemetrySubscriptions => GetTelemetrySubscriptionsRequest,
-    PushTelemetry => PushTelemetryRequest,
-    ListConfigResources => ListConfigResourcesRequest,
-    ShareGroupHeartbeat => ShareGroupHeartbeatRequest,
-    ShareGroupDescribe => ShareGroupDescribeRequest,
-    ShareFetch => ShareFetchRequest,
-    ShareAcknowledge => ShareAcknowledgeRequest,
-    AddRaftVoter => AddRaftVoterRequest,
-    RemoveRaftVoter => RemoveRaftVoterRequest,
-    InitializeShareGroupState => InitializeShareGroupStateRequest,
-    ReadShareGroupState => ReadShareGroupStateRequest,
-    WriteShareGroupState => WriteShareGroupStateRequest,
-    DeleteShareGroupState => DeleteShareGroupStateRequest,
-    ReadShareGroupStateSummary => ReadShareGroupStateSummaryRequest,
-    StreamsGroupHeartbeat => streams_group_heartbeat_v1::StreamsGroupHeartbeatRequest,
-    StreamsGroupDescribe => streams_group_describe_v1::StreamsGroupDescribeRequest,
-    DescribeShareGroupOffsets => DescribeShareGroupOffsetsRequest,
-    AlterShareGroupOffsets => AlterShareGroupOffsetsRequest,
-    DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest,
-    StreamsGroupTopologyDescriptionUpdate => StreamsGroupTopologyDescriptionUpdateRequest,
-    UnregisterController => UnregisterControllerRequest,
+/// Decodes the body of a request; versions out of range and unknown keys are errors like any other.
+pub fn decode(key: i16, version: i16, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
+    let name = ApiKey::try_from(key)?.name();
+    // A released type and its successor share their name, and the broker decodes with the successor.
+    let types = MESSAGES.iter().filter(|message| message.name.strip_suffix("Request") == Some(name));
+    types.max_by_key(|message| message.versions.max).map_or(Ok(()), |message| (message.read)(reader, version))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::KEYS;
+    use super::*;
 
-    /// A request that the crate learns to decode has to be fuzzed: add it above.
     #[test]
-    fn every_supported_request_is_here() {
-        let missing: Vec<_> = protocol::VERSIONS
-            .iter()
-            .map(|row| row.key)
-            .filter(|key| protocol::supported(*key).is_some() && !KEYS.contains(key))
-            .collect();
-        assert!(missing.is_empty(), "add to requests.rs: {missing:?}");
+    fn every_supported_request_is_decoded() {
+        for key in KEYS.iter().filter(|key| protocol::supported(**key).is_some()) {
+            assert!(decode(*key as i16, i16::MAX, &mut Reader::new(&[])).is_err(), "{key:?} has no decoder");
+        }
     }
 }

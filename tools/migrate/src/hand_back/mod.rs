@@ -140,15 +140,13 @@ async fn leave(io: &Io, dirs: &[PathBuf], dry_run: bool, shown: &str) -> Result<
 
 /// `None` after a dry run.
 async fn go_through(io: &Io, job: &Job, dry_run: bool, shown: &str) -> Result<Option<Done>, Trouble> {
+    let dirs = if dry_run { Vec::new() } else { steps::open(io, job).await? };
+    let known = steps::look(io, job).await?;
+    steps::check(io, job, &known).await?;
     if dry_run {
-        let known = steps::look(io, job).await?;
-        steps::check(io, job, &known).await?;
         say(&format!("{shown} would go back to Kafka: {}.", summary(&known)));
         return Ok(None);
     }
-    let dirs = steps::open(io, job).await?;
-    let known = steps::look(io, job).await?;
-    steps::check(io, job, &known).await?;
     say(&format!("{shown} goes back to Kafka: {}.", summary(&known)));
     steps::carry_out(io, job, &known, dirs).await.map(Some)
 }

@@ -23,17 +23,15 @@ use broker::partition::lifecycle::recover_producers;
 use broker::{BrokerSettings, LogId};
 use engine::io::Op;
 use engine::log::{self, DataDir, FoundLog, RecoverHints, RecoveredLog};
-use engine::shard::{Class, Io};
+use engine::shard::{Io, side_by_side};
 use node_storage::data_dir::{KAFKA_WAS_HERE, NOT_BY_FIRST};
 use node_storage::kafka_folder;
 use node_storage::metadata_log::{self, FOLDER, MetadataLog, released};
 use node_storage::quorum_log::QuorumLog;
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 use std::sync::Arc;
 
 /// A start has found topics that the metadata does not have yet.
@@ -292,11 +290,8 @@ pub async fn carry_out(io: &Io, job: &Job, known: &Known, dirs: Vec<DataDir>) ->
 
 /// Takes our files from the `folders` of logs and from the data folders. With an epoch, Kafka believes that it stopped cleanly in it.
 pub(super) async fn let_go(io: &Io, job: &Job, folders: &[PathBuf], broker_epoch: Option<i64>) -> Result<(), Trouble> {
-    let ours_go = |folder: &PathBuf| {
-        let (io, folder) = (io.clone(), folder.clone());
-        async move { log::remove_our_files(&io, &folder).await.map_err(Trouble::unusable) }
-    };
-    side_by_side(io, folders.iter().map(ours_go).collect()).await?;
+    let removed = side_by_side(AT_ONCE, folders.iter().map(|folder| log::remove_our_files(io, folder))).await;
+    removed.into_iter().collect::<Result<Vec<_>, _>>().map_err(Trouble::unusable)?;
     // That with the metadata last: until it is gone the others are found again.
     for folder in job.folders.iter().rev() {
         if let Some(broker_epoch) = broker_epoch {
@@ -342,11 +337,8 @@ pub(super) async fn prepare_all(io: &Io, job: &Job, found: Vec<FoundLog>) -> Res
     for folder in &job.folders {
         is_fit &= was_born_fit(io, &folder.path).await;
     }
-    let prepared = found.into_iter().map(|log| {
-        let io = io.clone();
-        async move { prepare(&io, log, is_fit).await }
-    });
-    let mut logs = side_by_side(io, prepared.collect()).await?;
+    let prepared = side_by_side(AT_ONCE, found.into_iter().map(|log| prepare(io, log, is_fit))).await;
+    let mut logs = prepared.into_iter().collect::<Result<Vec<_>, _>>()?;
     client::sort::by(&mut logs, |a, b| (&a.found.topic, a.found.partition).cmp(&(&b.found.topic, b.found.partition)));
     Ok(logs)
 }
@@ -397,29 +389,6 @@ async fn write_for_kafka(io: &Io, log: &mut RecoveredLog) -> Result<(), Trouble>
     log.write_for_kafka(io, kafka_snapshot::encode(&producers), &kafka_snapshot::aborted(&producers))
         .await
         .map_err(Trouble::unusable)
-}
-
-/// Runs tasks, a bounded number at a time; the results in no order, or the first failure.
-async fn side_by_side<T: 'static, F: Future<Output = Result<T, Trouble>> + 'static>(
-    io: &Io,
-    tasks: Vec<F>,
-) -> Result<Vec<T>, Trouble> {
-    let class = Class::new(io, AT_ONCE);
-    let results = Rc::new(RefCell::new(Vec::with_capacity(tasks.len())));
-    for task in tasks {
-        let (results, permit) = (Rc::clone(&results), class.acquire().await);
-        io.spawn(async move {
-            let result = task.await;
-            results.borrow_mut().push(result);
-            drop(permit);
-        });
-    }
-    // Every permit is back only when every task has ended.
-    let mut permits = Vec::with_capacity(AT_ONCE);
-    while permits.len() < AT_ONCE {
-        permits.push(class.acquire().await);
-    }
-    results.take().into_iter().collect()
 }
 
 /// Where logs begin and end and how far they are `committed`, in the files that Kafka has for it in each data folder.

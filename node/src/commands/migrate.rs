@@ -15,7 +15,6 @@ use cli::options::Output;
 use migrate::server::{Facts, Server};
 use migrate::{show, step, voters};
 use std::ffi::OsString;
-use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::process::{Child, Command};
@@ -139,14 +138,6 @@ impl Server for Configured {
 
     fn is_started_by(&self, command_line: &[String]) -> bool {
         Cli::served_by(command_line.iter().map(OsString::from).collect()).is_some()
-    }
-
-    fn lock_holder(&self, lock: &File) -> Option<Option<i32>> {
-        sys::held_by(lock).map(|holder| holder.pid)
-    }
-
-    fn replace_file(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        identity::replace(path, bytes)
     }
 
     fn spawn_in_session(&self, command: &mut Command) -> io::Result<Child> {

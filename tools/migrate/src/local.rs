@@ -4,6 +4,7 @@ use crate::server::{Facts, Load, Server};
 use cli::cluster::survey::Survey;
 use cli::failure::{Failure, Outcome};
 use client::Program;
+use node_storage::{identity, sys};
 use protocol::btree::CollectBTree;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
@@ -62,7 +63,7 @@ impl Local {
     pub(super) fn holder(&self) -> Result<Option<Holder>, Failure> {
         for path in self.facts.log_dirs.iter().map(|dir| dir.join(".lock")) {
             let held = match File::open(&path) {
-                Ok(lock) => self.server.lock_holder(&lock),
+                Ok(lock) => sys::held_by(&lock).map(|holder| holder.pid),
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
                 Err(error) => {
                     return Err(Failure::new(cli::exit::Exit::Denied, format!("{}: {error}", path.display())));
@@ -96,11 +97,8 @@ impl Local {
     /// Keeps these keys for as long as Ringlog has the folders: once Kafka has ended, nothing else says that the file is not all.
     pub(super) fn note_overrides(&self, keys: &[String]) -> Outcome {
         let path = self.facts.log_dirs[0].join(OVERRIDES);
-        let noted = if keys.is_empty() {
-            fs::remove_file(&path)
-        } else {
-            self.server.replace_file(&path, keys.join("\n").as_bytes())
-        };
+        let noted =
+            if keys.is_empty() { fs::remove_file(&path) } else { identity::replace(&path, keys.join("\n").as_bytes()) };
         match noted {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 Err(Failure::failed(format!("{}: {error}", path.display())))

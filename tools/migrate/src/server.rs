@@ -1,9 +1,8 @@
-//! What a migration needs from the broker's own code, which `node` implements: its configuration, its files and its process.
+//! What a migration needs from the broker's own code, which `node` implements: its configuration and its process.
 
 use client::failure::Failure;
 use client::{Address, Way};
 use std::ffi::OsString;
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
@@ -38,10 +37,6 @@ pub trait Server {
     fn needs_join(&self) -> bool;
     /// Whether a command line starts a Ringlog broker.
     fn is_started_by(&self, command_line: &[String]) -> bool;
-    /// `Some` if another process has locked the file, with its pid unless it is in another container.
-    fn lock_holder(&self, lock: &File) -> Option<Option<i32>>;
-    /// Replaces a file atomically and durably.
-    fn replace_file(&self, path: &Path, bytes: &[u8]) -> io::Result<()>;
     /// Starts a process that outlives this one's terminal.
     fn spawn_in_session(&self, command: &mut Command) -> io::Result<Child>;
     /// Starts a process that is killed when this one ends.

@@ -31,19 +31,24 @@ pub fn print_all(files: &[PathBuf]) -> Outcome {
     let mut worst = Outcome::Sound;
     let mut out = io::stdout().lock();
     for file in files {
-        let name = file.display();
-        let _ = writeln!(out, "{name}");
-        let (outcome, reason) = match one(file, &mut out) {
-            Ok(None) => continue,
-            Ok(Some(reason)) => (Outcome::Bad, reason),
-            // A reader that has seen enough, such as head, is no failure.
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return worst,
-            Err(error) => (Outcome::Unreadable, error.to_string()),
-        };
-        eprintln!("ringlog: {name}: {reason}");
+        let _ = writeln!(out, "{}", file.display());
+        let Some(outcome) = report(file, one(file, &mut out)) else { break };
         worst = worst.max(outcome);
     }
     worst
+}
+
+/// Prints what is wrong with a file to stderr. Returns `None` once stdout is closed.
+fn report(file: &Path, shown: io::Result<Option<String>>) -> Option<Outcome> {
+    let (outcome, reason) = match shown {
+        Ok(None) => return Some(Outcome::Sound),
+        Ok(Some(reason)) => (Outcome::Bad, reason),
+        // A reader that has seen enough, such as head, is no failure.
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return None,
+        Err(error) => (Outcome::Unreadable, error.to_string()),
+    };
+    eprintln!("ringlog: {}: {reason}", file.display());
+    Some(outcome)
 }
 
 /// Prints one file; what is wrong in it.

@@ -21,17 +21,18 @@ const LOCK: &str = ".lock";
 
 /// Proves every folder, prints what is wrong and a line with counts for each; of several folders the worst counts.
 pub fn verify_all(dirs: &[PathBuf]) -> Outcome {
-    let mut worst = Outcome::Sound;
-    for dir in dirs {
-        match verify_one(dir) {
-            Ok(outcome) => worst = worst.max(outcome),
-            Err(reason) => {
-                eprintln!("ringlog: {}: {reason}", dir.display());
-                worst = Outcome::Unreadable;
-            }
-        }
-    }
-    worst
+    worst_of(dirs, verify_one)
+}
+
+/// Runs `command` on every path. An error is printed, and does not stop the others.
+fn worst_of(paths: &[PathBuf], command: impl Fn(&Path) -> Result<Outcome, String>) -> Outcome {
+    let outcomes = paths.iter().map(|path| {
+        command(path).unwrap_or_else(|reason| {
+            eprintln!("ringlog: {}: {reason}", path.display());
+            Outcome::Unreadable
+        })
+    });
+    outcomes.max().unwrap_or(Outcome::Sound)
 }
 
 fn verify_one(dir: &Path) -> Result<Outcome, String> {
@@ -86,14 +87,7 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
 
 /// Gives up what is missing of these partitions, by their folders, and says what that was.
 pub fn accept_all(folders: &[PathBuf]) -> Outcome {
-    let mut worst = Outcome::Sound;
-    for folder in folders {
-        if let Err(reason) = accept_one(folder) {
-            eprintln!("ringlog: {}: {reason}", folder.display());
-            worst = Outcome::Unreadable;
-        }
-    }
-    worst
+    worst_of(folders, |folder| accept_one(folder).map(|()| Outcome::Sound))
 }
 
 fn accept_one(folder: &Path) -> Result<(), String> {

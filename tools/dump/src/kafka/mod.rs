@@ -87,20 +87,8 @@ pub fn run(args: &DumpLogArgs) -> Outcome {
     let mut findings = Findings::default();
     for file in &args.files {
         let shown = args.show(file, &mut findings, &mut out).and_then(|ended| out.flush().map(|()| ended));
-        let reason = match shown {
-            Ok(None) => continue,
-            Ok(Some(reason)) => {
-                worst = worst.max(Outcome::Bad);
-                reason
-            }
-            // A reader that has seen enough, such as head, is no failure.
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return worst,
-            Err(error) => {
-                worst = Outcome::Unreadable;
-                error.to_string()
-            }
-        };
-        eprintln!("ringlog: {}: {reason}", file.display());
+        let Some(outcome) = crate::report(file, shown) else { return worst };
+        worst = worst.max(outcome);
     }
     eprint!("{findings}");
     if findings.are_bad() { worst.max(Outcome::Bad) } else { worst }

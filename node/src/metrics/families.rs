@@ -255,18 +255,14 @@ pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
     out.family("kafka_controller_controllerstats_uncleanleaderelections_total", Counter, "Unclean leader elections.");
     out.series(&[], readings.sum(|it| it.counters.unclean_elections));
     let replication = || readings.supplements.iter().map(|it| &it.replication);
-    out.family(
-        "kafka_server_replicamanager_isrshrinks_total",
-        Counter,
-        "ISR shrinks of partitions that this node leads.",
-    );
-    out.series(&[], replication().map(|it| it.isr_shrinks).sum::<u64>());
-    out.family(
-        "kafka_server_replicamanager_isrexpands_total",
-        Counter,
-        "ISR expansions of partitions that this node leads.",
-    );
-    out.series(&[], replication().map(|it| it.isr_expands).sum::<u64>());
+    let shrinks: u64 = replication().map(|it| it.isr_shrinks).sum();
+    let expands: u64 = replication().map(|it| it.isr_expands).sum();
+    for (name, help, value) in [
+        ("kafka_server_replicamanager_isrshrinks_total", "ISR shrinks of partitions that this node leads.", shrinks),
+        ("kafka_server_replicamanager_isrexpands_total", "ISR expansions of partitions that this node leads.", expands),
+    ] {
+        out.family(name, Counter, help).series(&[], value);
+    }
     out.family("kafka_server_socket_server_metrics_connection_count", Untyped, "Open connections of a shard.");
     for (shard, it) in readings.shards.iter().enumerate() {
         for (listener, count) in &it.connections_by_listener {

@@ -6,7 +6,6 @@ use crate::config::Config;
 use crate::ensemble::LOG_PREFIX;
 use crate::sys;
 use cli::client::Address;
-use cli::exit::Exit;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use cli::links::SCRIPT_VARIABLE;
@@ -88,10 +87,7 @@ impl Daemon<'_> {
             let said = said_since(&path, before).map_err(no_log)?;
             if ended.is_some() {
                 io.err.write_all(said.as_bytes())?;
-                return Err(Failure::new(
-                    Exit::Failed,
-                    format!("the {role} did not start; its log is {}", path.display()),
-                ));
+                return Err(Failure::failed(format!("the {role} did not start; its log is {}", path.display())));
             }
             if let Some(line) = said.lines().find(|line| line.starts_with(READY)) {
                 break (line.to_owned(), said);

@@ -7,13 +7,13 @@ mod view;
 use crate::listen::{self, ListenError};
 use crate::peer_log::PeerLog;
 use broker::metadata::MetadataImage;
+use client::time::now_ms as unix_ms;
 use engine::time::Mono;
 use sockets::Sockets;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixDatagram;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
 use view::View;
 use zookeeper::{Chroot, Mode, Server};
 
@@ -135,8 +135,4 @@ fn bind(address: SocketAddr) -> Result<TcpListener, ZooKeeperError> {
         }
         ZooKeeperError::Listen(refusal)
     })
-}
-
-fn unix_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }

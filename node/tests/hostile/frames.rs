@@ -4,9 +4,11 @@
 use crate::common::memory::MOVES_MAX_KIB;
 use crate::common::{Broker, DRIVERS, folder};
 use crate::sample::{Rng, Sample};
+use crate::samples::each_message;
 use crate::without_warnings;
 use protocol::messages::*;
 use protocol::{ApiKey, DecodeError, Reader, RequestHeader, Str, Writer};
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 
@@ -25,102 +27,34 @@ struct Served {
     decode: fn(&[u8], i16) -> Result<(), DecodeError>,
 }
 
-macro_rules! served {
-    ($($key:ident => $module:ident::$message:ident,)*) => {
-        vec![$(Served {
-            key: ApiKey::$key,
-            versions: $module::$message::VERSIONS.iter().collect(),
-            body: |seed, version| {
-                let mut writer = Writer::new();
-                $module::$message::sample(&mut Rng::new(seed), version).encode(&mut writer, version).unwrap();
-                writer.into_bytes().unwrap()
-            },
-            decode: |body, version| $module::$message::decode(&mut Reader::new(body), version).map(drop),
-        },)*]
-    };
+/// Every request that a client may send to a broker. Of two messages for one key, the later one has the newer versions.
+fn served() -> Vec<Served> {
+    let mut all = BTreeMap::new();
+    macro_rules! add {
+        ($module:ident, $message:ident) => {
+            if let Some(key) = broker_key(stringify!($message)) {
+                let served = Served {
+                    key,
+                    versions: $module::$message::VERSIONS.iter().collect(),
+                    body: |seed, version| {
+                        let mut writer = Writer::new();
+                        $module::$message::sample(&mut Rng::new(seed), version).encode(&mut writer, version).unwrap();
+                        writer.into_bytes().unwrap()
+                    },
+                    decode: |body, version| $module::$message::decode(&mut Reader::new(body), version).map(drop),
+                };
+                all.insert(key, served);
+            }
+        };
+    }
+    each_message!(add);
+    all.into_values().collect()
 }
 
-fn served() -> Vec<Served> {
-    served! {
-        Produce => produce::ProduceRequest,
-        Fetch => fetch::FetchRequest,
-        ListOffsets => list_offsets::ListOffsetsRequest,
-        Metadata => metadata::MetadataRequest,
-        OffsetCommit => offset_commit::OffsetCommitRequest,
-        OffsetFetch => offset_fetch::OffsetFetchRequest,
-        FindCoordinator => find_coordinator::FindCoordinatorRequest,
-        JoinGroup => join_group::JoinGroupRequest,
-        Heartbeat => heartbeat::HeartbeatRequest,
-        LeaveGroup => leave_group::LeaveGroupRequest,
-        SyncGroup => sync_group::SyncGroupRequest,
-        DescribeGroups => describe_groups::DescribeGroupsRequest,
-        ListGroups => list_groups::ListGroupsRequest,
-        ApiVersions => api_versions_v5::ApiVersionsRequest,
-        CreateTopics => create_topics::CreateTopicsRequest,
-        DeleteTopics => delete_topics::DeleteTopicsRequest,
-        DeleteRecords => delete_records::DeleteRecordsRequest,
-        InitProducerId => init_producer_id::InitProducerIdRequest,
-        OffsetForLeaderEpoch => offset_for_leader_epoch::OffsetForLeaderEpochRequest,
-        DescribeConfigs => describe_configs::DescribeConfigsRequest,
-        AlterConfigs => alter_configs::AlterConfigsRequest,
-        DescribeLogDirs => describe_log_dirs::DescribeLogDirsRequest,
-        CreatePartitions => create_partitions::CreatePartitionsRequest,
-        DeleteGroups => delete_groups_v3::DeleteGroupsRequest,
-        IncrementalAlterConfigs => incremental_alter_configs::IncrementalAlterConfigsRequest,
-        OffsetDelete => offset_delete::OffsetDeleteRequest,
-        DescribeCluster => describe_cluster::DescribeClusterRequest,
-        DescribeTopicPartitions => describe_topic_partitions::DescribeTopicPartitionsRequest,
-        AddRaftVoter => add_raft_voter::AddRaftVoterRequest,
-        RemoveRaftVoter => remove_raft_voter::RemoveRaftVoterRequest,
-        AlterReplicaLogDirs => alter_replica_log_dirs::AlterReplicaLogDirsRequest,
-        DescribeAcls => describe_acls::DescribeAclsRequest,
-        CreateAcls => create_acls::CreateAclsRequest,
-        DeleteAcls => delete_acls::DeleteAclsRequest,
-        CreateDelegationToken => create_delegation_token::CreateDelegationTokenRequest,
-        RenewDelegationToken => renew_delegation_token::RenewDelegationTokenRequest,
-        ExpireDelegationToken => expire_delegation_token::ExpireDelegationTokenRequest,
-        DescribeDelegationToken => describe_delegation_token::DescribeDelegationTokenRequest,
-        ElectLeaders => elect_leaders::ElectLeadersRequest,
-        AlterPartitionReassignments => alter_partition_reassignments::AlterPartitionReassignmentsRequest,
-        ListPartitionReassignments => list_partition_reassignments::ListPartitionReassignmentsRequest,
-        DescribeClientQuotas => describe_client_quotas::DescribeClientQuotasRequest,
-        DescribeUserScramCredentials => describe_user_scram_credentials::DescribeUserScramCredentialsRequest,
-        AlterClientQuotas => alter_client_quotas::AlterClientQuotasRequest,
-        AlterUserScramCredentials => alter_user_scram_credentials::AlterUserScramCredentialsRequest,
-        SaslHandshake => sasl_handshake::SaslHandshakeRequest,
-        SaslAuthenticate => sasl_authenticate::SaslAuthenticateRequest,
-        DescribeQuorum => describe_quorum::DescribeQuorumRequest,
-        AddPartitionsToTxn => add_partitions_to_txn::AddPartitionsToTxnRequest,
-        AddOffsetsToTxn => add_offsets_to_txn::AddOffsetsToTxnRequest,
-        EndTxn => end_txn::EndTxnRequest,
-        WriteTxnMarkers => write_txn_markers::WriteTxnMarkersRequest,
-        TxnOffsetCommit => txn_offset_commit_v6::TxnOffsetCommitRequest,
-        UpdateFeatures => update_features::UpdateFeaturesRequest,
-        DescribeTransactions => describe_transactions::DescribeTransactionsRequest,
-        ListTransactions => list_transactions::ListTransactionsRequest,
-        DescribeProducers => describe_producers::DescribeProducersRequest,
-        UnregisterBroker => unregister_broker::UnregisterBrokerRequest,
-        UnregisterController => unregister_controller::UnregisterControllerRequest,
-        ConsumerGroupHeartbeat => consumer_group_heartbeat::ConsumerGroupHeartbeatRequest,
-        ConsumerGroupDescribe => consumer_group_describe::ConsumerGroupDescribeRequest,
-        ListConfigResources => list_config_resources::ListConfigResourcesRequest,
-        ShareGroupHeartbeat => share_group_heartbeat::ShareGroupHeartbeatRequest,
-        ShareGroupDescribe => share_group_describe::ShareGroupDescribeRequest,
-        ShareFetch => share_fetch::ShareFetchRequest,
-        ShareAcknowledge => share_acknowledge::ShareAcknowledgeRequest,
-        InitializeShareGroupState => initialize_share_group_state::InitializeShareGroupStateRequest,
-        ReadShareGroupState => read_share_group_state::ReadShareGroupStateRequest,
-        WriteShareGroupState => write_share_group_state::WriteShareGroupStateRequest,
-        DeleteShareGroupState => delete_share_group_state::DeleteShareGroupStateRequest,
-        ReadShareGroupStateSummary => read_share_group_state_summary::ReadShareGroupStateSummaryRequest,
-        DescribeShareGroupOffsets => describe_share_group_offsets::DescribeShareGroupOffsetsRequest,
-        AlterShareGroupOffsets => alter_share_group_offsets::AlterShareGroupOffsetsRequest,
-        DeleteShareGroupOffsets => delete_share_group_offsets::DeleteShareGroupOffsetsRequest,
-        StreamsGroupHeartbeat => streams_group_heartbeat_v1::StreamsGroupHeartbeatRequest,
-        StreamsGroupDescribe => streams_group_describe_v1::StreamsGroupDescribeRequest,
-        StreamsGroupTopologyDescriptionUpdate =>
-            streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest,
-    }
+/// The key of a message, if it is a request to a broker.
+fn broker_key(message: &str) -> Option<ApiKey> {
+    let name = message.strip_suffix("Request")?;
+    protocol::VERSIONS.iter().map(|row| row.key).find(|key| key.name() == name && protocol::supported(*key).is_some())
 }
 
 fn header(key: ApiKey, version: i16) -> Vec<u8> {
@@ -305,7 +239,7 @@ fn tagged_fields_by_the_thousand() {
     assert_eq!(witness.produce("t", 0, &["x"]), (0, 0));
 }
 
-/// What is served is advertised: a request that the broker learns has to be added above.
+/// What is served is advertised: a request that the broker learns has to be found above.
 #[test]
 fn every_served_request_is_here() {
     let broker = Broker::fresh(&[]);
@@ -313,7 +247,7 @@ fn every_served_request_is_here() {
     let advertised: Vec<i16> = answer.read().api_keys.iter().map(|key| key.api_key).collect();
     let known: Vec<i16> = served().iter().map(|served| served.key as i16).collect();
     let missing: Vec<_> = advertised.iter().filter(|key| !known.contains(key)).collect();
-    assert!(!advertised.is_empty() && missing.is_empty(), "add to served(): {missing:?}");
+    assert!(!advertised.is_empty() && missing.is_empty(), "not in served(): {missing:?}");
 }
 
 /// Keys and versions that nobody serves end their connection and are named in the log; ApiVersions alone answers any version.

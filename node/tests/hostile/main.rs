@@ -6,7 +6,6 @@
 mod common;
 #[path = "../../../kafka/protocol/tests/messages/sample.rs"]
 mod sample;
-#[allow(unused_imports, unused_macros, reason = "its list of all messages serves the protocol crate's tests")]
 #[path = "../../../kafka/protocol/tests/messages/samples.rs"]
 mod samples;
 

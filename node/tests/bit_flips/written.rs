@@ -1,7 +1,7 @@
 //! What the tests flip bits in: a folder that a real node wrote, with several topics, small segments, recycled files,
 //! indexes, snapshots and committed offsets.
 
-use crate::common::{Broker, Client, files, folder, until};
+use crate::common::{Broker, Client, contents, folder, until};
 use engine::log::CheckpointFile;
 use protocol::batch::BatchBuilder;
 use std::path::{Path, PathBuf};
@@ -51,11 +51,7 @@ pub(crate) fn written(end: End) -> Vec<File> {
             broker.kill();
         }
     }
-    let read = |path: PathBuf| {
-        let bytes = std::fs::read(&path).expect("ours");
-        File { path: path.strip_prefix(dir.path()).expect("inside").to_owned(), bytes }
-    };
-    files(dir.path()).into_iter().map(read).collect()
+    contents(dir.path()).into_iter().map(|(path, bytes)| File { path, bytes }).collect()
 }
 
 /// Waits until the checkpoints cover everything acknowledged so far. Recovery takes damage above them for a torn write.

@@ -3,7 +3,7 @@
 //! Kafka nor Ringlog opens.
 
 use crate::common::{
-    Broker, assert_contains, files, files_with_extension, folder, output, program, read_back, refused, ringlog,
+    Broker, assert_contains, contents, files_with_extension, folder, output, program, read_back, refused, ringlog,
 };
 use crate::growing::reserve;
 use crate::metadata_log::{DATA, disk_with};
@@ -42,15 +42,6 @@ fn served() -> (tempfile::TempDir, PathBuf, PathBuf) {
     );
     fs::write(&file, text).expect("writable");
     (temp, data, file)
-}
-
-/// Every file that is not what it was, or is new, by its path below `data`.
-pub(crate) fn contents(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let read = |path: PathBuf| {
-        let bytes = fs::read(&path).expect("readable");
-        (path.strip_prefix(data).expect("below it").to_owned(), bytes)
-    };
-    files(data).into_iter().map(read).collect()
 }
 
 #[test]
@@ -100,25 +91,17 @@ fn what_is_in_the_way_is_said_and_nothing_is_changed() {
     broker.stop();
 }
 
-/// The same folder on a simulated disk, and how many completions a hand-back takes there.
-struct Disk {
-    files: BTreeMap<PathBuf, Vec<u8>>,
-    job: Job,
-}
-
-impl Disk {
-    /// Hands back as the command does. `None` when the power failed meanwhile.
-    fn hand_back(&self, world: &SimWorld) -> Option<Done> {
-        let job = self.job.clone();
-        run(world, move |io| async move {
-            let dirs = steps::open(&io, &job).await?;
-            let known = steps::look(&io, &job).await?;
-            steps::check(&io, &job, &known).await?;
-            assert_eq!(known.image.as_ref().expect("it was served").topic_count(), 2);
-            steps::carry_out(&io, &job, &known, dirs).await
-        })
-        .map(|done| done.expect("nothing is in the way"))
-    }
+/// Hands back as the command does, on a simulated disk. `None` when the power failed meanwhile.
+fn simulate(world: &SimWorld, job: &Job) -> Option<Done> {
+    let job = job.clone();
+    run(world, move |io| async move {
+        let dirs = steps::open(&io, &job).await?;
+        let known = steps::look(&io, &job).await?;
+        steps::check(&io, &job, &known).await?;
+        assert_eq!(known.image.as_ref().expect("it was served").topic_count(), 2);
+        steps::carry_out(&io, &job, &known, dirs).await
+    })
+    .map(|done| done.expect("nothing is in the way"))
 }
 
 /// Runs a task to its end; `None` when the power failed before.
@@ -168,34 +151,34 @@ fn cut_power(stride: usize) {
         voters: Some(QuorumState::default()),
         settings: Arc::new(BrokerSettings::new(1, Vec::new(), BTreeMap::new())),
     };
-    let disk = Disk { files: contents(&data), job };
-    let world = disk_with(&disk.files, 0);
-    disk.hand_back(&world).expect("nothing fails");
+    let files = contents(&data);
+    let world = disk_with(&files, 0);
+    simulate(&world, &job).expect("nothing fails");
     let steps = world.completions();
     assert!(steps > 50, "{steps}");
     for nth in (1..steps).step_by(stride) {
-        let world = disk_with(&disk.files, nth);
+        let world = disk_with(&files, nth);
         world.end_after(nth, End::PowerCut);
-        if disk.hand_back(&world).is_some() {
+        if simulate(&world, &job).is_some() {
             continue;
         }
         // Either nothing of ours decides any more, and Kafka has all it needs, or the command can be given again.
         let is_ours = world.fs_list().iter().any(|(path, _)| path.starts_with("/data/.ringlog"));
         if is_ours {
-            disk.hand_back(&world).unwrap_or_else(|| panic!("the power failed once, after {nth} of {steps}"));
+            simulate(&world, &job).unwrap_or_else(|| panic!("the power failed once, after {nth} of {steps}"));
         }
-        check(&world, &disk, nth);
+        check(&world, &files, nth);
     }
 }
 
 /// Every record is where it was, and Kafka's metadata have both topics.
-fn check(world: &SimWorld, disk: &Disk, nth: u64) {
+fn check(world: &SimWorld, files: &BTreeMap<PathBuf, Vec<u8>>, nth: u64) {
     let listed = world.fs_list();
     let names: Vec<String> = listed.iter().map(|(path, _)| path.display().to_string()).collect();
     let is_ours = |name: &str| name.contains("ringlog") || name.ends_with(".ridx");
     let is_left = |name: &&String| is_ours(name) && !name.contains("-delete/");
     assert_eq!(names.iter().find(is_left), None, "after {nth}");
-    for (path, bytes) in disk.files.iter().filter(|(path, _)| path.extension().is_some_and(|end| end == "log")) {
+    for (path, bytes) in files.iter().filter(|(path, _)| path.extension().is_some_and(|end| end == "log")) {
         if !path.starts_with(".ringlog") {
             let found = world.read_file(Path::new(DATA).join(path)).expect("there");
             assert_eq!(&found, bytes, "{} after {nth}", path.display());

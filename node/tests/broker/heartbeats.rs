@@ -32,8 +32,8 @@ fn a_rebalance_is_heard_of_when_it_begins_and_a_request_behind_ends_the_wait() {
     for group in ["a", "b", "c", "d", "e", "f"] {
         let (mut client, join, id, generation) = member(&broker, group);
         let begin = Instant::now();
-        client.send_heartbeat(group, &id, generation);
-        client.send_heartbeat(group, &id, generation);
+        client.send_heartbeat(group, &id, None, generation);
+        client.send_heartbeat(group, &id, None, generation);
         assert_eq!(client.heard(), 0, "the second one ends the wait of the first");
         let mut other = broker.client();
         let told = other.join_once(&join);
@@ -50,7 +50,7 @@ fn a_stop_waits_for_no_heartbeat() {
     let requests = || broker.counts(2).iter().map(|counts| counts["requests"]).sum::<u64>();
     let before = requests();
     for (client, join, id, generation) in &mut members {
-        client.send_heartbeat(join.group, id, *generation);
+        client.send_heartbeat(join.group, id, None, *generation);
     }
     until(|| requests() == before + 3, "the heartbeats arrive");
 

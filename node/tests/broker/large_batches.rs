@@ -1,7 +1,7 @@
 //! Large batches, which are received straight into the tail of their log where that is possible, against the real binary:
 //! whatever the client or its neighbours do, what is stored is what was acknowledged, once and in order.
 
-use crate::common::{Broker, Client, EVERY_DRIVER, batch_of};
+use crate::common::{Broker, Client, batch_of};
 use std::io::Write;
 use std::time::Duration;
 
@@ -9,14 +9,12 @@ const LEN: usize = 300_000;
 const VERSION: i16 = 9;
 
 fn everywhere(check: impl Fn(&Broker)) {
-    for driver in EVERY_DRIVER {
-        for shards in ["1", "2"] {
-            let broker = Broker::fresh(&["--io", driver, "--shards", shards]);
-            broker.client_with_batch("big", &["first"]);
-            check(&broker);
-            broker.stop();
-        }
-    }
+    crate::produce_fetch::everywhere(|args| {
+        let broker = Broker::fresh(args);
+        broker.client_with_batch("big", &["first"]);
+        check(&broker);
+        broker.stop();
+    });
 }
 
 fn value(letter: &str) -> String {

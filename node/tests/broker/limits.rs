@@ -1,20 +1,16 @@
 //! Limits that a system puts on a process: locked memory for rings, open files. The broker starts within any of them, and what it
 //! has to refuse for a moment it takes again without a restart.
 
-use crate::common::{Broker, folder, ringlog, unprivileged, until};
+use crate::common::{Broker, assert_contains, folder, ringlog, unprivileged, until};
+use nix::sys::resource::{Resource, setrlimit};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 /// Lets `command` run under a limit, `resource` as setrlimit(2) knows it.
-fn limited(mut command: Command, resource: libc::__rlimit_resource_t, most: u64) -> Command {
-    let limit = libc::rlimit { rlim_cur: most, rlim_max: most };
-    let set = move || {
-        // SAFETY: the kernel reads the limit that lives across the call.
-        let result = unsafe { libc::setrlimit(resource, &raw const limit) };
-        if result == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
-    };
+fn limited(mut command: Command, resource: Resource, most: u64) -> Command {
+    let set = move || setrlimit(resource, most, most).map_err(std::io::Error::from);
     // SAFETY: between fork and exec this makes one system call.
     unsafe { command.pre_exec(set) };
     command
@@ -30,7 +26,7 @@ fn auto_starts_whatever_memory_may_be_locked() {
         let data = folder();
         fs::set_permissions(data.path(), fs::Permissions::from_mode(0o777)).expect("ours");
         let command = unprivileged(data.path(), &["--io", "auto", "--shards", &shards.to_string()]);
-        let broker = Broker::spawn(limited(command, libc::RLIMIT_MEMLOCK, kib << 10));
+        let broker = Broker::spawn(limited(command, Resource::RLIMIT_MEMLOCK, kib << 10));
         let mut client = broker.client();
         assert_eq!(client.create_topic("t", 1), 0, "{kib} KiB, {shards} shards");
         assert_eq!(client.produce("t", 0, &["x"]), (0, 0), "{kib} KiB, {shards} shards");
@@ -40,10 +36,7 @@ fn auto_starts_whatever_memory_may_be_locked() {
         let is_slower = broker.started.iter().any(|line| line.contains("I/O driver  posix"));
         assert!(warnings.len() <= 1 && (!is_slower || warnings.len() == 1), "{warnings:?}");
         for line in warnings {
-            assert!(
-                line.contains(&format!("locked-memory limit is {kib} KiB")) && line.contains("ulimit -l"),
-                "{line}"
-            );
+            assert_contains(&line, &[&format!("locked-memory limit is {kib} KiB"), "ulimit -l"]);
         }
         broker.kill();
     }
@@ -54,7 +47,7 @@ fn a_topic_may_have_more_partitions_than_there_are_descriptors() {
     const PARTITIONS: i32 = 300;
     let data = folder();
     let command = ringlog(data.path(), &["--io", "auto", "--shards", "1"]);
-    let broker = Broker::spawn(limited(command, libc::RLIMIT_NOFILE, 200));
+    let broker = Broker::spawn(limited(command, Resource::RLIMIT_NOFILE, 200));
     let mut client = broker.client_with_topic("t", PARTITIONS);
     for round in 0..2 {
         for partition in 0..PARTITIONS {

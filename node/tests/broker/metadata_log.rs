@@ -2,9 +2,9 @@
 //! any moment of that. If this breaks, an upgrade loses topics, or two versions go on with two histories of one folder.
 
 use crate::common::{
-    Broker, files_with_extension, flip, folder, read_back, refused, ringlog, succeeds, verify, written_by,
+    Broker, contents, files_with_extension, flip, folder, read_back, refused, ringlog, succeeds, verify, written_by,
 };
-use crate::hand_back::{contents, run};
+use crate::hand_back::run;
 use broker::BrokerSettings;
 use broker::controller::plan::{TakeOver, first_image};
 use broker::metadata::MetadataImage;

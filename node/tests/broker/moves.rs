@@ -11,10 +11,10 @@ const SHARDS: usize = 2;
 const MOVES: &str = "core.connection.moves=true";
 
 /// A broker that moves after so many bytes, and two partitions of its two shards.
-fn start(data: &std::path::Path, driver: &str, bytes: u64) -> (Broker, [i32; SHARDS]) {
+fn start(data: tempfile::TempDir, driver: &str, bytes: u64) -> (Broker, [i32; SHARDS]) {
     let bytes = format!("core.connection.moves.bytes={bytes}");
     let args = ["--io", driver, "--shards", "2", "--override", MOVES, "--override", &bytes];
-    let broker = Broker::start(data, &args);
+    let broker = Broker::owning(data, &args);
     assert_eq!(broker.client().create_topic("t", 16), 0);
     let owners: Vec<usize> = (0..16).map(|partition| broker.owner_of("t", partition, SHARDS)).collect();
     let of = |shard| owners.iter().position(|owner| *owner == shard).expect("sixteen partitions fall on both") as i32;
@@ -39,8 +39,7 @@ fn a_pipelining_producer_that_moves_all_the_time_loses_and_reorders_nothing() {
     const IN_FLIGHT: usize = 5;
     for driver in DRIVERS {
         for len in [10, 20_000, 100_000] {
-            let data = memory_folder();
-            let (broker, partitions) = start(data.path(), driver, 1);
+            let (broker, partitions) = start(memory_folder(), driver, 1);
             let before = moved(&broker);
             let mut client = broker.client();
             let mut sequences = [0; SHARDS];
@@ -96,8 +95,7 @@ fn fetch(client: &mut Client, session: i32, epoch: i32, partitions: &[i32]) -> (
 #[test]
 fn a_fetch_session_goes_along() {
     for driver in DRIVERS {
-        let data = folder();
-        let (broker, partitions) = start(data.path(), driver, 1);
+        let (broker, partitions) = start(folder(), driver, 1);
         // On the shard of the second partition's client there is nothing to move; on the other there is.
         for _ in 0..2 {
             let mut client = broker.client();
@@ -118,8 +116,7 @@ fn a_fetch_session_goes_along() {
 
 #[test]
 fn a_connection_with_work_everywhere_stays() {
-    let data = folder();
-    let (broker, partitions) = start(data.path(), "posix", 64 << 10);
+    let (broker, partitions) = start(folder(), "posix", 64 << 10);
     let mut client = broker.client();
     let before = moved(&broker);
     for round in 0..200 {

@@ -2,7 +2,7 @@
 
 use crate::common::{Broker, EVERY_DRIVER};
 
-fn everywhere(check: impl Fn(&[&str])) {
+pub(crate) fn everywhere(check: impl Fn(&[&str])) {
     for driver in EVERY_DRIVER {
         for shards in ["1", "2"] {
             check(&["--io", driver, "--shards", shards]);

@@ -1,7 +1,7 @@
 //! Properties through the binary: a value that cannot be followed stops the start before anything is touched, and says
 //! where it stands and what is expected. Every single rule is tested beside the configuration.
 
-use crate::common::{Broker, assert_contains, folder, program, refused, ringlog};
+use crate::common::{Broker, assert_contains, contents, folder, program, refused, ringlog};
 use crate::shipped_files::{KRAFT, KRAFT_4};
 use std::fs;
 use std::path::Path;
@@ -127,10 +127,10 @@ fn a_dynamic_truststore_that_is_gone_stops_the_start() {
 
     fs::remove_file(&new).expect("it is there");
     let (data, added) = (temp.path().join("data"), temp.path().join("added"));
-    let before = crate::hand_back::contents(&data);
+    let before = contents(&data);
     let said = refused(with_file(&file, &["--override", &format!("log.dirs={},{}", data.display(), added.display())]));
     assert!(said.contains("SSL cannot load the truststore that was set at run time"), "{said}");
-    assert!(crate::hand_back::contents(&data) == before && !added.exists(), "the refused start has changed files");
+    assert!(contents(&data) == before && !added.exists(), "the refused start has changed files");
     fs::copy(&old, &new).expect("writable");
     Broker::spawn(with_file(&file, &[])).stop();
 }

@@ -1,9 +1,9 @@
 //! After Kafka's quickstart, a single node has a controller listener and a shared metadata log, but still no other copy of anything.
 //! If this breaks, it fails where a node without that listener recovers.
 
-use crate::common::{self, Broker, files_with_extension, folder, program, succeeds};
+use crate::common::{self, Broker, contents, files_with_extension, folder, program, succeeds};
 use crate::growing::reserve;
-use crate::hand_back::{contents, run};
+use crate::hand_back::run;
 use crate::metadata_log::{DATA, disk_with};
 use engine::io::sim::End;
 use node::cluster::quorum_log::QuorumLog;

@@ -71,10 +71,7 @@ fn a_pipe_that_nobody_reads_stops_neither_start_nor_clients_nor_stop() {
     assert_eq!(client.create_topic("t", 1), 0, "it serves, so that a signal does not meet the start");
     // Now somebody reads, and hears all that was said since the start.
     reader.read_exact(&mut vec![0; PIPE]).expect("what filled the pipe");
-    let said = std::thread::spawn(move || {
-        let mut text = String::new();
-        reader.read_to_string(&mut text).map(|_| text)
-    });
+    let said = std::thread::spawn(move || std::io::read_to_string(reader));
     end(child);
     drop(writer);
     let said = said.join().expect("no panic").expect("it is text");

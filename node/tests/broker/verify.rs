@@ -2,8 +2,8 @@
 //! operator with a doubtful disk could only wait for a consumer to complain.
 
 use crate::common::{
-    Broker, CORRUPT_MESSAGE, assert_contains, files, flip, folder, output, program, refused, ringlog, ringlog_at,
-    succeeds, verify, written_by,
+    Broker, CORRUPT_MESSAGE, assert_contains, contents, files, flip, folder, output, program, refused, ringlog,
+    ringlog_at, succeeds, verify, written_by,
 };
 use crate::growing::reserve;
 use std::fs;
@@ -28,10 +28,9 @@ fn a_sound_folder_a_missing_one_and_one_in_use() {
     let (code, text, said) = verify(data.path());
     assert_eq!((code, said.as_str(), text.lines().count()), (0, "", 1), "{text}");
     assert!(text.contains(": 0 findings in 3 logs, ") && text.trim_end().ends_with(" MB/s"), "{text}");
-    let before: Vec<_> = files(data.path()).iter().map(|path| fs::read(path).expect("readable")).collect();
+    let before = contents(data.path());
     verify(data.path());
-    let after: Vec<_> = files(data.path()).iter().map(|path| fs::read(path).expect("readable")).collect();
-    assert_eq!(before, after, "nothing is changed");
+    assert_eq!(contents(data.path()), before, "nothing is changed");
 
     let (code, _, said) = verify(&data.path().join("nowhere"));
     assert!(code == 2 && said.contains("nowhere: cannot be listed"), "{code}: {said}");
@@ -50,10 +49,8 @@ fn records_that_rot_are_named_and_never_served() {
         flip(&data.path().join(SEGMENT), begins[2] + at, 4);
         let (code, text, _) = verify(data.path());
         let named = format!("{SEGMENT}: byte {}, offsets 2 to 2: ", begins[2]);
-        assert!(
-            code == 1 && text.contains(&named) && text.contains("What to do: these records are not served"),
-            "{text}"
-        );
+        assert_eq!(code, 1, "{text}");
+        assert_contains(&text, &[&named, "What to do: these records are not served"]);
         let broker = Broker::start(data.path(), &[]);
         let said = broker.logged(SEGMENT);
         assert!(said.contains("offset 2"), "byte {at}: the start says {said}");

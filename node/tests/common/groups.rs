@@ -2,6 +2,7 @@
 //! membership are in [`admin`](super::admin).
 
 use super::Client;
+use protocol::client::{Answer, InFlight};
 use protocol::messages::{
     api_versions, delete_groups, heartbeat, join_group, leave_group, offset_commit, offset_delete, offset_fetch,
     sync_group,
@@ -59,14 +60,14 @@ impl Client {
     }
 
     /// Sends a Heartbeat and does not wait for its answer.
-    pub fn send_heartbeat(&mut self, group: &str, member: &str, generation: i32) {
+    pub fn send_heartbeat(&mut self, group: &str, member: &str, instance: Option<&str>, generation: i32) -> InFlight {
         let request = heartbeat::HeartbeatRequest {
             group_id: group.into(),
             generation_id: generation,
             member_id: member.into(),
-            ..Default::default()
+            group_instance_id: instance.map(Into::into),
         };
-        self.send(3, &request);
+        self.send(3, &request)
     }
 
     /// The answer to it.
@@ -155,14 +156,8 @@ impl Client {
 
     /// Heartbeat; the error code is the answer.
     pub fn heartbeat(&mut self, group: &str, member: &str, instance: Option<&str>, generation: i32) -> i16 {
-        let version = 3;
-        let request = heartbeat::HeartbeatRequest {
-            group_id: group.into(),
-            generation_id: generation,
-            member_id: member.into(),
-            group_instance_id: instance.map(Into::into),
-        };
-        self.ask(version, &request).read().error_code
+        let sent = self.send_heartbeat(group, member, instance, generation);
+        Answer::<heartbeat::HeartbeatRequest<'_>>::new(&sent, self.receive()).expect("the answer").read().error_code
     }
 
     /// LeaveGroup of one member; the error code is the answer.

@@ -16,9 +16,10 @@ pub use groups::Join;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::fs::File;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -322,8 +323,7 @@ pub fn retry<T, E: Debug>(what: &str, mut attempt: impl FnMut() -> Result<T, E>)
 pub fn refused(mut command: Command) -> String {
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
     let status = wait(&mut child);
-    let mut text = String::new();
-    child.stderr.take().expect("piped").read_to_string(&mut text).expect("it is text");
+    let text = std::io::read_to_string(child.stderr.take().expect("piped")).expect("it is text");
     assert!(!status.success(), "it started");
     text
 }
@@ -343,10 +343,8 @@ pub fn wait(child: &mut Child) -> ExitStatus {
 
 /// The address in a line like `Kafka clients can connect to 127.0.0.1:9092`.
 fn address_in(line: &str) -> SocketAddr {
-    let words = line.split(|c: char| c.is_whitespace() || c == ',');
-    words
-        .filter_map(|word| word.trim_start_matches("quic://").parse().ok())
-        .next()
+    line.split(|c: char| c.is_whitespace() || c == ',')
+        .find_map(|word| word.trim_start_matches("quic://").parse().ok())
         .unwrap_or_else(|| panic!("no address in {line:?}"))
 }
 
@@ -375,6 +373,15 @@ pub fn files_with_extension(dir: &Path, extension: &str) -> Vec<PathBuf> {
     paths.retain(|path| path.extension() == Some(extension.as_ref()));
     paths.sort();
     paths
+}
+
+/// The bytes of every file, by its path below `data`.
+pub fn contents(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let read = |path: PathBuf| {
+        let bytes = std::fs::read(&path).expect("readable");
+        (path.strip_prefix(data).expect("below it").to_owned(), bytes)
+    };
+    files(data).into_iter().map(read).collect()
 }
 
 /// Every file below `dir`.

@@ -131,9 +131,7 @@ fn a_full_disk_takes_offsets_and_heals_by_a_deletion() {
         for topic in ["grows", "small", "doomed"] {
             assert_eq!(client.create_topic(topic, 1), 0);
         }
-        for _ in 0..40 {
-            assert_eq!(client.produce("doomed", 0, &["x".repeat(200_000).as_str()]).0, 0, "{driver}");
-        }
+        client.produce_each("doomed", 0..40, |_| "x".repeat(200_000));
         assert_eq!(client.produce("small", 0, &["before"]), (0, 0));
         client.commit_in_time("group", "small", 1);
         disk.add_ballast();

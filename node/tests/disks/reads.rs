@@ -14,9 +14,7 @@ fn cold(disk: &FaultyDisk, driver: &str) -> Broker {
     let mut client = broker.client();
     for topic in ["hurt", "well"] {
         assert_eq!(client.create_topic(topic, 1), 0);
-        for (offset, value) in ["a", "b", "c"].iter().enumerate() {
-            assert_eq!(client.produce(topic, 0, &[value]), (0, offset as i64));
-        }
+        client.produce_each(topic, 0..3, |offset| ["a", "b", "c"][offset as usize].to_owned());
     }
     broker.stop();
     disk.start(driver)

@@ -1,7 +1,6 @@
 //! Counts of 2³¹−1 wherever a count can stand, in every request that the broker serves, in every version: each costs its
 //! connection at most, never memory and never the process. The decoders' own bound is proven in `protocol`.
 
-use crate::common::memory::MOVES_MAX_KIB;
 use crate::common::{Broker, DRIVERS, folder};
 use crate::sample::{Rng, Sample};
 use crate::samples::each_message;
@@ -145,10 +144,9 @@ fn check_counts(versions: Versions) {
             }
             assert_eq!(witness.produce("t", 0, &["x"]), (0, number as i64 + 1), "{driver}: {}", served.key.name());
         }
-        let moved = broker.moved_kib(before);
-        println!("{driver}: {sent} frames moved the peak by {moved} KiB");
+        broker.assert_peak_held(before, &format!("{driver}: {sent} frames"));
         let least = if has_all_versions { 50_000 } else { 5_000 };
-        assert!(sent > least && moved <= MOVES_MAX_KIB, "{driver}: {sent} frames, {moved} KiB");
+        assert!(sent > least, "{driver}: {sent} frames");
         assert_eq!(witness.fetch_all("t", 0).len(), served.len() + 1);
     }
 }
@@ -233,9 +231,8 @@ fn tagged_fields_by_the_thousand() {
         }
         send_all(&broker, &frames, &format!("{} v{version}", served.key.name()));
     }
-    let moved = broker.moved_kib(before);
-    println!("{nested} requests with tags where tags may stand moved the peak by {moved} KiB");
-    assert!(nested > 100 && moved <= MOVES_MAX_KIB, "{nested} of them, {moved} KiB");
+    broker.assert_peak_held(before, &format!("{nested} requests with tags where tags may stand"));
+    assert!(nested > 100, "{nested} of them");
     assert_eq!(witness.produce("t", 0, &["x"]), (0, 0));
 }
 

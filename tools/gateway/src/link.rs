@@ -272,15 +272,10 @@ impl Link {
     }
 }
 
-/// A code as QUIC carries it.
-pub(crate) fn code(code: CloseCode) -> VarInt {
-    VarInt::from_u32(code as u32)
-}
-
 impl Line {
     /// Disconnects its clients.
     pub(crate) fn close(&self) {
-        self.connection.close(code(CloseCode::NoError), b"");
+        self.connection.close(CloseCode::NoError.into(), b"");
     }
 
     /// Why the connection has ended, if it has. A broker judges our certificate when the handshake is over for us.
@@ -347,7 +342,7 @@ async fn close_when_refused(connection: quinn::Connection, udp: Arc<Udp>, addres
         sleep(KEEP_ALIVE + connection.rtt() * 2 + REFUSAL_GRACE).await;
         if connection.stats().udp_rx.datagrams == received && connection.close_reason().is_none() {
             log_loss(&address, PORT_CLOSED);
-            return connection.close(code(CloseCode::NoError), b"");
+            return connection.close(CloseCode::NoError.into(), b"");
         }
     }
 }
@@ -369,10 +364,10 @@ fn why_refused(error: &ConnectionError) -> String {
              If it has ssl.cipher.suites, allow one of them",
             String::from_utf8_lossy(&close.reason)
         ),
-        ConnectionError::ApplicationClosed(close) if close.error_code == code(CloseCode::GoingAway) => {
+        ConnectionError::ApplicationClosed(close) if close.error_code == VarInt::from(CloseCode::GoingAway) => {
             "it is shutting down".to_owned()
         }
-        ConnectionError::ApplicationClosed(close) if close.error_code == code(CloseCode::TooManyWires) => {
+        ConnectionError::ApplicationClosed(close) if close.error_code == VarInt::from(CloseCode::TooManyWires) => {
             "it has reached max.connections or max.connections.per.ip".to_owned()
         }
         ConnectionError::Reset => "it does not know the connection, as after a restart".to_owned(),

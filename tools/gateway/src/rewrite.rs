@@ -84,6 +84,17 @@ pub(crate) fn rewritten(
 ) -> Result<Option<Vec<u8>>, RewriteError> {
     let mut r = Reader::new(request.body(frame)?);
     let (r, version) = (&mut r, request.version);
+    macro_rules! with_leaders {
+        ($response:ty) => {{
+            let mut answer = <$response>::decode(r, version)?;
+            if answer.node_endpoints.is_empty() {
+                return Ok(None);
+            }
+            turn!(to_local, answer.node_endpoints, node_id);
+            framed(request, |w| answer.encode(w, version))
+        }};
+    }
+
     match request.key {
         ApiKey::ApiVersions => return lowered(request, r),
         ApiKey::Metadata => {
@@ -109,38 +120,10 @@ pub(crate) fn rewritten(
             }
             framed(request, |w| answer.encode(w, version))
         }
-        ApiKey::Produce => {
-            let mut answer = ProduceResponse::decode(r, version)?;
-            if answer.node_endpoints.is_empty() {
-                return Ok(None);
-            }
-            turn!(to_local, answer.node_endpoints, node_id);
-            framed(request, |w| answer.encode(w, version))
-        }
-        ApiKey::Fetch => {
-            let mut answer = FetchResponse::decode(r, version)?;
-            if answer.node_endpoints.is_empty() {
-                return Ok(None);
-            }
-            turn!(to_local, answer.node_endpoints, node_id);
-            framed(request, |w| answer.encode(w, version))
-        }
-        ApiKey::ShareFetch => {
-            let mut answer = ShareFetchResponse::decode(r, version)?;
-            if answer.node_endpoints.is_empty() {
-                return Ok(None);
-            }
-            turn!(to_local, answer.node_endpoints, node_id);
-            framed(request, |w| answer.encode(w, version))
-        }
-        ApiKey::ShareAcknowledge => {
-            let mut answer = ShareAcknowledgeResponse::decode(r, version)?;
-            if answer.node_endpoints.is_empty() {
-                return Ok(None);
-            }
-            turn!(to_local, answer.node_endpoints, node_id);
-            framed(request, |w| answer.encode(w, version))
-        }
+        ApiKey::Produce => with_leaders!(ProduceResponse),
+        ApiKey::Fetch => with_leaders!(FetchResponse),
+        ApiKey::ShareFetch => with_leaders!(ShareFetchResponse),
+        ApiKey::ShareAcknowledge => with_leaders!(ShareAcknowledgeResponse),
         _ => return Ok(None),
     }
     .map(Some)

@@ -12,7 +12,7 @@
 use crate::answers::{Answers, Broken};
 use crate::cluster::{Cluster, Target};
 use crate::limits::{ASKED_MAX, PIECES, READ_MAX, READ_MIN};
-use crate::link::{Stream, code};
+use crate::link::Stream;
 use crate::lock;
 use crate::requests::{Asked, Refused, Requests};
 use crate::rewrite::{Local, RewriteError};
@@ -99,8 +99,8 @@ pub(crate) async fn serve(
         }
     };
     // Either may have ended already.
-    let _ = stream.send.reset(code(why));
-    let _ = stream.recv.stop(code(why));
+    let _ = stream.send.reset(why.into());
+    let _ = stream.recv.stop(why.into());
 }
 
 /// Waits for the gateway's end.

@@ -3,7 +3,7 @@
 
 use crate::broker::{Peers, Plan, Reply, Request};
 use crate::client::Client;
-use crate::gateway;
+use crate::{connected, gateway};
 use protocol::Records;
 use protocol::messages::api_versions::ApiVersion;
 use protocol::messages::fetch::{self, FetchableTopicResponse, PartitionData};
@@ -63,18 +63,15 @@ fn a_moved_broker_is_found_without_a_bootstrap_once_the_upstream_serves_metadata
     let mut client = Client::to(gateway.address());
     let port = client.cluster().1[1].1;
 
-    let unavailable = Plan { port: second.address.port(), alpn: b"other", ..Plan::new(2) };
-    drop(second);
-    let (_unavailable, _moved) = (unavailable.start(), peers.plan(2).start());
+    let _unavailable = Plan { alpn: b"other", ..Plan::new(2) }.replace(second);
+    let _moved = peers.plan(2).start();
     for _ in 0..5 {
         let _ = Client::to(port).end();
     }
     // The request at startup may overlap the first client's.
     assert!((1..=2).contains(&rejected.load(Ordering::Relaxed)));
 
-    let restarted = Plan { port: first.address.port(), ..peers.plan(1) };
-    drop(first);
-    let _restarted = restarted.start();
+    let _restarted = peers.plan(1).replace(first);
     client.end().unwrap();
     assert_eq!(Client::to(port).cluster().0, 2);
 }
@@ -122,9 +119,7 @@ fn body(request: &Request) -> protocol::Reader<'_> {
 
 #[test]
 fn coordinators_and_leaders_are_found_through_the_gateway() {
-    let broker = Plan::new(1).answering(sends_elsewhere).start();
-    let gateway = gateway(&[&broker]);
-    let mut client = Client::to(gateway.address());
+    let (_broker, _gateway, mut client) = connected(Plan::new(1).answering(sends_elsewhere));
     let mut seen: Vec<(String, i32)> = Vec::new();
     for version in [0, 3, 4, 6] {
         let answer = client.ask(&FindCoordinatorRequest::default(), version);
@@ -167,9 +162,7 @@ fn a_newer_broker_is_spoken_to_in_versions_that_the_gateway_can_read() {
         assert_eq!(request.version, i16::MAX);
         Some(request.answer(|w, _| ApiVersionsResponse { error_code: 35, ..answer }.encode(w, 0)))
     };
-    let broker = Plan::new(1).answering(newer).start();
-    let gateway = gateway(&[&broker]);
-    let mut client = Client::to(gateway.address());
+    let (_broker, _gateway, mut client) = connected(Plan::new(1).answering(newer));
     let offered = |answer: &ApiVersionsResponse<'_>| {
         answer.api_keys.iter().map(|row| (row.api_key, row.max_version)).collect::<Vec<_>>()
     };

@@ -117,6 +117,13 @@ impl Plan {
         Plan { answer: Arc::new(answer), ..self }
     }
 
+    /// Stops `old`, and starts on its port.
+    pub(crate) fn replace(self, old: Broker) -> Broker {
+        let port = old.address.port();
+        drop(old);
+        Plan { port, ..self }.start()
+    }
+
     pub(crate) fn start(self) -> Broker {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, self.port)).unwrap();
         let address = socket.local_addr().unwrap();

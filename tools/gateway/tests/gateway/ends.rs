@@ -2,7 +2,7 @@
 
 use crate::broker::{Plan, Reply, frame};
 use crate::client::Client;
-use crate::gateway;
+use crate::connected;
 use protocol::messages::{HeartbeatRequest, MetadataRequest, ProduceRequest};
 use std::io::{ErrorKind, Write};
 use std::net::Shutdown;
@@ -11,9 +11,7 @@ use std::time::{Duration, Instant};
 
 #[test]
 fn who_sends_no_more_still_gets_the_answers() {
-    let broker = Plan::new(1).start();
-    let gateway = gateway(&[&broker]);
-    let mut client = Client::to(gateway.address());
+    let (_broker, _gateway, mut client) = connected(Plan::new(1));
     for _ in 0..100 {
         client.send(&HeartbeatRequest::default(), 4);
     }
@@ -26,9 +24,8 @@ fn who_sends_no_more_still_gets_the_answers() {
 
 #[test]
 fn a_request_without_an_answer_is_not_waited_for() {
-    let broker = Plan::new(1).answering(|r| r.is::<ProduceRequest<'_>>().then_some(Reply::Nothing)).start();
-    let gateway = gateway(&[&broker]);
-    let mut client = Client::to(gateway.address());
+    let (_broker, _gateway, mut client) =
+        connected(Plan::new(1).answering(|r| r.is::<ProduceRequest<'_>>().then_some(Reply::Nothing)));
     for version in [3, 8, 9, 13] {
         client.send(&ProduceRequest::default(), version);
         assert_eq!(client.cluster().0, 1);
@@ -37,9 +34,8 @@ fn a_request_without_an_answer_is_not_waited_for() {
 
 #[test]
 fn a_broker_that_resets_a_stream_resets_the_client() {
-    let broker = Plan::new(1).answering(|r| r.is::<HeartbeatRequest<'_>>().then_some(Reply::Reset)).start();
-    let gateway = gateway(&[&broker]);
-    let mut client = Client::to(gateway.address());
+    let (_broker, _gateway, mut client) =
+        connected(Plan::new(1).answering(|r| r.is::<HeartbeatRequest<'_>>().then_some(Reply::Reset)));
     assert_eq!(client.cluster().0, 1);
     client.send(&HeartbeatRequest::default(), 4);
     assert_eq!(client.end().unwrap_err().kind(), ErrorKind::ConnectionReset);
@@ -51,9 +47,7 @@ fn the_last_words_of_a_broker_arrive() {
         let Reply::Frame(bytes) = request.answer(|_, _| Ok(())) else { unreachable!() };
         request.is::<HeartbeatRequest<'_>>().then_some(Reply::Last(bytes))
     };
-    let broker = Plan::new(1).answering(last).start();
-    let gateway = gateway(&[&broker]);
-    let mut client = Client::to(gateway.address());
+    let (_broker, _gateway, mut client) = connected(Plan::new(1).answering(last));
     client.send(&HeartbeatRequest::default(), 4);
     assert_eq!(client.receive().unwrap()[..4], 1i32.to_be_bytes());
     client.end().unwrap();
@@ -75,10 +69,8 @@ fn a_stop_waits_for_answers_that_are_on_their_way() {
         }
         None
     };
-    let broker = Plan::new(1).answering(slow).start();
-    let gateway = gateway(&[&broker]);
-    let address = gateway.address();
-    let (mut client, mut idle) = (Client::to(address), Client::to(address));
+    let (_broker, gateway, mut client) = connected(Plan::new(1).answering(slow));
+    let mut idle = Client::to(gateway.address());
     idle.cluster();
     client.send(&HeartbeatRequest::default(), 4);
     arrived.recv().unwrap();
@@ -90,9 +82,7 @@ fn a_stop_waits_for_answers_that_are_on_their_way() {
 
 #[test]
 fn bytes_that_are_no_requests_end_their_connection_only() {
-    let broker = Plan::new(1).start();
-    let gateway = gateway(&[&broker]);
-    let mut good = Client::to(gateway.address());
+    let (_broker, gateway, mut good) = connected(Plan::new(1));
     assert_eq!(good.cluster().0, 1);
     for bytes in [&b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"[..], &[0xff; 64], &[0; 64]] {
         let mut bad = Client::to(gateway.address());

@@ -13,9 +13,7 @@ fn east() -> [Broker; 2] {
 
 /// Broker 7 of the cluster "west" takes over the address.
 pub(crate) fn replace(old: Broker) -> Broker {
-    let port = old.address.port();
-    drop(old);
-    Plan { port, cluster_id: Some("west"), ..Plan::new(7) }.start()
+    Plan { cluster_id: Some("west"), ..Plan::new(7) }.replace(old)
 }
 
 fn restricted(broker: &Broker, ids: &[&str]) -> Gateway {
@@ -35,9 +33,7 @@ fn an_advertised_address_in_another_cluster_is_refused_until_it_is_back() {
     let lines = log::lines(&format!("quic://{} ", stranger.address));
     assert!(lines.len() == 1 && lines[0].contains("cluster west instead of east"), "{lines:?}");
 
-    let plan = Plan { port: stranger.address.port(), ..Plan::new(2) };
-    drop(stranger);
-    let _back = plan.start();
+    let _back = Plan::new(2).replace(stranger);
     assert_eq!(Client::to(port).cluster().0, 2);
 }
 
@@ -60,9 +56,7 @@ fn a_broker_restart_moves_no_client_to_another_upstreams_cluster() {
     assert_eq!(client.cluster().0, 1);
 
     // A failed handshake stands in for the outage, and needs no timeout.
-    let port = east.address.port();
-    drop(east);
-    let _unavailable = Plan { port, alpn: b"other", ..Plan::new(1) }.start();
+    let _unavailable = Plan { alpn: b"other", ..Plan::new(1) }.replace(east);
     client.end().unwrap();
     assert!(!Client::to(gateway.address()).is_served());
 }
@@ -92,9 +86,8 @@ fn a_client_that_knows_only_a_dead_broker_follows_a_failover() {
     let mut client = Client::to(gateway.address());
     let port = client.cluster().1[1].1;
 
-    let unavailable = Plan { port: second.address.port(), alpn: b"other", ..Plan::new(2) };
-    drop(second);
-    let (_unavailable, _west) = (unavailable.start(), replace(first));
+    let _unavailable = Plan { alpn: b"other", ..Plan::new(2) }.replace(second);
+    let _west = replace(first);
     client.end().unwrap();
     assert_eq!(Client::to(port).cluster().0, 7);
 }

@@ -2,7 +2,7 @@
 
 use crate::broker::{Peers, Plan};
 use crate::client::Client;
-use crate::{log, started};
+use crate::{connected, log, started};
 use gateway::{Gateway, Settings};
 use protocol::messages::MetadataRequest;
 use transport_quic::tls::{Stores, Trusted};
@@ -55,9 +55,8 @@ fn an_authority_answers_for_names() {
 
 #[test]
 fn what_speaks_something_else_is_named() {
-    let broker = Plan { alpn: b"h3", ..Plan::new(1) }.start();
-    let gateway = crate::gateway(&[&broker]);
-    Client::to(gateway.address()).end().unwrap();
+    let (broker, _gateway, mut client) = connected(Plan { alpn: b"h3", ..Plan::new(1) });
+    client.end().unwrap();
     let lines = log::wait_for(&broker.url(), 1);
     assert!(lines[0].contains("does not speak Kafka over QUIC"), "{lines:?}");
 }

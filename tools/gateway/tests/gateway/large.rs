@@ -3,7 +3,7 @@
 
 use crate::broker::{Plan, frame};
 use crate::client::Client;
-use crate::gateway;
+use crate::{connected, gateway};
 use protocol::Records;
 use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{FetchRequest, HeartbeatRequest, ProduceRequest, ProduceResponse};
@@ -23,29 +23,24 @@ fn noise(len: usize) -> Vec<u8> {
 fn megabytes_pass_both_ways() {
     let content = noise(10 << 20);
     let expect = content.clone();
-    let broker = Plan::new(1)
-        .answering(move |request| {
-            if request.is::<ProduceRequest<'_>>() {
-                assert!(
-                    request.frame.windows(64).any(|part| part == &expect[..64]) && request.frame.ends_with(&[0, 0, 0])
-                );
-                assert!(request.frame.len() > expect.len());
-                let from = request.frame.len() - expect.len() - 3;
-                assert!(request.frame[from..from + expect.len()] == expect[..]);
-                return Some(request.answer(|w, version| ProduceResponse::default().encode(w, version)));
-            }
-            // Version 11 has no addresses and passes whatever it is.
-            let passes = || {
-                let mut frame = ((4 + expect.len()) as i32).to_be_bytes().to_vec();
-                frame.extend_from_slice(&request.correlation_id.to_be_bytes());
-                frame.extend_from_slice(&expect);
-                crate::broker::Reply::Frame(frame)
-            };
-            request.is::<FetchRequest<'_>>().then(passes)
-        })
-        .start();
-    let gateway = gateway(&[&broker]);
-    let mut client = Client::to(gateway.address());
+    let plan = Plan::new(1).answering(move |request| {
+        if request.is::<ProduceRequest<'_>>() {
+            assert!(request.frame.windows(64).any(|part| part == &expect[..64]) && request.frame.ends_with(&[0, 0, 0]));
+            assert!(request.frame.len() > expect.len());
+            let from = request.frame.len() - expect.len() - 3;
+            assert!(request.frame[from..from + expect.len()] == expect[..]);
+            return Some(request.answer(|w, version| ProduceResponse::default().encode(w, version)));
+        }
+        // Version 11 has no addresses and passes whatever it is.
+        let passes = || {
+            let mut frame = ((4 + expect.len()) as i32).to_be_bytes().to_vec();
+            frame.extend_from_slice(&request.correlation_id.to_be_bytes());
+            frame.extend_from_slice(&expect);
+            crate::broker::Reply::Frame(frame)
+        };
+        request.is::<FetchRequest<'_>>().then(passes)
+    });
+    let (_broker, _gateway, mut client) = connected(plan);
     let partition = PartitionProduceData { index: 0, records: Records::Bytes(&content), mirror_at: -1 };
     let topic = TopicProduceData { name: "t".into(), partition_data: vec![partition], ..Default::default() };
     let produce = ProduceRequest { acks: 1, topic_data: vec![topic], ..Default::default() };

@@ -13,8 +13,17 @@ mod log;
 mod losses;
 mod restarts;
 
-use broker::Broker;
+use broker::{Broker, Plan};
+use client::Client;
 use gateway::{Gateway, Settings};
+
+/// One broker, a gateway to it, and a client of that gateway.
+fn connected(plan: Plan) -> (Broker, Gateway, Client) {
+    let broker = plan.start();
+    let gateway = gateway(&[&broker]);
+    let client = Client::to(gateway.address());
+    (broker, gateway, client)
+}
 
 /// A gateway to brokers that are known by their fingerprints.
 fn gateway(brokers: &[&Broker]) -> Gateway {

@@ -7,6 +7,9 @@ mod impaired;
 mod link;
 mod net;
 mod paths;
+#[allow(dead_code, unreachable_pub, reason = "the load here keeps its own streams")]
+#[path = "../quic/world/client.rs"]
+mod quic;
 mod server;
 mod signals;
 mod table;

@@ -70,7 +70,7 @@ impl Net {
         params.serial_number = Some(1.into());
         let certificate = params.self_signed(&key).unwrap();
         let identity = Identity::from_pem(certificate.pem().as_bytes(), key.serialize_pem().as_bytes()).unwrap();
-        let client = Client::new(self.instant(), certificate.der().clone(), congestion, load, self.seed);
+        let client = Client::new(self.instant(), &certificate.pem(), congestion, load, self.seed);
         self.flows.push((client, Server::new(identity, congestion, self.seed)));
     }
 
@@ -112,7 +112,7 @@ impl Net {
             self.flows[flow].1.arrived.push(datagram);
         }
         while let Some((flow, datagram)) = self.down.receive(now) {
-            self.flows[flow].0.receive(instant, datagram);
+            self.flows[flow].0.quic.receive(&datagram, instant);
         }
         // Flows take turns at being first: the last one finds the queue fuller.
         self.first = (self.first + 1) % self.flows.len();

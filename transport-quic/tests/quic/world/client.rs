@@ -14,6 +14,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+/// Datagrams of one send, as under tokio.
+const SEGMENTS: usize = 10;
+
 /// What came back on a stream.
 #[derive(Debug, Default)]
 pub struct Answers {
@@ -108,9 +111,19 @@ impl Client {
 
     /// Does all that is to be done now; the datagrams to send are the answer.
     pub fn turn(&mut self, now: Instant) -> Vec<Vec<u8>> {
+        self.handle_events(now);
+        self.streams_turn();
+        let mut sent = Vec::new();
+        self.transmit(now, |datagram| sent.push(datagram.to_vec()));
+        sent
+    }
+
+    /// Handles timers and the connection's events; false if it had no event.
+    pub fn handle_events(&mut self, now: Instant) -> bool {
         if self.connection.poll_timeout().is_some_and(|at| at <= now) {
             self.connection.handle_timeout(now);
         }
+        let mut has_news = false;
         loop {
             while let Some(event) = self.connection.poll_endpoint_events() {
                 if let Some(event) = self.endpoint.handle_event(self.handle, event) {
@@ -118,7 +131,7 @@ impl Client {
                 }
             }
             match self.connection.poll() {
-                None => break,
+                None => return has_news,
                 Some(Event::Connected) => self.is_connected = true,
                 Some(Event::ConnectionLost { reason }) => self.lost = Some(format!("{reason:?}")),
                 Some(Event::Stream(StreamEvent::Stopped { id, error_code })) => {
@@ -126,13 +139,16 @@ impl Client {
                 }
                 Some(_) => {}
             }
+            has_news = true;
         }
-        self.streams_turn();
-        let mut sent = Vec::new();
-        loop {
-            let mut packets = Vec::new();
-            let Some(transmit) = self.connection.poll_transmit(now, 10, &mut packets) else { return sent };
-            sent.extend(packets.chunks(transmit.segment_size.unwrap_or(transmit.size)).map(<[u8]>::to_vec));
+    }
+
+    /// Passes every datagram that is ready to `send`.
+    pub fn transmit(&mut self, now: Instant, mut send: impl FnMut(&[u8])) {
+        let mut packets = Vec::new();
+        while let Some(transmit) = self.connection.poll_transmit(now, SEGMENTS, &mut packets) {
+            packets.chunks(transmit.segment_size.unwrap_or(transmit.size)).for_each(&mut send);
+            packets.clear();
         }
     }
 

@@ -253,10 +253,7 @@ impl World {
         shard.submit();
         let sent = std::mem::take(&mut shard.sends);
         shard.spent_max = shard.spent_max.max(shard.transport.spent_bytes());
-        let mut strays = Vec::new();
-        while let Some(stray) = shard.transport.poll_stray() {
-            strays.push(stray);
-        }
+        let strays: Vec<_> = std::iter::from_fn(|| shard.transport.poll_stray()).collect();
         for (owner, stray) in strays {
             assert_ne!(owner, number, "it is not ours");
             self.shards[owner].strays += 1;

@@ -417,9 +417,7 @@ fn a_truncation_and_a_deletion_end_a_pass() {
             rig.turn();
         }
         rig.until_durable(id);
-        for _ in 0..turns {
-            rig.turn();
-        }
+        rig.turns(turns);
         let to = rig.set().offsets(id).end / 2;
         rig.set().truncate_suffix(id, to);
         rig.until("truncated", |rig| rig.set().offsets(id).end <= to);

@@ -223,7 +223,7 @@ fn a_power_cut_after_a_kill_takes_no_segment_back() {
     for seed in 0..80 {
         let (world, mut rig, id) = new_log(seed, small(), limits());
         rig.append(id, 1, 100).unwrap();
-        (0..seed / 2).for_each(|_| rig.turn());
+        rig.turns(seed / 2);
         let mut rig = rig.restart_after(SimWorld::kill, &world);
         let Some(&id) = rig.logs.get("t-0") else { continue };
         rig.write(id, 1, 100);

@@ -61,7 +61,7 @@ fn a_cut_that_a_crash_interrupts_leaves_a_log_that_starts_before_it_ends() {
         rig.set().advance_start(id, 58);
         rig.pass(50);
         rig.set().truncate_suffix(id, 59);
-        (0..turns).for_each(|_| rig.turn());
+        rig.turns(turns);
         let (mut rig, id) = rig.restart_after(SimWorld::crash, &world).with_log("t-0");
         let end = rig.set().offsets(id).end;
         assert!(end == 57 || end == 60, "{turns} turns: {end} {:?}", rig.reports);
@@ -100,7 +100,7 @@ fn segments_get_their_names_in_order() {
         rig.set().set_config(id, config.clone());
         rig.pass(200);
         rig.append_many(id, 16, 1, 4000);
-        (0..turns).for_each(|_| rig.turn());
+        rig.turns(turns);
         let durable = rig.set().offsets(id).durable;
         let (mut rig, id) = rig.restart_after(SimWorld::crash, &world).with_log("t-0");
         let offsets = rig.set().offsets(id);

@@ -4,7 +4,7 @@
 use crate::rig::{Rig, UID, limits, on_a_new_log, small, world, write_topic_id};
 use engine::io::sim::{OpKind, SimWorld};
 use engine::log::{AppendError, LogConfig, LogId, LogLimits, ReadError, VerbatimError};
-use records::batch::{BatchBuilder, BatchView, iter_batches};
+use records::batch::{BatchBuilder, BatchView};
 
 /// Offset and leader epoch of a batch of one record.
 type Place = (i64, i32);
@@ -32,18 +32,11 @@ fn follow(rig: &mut Rig, id: LogId, places: &[Place]) {
 
 /// Every batch of the log, each held against the bytes that belong to its place.
 fn held(rig: &mut Rig, id: LogId) -> Vec<Place> {
-    let (mut at, mut places) = (rig.set().offsets(id).start, Vec::new());
-    while at < rig.set().offsets(id).end {
-        let slices = rig.fetch(id, at, 1 << 20).unwrap();
-        assert!(!slices.is_empty(), "nothing at {at}");
-        for view in slices.iter().flat_map(|slice| iter_batches(slice)).map(Result::unwrap) {
-            let place = (view.base_offset(), view.leader_epoch());
-            assert!(view.bytes() == batch(place, view.size_bytes()), "{place:?}");
-            places.push(place);
-            at = view.next_offset();
-        }
-    }
-    places
+    rig.map_batches(id, |view| {
+        let place = (view.base_offset(), view.leader_epoch());
+        assert!(view.bytes() == batch(place, view.size_bytes()), "{place:?}");
+        place
+    })
 }
 
 fn boot(world: &SimWorld) -> (Rig, LogId) {
@@ -85,7 +78,7 @@ fn at_every_step(
         let (world, mut rig, id) = make(seed);
         let (start, before) = (rig.set().offsets(id).start, held(&mut rig, id));
         cut(&mut rig, id);
-        (0..seed / 2).for_each(|_| rig.turn());
+        rig.turns(seed / 2);
         let was_told = rig.has_truncated();
         if seed % 2 == 0 {
             world.crash()
@@ -302,7 +295,7 @@ fn a_power_cut_leaves_no_hole_in_a_log_that_was_kafkas() {
         rig.pass(100);
         offer(&mut rig, id, &batch(places[2], 200)).unwrap();
         offer(&mut rig, id, &batch(places[3], 200)).unwrap();
-        (0..seed / 3).for_each(|_| rig.turn());
+        rig.turns(seed / 3);
         let (mut rig, id) = after_power_cut(&world, rig);
         let found = held(&mut rig, id);
         assert!(places.starts_with(&found), "seed {seed}: {found:?}");

@@ -263,11 +263,11 @@ fn a_log_ends_in_the_directory_that_was_asked_for_last() {
             rig.write(id, 1, 100);
 
             rig.set().relocate(id, there).unwrap();
-            (0..turns).for_each(|_| rig.turn());
+            rig.turns(turns);
             let has_moved = rig.set().future(id).is_none();
             rig.set().relocate(id, here).unwrap();
             if let Some(turns) = renewed_after {
-                (0..turns).for_each(|_| rig.turn());
+                rig.turns(turns);
                 rig.set().relocate(id, there).unwrap();
             }
             rig.pass(2_000);

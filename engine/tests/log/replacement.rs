@@ -5,8 +5,7 @@ use crate::compaction::{Model, append_key, boot, config, often, read_all, settle
 use crate::rig::{Rig, UID, new_log, world, write_topic_id};
 use engine::io::sim::SimWorld;
 use engine::log::{LogConfig, LogId, LogLimits};
-use records::batch::{BatchBuilder, iter_batches};
-use std::path::Path;
+use records::batch::BatchBuilder;
 
 /// A folder with four segments of two batches each, all of one key, as Kafka leaves it but for compaction.
 fn kafka_folder(world: &SimWorld) -> Vec<Vec<u8>> {
@@ -74,12 +73,7 @@ fn a_start_between_any_two_steps_of_a_replacement_finishes_it() {
         kafka_folder(&world);
         world.write_file(segment(2, ".swap"), &compacted).unwrap();
         if gone {
-            let io = engine::shard::Io::new(Box::new(world.restart()));
-            let task_io = io.clone();
-            let removed = crate::rig::block_on(&io, 10_000, async move {
-                engine::log::unlink(&task_io, Path::new(&segment(4, ""))).await.map_err(|error| error.to_string())
-            });
-            removed.unwrap();
+            world.remove_file(segment(4, "")).unwrap();
         }
         let (seen, reports, read_only) = offsets_after(&world);
         assert_eq!((seen, read_only), (vec![0, 1, 5, 6, 7], false), "{gone}: {reports:?}");
@@ -105,7 +99,7 @@ fn append_pair(rig: &mut Rig, id: LogId, leader_epoch: i32) -> i64 {
 fn epochs_are_known_after_a_pass_whatever_has_become_of_indexes() {
     // No scrub, which would make the lost index again.
     let limits = LogLimits { scrub_interval_ms: 1 << 40, ..often() };
-    let (_world, mut rig, id) = new_log(8, LogConfig { compact_policy: false, ..config() }, limits);
+    let (world, mut rig, id) = new_log(8, LogConfig { compact_policy: false, ..config() }, limits);
     for batch in 0..12 {
         append_pair(&mut rig, id, 7 + batch / 3);
     }
@@ -113,23 +107,11 @@ fn epochs_are_known_after_a_pass_whatever_has_become_of_indexes() {
     let segments = rig.set().segments(id);
     let lost = segments[1].0;
     // As a disk leaves it that was full when the index was to be written.
-    let (io, index) = (rig.io.clone(), format!("/data/t-0/{lost:020}.ridx"));
-    rig.run(async move { engine::log::unlink(&io, Path::new(&index)).await }).unwrap();
+    world.remove_file(format!("/data/t-0/{lost:020}.ridx")).unwrap();
     rig.set().set_config(id, config());
     rig.pass(300);
     assert!(rig.set().segments(id).len() < segments.len(), "segments were joined");
-    let epochs = |rig: &mut Rig| -> Vec<i32> {
-        let (mut at, mut epochs) = (0, Vec::new());
-        while at < rig.set().offsets(id).end {
-            let slices = rig.fetch(id, at, 64 << 10).unwrap_or_else(|error| panic!("reading {at}: {error}"));
-            for view in slices.iter().flat_map(|slice| iter_batches(slice)) {
-                let view = view.unwrap();
-                (at, epochs) = (view.next_offset(), [epochs, vec![view.leader_epoch()]].concat());
-            }
-        }
-        epochs
-    };
-    assert_eq!(epochs(&mut rig), [7, 7, 7, 8, 8, 8, 9, 9, 9, 10, 10, 10]);
+    assert_eq!(rig.map_batches(id, |view| view.leader_epoch()), [7, 7, 7, 8, 8, 8, 9, 9, 9, 10, 10, 10]);
 }
 
 #[test]
@@ -142,9 +124,7 @@ fn what_an_earlier_pass_left_behind_does_not_undo_a_later_one() {
         world.write_file(segment(1, ".cleaned"), b"half").unwrap();
         rig.set().set_config(id, config());
         rig.pass(3);
-        for _ in 0..8 * turns {
-            rig.turn();
-        }
+        rig.turns(8 * turns);
         world.crash();
         let (mut rig, id) = boot(&world, LogLimits { clean_backoff_ms: None, ..often() }).with_log("t-0");
         model.check(&mut rig, id, &format!("after {turns}"));
@@ -166,9 +146,7 @@ fn a_checkpoint_that_is_older_than_a_pass_finds_no_fault_with_what_that_left() {
             append_key(&mut rig, id, "old", Some(&[1; 5_000]));
         }
         rig.until_durable(id);
-        for _ in 0..turns {
-            rig.turn();
-        }
+        rig.turns(turns);
         world.crash();
         let (mut rig, id) = boot(&world, LogLimits { clean_backoff_ms: None, ..often() }).with_log("t-0");
         let read_only = rig.reports.iter().any(|report| report.contains("ReadOnly"));

@@ -206,6 +206,10 @@ impl Rig {
         self.io.park(deadline);
     }
 
+    pub(crate) fn turns(&mut self, count: u64) {
+        (0..count).for_each(|_| self.turn());
+    }
+
     /// Turns until `ready`.
     pub(crate) fn until(&mut self, what: &str, mut ready: impl FnMut(&mut Rig) -> bool) {
         for _ in 0..TURNS_MAX {
@@ -330,6 +334,20 @@ impl Rig {
             let Some(&(_, last)) = found.last() else { break };
             seen.extend(found);
             at = last + 1;
+        }
+        seen
+    }
+
+    /// What `look` returns for each batch from the log's start to its end.
+    pub(crate) fn map_batches<T>(&mut self, id: LogId, look: impl Fn(&BatchView<'_>) -> T) -> Vec<T> {
+        let (mut at, mut seen) = (self.set().offsets(id).start, Vec::new());
+        while at < self.set().offsets(id).end {
+            let slices = self.fetch(id, at, 1 << 20).unwrap_or_else(|error| panic!("reading {at}: {error}"));
+            assert!(!slices.is_empty(), "nothing at {at}");
+            for view in slices.iter().flat_map(|slice| iter_batches(slice)).map(Result::unwrap) {
+                seen.push(look(&view));
+                at = view.next_offset();
+            }
         }
         seen
     }

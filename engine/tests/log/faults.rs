@@ -1,15 +1,10 @@
 //! Ops that fail. A failed write or flush must never be followed by a success that hides it, and a full disk must cost
 //! nothing that was acknowledged, touch no other log, and pass.
 
-use crate::rig::{Rig, limits, new_log, small, world};
+use crate::rig::{Rig, limits, new_log, small, unscrubbed, world};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
 use engine::log::{AppendError, Durability, LogConfig, LogEvent, LogId, LogLimits, Shortage};
 use libc::{EIO, ENOSPC};
-
-/// Without the scrub, which would take faults that are meant for others.
-fn unscrubbed() -> LogLimits {
-    LogLimits { scrub_interval_ms: 0, ..limits() }
-}
 
 fn boot(world: &SimWorld) -> Rig {
     Rig::simulated(world, &small(), unscrubbed())

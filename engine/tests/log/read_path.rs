@@ -1,18 +1,16 @@
 //! Reads of records that have left the tail: what they ask of the disk, by counts, and that no cache serves what it must not.
 
-use crate::recorder::{Recording, boot, quiet};
+use crate::recorder::{Recorded, boot, quiet};
 use crate::rig::{Rig, verify};
 use engine::io::sim::SimWorld;
 use engine::log::{LogConfig, LogEvent, LogId, LogLimits, ReadError};
-use std::cell::RefCell;
-use std::rc::Rc;
 
 const BATCH: usize = 10_000;
 const FETCH: usize = 10 * BATCH;
 const FIRST_SEGMENT: &str = "/data/t-0/00000000000000000000.log";
 
 /// A log of `batches` records that are only on disk, with a read cache of 2 MiB that keeps them for 100 ms.
-fn cold(world: &SimWorld, batches: usize, per_segment: usize) -> (Rig, LogId, Rc<RefCell<Recording>>) {
+fn cold(world: &SimWorld, batches: usize, per_segment: usize) -> (Rig, LogId, Recorded) {
     let config = LogConfig { segment_bytes: (per_segment * BATCH) as u64, retention_ms: -1, ..LogConfig::default() };
     let limits = LogLimits { tail_cache_bytes: 8 << 20, idle_ms: 200, journal_bytes: 0, ..quiet() };
     let (mut rig, _) = boot(world, &config, limits.clone());

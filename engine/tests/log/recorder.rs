@@ -23,11 +23,13 @@ pub(crate) struct Recording {
     pub(crate) unsynced_writes_max: usize,
 }
 
+pub(crate) type Recorded = Rc<RefCell<Recording>>;
+
 struct Recorder {
     inner: SimDriver,
     modes: BTreeMap<FileId, OpenMode>,
     unsynced_writes: usize,
-    recording: Rc<RefCell<Recording>>,
+    recording: Recorded,
 }
 
 /// Default limits without periodic work.
@@ -35,9 +37,9 @@ pub(crate) fn quiet() -> LogLimits {
     LogLimits { scrub_interval_ms: 0, checkpoint_ms: 600_000, ..LogLimits::default() }
 }
 
-pub(crate) fn boot(world: &SimWorld, config: &LogConfig, limits: LogLimits) -> (Rig, Rc<RefCell<Recording>>) {
+pub(crate) fn boot(world: &SimWorld, config: &LogConfig, limits: LogLimits) -> (Rig, Recorded) {
     world.write_file("/data/.keep", b"").unwrap();
-    let recording: Rc<RefCell<Recording>> = Rc::default();
+    let recording = Recorded::default();
     let driver = Recorder {
         inner: world.restart(),
         modes: BTreeMap::new(),

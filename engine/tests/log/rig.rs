@@ -70,6 +70,11 @@ pub(crate) fn limits() -> LogLimits {
     }
 }
 
+/// Without the scrub, which would take faults that are meant for others.
+pub(crate) fn unscrubbed() -> LogLimits {
+    LogLimits { scrub_interval_ms: 0, ..limits() }
+}
+
 /// A simulated disk with an empty log directory.
 pub(crate) fn world(seed: u64) -> SimWorld {
     let world = SimWorld::new(seed);

@@ -1,7 +1,7 @@
 //! Bits that flip and files that are not ours. Rot below what was durable is reported with its place and never served,
 //! never cut; what Kafka left in a folder is tolerated.
 
-use crate::rig::{DATA, Rig, UID, limits, small, stored_batch, verify, world, write_topic_id};
+use crate::rig::{DATA, Rig, UID, limits, new_log, small, stored_batch, verify, write_topic_id};
 use engine::io::sim::SimWorld;
 use engine::log::{AppendError, LogConfig, ReadError};
 use std::path::Path;
@@ -14,9 +14,7 @@ fn boot(world: &SimWorld) -> Rig {
 
 /// A world with a log of 100 batches of 1,000 bytes, whose recovery point is known, stopped without a shutdown or with one.
 fn written(clean: bool) -> SimWorld {
-    let world = world(5);
-    let mut rig = boot(&world);
-    let id = rig.create("t-0", small());
+    let (world, mut rig, id) = new_log(5, small(), limits());
     rig.write_many(id, 100, 1, 1000);
     rig.pass(100);
     if clean {

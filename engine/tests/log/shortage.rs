@@ -1,16 +1,14 @@
 //! Errors that pass: no descriptors, inodes, room or memory for the moment. Whatever meets them refuses, no other log hears of it, and
 //! everything takes records again once they end, without a restart. A failed flush never passes, whatever its reason.
 
-use crate::rig::{Rig, has_journal, limits, small, world};
+use crate::rig::{Rig, has_journal, new_log, small, unscrubbed, world};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
 use engine::log::{AppendError, Durability, LogConfig, LogEvent, LogId, LogLimits, Shortage};
 use libc::{EDQUOT, EMFILE, ENFILE, ENOMEM, ENOSPC};
 
 const PASSING: [i32; 5] = [ENOMEM, ENFILE, EMFILE, ENOSPC, EDQUOT];
 
-/// Without the scrub, which would take faults that are meant for others.
 fn boot(world: &SimWorld, limits: LogLimits) -> Rig {
-    let limits = LogLimits { scrub_interval_ms: 0, ..limits };
     Rig::simulated(world, &small(), limits)
 }
 
@@ -58,7 +56,7 @@ fn survives_a_crash(world: &SimWorld, mut rig: Rig, names: &[&str], case: &str) 
     let ends: Vec<i64> = ids.iter().map(|&id| rig.set().offsets(id).durable).collect();
     world.crash();
     drop(rig);
-    let mut rig = boot(world, limits());
+    let mut rig = boot(world, unscrubbed());
     for (name, end) in names.iter().zip(ends) {
         let id = rig.logs[*name];
         let found = rig.set().offsets(id);
@@ -73,7 +71,7 @@ fn a_shortage_of_anything_passes_without_a_restart() {
         for journal_flushes_min in [2, u32::MAX] {
             let case = format!("errno {code}, journal from {journal_flushes_min} flushes on");
             let world = world(code as u64);
-            let mut rig = boot(&world, LogLimits { journal_flushes_min, journal_bytes: 128 << 10, ..limits() });
+            let mut rig = boot(&world, LogLimits { journal_flushes_min, journal_bytes: 128 << 10, ..unscrubbed() });
             let old = ["a-1", "b-2"].map(|name| create(&mut rig, name, small()));
             try_all(&mut rig, &old, 150);
             old.iter().for_each(|id| rig.until_durable(*id));
@@ -99,7 +97,7 @@ fn any_single_op_may_meet_one() {
             for nth in [1, 2, 3, 4, 6, 9, 13, 20] {
                 let case = format!("{kind:?} number {nth} fails with errno {code}");
                 let world = world(nth);
-                let mut rig = boot(&world, LogLimits { spare_rate_min: 0, ..limits() });
+                let mut rig = boot(&world, LogLimits { spare_rate_min: 0, ..unscrubbed() });
                 let config = LogConfig { retention_bytes: 100 << 10, ..small() };
                 let ids = ["a-1", "b-2"].map(|name| create(&mut rig, name, config.clone()));
                 world.faults(|faults| faults.fail_nth(kind, nth, code));
@@ -115,9 +113,7 @@ fn any_single_op_may_meet_one() {
 #[test]
 fn a_full_segment_that_gets_no_name_is_dropped() {
     for (kind, nth) in [OpKind::Open, OpKind::Rename].into_iter().flat_map(|kind| (1..=4).map(move |nth| (kind, nth))) {
-        let world = world(nth);
-        let mut rig = boot(&world, limits());
-        let id = create(&mut rig, "t-0", small());
+        let (world, mut rig, id) = new_log(nth, small(), unscrubbed());
         let is_prepared = (0..1_000).any(|_| {
             rig.append(id, 1, 1000).unwrap();
             rig.pass(5);
@@ -126,9 +122,7 @@ fn a_full_segment_that_gets_no_name_is_dropped() {
         assert!(is_prepared, "a busy log has its next file ready");
         rig.pass(20);
         world.faults(|faults| faults.fail_nth(kind, nth, EMFILE));
-        for _ in 0..small().segment_bytes * 2 / 1000 {
-            rig.append(id, 1, 1000).unwrap();
-        }
+        rig.append_many(id, small().segment_bytes as usize * 2 / 1000, 1, 1000);
         everything_works(&mut rig, &[id], &format!("{kind:?} number {nth}"));
     }
 }
@@ -138,7 +132,7 @@ fn a_full_segment_that_gets_no_name_is_dropped() {
 fn a_failed_flush_does_not_pass() {
     for code in [ENOSPC, EDQUOT, ENOMEM] {
         let world = world(7);
-        let mut rig = boot(&world, LogLimits { synced_writes: false, checkpoint_ms: 60_000, ..limits() });
+        let mut rig = boot(&world, LogLimits { synced_writes: false, checkpoint_ms: 60_000, ..unscrubbed() });
         let (bad, good) = (create(&mut rig, "bad-1", small()), create(&mut rig, "good-2", small()));
         try_all(&mut rig, &[bad, good], 10);
         rig.until_durable(bad);
@@ -153,7 +147,7 @@ fn a_failed_flush_does_not_pass() {
         rig.write(good, 1, 100);
         world.kill();
         drop(rig);
-        let (mut rig, bad) = boot(&world, limits()).with_log("bad-1");
+        let (mut rig, bad) = boot(&world, unscrubbed()).with_log("bad-1");
         assert!(rig.set().offsets(bad).end >= durable);
         rig.write(bad, 1, 100);
         rig.check_whole(bad);
@@ -165,7 +159,7 @@ fn a_failed_flush_does_not_pass() {
 fn a_file_system_that_reserves_no_space_serves() {
     let world = world(5);
     world.faults(|faults| faults.is_without_allocate = true);
-    let mut rig = boot(&world, LogLimits { journal_flushes_min: 2, journal_bytes: 128 << 10, ..limits() });
+    let mut rig = boot(&world, LogLimits { journal_flushes_min: 2, journal_bytes: 128 << 10, ..unscrubbed() });
     let ids = ["a-1", "b-2"].map(|name| create(&mut rig, name, small()));
     try_all(&mut rig, &ids, 200);
     ids.iter().for_each(|id| rig.until_durable(*id));
@@ -186,7 +180,7 @@ fn spares(world: &SimWorld) -> usize {
 #[test]
 fn retention_gives_the_room_back() {
     let world = world(6);
-    let mut rig = boot(&world, LogLimits { spare_rate_min: 0, idle_ms: 2_000, ..limits() });
+    let mut rig = boot(&world, LogLimits { spare_rate_min: 0, idle_ms: 2_000, ..unscrubbed() });
     let names: Vec<String> = (0..12).map(|n| format!("t-{n}")).collect();
     let ids: Vec<LogId> = (0..12).map(|n| rig.create_partition(&names[n as usize], n, small())).collect();
     try_all(&mut rig, &ids, 400);
@@ -205,9 +199,7 @@ fn retention_gives_the_room_back() {
 
 #[test]
 fn offsets_go_on_after_retention_has_taken_everything_from_a_full_disk() {
-    let world = world(1);
-    let mut rig = boot(&world, LogLimits { retention_check_ms: 100, ..limits() });
-    let id = create(&mut rig, "t-0", small());
+    let (world, mut rig, id) = new_log(1, small(), LogLimits { retention_check_ms: 100, ..unscrubbed() });
     rig.write(id, 22, 3000);
     world.faults(|faults| faults.short_of = ENOSPC);
     rig.set().set_config(id, LogConfig { retention_ms: 0, ..small() });
@@ -215,15 +207,13 @@ fn offsets_go_on_after_retention_has_taken_everything_from_a_full_disk() {
     assert_eq!(rig.set().offsets(id).start, 22);
     world.kill();
     world.faults(SimFaults::end_all);
-    let (mut rig, id) = boot(&world, limits()).with_log("t-0");
+    let (mut rig, id) = boot(&world, unscrubbed()).with_log("t-0");
     assert_eq!(rig.set().offsets(id).end, 22);
 }
 
 #[test]
 fn the_last_segment_is_deleted_from_a_disk_without_a_free_byte() {
-    let world = world(1);
-    let mut rig = boot(&world, LogLimits { retention_check_ms: 100, ..limits() });
-    let id = create(&mut rig, "t-0", small());
+    let (world, mut rig, id) = new_log(1, small(), LogLimits { retention_check_ms: 100, ..unscrubbed() });
     rig.write(id, 22, 3000);
     world.write_file("/data/.ringlog/reserve", &[1; 256 << 10]).unwrap();
     rig.pass(5_000);
@@ -236,15 +226,13 @@ fn the_last_segment_is_deleted_from_a_disk_without_a_free_byte() {
     rig.pass(200);
     assert!(world.read_file("/data/t-0/00000000000000000000.log").is_err(), "{:?}", world.fs_list());
     world.crash();
-    let (mut rig, id) = boot(&world, limits()).with_log("t-0");
+    let (mut rig, id) = boot(&world, unscrubbed()).with_log("t-0");
     assert_eq!(rig.set().offsets(id).end, 22);
 }
 
 #[test]
 fn a_clean_shutdown_during_a_shortage_keeps_the_log_start_offset() {
-    let (world, config) = (world(1), LogConfig { durability: Durability::None, ..small() });
-    let mut rig = boot(&world, limits());
-    let id = create(&mut rig, "t-0", config);
+    let (world, mut rig, id) = new_log(1, LogConfig { durability: Durability::None, ..small() }, unscrubbed());
     rig.write_many(id, 10, 1, 1000);
     world.faults(|faults| faults.short_of = ENOSPC);
     try_all(&mut rig, &[id], 100);
@@ -255,7 +243,7 @@ fn a_clean_shutdown_during_a_shortage_keeps_the_log_start_offset() {
     world.faults(SimFaults::end_all);
     rig.shutdown();
     world.crash();
-    let (mut rig, id) = boot(&world, limits()).with_log("t-0");
+    let (mut rig, id) = boot(&world, unscrubbed()).with_log("t-0");
     let found = rig.set().offsets(id);
     assert_eq!((found.start, found.end), (end - 1, end));
 }
@@ -264,7 +252,7 @@ fn a_clean_shutdown_during_a_shortage_keeps_the_log_start_offset() {
 #[test]
 fn retention_makes_room_on_a_full_disk() {
     let world = world(8);
-    let mut rig = boot(&world, limits());
+    let mut rig = boot(&world, unscrubbed());
     let (old, new) = (create(&mut rig, "old-1", small()), create(&mut rig, "new-2", small()));
     try_all(&mut rig, &[old], 1500);
     rig.until_durable(old);

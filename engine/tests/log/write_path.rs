@@ -1,6 +1,6 @@
 //! What the write path asks of the disk, by counts. If one of these breaks, produce latency or write amplification has grown.
 
-use crate::recorder::{boot, quiet};
+use crate::recorder::{Recorded, boot, quiet};
 use crate::rig::Rig;
 use engine::io::sim::SimWorld;
 use engine::log::{LogConfig, LogId, LogLimits, Read};
@@ -18,8 +18,11 @@ fn world() -> SimWorld {
     world
 }
 
-fn create(rig: &mut Rig, logs: i32) -> Vec<LogId> {
-    (0..logs).map(|n| rig.create_partition(&format!("t-{n}"), n, config())).collect()
+/// A process with `N` empty logs.
+fn start<const N: usize>(world: &SimWorld, limits: LogLimits) -> (Rig, [LogId; N], Recorded) {
+    let (mut rig, recording) = boot(world, &config(), limits);
+    let ids = std::array::from_fn(|n| rig.find_or_create(n as i32, &config()));
+    (rig, ids, recording)
 }
 
 /// Open loop: a batch for every log, each `interval_us`.
@@ -36,8 +39,7 @@ fn produce(rig: &mut Rig, ids: &[LogId], rounds: usize, interval_us: u64) {
 fn a_steady_load_is_written_once_in_bounded_memory() {
     let world = world();
     world.advance(Duration::from_secs(1));
-    let (mut rig, recording) = boot(&world, &config(), LogLimits { tail_cache_bytes: 256 << 20, ..quiet() });
-    let ids = create(&mut rig, 4);
+    let (mut rig, ids, recording) = start::<4>(&world, LogLimits { tail_cache_bytes: 256 << 20, ..quiet() });
     produce(&mut rig, &ids, 1300, 600);
     let amplification = recording.borrow().written_bytes as f64 / (4 * 1300 * BATCH) as f64;
     assert!((1.0..1.3).contains(&amplification), "{amplification}");
@@ -47,8 +49,7 @@ fn a_steady_load_is_written_once_in_bounded_memory() {
 #[test]
 fn a_backlog_of_writes_does_not_evict_what_just_became_durable() {
     let limits = LogLimits { tail_cache_bytes: 256 << 20, unwritten_bytes_max: 256 << 20, ..quiet() };
-    let (mut rig, _) = boot(&world(), &config(), limits);
-    let id = create(&mut rig, 1)[0];
+    let (mut rig, [id], _) = start(&world(), limits);
     rig.append_many(id, 60, 1, 1_000_000);
     rig.until("the first commit", |rig| rig.set().offsets(id).durable > 0);
     assert!(matches!(rig.set().read(id, 0, 1, i64::MAX, true), Read::Bytes(_)));
@@ -56,8 +57,7 @@ fn a_backlog_of_writes_does_not_evict_what_just_became_durable() {
 
 #[test]
 fn a_window_of_five_requests_shares_one_flush() {
-    let (mut rig, _) = boot(&world(), &config(), LogLimits { journal_bytes: 0, ..quiet() });
-    let id = create(&mut rig, 1)[0];
+    let (mut rig, [id], _) = start(&world(), LogLimits { journal_bytes: 0, ..quiet() });
     // One request arrives per turn, as from a socket.
     rig.until("500 batches", |rig| {
         let offsets = rig.set().offsets(id);
@@ -73,8 +73,7 @@ fn a_window_of_five_requests_shares_one_flush() {
 #[test]
 fn evenly_loaded_logs_do_not_write_back_all_at_once() {
     let limits = LogLimits { journal_bytes: 32 << 20, journal_flushes_min: 2, ..quiet() };
-    let (mut rig, recording) = boot(&world(), &config(), limits);
-    let ids = create(&mut rig, 20);
+    let (mut rig, ids, recording) = start::<20>(&world(), limits);
     produce(&mut rig, &ids, 4, 100_000);
     recording.take();
     let before = rig.set().disk_work();
@@ -86,8 +85,7 @@ fn evenly_loaded_logs_do_not_write_back_all_at_once() {
 #[test]
 fn a_hot_log_of_small_batches_commits_in_the_journal() {
     let limits = LogLimits { journal_bytes: 32 << 20, journal_flushes_min: 2, ..quiet() };
-    let (mut rig, _) = boot(&world(), &config(), limits);
-    let id = create(&mut rig, 1)[0];
+    let (mut rig, [id], _) = start(&world(), limits);
     // 16 MB/s. Returns how many writes went to the segment.
     let mut produce_for = |ms: u64| {
         let before = rig.set().disk_work().writes;
@@ -106,8 +104,7 @@ fn a_hot_log_of_small_batches_commits_in_the_journal() {
 
 #[test]
 fn maintenance_reads_are_small_only_while_producers_wait() {
-    let (mut rig, recording) = boot(&world(), &config(), LogLimits { journal_bytes: 0, ..quiet() });
-    let ids = create(&mut rig, 1);
+    let (mut rig, ids, recording) = start::<1>(&world(), LogLimits { journal_bytes: 0, ..quiet() });
     produce(&mut rig, &ids, 500, 20);
     rig.pass(200);
 
@@ -129,8 +126,7 @@ fn maintenance_reads_are_small_only_while_producers_wait() {
 
 #[test]
 fn producers_with_their_own_pace_commit_in_rounds() {
-    let (mut rig, recording) = boot(&world(), &config(), LogLimits { journal_bytes: 0, ..quiet() });
-    let ids = create(&mut rig, 4);
+    let (mut rig, ids, recording) = start::<4>(&world(), LogLimits { journal_bytes: 0, ..quiet() });
     produce(&mut rig, &ids, 300, 300);
     // Back to back, a commit would take 1.4 batches.
     let writes = rig.set().disk_work().writes;
@@ -140,8 +136,8 @@ fn producers_with_their_own_pace_commit_in_rounds() {
 
 #[test]
 fn a_producer_that_waits_for_acknowledgements_leaves_the_rounds_of_others() {
-    let (mut rig, _) = boot(&world(), &config(), LogLimits { journal_bytes: 0, ..quiet() });
-    let (ids, began) = (create(&mut rig, 2), rig.io.now());
+    let (mut rig, ids, _) = start::<2>(&world(), LogLimits { journal_bytes: 0, ..quiet() });
+    let began = rig.io.now();
     rig.until("600 paced batches", |rig| {
         let [paced, waiting] = [0, 1].map(|n| rig.set().offsets(ids[n]));
         if rig.io.now() >= began + Duration::from_micros(300 * paced.end as u64) {

@@ -1,6 +1,6 @@
 //! Every misuse returns its own error, and harms nothing.
 
-use super::{assert_error, open, topic};
+use super::{assert_error, open, open_new, topic};
 use engine::{Engine, Error, Retention, Wait};
 use std::fs;
 use std::io::ErrorKind;
@@ -9,8 +9,7 @@ use tempfile::tempdir;
 
 #[test]
 fn a_directory_is_open_once() {
-    let dir = tempdir().unwrap();
-    let (_engine, partition) = open(&dir);
+    let (dir, _engine, partition) = open_new();
     // A refused attempt must not release the lock.
     for _ in 0..2 {
         assert_error!(Engine::open(&dir).wait(), Error::AlreadyOpen { .. });
@@ -42,8 +41,7 @@ fn foreign_directories_are_left_untouched() {
 
 #[test]
 fn foreign_entries_in_the_engines_directory_are_left_untouched() {
-    let dir = tempdir().unwrap();
-    let (engine, _) = open(&dir);
+    let (dir, engine, _) = open_new();
     let entries = ["photos-1", "to-delete"].map(|name| dir.path().join(name));
     entries.iter().for_each(|entry| fs::create_dir(entry).unwrap());
     assert_error!(engine.topic("photos", 2).wait(), Error::ForeignEntry { .. });
@@ -101,8 +99,7 @@ fn unusual_valid_names_survive_reopening() {
 
 #[test]
 fn batch_sizes_are_checked_and_the_largest_passes_a_smaller_buffer() {
-    let dir = tempdir().unwrap();
-    let (engine, partition) = open(&dir);
+    let (dir, engine, partition) = open_new();
     let value = vec![7; (16 << 20) - 15];
     assert_error!(partition.submit(&[""; 0]).wait(), Error::EmptyBatch);
     assert_error!(partition.append(&value).wait(), Error::TooLarge { .. });
@@ -115,8 +112,7 @@ fn batch_sizes_are_checked_and_the_largest_passes_a_smaller_buffer() {
 
 #[test]
 fn an_offset_beyond_the_end_fails_once() {
-    let dir = tempdir().unwrap();
-    let (_engine, partition) = open(&dir);
+    let (_dir, _engine, partition) = open_new();
     for mut reader in [partition.read(1), partition.tail(1), partition.read(u64::MAX), partition.tail(u64::MAX)] {
         assert_error!(reader.next().unwrap(), Error::OffsetOutOfRange { .. });
         assert!(reader.next().is_none());
@@ -125,8 +121,7 @@ fn an_offset_beyond_the_end_fails_once() {
 
 #[test]
 fn an_ack_resolves_once() {
-    let dir = tempdir().unwrap();
-    let (_engine, partition) = open(&dir);
+    let (_dir, _engine, partition) = open_new();
     let mut ack = partition.submit(&["a"]).wait().unwrap();
     assert_eq!((&mut ack).wait().unwrap(), 0..1);
     assert_error!(ack.wait(), Error::AlreadyResolved);
@@ -134,8 +129,7 @@ fn an_ack_resolves_once() {
 
 #[test]
 fn handles_fail_after_close() {
-    let dir = tempdir().unwrap();
-    let (engine, partition) = open(&dir);
+    let (_dir, engine, partition) = open_new();
     let (topic, mut tail) = (topic(&engine), partition.tail(0));
     assert!(tail.recv().wait_timeout(Duration::ZERO).is_none());
     engine.close().wait().unwrap();

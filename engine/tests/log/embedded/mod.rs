@@ -26,6 +26,13 @@ fn open(dir: impl AsRef<Path>) -> (Engine, Partition) {
     (engine, partition)
 }
 
+/// As [`open`], in a new temporary directory.
+fn open_new() -> (tempfile::TempDir, Engine, Partition) {
+    let dir = tempfile::tempdir().unwrap();
+    let (engine, partition) = open(&dir);
+    (dir, engine, partition)
+}
+
 fn topic(engine: &Engine) -> engine::Topic {
     engine.topic("t", 2).wait().unwrap()
 }

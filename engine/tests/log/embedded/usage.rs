@@ -1,6 +1,6 @@
 //! Appending, reading, tailing, retention and reopening, without faults.
 
-use super::{assert_error, open, topic, until, values};
+use super::{assert_error, open, open_new, topic, until, values};
 use engine::{Engine, Error, Retention, Start, Wait};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Wake, Waker};
@@ -25,8 +25,7 @@ fn records_are_read_from_any_offset_before_and_after_reopening() {
 
 #[test]
 fn a_read_ends_where_the_partition_ended_when_it_began() {
-    let dir = tempdir().unwrap();
-    let (_engine, partition) = open(&dir);
+    let (_dir, _engine, partition) = open_new();
     for _ in 0..3 {
         partition.append(vec![7; 600_000]).wait().unwrap();
     }
@@ -38,8 +37,7 @@ fn a_read_ends_where_the_partition_ended_when_it_began() {
 
 #[test]
 fn concurrent_writers_keep_their_order_under_backpressure() {
-    let dir = tempdir().unwrap();
-    let (_engine, partition) = open(&dir);
+    let (_dir, _engine, partition) = open_new();
     let partition = &partition;
     std::thread::scope(|scope| {
         let write = |writer: u8| {
@@ -80,8 +78,7 @@ async fn everything_runs_in_spawned_tasks_on_one_thread() {
 
 #[test]
 fn a_reader_that_is_always_cancelled_still_gets_every_record() {
-    let dir = tempdir().unwrap();
-    let (_engine, partition) = open(&dir);
+    let (_dir, _engine, partition) = open_new();
     partition.submit(&["a", "b"]).wait().unwrap().wait().unwrap();
     for mut reader in [partition.read(0), partition.tail(0)] {
         let mut offsets = Vec::new();
@@ -95,8 +92,7 @@ fn a_reader_that_is_always_cancelled_still_gets_every_record() {
 
 #[test]
 fn dropping_the_engine_completes_submitted_appends() {
-    let dir = tempdir().unwrap();
-    let (engine, partition) = open(&dir);
+    let (dir, engine, partition) = open_new();
     drop(partition.submit(&["a"]).wait().unwrap());
     let ack = partition.submit(&["b"]).wait().unwrap();
     drop(engine);
@@ -114,8 +110,7 @@ fn a_waker_may_drop_the_engine() {
         }
     }
 
-    let dir = tempdir().unwrap();
-    let (engine, partition) = open(&dir);
+    let (dir, engine, partition) = open_new();
     let waker = Waker::from(Arc::new(Task(Mutex::new(Some(engine)))));
     let mut tail = partition.tail(0);
     assert!(std::pin::pin!(tail.recv()).poll(&mut Context::from_waker(&waker)).is_pending());
@@ -143,8 +138,7 @@ fn retention_by_size_survives_reopening_and_overtakes_a_reader() {
 
 #[test]
 fn a_reader_from_the_earliest_record_skips_nothing_once_it_has_begun() {
-    let dir = tempdir().unwrap();
-    let (engine, partition) = open(&dir);
+    let (_dir, engine, partition) = open_new();
     let mut tail = partition.tail(Start::Earliest);
     partition.append("a").wait().unwrap();
     assert_eq!(tail.next().unwrap().unwrap().offset, 0);
@@ -158,8 +152,7 @@ fn a_reader_from_the_earliest_record_skips_nothing_once_it_has_begun() {
 #[test]
 fn offsets_continue_after_retention_has_deleted_everything() {
     for retention in [Retention::age(Duration::from_millis(100)), Retention::bytes(0)] {
-        let dir = tempdir().unwrap();
-        let (engine, partition) = open(&dir);
+        let (dir, engine, partition) = open_new();
         partition.append("a").wait().unwrap();
         topic(&engine).set_retention(retention).wait().unwrap();
         until(|| partition.offsets().wait().unwrap() == (1..1));

@@ -10,7 +10,6 @@ use std::net::{IpAddr, SocketAddr};
 crate::on_every_driver!(
     what_is_sent_arrives_whole,
     many_leave_in_one_op,
-    more_than_one_call_takes,
     several_receives_wait,
     a_socket_that_has_received_sends_as_before,
     an_empty_one_is_one,
@@ -114,20 +113,13 @@ fn numbered(count: usize) -> Vec<u8> {
 fn many_leave_in_one_op(rig: &mut Rig) {
     let (a, _) = bind(rig, ANYWHERE);
     let (b, b_at) = bind(rig, ANYWHERE);
-    let bytes = numbered(30);
-    send(rig, a, to(b_at, 1200), &[&bytes[..5000], &bytes[5000..5001], &bytes[5001..]]);
-    let sent: Vec<_> = bytes.chunks(1200).map(<[u8]>::to_vec).collect();
-    assert_eq!(recv_all(rig, b, 30), sent);
-    close(rig, &[a, b]);
-}
-
-fn more_than_one_call_takes(rig: &mut Rig) {
-    let (a, _) = bind(rig, ANYWHERE);
-    let (b, b_at) = bind(rig, ANYWHERE);
-    let bytes = numbered(140);
-    send(rig, a, to(b_at, 1200), &[&bytes]);
-    let sent: Vec<_> = bytes.chunks(1200).map(<[u8]>::to_vec).collect();
-    assert_eq!(recv_all(rig, b, 140), sent);
+    // The second is more than one system call takes.
+    let (few, many) = (numbered(30), numbered(140));
+    for pieces in [vec![&few[..5000], &few[5000..5001], &few[5001..]], vec![&many[..]]] {
+        send(rig, a, to(b_at, 1200), &pieces);
+        let sent: Vec<_> = pieces.concat().chunks(1200).map(<[u8]>::to_vec).collect();
+        assert_eq!(recv_all(rig, b, sent.len()), sent);
+    }
     close(rig, &[a, b]);
 }
 

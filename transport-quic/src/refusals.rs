@@ -7,7 +7,7 @@ use nix::errno::Errno;
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, setsockopt, sockopt};
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 
 /// The queues of some sockets whose datagrams a driver handles.
 #[derive(Debug, Default)]
@@ -16,10 +16,7 @@ pub struct Refusals(Vec<UdpSocket>);
 impl Refusals {
     /// Has the kernel keep the errors of `socket` too.
     pub fn watch(&mut self, socket: &UdpSocket) -> io::Result<()> {
-        setsockopt(socket, sockopt::Ipv4RecvErr, &true)?;
-        if socket.local_addr()?.is_ipv6() {
-            setsockopt(socket, sockopt::Ipv6RecvErr, &true)?;
-        }
+        keep_errors(socket, socket.local_addr()?)?;
         self.0.push(socket.try_clone()?);
         Ok(())
     }
@@ -57,8 +54,17 @@ impl Refusals {
     }
 }
 
+/// Has the kernel queue the errors of `socket`, which is bound to `local`.
+pub fn keep_errors(socket: &impl AsFd, local: SocketAddr) -> io::Result<()> {
+    setsockopt(socket, sockopt::Ipv4RecvErr, &true)?;
+    if local.is_ipv6() {
+        setsockopt(socket, sockopt::Ipv6RecvErr, &true)?;
+    }
+    Ok(())
+}
+
 /// Takes one error out of the queue: with the address that nothing listens at, if it says that.
-fn next_error(socket: &UdpSocket) -> Result<Option<SocketAddr>, Errno> {
+pub fn next_error(socket: &impl AsRawFd) -> io::Result<Option<SocketAddr>> {
     let mut control = [0; 256];
     let flags = MsgFlags::MSG_ERRQUEUE | MsgFlags::MSG_DONTWAIT;
     let message = recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut [], Some(&mut control), flags)?;

@@ -2,13 +2,11 @@
 //! and the ICMP message that a killed broker's host returns. Batching is in [`socket`](crate::socket).
 
 use crate::limits::SEND_AGAIN;
-use nix::errno::Errno;
-use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg, setsockopt, sockopt};
 use quinn::udp::{RecvMeta, Transmit, UdpSocketState};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,6 +14,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 use tokio::task::JoinHandle;
+use transport_quic::refusals::{keep_errors, next_error};
 
 /// Serves one peer, but is not connected, so that its source address can change.
 #[derive(Debug)]
@@ -35,12 +34,9 @@ impl Udp {
 
     /// Waits for an ICMP "port unreachable". From the first call on, errors take up receive buffer until this reads them.
     pub(crate) async fn refused(&self) -> io::Result<()> {
-        setsockopt(&self.socket, sockopt::Ipv4RecvErr, &true)?;
-        if self.local_addr()?.is_ipv6() {
-            setsockopt(&self.socket, sockopt::Ipv6RecvErr, &true)?;
-        }
+        keep_errors(&self.socket, self.local_addr()?)?;
         let next = || next_error(&self.socket);
-        while self.socket.async_io(Interest::ERROR, next).await? != Some(Errno::ECONNREFUSED as u32) {}
+        while self.socket.async_io(Interest::ERROR, next).await?.is_none() {}
         Ok(())
     }
 
@@ -52,16 +48,6 @@ impl Udp {
         }
         self.is_full.store(false, Ordering::Relaxed);
     }
-}
-
-/// Takes one errno from the socket's error queue.
-fn next_error(socket: &UdpSocket) -> io::Result<Option<u32>> {
-    let mut control = [0; 256];
-    let message = recvmsg::<()>(socket.as_raw_fd(), &mut [], Some(&mut control), MsgFlags::MSG_ERRQUEUE)?;
-    Ok(message.cmsgs().into_iter().flatten().find_map(|message| match message {
-        ControlMessageOwned::Ipv4RecvErr(error, _) | ControlMessageOwned::Ipv6RecvErr(error, _) => Some(error.ee_errno),
-        _ => None,
-    }))
 }
 
 impl AsyncUdpSocket for Udp {

@@ -149,7 +149,16 @@ pub(crate) async fn scan_with(
     }
     log::settle_moves(io, &mut dirs).await?;
 
-    let (found, image) = if stays_private || stage == share::Stage::Private {
+    let is_private = stays_private || stage == share::Stage::Private;
+    let is_empty = dirs.iter().all(|dir| dir.logs.is_empty() && dir.unclaimed.is_empty());
+    let first = || {
+        first_image(MetadataImage::new(settings.broker.clone()), &TakeOver::default(), &mut || {
+            kafka_folder::random_id(io)
+        })
+    };
+    let (found, image) = if is_private && !stays_private && is_empty && share::begin_new(io, data, &first()).await? {
+        (Found::of(dirs, Kafka::default()), Some(MetadataImage::default()))
+    } else if is_private {
         let (found, ours) = scan_private(io, settings, dirs).await?;
         if stays_private {
             return Ok(found);

@@ -2,14 +2,15 @@
 //! twice on the way. If this breaks, an interrupted upgrade loses topics or records.
 
 use crate::hand_back::run;
-use crate::metadata_log::{DATA, PYTHON, unpack, with_controller_listener, world};
+use crate::metadata_log::{DATA, PYTHON, disk_with, unpack, with_controller_listener, world};
 use broker::log_dirs::LogDir;
 use broker::metadata::MetadataImage;
 use broker::{BrokerSettings, ShardId};
+use engine::io::Op;
 use engine::io::sim::{End, SimWorld};
 use engine::log;
 use node::live::Live;
-use node::metadata_log::{self, FOLDER, share};
+use node::metadata_log::{self, FOLDER, released, share};
 use node::shards::ShardSettings;
 use node::{driver, kafka_folder, recover};
 use std::collections::BTreeMap;
@@ -100,6 +101,37 @@ fn interrupt_every(stride: usize) {
                 assert_eq!(world.read_file("/data/.ringlog/member").is_ok(), settings.cluster().has_quorum_address());
             }
         }
+    }
+}
+
+#[test]
+fn a_new_node_shares_its_log_wherever_its_first_start_ends() {
+    let empty = |seed| {
+        let world = disk_with(&[(".ringlog/running".into(), Vec::new())].into(), seed);
+        let ops =
+            [Op::MakeDir { path: Path::new(DATA).join(released::HOME) }, Op::SyncDir { path: "/data/.ringlog".into() }];
+        ops.into_iter().for_each(|op| _ = run(&world, |io| async move { io.call(op).await.result.unwrap() }));
+        world
+    };
+    let (settings, calm) = (with_controller_listener(), empty(0));
+    let metadata = |world: &SimWorld| {
+        let files = world.fs_list().into_iter().map(|(path, _)| path.display().to_string());
+        Vec::from_iter(
+            files.filter(|it| ["metadata", "member", "cluster", "sharing"].iter().any(|word| it.contains(word))),
+        )
+    };
+    assert!(start(&calm, &settings));
+    assert!(!metadata(&calm).concat().contains("sharing"), "it wrote a private log first");
+
+    let steps = calm.completions();
+    for (nth, end) in (1..steps).flat_map(|nth| [(nth, End::PowerCut), (nth, End::Kill)]) {
+        let world = empty(nth);
+        for (after, end) in [(nth, end), (1 + nth * 7 % steps, End::PowerCut)] {
+            world.end_after(after, end);
+            start(&world, &settings);
+        }
+        assert!(start(&world, &settings) || start(&world, &settings));
+        assert_eq!(metadata(&world), metadata(&calm), "{end:?} after {nth} of {steps}");
     }
 }
 

@@ -9,14 +9,17 @@
 //! | `.ringlog/member` is written | The node needs its listener, and the next start does the remaining steps |
 //! | The private log is moved to `.ringlog/before-sharing`, and a file replaces `.ringlog/cluster` | The same |
 //! | The staging directory becomes `__cluster_metadata-0` | The log is shared |
+//!
+//! A new node takes the same steps without ever writing a private log.
 
-use super::{APART, FOLDER, MetadataLog, MetadataLogError, PRIVATE, at, list, released};
+use super::{APART, FOLDER, MARK, MetadataLog, MetadataLogError, PRIVATE, at, list, released};
 use crate::member::{FENCE, MEMBER, Past};
 use crate::quorum_log::{FLUSHED, Inspected, QuorumLog};
 use broker::BrokerSettings;
 use broker::controller::plan::{min_isr_batch, shared_image};
-use broker::metadata::MetadataImage;
+use broker::metadata::replay::Replay;
 use broker::metadata::snapshot::{self, SnapshotId};
+use broker::metadata::{MetadataImage, first_segment};
 use engine::io::{DirEntry, Op};
 use engine::log;
 use engine::shard::Io;
@@ -69,7 +72,6 @@ pub async fn begin(
     ours: &MetadataLog,
     settings: &Arc<BrokerSettings>,
 ) -> Result<(), MetadataLogError> {
-    let dir = data.join(FOLDER);
     let homes = settings.log_dirs.iter().map(|it| &it.path).chain(settings.statics.get("metadata.log.dir"));
     for other in homes.map(|home| Path::new(home).join(FOLDER)).filter(|_| ours.home != data) {
         if !super::segments(&other, &list(io, &other).await?).is_empty() {
@@ -80,7 +82,30 @@ pub async fn begin(
         }
     }
 
-    let image = ours.read(io, MetadataImage::new(Arc::clone(settings))).await?;
+    stage(io, data, ours.read(io, MetadataImage::new(Arc::clone(settings))).await?).await
+}
+
+/// Does the first two steps for a node without logs, with the metadata `first`. Does nothing, and returns false, if any metadata exists.
+pub async fn begin_new(io: &Io, data: &Path, first: &MetadataImage) -> Result<bool, MetadataLogError> {
+    let elsewhere = first.settings().statics.get("metadata.log.dir").map(|home| Path::new(home).join(FOLDER));
+    for dir in [released::HOME, FOLDER, RETIRED].map(|name| data.join(name)).into_iter().chain(elsewhere) {
+        if !list(io, &dir).await?.is_empty() {
+            return Ok(false);
+        }
+    }
+    if MetadataLog::find(io, data).await?.is_some() {
+        return Ok(false);
+    }
+
+    // It would describe a log that the operator has removed.
+    log::unlink(io, &data.join(FLUSHED)).await.map_err(at(data))?;
+    let mut replay = Replay::new(MetadataImage::new(Arc::clone(first.settings())));
+    replay.batches(&first_segment::encode(&Replay::default(), first)).map_err(at(data))?;
+    stage(io, data, replay.finish().map_err(at(data))?).await.map(|()| true)
+}
+
+async fn stage(io: &Io, data: &Path, image: MetadataImage) -> Result<(), MetadataLogError> {
+    let dir = data.join(FOLDER);
     let image = shared_image(image).ok_or_else(|| at(&dir)("a node without the controller role cannot share it"))?;
 
     let staging = data.join(STAGING);
@@ -102,17 +127,29 @@ pub async fn finish(io: &Io, data: &Path) -> Result<(), MetadataLogError> {
         return Ok(());
     }
 
-    make_dir(io, data, RETIRED).await?;
-    if !is_fenced(&entries) {
+    let (fence, is_fenced) = (data.join(FENCE), is_fenced(&entries));
+    let is_new = find(&entries, RETIRED).is_none()
+        && (is_fenced || list(io, &fence).await?.is_empty())
+        && list(io, &data.join(FOLDER)).await?.is_empty();
+    if is_new && !is_fenced {
+        // Without this mark, the log would pass for one that Kafka wrote.
+        let mark = data.join(PRIVATE).join(format!("{MARK}0"));
+        log::replace(io, &mark, Vec::new()).await.map_err(at(&mark))?;
+        if find(&entries, FENCE).is_some() {
+            io.call(Op::RemoveDir { path: fence.clone() }).await.result.map_err(at(&fence))?;
+        }
+    } else if !is_fenced {
+        make_dir(io, data, RETIRED).await?;
         for from in [FOLDER, APART, FLUSHED, released::HOME].map(|name| data.join(name)) {
             rename(io, &from, &data.join(RETIRED).join(from.file_name().unwrap_or_default())).await?;
         }
     }
 
-    let fence = data.join(FENCE);
     log::replace(io, &fence, Past::Joined.text().into_bytes()).await.map_err(at(&fence))?;
     rename(io, &data.join(STAGING), &data.join(FOLDER)).await?;
-    tracing::info!("converted the metadata log to the format that other nodes can replicate");
+    if !is_new {
+        tracing::info!("converted the metadata log to the format that other nodes can replicate");
+    }
     Ok(())
 }
 

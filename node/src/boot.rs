@@ -161,8 +161,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let home = &dirs[0].path;
     let needs_check = if is_controller_optional { is_member(home) } else { is_shared && config.controller().is_some() };
     let check = || -> io::Result<_> {
-        let mut log = crate::stopped::inspect(home)?;
-        unlocked_log.into_iter().for_each(|earlier| log.reuse(earlier));
+        let log = crate::stopped::reinspect(home, unlocked_log)?;
         match config.cluster.as_ref().filter(|_| !is_controller_optional) {
             Some(cluster) => log.check_startable(cluster)?,
             None => standalone::check(&log, home, config.node_id)?,

@@ -68,8 +68,21 @@ pub fn run<T: 'static>(task: impl AsyncFnOnce(&Io) -> io::Result<T> + 'static) -
 
 /// Reads and checks the metadata log.
 pub fn inspect(data: &Path) -> io::Result<Inspected> {
+    reinspect(data, None)
+}
+
+/// As [`inspect`], but returns an intact `earlier` result if no file of the log has changed since.
+pub fn reinspect(data: &Path, earlier: Option<Inspected>) -> io::Result<Inspected> {
+    let stamp = |entry: fs::DirEntry| entry.metadata().and_then(|it| Ok((entry.path(), it.len(), it.modified()?)));
+    let stamps = fs::read_dir(data.join(metadata_log::FOLDER)).and_then(|all| all.map(|it| stamp(it?)).collect()).ok();
+    if let Some(log) = earlier.filter(|it| stamps.is_some() && it.stamps == stamps && it.incompleteness().is_none()) {
+        return Ok(log);
+    }
+
     let data = data.to_owned();
-    run(async move |io| Inspected::read(io, &data).await)
+    let mut log = run(async move |io| Inspected::read(io, &data).await)?;
+    log.stamps = stamps;
+    Ok(log)
 }
 
 /// Moves the acknowledged records that a crash has left in journals to their segments. Without a journal, nothing is changed.

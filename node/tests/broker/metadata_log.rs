@@ -12,7 +12,7 @@ use broker::metadata::replay::Replay;
 use broker::settings::{ClusterSettings, ControllerListener};
 use engine::io::sim::{End, OpKind, SimWorld};
 use engine::log;
-use node::cluster::quorum_log::{Inspected, Membership, QuorumLog};
+use node::cluster::quorum_log::{Membership, QuorumLog};
 use node::kafka_folder;
 use node::metadata_log::{self, FOLDER, MetadataLog, begin, released, share};
 use protocol::batch::iter_batches;
@@ -104,22 +104,6 @@ fn with_log(test: impl AsyncFnOnce(&mut QuorumLog, OffsetAndEpoch, SimWorld) + '
         Ok::<_, Box<dyn Error>>(())
     });
     assert!(matches!(ended, Some(Ok(()))), "{ended:?}");
-}
-
-#[test]
-fn a_decoded_log_is_reused_only_while_its_records_are_the_same() {
-    let read = |files: &Files| {
-        run(&disk_with(files, 1), |io| async move { Inspected::read(&io, Path::new(DATA)).await.unwrap() }).unwrap()
-    };
-    for lost in ["nothing", "log", "checkpoint"] {
-        let (earlier, mut files) = (read(&of_kafka()), of_kafka());
-        earlier.replay(MetadataImage::default()).unwrap();
-        files.retain(|path, _| path.extension() != Some(lost.as_ref()));
-
-        let mut later = read(&files);
-        later.reuse(earlier);
-        assert_eq!(later.restored().is_some(), lost == "nothing", "{lost}");
-    }
 }
 
 #[test]

@@ -8,6 +8,7 @@ use crate::metadata_log::{DATA, disk_with};
 use engine::io::sim::End;
 use node::cluster::quorum_log::QuorumLog;
 use node::metadata_log::FOLDER;
+use node::stopped;
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -254,6 +255,18 @@ fn a_lost_member_file_is_restored() {
     // Release 19c43844 wrote no fence.
     [path, node.data.join(".ringlog/cluster")].iter().for_each(|file| fs::remove_file(file).unwrap());
     common::assert_contains(&common::refused(node.command("hand-back")), &["member is missing"]);
+}
+
+#[test]
+fn the_metadata_log_is_read_again_only_if_it_has_changed() {
+    let node = Node::served();
+    let earlier = stopped::inspect(&node.data).unwrap();
+    let version = earlier.image(Default::default()).unwrap().version();
+    let same = stopped::reinspect(&node.data, Some(earlier)).unwrap();
+    assert!(same.restored().is_some(), "it is still decoded");
+
+    node.start().kill();
+    assert!(stopped::reinspect(&node.data, Some(same)).unwrap().end().offset > version);
 }
 
 #[test]

@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::time::SystemTime;
 
 /// What the files hold.
 #[derive(Debug, Default)]
@@ -43,6 +44,8 @@ pub struct Inspected {
     pub(super) covered_damage: Option<String>,
     /// Snapshots that startup deletes, each with its corruption, if that is the reason.
     pub(crate) unusable_snapshots: Vec<(PathBuf, Option<String>)>,
+    /// Each file with its size and modification time, if they were noted before the read.
+    pub(crate) stamps: Option<Vec<(PathBuf, u64, SystemTime)>>,
     /// The snapshot, and the snapshot with the log, replayed onto the default image on first use.
     pub(super) replays: OnceLock<Result<Box<[Replay; 2]>, ReplayError>>,
 }
@@ -121,14 +124,6 @@ impl Inspected {
     /// The snapshot alone, if a replay has decoded it.
     pub fn restored(&self) -> Option<&Replay> {
         self.replays.get()?.as_ref().ok()?.first()
-    }
-
-    /// Keeps what an `earlier` read has decoded, unless the records have changed since.
-    pub fn reuse(&mut self, earlier: Inspected) {
-        let (old, new) = (&earlier.found, &self.found);
-        if (&old.snapshot, old.log_start, &old.log) == (&new.snapshot, new.log_start, &new.log) {
-            self.replays = earlier.replays;
-        }
     }
 
     fn decode(&self) -> Result<[Replay; 2], ReplayError> {

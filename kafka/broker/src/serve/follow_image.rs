@@ -77,6 +77,8 @@ impl<S: Store> Broker<S> {
         self.cluster_follows_image(&old);
         if !std::mem::replace(&mut self.has_image, true) {
             self.partitions.store_mut().forget_absent_logs();
+            // Without peers no election or ISR waits for a review, so the periodic one will do.
+            self.partitions.wants_review &= self.partitions.has_peers;
         }
         self.drive_idle_fetches();
     }

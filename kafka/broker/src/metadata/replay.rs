@@ -204,6 +204,9 @@ impl Replay {
     }
 
     fn apply_record(&mut self, offset: i64, record: MetadataRecord<'_>) -> Result<(), ApplyError> {
+        if let MetadataRecord::Partition(partition) = record {
+            return self.apply_partition(offset, partition);
+        }
         match (self.image.apply(&record), record) {
             (Ok(()), MetadataRecord::BeginTransaction(_)) => self.before = Some(Box::new(self.image.clone())),
             (Ok(()), MetadataRecord::EndTransaction(_)) => self.before = None,
@@ -213,18 +216,22 @@ impl Replay {
                     self.early.clear();
                 }
             }
-            (Ok(()), MetadataRecord::Partition(PartitionRecord { topic_id, partition_id, .. })) => {
-                for (_, next) in (partition_id + 1..).map_while(|index| self.early.remove(&(topic_id, index))) {
-                    self.image.apply(&next.into())?;
-                }
-            }
-            (Err(ApplyError::PartitionGap { .. }), MetadataRecord::Partition(record)) => {
-                self.early.insert((record.topic_id, record.partition_id), (offset, record));
-            }
             (Err(ApplyError::Unknown), _) => _ = self.unknown.get_or_insert(offset),
             (applied, _) => applied?,
         }
         Ok(())
+    }
+
+    fn apply_partition(&mut self, offset: i64, record: PartitionRecord) -> Result<(), ApplyError> {
+        let (topic_id, index) = (record.topic_id, record.partition_id);
+        if self.image.topic_by_id(topic_id).is_some_and(|it| index < 0 || index as usize > it.partitions.len()) {
+            self.early.insert((topic_id, index), (offset, record));
+            return Ok(());
+        }
+
+        self.image.put_partition(record)?;
+        let mut successors = (index + 1..).map_while(|index| self.early.remove(&(topic_id, index)));
+        successors.try_for_each(|(_, next)| self.image.put_partition(next))
     }
 }
 

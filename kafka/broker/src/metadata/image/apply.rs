@@ -81,7 +81,7 @@ impl MetadataImage {
         use MetadataRecord::*;
         match record {
             Topic(topic) => self.add_topic(&topic.name, topic.topic_id)?,
-            Partition(partition) => self.put_partition(partition)?,
+            Partition(partition) => self.put_partition(partition.clone())?,
             PartitionChange(change) => self.change_partition(change)?,
             ClearElr(clear) => self.clear_eligible(&clear.topic_name),
             RemoveTopic(_) if marks::planted!("broker: forget a deletion") => {}
@@ -164,17 +164,17 @@ impl MetadataImage {
         Ok(Arc::make_mut(topic))
     }
 
-    fn put_partition(&mut self, record: &PartitionImage) -> Result<(), ApplyError> {
-        let topic = self.topic_mut(record.topic_id)?;
-        let mut image = record.clone();
+    /// Applies a partition record without copying it.
+    pub(crate) fn put_partition(&mut self, mut image: PartitionImage) -> Result<(), ApplyError> {
+        let topic = self.topic_mut(image.topic_id)?;
         drop_empty_lists(&mut image);
         let have = topic.partitions.len();
-        match usize::try_from(record.partition_id) {
+        match usize::try_from(image.partition_id) {
             Ok(index) if index < have => topic.partitions[index] = image,
             Ok(index) if index == have => topic.partitions.push(image),
             _ => {
                 let topic = topic.name.to_string();
-                let got = record.partition_id;
+                let got = image.partition_id;
                 return Err(ApplyError::PartitionGap { topic, have, got });
             }
         }

@@ -30,7 +30,7 @@ use broker::metadata::features::BOOTSTRAP_PREFIX;
 use broker::settings::ListenerSettings;
 use broker::store::Durability;
 use engine::log::LogLimits;
-use node_storage::member::is_member;
+use node_storage::member::{check_never_shared, is_member};
 use protocol::ApiKey;
 use protocol::Uuid;
 use std::io;
@@ -157,8 +157,11 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let mut adoptions = Adoptions(dirs.iter().filter_map(|dir| dir.adoption()).collect());
     // Recovery shares a private log, and marks the log directory when that cannot fail any more.
     let is_shared = past != join::Past::Alone;
-    // Shard 0 would refuse too, but only after recovery has changed the log directories.
     let home = &dirs[0].path;
+    if !is_shared {
+        check_never_shared(home).map_err(ShardsError::Metadata)?;
+    }
+    // Shard 0 would refuse too, but only after recovery has changed the log directories.
     let needs_check = if is_controller_optional { is_member(home) } else { is_shared && config.controller().is_some() };
     let check = || -> io::Result<_> {
         let log = crate::stopped::reinspect(home, unlocked_log)?;

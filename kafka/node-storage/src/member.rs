@@ -37,6 +37,17 @@ pub fn is_member(data: &Path) -> bool {
     data.join(MEMBER).exists() || data.join(FENCE).is_file()
 }
 
+/// Fails if `data` has lost both of those files. Taking its log for a private one would fork the cluster's metadata.
+pub fn check_never_shared(data: &Path) -> Result<(), String> {
+    if Past::of_folder(data) != Past::Unused || !data.join(PRIVATE).join(INCARNATIONS).exists() {
+        return Ok(());
+    }
+    Err(format!(
+        "{} is missing, but this node has had a controller listener. Restore that file, or write the lines {VERSION} and {JOINED} to it",
+        data.join(MEMBER).display()
+    ))
+}
+
 /// What a data folder has been so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Past {

@@ -253,8 +253,14 @@ fn a_lost_member_file_is_restored() {
     assert_eq!(fs::read(&path).unwrap(), before);
 
     // Release 19c43844 wrote no fence.
-    [path, node.data.join(".ringlog/cluster")].iter().for_each(|file| fs::remove_file(file).unwrap());
+    [&path, &node.data.join(".ringlog/cluster")].iter().for_each(|file| fs::remove_file(file).unwrap());
     common::assert_contains(&common::refused(node.command("hand-back")), &["member is missing"]);
+    common::assert_contains(
+        &common::refused(node.command("start")),
+        &["member is missing", "version=1 and joined=true"],
+    );
+    fs::write(path, "version=1\njoined=true\n").unwrap();
+    node.assert_serves("t");
 }
 
 #[test]

@@ -62,7 +62,9 @@ pub fn of_kafka(dirs: &[PathBuf], is_private: bool) -> BTreeMap<(String, i8), Cr
 /// They are not needed any more.
 pub fn forget(dirs: &[PathBuf]) {
     for path in dirs.iter().map(|dir| dir.join(FILE)).filter(|path| path.exists()) {
-        fs::remove_file(&path)
-            .unwrap_or_else(|error| tracing::warn!("{} has secrets and cannot be removed: {error}", path.display()));
+        // Two threads may get here at once.
+        if let Some(error) = fs::remove_file(&path).err().filter(|_| path.exists()) {
+            tracing::warn!("{} has secrets and cannot be removed: {error}", path.display());
+        }
     }
 }

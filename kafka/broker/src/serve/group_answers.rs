@@ -17,25 +17,27 @@ use protocol::messages::keys::ApiKey;
 
 /// Encodes an answer that had to wait.
 pub(crate) fn answered<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, reply: Reply) {
-    match reply {
-        Reply::Heartbeat(error) => k12_heartbeat::answer(broker, origin, header, error),
-        Reply::Join(reply) => k11_join_group::answer(broker, origin, header, &reply),
-        Reply::Sync(reply) => k14_sync_group::answer(broker, origin, header, &reply),
+    broker.respond(origin, header, |writer, version| match reply {
+        Reply::Heartbeat(error) => k12_heartbeat::response(error).encode(writer, version),
+        Reply::Join(reply) => k11_join_group::response(&reply, version).encode(writer, version),
+        Reply::Sync(reply) => k14_sync_group::response(&reply).encode(writer, version),
         Reply::Commit(reply) if header.key == ApiKey::TxnOffsetCommit => {
-            k28_txn_offset_commit::answer(broker, origin, header, &reply)
+            k28_txn_offset_commit::response(&reply, version).encode(writer, version)
         }
-        Reply::Commit(reply) => k08_offset_commit::answer(broker, origin, header, &reply),
-        Reply::OffsetsDeleted(reply) => k47_offset_delete::answer(broker, origin, header, &reply),
-        Reply::ShareHeartbeat(reply) => k76_share_group_heartbeat::answer(broker, origin, header, reply),
+        Reply::Commit(reply) => k08_offset_commit::response(&reply).encode(writer, version),
+        Reply::OffsetsDeleted(reply) => k47_offset_delete::response(&reply).encode(writer, version),
+        Reply::ShareHeartbeat(reply) => k76_share_group_heartbeat::response(reply).encode(writer, version),
         Reply::ShareOffsets(reply) if header.key == ApiKey::AlterShareGroupOffsets => {
-            k91_alter_share_group_offsets::answer(broker, origin, header, &reply)
+            k91_alter_share_group_offsets::response(&reply).encode(writer, version)
         }
-        Reply::ShareOffsets(reply) => k92_delete_share_group_offsets::answer(broker, origin, header, &reply),
+        Reply::ShareOffsets(reply) => k92_delete_share_group_offsets::response(&reply).encode(writer, version),
         Reply::ShareIntent(_) => unreachable!("it stays in the coordinator"),
-        Reply::ConsumerHeartbeat(reply) => k68_consumer_group_heartbeat::answer(broker, origin, header, &reply),
-        Reply::StreamsHeartbeat(reply) => k88_streams_group_heartbeat::answer(broker, origin, header, &reply),
+        Reply::ConsumerHeartbeat(reply) => k68_consumer_group_heartbeat::response(&reply).encode(writer, version),
+        Reply::StreamsHeartbeat(reply) => {
+            k88_streams_group_heartbeat::response(&reply, version).encode(writer, version)
+        }
         Reply::Deleted(_) => unreachable!("DeleteGroups is gathered"),
-    }
+    });
 }
 
 /// Encodes the answer to a request about several groups; `tells` are in the order of its questions.

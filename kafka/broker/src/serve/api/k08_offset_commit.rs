@@ -10,10 +10,9 @@
 
 use crate::access::Access;
 use crate::group::commit::{CommitPartition, CommitReply, CommitRequest, CommitTopic};
-use crate::io::Origin;
 use crate::metadata::TopicImage;
 use crate::metadata::region::RegionRole;
-use crate::request::{Header, Request};
+use crate::request::Request;
 use crate::serve::groups::Diversion;
 use crate::{Broker, Store};
 use protocol::messages::offset_commit::{
@@ -77,8 +76,8 @@ pub(super) fn refusal_of(topic: &Result<Arc<TopicImage>, ErrorCode>, index: i32)
     }
 }
 
-/// Answers once the records are durable, or it is known that they will not be.
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, reply: &CommitReply) {
+/// The response once the records are durable, or it is known that they will not be.
+pub(crate) fn response(reply: &CommitReply) -> OffsetCommitResponse<'_> {
     let topics = reply.topics.iter().map(|topic| OffsetCommitResponseTopic {
         name: (&*topic.name).into(),
         topic_id: Uuid(topic.id),
@@ -88,6 +87,5 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &
             .map(|(index, error)| OffsetCommitResponsePartition { partition_index: *index, error_code: error.code() })
             .collect(),
     });
-    let response = OffsetCommitResponse { topics: topics.collect(), ..OffsetCommitResponse::default() };
-    broker.respond(origin, header, |writer, version| response.encode(writer, version));
+    OffsetCommitResponse { topics: topics.collect(), ..OffsetCommitResponse::default() }
 }

@@ -9,8 +9,7 @@
 
 use crate::group::classic::join::{JoinReply, JoinRequest, JoinedMember};
 use crate::group::classic::member::Protocol;
-use crate::io::Origin;
-use crate::request::{Header, Request};
+use crate::request::Request;
 use crate::serve::groups::{Diversion, java_host};
 use crate::{Broker, Store};
 use protocol::messages::join_group::{JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember};
@@ -47,21 +46,20 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-/// Answers once the member is in, or is not.
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, reply: &JoinReply) {
+/// The response once the member is in, or is not.
+pub(crate) fn response(reply: &JoinReply, version: i16) -> JoinGroupResponse<'_> {
     let protocol = reply.protocol.as_deref().map(Cow::Borrowed);
-    let response = JoinGroupResponse {
+    JoinGroupResponse {
         error_code: reply.error.code(),
         generation_id: reply.generation,
         protocol_type: reply.protocol_type.as_deref().map(Cow::Borrowed),
-        protocol_name: if header.version < NULL_NAME_SINCE { Some(protocol.unwrap_or_default()) } else { protocol },
+        protocol_name: if version < NULL_NAME_SINCE { Some(protocol.unwrap_or_default()) } else { protocol },
         leader: reply.leader.as_str().into(),
         skip_assignment: reply.skip_assignment,
         member_id: reply.member.as_str().into(),
         members: reply.members.iter().map(encode_member).collect(),
         ..JoinGroupResponse::default()
-    };
-    broker.respond(origin, header, |writer, version| response.encode(writer, version));
+    }
 }
 
 fn encode_member(joined: &JoinedMember) -> JoinGroupResponseMember<'_> {

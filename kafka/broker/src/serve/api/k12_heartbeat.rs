@@ -5,8 +5,7 @@
 //! later, when it has (`group::hold`).
 
 use crate::group::classic::heartbeat::HeartbeatRequest;
-use crate::io::Origin;
-use crate::request::{Header, Request};
+use crate::request::Request;
 use crate::serve::groups::Diversion;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
@@ -27,13 +26,15 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let outcome = coordinator.heartbeat(broker.now, &heartbeat);
     match outcome.ok().and_then(|()| coordinator.hold_ms(&heartbeat, request.client.heartbeat_wait)) {
         Some(ms) => broker.coordinators.groups.hold(request, heartbeat, ms),
-        None => answer(broker, request.origin, &request.header, outcome.err().unwrap_or(ErrorCode::None)),
+        None => {
+            let error = outcome.err().unwrap_or(ErrorCode::None);
+            broker.respond(request.origin, &request.header, |writer, version| response(error).encode(writer, version));
+        }
     }
     Ok(())
 }
 
-/// Answers, at once or when there is something to tell.
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, error: ErrorCode) {
-    let response = HeartbeatResponse { error_code: error.code(), ..HeartbeatResponse::default() };
-    broker.respond(origin, header, |writer, version| response.encode(writer, version));
+/// The response, at once or when there is something to tell.
+pub(crate) fn response(error: ErrorCode) -> HeartbeatResponse {
+    HeartbeatResponse { error_code: error.code(), ..HeartbeatResponse::default() }
 }

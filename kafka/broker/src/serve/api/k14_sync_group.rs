@@ -5,8 +5,7 @@
 //! generation is ignored while the first is being written.
 
 use crate::group::classic::sync::{SyncReply, SyncRequest};
-use crate::io::Origin;
-use crate::request::{Header, Request};
+use crate::request::Request;
 use crate::serve::groups::Diversion;
 use crate::{Broker, Store};
 use protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
@@ -30,14 +29,13 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-/// Answers once the assignment is durable, or a rebalance came first.
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, reply: &SyncReply) {
-    let response = SyncGroupResponse {
+/// The response once the assignment is durable, or a rebalance came first.
+pub(crate) fn response(reply: &SyncReply) -> SyncGroupResponse<'_> {
+    SyncGroupResponse {
         error_code: reply.error.code(),
         protocol_type: reply.protocol_type.as_deref().map(Cow::Borrowed),
         protocol_name: reply.protocol.as_deref().map(Cow::Borrowed),
         assignment: Cow::Borrowed(&reply.assignment),
         ..SyncGroupResponse::default()
-    };
-    broker.respond(origin, header, |writer, version| response.encode(writer, version));
+    }
 }

@@ -9,9 +9,8 @@
 use super::k08_offset_commit::refusal_of;
 use crate::group::commit::{CommitPartition, CommitReply, CommitRequest, CommitTopic};
 use crate::group::transactional::InTransaction;
-use crate::io::Origin;
 use crate::partition::ask::Enlisting;
-use crate::request::{Header, Request};
+use crate::request::Request;
 use crate::serve::groups::Diversion;
 use crate::{Broker, Store};
 use protocol::messages::txn_offset_commit_v6::{
@@ -71,15 +70,13 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-/// Answers once the records are durable, or it is known that they will not be.
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, reply: &CommitReply) {
+/// The response once the records are durable, or it is known that they will not be.
+pub(crate) fn response(reply: &CommitReply, version: i16) -> TxnOffsetCommitResponse<'_> {
     let partition = |&(partition_index, error): &(i32, ErrorCode)| {
         let code = match error {
-            ErrorCode::CoordinatorLoadInProgress if header.version < LOADING_SINCE => {
-                ErrorCode::CoordinatorNotAvailable
-            }
-            ErrorCode::TransactionAbortable if header.version < ABORTABLE_SINCE => ErrorCode::InvalidTxnState,
-            ErrorCode::StaleMemberEpoch | ErrorCode::GroupIdNotFound if header.version < TOPIC_IDS_SINCE => {
+            ErrorCode::CoordinatorLoadInProgress if version < LOADING_SINCE => ErrorCode::CoordinatorNotAvailable,
+            ErrorCode::TransactionAbortable if version < ABORTABLE_SINCE => ErrorCode::InvalidTxnState,
+            ErrorCode::StaleMemberEpoch | ErrorCode::GroupIdNotFound if version < TOPIC_IDS_SINCE => {
                 ErrorCode::IllegalGeneration
             }
             other => other,
@@ -91,6 +88,5 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &
         topic_id: Uuid(topic.id),
         partitions: topic.partitions.iter().map(partition).collect(),
     });
-    let response = TxnOffsetCommitResponse { throttle_time_ms: 0, topics: topics.collect() };
-    broker.respond(origin, header, |writer, version| response.encode(writer, version));
+    TxnOffsetCommitResponse { throttle_time_ms: 0, topics: topics.collect() }
 }

@@ -6,8 +6,7 @@
 
 use super::k08_offset_commit::refusal_of;
 use crate::group::delete::{OffsetDeleteReply, OffsetDeleteTopic};
-use crate::io::Origin;
-use crate::request::{Header, Request};
+use crate::request::Request;
 use crate::serve::groups::Diversion;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
@@ -31,8 +30,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-/// Answers once the tombstones are durable, or it is known that they will not be.
-pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, reply: &OffsetDeleteReply) {
+/// The response once the tombstones are durable, or it is known that they will not be.
+pub(crate) fn response(reply: &OffsetDeleteReply) -> OffsetDeleteResponse<'_> {
     let topics = reply.topics.iter().map(|topic| OffsetDeleteResponseTopic {
         name: (&*topic.name).into(),
         partitions: topic
@@ -41,10 +40,5 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &
             .map(|(index, error)| OffsetDeleteResponsePartition { partition_index: *index, error_code: error.code() })
             .collect(),
     });
-    let response = OffsetDeleteResponse {
-        error_code: reply.error.code(),
-        topics: topics.collect(),
-        ..OffsetDeleteResponse::default()
-    };
-    broker.respond(origin, header, |writer, version| response.encode(writer, version));
+    OffsetDeleteResponse { error_code: reply.error.code(), topics: topics.collect(), ..OffsetDeleteResponse::default() }
 }

@@ -12,8 +12,7 @@
 use crate::group::consumer::heartbeat::{ConsumerHeartbeat, HeartbeatReply};
 use crate::group::consumer::partitions::{self, PartitionSet};
 use crate::group::modern::Refused;
-use crate::io::Origin;
-use crate::request::{Header, Request};
+use crate::request::Request;
 use crate::serve::groups::{Diversion, java_host};
 use crate::{Broker, Store};
 use protocol::ErrorCode;
@@ -26,7 +25,8 @@ use std::sync::Arc;
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Diversion> {
     let body = request.body(ConsumerGroupHeartbeatRequest::decode)?;
     if !broker.image.serves_consumer_protocol() {
-        answer(broker, request.origin, &request.header, &Err(ErrorCode::UnsupportedVersion.into()));
+        let reply = Err(ErrorCode::UnsupportedVersion.into());
+        broker.respond(request.origin, &request.header, |writer, version| response(&reply).encode(writer, version));
         return Ok(());
     }
 
@@ -66,14 +66,9 @@ fn gather(topics: &[TopicPartitions]) -> PartitionSet {
     all
 }
 
-/// Answers once what changed is durable.
-pub(crate) fn answer<S: Store>(
-    broker: &mut Broker<S>,
-    origin: Origin,
-    header: &Header,
-    reply: &Result<HeartbeatReply, Refused>,
-) {
-    let response = match reply {
+/// The response once what changed is durable.
+pub(crate) fn response(reply: &Result<HeartbeatReply, Refused>) -> ConsumerGroupHeartbeatResponse<'_> {
+    match reply {
         Ok(reply) => ConsumerGroupHeartbeatResponse {
             member_id: Some(reply.member.as_str().into()),
             member_epoch: reply.epoch,
@@ -86,8 +81,7 @@ pub(crate) fn answer<S: Store>(
             error_message: refused.message.as_deref().map(Into::into),
             ..ConsumerGroupHeartbeatResponse::default()
         },
-    };
-    broker.respond(origin, header, |writer, version| response.encode(writer, version));
+    }
 }
 
 fn encode(partitions: &PartitionSet) -> Assignment {

@@ -10,8 +10,7 @@ use crate::group::consumer::heartbeat::HeartbeatReply;
 use crate::group::consumer::member::sorted_names;
 use crate::group::modern::Refused;
 use crate::group::share::heartbeat::ShareHeartbeat;
-use crate::io::Origin;
-use crate::request::{Header, Request};
+use crate::request::Request;
 use crate::serve::groups::{Diversion, java_host};
 use crate::{Broker, Store};
 use protocol::messages::share_group_heartbeat::{
@@ -39,14 +38,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-pub(crate) fn answer<S: Store>(
-    broker: &mut Broker<S>,
-    origin: Origin,
-    header: &Header,
-    reply: Result<HeartbeatReply, Refused>,
-) {
+pub(crate) fn response(reply: Result<HeartbeatReply, Refused>) -> ShareGroupHeartbeatResponse<'static> {
     let topic = |(topic_id, partitions)| TopicPartitions { topic_id, partitions: Vec::from_iter(partitions) };
-    let response = match reply {
+    match reply {
         Ok(reply) => ShareGroupHeartbeatResponse {
             member_id: Some(reply.member.to_string().into()),
             member_epoch: reply.epoch,
@@ -59,6 +53,5 @@ pub(crate) fn answer<S: Store>(
             error_message: message.map(Into::into),
             ..Default::default()
         },
-    };
-    broker.respond(origin, header, |writer, version| response.encode(writer, version));
+    }
 }

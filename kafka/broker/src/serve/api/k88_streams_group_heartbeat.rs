@@ -16,8 +16,7 @@ use crate::group::streams::endpoints::{Directory, PartitionsByTopic};
 use crate::group::streams::heartbeat::StreamsReply;
 use crate::group::streams::request::{Sender, StreamsHeartbeat, check_limit};
 use crate::group::streams::tasks;
-use crate::io::Origin;
-use crate::request::{Header, Request};
+use crate::request::Request;
 use crate::serve::cluster::streams_topics::StreamsTopics;
 use crate::serve::groups::{Diversion, java_host};
 use crate::{Broker, Message, Store};
@@ -39,7 +38,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         Err(ErrorCode::UnsupportedVersion.into())
     };
     if let Err(refused) = served {
-        answer(broker, request.origin, &request.header, &Err(refused));
+        let reply = Err(refused);
+        broker.respond(request.origin, &request.header, |w, version| response(&reply, version).encode(w, version));
     }
     Ok(())
 }
@@ -72,21 +72,15 @@ fn serve<S: Store>(
     Ok(())
 }
 
-pub(crate) fn answer<S: Store>(
-    broker: &mut Broker<S>,
-    origin: Origin,
-    header: &Header,
-    reply: &Result<StreamsReply, Refused>,
-) {
-    let response = match reply {
-        Ok(reply) => encode(reply, header.version),
+pub(crate) fn response(reply: &Result<StreamsReply, Refused>, version: i16) -> StreamsGroupHeartbeatResponse<'_> {
+    match reply {
+        Ok(reply) => encode(reply, version),
         Err(refused) => StreamsGroupHeartbeatResponse {
             error_code: refused.error.code(),
             error_message: refused.message.as_deref().map(Into::into),
             ..Default::default()
         },
-    };
-    broker.respond(origin, header, |writer, version| response.encode(writer, version));
+    }
 }
 
 fn encode(reply: &StreamsReply, version: i16) -> StreamsGroupHeartbeatResponse<'_> {

@@ -7,8 +7,7 @@
 
 use crate::group::modern::Refused;
 use crate::group::share::admin::TopicResult;
-use crate::io::Origin;
-use crate::request::{Header, Request};
+use crate::request::Request;
 use crate::serve::groups::Diversion;
 use crate::{Broker, Store};
 use protocol::messages::alter_share_group_offsets::{
@@ -44,12 +43,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-pub(crate) fn answer<S: Store>(
-    broker: &mut Broker<S>,
-    origin: Origin,
-    header: &Header,
-    reply: &Result<Vec<TopicResult>, Refused>,
-) {
+pub(crate) fn response(reply: &Result<Vec<TopicResult>, Refused>) -> AlterShareGroupOffsetsResponse<'_> {
     let partition = |&(partition_index, error): &(i32, Option<ErrorCode>)| Partition {
         partition_index,
         error_code: error.map_or(0, |error| error.code()),
@@ -62,7 +56,5 @@ pub(crate) fn answer<S: Store>(
     });
 
     let (error_code, error_message) = Refused::fields(reply.as_ref().err());
-    let response =
-        AlterShareGroupOffsetsResponse { error_code, error_message, responses: topics.collect(), ..Default::default() };
-    broker.respond(origin, header, |writer, version| response.encode(writer, version));
+    AlterShareGroupOffsetsResponse { error_code, error_message, responses: topics.collect(), ..Default::default() }
 }

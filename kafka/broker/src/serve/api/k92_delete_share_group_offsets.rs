@@ -7,8 +7,7 @@
 
 use crate::group::modern::Refused;
 use crate::group::share::admin::TopicResult;
-use crate::io::Origin;
-use crate::request::{Header, Request};
+use crate::request::Request;
 use crate::serve::groups::Diversion;
 use crate::{Broker, Store};
 use protocol::Uuid;
@@ -29,23 +28,12 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-pub(crate) fn answer<S: Store>(
-    broker: &mut Broker<S>,
-    origin: Origin,
-    header: &Header,
-    reply: &Result<Vec<TopicResult>, Refused>,
-) {
+pub(crate) fn response(reply: &Result<Vec<TopicResult>, Refused>) -> DeleteShareGroupOffsetsResponse<'_> {
     let topics = reply.iter().flatten().map(|it| {
         let (error_code, error_message) = Refused::fields(it.error.as_ref());
         Topic { topic_name: (&*it.name).into(), topic_id: it.id, error_code, error_message }
     });
 
     let (error_code, error_message) = Refused::fields(reply.as_ref().err());
-    let response = DeleteShareGroupOffsetsResponse {
-        error_code,
-        error_message,
-        responses: topics.collect(),
-        ..Default::default()
-    };
-    broker.respond(origin, header, |writer, version| response.encode(writer, version));
+    DeleteShareGroupOffsetsResponse { error_code, error_message, responses: topics.collect(), ..Default::default() }
 }

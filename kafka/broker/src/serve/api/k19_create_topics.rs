@@ -129,9 +129,6 @@ fn failed(name: String, rejection: Rejection) -> CreatableTopicResult<'static> {
         name: name.into(),
         error_code: rejection.code.code(),
         error_message: Some(rejection.message.into()),
-        num_partitions: -1,
-        replication_factor: -1,
-        configs: Some(Vec::new()),
         ..CreatableTopicResult::default()
     }
 }

@@ -7,7 +7,6 @@
 //! KIPs: 700, 919 (endpoint type), 1073 (fenced brokers). Deviations: a controller also accepts CLUSTER_ACTION, which can read the
 //! same from the metadata log.
 
-use crate::access::NOT_ASKED;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
 use protocol::messages::describe_cluster::{DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse};
@@ -72,8 +71,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             error_code: code.code(),
             error_message: Some(message.into()),
             endpoint_type: body.endpoint_type,
-            controller_id: -1,
-            cluster_authorized_operations: NOT_ASKED,
             ..DescribeClusterResponse::default()
         },
         None => DescribeClusterResponse {

@@ -118,16 +118,16 @@ impl<S: Store> Broker<S> {
                 return;
             }
         };
-        let answer = match request.header.key {
-            ApiKey::InitProducerId => k22_init_producer_id::answer,
-            ApiKey::AddPartitionsToTxn => k24_add_partitions_to_txn::answer,
-            ApiKey::AddOffsetsToTxn => k25_add_offsets_to_txn::answer,
-            ApiKey::EndTxn => k26_end_txn::answer,
-            ApiKey::DescribeTransactions => k65_describe_transactions::answer,
-            ApiKey::ListTransactions => k66_list_transactions::answer,
+        let served = match request.header.key {
+            ApiKey::InitProducerId => return k22_init_producer_id::answer(self, &request, &answers[0]),
+            ApiKey::AddPartitionsToTxn => k24_add_partitions_to_txn::answer(self, &request, answers),
+            ApiKey::AddOffsetsToTxn => return k25_add_offsets_to_txn::answer(self, &request, &answers[0]),
+            ApiKey::EndTxn => return k26_end_txn::answer(self, &request, &answers[0]),
+            ApiKey::DescribeTransactions => k65_describe_transactions::answer(self, &request, answers),
+            ApiKey::ListTransactions => k66_list_transactions::answer(self, &request, answers),
             other => unreachable!("{other:?} asks no transaction coordinator"),
         };
-        if let Err(refusal) = answer(self, &request, answers) {
+        if let Err(refusal) = served {
             self.close(request.origin, &refusal);
         }
     }

@@ -52,18 +52,13 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers once the coordinator has.
-pub(crate) fn answer<S: Store>(
-    broker: &mut Broker<S>,
-    request: &Request<S::Chunk>,
-    answers: &[TxnAnswer],
-) -> Result<(), Disconnect> {
-    let producer = match answers[0] {
+pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnAnswer) {
+    let producer = match *answer {
         Ok(Told::Producer(id, epoch)) => Ok((id, epoch)),
         Ok(_) => unreachable!("a producer is answered with its id"),
         Err(code) => Err(known_to(request.header.version, FENCED_SINCE, code)),
     };
     give(broker, request.origin, &request.header, producer);
-    Ok(())
 }
 
 /// Answers with an id and an epoch, or with the reason why there is none.

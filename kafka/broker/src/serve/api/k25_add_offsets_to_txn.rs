@@ -19,11 +19,13 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(AddOffsetsToTxnRequest::decode)?;
     let access = broker.access(request);
     if let Err(code) = access.transactional_id(&body.transactional_id).and_then(|()| access.group(&body.group_id)) {
-        return answer(broker, request, &[Err(code)]);
+        answer(broker, request, &Err(code));
+        return Ok(());
     }
     let Some(home) = Coordinated::Groups.home(&broker.image, &body.group_id) else {
         broker.ensure_topic(OFFSETS_TOPIC);
-        return answer(broker, request, &[Err(ErrorCode::CoordinatorLoadInProgress)]);
+        answer(broker, request, &Err(ErrorCode::CoordinatorLoadInProgress));
+        return Ok(());
     };
     let partitions = vec![TopicPartition { topic: OFFSETS_TOPIC.into(), partition: home.partition_id }];
     let add = TxnRequest::Add { producer: (body.producer_id, body.producer_epoch), partitions, version: 0 };
@@ -32,14 +34,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers once the coordinator has.
-pub(crate) fn answer<S: Store>(
-    broker: &mut Broker<S>,
-    request: &Request<S::Chunk>,
-    answers: &[TxnAnswer],
-) -> Result<(), Disconnect> {
+pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnAnswer) {
     let code =
-        answers[0].as_ref().err().map_or(ErrorCode::None, |code| known_to(request.header.version, FENCED_SINCE, *code));
+        answer.as_ref().err().map_or(ErrorCode::None, |code| known_to(request.header.version, FENCED_SINCE, *code));
     let response = AddOffsetsToTxnResponse { throttle_time_ms: 0, error_code: code.code() };
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
-    Ok(())
 }

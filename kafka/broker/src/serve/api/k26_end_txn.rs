@@ -27,17 +27,12 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 /// Answers once the coordinator has.
-pub(crate) fn answer<S: Store>(
-    broker: &mut Broker<S>,
-    request: &Request<S::Chunk>,
-    answers: &[TxnAnswer],
-) -> Result<(), Disconnect> {
+pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, answer: &TxnAnswer) {
     let mut response = EndTxnResponse::default();
-    match answers[0] {
+    match *answer {
         Ok(Told::Producer(id, epoch)) => (response.producer_id, response.producer_epoch) = (id, epoch),
         Ok(_) => unreachable!("the end of a transaction is answered with its producer"),
         Err(code) => response.error_code = known_to(request.header.version, FENCED_SINCE, code).code(),
     }
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
-    Ok(())
 }

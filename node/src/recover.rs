@@ -175,7 +175,9 @@ pub(crate) async fn scan_with(
     } else {
         scan_shared(io, settings, dirs, &mut metadata).await?
     };
-    share::finish(io, data).await?;
+    if stage != share::Stage::Shared {
+        share::finish(io, data).await?;
+    }
     if !settings.broker.core_ports.is_empty() {
         return Ok(Found { metadata, ..found });
     }

@@ -176,6 +176,8 @@ impl Spawned {
             let (wakers, stages) = (wakers.clone(), Arc::clone(&stages));
             shards.send(inbox, Order::Begin { wakers, stages, scan: shard == 0, metadata: metadata.take() })?;
         }
+        // The threads that will print the banner start while this one has nothing to do.
+        let _ = (output::out(), output::err());
         let Report::Scanned(found) = shards.next()? else { return Err(ShardsError::Gone) };
         for (inbox, share) in shards.orders.iter().zip(found.shares(wakers.len())) {
             shards.send(inbox, Order::Adopt(Box::new(share)))?;
@@ -416,6 +418,9 @@ fn watch_signals(signals: Signals, stages: Arc<Stages>, to_main: Sender<Report>)
     Ok(())
 }
 
+/// A shard releases its startup buffers this much later, so that its core is free for the rest of the startup.
+const RELEASE_AFTER_MS: u64 = 50;
+
 /// One shard's thread.
 struct Member {
     shard: usize,
@@ -512,7 +517,11 @@ impl Member {
                 shard.share_connections();
             }
             report(Report::Serving(shard.contents()))?;
-            sys::release_free_memory();
+            let task_io = io.clone();
+            io.spawn(async move {
+                task_io.sleep_until(task_io.now().plus_millis(RELEASE_AFTER_MS)).await;
+                sys::release_free_memory();
+            });
         }
         shard.run_until(|shard| shard.failure().is_some());
         check(&shard)?;

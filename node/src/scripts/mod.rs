@@ -74,7 +74,7 @@ struct Called {
 
 /// The script whose name the program was called by, if it was.
 pub fn called(args: &[OsString]) -> Option<Result<Script, clap::Error>> {
-    let line = cli::applet::as_called(&Called::command(), args)?;
+    let line = cli::applet::is_called_as_kafkas(args).then(|| cli::applet::as_called(&Called::command(), args))??;
     Some(Called::try_parse_from(line).map(|called| called.script))
 }
 

@@ -245,7 +245,7 @@ impl EngineStore {
     }
 
     /// Which folder takes the next log: the one with the fewest of this shard's, as in Kafka, unless somebody has chosen.
-    fn home(&mut self, home: Home) -> PathBuf {
+    fn home(&mut self, home: Home) -> &Path {
         let count = self.dirs.len();
         let usable = |at: &usize| self.dirs[*at].is_online;
         let chosen = if let Home::Dir(dir) = home { Some(usize::from(dir.0)) } else { None };
@@ -256,7 +256,7 @@ impl EngineStore {
         let at = chosen.filter(|at| *at < count && usable(at)).unwrap_or(emptiest);
         let folder = &mut self.dirs[at];
         folder.logs += 1;
-        folder.path.clone()
+        &folder.path
     }
 
     /// A folder of that name which a crash left without saying whose it is: elsewhere the partition would have two folders.

@@ -253,6 +253,9 @@ fn encode_batch(image: &MetadataImage, records: &[Record]) -> Vec<u8> {
         }
         builder.append(NO_TIMESTAMP, None, Some(&record::encode(record, image.metadata_version())), &[]);
     }
+    if bytes.is_empty() {
+        return builder.build();
+    }
     bytes.extend(builder.build());
     bytes
 }

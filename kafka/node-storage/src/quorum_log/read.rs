@@ -121,9 +121,14 @@ impl Inspected {
                 return Ok(Some(self.lacks(self.end_of_segments(), *base)));
             }
 
-            let Some(bytes) = bytes else { return Ok(Some(unreadable(path))) };
-            let rest = &bytes[segment.size_bytes as usize..];
-            self.found.log.extend(&rest[..segment.note(rest)]);
+            let Some(mut bytes) = bytes else { return Ok(Some(unreadable(path))) };
+            bytes.drain(..segment.size_bytes as usize);
+            bytes.truncate(segment.note(&bytes));
+            if self.found.log.is_empty() {
+                self.found.log = bytes;
+            } else {
+                self.found.log.extend(bytes);
+            }
             self.segments.push(segment);
         }
         Ok(self.check_offsets().err())

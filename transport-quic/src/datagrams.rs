@@ -42,7 +42,6 @@ impl QuicTransport {
             }
         }
         batches.into_iter().for_each(|batch| self.take(batch));
-        self.shared.budget.watch(now);
     }
 
     /// The next datagrams that another shard is to have, and its number.
@@ -54,7 +53,6 @@ impl QuicTransport {
     pub fn take_stray(&mut self, stray: Stray, now: Mono) {
         self.shared.now = now;
         self.take(stray.open());
-        self.shared.budget.watch(now);
     }
 
     /// Datagrams to their connections, or to new ones.

@@ -240,6 +240,7 @@ impl Transport for QuicTransport {
             while let Some(slot) = self.dirty.pop_front() {
                 self.advance(slot);
             }
+            self.shared.budget.watch(self.shared.now);
         }
         self.sockets.ops.pop_front()
     }
@@ -250,7 +251,6 @@ impl Transport for QuicTransport {
 
     fn set_wanted(&mut self, bytes: usize) {
         self.shared.budget.wanted_bytes = bytes;
-        self.shared.budget.watch(self.shared.now);
     }
 
     fn stop(&mut self) {

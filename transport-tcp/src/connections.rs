@@ -152,7 +152,6 @@ impl Transport for TcpTransport {
             (Kind::Refuse | Kind::Cancel, _) => {}
             (kind, op) => unreachable!("a {kind:?} token came back with {op:?}"),
         }
-        self.budget.watch(now);
     }
 
     fn next_deadline(&self) -> Option<Mono> {
@@ -253,6 +252,7 @@ impl Transport for TcpTransport {
             while let Some(slot) = self.dirty.pop() {
                 self.advance(slot);
             }
+            self.budget.watch(self.now);
         }
         self.ops.pop_front()
     }
@@ -263,9 +263,6 @@ impl Transport for TcpTransport {
 
     fn set_wanted(&mut self, bytes: usize) {
         self.budget.wanted_bytes = bytes;
-        if bytes > 0 {
-            self.budget.watch(self.now);
-        }
     }
 
     fn stop(&mut self) {

@@ -113,7 +113,8 @@ impl Budget {
         (self.spent_bytes + 1).saturating_sub(self.max_bytes).max(self.wanted_bytes)
     }
 
-    /// Schedules a check for stalled peers if memory is short.
+    /// Schedules a check for stalled peers if memory is short. Call it last in every turn: responses may spend the budget, and with
+    /// reads paused and sends blocked, no completion follows.
     #[inline]
     pub fn watch(&mut self, now: Mono) {
         if self.stalled_check_at.is_none() && self.over_bytes() > 0 {

@@ -99,6 +99,17 @@ fn a_budget_spent_on_peers_that_take_nothing_is_taken_back() {
 }
 
 #[test]
+fn a_stalled_peer_is_evicted_even_if_no_completion_follows_its_response() {
+    let (mut world, stalled) = World::connected(Limits { budget_bytes: 10_000, ..Limits::default() });
+    world.peer(stalled).is_stalled = true;
+    world.send(stalled, &framed(b"r"));
+    world.reply(stalled, 0, &[7; 12_000]);
+    world.run();
+    (0..21).for_each(|_| world.advance_ms(500));
+    assert_eq!(world.transport.spent_bytes(), 0, "{:?}", world.log);
+}
+
+#[test]
 fn halves_of_frames_cannot_deadlock_the_budget() {
     let mut world = World::new(Limits { budget_bytes: 100 << 10, ..Limits::default() });
     let peers = [world.connect(), world.connect(), world.connect()];
@@ -216,6 +227,7 @@ fn answers_that_nobody_takes_are_given_back_when_others_want_memory() {
         world.run();
     }
     world.transport.set_wanted(1);
+    world.run();
     (0..20).for_each(|_| world.advance_ms(500));
     assert_eq!(world.log[2..], [""; 0], "a moment more");
     world.advance_ms(500);

@@ -69,17 +69,14 @@ fn code_of(new: &NewTopic) -> Option<ErrorCode> {
 
 #[test]
 fn the_first_start_names_the_cluster_and_later_ones_keep_it() {
-    let mut controller = Controller::new(Arc::default(), 1, 7);
-    controller.start();
-    let (_, log) = settle(&mut controller, 1);
-    let id = controller.newest().cluster_id().expect("named").to_owned();
-    assert_eq!(id.len(), 22);
-    let (batch, _) = BatchView::parse(&log[0]).expect("a batch");
-    let mut again =
-        Controller::new(Arc::new(image_of(MetadataImage::default(), None, [batch]).expect("it fits")), 1, 8);
+    let begin = |known, random| plan::first_image(known, &plan::TakeOver::default(), &mut || random);
+    let first = begin(MetadataImage::default(), 7 << 64);
+    assert_eq!(first.cluster_id().map(str::len), Some(22));
+    assert_eq!(begin(first.clone(), 8 << 64), first);
+
+    let mut again = Controller::new(Arc::clone(started(1).newest()), 1, 8);
     again.start();
     assert_eq!(settle(&mut again, 1).1, Vec::<Vec<u8>>::new(), "nothing to write");
-    assert_eq!(again.newest().cluster_id(), Some(&*id));
 }
 
 #[test]

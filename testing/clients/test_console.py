@@ -309,7 +309,7 @@ def test_a_setting_is_changed_shown_beside_its_default_and_taken_back(console):
 
 
 def test_a_group_has_a_verdict_with_its_reason_and_lag_over_time(console):
-    console.open("groups").set(Search="billing err").says("1 of 2 groups").says("50 records wait")
+    console.open("groups").set(Search="billing err").says("1 of 2 groups").says("the lag is 50")
     expect(console.open("group?name=billing").column("Offsets", 5)).to_have_text(["50", "0"])
     expect(console.page.get_by_role("img", name="Lag in records: now 50")).to_be_visible()
 

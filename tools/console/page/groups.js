@@ -15,7 +15,7 @@ export function groups(/** @type {AbortSignal} */ signal) {
     numeric("Members", (it) => it.verdict?.members),
     numeric("Lag", (it) => it.verdict?.lag),
     numeric("Time lag", (it) => it.verdict?.lag_ms, duration),
-    textual("Reason", (it) => it.verdict?.reason),
+    textual("Reason", (it) => reasonOf(it.verdict)),
   ], { empty: "There is no group yet. One appears when a consumer joins or commits." }));
   const bar = h("div", { class: "bar" }, list.box);
   poll(signal, bar, 3, async () => list.set((await get("groups", {}, signal)).groups));
@@ -44,7 +44,7 @@ export function group(signal, parameters) {
     const isShare = it.type === "Share";
     const assigned = isShare ? it.members.map((member) => new Set(member.assigned.map(place))) : [];
     refresh(region,
-      h("p", {}, it.verdict && [badge(it.verdict.status), ` ${it.verdict.reason}. `], `${it.state}; ${it.type.toLowerCase()} protocol; coordinator ${it.coordinator}.`),
+      h("p", {}, it.verdict && [badge(it.verdict.status), ` ${reasonOf(it.verdict)}. `], `${it.state}; ${it.type.toLowerCase()} protocol; coordinator ${it.coordinator}.`),
       chart("Lag in records", it.lags, number), h("h2", {}, "Offsets"), table("Offsets", it.offsets, [
         linked("Topic", "topic", (row) => row.topic),
         numeric("Partition", (row) => row.partition, String),
@@ -52,7 +52,7 @@ export function group(signal, parameters) {
         numeric("End offset", (row) => row.end),
         numeric("Lag", (row) => row.lag),
         status("Status", (row) => judged.get(place(row))?.status),
-        textual("Reason", (row) => judged.get(place(row))?.reason),
+        textual("Reason", (row) => reasonOf(judged.get(place(row)))),
         isShare
           ? numeric("Members", (row) => assigned.filter((own) => own.has(place(row))).length)
           : { title: "Owner", key: (row) => row.member, cell: (row) => h("span", { title: row.member }, owners.get(row.member ?? "") ?? "–") },
@@ -112,4 +112,9 @@ function reset(name, topic) {
   // A plan is that of the form as it was.
   steps.addEventListener("input", () => fill(plan));
   return [h("h2", {}, "Reset offsets"), h("p", { class: "faint" }, "Stop the group's consumers first. Nothing changes until you confirm what is shown."), steps, plan];
+}
+
+/** The API keeps its released wording for scripts. @param {{ reason: string } | null} [verdict] */
+function reasonOf(verdict) {
+  return verdict?.reason.replace(/(\S+) records? waits?$/, "the lag is $1").replace("too young to judge", "too recent to evaluate");
 }

@@ -42,10 +42,8 @@ pub(super) fn level(survey: &Survey, feature: &str) -> i16 {
 /// What keeps any node from becoming `to`, each with what to do.
 pub(super) fn blockers(survey: &Survey, inventory: &Inventory, to: Program) -> Vec<Failure> {
     let hidden = named(inventory.hidden.iter().cloned()).map(|topics| {
-        Failure::failed(format!(
-            "this login may not describe these topics, so nobody sees whether they are in sync: {topics}"
-        ))
-        .hint("name a broker's server.properties, or a super user in --command-config")
+        Failure::failed(format!("not authorized to describe these topics, so their ISR is unknown: {topics}"))
+            .hint("name a broker's server.properties, or a super user in --command-config")
     });
     let found = match to {
         Program::Ringlog => [of_versions(survey), of_tiers(survey), of_brokers(survey, inventory)].concat(),
@@ -288,7 +286,7 @@ mod tests {
             inventory.settings.entry(2).or_default().insert(key.to_owned(), value.to_owned());
         }
         let cases: [(Change, &str); 9] = [
-            (|_, it| _ = it.hidden.insert("secret".into()), "may not describe"),
+            (|_, it| _ = it.hidden.insert("secret".into()), "not authorized to describe"),
             (|it, _| hello(it, 2).supported = levels(&[(METADATA_VERSION, 21)]), "before 4.0: 2"),
             (|it, _| hello(it, 4).finalized = levels(&[(METADATA_VERSION, 34)]), "after 4.4"),
             (|it, _| hello(it, 2).finalized = levels(&[("share.version", 3)]), "downgrade --feature share.version=2"),

@@ -16,7 +16,7 @@ impl Consumer<'_> {
         if self.waits_since.is_some_and(|since| since.elapsed() > SILENT) {
             self.waits_since = None;
             self.sink.notice(
-                "waiting for the group: a member that exited without leaving keeps its partitions until its session times out"
+                "waiting for the group to rebalance: if a member exited without leaving, that takes its session timeout"
                     .to_owned(),
             );
         }

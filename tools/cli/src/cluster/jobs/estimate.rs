@@ -6,6 +6,9 @@ use std::time::Duration;
 
 const WINDOW: Duration = Duration::from_secs(30);
 
+/// Fetchers take a moment to start, so a shorter window would predict hours for a move of seconds.
+const WINDOW_MIN: Duration = Duration::from_secs(5);
+
 /// Displays as a clause to append to a progress line, or as nothing while the time is unknown.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Estimate {
@@ -20,7 +23,9 @@ impl Estimate {
 
     pub(super) fn seconds_left(&self) -> Option<u64> {
         let ((first_at, first), (last_at, last)) = (*self.samples.front()?, *self.samples.back()?);
-        (first > last).then(|| ((last_at - first_at).as_secs_f64() * last as f64 / (first - last) as f64).ceil() as u64)
+        let span = last_at - first_at;
+        (first > last && span >= WINDOW_MIN)
+            .then(|| (span.as_secs_f64() * last as f64 / (first - last) as f64).ceil() as u64)
     }
 }
 
@@ -46,7 +51,7 @@ mod tests {
     fn the_time_left_follows_the_recent_rate() {
         let mut estimate = Estimate::default();
         for (seconds, left, expected) in
-            [(0, 1000, ""), (10, 900, ", about 90 s"), (40, 870, ", about 14 min"), (80, 880, "")]
+            [(0, 1000, ""), (2, 999, ""), (10, 900, ", about 90 s"), (40, 870, ", about 14 min"), (80, 880, "")]
         {
             estimate.record(Duration::from_secs(seconds), left);
             assert_eq!(estimate.to_string(), expected);

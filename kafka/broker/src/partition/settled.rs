@@ -1,4 +1,4 @@
-//! Which partitions the periodic review (`serve/cluster/review.rs`) can skip.
+//! Which partitions the periodic review (`cluster/review.rs`) can skip.
 //!
 //! A partition is *settled* if no step of the review has work for it, and the passing of time alone cannot change that. It comes back
 //! under review with its next change.

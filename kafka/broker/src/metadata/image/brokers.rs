@@ -32,7 +32,7 @@ pub(crate) fn was_in_sync(partition: &PartitionImage, broker: i32) -> bool {
 
 impl MetadataImage {
     /// Whether the node has no controller listener and no configured quorum.
-    #[deprecated(note = "use `has_peers`")]
+    #[deprecated(note = "negate `BrokerSettings::has_inter_broker_listener`, or `has_peers` for the current state")]
     pub fn is_alone(&self) -> bool {
         !self.settings.has_inter_broker_listener()
     }

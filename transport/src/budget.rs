@@ -76,8 +76,8 @@ impl Budget {
         self.spent_bytes + bytes <= self.max_bytes
     }
 
-    /// Whether `wire` may receive what comes next. Inside a frame more room is the budget's, except that one wire may always go on
-    /// while nothing else could free memory.
+    /// Whether `wire` may receive what comes next. Inside a frame more room is the budget's, except that one wire may overdraw it if
+    /// no response is due, or if it is not spent yet: stalled peers are not evicted then, and new long polls keep a response due.
     pub fn may_receive(&mut self, wire: ConnId, inbound: &Inbound) -> bool {
         if !inbound.is_in_body() {
             return !self.is_short();
@@ -86,7 +86,7 @@ impl Budget {
         if growth_bytes == 0 || self.has_room(growth_bytes) {
             return true;
         }
-        if self.favoured.is_none() && self.asked == 0 {
+        if self.favoured.is_none() && self.lets_go_on() {
             self.favoured = Some(wire);
         }
         self.favoured == Some(wire)

@@ -74,6 +74,15 @@ pub fn a_spent_budget_delays_frames_but_loses_none(fixture: Fixture) {
     (0..8).for_each(|_| pair.echo(wire, &body));
 }
 
+pub fn a_long_poll_does_not_starve_a_large_frame(fixture: Fixture) {
+    let mut pair = Pair::new(fixture, Limits { budget_bytes: 256 << 10, ..Limits::default() });
+    let (polling, wire, body) = (pair.open(), pair.open(), pattern(1_000_000));
+    pair.send(polling, b"poll");
+    pair.expect_request(polling, b"poll");
+    pair.send(wire, &body);
+    pair.echo(wire, &body);
+}
+
 pub fn large_responses_are_served_one_at_a_time(fixture: Fixture) {
     let mut pair = Pair::new(fixture, Limits { is_large_ask: |frame| frame == b"fetch", ..Limits::default() });
     let wire = pair.open();

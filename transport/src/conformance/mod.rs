@@ -42,6 +42,7 @@ macro_rules! conformance_tests {
             many_wires_are_independent
             pending_requests_pause_only_their_wire
             a_spent_budget_delays_frames_but_loses_none
+            a_long_poll_does_not_starve_a_large_frame
             large_responses_are_served_one_at_a_time
             a_muted_wire_delivers_nothing
             the_listener_closes_after_earlier_responses

@@ -397,7 +397,8 @@ impl QuorumLog {
         if self.segments.last().is_none_or(|last| rolls && last.size_bytes >= bytes_min) {
             self.flush().await?;
             self.segments.push(Segment::new(self.end));
-            self.open_last().await?;
+            // The new file is empty, so the flush of its first batches is enough.
+            self.open_last_unflushed().await?;
             self.sync_dir().await?;
         }
         let (Some(last), Some((file, _))) = (self.segments.last_mut(), self.active) else {
@@ -446,6 +447,11 @@ impl QuorumLog {
 
     /// Opens the last segment, and makes it end with its last batch, durably.
     async fn open_last(&mut self) -> io::Result<()> {
+        self.open_last_unflushed().await?;
+        self.flush().await
+    }
+
+    async fn open_last_unflushed(&mut self) -> io::Result<()> {
         self.active
             .take()
             .into_iter()
@@ -462,8 +468,7 @@ impl QuorumLog {
             }
         };
         self.active = Some((file, reader));
-        self.call(Op::SetLen { file, len: last.size_bytes }).await?;
-        self.flush().await
+        self.call(Op::SetLen { file, len: last.size_bytes }).await
     }
 
     async fn read_batches(&self, offset: i64, bytes_max: usize) -> io::Result<Vec<u8>> {

@@ -7,7 +7,7 @@ use crate::store::EngineStore;
 use broker::cluster::{ClusterInput, FoundMetadata, incarnation_id};
 use broker::{Broker, Input, ShardId};
 use engine::log::{self, LogLimits};
-use engine::shard::Io;
+use engine::shard::{Io, side_by_side};
 use engine::time::Mono;
 use node_storage::checkpoints::PRIVATE;
 pub use node_storage::checkpoints::high_watermarks;
@@ -17,6 +17,7 @@ use raft::{DiskOp, OffsetAndEpoch};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::rc::Rc;
 
 /// As for partitions, the first scrub begins at most so many milliseconds after the start.
@@ -68,17 +69,29 @@ impl ClusterFiles {
         let private = data.join(PRIVATE);
         let (mut log, mut metadata) = (None, FoundMetadata::default());
         if me == ShardId(0) {
-            let opened = QuorumLog::start(io, data, broker.image().settings().cluster()).await?;
-            if let Some((end, kraft_version)) = opened.0.loss() {
+            let settings = broker.image().settings();
+            let (own, mut opened, mut noted) = (incarnation_id(settings), None, None);
+            let steps: [Pin<Box<dyn Future<Output = ()>>>; 2] = [
+                Box::pin(async { opened = Some(QuorumLog::start(io, data, settings.cluster()).await) }),
+                // The file marks the log as shared, so only its first write has to wait for the log.
+                Box::pin(async {
+                    if predecessors(io, data).await.is_ok_and(|it| !it.incarnations.is_empty()) {
+                        noted = Some(note_incarnation(io, data, own).await);
+                    }
+                }),
+            ];
+            side_by_side(steps.len(), steps).await;
+
+            let Some((opened, mut found)) = opened.transpose()? else { unreachable!("both steps have ended") };
+            if let Some((end, kraft_version)) = opened.loss() {
                 broker.adopt_metadata_loss(end, kraft_version);
             }
-            (log, metadata) = (Some(opened.0), opened.1);
-        }
-        if log.as_ref().is_some_and(|log| !log.is_private()) {
-            let own = incarnation_id(broker.image().settings());
-            metadata.predecessors = note_incarnation(io, data, own)
-                .await
-                .map_err(|error| RecoverError::Home { path: private.join(INCARNATIONS), error })?;
+            if !opened.is_private() {
+                let noted = if let Some(noted) = noted { noted } else { note_incarnation(io, data, own).await };
+                found.predecessors =
+                    noted.map_err(|error| RecoverError::Home { path: private.join(INCARNATIONS), error })?;
+            }
+            (log, metadata) = (Some(opened), found);
         }
         let high_watermarks = high_watermarks(io, data).await?;
         broker.adopt_cluster(metadata, high_watermarks);

@@ -32,6 +32,8 @@ pub(crate) struct MetadataReplica {
     replay: Replay,
     /// The batches of the log behind the image, each with its end offset.
     unapplied: VecDeque<(i64, Vec<u8>)>,
+    /// What the controller has computed for those batches. It replaces their replay once they are committed.
+    pub(crate) planned: Option<MetadataImage>,
     /// The leader's snapshot, as far as it has come.
     incoming: Vec<u8>,
     /// The newest snapshot here, with its size.
@@ -79,6 +81,7 @@ impl MetadataReplica {
             quorum,
             replay,
             unapplied: VecDeque::new(),
+            planned: None,
             incoming: Vec::new(),
             snapshot,
             bytes_since_snapshot: 0,
@@ -131,7 +134,13 @@ impl MetadataReplica {
                 self.incoming.truncate(*position as usize);
                 self.incoming.extend(bytes);
             }
+            Effect::Leader(_) => self.planned = None,
             Effect::Committed(offset) => {
+                if let Some(planned) = self.planned.take_if(|it| it.version() <= *offset)
+                    && self.replay.is_understood()
+                {
+                    self.adopt(planned)?;
+                }
                 while let Some((_, batch)) = self.unapplied.pop_front_if(|(end, _)| *end <= *offset) {
                     let was_finalized = self.image().features().contains_key(RINGLOG_VERSION);
                     self.bytes_since_snapshot += self.replay.batches(&batch)?;
@@ -153,6 +162,16 @@ impl MetadataReplica {
             _ => {}
         }
         Ok(Some(effect))
+    }
+
+    fn adopt(&mut self, planned: MetadataImage) -> Result<(), ReplayError> {
+        if cfg!(debug_assertions) {
+            let mut batches = self.unapplied.iter().take_while(|(end, _)| *end <= planned.version());
+            batches.try_for_each(|(_, batch)| self.replay.batches(batch).map(drop))?;
+            assert_eq!(self.image(), &planned, "the controller's image differs from a replay of its records");
+        }
+        self.replay = Replay::new(planned);
+        Ok(())
     }
 
     fn keep(&mut self, batches: &[u8]) {

@@ -3,17 +3,16 @@ partition, setting, record and committed offset as it was here; and Ringlog take
 Without this, trying Ringlog would be a one-way street.
 """
 import contextlib
-import functools
 import time
 from collections import namedtuple
 
 import pytest
 from confluent_kafka import Consumer, TopicCollection, TopicPartition
-from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
+from confluent_kafka.admin import AdminClient, ConfigResource
 
 import raw
 import servers
-from admin_calls import commit_for_group, set_configs, wait_until_served
+from admin_calls import commit_for_group, delete_records, delete_topic, make_topic, set_configs, wait_until_served
 from ours import ours, wait_for
 from servers import java
 from test_kafka_folder import produce, read, watermarks
@@ -24,23 +23,8 @@ from transactors import begin, initialized
 pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.migration]
 
 GROUP = "there-and-back"
+COMPACTED = {"cleanup.policy": "compact", "segment.bytes": "1048576", "min.cleanable.dirty.ratio": "0.01"}
 Topic = namedtuple("Topic", "id settings partitions")
-
-
-@functools.cache
-def admin(address):
-    """Kept: its answers end with it."""
-    return AdminClient({"bootstrap.servers": address})
-
-
-def all_done(futures):
-    for future in futures.values():
-        future.result(30)
-
-
-def create(address, name, partitions, **settings):
-    config = {key.replace("_", "."): value for key, value in settings.items()}
-    all_done(admin(address).create_topics([NewTopic(name, partitions, 1, config=config)]))
 
 
 def commit(address, offsets):
@@ -103,10 +87,10 @@ def compact(address, topic):
 def test_a_folder_of_kafkas_goes_there_and_back():
     with servers.Kafka({"offsets.topic.num.partitions": 3}) as kafka, contextlib.ExitStack() as stack:
         at = kafka.address
-        create(at, "grown", 1)
-        create(at, "altered", 2, retention_ms="123456789")
-        create(at, "gone", 1)
-        create(at, "latest", 1, cleanup_policy="compact", segment_bytes="1048576", min_cleanable_dirty_ratio="0.01")
+        make_topic(kafka, "grown", 1)
+        make_topic(kafka, "altered", 2, {"retention.ms": "123456789"})
+        make_topic(kafka, "gone", 1)
+        make_topic(kafka, "latest", 1, COMPACTED)
         for topic in ["grown", "altered", "gone"]:
             produce(at, topic, lines(0, 100, b"kafka"))
         commit(at, {("grown", 0): 7, ("altered", 0): 70})
@@ -119,13 +103,13 @@ def test_a_folder_of_kafkas_goes_there_and_back():
         at = ringlog.address
         kept, _ = java("configs", "--bootstrap-server", at, "--describe", "--all", "--topic", "grown")
         assert " retention.ms=-1 " in kept, "Kafka's file may have said so"
-        all_done(admin(at).create_partitions([NewPartitions("grown", 3)]))
-        all_done(admin(at).delete_topics(["gone"]))
+        ours("topics", "add-partitions", "grown", "--total", 3, "-b", at)
+        delete_topic(ringlog.client, "gone")
         set_configs(ringlog.client, "topic", "altered", {"max.message.bytes": "2000000"})
-        create(at, "made", 2, durability="interval", segment_ms="86400000")
+        make_topic(ringlog, "made", 2, {"durability": "interval", "segment.ms": "86400000"})
         for topic, partition in [("grown", 0), ("grown", 2), ("altered", 0), ("made", 1)]:
             produce(at, topic, lines(partition, 50, b"ringlog"))
-        all_done(admin(at).delete_records([TopicPartition("altered", 0, 60)]))
+        delete_records(ringlog.client, "altered", 0, 60)
         produce(at, "latest", [(0, b"%d" % (n % 7), b"%d" % n * 2000, None, STAMP + n) for n in range(900)])
         compact(at, "latest")
         commit(at, {("grown", 0): 120, ("made", 1): 5})
@@ -150,8 +134,8 @@ def test_a_folder_of_kafkas_goes_there_and_back():
 
         # Kafka goes on, and Ringlog sees what it did.
         produce(at, "made", lines(0, 30, b"kafka again"))
-        all_done(admin(at).delete_topics(["grown"]))
-        create(at, "later", 1, retention_bytes="1000000000")
+        delete_topic(kafka.client, "grown")
+        make_topic(kafka, "later", 1, {"retention.bytes": "1000000000"})
         set_configs(kafka.client, "topic", "altered", {"retention.ms": "987654321"})
         commit(at, {("made", 1): 50})
         before = contents(at)
@@ -173,8 +157,8 @@ def test_a_folder_that_kafka_never_saw_becomes_kafkas(tmp_path):
     log_dirs = ["--override", f"log.dirs={tmp_path}/a,{tmp_path}/b"]
     with servers.Ringlog(log_dirs, data=tmp_path / "ringlog", settings={}) as ringlog:
         at = ringlog.address
-        create(at, "spread", 6)
-        create(at, "empty", 2)
+        make_topic(ringlog, "spread", 6)
+        make_topic(ringlog, "empty", 2)
         for partition in range(6):
             produce(at, "spread", lines(partition, 20, b"ringlog"))
         commit(at, {("spread", 3): 11})
@@ -217,8 +201,8 @@ def test_transactions_and_repeated_batches_stay_what_they_are():
     aborted transaction, and let a batch in twice."""
     with servers.Kafka({"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 2}) as kafka, contextlib.ExitStack() as stack:
         at = kafka.address
-        create(at, "latest", 1, cleanup_policy="compact", segment_bytes="1048576", min_cleanable_dirty_ratio="0.01", delete_retention_ms="1")
-        create(at, "rolled", 1, segment_bytes="1048576")
+        make_topic(kafka, "latest", 1, COMPACTED | {"delete.retention.ms": "1"})
+        make_topic(kafka, "rolled", 1, {"segment.bytes": "1048576"})
         writer = transactional(at, "writer")
         begin(writer, "latest", b"aborted", key=b"wrong").abort_transaction()
         begin(writer, "latest", b"committed", key=b"right").commit_transaction()

@@ -3,7 +3,7 @@ import socket
 import struct
 
 import pytest
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, TopicPartition
 
 import raw
 from clusters import Cluster, Node
@@ -28,18 +28,14 @@ def skip_to_offsets(reader):
 def test_list_offsets_is_not_older_than_the_fetch_before_it(tmp_path):
     with Cluster([Node(tmp_path, 1)], {"min.insync.replicas": 1}) as cluster:
         cluster.start().create("t", 1, 1)
-        producer = Producer(cluster.client)
-        producer.produce("t", b"first")
-        assert producer.flush(60) == 0
+        assert cluster.write("t", [b"first"]) == []
 
-        host, port = cluster[1].address.rsplit(":", 1)
-        with socket.create_connection((host, int(port)), 60) as sock:
+        with socket.create_connection(("127.0.0.1", cluster[1].port), 60) as sock:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             long_poll = struct.pack(">iiiib", CONSUMER, 60_000, 1, 1 << 20, 0)
             raw.send(sock, FETCH, 4, long_poll + partition_0(struct.pack(">qi", 1, 1 << 20)))
             raw.send(sock, LIST_OFFSETS, 2, struct.pack(">ib", CONSUMER, 0) + partition_0(struct.pack(">q", LATEST)))
-            producer.produce("t", b"second")
-            assert producer.flush(60) == 0
+            assert cluster.write("t", [b"second"]) == []
 
             assert skip_to_offsets(raw.response(sock)).take("q") == 2
             listed = skip_to_offsets(raw.response(sock))

@@ -156,7 +156,7 @@ impl Stream {
             self.is_offering = true;
             shared.large.push_back(self.id);
         }
-        if !self.wire.inbound.is_in_body() {
+        if count > 0 || !self.wire.inbound.is_in_body() {
             shared.budget.forget(self.id);
         }
         self.hand_out(shared);

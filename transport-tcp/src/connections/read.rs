@@ -86,7 +86,7 @@ impl TcpTransport {
             self.large.push_back(conn.id);
         }
         self.budget.account(before, conn.wire.cost_bytes());
-        if !conn.wire.inbound.is_in_body() {
+        if count > 0 || !conn.wire.inbound.is_in_body() {
             self.budget.forget(conn.id);
         }
         self.hand_out(slot);
@@ -119,11 +119,10 @@ impl TcpTransport {
             return;
         };
         let confined = self.budget.is_short();
-        let allowed = self.budget.may_receive(conn.id, &conn.wire.inbound);
         if !conn.wire.is_within(&self.limits) {
             return conn.wire.pace.hold_up();
         }
-        if !allowed {
+        if !self.budget.may_receive(conn.id, &conn.wire.inbound) {
             conn.wire.pace.hold_up();
             if !std::mem::replace(&mut conn.is_paused, true) {
                 self.paused.push_back(slot);

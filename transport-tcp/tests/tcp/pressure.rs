@@ -131,6 +131,17 @@ fn halves_of_frames_cannot_deadlock_the_budget() {
 }
 
 #[test]
+fn a_connection_that_is_not_read_leaves_the_overdraft_to_others() {
+    let mut world = World::new(Limits { budget_bytes: 1 << 20, ..Limits::default() });
+    let (held, other, large) = (world.connect(), world.connect(), framed(&vec![5; 2 << 20]));
+    world.send(held, &[&framed(b"poll")[..], &large[..ANY_BYTES]].concat());
+    world.transport.control(world.frames[0].0, transport::Control::Mute(true));
+    world.send(held, &large[ANY_BYTES..]);
+    world.send(other, &large);
+    assert_eq!(world.frames.iter().map(|(_, _, frame)| frame.len()).collect::<Vec<_>>(), [4, 2 << 20]);
+}
+
+#[test]
 fn pressure_from_outside_stops_new_frames_and_lets_halves_finish() {
     let mut world = World::new(Limits::default());
     let (a, b) = (world.connect(), world.connect());

@@ -136,9 +136,7 @@ impl MetadataReplica {
             }
             Effect::Leader(_) => self.planned = None,
             Effect::Committed(offset) => {
-                if let Some(planned) = self.planned.take_if(|it| it.version() <= *offset)
-                    && self.replay.is_understood()
-                {
+                if let Some(planned) = self.planned.take_if(|it| it.version() <= *offset) {
                     self.adopt(planned)?;
                 }
                 while let Some((_, batch)) = self.unapplied.pop_front_if(|(end, _)| *end <= *offset) {
@@ -165,6 +163,11 @@ impl MetadataReplica {
     }
 
     fn adopt(&mut self, planned: MetadataImage) -> Result<(), ReplayError> {
+        // Only a replay notices a lowered feature, and only this image forgets deleted topics.
+        let own = self.image();
+        if !self.replay.is_understood() || (own.features(), own.deleted()) != (planned.features(), planned.deleted()) {
+            return Ok(());
+        }
         if cfg!(debug_assertions) {
             let mut batches = self.unapplied.iter().take_while(|(end, _)| *end <= planned.version());
             batches.try_for_each(|(_, batch)| self.replay.batches(batch).map(drop))?;

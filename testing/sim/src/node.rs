@@ -157,7 +157,7 @@ impl Node {
 
     /// The newest metadata that it acts on.
     pub(crate) fn image(&self) -> Option<&Arc<MetadataImage>> {
-        Some(self.process.as_ref()?.brokers().next().filter(|broker| broker.is_ready())?.image())
+        Some(self.process.as_ref()?.brokers().find(|broker| broker.is_ready())?.image())
     }
 
     /// The version of the metadata that all its shards act on.

@@ -16,7 +16,7 @@ pub(super) const GROUP: u16 = 0;
 pub(super) struct BufRing {
     /// The entries that the kernel reads; page-aligned, alive until the ring is gone.
     entries: Buf,
-    /// What each buffer id stands for; full except within [`BufRing::take`].
+    /// What each buffer id stands for.
     bufs: Vec<Buf>,
     tail: u16,
     /// Bytes that were copied out of buffers, ever.
@@ -24,7 +24,7 @@ pub(super) struct BufRing {
 }
 
 impl BufRing {
-    /// Registers a ring of fresh buffers. EINVAL on kernels before 5.19.
+    /// Registers a ring with one buffer. EINVAL on kernels before 5.19.
     pub(super) fn register(ring: &IoUring) -> io::Result<BufRing> {
         let bytes = usize::from(RING_BUFFERS) * size_of::<BufRingEntry>();
         let mut entries = Buf::with_capacity(bytes);
@@ -33,10 +33,18 @@ impl BufRing {
         // SAFETY: the memory holds RING_BUFFERS entries, is page-aligned, and lives in the BufRing, which the driver
         // keeps (or leaks) until the ring is gone.
         unsafe { ring.submitter().register_buf_ring_with_flags(address, RING_BUFFERS, GROUP, 0)? };
-        let bufs = (0..RING_BUFFERS).map(|_| Buf::with_capacity(ANY_BYTES)).collect();
-        let mut this = BufRing { entries, bufs, tail: 0, copied: 0 };
-        (0..RING_BUFFERS).for_each(|id| this.lend(id));
+        let mut this = BufRing { entries, bufs: Vec::with_capacity(RING_BUFFERS.into()), tail: 0, copied: 0 };
+        this.grow();
         Ok(this)
+    }
+
+    /// Each receive adds a buffer until the ring is full. With huge pages, even an unused buffer is resident and has to be zeroed.
+    fn grow(&mut self) {
+        let id = self.bufs.len() as u16;
+        if id < RING_BUFFERS {
+            self.bufs.push(Buf::with_capacity(ANY_BYTES));
+            self.lend(id);
+        }
     }
 
     /// Bytes that were copied out of buffers, ever.
@@ -81,6 +89,7 @@ impl BufRing {
         };
         buf.clear();
         self.lend(id);
+        self.grow();
         taken
     }
 }

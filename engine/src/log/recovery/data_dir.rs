@@ -1,7 +1,7 @@
 //! What a data folder holds, and what its checkpoints promise.
 
 use super::{RecoverHints, Repair, topic_file};
-use crate::io::DirEntry;
+use crate::io::{DirEntry, Op};
 use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::config::LogName;
 use crate::log::copies::TopicSeal;
@@ -127,8 +127,12 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
     let failed = |error| DataDirError::Io { path: path.to_owned(), error };
     let entries = tasks::list(io, path).await.map_err(failed)?;
     let journals = journals(io, path).await?;
-    tasks::make_private(io, path).await.map_err(failed)?;
-    let checkpoints = Checkpoints::take(io, path).await.map_err(failed)?;
+    tasks::make_dir(io, &names::private(path)).await.map_err(failed)?;
+    tasks::make_dir(io, &names::spares(path)).await.map_err(failed)?;
+    // The merge flushes the private directory, and does not depend on the flush of its parent.
+    let parent_flush = io.call(Op::SyncDir { path: path.to_owned() });
+    let checkpoints = Checkpoints::take(io, path).await;
+    let checkpoints = parent_flush.await.result.and(checkpoints).map_err(failed)?;
     let closed_by_kafka = entries.iter().any(|entry| entry.name == names::KAFKA_CLEAN);
     if closed_by_kafka {
         // Kafka's indexes do not follow what is appended here: coming back, it has to rebuild them.

@@ -173,9 +173,8 @@ impl QuorumLog {
 
         // A process that was killed may have left names that are not durable.
         log.call(Op::MakeDir { path: log.dir.clone() }).await?;
-        for path in [data.join(".ringlog"), data, log.dir.clone()] {
-            log.call(Op::SyncDir { path }).await?;
-        }
+        let flushes = [data.join(".ringlog"), data, log.dir.clone()].map(|path| log.call(Op::SyncDir { path }));
+        side_by_side(flushes.len(), flushes).await.into_iter().collect::<io::Result<()>>()?;
         log.restore_text_files(state_file).await?;
         for (path, error) in inspected.unusable_snapshots {
             if let Some(error) = error {

@@ -9,9 +9,9 @@ use crate::log::state::{Health, SegmentIndexState};
 use crate::log::tasks::CheckpointJob;
 use crate::log::writer::Writer;
 use crate::log::{lost_file, names, tasks};
-use crate::shard::{Class, Io};
+use crate::shard::{Io, side_by_side};
 use crate::time::{Mono, Wall};
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;
@@ -237,31 +237,13 @@ struct ClosingJob {
 
 impl ClosingJob {
     /// `note_closed` hears of each segment.
-    async fn run(self, note_closed: impl Fn() + Clone + 'static) -> io::Result<()> {
-        let class = Class::new(&self.io, CLOSING_AT_ONCE);
-        let left = Rc::new(RefCell::new((self.segments.len(), Ok(()))));
-        for (segment, index_file, index, writer) in self.segments {
-            let (io, class, left, note_closed) =
-                (self.io.clone(), class.clone(), Rc::clone(&left), note_closed.clone());
-            self.io.spawn(async move {
-                let _turn = class.acquire().await;
-                let closed = match complete(&io, writer, &segment, &index, &index_file).await {
-                    Ok(SealedFile::Lost) => Err(lost_file::error()),
-                    completed => completed.map(drop),
-                };
-                note_closed();
-                let mut left = left.borrow_mut();
-                left.0 -= 1;
-                if closed.is_err() {
-                    left.1 = closed;
-                }
-            });
-        }
-        while left.borrow().0 > 0 {
-            // One op a round: the executor has no join, and this runs once in a process.
-            self.io.sleep_until(self.io.now().plus_millis(1)).await;
-        }
-        if let Err(error) = left.replace((0, Ok(()))).1 {
+    async fn run(self, note_closed: impl Fn()) -> io::Result<()> {
+        let closings = self.segments.into_iter().map(async |(segment, index_file, index, writer)| {
+            let closed = complete(&self.io, writer, &segment, &index, &index_file).await;
+            note_closed();
+            if matches!(closed?, SealedFile::Lost) { Err(lost_file::error()) } else { Ok(()) }
+        });
+        if let Some(error) = side_by_side(CLOSING_AT_ONCE, closings).await.into_iter().find_map(Result::err) {
             for checkpoint in self.unclean {
                 checkpoint.run(&self.io).await?;
             }

@@ -16,7 +16,6 @@ use quinn_proto::{
 };
 use std::net::SocketAddr;
 use std::time::Instant;
-use transport::limits::STALLED_MS;
 use transport::replies::Answer;
 use transport::{CloseReason, ConnId, Control, Event};
 
@@ -57,8 +56,8 @@ pub(crate) struct Connection {
     pins: Pins,
     /// What of it the budget was last told.
     pinned_bytes: usize,
-    /// What had been released when we last looked, and since when it has been that much.
-    released: (usize, Mono),
+    /// See [`Pins::stalled_bytes`].
+    last_progress: Option<(usize, Mono)>,
     /// The window for all that it may send before we have read it, in bytes.
     window: u64,
     /// What the peer may still send beyond `window`, because a larger one was promised. It goes as we read.
@@ -101,7 +100,7 @@ impl Connection {
             next_writer: 0,
             pins: Pins::default(),
             pinned_bytes: 0,
-            released: (0, shared.now),
+            last_progress: None,
             window: WINDOW_MIN,
             excess_bytes: 0,
             is_sharing: false,
@@ -433,11 +432,7 @@ impl Connection {
 
     /// Answer bytes of which the peer has acknowledged none for long.
     pub(crate) fn unacknowledged_bytes(&mut self, now: Mono) -> usize {
-        let (kept_bytes, released) = (self.pins.kept_bytes(), self.pins.released());
-        if kept_bytes == 0 || released != self.released.0 {
-            self.released = (released, now);
-        }
-        if self.released.1.plus_millis(STALLED_MS) <= now { kept_bytes } else { 0 }
+        self.pins.stalled_bytes(&mut self.last_progress, now)
     }
 
     /// The wire of this number has answers that the connection could not take yet.

@@ -4,8 +4,10 @@
 use crate::limits::PIECE_BYTES;
 use bytes::Bytes;
 use engine::mem::Slice;
+use engine::time::Mono;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use transport::limits::STALLED_MS;
 
 /// Counts the bytes that one connection keeps.
 #[derive(Clone, Debug, Default)]
@@ -31,8 +33,15 @@ impl Pins {
     }
 
     /// Changes whenever something is given back.
-    pub(crate) fn released(&self) -> usize {
+    fn released(&self) -> usize {
         self.0.released.load(Ordering::Relaxed)
+    }
+
+    /// The bytes kept, if none was released for long. Checks are irregular, so the time counts from the first that saw them waiting.
+    pub(crate) fn stalled_bytes(&self, last_progress: &mut Option<(usize, Mono)>, now: Mono) -> usize {
+        let since = last_progress.filter(|(released, _)| *released == self.released()).map_or(now, |(_, at)| at);
+        *last_progress = (self.kept_bytes() > 0).then_some((self.released(), since));
+        if since.plus_millis(STALLED_MS) <= now { self.kept_bytes() } else { 0 }
     }
 
     /// `part` in pieces that count from now on.
@@ -61,6 +70,15 @@ impl Drop for Pinned {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn idle_time_does_not_count_as_a_stall() {
+        let (pins, mut progress) = (Pins::default(), None);
+        let mut check = |periods| pins.stalled_bytes(&mut progress, Mono::default().plus_millis(periods * STALLED_MS));
+        assert_eq!(check(0), 0);
+        let _response = Vec::from_iter(pins.pin(&vec![0; 7].into()));
+        assert_eq!((check(5), check(6)), (0, 7));
+    }
 
     #[test]
     fn memory_counts_until_its_last_piece_is_dropped() {

@@ -128,6 +128,9 @@ pub(super) const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
 /// Milliseconds between two tries of what met a shortage: too many open files, a full disk.
 pub(super) const SHORT_RETRY_MS: u64 = 1000;
 
+/// Pauses between attempts to rename a removed log's directory after an I/O error. After the last, its name is taken until a restart.
+pub(super) const RENAME_BACKOFF_MS: [u64; 4] = [10, 100, 1000, 10_000];
+
 /// How long records wait for a file that cannot be opened while others are closed for it, in milliseconds, before they are refused,
 /// and the pause between two tries.
 pub(super) const OPEN_PATIENCE_MS: u64 = 1000;

@@ -171,3 +171,13 @@ fn memory_is_bounded_while_the_disk_is_slow() {
     rig.write(id, 1, 100);
     rig.check_whole(id);
 }
+
+#[test]
+fn a_deleted_log_frees_its_name_after_a_transient_error() {
+    let (world, mut rig, id) = new_log(1, small(), unscrubbed());
+    rig.write(id, 1, 5000);
+    rig.pass(5000);
+    world.faults(|faults| faults.fail_nth(OpKind::Rename, 1, EIO));
+    rig.set().delete(id);
+    rig.until_event("the rename", |event| *event == LogEvent::Left { id });
+}

@@ -5,7 +5,7 @@ use super::outcome::Result;
 use crate::io::Op;
 use crate::log::config::LogId;
 use crate::log::event::LogEvent;
-use crate::log::limits::SHORT_RETRY_MS;
+use crate::log::limits::{RENAME_BACKOFF_MS, SHORT_RETRY_MS};
 use crate::log::state::{Health, Leaves, Log};
 use crate::log::writer::Writer;
 use crate::log::{names, place, tasks};
@@ -154,13 +154,23 @@ impl LogSet {
 
 /// Only if it is the log's: one that was never written has none, and another log may have the name by now.
 async fn rename_folder(io: &Io, (from, to): (&Path, &Path), uid: &[u8; 16], partition: i32) -> io::Result<()> {
-    if !place::is_own(io, from, uid, partition).await? {
-        return Ok(());
+    let attempt = async || {
+        if !place::is_own(io, from, uid, partition).await? {
+            return Ok(false);
+        }
+        // The log may have been moved away from here and back a moment ago.
+        remove_folder(io, to).await?;
+        tasks::rename(io, from, to).await.map(|()| true)
+    };
+    let (mut needs_flush, mut backoffs) = (attempt().await, RENAME_BACKOFF_MS.into_iter());
+    while let (Err(Some(libc::EIO)), Some(ms)) =
+        (needs_flush.as_ref().map_err(io::Error::raw_os_error), backoffs.next())
+    {
+        io.sleep_until(io.now().plus_millis(ms)).await;
+        // A rename that reported an error may have happened.
+        needs_flush = attempt().await.map(|_| true);
     }
-    // The log may have been moved away from here and back a moment ago.
-    remove_folder(io, to).await?;
-    tasks::rename(io, from, to).await?;
-    tasks::sync_dir_surely(io, names::parent(from)).await
+    if needs_flush? { tasks::sync_dir_surely(io, names::parent(from)).await } else { Ok(()) }
 }
 
 /// Removes a folder and all that is in it; one that is not there is fine.

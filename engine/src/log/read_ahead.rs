@@ -73,7 +73,7 @@ impl Reader {
         if let Some(gate) = gate {
             drop(gate.acquire().await);
         }
-        self.cache.borrow_mut().serve(batch)
+        self.cache.borrow().peek(batch).map(|(_, extent)| extent.clone())
     }
 
     /// Reads `bytes` from `position` on in a task of its own, as far as the cache lacks them and has room. `batch_bytes` is as in [`Load`].

@@ -43,7 +43,7 @@ pub(super) struct Extent {
 pub(super) enum Use {
     /// A fetch has used it, and another consumer may.
     Served,
-    /// It was read ahead and is still to be fetched.
+    /// It was read ahead and most of it is still to be fetched.
     Ahead,
 }
 
@@ -89,12 +89,17 @@ impl ReadCache {
         (batch.position < extent.verified_end && extent.alive.get()).then_some((*key, extent))
     }
 
-    /// As [`ReadCache::peek`], for a fetch. It does not extend the lifetime, or a client that polls would hide damage on disk for ever.
-    pub(super) fn serve(&mut self, batch: Location) -> Option<Extent> {
-        let (key, extent) = self.peek(batch).map(|(key, extent)| (key, extent.clone()))?;
-        let ((_, expires, _), _) = self.extents[&key];
-        self.insert_until(key, extent.clone(), Use::Served, expires);
-        Some(extent)
+    /// A fetch has gone from `batch` to `position`. An extent counts as served only from its middle on. Any earlier, the next read-ahead
+    /// would evict its predecessor from under consumers that are just behind, and their reads would in turn evict this one.
+    ///
+    /// The lifetime is not extended, or a client that polls would hide damage on disk for ever.
+    pub(super) fn note_fetched(&mut self, batch: Location, position: u64) {
+        if let Some((key, extent)) =
+            self.peek(batch).filter(|(key, it)| position > key.position.midpoint(it.verified_end))
+        {
+            let ((_, expires, _), _) = self.extents[&key];
+            self.insert_until(key, extent.clone(), Use::Served, expires);
+        }
     }
 
     /// Where the next extent after `batch` begins.

@@ -163,6 +163,7 @@ impl Reader {
                 Err(_) if !found.is_empty() => break,
                 Err(error) => return Err(error),
             };
+            let first_batch = Location { log: plan.id, segment: segment.base, position: walk.position };
             let mut run: Option<std::ops::Range<usize>> = None;
             let end = walk.each(&block, plan.from, |view, range| {
                 reached = true;
@@ -174,6 +175,7 @@ impl Reader {
                 }
                 !full
             });
+            self.cache.borrow_mut().note_fetched(first_batch, walk.position);
             found.extend(run.map(|run| block.slice(run)));
             match end {
                 Ok(()) => {}

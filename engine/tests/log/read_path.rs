@@ -35,13 +35,15 @@ fn consume(rig: &mut Rig, id: LogId, upto: i64) {
 
 #[test]
 fn consumers_that_are_close_together_share_their_reads() {
-    let (mut rig, id, recording) = cold(&SimWorld::new(1), 500, 1000);
-    for from in (0..500).step_by(10) {
-        (0..4).for_each(|_| assert_eq!(fetch(&mut rig, id, from).unwrap(), from + 10));
+    for seed in 1..=6 {
+        let (mut rig, id, recording) = cold(&SimWorld::new(seed), 500, 1000);
+        for from in (0..500).step_by(10) {
+            (0..4).for_each(|_| assert_eq!(fetch(&mut rig, id, from).unwrap(), from + 10));
+        }
+        let read: usize = recording.take().direct_reads.iter().sum();
+        assert!((500 * BATCH..550 * BATCH).contains(&read), "seed {seed}: {read} bytes");
+        assert_eq!(rig.set().read_held_bytes(), 0, "the cache takes nothing from the budget of fetches");
     }
-    let read: usize = recording.take().direct_reads.iter().sum();
-    assert!((500 * BATCH..550 * BATCH).contains(&read), "{read} bytes");
-    assert_eq!(rig.set().read_held_bytes(), 0, "the cache takes nothing from the budget of fetches");
 }
 
 #[test]

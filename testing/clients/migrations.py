@@ -99,7 +99,7 @@ class Walker:
             self.process = subprocess.Popen(self.line(cluster, folder), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
 
     def line(self, cluster, folder):
-        return servers.java_command("Walker", cluster.client["bootstrap.servers"], classes=[servers.compiled(folder, "Walker")])
+        return servers.java_program("Walker", cluster.client["bootstrap.servers"])
 
     def told(self):
         gap_ms, noticed = self.process.stdout.readline().strip().split(" ", 1)
@@ -139,9 +139,8 @@ class GroupWalker(Walker):
         super().__init__(cluster, folder)
 
     def line(self, cluster, folder):
-        jars = [f"{servers.ECOSYSTEM_LIBS}/*"]
-        classes = [servers.compiled(folder, "GroupWalker", "Walker", jars=jars), *jars]
-        return servers.java_command("GroupWalker", cluster.client["bootstrap.servers"], folder / "state", classes=classes, release=cluster.nodes[0].release)
+        return servers.java_program("GroupWalker", cluster.client["bootstrap.servers"], folder / "state", uses=["Walker"],
+                                    jars=[f"{servers.ECOSYSTEM_LIBS}/*"], release=cluster.nodes[0].release)
 
 
 class WithZooKeeper(servers.Broker):

@@ -221,6 +221,11 @@ def start(name: str, settings: dict | None = None) -> Broker:
     return Kafka(settings) if name == "kafka" else Ringlog(overrides(settings or {}))
 
 
+def start_from_file(name: str, settings: dict) -> Broker:
+    """As `start`, but Ringlog too reads Kafka's properties file."""
+    return Kafka(settings) if name == "kafka" else Ringlog(settings=settings)
+
+
 def run(line: list, **options: object) -> subprocess.CompletedProcess:
     """Runs a program that must succeed, and captures its output as text."""
     done = subprocess.run(line, capture_output=True, text=True, check=False, **options)
@@ -261,6 +266,12 @@ def compiled(into, *names, jars=()):
             # Another process was quicker.
             shutil.rmtree(copy)
     return kept
+
+
+def java_program(main, *args, uses=(), jars=(), release="4.3.1"):
+    """The command that runs java/MAIN.java. `uses` names the other sources that it needs."""
+    with tempfile.TemporaryDirectory() as scratch:
+        return java_command(main, *args, classes=[compiled(scratch, main, *uses, jars=jars), *jars], release=release)
 
 
 TOOLS = {

@@ -17,7 +17,7 @@ VIEWS = [f"{view} {verbose}" for view in ("--offsets", "--members", "--state") f
 
 @pytest.fixture(scope="module", params=tiers.cases(["ringlog", "kafka"], quick=["ringlog"]))
 def target(request):
-    with servers.Kafka(SETTINGS) if request.param == "kafka" else servers.Ringlog(settings=SETTINGS) as server:
+    with servers.start_from_file(request.param, SETTINGS) as server:
         yield server
 
 

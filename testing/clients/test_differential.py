@@ -35,10 +35,10 @@ DELIBERATE = [
 ]
 
 
-def transcript(server, classes):
+def transcript(kind):
     """The lines of one run by name, without the errors' messages, which are for people."""
-    command = servers.java_command("AdminCalls", server.address, classes=[classes])
-    done = servers.run(command, timeout=400)
+    with servers.start_from_file(kind, SETTINGS) as server:
+        done = servers.run(servers.java_program("AdminCalls", server.address, uses=["GroupWire", "Transcript"]), timeout=400)
     assert done.stdout.splitlines()[-1] == "end", "the program ended early:\n" + done.stdout[-2000:]
     lines = {}
     for line in done.stdout.splitlines()[:-1]:
@@ -59,31 +59,18 @@ SETTINGS = {
 }
 
 
-def of_kafka(classes):
-    with servers.Kafka(SETTINGS) as server:
-        return transcript(server, classes)
-
-
-def of_ours(classes):
-    with servers.Ringlog(settings=SETTINGS) as server:
-        return transcript(server, classes)
-
-
 def essence(outcome):
     return None if outcome is None else outcome.split(" # ")[0]
 
 
 @pytest.mark.full
-def test_admin_calls_are_answered_as_kafka_answers_them(request, tmp_path):
-    classes = servers.compiled(tmp_path, "AdminCalls", "GroupWire", "Transcript")
-    against_kafka = request.config.getoption("--against") == "kafka"
+def test_admin_calls_are_answered_as_kafka_answers_them(request):
+    against = request.config.getoption("--against")
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        ours = pool.submit(of_kafka if against_kafka else of_ours, classes)
-        theirs = pool.submit(of_kafka, classes)
-        ours, theirs = ours.result(), theirs.result()
+        ours, theirs = pool.map(transcript, [against, "kafka"])
     assert len(theirs) > 600, len(theirs)
     differing = [name for name in {**theirs, **ours} if essence(ours.get(name)) != essence(theirs.get(name))]
-    allowed = [] if against_kafka else DELIBERATE
+    allowed = [] if against == "kafka" else DELIBERATE
     unused = [pattern for pattern, _ in allowed if not any(re.fullmatch(pattern, name) for name in differing)]
     unknown = [name for name in differing if not any(re.fullmatch(pattern, name) for pattern, _ in allowed)]
     shown = "\n".join(f"{name}\n    ours:  {ours.get(name)}\n    Kafka: {theirs.get(name)}" for name in unknown)

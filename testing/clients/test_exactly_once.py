@@ -62,8 +62,7 @@ def test_streams_counts_each_word_once(broker, topic_name, tmp_path):
     into, out_of = f"{topic_name}-lines", f"{topic_name}-counts"
     make_topic(broker, into, 3)
     make_topic(broker, out_of, 3)
-    classes = servers.compiled(tmp_path / "classes", "WordCount", jars=test_streams.JARS)
-    arguments, told = (classes, tmp_path / "state", broker, topic_name, into, out_of, "exactly_once_v2"), test_streams.Told(broker, into, out_of)
+    arguments, told = (tmp_path / "state", broker, topic_name, into, out_of, "exactly_once_v2"), test_streams.Told(broker, into, out_of)
 
     def write_until_it_counts():
         before = sum(told.counts.values())

@@ -32,8 +32,8 @@ COOPERATIVE = "org.apache.kafka.clients.consumer.CooperativeStickyAssignor"
 
 
 def java(**settings):
-    return lambda fire: servers.java_command("FireMember", fire.broker.address, fire.topic, fire.group,
-                                             *(f"{key.replace('_', '.')}={value}" for key, value in settings.items()), classes=[servers.compiled(fire.folder / "classes", "FireMember")])
+    return lambda fire: servers.java_program("FireMember", fire.broker.address, fire.topic, fire.group,
+                                             *(f"{key.replace('_', '.')}={value}" for key, value in settings.items()))
 
 
 def python(library, settings):

@@ -34,9 +34,9 @@ def heartbeats(broker, protocol, statistic):
 
 @pytest.mark.parametrize("instance", tiers.cases(["", "static"], quick=[""]))
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
-def test_java_commits_rebalances_and_closes_while_heartbeats_are_held(holding, tmp_path, protocol, instance):
+def test_java_commits_rebalances_and_closes_while_heartbeats_are_held(holding, protocol, instance):
     make_topic(holding, "other", 1)
-    line = servers.java_command("Waits", holding.address, "t", "other", "g", protocol, INTERVAL_MS, instance, classes=[servers.compiled(tmp_path, "Waits")])
+    line = servers.java_program("Waits", holding.address, "t", "other", "g", protocol, INTERVAL_MS, instance)
     done = servers.run(line, timeout=400)
     assert done.stdout.split()[::2] == ["commit", "noticed", "shared", "regained", "subscribed", "closed"]
     # The program idles for five intervals and more. A slow machine only adds to this sum.

@@ -19,7 +19,7 @@ def two(request, tmp_path_factory):
     home = tmp_path_factory.mktemp("log-dirs")
     dirs = [str(home / "a"), str(home / "b")]
     settings = {"log.dirs": ",".join(dirs)}
-    with servers.Kafka(settings) if request.config.getoption("--against") == "kafka" else servers.Ringlog(settings=settings) as server:
+    with servers.start_from_file(request.config.getoption("--against"), settings) as server:
         yield server, dirs
 
 

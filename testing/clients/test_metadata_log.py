@@ -47,7 +47,7 @@ def test_kafkas_tools_read_it(before, tmp_path):
     whole.write_bytes(b"".join(segment.read_bytes() for segment in segments))
     for file in [whole, snapshot]:
         paths = ["topics/byName", "topics/byName/kept/1", "configs/TOPIC:kept/retention.ms"]
-        line = servers.java_command("ShowMetadata", file, *paths, classes=[servers.compiled(tmp_path / "classes", "ShowMetadata")])
+        line = servers.java_program("ShowMetadata", file, *paths)
         done = servers.run(line, timeout=120)
         assert "Exception" not in done.stderr, done.stderr
         names, partition, retention = done.stdout.splitlines()

@@ -34,7 +34,7 @@ class LaggingLink(Proxy):
 
 
 def jobs(region, folder):
-    line = servers.java_command("CopyJob", region.all, "a:mid", "b:mid", "mid:out", classes=[servers.compiled(folder, "CopyJob")])
+    line = servers.java_program("CopyJob", region.all, "a:mid", "b:mid", "mid:out")
     return Background(folder / "jobs.log").spawn(line, stderr=None)
 
 

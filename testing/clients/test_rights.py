@@ -161,7 +161,7 @@ def both(tmp_path_factory):
     with contextlib.ExitStack() as stack:
         stack.enter_context(servers.Kafka(settings(ports[0]), port=ports[0]))
         stack.enter_context(servers.Ringlog(["--shards", "2"], port=ports[1], settings=settings(ports[1])))
-        line = servers.java_command("Wire", classes=[servers.compiled(folder, "Wire")])
+        line = servers.java_program("Wire")
         wire = stack.enter_context(subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
 
         def ask(*call):

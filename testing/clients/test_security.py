@@ -60,9 +60,9 @@ def says_ok_to_all(secured, line, **options):
     assert done.stdout.split() == ["ok"] * len(ways), (ways[min(len(done.stdout.split()), len(ways) - 1)], done.stderr[-3000:])
 
 
-def test_java_in_every_way_and_by_delegation_tokens(secured, tmp_path):
+def test_java_in_every_way_and_by_delegation_tokens(secured):
     files = map(secured.file, secured.ways())
-    says_ok_to_all(secured, servers.java_command("Logins", "secure", *files, classes=[servers.compiled(tmp_path, "Logins")]))
+    says_ok_to_all(secured, servers.java_program("Logins", "secure", *files))
 
 
 def test_kafkajs_in_every_way(secured):

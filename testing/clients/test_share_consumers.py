@@ -21,7 +21,7 @@ def workers(address, folder):
     """Yields a function that returns the workers' events so far."""
     ours("kafka-features", "--bootstrap-server", address, "upgrade", "--feature", "share.version=2")
     ours("kafka-configs", "--bootstrap-server", address, "--alter", "--group", "g", "--add-config", GROUP)
-    line = servers.java_command("ShareWorker", address, "g", "jobs", classes=[servers.compiled(folder, "ShareWorker")])
+    line = servers.java_program("ShareWorker", address, "g", "jobs")
 
     def events():
         assert running.process.poll() is None

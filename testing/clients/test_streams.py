@@ -21,11 +21,10 @@ WORDS = [f"word{n}" for n in range(40)]
 class Application(Background):
     """One instance of the application with a folder for its state."""
 
-    def __init__(self, classes, folder, broker, name, into, out_of, *guarantee, release="4.3.1"):
+    def __init__(self, folder, broker, name, into, out_of, *guarantee, release="4.3.1"):
         folder.mkdir(exist_ok=True)
         super().__init__(folder / f"log-{len(list(folder.iterdir()))}")
-        self.spawn(servers.java_command("WordCount", broker.address, name, folder / "state", into, out_of, *guarantee, classes=[classes, *JARS],
-                                        release=release))
+        self.spawn(servers.java_program("WordCount", broker.address, name, folder / "state", into, out_of, *guarantee, jars=JARS, release=release))
 
     def runs(self):
         assert self.process.poll() is None, self.said()[-3000:]
@@ -75,11 +74,10 @@ def test_word_count(broker, topic_name, tmp_path):
     into, out_of, name = f"{topic_name}-lines", f"{topic_name}-counts", f"app-{topic_name}"
     make_topic(broker, into, 3)
     make_topic(broker, out_of, 3)
-    classes = servers.compiled(tmp_path / "classes", "WordCount", jars=JARS)
     told = Told(broker, into, out_of)
     with contextlib.ExitStack() as stack:
         def start(folder):
-            return stack.enter_context(Application(classes, folder, broker, name, into, out_of))
+            return stack.enter_context(Application(folder, broker, name, into, out_of))
         told.write(400)
         first = start(tmp_path / "first")
         wait_for(first.runs, 60, what="the application running")

@@ -28,12 +28,11 @@ class WordCount(contextlib.ExitStack):
         super().__init__()
         self.cluster, self.folder, self.factor = cluster, folder, factor
         self.brokers = types.SimpleNamespace(address=cluster.client["bootstrap.servers"])
-        self.classes = servers.compiled(folder, "WordCount", jars=test_streams.JARS)
         self.words = self.enter_context(contextlib.closing(test_streams.Told(self.brokers, "lines", "counts")))
 
     def start(self, name, *settings, release="4.3.1"):
         options = ["exactly_once_v2", "group.protocol=streams", f"replication.factor={self.factor}", "transaction.timeout.ms=30000"]
-        arguments = [self.classes, self.folder / name, self.brokers, GROUP, "lines", "counts", *options, *settings]
+        arguments = [self.folder / name, self.brokers, GROUP, "lines", "counts", *options, *settings]
         return self.enter_context(test_streams.Application(*arguments, release=release))
 
     def counts(self):

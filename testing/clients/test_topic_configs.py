@@ -65,7 +65,7 @@ TABLE = {
 def own(request):
     """A broker whose files we look at, and which looks for segments to delete all the time."""
     often = {"log.retention.check.interval.ms": "100", "log.initial.task.delay.ms": "0"}
-    with servers.Kafka(often) if request.config.getoption("--against") == "kafka" else servers.Ringlog(settings=often) as server:
+    with servers.start_from_file(request.config.getoption("--against"), often) as server:
         yield server
 
 

@@ -83,8 +83,8 @@ class Copier(Running):
     """An exactly-once job in Java. librdkafka's send_offsets_to_transaction can hang when the group's coordinator stops
     (https://github.com/confluentinc/librdkafka/issues/5511)."""
 
-    def __init__(self, cluster, classes):
-        super().__init__(servers.java_command("StrictCopier", cluster.client["bootstrap.servers"], classes=[classes]))
+    def __init__(self, cluster):
+        super().__init__(servers.java_program("StrictCopier", cluster.client["bootstrap.servers"]))
 
     def reaches(self, count):
         wait_for(lambda: self.process.poll() is not None or any(int(line) >= count for line in self.lines if line.isdigit()))
@@ -106,14 +106,13 @@ def wait_until_safe_to_stop(cluster, node):
 
 @pytest.mark.parametrize("links", ["tcp", "quic"])
 def test_upgrade_roll_back_and_finalize_under_load(tmp_path, links):
-    classes = servers.compiled(tmp_path, "StrictCopier")
     settings = {**SETTINGS, **(over_quic(tmp_path) if links == "quic" else {})}
     with Cluster([VersionedNode(tmp_path, n) for n in (1, 2, 3)], settings) as cluster:
         cluster.start()
         for topic in ("in", "out"):
             cluster.create(topic, 3, config={"segment.ms": "10000"})
 
-        with Copier(cluster, classes) as copier, Reader(cluster, "reader", **{"group.protocol": "consumer"}) as reader:
+        with Copier(cluster) as copier, Reader(cluster, "reader", **{"group.protocol": "consumer"}) as reader:
             with Load(cluster, "in", **{"linger.ms": 250}) as load:
                 def all_go_on():
                     load.goes_on()

@@ -2,7 +2,6 @@
 third is aborted. Java speaks the second protocol where the broker has it, the others the first."""
 import asyncio
 import collections
-import tempfile
 
 import aiokafka
 import kafka
@@ -75,8 +74,7 @@ def by_kafkajs(address, topic, count, ids):
 
 
 def by_java(address, topic, count, ids):
-    with tempfile.TemporaryDirectory() as folder:
-        servers.run(servers.java_command("Transactions", address, topic, count, *ids, classes=[servers.compiled(folder, "Transactions")]), timeout=180)
+    servers.run(servers.java_program("Transactions", address, topic, count, *ids), timeout=180)
 
 
 def read(address, topic, isolation="read_committed", partitions=3):

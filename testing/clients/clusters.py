@@ -3,6 +3,7 @@ import collections
 import contextlib
 import itertools
 import json
+import re
 import struct
 import threading
 import time
@@ -16,6 +17,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from ours import command, ours, wait_for
 from processes import Background
 from traffic import read_to_ends, send
+from watched import address_in, http
 
 CLUSTER_ID = "Ringlog_client_suite_A"
 QUIET = {"log_level": 0, "reconnect.backoff.max.ms": 200}
@@ -49,6 +51,10 @@ class Node(Background):
         self.address = f"127.0.0.1:{self.port}"
         self.file, self.data, log = (folder / f"{node_id}-{self.port}{end}" for end in (".properties", "", ".log"))
         super().__init__(log)
+
+    @property
+    def controller(self):
+        return f"127.0.0.1:{self.controller_port}"
 
     def configure(self, settings):
         listeners = {"broker": f"PLAINTEXT://{self.address}", "controller": f"CONTROLLER://127.0.0.1:{self.controller_port}"}
@@ -92,8 +98,20 @@ class Node(Background):
     def votes(self, folder=None):
         """Waits until it is a voter with the disk that it has now; `folder` is that of its metadata log."""
         self.ready()
-        [directory] = (line for line in ((folder or self.data) / "meta.properties").read_text().split() if line.startswith("directory.id="))
-        self.says(f"node {self.id} votes with {directory}")
+        self.says(f"node {self.id} votes with directory.id={self.meta('directory.id', folder)}")
+
+    def meta(self, key, folder=None):
+        """A value from the meta.properties of its log directory, or of `folder`."""
+        [value] = re.findall(rf"(?m)^{key}=(.*)", ((folder or self.data) / "meta.properties").read_text())
+        return value
+
+    def segment(self, partition="t-0"):
+        """The segment file that begins at offset 0."""
+        return self.data / partition / f"{0:020}.log"
+
+    def corrupt(self, old: bytes, new: bytes, partition="t-0") -> None:
+        segment = self.segment(partition)
+        segment.write_bytes(segment.read_bytes().replace(old, new))
 
     @property
     def runs(self):
@@ -110,15 +128,20 @@ class Node(Background):
         at = 18 + len(raw.string(topic)) + 8
         return Fetched(*struct.unpack_from(">hq20xi", answer, at), memoryview(answer)[at + 38:])
 
+    def get(self, path):
+        """The response of its metrics listener, whose port it prints when it is ready."""
+        self.ready()
+        return http(address_in(self.said(), "metrics") + path)
+
     def status(self) -> dict:
         """`ringlog cluster status` through this broker; empty if it prints nothing."""
         return json.loads(ours("cluster", "status", "-b", self.address, "-o", "json", code=None).out or "{}")
 
-    def reassign(self, topic: str, replicas: list[int]) -> None:
+    def reassign(self, topic: str, replicas: list[int], *options: object) -> None:
         """Starts a reassignment of partition 0."""
         plan = self.file.with_name("plan.json")
         plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": topic, "partition": 0, "replicas": replicas}]}))
-        ours("kafka-reassign-partitions", "--bootstrap-server", self.address, "--reassignment-json-file", plan, "--execute")
+        ours("kafka-reassign-partitions", "--bootstrap-server", self.address, "--reassignment-json-file", plan, "--execute", *options)
 
     def knows(self, topic):
         """Whether this broker's metadata has the topic."""
@@ -256,6 +279,14 @@ class Cluster(contextlib.AbstractContextManager):
             return next((node for node in self.nodes if node.id in leaders and node.runs), None)
 
         return wait_for(running_leader)
+
+    def active_controller(self):
+        """As the first node knows it."""
+        return self[wait_for(lambda: self.nodes[0].status().get("quorum"))["leader"]]
+
+    def await_isr(self, topic, size, seconds=90):
+        """Waits until each partition has so many in-sync replicas."""
+        wait_for(lambda: {len(it.isrs) for it in self.partitions(topic)} == {size}, seconds)
 
     def settled(self, topic, offset=0):
         """Waits until all replicas are in sync, know that they are, and serve the same batches, including all acknowledged ones."""

@@ -134,8 +134,7 @@ def test_a_damaged_replica_is_repaired_from_another(cluster):
     assert cluster.write("t", VALUES) == []
     node = cluster.leader("t")
     node.stop()
-    segment = node.data / "t-0" / f"{0:020}.log"
-    segment.write_bytes(segment.read_bytes().replace(VALUES[7], VALUES[8]))
+    node.corrupt(VALUES[7], VALUES[8])
     node.start().ready()
     cluster.settled("t")
     node.says("segment repaired from other replicas")

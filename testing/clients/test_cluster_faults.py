@@ -4,10 +4,9 @@ import shutil
 import signal
 
 import pytest
-import servers
 from clusters import LONG_SESSIONS, LONG_TIMEOUTS, Cluster, Node
 from ours import ours, wait_for
-from watched import http, series, wait_until_named
+from watched import series, wait_until_named
 
 pytestmark = pytest.mark.ours
 BROKERS = (1, 2, 3)
@@ -19,19 +18,12 @@ def cluster(tmp_path):
     """Three brokers and a separate controller, so that any of the brokers can be down."""
     nodes = [Node(tmp_path, 9, "controller"), *(Node(tmp_path, n, "broker") for n in (1, 2, 3))]
     with Cluster(nodes, {**LONG_SESSIONS, "replica.high.watermark.checkpoint.interval.ms": 200}) as cluster:
-        for node in nodes:
-            node.http = f"127.0.0.1:{servers.free_port()}"
-            node.configure({**cluster.settings, "metrics.listener": node.http})
         yield cluster.start()
-
-
-def get(node, path):
-    return http(f"http://{node.http}{path}").text
 
 
 def counted(node, counter):
     """Waits until the counter is above 0, which can be after the event is logged, and returns it."""
-    return wait_for(lambda: sum(series(get(node, "/metrics"), counter)))
+    return wait_for(lambda: sum(series(node.get("/metrics").text, counter)))
 
 
 def create(cluster, **config):
@@ -75,8 +67,7 @@ def test_a_log_that_recovery_truncated_does_not_lead_before_it_is_compared(clust
     for file in (cluster[1].data / ".ringlog").iterdir():
         if file.name.startswith(("floor", "journal")):
             file.unlink()
-    segment = cluster[1].data / "t-0" / f"{0:020}.log"
-    segment.write_bytes(segment.read_bytes().replace(VALUES[250], VALUES[251]))
+    cluster[1].corrupt(VALUES[250], VALUES[251])
 
     cluster[9].start()
     cluster[1].start().ready()
@@ -125,9 +116,8 @@ def test_an_unclean_election_gives_up_only_the_bad_batch_of_the_last_copy(cluste
     stop_brokers(cluster)
     for node in (2, 3):
         shutil.rmtree(cluster[node].data)
-    segment = cluster[1].data / "t-0" / f"{0:020}.log"
-    segment.write_bytes(segment.read_bytes().replace(VALUES[250], VALUES[251]))
-    segment.with_suffix(".ridx").unlink()
+    cluster[1].corrupt(VALUES[250], VALUES[251])
+    cluster[1].segment().with_suffix(".ridx").unlink()
 
     cluster.start_nodes(1, 2, 3)
     cluster[9].says("t-0 stays offline: its most complete log, on broker 1, is damaged")
@@ -150,11 +140,10 @@ def test_metadata_logs_with_different_damage_are_merged(tmp_path):
         for node in (1, 2, 3):
             cluster.create(f"damaged-on-{node}", 1)
         cluster.create("last", 1)
-        segments = {node: cluster[node].data / "__cluster_metadata-0" / f"{0:020}.log" for node in (1, 2, 3)}
-        wait_for(lambda: all(b"last" in segment.read_bytes() for segment in segments.values()))
+        wait_for(lambda: all(b"last" in node.segment("__cluster_metadata-0").read_bytes() for node in cluster.nodes))
         power_cut(cluster)
-        for node, segment in segments.items():
-            segment.write_bytes(segment.read_bytes().replace(b"damaged-on-%d" % node, b"damaged-on-x"))
+        for node in cluster.nodes:
+            node.corrupt(b"damaged-on-%d" % node.id, b"damaged-on-x", "__cluster_metadata-0")
         for node in cluster.nodes:
             node.start()
         cluster[1].says("This node's metadata log was damaged, and no active controller supplies it")
@@ -239,7 +228,7 @@ def test_nodes_warn_while_the_feature_level_disables_log_comparison(cluster):
 def test_a_failed_log_directory_gives_up_idle_replicas_and_gets_no_new_ones(cluster, tmp_path):
     node, second = cluster[1], tmp_path / "second"
     node.stop()
-    node.configure({**cluster.settings, "metrics.listener": node.http, "log.dirs": f"{node.data},{second}"})
+    node.configure({**cluster.settings, "log.dirs": f"{node.data},{second}"})
     node.start().ready()
     cluster.create("t", 4, -1, replica_assignment=[[1, 2, 3]] * 4)
     assert all(cluster.write("t", [b"x"], partition) == [] for partition in range(4))
@@ -250,8 +239,8 @@ def test_a_failed_log_directory_gives_up_idle_replicas_and_gets_no_new_ones(clus
     second.rename(tmp_path / "unplugged")
     wait_for(lambda: {partition.id for partition in cluster.partitions("t") if 1 not in partition.isrs} == idle, seconds=60)
     # Each log notices its missing file by itself, which can be before the directory counts as offline.
-    wait_for(lambda: get(node, "/readyz") == "a log directory is offline after I/O errors\n", seconds=60)
-    wait_for(lambda: f'ringlog_disk_online{{folder="{second}"}} 0' in get(node, "/metrics"))
+    wait_for(lambda: node.get("/readyz").text == "a log directory is offline after I/O errors\n", seconds=60)
+    wait_for(lambda: f'ringlog_disk_online{{folder="{second}"}} 0' in node.get("/metrics").text)
     wait_until_named(node.said(), "disk_failed", "a log directory is offline after I/O errors")
     wait_for(lambda: b"node 1 is sick: a log directory is offline" in ours("cluster", "status", "-b", cluster[2].address, code=None).out)
     cluster.create("new", 4, -1, replica_assignment=[[1]] * 4)
@@ -264,12 +253,12 @@ def test_a_node_that_hears_nobody_is_not_ready_and_still_serves_reads(cluster):
     others = [other for other in cluster.nodes if other is not node]
     for other in others:
         other.process.send_signal(signal.SIGSTOP)
-    wait_for(lambda: get(node, "/readyz").startswith("isolated"), seconds=60)
+    wait_for(lambda: node.get("/readyz").text.startswith("isolated"), seconds=60)
     wait_until_named(node.said(), "isolated", "isolated: neither the controller nor the other replicas respond")
     assert len(node.batches("t", 0)) > 1
     for other in others:
         other.process.send_signal(signal.SIGCONT)
-    wait_for(lambda: get(node, "/readyz") == "ok\n", seconds=60)
+    wait_for(lambda: node.get("/readyz").text == "ok\n", seconds=60)
 
 
 def test_recover_reports_the_loss_asks_and_restores_the_quorum(tmp_path):
@@ -346,7 +335,7 @@ def test_the_empty_replacement_of_a_failed_disk_does_not_lead(cluster, tmp_path)
     cluster.stop(2, 3)
     second.rename(tmp_path / "broken")
     wait_for(lambda: cluster.partitions("t")[0].leader == -1, seconds=60)
-    dump = ("kafka-dump-log", "--cluster-metadata-decoder", "--files", cluster[9].data / "__cluster_metadata-0" / f"{0:020}.log")
+    dump = ("kafka-dump-log", "--cluster-metadata-decoder", "--files", cluster[9].segment("__cluster_metadata-0"))
     wait_for(lambda: re.search(rb'REGISTRATION_CHANGE.*"logDirs"', ours(*dump, code=None).out), seconds=60)
     node.kill()
 

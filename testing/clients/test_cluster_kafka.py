@@ -30,7 +30,7 @@ def kill_in_turn(cluster, nodes):
                 load.goes_on()
             node.start().ready()
             load.goes_on()
-            wait_for(lambda: all(len(partition.isrs) == 3 for partition in cluster.partitions("t")), seconds=60)
+            cluster.await_isr("t", 3, seconds=60)
     transactors.check(cluster.client["bootstrap.servers"], "ledger", 5, IDS["java"] + IDS["confluent"])
     cluster.settled("ledger")
 
@@ -51,7 +51,7 @@ def miss_an_abort(cluster, kafka, node):
     producer.abort_transaction(60)
     wait_for(is_marker_gone, seconds=60)
     node.start().ready()
-    wait_for(lambda: len(cluster.partitions("thinned")[0].isrs) == 2, seconds=60)
+    cluster.await_isr("thinned", 2, seconds=60)
     [kept] = node.data.glob("thinned-0.*-stray/*0.log")
     assert b"aborted" in kept.read_bytes(), "the only copy beside the leader's is kept"
     kafka.stop()

@@ -13,20 +13,16 @@ cluster = faults.cluster
 MARKER_BYTES = 78
 
 
-def segment(node):
-    return node.data / "t-0" / f"{0:020}.log"
-
-
 def has_set_aside(node, value):
     return any(value in file.read_bytes() for file in node.data.glob("t-0*-stray/*.log"))
 
 
 def corrupt(node, position):
     """Without its index, startup reads the whole segment."""
-    damaged = bytearray(segment(node).read_bytes())
+    damaged = bytearray(node.segment().read_bytes())
     damaged[position] ^= 1
-    segment(node).write_bytes(damaged)
-    segment(node).with_suffix(".ridx").unlink()
+    node.segment().write_bytes(damaged)
+    node.segment().with_suffix(".ridx").unlink()
 
 
 def salvage(cluster, running):
@@ -39,7 +35,7 @@ def salvage(cluster, running):
 def test_an_intact_replica_that_returns_after_a_salvage_is_set_aside(cluster):
     create(cluster)
     stop_brokers(cluster)
-    corrupt(cluster[1], segment(cluster[1]).read_bytes().index(VALUES[250]))
+    corrupt(cluster[1], cluster[1].segment().read_bytes().index(VALUES[250]))
     shutil.rmtree(cluster[2].data)
     salvage(cluster, (1, 2))
 
@@ -65,7 +61,7 @@ def test_a_lost_marker_changes_no_outcome(cluster, lost, has_snapshot):
     cluster.settled("t")
     stop_brokers(cluster)
 
-    corrupt(cluster[1], segment(cluster[1]).read_bytes().index(lost) + len(lost) + MARKER_BYTES)
+    corrupt(cluster[1], cluster[1].segment().read_bytes().index(lost) + len(lost) + MARKER_BYTES)
     for file in [] if has_snapshot else cluster[1].data.glob("t-0/*.rsnap"):
         file.unlink()
     for node in (2, 3):
@@ -101,8 +97,8 @@ def test_active_segments_that_are_rotated_on_all_replicas_lose_nothing(cluster, 
     create(cluster)
     assert cluster.write("t", [b"keeps the file open"]) == []
     for node in BROKERS:
-        segment(cluster[node]).rename(tmp_path / f"rotated-{node}")
-        segment(cluster[node]).touch()
+        cluster[node].segment().rename(tmp_path / f"rotated-{node}")
+        cluster[node].segment().touch()
     assert cluster.write("t", [b"after"]) == []
     for node in BROKERS:
         cluster[node].says("is restored from its open descriptor")
@@ -114,12 +110,12 @@ def test_active_segments_that_are_rotated_on_all_replicas_lose_nothing(cluster, 
 
 def test_a_truncated_active_segment_is_repaired_in_place(cluster):
     create(cluster)
-    segment(cluster[1]).write_bytes(b"")
+    cluster[1].segment().write_bytes(b"")
     assert cluster.write("t", [b"after"]) == []
     cluster[1].says("t-0 is repaired")
     cluster[1].stop()
     ours("verify", cluster[1].data)
-    assert VALUES[0] in segment(cluster[1]).read_bytes()
+    assert VALUES[0] in cluster[1].segment().read_bytes()
 
 
 def test_a_consumer_that_retries_a_corrupt_batch_does_not_flood_the_log(cluster):
@@ -127,7 +123,7 @@ def test_a_consumer_that_retries_a_corrupt_batch_does_not_flood_the_log(cluster)
     assert cluster.write("t", [b"value"]) == []
     cluster[1].stop()
     cluster[1].start().ready()
-    with segment(cluster[1]).open("r+b") as file:
+    with cluster[1].segment().open("r+b") as file:
         file.seek(-2, 2)
         file.write(b"?")
     wait_for(lambda: cluster[1].fetch("t", 0, 0).error == 2)

@@ -67,7 +67,7 @@ def test_a_corrupt_last_batch_is_not_taken_for_a_torn_write(tmp_path):
         cluster.create("late", 1, 2)
         cluster.kill()
         node, before = cluster[2], identities(cluster[2])
-        segment = node.data / LOG / f"{0:020}.log"
+        segment = node.segment(LOG)
         flip(segment, segment.read_bytes().rindex(b"late"))
         # This mark is not flushed, so a power cut can take it.
         (node.data / ".ringlog/metadata-flushed").unlink()
@@ -133,9 +133,8 @@ def test_a_static_voter_fetches_its_log_from_kafka(tmp_path):
 def test_a_leader_that_reads_corruption_makes_way(tmp_path):
     with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], {"controller.quorum.fetch.timeout.ms": 60_000}) as cluster:
         fill(cluster)
-        status = ours("kafka-metadata-quorum", "--bootstrap-server", cluster[1].address, "describe", "--status").out.split()
-        leader = cluster[int(status[status.index(b"LeaderId:") + 1])]
-        flip(leader.data / LOG / f"{0:020}.log", 7)
+        leader = cluster.active_controller()
+        flip(leader.segment(LOG), 7)
         cluster.add(Node(tmp_path, 4, "broker")).start().ready()
         assert leader.process.wait(60) == 1
         assert "at byte 0 is corrupt" in leader.said()
@@ -147,11 +146,10 @@ def test_the_only_voter_refuses_to_start_and_changes_nothing(tmp_path):
     voter, broker = Node(tmp_path, 1, "controller"), Node(tmp_path, 2, "broker")
     with Cluster([voter, broker], LONG_SESSIONS) as cluster:
         cluster.start().create("t", 1, 1)
-        segment = f"{LOG}/{0:020}.log"
         voter.votes()
 
         def is_copied():
-            return (voter.data / segment).read_bytes() == (broker.data / segment).read_bytes()
+            return voter.segment(LOG).read_bytes() == broker.segment(LOG).read_bytes()
 
         def stops_with_a_complete_copy():
             """The voter can append a record, such as a directory assignment, just before it stops."""
@@ -161,7 +159,7 @@ def test_the_only_voter_refuses_to_start_and_changes_nothing(tmp_path):
             return is_copied()
 
         wait_for(stops_with_a_complete_copy)
-        for damage in (lambda: flip(voter.data / segment, -1), lambda: shutil.rmtree(voter.data / LOG)):
+        for damage in (lambda: flip(voter.segment(LOG), -1), lambda: shutil.rmtree(voter.data / LOG)):
             damage()
             before = contents(voter.data)
             assert voter.start().process.wait(60) == 1
@@ -182,8 +180,7 @@ def test_a_quorum_with_full_disks_elects_a_leader_and_deletes_a_topic(tmp_path):
         node.data = disk / str(node.id)
     with needs.file_system(disk, "200M", "-b", "4096"), Cluster(nodes, SNAPSHOTS) as cluster:
         fill(cluster)
-        status = ours("kafka-metadata-quorum", "--bootstrap-server", cluster[1].address, "describe", "--status").out.split()
-        leader = cluster[int(status[status.index(b"LeaderId:") + 1])]
+        leader = cluster.active_controller()
         with open(disk / "filler", "wb", buffering=0) as filler, pytest.raises(OSError, match=f"Errno {errno.ENOSPC}"):
             while True:
                 filler.write(bytes(4096))
@@ -261,7 +258,7 @@ def test_a_new_controller_takes_no_forwarded_request_from_before_its_election(tm
 
         for node in cluster.nodes:
             node.log_from = node.log.stat().st_size
-        cluster[cluster[1].status()["quorum"]["leader"]].stop()
+        cluster.active_controller().stop()
         successor = wait_for(lambda: active(node for node in cluster.nodes if node.runs), seconds=60)
         assert not is_answered(old[successor])
         cluster.create("t", 1, 2)

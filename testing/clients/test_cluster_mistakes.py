@@ -62,7 +62,7 @@ def test_a_folder_that_is_newer_damaged_or_without_its_file(cluster, tmp_path):
     ours("verify", node.data)
     assert b"as node 6 of its cluster" in ours("hand-back", "--dry-run", node.data).out
     assert "has no controller.quorum.voters" in ours("start", "--data-dir", node.data, "--listen", node.address, *servers.HTTP_OVERRIDES, code=1).err
-    segment = node.data / "__cluster_metadata-0" / f"{0:020}.log"
+    segment = node.segment("__cluster_metadata-0")
     segment.write_bytes(segment.read_bytes().replace(b"group.version", b"group-version", 1))
     node.start().ready()
     assert "the metadata log is damaged or missing from offset 1 to" in node.said()

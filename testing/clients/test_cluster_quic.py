@@ -39,7 +39,7 @@ def test_a_rolling_restart_changes_the_links_and_another_changes_them_back(tmp_p
                     node.stop()
                     node.configure({**cluster.settings, **settings})
                     node.start().ready()
-                    wait_for(lambda: all(len(partition.isrs) == 3 for partition in cluster.partitions("t")))
+                    cluster.await_isr("t", 3)
                     load.goes_on()
                 wait_for(lambda quic=bool(settings): (calls_over_tcp(cluster) == 0) == quic)
         assert f"{cluster[3].address} is linked by TCP, in plaintext" in cluster[1].log.read_text()

@@ -145,7 +145,7 @@ def test_a_leader_that_cannot_repair_itself_hands_over(cluster):
     create(cluster, **{"internal.segment.bytes": "20000"})
     stop_brokers(cluster)
     cluster.start_nodes(1, 2)
-    wait_for(lambda: len(cluster.partitions("t")[0].isrs) == 2, seconds=60)
+    cluster.await_isr("t", 2, seconds=60)
     segment = segments(cluster.leader("t"))[1]
     segment.unlink()
     segment.symlink_to(segment)

@@ -1,6 +1,5 @@
 """`ringlog cluster status` fails for faults that leave every ISR complete. Otherwise a rolling restart would go ahead despite them."""
 import json
-import re
 import shutil
 
 import pytest
@@ -31,7 +30,7 @@ def test_an_unrepaired_replica_is_reported_until_its_records_are_given_up(tmp_pa
         cluster.start().settled("t")
 
         for partition in (0, 1):
-            with (broker.data / f"t-{partition}" / f"{0:020}.log").open("r+b") as segment:
+            with broker.segment(f"t-{partition}").open("r+b") as segment:
                 segment.seek(segment.read().index(b"doomed"))
                 segment.write(b"?")
             wait_for(lambda partition=partition: broker.fetch("t", partition, 0).error == CORRUPT_MESSAGE)
@@ -56,8 +55,7 @@ def test_controllers_that_recovery_left_as_observers_are_reported(tmp_path):
     survivor, *others = nodes = [Node(tmp_path, 1), Node(tmp_path, 2), Node(tmp_path, 3, "controller")]
     with Cluster(nodes) as cluster:
         cluster.start().await_voters()
-        for node in reversed(nodes):
-            node.stop()
+        cluster.stop(3, 2, 1)
         ours("cluster", "recover", survivor.file, "--yes")
         survivor.start().ready()
         cluster.start()
@@ -94,7 +92,7 @@ def test_a_controller_that_is_an_observer_on_purpose_is_healthy(tmp_path):
         cluster.add(outside, {"controller.quorum.auto.join.enable": "false"})
         cluster.start()
         removed.votes()
-        directory = re.search(r"directory.id=(\S+)", (removed.data / "meta.properties").read_text())[1]
+        directory = removed.meta("directory.id")
 
         def is_removed():
             ours("kafka-metadata-quorum", "--bootstrap-server", first.address, "remove-controller", "-i", 3, f"--controller-directory-id={directory}", code=None)

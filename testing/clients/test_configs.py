@@ -438,9 +438,8 @@ def test_a_replication_throttle_holds_until_it_is_removed(tmp_path, side):
 def test_a_follower_limits_its_fetch_responses(tmp_path):
     leader = Node(tmp_path, 2, "broker")
     nodes = [Node(tmp_path, 6, "controller"), leader, Node(tmp_path, 4, "broker")]
-    with Cluster(nodes, {"replica.fetch.response.max.bytes": 1, "metrics.listener": "127.0.0.1:0", **ENDLESS_FETCHES}) as cluster:
+    with Cluster(nodes, {"replica.fetch.response.max.bytes": 1, **ENDLESS_FETCHES}) as cluster:
         follower = lagging_follower(cluster, {"t": {}})
         follower.start().ready()
-        url = watched.address_in(leader.said(), "metrics") + "/metrics"
         # Each response has one batch. With the default, one has them all.
-        wait_for(lambda: sum(watched.series(watched.http(url).text, "ringlog_request_duration_seconds_count", api="Fetch")) >= 20)
+        wait_for(lambda: sum(watched.series(leader.get("/metrics").text, "ringlog_request_duration_seconds_count", api="Fetch")) >= 20)

@@ -170,8 +170,7 @@ def test_every_node_of_both_regions_shows_the_role_the_lag_and_what_is_not_repli
         console.page.goto("about:blank")
         return console.open("regions", types.SimpleNamespace(console=address_in(node.said(), "console")))
 
-    listener = {"admin.listener": "127.0.0.1:0"}
-    with Region(tmp_path, "first", 2, **listener) as first, Region(tmp_path, "second", 2, **listener) as second:
+    with Region(tmp_path, "first", 2) as first, Region(tmp_path, "second", 2) as second:
         for topic in ("kept", "deleted", "recreated"):
             first.start().create(topic, 1, 2)
         second.start().region("add", "--from", first.all)
@@ -494,14 +493,12 @@ def test_a_cluster_shows_its_disks_and_reassignments_and_is_not_green_without_a_
         console.screenshot("cluster-brokers").open("topics")
         expect(console.column("Topics", 6)).to_have_text(["20 MB", "0 B"]), expect(console.column("Topics", 7)).to_have_text(["40 MB", "0 B"])
 
-        (plan := tmp_path / "plan.json").write_text(json.dumps({"version": 1, "partitions": [{"topic": "moving", "partition": 0, "replicas": [1, 3]}]}))
-        reassign = ["kafka-reassign-partitions", "--bootstrap-server", nodes[0].address, "--reassignment-json-file", plan, "--execute", "--additional", "--throttle"]
-        ours(*reassign, 50_000)
+        nodes[0].reassign("moving", [1, 3], "--additional", "--throttle", 50_000)
         console.open("reassignments").says("left to copy, about").screenshot("cluster-reassignments")
         for column, text in [(1, "moving"), (3, "1, 2"), (4, "1, 3"), (6, "20 MB")]:
             expect(console.column("Reassignments", column)).to_have_text([text])
         check_types(first.console, ["reassignments", "disks", "cluster"], tmp_path)
-        ours(*reassign, 10**9), console.says("No partition is being reassigned")
+        nodes[0].reassign("moving", [1, 3], "--additional", "--throttle", 10**9), console.says("No partition is being reassigned")
 
         nodes[1].kill()
         console.open("").says("broker 2 is down").screenshot("cluster-degraded").page.get_by_role("link", name="under-replicated partitions").click()

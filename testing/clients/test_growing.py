@@ -24,10 +24,6 @@ class FlagNode(Node):
     options = ()
     own = ("log.retention.ms=-1",)
 
-    @property
-    def controller(self):
-        return f"127.0.0.1:{self.controller_port}"
-
     def arguments(self):
         overrides = [f"--override={key}={value}" for key, value in SETTINGS.items()]
         overrides += [f"--override={it}" for it in self.own] if self.id == 1 else []
@@ -52,10 +48,6 @@ def grow(first, *others):
         node.votes()
 
 
-def await_three_replicas(cluster, topic):
-    wait_for(lambda: {len(it.isrs) for it in cluster.partitions(topic)} == {3})
-
-
 def test_one_restart_and_one_command_for_each_new_node(tmp_path):
     first, *_ = nodes = [FlagNode(tmp_path, node) for node in (1, 2, 3)]
     with Cluster(nodes) as cluster:
@@ -71,9 +63,9 @@ def test_one_restart_and_one_command_for_each_new_node(tmp_path):
         assert "names no other controller" not in nodes[1].said()
         # The controller reassigns these itself, and Kafka's tool starts no reassignment beside another.
         for topic in INTERNAL:
-            await_three_replicas(cluster, topic)
+            cluster.await_isr(topic, 3)
         first.reassign("t", [1, 2, 3])
-        await_three_replicas(cluster, "t")
+        cluster.await_isr("t", 3)
 
         first.kill()
         transact(cluster, "t", b"after")
@@ -118,7 +110,7 @@ def test_internal_topics_are_replicated_after_a_rebalance_between_two_nodes(tmp_
         ours("cluster", "rebalance", "-b", first.address)
         wait_for(lambda: {it.leader for it in cluster.partitions("__consumer_offsets")} == {1, 2})
         third.start_with("--node-id", 3, "--join", first.controller)
-        await_three_replicas(cluster, "__consumer_offsets")
+        cluster.await_isr("__consumer_offsets", 3)
 
 
 def test_status_names_an_internal_topic_that_keeps_one_replica(tmp_path):
@@ -202,7 +194,7 @@ def quickstart(node):
 
 def restart(node, *arguments):
     node.kill()
-    node.line = lambda: command(*arguments, *(f"--override={key}={value}" for key, value in servers.HTTP_PORTS.items()), "--shards", 2)
+    node.line = lambda: command(*arguments, *servers.HTTP_OVERRIDES, "--shards", 2)
     node.start().ready()
 
 
@@ -285,9 +277,8 @@ def test_kafkas_steps(tmp_path, is_formatted):
             first.line = lambda: command("--join", first.file)
             first.start().ready()
 
-        [cluster_id] = (line.split("=")[1] for line in (first.data / "meta.properties").read_text().split() if line.startswith("cluster.id="))
         for node in (cluster.add(Node(tmp_path, 2)), cluster.add(Node(tmp_path, 3))):
-            ours("kafka-storage", "format", "--no-initial-controllers", "-t", cluster_id, "-c", node.file)
+            ours("kafka-storage", "format", "--no-initial-controllers", "-t", first.meta("cluster.id"), "-c", node.file)
             node.start().ready()
             servers.java("org.apache.kafka.tools.MetadataQuorumCommand", "--bootstrap-server", first.address, "--command-config", str(node.file),
                          "add-controller")
@@ -311,5 +302,5 @@ def test_the_log_directory_of_a_release_grows_at_its_first_start(tmp_path, relea
 
         first.data = tmp_path / "grown/data"
         grow(*nodes)
-        await_three_replicas(cluster, "__consumer_offsets")
+        cluster.await_isr("__consumer_offsets", 3)
         assert any(before) and [cluster.read(topic, **uncommitted) for topic in topics] == before

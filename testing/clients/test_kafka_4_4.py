@@ -58,6 +58,5 @@ def test_features_and_controller_removal(tmp_path):
 
         cluster[3].start().votes()
         cluster[3].stop()
-        directory = (cluster[3].data / "meta.properties").read_text().split("directory.id=")[1].split()[0]
-        removed = ours("kafka-metadata-quorum", *at, "remove-controller", "-i", 3, "-d", directory, "--unregister")
+        removed = ours("kafka-metadata-quorum", *at, "remove-controller", "-i", 3, "-d", cluster[3].meta("directory.id"), "--unregister")
         assert removed.out.endswith(b"Unregistered KRaft controller 3\n")

@@ -68,15 +68,14 @@ def test_a_cordoned_directory_gets_no_new_replicas(cluster, tmp_path):
 
 
 def test_a_cordoned_broker_is_avoided_once_the_change_is_acknowledged(cluster):
-    controller = f"127.0.0.1:{cluster[1].controller_port}"
-    assert configure(controller, 2, CORDONED, "*") == INVALID_CONFIG, "only the broker can validate a new cordon"
+    assert configure(cluster[1].controller, 2, CORDONED, "*") == INVALID_CONFIG, "only the broker can validate a new cordon"
 
     for value, code in [("*", INVALID_REPLICATION_FACTOR), ("", 0)] * 3 + [("*", INVALID_REPLICATION_FACTOR)]:
         assert configure(cluster[2].address, 2, CORDONED, value) == 0
         assert raw.create(cluster[1].address, [("t", 1, 2, [])], validate_only=True)[0][1] == code
 
     cluster[2].stop()
-    assert configure(controller, 2, CORDONED, "") == 0
+    assert configure(cluster[1].controller, 2, CORDONED, "") == 0
 
 
 def test_a_move_between_directories_follows_the_dynamic_throttle(cluster, tmp_path):
@@ -149,7 +148,7 @@ def test_the_offsets_topic_is_recreated_after_its_deletion(cluster):
 
     assert configure(cluster[1].address, "", "offsets.topic.delete.enable", "true") == 0
     delete_topic(cluster.client, "__consumer_offsets")
-    wait_for(lambda: all(raw.describe(node.address, [(raw.TOPIC, "__consumer_offsets", None)])[0][2] for node in cluster.nodes))
+    wait_for(lambda: not any(node.knows("__consumer_offsets") for node in cluster.nodes))
     with consumer_of(cluster, "t") as consumer:
         await_assignment(consumer)
         assert consumer.committed([TopicPartition("t", 0)], 30)[0].offset < 0
@@ -170,7 +169,6 @@ def test_metadata_v0_omits_a_stopped_replica(cluster):
 
 
 def test_a_controller_describes_users_and_tokens(cluster):
-    controller = f"127.0.0.1:{cluster[1].controller_port}"
     for key, version, everything, flexible in [(50, 0, bytes(2), True), (41, 1, struct.pack(">i", -1), False)]:
-        responses = {raw.ask(address, key, version, everything, flexible).data for address in (controller, cluster[1].address)}
+        responses = {raw.ask(address, key, version, everything, flexible).data for address in (cluster[1].controller, cluster[1].address)}
         assert len(responses) == 1

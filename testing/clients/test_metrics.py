@@ -359,13 +359,13 @@ def test_every_node_of_a_cluster_knows_all_lag_and_sees_a_death(tmp_path):
 
 def test_isr_changes_are_counted_and_a_node_that_catches_up_is_not_in_sync(tmp_path):
     def value(name, **labels):
-        return series(http(f"{address_in(leader.said(), 'metrics')}/metrics?families=jmx").text, f"kafka_{name}", **labels)[0]
+        return series(leader.get("/metrics?families=jmx").text, f"kafka_{name}", **labels)[0]
 
     def changes():
         return [value(f"server_replicamanager_isr{it}_total") for it in ("shrinks", "expands")]
 
     def probes():
-        return [http(f"{address_in(follower.said(), 'metrics')}/{it}").status for it in ("readyz", "readyz/in-sync")]
+        return [follower.get(f"/{it}").status for it in ("readyz", "readyz/in-sync")]
 
     leader, follower = Node(tmp_path, 1), Node(tmp_path, 2, "broker")
     with Cluster([leader, follower], LONG_TIMEOUTS | {"min.insync.replicas": 1, "replica.fetch.max.bytes": 10_000}).start() as cluster:

@@ -6,7 +6,6 @@ import socketserver
 import threading
 
 import pytest
-import servers
 import transactors
 from admin_calls import commit_for_group, committed_offset, delete_records, delete_topic
 from clusters import LONG_TIMEOUTS, Cluster, Load, Node, over_quic
@@ -14,7 +13,6 @@ from confluent_kafka import KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from ours import ours, wait_for
 from traffic import FROM_START, subscribed
-from watched import http
 
 pytestmark = pytest.mark.ours
 VALUES = [b"%04d" % n * 20 for n in range(300)]
@@ -269,13 +267,11 @@ def test_a_switchover_verifies_both_regions_and_survives_the_loss_of_the_named_b
 
 @pytest.mark.full
 def test_a_blocked_topic_holds_no_group_offsets_and_both_regions_report_it(tmp_path):
-    listener = f"127.0.0.1:{servers.free_port()}"
-
     def metric(name):
-        text = http(f"http://{listener}/metrics?families=ringlog").text
+        text = second[1].get("/metrics?families=ringlog").text
         return float(re.search(rf"(?m)^ringlog_region_{name}\S* (\S+)", text)[1])
 
-    with Region(tmp_path, "first", 1) as first, Region(tmp_path, "second", 1, **{"metrics.listener": listener}) as second:
+    with Region(tmp_path, "first", 1) as first, Region(tmp_path, "second", 1) as second:
         for topic in ("in", "out", "open"):
             first.start().create(topic, 1, 1)
         assert first.write("in", VALUES) == []

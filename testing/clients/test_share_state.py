@@ -67,9 +67,6 @@ def test_kafka_and_ringlog_coordinate_for_each_other_and_load_each_others_record
             with member(cluster, group) as consume:
                 assert consume(partitions) == [VALUES[offset]] * partitions
 
-    def is_in_sync():
-        return all(len(it.isrs) == 2 for topic in ("t", "__consumer_offsets", "__share_group_state") for it in cluster.partitions(topic))
-
     with Cluster([Node(tmp_path, 1, "controller"), kafka, node], settings) as cluster:
         cluster.start().create("t", partitions, 2)
         for group in [*groups, "c", "d"]:
@@ -83,7 +80,8 @@ def test_kafka_and_ringlog_coordinate_for_each_other_and_load_each_others_record
         assert sorted(share_groups(kafka.address, "--list").split()) == groups
 
         node.start().ready()
-        wait_for(is_in_sync, seconds=60)
+        for topic in ("t", "__consumer_offsets", "__share_group_state"):
+            cluster.await_isr(topic, 2, seconds=60)
         kafka.stop()
         deliver(node.address, 2)
         assert sorted(share_groups(node.address, "--list").split()) == groups

@@ -9,7 +9,7 @@ from clusters import LONG_TIMEOUTS, Cluster, Node, over_quic
 from ours import Running, command, ours, wait_for
 from traffic import send
 from transactors import begin, initialized
-from watched import Watched, address_in, commit, create, http, produce, wait_until_named
+from watched import Watched, commit, create, http, produce, wait_until_named
 
 pytestmark = pytest.mark.ours
 FULL = "a log directory is nearly full, and refuses producers"
@@ -50,7 +50,7 @@ def everywhere(cluster, fault, value):
 
 def kill_controller(cluster):
     """Returns the others, once they have replaced and fenced it."""
-    victim = cluster[wait_for(lambda: cluster[1].status().get("quorum"))["leader"]]
+    victim = cluster.active_controller()
     victim.kill()
     others = [node for node in cluster.nodes if node.runs]
     for node in others:
@@ -72,13 +72,13 @@ def test_a_broker_with_a_full_disk_gets_no_new_partitions_and_status_says_why(cl
 
 @pytest.mark.full
 def test_a_broker_that_its_peers_cannot_reach_is_named_and_gets_no_new_partitions(cluster):
-    cause, metrics = "connections to or from the other brokers fail", {}
+    cause = "connections to or from the other brokers fail"
     for node in cluster.nodes:
-        port, metrics[node.id] = servers.free_port(), f"127.0.0.1:{servers.free_port()}"
+        port = servers.free_port()
         # Broker 3 listens on an address that its name does not resolve to.
         everywhere(cluster, f"broker{node.id}.test", "127.0.0.2" if node.id == 3 else "127.0.0.1")
         node.configure({
-            **cluster.settings, "metrics.listener": metrics[node.id], "inter.broker.listener.name": "IN",
+            **cluster.settings, "inter.broker.listener.name": "IN",
             "listeners": f"PLAINTEXT://{node.address},CONTROLLER://127.0.0.1:{node.controller_port},IN://127.0.0.1:{port}",
             "advertised.listeners": f"PLAINTEXT://{node.address},IN://broker{node.id}.test:{port}",
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,IN:PLAINTEXT",
@@ -86,7 +86,7 @@ def test_a_broker_that_its_peers_cannot_reach_is_named_and_gets_no_new_partition
 
     cluster.start()[3].says("connections from the other brokers fail")
     wait_for(lambda: cluster[1].status().get("problems") == [f"node 3 is sick: {cause}"])
-    assert http(f"http://{metrics[3]}/readyz")[:2] == (200, f"ok\nwarning: {cause}\n")
+    assert cluster[3].get("/readyz")[:2] == (200, f"ok\nwarning: {cause}\n")
     wait_until_named(cluster[3].said(), "peers_unreachable", cause)
     cluster.create("new", 6, 2)
     assert {replica for it in cluster.partitions("new") for replica in it.replicas} == {1, 2}
@@ -153,7 +153,7 @@ def test_slow_dns_neither_hides_a_new_address_nor_stops_a_failover(cluster, tmp_
         cluster.create("t", 1, -1, replica_assignment=[[1]])
         assert cluster.write("t", [b"x"]) == []
         cluster[1].reassign("t", [1, 2, 3])
-        wait_for(lambda: len(cluster.partitions("t")[0].isrs) == 3)
+        cluster.await_isr("t", 3)
     cluster[2].says("the DNS lookup of broker1.test took")
 
     kill_controller(cluster)
@@ -190,16 +190,15 @@ def test_a_single_node_cluster_with_a_full_disk_stays_ready_until_it_has_a_peer(
         cluster.start().create("t", 1, 1)
         assert cluster.write("t", [b"before"]) == []
         assert servers.is_open(node.controller_port)
-        readyz = f"{address_in(node.said(), 'metrics')}/readyz"
 
         (node.faults / "full").write_text("on")
-        wait_for(lambda: FULL in http(readyz).text)
-        assert http(readyz)[:2] == (200, f"ok\nwarning: {FULL}\n")
+        wait_for(lambda: FULL in node.get("/readyz").text)
+        assert node.get("/readyz")[:2] == (200, f"ok\nwarning: {FULL}\n")
         assert cluster.read("t") == {0: [b"before"]}
 
         # Another broker can take its clients.
         cluster.add(Node(tmp_path, 2, "broker")).start().ready()
-        wait_for(lambda: http(readyz)[:2] == (503, f"{FULL}\n"))
+        wait_for(lambda: node.get("/readyz")[:2] == (503, f"{FULL}\n"))
 
 
 @pytest.mark.full

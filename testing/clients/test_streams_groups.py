@@ -104,7 +104,7 @@ def test_kafka_and_ringlog_load_each_others_group(tmp_path):
         cluster.create("__consumer_offsets", 1, -1, replica_assignment=[[ringlog.id, kafka.id]], config={"cleanup.policy": "compact"})
 
         def fail_over(source, target):
-            wait_for(lambda: [len(it.isrs) for it in cluster.partitions("__consumer_offsets")] == [2], seconds=TIMEOUT_S)
+            cluster.await_isr("__consumer_offsets", 2, seconds=TIMEOUT_S)
             source.stop()
             assert cluster.leader("__consumer_offsets") is target
 

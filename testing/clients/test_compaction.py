@@ -197,9 +197,8 @@ def test_kafkas_dump_log_reads_what_is_left(cleaner, topic_name):
 
 
 @pytest.mark.ours
-def test_committed_offsets_survive_their_compaction(cleaner, topic_name):
+def test_committed_offsets_survive_their_compaction(topic_name):
     """`__consumer_offsets` is compacted too, and loading it goes across the gaps."""
-    cleaner.stop()
     with servers.start("ringlog", {**OFTEN, "log.roll.ms": 300, "log.cleaner.min.cleanable.ratio": 0.01, "offsets.topic.num.partitions": 1}) as server:
         make_topic(server, topic_name)
         write(server, topic_name, rounds=1, keys=500)

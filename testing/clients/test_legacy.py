@@ -20,6 +20,8 @@ PYTHON = ["0.8.2", "0.9", "0.10.0", "0.10.1", "0.11"]
 # These negotiate: what they need of Fetch is not listed by default, so that Kafka 4.3.1 and we turn them away alike.
 NEGOTIATES_IN_VAIN = ["0.10.2.2"]
 COUNT = 10
+#: Offset, key and value of each record in a topic that was written with every codec.
+RECORDS = [(at * COUNT + i, f"k{i}", value(codec, i)) for at, codec in enumerate(CODECS) for i in range(COUNT)]
 
 pytestmark = pytest.mark.ours
 
@@ -37,32 +39,28 @@ def java(tmp_path_factory):
     return functools.cache(lambda version: Java(version, tmp_path_factory.mktemp(f"java-{version}")))
 
 
+def reads_commits_and_seeks(broker, topic, client):
+    count = len(RECORDS)
+    assert consume(client, broker.address, topic, f"g-{topic}", count) == (RECORDS, count, count // 2)
+
+
 def there_and_back(broker, topic, client):
     """Writes with each codec, reads all of it as a group, and lets a client of today read the same."""
     make_topic(broker, topic, 1)
     for at, codec in enumerate(CODECS):
         offsets = produce(client, broker.address, topic, codec, COUNT)
         assert offsets == list(range(at * COUNT, (at + 1) * COUNT)), codec
-    count = COUNT * len(CODECS)
-    records, committed, again = consume(client, broker.address, topic, f"g-{topic}", count)
-    expected = [(at * COUNT + i, f"k{i}", value(codec, i)) for at, codec in enumerate(CODECS) for i in range(COUNT)]
-    assert records == expected
-    assert (committed, again) == (count, count // 2)
-    newer = BY_NAME["confluent-kafka"].consume(broker.address, topic, count)
+    reads_commits_and_seeks(broker, topic, client)
+    newer = BY_NAME["confluent-kafka"].consume(broker.address, topic, len(RECORDS))
     text = lambda data: None if data is None else data.decode()
-    assert [(text(r.key), text(r.value)) for r in newer] == [(key, data) for _, key, data in expected]
+    assert [(text(r.key), text(r.value)) for r in newer] == [(key, data) for _, key, data in RECORDS]
 
 
-@pytest.mark.parametrize("version", [v for v in JAVA if v not in NEGOTIATES_IN_VAIN])
+@pytest.mark.parametrize("version", JAVA)
 @pytest.mark.full
-def test_java(broker, topic_name, java, version):
+def test_java(request, topic_name, java, version):
+    broker = request.getfixturevalue("advertising" if version in NEGOTIATES_IN_VAIN else "broker")
     there_and_back(broker, topic_name, java(version))
-
-
-@pytest.mark.parametrize("version", NEGOTIATES_IN_VAIN)
-@pytest.mark.full
-def test_java_that_negotiates(advertising, topic_name, java, version):
-    there_and_back(advertising, topic_name, java(version))
 
 
 @pytest.mark.parametrize("version", tiers.cases(PYTHON, quick=["0.9", "0.10.1"]))
@@ -79,11 +77,7 @@ def test_what_clients_of_today_write_is_read(broker, topic_name, java, version):
         rows = [Record(f"k{i}".encode(), value(codec, i) and value(codec, i).encode(),
                        [("trace", b"dropped"), ("trace", b"twice")], STAMP + i, 0) for i in range(COUNT)]
         BY_NAME["confluent-kafka"].produce(broker.address, topic_name, rows, codec)
-    count = COUNT * len(CODECS)
-    records, committed, again = consume(client, broker.address, topic_name, f"g-{topic_name}", count)
-    assert records == [(at * COUNT + i, f"k{i}", value(codec, i))
-                       for at, codec in enumerate(CODECS) for i in range(COUNT)]
-    assert (committed, again) == (count, count // 2)
+    reads_commits_and_seeks(broker, topic_name, client)
 
 
 def ask(address, key, version, body):

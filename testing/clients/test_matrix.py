@@ -62,20 +62,12 @@ def test_what_one_client_writes_every_client_reads(broker, topic, producer, code
     sent = corpus(producer, big=producer.name not in ("kcat", "java-console"))
     producer.produce(broker.address, topic, sent, codec)
     # The JVM and node take a second to start: they read the first and the last codec, the quick clients read all.
-    readers = [a for a in ALL if a.name != "java-console" or codec in ("none", "zstd", producer.name)]
+    # Java also reads every codec from librdkafka.
+    readers = [a for a in ALL if a.name != "java-console" or codec in ("none", "zstd") or producer.name == "confluent-kafka"]
     for reader in readers:
         got = reader.consume(broker.address, topic, len(sent))
         expected = comparable(producer, sent)
         assert comparable(producer, got) == expected, f"{producer.name} -> {reader.name}"
-
-
-@pytest.mark.parametrize("codec", ["gzip", "snappy", "lz4"])
-@pytest.mark.full
-def test_java_reads_every_codec(broker, topic, codec):
-    sent = corpus(BY_NAME["confluent-kafka"], big=True)
-    BY_NAME["confluent-kafka"].produce(broker.address, topic, sent, codec)
-    got = BY_NAME["java-console"].consume(broker.address, topic, len(sent))
-    assert comparable(BY_NAME["confluent-kafka"], got) == comparable(BY_NAME["confluent-kafka"], sent)
 
 
 @pytest.mark.full

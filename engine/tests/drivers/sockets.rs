@@ -1,6 +1,6 @@
 //! Sockets: bytes in order, in whatever pieces; back-pressure; the end of a connection, from both sides.
 
-use crate::rig::Rig;
+use crate::rig::{Peer, Rig};
 use engine::io::{ConnId, Op, RecvInto};
 use engine::mem::{Buf, Lease, Slice, Tail};
 
@@ -16,6 +16,7 @@ crate::on_every_driver!(
     a_cancelled_accept_leaves_the_listener_alone,
     ids_are_good_until_closed,
     many_connections_receive_at_once,
+    urgent_data_starves_no_other_connection,
     a_released_connection_goes_on_elsewhere,
 );
 
@@ -205,6 +206,18 @@ fn many_connections_receive_at_once(rig: &mut Rig) {
     for (conn, _) in connected {
         close(rig, conn);
     }
+}
+
+fn urgent_data_starves_no_other_connection(rig: &mut Rig) {
+    let (conn, Peer::Real(stream)) = rig.connect() else { return };
+    stream.set_nodelay(true).unwrap();
+    rig.submit(Op::Recv { conn, into: RecvInto::Any });
+    // Linux gives up polling after 128 empty wakeups.
+    for _ in 0..200 {
+        socket2::SockRef::from(&stream).send_out_of_band(b"x").unwrap();
+        (0..2).for_each(|_| rig.turn());
+    }
+    bytes_come_back_in_order(rig);
 }
 
 /// Out of the driver and back under another id: as from one shard to another.

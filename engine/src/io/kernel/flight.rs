@@ -7,11 +7,18 @@
 use super::datagrams::{self, Envelope};
 use super::files::Files;
 use super::{count, fs, socket, vectors};
+use crate::io::limits::ANY_BYTES;
 use crate::io::{Op, RecvInto, Token, flush_failed};
 use crate::mem::{Buf, Slice};
 use socket2::SockAddr;
+use std::cell::Cell;
 use std::io;
 use std::os::fd::{OwnedFd, RawFd};
+
+thread_local! {
+    /// How many provided buffers this thread's ring has filled.
+    static BUFFERS_FILLED: Cell<u64> = const { Cell::new(0) };
+}
 
 /// Memory that an entry points to besides buffers; boxed, so that it stays where it is.
 pub(in crate::io) struct Scratch {
@@ -53,6 +60,8 @@ pub(in crate::io) struct Flight {
     /// What a connect makes a connection of.
     pub(in crate::io) socket: Option<OwnedFd>,
     pub(in crate::io) scratch: Box<Scratch>,
+    /// [`BUFFERS_FILLED`] when a receive last found no buffer.
+    starved_at: Option<u64>,
 }
 
 /// True for ops that may wait for a peer for ever, and so can be cut short.
@@ -169,6 +178,7 @@ impl Flight {
             flush: Flush::Within,
             socket: None,
             scratch,
+            starved_at: None,
         }
     }
 
@@ -230,8 +240,14 @@ impl Flight {
         let is_direct = || fs::drop_direct(self.fd).unwrap_or(false);
         match (code, &self.op) {
             (libc::EINTR | libc::EAGAIN, _) => Step::Again,
-            // All buffers of the ring were in completions we had not looked at yet.
-            (libc::ENOBUFS, Op::Recv { into: RecvInto::Any, .. }) => Step::Again,
+            (libc::ENOBUFS, &Op::Recv { conn, into: RecvInto::Any }) => {
+                // Usually the buffers are in completions that come before this one. If none came back, they are pinned: after many
+                // empty wakeups, which a peer can cause with urgent data, a receive takes a buffer and blocks in a kernel worker.
+                if self.starved_at.replace(BUFFERS_FILLED.get()) == Some(BUFFERS_FILLED.get()) {
+                    self.op = Op::Recv { conn, into: RecvInto::Buf(Buf::with_capacity(ANY_BYTES)) };
+                }
+                Step::Again
+            }
             // That client left while it waited; the next may be there.
             (libc::ECONNABORTED, Op::Accept { .. }) => Step::Again,
             // Something else on the same descriptor was to end.
@@ -316,6 +332,7 @@ fn received(into: &mut RecvInto, bytes: usize, picked: Option<Buf>) -> bool {
     match into {
         RecvInto::Any => {
             if let Some(buf) = picked {
+                BUFFERS_FILLED.set(BUFFERS_FILLED.get() + 1);
                 *into = RecvInto::Buf(buf);
             }
             true

@@ -104,9 +104,7 @@ impl LogSet {
                 let _ = tasks::unlink(&io, &spare).await;
             }
             // Until then its name is not free, and nobody else's.
-            let renamed =
-                tasks::persist(&io, SHORT_RETRY_MS, async || rename_folder(&io, (&from, &to), &uid, partition).await);
-            Result::FolderRenamed(renamed.await)
+            Result::FolderRenamed(rename_folder(&io, (&from, &to), &uid, partition).await)
         });
     }
 
@@ -154,7 +152,7 @@ impl LogSet {
 
 /// Only if it is the log's: one that was never written has none, and another log may have the name by now.
 async fn rename_folder(io: &Io, (from, to): (&Path, &Path), uid: &[u8; 16], partition: i32) -> io::Result<()> {
-    let attempt = async || {
+    let rename = async || {
         if !place::is_own(io, from, uid, partition).await? {
             return Ok(false);
         }
@@ -162,6 +160,7 @@ async fn rename_folder(io: &Io, (from, to): (&Path, &Path), uid: &[u8; 16], part
         remove_folder(io, to).await?;
         tasks::rename(io, from, to).await.map(|()| true)
     };
+    let attempt = || tasks::persist(io, SHORT_RETRY_MS, &rename);
     let (mut needs_flush, mut backoffs) = (attempt().await, RENAME_BACKOFF_MS.into_iter());
     while let (Err(Some(libc::EIO)), Some(ms)) =
         (needs_flush.as_ref().map_err(io::Error::raw_os_error), backoffs.next())

@@ -127,7 +127,7 @@ fn stranger(error: Error, within: Duration) -> Cause {
     match error {
         Error::Late { .. } => Cause::Timeout(within),
         Error::Lost { cause, .. } if cause.kind() == io::ErrorKind::UnexpectedEof => {
-            Cause::NotKafka("it closed the connection; it may want TLS or SASL, by --command-config".to_owned())
+            Cause::NotKafka("connection closed; it may require TLS or SASL, see --command-config".to_owned())
         }
         Error::Lost { cause, .. } if cause.kind() == io::ErrorKind::InvalidData => {
             let text = cause.to_string();

@@ -198,7 +198,7 @@ pub enum Cause {
     #[error("no response within {} ms (wrong address, or a firewall drops packets), or the node is starting or waits for its controllers", .0.as_millis())]
     Timeout(Duration),
     /// Connected, but what came is no answer of a Kafka broker.
-    #[error("something listens, but it does not speak Kafka's protocol in plaintext ({0})")]
+    #[error("not a plaintext Kafka listener ({0})")]
     NotKafka(String),
     /// TLS or the login.
     #[error("{0}")]

@@ -124,7 +124,7 @@ impl From<Error> for Failure {
         }
         match error {
             Error::Unreachable(Unreachable { attempts, .. }) if attempts.iter().any(|(_, cause)| matches!(cause, crate::Cause::Security(_))) => {
-                failure.hint("see security.protocol, ssl.* and sasl.* in the file of --command-config, and the broker's log")
+                failure.hint("see security.protocol, ssl.* and sasl.* in the --command-config file, and the broker's log")
             }
             Error::Lost { cause, .. } if cause.kind() == io::ErrorKind::UnexpectedEof => {
                 failure.hint("its log says why; if its listener requires authentication, give --command-config a file with security.protocol and sasl.*")

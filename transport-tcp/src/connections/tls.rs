@@ -99,7 +99,7 @@ pub(super) fn keep(mut sent: Vec<Slice>, spare: &mut Vec<u8>) {
 fn reason(error: SessionError) -> CloseReason {
     CloseReason::Tls(match error {
         SessionError::NotTls => {
-            "this listener speaks TLS, and the peer does not; give it security.protocol=SSL or SASL_SSL".to_owned()
+            "plaintext connection to a TLS listener; set the client's security.protocol to SSL or SASL_SSL".to_owned()
         }
         error => error.to_string(),
     })

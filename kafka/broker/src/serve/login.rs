@@ -56,7 +56,7 @@ impl Connections {
             (None, _) if settings.security.listeners.is_empty() => {}
             (None, _) => refusal = Some(format!("no listener is known at {}", client.local)),
             (Some(it), None) if it.certificates == Certificates::Required => {
-                refusal = Some("it presented no certificate, and ssl.client.auth is required".to_owned());
+                refusal = Some("the client presented no certificate, and ssl.client.auth is required".to_owned());
             }
             (Some(it), _) if it.protocol.has_sasl() => {
                 login = Some(Login::new(Arc::clone(it), Stage::Handshake, Some(cx.now.mono_ms + LOGIN_MS)));

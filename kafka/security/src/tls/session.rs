@@ -33,10 +33,10 @@ impl From<Error> for SessionError {
         SessionError::Failed(match error {
             Error::General(why) => why,
             Error::NoCertificatesPresented => {
-                "it presented no certificate from a trusted CA, and ssl.client.auth is required".to_owned()
+                "the client presented no certificate from a trusted CA, and ssl.client.auth is required".to_owned()
             }
             Error::AlertReceived(CertificateRequired) => {
-                "it requires a client certificate (mTLS); set ssl.keystore.location".to_owned()
+                "the server requires a client certificate (mTLS); set ssl.keystore.location".to_owned()
             }
             Error::AlertReceived(alert @ (BadCertificate | CertificateUnknown | UnknownCA | HandshakeFailure)) => {
                 format!(

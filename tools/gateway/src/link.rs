@@ -395,7 +395,7 @@ impl Config {
 mod tests {
     use super::*;
     use quinn::udp::Transmit;
-    use quinn::{AsyncUdpSocket, ServerConfig, TransportConfig};
+    use quinn::{ServerConfig, TransportConfig};
     use transport_quic::tls::{Identity, NodeTls, Trusted, self_signed};
 
     /// Provokes ICMP errors on an idle connection, until it is closed or has sent eight pings. Returns why it was closed.

@@ -123,19 +123,19 @@ impl AsyncUdpSocket for Joining {
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.inner.local_addr()
+        self.inner.socket.local_addr()
     }
 
     fn max_transmit_segments(&self) -> usize {
-        self.inner.max_transmit_segments()
+        self.inner.state.max_gso_segments()
     }
 
     fn max_receive_segments(&self) -> usize {
-        self.inner.max_receive_segments()
+        self.inner.state.gro_segments()
     }
 
     fn may_fragment(&self) -> bool {
-        self.inner.may_fragment()
+        self.inner.state.may_fragment()
     }
 }
 
@@ -149,7 +149,7 @@ mod tests {
         let (socket, peer) = (Joining { inner: bind(), held: Arc::default() }, bind());
         let mut poller = Arc::clone(&socket.inner).create_io_poller();
         std::future::poll_fn(|context| poller.as_mut().poll_writable(context)).await.unwrap();
-        let (destination, bytes) = (peer.local_addr().unwrap(), [7; 14_000]);
+        let (destination, bytes) = (peer.socket.local_addr().unwrap(), [7; 14_000]);
         for len in [14_000, 14_000, 14_000, 14_000, 14_000, 2_000, 14_000] {
             let (contents, segment_size) = (&bytes[..len], Some(1_400));
             socket.try_send(&Transmit { destination, ecn: None, contents, segment_size, src_ip: None }).unwrap();

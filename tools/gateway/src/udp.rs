@@ -2,10 +2,9 @@
 //! and the ICMP message that a killed broker's host returns. Batching is in [`socket`](crate::socket).
 
 use crate::limits::SEND_AGAIN;
+use quinn::UdpPoller;
 use quinn::udp::{RecvMeta, Transmit, UdpSocketState};
-use quinn::{AsyncUdpSocket, UdpPoller};
 use std::io::{self, IoSliceMut};
-use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,8 +18,8 @@ use transport_quic::refusals::{keep_errors, next_error};
 /// Serves one peer, but is not connected, so that its source address can change.
 #[derive(Debug)]
 pub(crate) struct Udp {
-    socket: UdpSocket,
-    state: UdpSocketState,
+    pub(crate) socket: UdpSocket,
+    pub(crate) state: UdpSocketState,
     /// A send found the kernel's buffer full.
     is_full: AtomicBool,
 }
@@ -34,7 +33,7 @@ impl Udp {
 
     /// Waits for an ICMP "port unreachable". From the first call on, errors take up receive buffer until this reads them.
     pub(crate) async fn refused(&self) -> io::Result<()> {
-        keep_errors(&self.socket, self.local_addr()?)?;
+        keep_errors(&self.socket, self.socket.local_addr()?)?;
         let next = || next_error(&self.socket);
         while self.socket.async_io(Interest::ERROR, next).await?.is_none() {}
         Ok(())
@@ -48,10 +47,8 @@ impl Udp {
         }
         self.is_full.store(false, Ordering::Relaxed);
     }
-}
 
-impl AsyncUdpSocket for Udp {
-    fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+    pub(crate) fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         let Err(error) = self.state.try_send((&self.socket).into(), transmit) else { return Ok(()) };
         if error.kind() == io::ErrorKind::WouldBlock {
             self.is_full.store(true, Ordering::Relaxed);
@@ -68,11 +65,11 @@ impl AsyncUdpSocket for Udp {
         Ok(())
     }
 
-    fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
+    pub(crate) fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
         Box::pin(Poller { udp: self, waiting: None })
     }
 
-    fn poll_recv(
+    pub(crate) fn poll_recv(
         &self,
         context: &mut Context<'_>,
         bufs: &mut [IoSliceMut<'_>],
@@ -87,22 +84,6 @@ impl AsyncUdpSocket for Udp {
                 return Poll::Ready(Ok(count));
             }
         }
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.socket.local_addr()
-    }
-
-    fn max_transmit_segments(&self) -> usize {
-        self.state.max_gso_segments()
-    }
-
-    fn max_receive_segments(&self) -> usize {
-        self.state.gro_segments()
-    }
-
-    fn may_fragment(&self) -> bool {
-        self.state.may_fragment()
     }
 }
 

@@ -77,7 +77,7 @@ impl Budget {
     }
 
     /// Whether `wire` may receive what comes next. Inside a frame more room is the budget's, except that one wire may overdraw it if
-    /// no response is due, or if it is not spent yet: stalled peers are not evicted then, and new long polls keep a response due.
+    /// no response is due, or if it is not spent yet, since new long polls keep a response due.
     pub fn may_receive(&mut self, wire: ConnId, inbound: &Inbound) -> bool {
         if !inbound.is_in_body() {
             return !self.is_short();
@@ -110,7 +110,9 @@ impl Budget {
 
     /// What must be given back for everybody to go on, in bytes.
     pub fn over_bytes(&self) -> usize {
-        (self.spent_bytes + 1).saturating_sub(self.max_bytes).max(self.wanted_bytes)
+        // While the overdraft is taken, other frames wait for room even though the budget may be just short of spent.
+        let headroom_bytes = if self.favoured.is_some() { self.max_bytes / 4 } else { 0 };
+        (self.spent_bytes + 1).saturating_sub(self.max_bytes - headroom_bytes).max(self.wanted_bytes)
     }
 
     /// Schedules a check for stalled peers if memory is short. Call it last in every turn: responses may spend the budget, and with
@@ -181,6 +183,8 @@ mod tests {
         assert!(!budget.may_receive(other, &halves[1]));
         budget.forget(one);
         assert!(budget.may_receive(other, &halves[1]));
+        budget.account(1, 0);
+        assert_eq!(budget.over_bytes(), HELD / 2, "stalled peers are evicted while frames wait");
     }
 
     #[test]

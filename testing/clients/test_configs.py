@@ -21,6 +21,7 @@ from clusters import ENDLESS_FETCHES, Cluster, Node
 from ours import command, ours, wait_for
 from raw import APPEND, BROKER, CLIENT_METRICS, DELETE, GROUP, LOGGER, SET, TOPIC
 from servers import java
+from test_cluster_metadata import contents
 from traffic import STAMP
 
 
@@ -127,7 +128,7 @@ def test_kafka_python(broker, topic):
 
 
 def test_confluent(broker, topic):
-    admin = AdminClient({"bootstrap.servers": broker.address})
+    admin = AdminClient(broker.client)
 
     def alter(*entries):
         resource = ConfigResource("topic", topic, incremental_configs=list(entries))
@@ -345,16 +346,13 @@ def test_a_log4j_variable_is_reported_in_the_container(tmp_path, monkeypatch):
 
 @pytest.mark.ours
 def test_a_refused_start_does_not_register_a_new_log_directory(standalone, tmp_path):
-    def contents():
-        return {file: file.read_bytes() for file in standalone.data.rglob("*") if file.is_file()}
-
     standalone.stop()
-    before, both = contents(), {"log.dirs": f"{standalone.data},{tmp_path / 'new'}"}
+    before, both = contents(standalone.data), {"log.dirs": f"{standalone.data},{tmp_path / 'new'}"}
     # The node id is too large for this, which is among the last checks.
     standalone.configure({**both, "core.endpoints": "true"})
     assert standalone.start().process.wait(60) == 1
     assert "core.endpoints" in standalone.said()
-    assert contents() == before
+    assert contents(standalone.data) == before
     assert not (tmp_path / "new").exists()
 
     standalone.configure(both)
@@ -362,7 +360,7 @@ def test_a_refused_start_does_not_register_a_new_log_directory(standalone, tmp_p
     line = ["sh", "-c", 'ulimit -n 64 && exec "$@"', "sh", *command("start", standalone.file, "--io", "posix", "--shards", 32)]
     said = subprocess.run(line, capture_output=True, text=True, timeout=60).stderr
     assert re.search("the posix driver cannot start|cannot share a socket|cannot register", said), said
-    assert contents() == before
+    assert contents(standalone.data) == before
     assert not (tmp_path / "new").exists()
 
     standalone.start().ready()

@@ -7,20 +7,17 @@ from confluent_kafka import Consumer, TopicPartition
 from kafka.admin import KafkaAdminClient
 
 import servers
-from adapters import BY_NAME, Record
 from admin_calls import committed_offset, make_topic
 from ours import wait_for
 from test_groups import Member
-from traffic import STAMP, subscribed
+from traffic import STAMP, send, subscribed
 
 
 @pytest.fixture(scope="module")
 def groups(broker):
     """Runs Kafka's tool for groups: what it wrote to either output."""
     def run(*words, check=True):
-        ran = servers.hosted("consumer-groups", "--bootstrap-server", broker.address, *words)
-        assert not check or ran.code == 0, (words, ran)
-        return ran.out + ran.err
+        return "".join(servers.java("consumer-groups", "--bootstrap-server", broker.address, *words, check=check))
     return run
 
 
@@ -32,7 +29,7 @@ def planned(out):
 
 def test_resets_by_kafkas_tool(broker, groups, topic, tmp_path):
     # Ten records a partition, a second apart, by their timestamps.
-    BY_NAME["confluent-kafka"].produce(broker.address, topic, [Record(None, b"%d" % i, [], STAMP + i // 3 * 1000, i % 3) for i in range(30)], "none")
+    assert send(broker.client, topic, [{"value": b"%d" % i, "timestamp": STAMP + i // 3 * 1000, "partition": i % 3} for i in range(30)]) == []
     group = f"reset-{topic}"
     at = ("--reset-offsets", "--group", group, "--topic", topic)
     assert planned(groups(*at, "--to-offset", 4, "--dry-run")) == {0: 4, 1: 4, 2: 4}
@@ -80,7 +77,7 @@ def test_offsets_end_a_minute_after_their_group(request, topic_name):
         live.commit(offsets=[TopicPartition(topic_name, 0, 5)], asynchronous=False)
         begin = time.monotonic()
         for group in "kept", "left", "kept":
-            simple = Consumer({"bootstrap.servers": broker.address, "group.id": group, "enable.auto.commit": False})
+            simple = Consumer({**broker.client, "group.id": group, "enable.auto.commit": False})
             simple.commit(offsets=[TopicPartition(topic_name, 0, 7)], asynchronous=False)
 
         def has_expired():

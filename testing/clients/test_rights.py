@@ -9,6 +9,7 @@ import pytest
 import servers
 from kafka.record.default_records import DefaultRecordBatchBuilder
 from ours import Running, command, ours, wait_for
+from secured import jaas
 
 pytestmark = [pytest.mark.ours, pytest.mark.full]
 
@@ -144,17 +145,16 @@ def codes(answer):
 def both(tmp_path_factory):
     """Kafka and Ringlog with the same file, a way to ask them, and the properties of a super user."""
     folder, ports = tmp_path_factory.mktemp("rights"), [servers.free_port(), servers.free_port()]
-    module = "org.apache.kafka.common.security.plain.PlainLoginModule required"
     users = " ".join(f'user_{it}="{it}"' for it in ["admin", *USERS])
     servers.write_properties(folder / "admin", {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN",
-                                                "sasl.jaas.config": f'{module} username="admin" password="admin";'})
+                                                "sasl.jaas.config": jaas("PLAIN", 'username="admin" password="admin"')})
 
     def settings(port):
         controller = servers.free_port()
         return {"listeners": f"SASL_PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}", "controller.quorum.voters": f"1@127.0.0.1:{controller}",
                 "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT", "sasl.enabled.mechanisms": "PLAIN",
                 "security.inter.broker.protocol": "SASL_PLAINTEXT", "sasl.mechanism.inter.broker.protocol": "PLAIN",
-                "listener.name.sasl_plaintext.plain.sasl.jaas.config": f'{module} username="admin" password="admin" {users};',
+                "listener.name.sasl_plaintext.plain.sasl.jaas.config": jaas("PLAIN", f'username="admin" password="admin" {users}'),
                 "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:admin;User:ANONYMOUS",
                 "delegation.token.secret.key": "key", "offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
 
@@ -215,12 +215,12 @@ def test_every_api_with_every_single_right(both):
 
 def test_a_controller_does_nothing_for_a_user_without_rights_and_forgets_its_first_user(both, tmp_path):
     _, ask, _ = both
-    port, file, module = servers.free_port(), tmp_path / "controller", "org.apache.kafka.common.security.plain.PlainLoginModule required"
+    port, file = servers.free_port(), tmp_path / "controller"
     servers.write_properties(file, {
         "process.roles": "controller", "node.id": 1, "controller.quorum.voters": f"1@127.0.0.1:{port}", "controller.listener.names": "C",
         "listeners": f"C://127.0.0.1:{port}", "listener.security.protocol.map": "C:SASL_PLAINTEXT", "log.dirs": tmp_path / "data",
         "sasl.enabled.mechanisms": "PLAIN", "sasl.mechanism.controller.protocol": "PLAIN", "super.users": "User:node",
-        "listener.name.c.plain.sasl.jaas.config": f'{module} username="node" password="node" user_node="node" user_bob="bob";',
+        "listener.name.c.plain.sasl.jaas.config": jaas("PLAIN", 'username="node" password="node" user_node="node" user_bob="bob"'),
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"})
     ours("kafka-storage", "format", "-c", file, "-t", "Ringlog_client_suite_A", "--add-scram", "SCRAM-SHA-256=[name=first,password=p]")
     with Running(command(file, *servers.HTTP_OVERRIDES)) as controller:

@@ -71,7 +71,7 @@ fn connector(config: &Config, listener: &Certified) -> Result<Connector, String>
         .map_err(|it| it.to_string())
 }
 
-/// Begins at the address that clients are told, which a certificate names.
+/// Begins at the address that clients are told, which a certificate names. Without TLS, the bound address is the fallback.
 fn settings(listener: &ListenerSettings, way: Way) -> Settings {
     let own = if listener.bind.ip().is_unspecified() {
         SocketAddr::new(Ipv4Addr::LOCALHOST.into(), listener.bind.port())
@@ -79,7 +79,9 @@ fn settings(listener: &ListenerSettings, way: Way) -> Settings {
         listener.bind
     };
     let (host, port) = listener.endpoint(own);
-    let (bootstrap, client_id) = (vec![Address::new(host, port)], "ringlog-console".to_owned());
+    let (mut bootstrap, client_id) = (vec![Address::new(host, port)], "ringlog-console".to_owned());
+    let bound = Address::new(own.ip().to_string(), own.port());
+    bootstrap.extend((way.protection.tls.is_none() && bound != bootstrap[0]).then_some(bound));
     Settings { bootstrap, client_id, request_timeout: PATIENCE, way: Some(way), ..Settings::default() }
 }
 

@@ -1,6 +1,7 @@
 """Full, hanging and slow disks and slow DNS: the cluster goes on, and logs, probes and tools name the cause. `sick_host.c` has the faults."""
 import socket
 import struct
+import time
 
 import pytest
 import servers
@@ -147,6 +148,7 @@ def test_slow_dns_neither_hides_a_new_address_nor_stops_a_failover(cluster, tmp_
     configure(cluster[1], "127.0.0.2")
     cluster[1].start().ready()
     everywhere(cluster, "lookup-ms", "5000")
+    time.sleep(1)  # For so long, a cached address counts as confirmed.
 
     # The old address accepts connections and never responds. Only broker 1 has the record, so the others must find it.
     with socket.create_server(("127.0.0.1", ports[cluster[1]])):

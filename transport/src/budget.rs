@@ -111,7 +111,7 @@ impl Budget {
     /// What must be given back for everybody to go on, in bytes.
     pub fn over_bytes(&self) -> usize {
         // While the overdraft is taken, other frames wait for room even though the budget may be just short of spent.
-        let headroom_bytes = if self.favoured.is_some() { self.max_bytes / 4 } else { 0 };
+        let headroom_bytes = if self.favoured.is_some() { self.max_bytes / 32 } else { 0 };
         (self.spent_bytes + 1).saturating_sub(self.max_bytes - headroom_bytes).max(self.wanted_bytes)
     }
 
@@ -184,7 +184,7 @@ mod tests {
         budget.forget(one);
         assert!(budget.may_receive(other, &halves[1]));
         budget.account(1, 0);
-        assert_eq!(budget.over_bytes(), HELD / 2, "stalled peers are evicted while frames wait");
+        assert_eq!(budget.over_bytes(), 2 * HELD / 32, "stalled peers are evicted while frames wait");
     }
 
     #[test]

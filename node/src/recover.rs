@@ -295,8 +295,7 @@ pub async fn taken_over(io: &Io, data_dir: &Path, kafka: &Kafka) {
 
 async fn make_home(io: &Io, data_dir: &Path, home: &Path) -> Result<(), RecoverError> {
     let paths = home.ancestors().take_while(|path| *path != data_dir).map(Path::to_owned);
-    let paths: Vec<PathBuf> = paths.collect::<Vec<_>>().into_iter().rev().collect();
-    for path in paths {
+    for path in Vec::from_iter(paths).into_iter().rev() {
         let made = io.call(Op::MakeDir { path: path.clone() }).await.result;
         made.map_err(|error| RecoverError::Home { path, error })?;
     }

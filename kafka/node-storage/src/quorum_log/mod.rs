@@ -451,11 +451,9 @@ impl QuorumLog {
     }
 
     async fn open_last_unflushed(&mut self) -> io::Result<()> {
-        self.active
-            .take()
-            .into_iter()
-            .flat_map(<[FileId; 2]>::from)
-            .for_each(|file| self.io.detach(Op::Close { file }));
+        for file in self.active.take().into_iter().flat_map(<[FileId; 2]>::from) {
+            self.io.detach(Op::Close { file });
+        }
         let Some(last) = self.segments.last() else { return Ok(()) };
         let path = self.dir.join(metadata_log::segment_name(last.base));
         let (file, reader) = loop {

@@ -210,11 +210,11 @@ fn many_connections_receive_at_once(rig: &mut Rig) {
 
 fn urgent_data_starves_no_other_connection(rig: &mut Rig) {
     let (conn, Peer::Real(stream)) = rig.connect() else { return };
-    stream.set_nodelay(true).unwrap();
+    stream.set_nodelay(true).expect("it is TCP");
     rig.submit(Op::Recv { conn, into: RecvInto::Any });
     // Linux gives up polling after 128 empty wakeups.
     for _ in 0..200 {
-        socket2::SockRef::from(&stream).send_out_of_band(b"x").unwrap();
+        socket2::SockRef::from(&stream).send_out_of_band(b"x").expect("it is open");
         (0..2).for_each(|_| rig.turn());
     }
     bytes_come_back_in_order(rig);

@@ -47,7 +47,7 @@ pub fn creation_failure(error: Error, topic: &NewTopic) -> Failure {
     }
     if wants_brokers {
         return failure
-            .hint("add brokers, or lower --replication-factor or the broker's default.replication.factor; a single broker needs -r 1");
+            .hint("add brokers, or lower the replication factor or the broker's default.replication.factor; a single broker needs -r 1");
     }
     match topic.configs.iter().find(|(name, _)| !known.contains(&name.as_str())) {
         Some((name, _)) => failure.did_you_mean(name, known.iter().copied()),

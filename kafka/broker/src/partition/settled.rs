@@ -24,16 +24,7 @@ impl<S: Store> Partitions<S> {
 
     /// Ends a review.
     pub(crate) fn settle(&mut self, image: &MetadataImage, cluster: &ClusterSettings) {
-        for key in self.unsettled_keys() {
-            if self.settings.log_dirs.len() > 1
-                && self.by_key.get(&key).is_some_and(|it| self.store.place(it.log).future.is_some())
-            {
-                self.note_moving(&key);
-            }
-            if self.by_key.get(&key).is_none_or(|partition| self.is_settled(key, partition, image, cluster)) {
-                self.by_key.subscribe(Subscriber::Review, &key);
-            }
-        }
+        self.unsettled_keys().into_iter().for_each(|key| self.try_settle(key, image, cluster));
 
         if self.by_key.is_cross_checked() {
             self.cross_check_idle_watches();
@@ -41,6 +32,18 @@ impl<S: Store> Partitions<S> {
                 let is_reviewed = self.by_key.changed(Subscriber::Review).contains(key);
                 assert!(is_reviewed || self.is_settled(*key, partition, image, cluster), "the review misses {key:?}");
             }
+        }
+    }
+
+    /// Takes a partition out of the review if it is settled.
+    pub(crate) fn try_settle(&mut self, key: PartitionKey, image: &MetadataImage, cluster: &ClusterSettings) {
+        if self.settings.log_dirs.len() > 1
+            && self.by_key.get(&key).is_some_and(|it| self.store.place(it.log).future.is_some())
+        {
+            self.note_moving(&key);
+        }
+        if self.by_key.get(&key).is_none_or(|partition| self.is_settled(key, partition, image, cluster)) {
+            self.by_key.subscribe(Subscriber::Review, &key);
         }
     }
 

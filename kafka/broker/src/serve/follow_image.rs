@@ -147,6 +147,10 @@ impl<S: Store> Broker<S> {
         self.partitions.open(key, Arc::clone(&topic.name), &spec, AppendRules::of(&topic.settings), epoch);
         self.partitions.follow_topic(&self.image, key, topic);
         self.hanging.suspect(&self.partitions, &self.image, key);
+        // The review's passes would each load it from memory again. With peers, they have to see it once.
+        if self.has_image && !self.partitions.has_peers {
+            self.partitions.try_settle(key, &self.image, self.settings.cluster());
+        }
     }
 
     /// Puts a replica that is not well, or too old, aside, and begins an empty one, which its leader fills.

@@ -371,6 +371,7 @@ impl Plan {
 
     fn push_partitions(&mut self, topic: Uuid, first: usize, assignments: Vec<Vec<i32>>) {
         let leader_epoch = crate::metadata::region::first_epoch(self.image.generation());
+        self.records.reserve(assignments.len());
         for (index, replicas) in (first..).zip(assignments) {
             let isr: Vec<i32> = replicas.iter().copied().filter(|id| self.image.is_active(*id)).collect();
             self.push(Record::Partition(PartitionRecord {

@@ -101,15 +101,15 @@ impl Membership {
     pub(crate) fn append(&mut self, cx: &mut Context<'_>, ticket: ChangeTicket, batches: &[u8], next: &MetadataImage) {
         let applied = self.replica.image().version();
         let (quorum, now) = (&mut self.replica.quorum, cx.now.into());
-        let is_activation = ticket == ChangeTicket(0) && quorum.log_end().offset == applied;
+        let is_applied = quorum.log_end().offset == applied;
         match iter_batches(batches)
             .flatten()
             .try_fold(0, |_, batch| quorum.append(now, self.epoch.0, batch.bytes().to_vec()))
         {
             Ok(end) => {
                 self.uncommitted = Some((ticket, Offset(end)));
-                // A single node's activation changes every partition, and startup waits for it.
-                if is_activation && end == next.version() && !next.has_peers() {
+                // Startup and topic creation would otherwise wait for a second pass over every partition.
+                if is_applied && end == next.version() && !next.has_peers() {
                     self.replica.planned = Some(next.clone());
                 }
             }

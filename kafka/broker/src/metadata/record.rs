@@ -85,7 +85,7 @@ pub fn encode(record: &MetadataRecord<'_>, level: i16) -> Vec<u8> {
         _ => 0,
     };
     let highest = record.versions().map_or(0, |versions| versions.max);
-    let mut w = Writer::new();
+    let mut w = Writer::from_vec(Vec::with_capacity(128));
     let is_written = (lowest..=highest).any(|version| record.encode(&mut w, version).is_ok());
     assert!(is_written, "the newest version has every field");
     #[expect(clippy::expect_used, reason = "only record sets lie outside a writer")]

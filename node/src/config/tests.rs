@@ -1,5 +1,8 @@
 //! Whole configurations: what starts, what stops, and what the operator is told.
 
+#[path = "../../tests/broker/stock_properties.rs"]
+mod stock;
+
 use super::*;
 
 pub(super) fn args(overrides: &[&str]) -> StartArgs {
@@ -19,37 +22,9 @@ fn told(config: &Config, key: &str) -> Vec<(Level, String)> {
     of_key.map(|notice| (notice.level, notice.to_string())).collect()
 }
 
-/// The settings of the file that comes with Kafka 4.3.1; comments are left out.
-const STOCK: &str = "
-process.roles=broker,controller
-node.id=1
-controller.quorum.bootstrap.servers=localhost:9093
-listeners=PLAINTEXT://:9092,CONTROLLER://:9093
-inter.broker.listener.name=PLAINTEXT
-advertised.listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093
-controller.listener.names=CONTROLLER
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL
-num.network.threads=3
-num.io.threads=8
-socket.send.buffer.bytes=102400
-socket.receive.buffer.bytes=102400
-socket.request.max.bytes=104857600
-log.dirs=/tmp/kraft-combined-logs
-num.partitions=1
-num.recovery.threads.per.data.dir=1
-offsets.topic.replication.factor=1
-share.coordinator.state.topic.replication.factor=1
-share.coordinator.state.topic.min.isr=1
-transaction.state.log.replication.factor=1
-transaction.state.log.min.isr=1
-log.retention.hours=168
-log.segment.bytes=1073741824
-log.retention.check.interval.ms=300000
-";
-
 #[test]
 fn kafkas_stock_file_starts_unchanged() {
-    let config = file(STOCK).expect("it is Kafka's own");
+    let config = file(&[stock::KRAFT, stock::KRAFT_4].concat()).expect("it is Kafka's own");
     let [listener] = &config.listeners[..] else { panic!("one listener: {:?}", config.listeners) };
     assert_eq!(listener.name, "PLAINTEXT");
     assert_eq!(listener.bind, "[::]:9092".parse::<std::net::SocketAddr>().expect("address"));

@@ -36,6 +36,7 @@ mod shipped_files;
 mod spread;
 mod start_time;
 mod startup;
+mod stock_properties;
 mod stopping;
 mod survival;
 mod testcontainers;

@@ -2,7 +2,7 @@
 //! where it stands and what is expected. Every single rule is tested beside the configuration.
 
 use crate::common::{Broker, assert_contains, contents, folder, program, refused, ringlog};
-use crate::shipped_files::{KRAFT, KRAFT_4};
+use crate::stock_properties::{KRAFT, KRAFT_4};
 use std::fs;
 use std::path::Path;
 use std::process::Command;

@@ -98,10 +98,10 @@ impl Membership {
 
     /// Gives the quorum a change of the controller's. If it does not take all of it, this node gives up the lead: the next controller
     /// begins with what the log has.
-    pub(crate) fn append(&mut self, cx: &mut Context<'_>, ticket: ChangeTicket, batches: &[u8], next: &MetadataImage) {
-        let applied = self.replica.image().version();
+    pub(crate) fn append(&mut self, cx: &mut Context<'_>, ticket: ChangeTicket, batches: &[u8], from: &Controller) {
+        let (applied, next) = (self.replica.image().version(), from.newest());
         let (quorum, now) = (&mut self.replica.quorum, cx.now.into());
-        let is_applied = quorum.log_end().offset == applied;
+        let is_only_change = quorum.log_end().offset == applied && from.last_unfinished() == Some(ticket);
         match iter_batches(batches)
             .flatten()
             .try_fold(0, |_, batch| quorum.append(now, self.epoch.0, batch.bytes().to_vec()))
@@ -109,8 +109,8 @@ impl Membership {
             Ok(end) => {
                 self.uncommitted = Some((ticket, Offset(end)));
                 // Startup and topic creation would otherwise wait for a second pass over every partition.
-                if is_applied && end == next.version() && !next.has_peers() {
-                    self.replica.planned = Some(next.clone());
+                if is_only_change && end == next.version() && !next.has_peers() {
+                    self.replica.planned = Some(MetadataImage::clone(next));
                 }
             }
             Err(raft::AppendError::NotLeader(_)) => {}

@@ -64,7 +64,7 @@ impl<S: Store> Broker<S> {
             return;
         };
         if membership.can_store(controller.newest()) {
-            membership.append(context!(self), ticket, batches, controller.newest());
+            membership.append(context!(self), ticket, batches, controller);
         } else {
             controller.appended(ticket, Err(ErrorCode::KafkaStorageError));
         }

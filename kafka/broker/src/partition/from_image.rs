@@ -1,7 +1,7 @@
 //! Applies the metadata image to open partitions and to storage. `serve::follow_image` decides which partitions are opened.
 
 use super::accept::AppendRules;
-use super::{PartitionKey, Partitions};
+use super::{PartitionKey, Partitions, record_size};
 use crate::config::topic::MAX_DECOMPRESSED_MESSAGE_BYTES;
 use crate::config::{CleanerSettings, cordon};
 use crate::log_dirs::DirId;
@@ -16,9 +16,9 @@ impl<S: Store> Partitions<S> {
     }
 
     /// Gives an open partition its record size limit and its role.
-    pub(crate) fn follow_topic(&mut self, image: &MetadataImage, key: PartitionKey, topic: &TopicImage) {
-        self.limit_record_size(&key, image);
-        if let Some(state) = topic.partition(key.index) {
+    pub(crate) fn follow_topic(&mut self, key: PartitionKey, topic: &TopicImage, record_bytes_max: Option<u32>) {
+        if let (Some(partition), Some(state)) = (self.by_key.get_mut(&key), topic.partition(key.index)) {
+            partition.record_bytes_max = record_bytes_max;
             self.assign(key, topic, state);
         }
     }
@@ -43,7 +43,9 @@ impl<S: Store> Partitions<S> {
         let limit = MAX_DECOMPRESSED_MESSAGE_BYTES.name;
         if image.layers().dynamic(limit) != old.layers().dynamic(limit) {
             for key in Vec::from_iter(self.keys().copied()) {
-                self.limit_record_size(&key, image);
+                if let (Some(partition), Some(topic)) = (self.by_key.get_mut(&key), image.topic_by_id(key.topic)) {
+                    partition.record_bytes_max = record_size::limit(image, topic);
+                }
             }
         }
         self.store.set_cleaner(&CleanerSettings::resolve(image.layers()));

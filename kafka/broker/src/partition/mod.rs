@@ -34,7 +34,7 @@ mod observe;
 mod peer_compaction;
 pub mod producers;
 mod read;
-mod record_size;
+pub(crate) mod record_size;
 pub(crate) mod repair;
 pub mod replay;
 mod replicas;

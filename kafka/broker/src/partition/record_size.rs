@@ -5,26 +5,18 @@
 
 use super::accept::{AppendRules, failure};
 use super::ask::Failure;
-use super::{PartitionKey, Partitions};
 use crate::config::topic::MAX_DECOMPRESSED_MESSAGE_BYTES;
-use crate::metadata::MetadataImage;
-use crate::store::Store;
+use crate::metadata::{MetadataImage, TopicImage};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, Limits};
 use protocol::compress::{Codec, Decoder};
 use std::io::{self, BufReader, Read};
 
-impl<S: Store> Partitions<S> {
-    /// Gives a partition its topic's limit.
-    pub(crate) fn limit_record_size(&mut self, key: &PartitionKey, image: &MetadataImage) {
-        let (Some(partition), Some(topic)) = (self.by_key.get_mut(key), image.topic_by_id(key.topic)) else { return };
-        let (value, _) = image.layers().topic_value(&MAX_DECOMPRESSED_MESSAGE_BYTES, &topic.overrides);
-
-        // The check decompresses a second time, so it is skipped where the bound on the whole batch is stricter.
-        let batch_bytes_max = Limits::for_batches_of(partition.rules.batch_bytes_max).decompressed_bytes_max;
-        partition.record_bytes_max =
-            value.trim().parse::<u32>().ok().filter(|bytes| (*bytes as usize) < batch_bytes_max);
-    }
+/// A topic's limit. The check decompresses a second time, so there is none where the bound on the whole batch is stricter.
+pub(crate) fn limit(image: &MetadataImage, topic: &TopicImage) -> Option<u32> {
+    let (value, _) = image.layers().topic_value(&MAX_DECOMPRESSED_MESSAGE_BYTES, &topic.overrides);
+    let limits = Limits::for_batches_of(AppendRules::of(&topic.settings).batch_bytes_max);
+    value.trim().parse::<u32>().ok().filter(|bytes| (*bytes as usize) < limits.decompressed_bytes_max)
 }
 
 /// Rejects a compressed batch with a larger record. Every other flaw is left to [`accept`](super::accept::accept).

@@ -5,9 +5,9 @@ use crate::controller::elect::is_dispensable;
 use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, diff_of_shard};
 use crate::metadata::shadow::is_shadow_name;
 use crate::metadata::{Change, MetadataImage, PartitionChange, ShardMap, TopicImage};
-use crate::partition::PartitionKey;
 use crate::partition::accept::AppendRules;
 use crate::partition::from_image::log_settings;
+use crate::partition::{PartitionKey, record_size};
 use crate::serve::effects::Effect;
 use crate::store::{Home, LogSpec, Store};
 use crate::{Broker, Message};
@@ -42,7 +42,11 @@ impl<S: Store> Broker<S> {
             }
         }
         self.partitions.follow_baselines(&self.image);
+        let (mut last_topic, mut record_bytes_max) = (None, None);
         for PartitionChange { topic, partition, what } in changes {
+            if last_topic.replace(topic.id) != Some(topic.id) {
+                record_bytes_max = record_size::limit(&self.image, &topic);
+            }
             let key = PartitionKey { topic: topic.id, index: partition };
             if let Some(state) = topic.partition(partition).filter(|it| it.leader == self.settings.node_id)
                 && let Some(before) = old.partition(key)
@@ -50,12 +54,12 @@ impl<S: Store> Broker<S> {
                 self.replication_counters.count_isr_change(before, state);
             }
             let is_wanted = what != Change::Removed && self.partitions.is_assigned(&topic, partition);
-            let led = self.partitions.leads(&key);
+            let led = topic.internal && self.partitions.leads(&key);
             match (is_wanted, self.partitions.has(&key)) {
-                (true, false) => self.create_partition(key, &topic),
+                (true, false) => self.create_partition(key, &topic, record_bytes_max),
                 (true, true) => {
                     self.partitions.follow_settings(&self.image, key, &topic);
-                    self.partitions.follow_topic(&self.image, key, &topic);
+                    self.partitions.follow_topic(key, &topic, record_bytes_max);
                 }
                 (false, _) => self.partitions.follow_removal(&self.image, key),
             }
@@ -114,9 +118,9 @@ impl<S: Store> Broker<S> {
         Arc::new(image.with_owners_after(&self.image, self.shards))
     }
 
-    fn create_partition(&mut self, key: PartitionKey, topic: &TopicImage) {
+    fn create_partition(&mut self, key: PartitionKey, topic: &TopicImage, record_bytes_max: Option<u32>) {
         let spec = LogSpec {
-            topic: topic.name.to_string(),
+            topic: String::from(&*topic.name),
             topic_id: topic.id.0,
             partition: key.index,
             settings: log_settings(&self.image, topic),
@@ -145,8 +149,8 @@ impl<S: Store> Broker<S> {
         }
         let epoch = topic.partition(key.index).map_or(0, |partition| partition.leader_epoch);
         self.partitions.open(key, Arc::clone(&topic.name), &spec, AppendRules::of(&topic.settings), epoch);
-        self.partitions.follow_topic(&self.image, key, topic);
-        self.hanging.suspect(&self.partitions, &self.image, key);
+        self.partitions.follow_topic(key, topic, record_bytes_max);
+        self.hanging.suspect(&self.partitions, topic, key);
         // The review's passes would each load it from memory again. With peers, they have to see it once.
         if self.has_image && !self.partitions.has_peers {
             self.partitions.try_settle(key, &self.image, self.settings.cluster());
@@ -164,7 +168,7 @@ impl<S: Store> Broker<S> {
             key.index
         );
         self.partitions.put_aside(key);
-        self.create_partition(key, &topic);
+        self.create_partition(key, &topic, record_size::limit(&self.image, &topic));
     }
 
     /// Where the log of a partition goes that was not found. One that the metadata knew at the start may lie in a directory

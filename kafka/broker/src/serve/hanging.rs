@@ -4,7 +4,7 @@
 //! moment, and an administrator decides.
 
 use crate::group::offsets::TopicPartition;
-use crate::metadata::MetadataImage;
+use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::Partitions;
 use crate::partition::ask::{Ask, MarkAsk};
 use crate::partition::transactions::Open;
@@ -31,9 +31,9 @@ pub(super) struct Hanging {
 
 impl Hanging {
     /// A partition was opened.
-    pub(super) fn suspect(&mut self, partitions: &Partitions<impl Store>, image: &MetadataImage, key: PartitionKey) {
+    pub(super) fn suspect(&mut self, partitions: &Partitions<impl Store>, topic: &TopicImage, key: PartitionKey) {
         // The coordinators of a mirrored topic are in another cluster.
-        if !partitions.has_peers && image.topic_by_id(key.topic).is_none_or(|topic| !topic.settings.is_mirrored) {
+        if !partitions.has_peers && !topic.settings.is_mirrored {
             self.suspects.extend(partitions.open_transactions(&key).map(|(id, open)| (key, id, open)));
         }
     }

@@ -306,7 +306,7 @@ fn take<S: Store>(
     let (index, leader_start) = (answer.partition_index, answer.log_start_offset.max(0));
     let last_epoch = partition.last_epoch(store);
     // What a later generation than the other region's has written, that one knows nothing of.
-    let outrun = partition.observer.and_then(|it| it.peer_epoch).filter(|epoch| *epoch < last_epoch);
+    let outrun = partition.observer.as_deref().and_then(|it| it.peer_epoch).filter(|epoch| *epoch < last_epoch);
     if outrun.is_none() && answer.error_code != ErrorCode::None.code() {
         if let Some(copy) = partition.copy_mut().filter(|_| answer.error_code == ErrorCode::OffsetOutOfRange.code()) {
             copy.leader_lacks_from = Some(answer.log_start_offset).filter(|start| *start >= 0);

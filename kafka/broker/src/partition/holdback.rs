@@ -86,7 +86,8 @@ impl<S: Store> Partitions<S> {
             return;
         }
 
-        let held = self.by_key.iter().filter(|(_, it)| it.observer.is_some_and(|it| it.safe_start < it.peer_start));
+        let held =
+            self.by_key.iter().filter(|(_, it)| it.observer.as_deref().is_some_and(|it| it.safe_start < it.peer_start));
         for key in held.map(|(key, _)| *key).collect::<Vec<_>>() {
             self.release_start(key);
         }

@@ -69,7 +69,8 @@ impl<C> Partition<C> {
         self.is_read_only = region.is_read_only() && !INTERNAL_TOPICS.contains(&&*self.name);
         let observes = self.is_read_only && region.follows() && matches!(self.role, Role::Leader(_));
         let may_cut = region == RegionRole::Cutting || is_shadow_name(&self.name);
-        self.observer = observes.then(|| Observer { may_cut, is_frozen, ..self.observer.unwrap_or_default() });
+        self.observer =
+            observes.then(|| Box::new(Observer { may_cut, is_frozen, ..*self.observer.take().unwrap_or_default() }));
     }
 
     /// Notes that an observer has a tail from `offset` on. True if that has to stay.
@@ -118,7 +119,7 @@ impl<C> Partition<C> {
     }
 
     pub(super) fn is_frozen(&self) -> bool {
-        self.observer.is_some_and(|observer| observer.is_frozen)
+        self.observer.as_deref().is_some_and(|observer| observer.is_frozen)
     }
 
     /// Where the records begin that this cluster has written since it last followed another.
@@ -156,7 +157,7 @@ impl<S: Store> Partitions<S> {
 
     /// How an observer stands.
     pub(super) fn observed(&self, partition: &Partition<S::Chunk>) -> Option<Observed> {
-        partition.observer.map(|Observer { peer_end, tail, .. }| Observed {
+        partition.observer.as_deref().map(|&Observer { peer_end, tail, .. }| Observed {
             end: partition.offsets.durable,
             peer_end,
             tail,

@@ -8,7 +8,7 @@ use crate::limits::{PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
 use protocol::batch::{BatchHeader, Marker, NO_PRODUCER_ID, ProducerBatch};
 use protocol::btree::CollectBTree;
 use protocol::region::revoked_from;
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The producer fields of one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,7 +132,7 @@ pub struct Producers {
     /// Unknown producers that have sent something: the epoch, the lowest sequence, and whether that has come more than once.
     doubted: BTreeMap<i64, (i16, i32, bool)>,
     /// Producers that were told to retry a batch, with how many more of their batches may have been in flight behind it.
-    retrying: HashMap<i64, usize>,
+    retrying: BTreeMap<i64, usize>,
     /// What they have begun and ended.
     pub transactions: Transactions,
 }
@@ -374,7 +374,6 @@ impl Producers {
         self.by_age = None;
         self.doubted.clear();
         self.retrying.retain(|id, _| self.by_id.contains_key(id));
-        self.retrying.shrink_to_fit();
         self.dropped.retain(|_, (seen_ms, ..)| now_ms.saturating_sub(*seen_ms) < expiration_ms);
     }
 

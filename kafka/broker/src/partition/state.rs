@@ -99,7 +99,7 @@ pub(crate) struct Partition<C> {
     /// Its records come from another region.
     pub(crate) is_read_only: bool,
     /// While it is that, and leads.
-    pub(crate) observer: Option<Observer>,
+    pub(crate) observer: Option<Box<Observer>>,
     pub(crate) compaction_holdback: Holdback,
     /// The first offset that a failover has revoked, and since when compaction has spared it, in monotonic milliseconds.
     pub(crate) set_aside: Option<(i64, u64)>,

@@ -295,7 +295,7 @@ impl Store for EngineStore {
         {
             return log;
         }
-        let folder = format!("{}-{}", spec.topic, spec.partition);
+        let folder = [&spec.topic, "-", &spec.partition.to_string()].concat();
         // The earlier log's folder may not have left, and no start could choose between two.
         let earlier = self.earlier.get(&(spec.topic_id, spec.partition)).copied().flatten();
         let dir = match spec.home {
@@ -455,12 +455,15 @@ impl Store for EngineStore {
     }
 
     fn place(&self, log: LogId) -> LogPlace {
-        let dir = self.logs.data_dir(engine_id(log)).filter(|_| !self.hidden.contains(&log));
+        let dir = match self.dirs.len() {
+            1 => self.logs.identity(engine_id(log)).map(|_| DirId(0)),
+            _ => self.logs.data_dir(engine_id(log)).and_then(|dir| self.dir_of(dir)),
+        };
         let future = self.logs.future(engine_id(log)).and_then(|future| {
             let dir = self.dir_of(&future.data_dir)?;
             Some(Future { dir, size_bytes: future.bytes, end: future.end })
         });
-        LogPlace { dir: dir.and_then(|dir| self.dir_of(dir)), future }
+        LogPlace { dir: dir.filter(|_| !self.hidden.contains(&log)), future }
     }
 
     fn move_log(&mut self, log: LogId, to: DirId) -> Result<(), MoveRefused> {

@@ -186,12 +186,10 @@ impl Controller {
 
     /// The quorum gets all waiting changes at once, or they would queue without bound on a slow disk.
     fn append_next(&mut self) {
-        let (mut last, mut batch) = (None, Vec::new());
-        for staged in &mut self.in_flight {
-            last = Some(staged.ticket);
-            batch.extend(std::mem::take(&mut staged.batch));
-        }
-        self.outputs.extend(last.map(|ticket| ControllerOutput::Append { ticket, batch }));
+        let mut batches = self.in_flight.iter_mut().map(|staged| std::mem::take(&mut staged.batch));
+        let mut batch = batches.next().unwrap_or_default();
+        batches.for_each(|next| batch.extend(next));
+        self.outputs.extend(self.in_flight.back().map(|last| ControllerOutput::Append { ticket: last.ticket, batch }));
     }
 
     /// The log has, or has not, taken a batch. A failure takes back every change staged since, too: they were planned on

@@ -372,6 +372,9 @@ impl Plan {
     fn push_partitions(&mut self, topic: Uuid, first: usize, assignments: Vec<Vec<i32>>) {
         let leader_epoch = crate::metadata::region::first_epoch(self.image.generation());
         self.records.reserve(assignments.len());
+        if let Ok(topic) = self.image.topic_mut(topic) {
+            topic.partitions.reserve_exact(assignments.len());
+        }
         for (index, replicas) in (first..).zip(assignments) {
             let isr: Vec<i32> = replicas.iter().copied().filter(|id| self.image.is_active(*id)).collect();
             self.push(Record::Partition(PartitionRecord {

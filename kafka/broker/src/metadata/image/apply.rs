@@ -158,7 +158,7 @@ impl MetadataImage {
         Ok(())
     }
 
-    fn topic_mut(&mut self, id: Uuid) -> Result<&mut TopicImage, ApplyError> {
+    pub(crate) fn topic_mut(&mut self, id: Uuid) -> Result<&mut TopicImage, ApplyError> {
         let name = self.ids.get(&id).ok_or(ApplyError::NoSuchTopic(id))?;
         let topic = Arc::make_mut(&mut self.topics).get_mut(name).ok_or(ApplyError::NoSuchTopic(id))?;
         Ok(Arc::make_mut(topic))

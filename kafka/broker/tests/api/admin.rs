@@ -362,3 +362,13 @@ fn an_idle_node_sleeps_and_never_fences_itself() {
         assert_eq!((broker.image().is_alive(1), broker.image().version()), (true, version));
     }
 }
+
+#[test]
+fn a_single_node_neither_reviews_nor_replays_new_partitions() {
+    let mut world = World::new(1, 1).started();
+    let conn = world.connect(0);
+    let id = make(&mut world, conn, "t", 600);
+    let (visits, image) = (world.brokers[0].partition_visits() / 600, world.brokers[0].image());
+    assert!(visits <= 8, "{visits} accesses to each partition");
+    assert_eq!(image.topic_by_id(id).map(|it| it.partitions.capacity()), Some(600), "a replay grows it by doubling");
+}

@@ -67,14 +67,6 @@ fn work_does_not_grow_with_idle_partitions() {
 }
 
 #[test]
-fn the_review_skips_new_partitions_of_a_single_node() {
-    let mut world = World::new(1, 1);
-    world.topic("t", 600, &[]);
-    let visits = world.brokers[0].partition_visits() / 600;
-    assert!(visits <= 10, "{visits} accesses to each partition");
-}
-
-#[test]
 fn a_change_between_fetches_is_in_the_next_response() {
     for mut consumer in consumers() {
         append(&mut consumer.world, 4);

@@ -75,6 +75,8 @@ def test_one_restart_and_one_command_for_each_new_node(tmp_path):
         # Without its listener it would be a second cluster with the same id.
         assert "--controller" in ours(*first.arguments(), code=None).err
         assert "belongs to a voter" in ours(*first.arguments(), "--join", nodes[1].controller, code=None).err
+        copied = f"--override=advertised.listeners=PLAINTEXT://{first.address},CONTROLLER://{cluster[nodes[1].status()['quorum']['leader']].controller}"
+        assert "the active controller's address" in ours(f"--override=listeners=PLAINTEXT://{first.address}", *first.arguments()[2:], *first.options, copied, code=1).err
         first.start().ready()
         cluster.settled("t")
         first.stop()

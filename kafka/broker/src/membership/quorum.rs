@@ -231,6 +231,11 @@ impl Membership {
                         cx.settings.node_id
                     )));
                 }
+                // Once elected, it would send its followers there. Configured voters override what is advertised.
+                raft::Effect::Alarm(Alarm::Refused(at, ErrorCode::DuplicateVoter)) if cluster.voters.is_empty() => {
+                    let why = format!("advertised.listeners: {at} is the active controller's address; use this node's");
+                    return Some(MemberEvent::Failed(why));
+                }
                 raft::Effect::Alarm(alarm) => tracing::error!("controller quorum: {alarm}"),
                 raft::Effect::Stopped => return Some(MemberEvent::Left),
             }

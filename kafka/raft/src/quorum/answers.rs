@@ -104,12 +104,16 @@ impl Quorum {
 
     fn on_error(&mut self, purpose: Purpose, from: Address, error: ErrorCode) -> Result<(), Alarm> {
         use ErrorCode as E;
+        let is_own_address = self.config.endpoints.address(&self.config.listener) == Some(&from);
         match (purpose, error) {
             // A voter from before KIP-996 can only be asked for its vote.
             (Purpose::Vote(_), E::UnsupportedVersion) if self.state() == State::Prospective => self.become_candidate(),
             (Purpose::Vote(id), E::InvalidVoterKey) => self.count_vote(id, super::election::Vote::Rejected),
             (Purpose::BeginEpoch(_), E::InvalidVoterKey) => {
                 self.in_flight.pause(purpose, self.clock.after(self.config.timeouts.begin_epoch_ms()));
+            }
+            (Purpose::OwnEntry, E::InvalidRequest) if is_own_address => {
+                return Err(Alarm::Refused(from, E::DuplicateVoter));
             }
             (Purpose::OwnEntry, E::UnsupportedVersion) => self.on_failure(purpose),
             (

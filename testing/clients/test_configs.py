@@ -332,7 +332,7 @@ def test_a_dynamic_setting_without_effect_is_logged(standalone):
     assert re.findall(r"topic t: (\S+) has no effect", standalone.said()) == ["local.retention.ms", "remote.log.copy.disable"]
 
 
-    ours("configs", "set", "broker", "default", "listener.name.absent.max.connections=5", "-b", standalone.address)
+    ours("configs", "set", "broker", "default", "listener.name.absent.max.connections=5", "max.decompressed.message.bytes=9000000", "-b", standalone.address)
     standalone.says("dynamic settings without effect: listener.name.absent.max.connections, log.roll.ms, num.io.threads\n")
 
 

@@ -253,6 +253,7 @@ impl Entry {
 const UNLISTED: &[&str] = &[
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
+    "max.decompressed.message.bytes",
     "replica.alter.log.dirs.io.max.bytes.per.second",
 ];
 

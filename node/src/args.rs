@@ -110,8 +110,8 @@ pub enum Command {
 /// How to start a broker.
 #[derive(Clone, Debug, Default, Args)]
 pub struct StartArgs {
-    /// Join the cluster of the controller at HOST:PORT. Without an address, use the configured controller listener even if the
-    /// configuration names no other node, so that others can join. Membership is persisted in the log directory.
+    /// Join the cluster of the controller at HOST:PORT. Without an address, use the configured controller listener even if
+    /// controller.quorum.bootstrap.servers names only this node, so that others can join. Membership is persisted in the log directory.
     #[arg(long, value_name = "HOST:PORT")]
     pub join: Option<Option<String>>,
     /// Whether `--join` was given.

@@ -363,6 +363,7 @@ fn hint(error: &io::Error) -> &'static str {
         io::ErrorKind::StorageFull => {
             "The file system is full; free some space, or choose another directory with --data-dir"
         }
+        _ if error.raw_os_error() == Some(libc::EMFILE) => "Raise the limit on open files (ulimit -n)",
         _ => "Choose another directory with --data-dir",
     }
 }

@@ -15,14 +15,6 @@ impl<S: Store> Partitions<S> {
         topic.partition(index).is_some_and(|state| state.replicas.contains(&self.settings.node_id))
     }
 
-    /// Gives an open partition its record size limit and its role.
-    pub(crate) fn follow_topic(&mut self, key: PartitionKey, topic: &TopicImage, record_bytes_max: Option<u32>) {
-        if let (Some(partition), Some(state)) = (self.by_key.get_mut(&key), topic.partition(key.index)) {
-            partition.record_bytes_max = record_bytes_max;
-            self.assign(key, topic, state);
-        }
-    }
-
     /// Gives an open partition the settings of its topic.
     pub(crate) fn follow_settings(&mut self, image: &MetadataImage, key: PartitionKey, topic: &TopicImage) {
         self.configure(&key, &log_settings(image, topic), AppendRules::of(&topic.settings));

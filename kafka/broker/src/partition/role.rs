@@ -8,7 +8,7 @@ use super::state::{Health, Role, Waiter};
 use super::table::Subscriber;
 use super::{PartitionKey, Partitions};
 use crate::metadata::image::{LOST_DIRECTORY, directory_of, was_in_sync};
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
+use crate::metadata::{MetadataImage, TopicImage};
 use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::leader::Leader;
 use crate::replication::report::Condition;
@@ -52,10 +52,10 @@ impl<S: Store> Partitions<S> {
         })
     }
 
-    /// Leads or follows, as `state` says.
-    pub(crate) fn assign(&mut self, key: PartitionKey, topic: &TopicImage, state: &PartitionImage) {
-        let min_isr = topic.min_isr_to_commit(state);
-        let Some(partition) = self.by_key.get_mut(&key) else { return };
+    /// Gives an open partition its role and its record size limit.
+    pub(crate) fn follow_topic(&mut self, key: PartitionKey, topic: &TopicImage, record_bytes_max: Option<u32>) {
+        let (Some(partition), Some(state)) = (self.by_key.get_mut(&key), topic.partition(key.index)) else { return };
+        partition.record_bytes_max = record_bytes_max;
         let is_new_epoch = std::mem::replace(&mut partition.leader_epoch, state.leader_epoch) != state.leader_epoch;
         partition.partition_epoch = state.partition_epoch;
         partition.is_replicated = state.replicas.len() > 1;
@@ -96,7 +96,7 @@ impl<S: Store> Partitions<S> {
             _ => Leader::new(partition.offsets.end),
         };
         leader.wants_successor = wants_successor;
-        leader.assign(state, min_isr, self.now_ms);
+        leader.assign(state, topic.min_isr_to_commit(state), self.now_ms);
         let mut refused = Vec::new();
         if !leader.has_min_isr() {
             // The coordinator's appends go on waiting: it would take their failure to mean that they are not in the log.

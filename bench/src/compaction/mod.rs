@@ -198,7 +198,13 @@ pub fn run(contender: Contender, tools: &Tools, cpu: usize, parent: &Path, plan:
 
 fn make(broker: &Broker, topic: &str, configs: &[(String, String)]) -> Result<(), Error> {
     let answer = load::ask(broker.address, &frames::create_topic(topic, 1, 1, configs)?)?;
-    frames::created(&answer).map_err(|error| Error::Refused { what: "making a topic", error })
+    frames::created(&answer).map_err(|error| Error::Refused { what: "making a topic", error })?;
+    // Kafka responds before its broker has the topic. If that never happens, the first write reports it.
+    let (metadata, begin) = (frames::metadata(topic)?, Instant::now());
+    while frames::leaders(&load::ask(broker.address, &metadata)?).ok() != Some(1) && begin.elapsed() < WITHIN {
+        std::thread::sleep(LOOK);
+    }
+    Ok(())
 }
 
 /// Lets a log be compacted; how long that took, in seconds.

@@ -98,6 +98,10 @@ impl Filter {
             let from = self.from;
             let goes_on = self.hash_next(&opened, &mut walk, |offset| offset >= from)?;
             for &(key, offset) in self.hashes.iter().flatten() {
+                // The first keys hit every chunk, and the kernel clears each one's pages.
+                if self.keys.needs_chunk(key) {
+                    throttle.pause(io, 0).await?;
+                }
                 if !self.keys.note(key, offset) {
                     return Ok(Some(offset));
                 }

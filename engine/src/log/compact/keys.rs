@@ -49,6 +49,11 @@ impl Keys {
         std::hint::black_box(sum);
     }
 
+    /// Whether [`Keys::note`] would allocate a chunk for this key.
+    pub(in crate::log) fn needs_chunk(&self, key: KeyHash) -> bool {
+        self.chunks[self.home(key) / CHUNK_SLOTS].is_empty()
+    }
+
     /// Notes that the newest record with this key is at `offset`; false when there is no room for one more key.
     pub(in crate::log) fn note(&mut self, key: KeyHash, offset: i64) -> bool {
         let at = self.place(key);

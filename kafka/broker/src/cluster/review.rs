@@ -129,8 +129,7 @@ impl Review {
     ) {
         match call {
             ReviewCall::Proposals(epochs) => self.proposals_answered(partitions, &epochs, outcome),
-            // The metadata says what has come of it.
-            ReviewCall::Directories => [self.assign_ms, self.due_ms] = [cx.now.mono_ms + CONTROLLER_RETRY_MS; 2],
+            ReviewCall::Directories => self.directories_answered(cx),
             ReviewCall::Reports => self.reports_answered(partitions, outcome),
         }
     }
@@ -196,6 +195,12 @@ impl Review {
                 epochs.get(&key).into_iter().for_each(|epoch| partitions.proposal_refused(key, *epoch));
             }
         }
+    }
+
+    /// The metadata says what has come of it.
+    fn directories_answered(&mut self, cx: &mut Context<'_>) {
+        self.assign_ms = cx.now.mono_ms + CONTROLLER_RETRY_MS;
+        self.due_ms = self.assign_ms;
     }
 
     /// The effect that stores the high watermarks, if they have changed.

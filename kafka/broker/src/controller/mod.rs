@@ -128,6 +128,7 @@ impl Controller {
 
     /// Goes on from what the log has committed, if no change is under way: the quorum writes records of its own in between.
     pub fn follow(&mut self, committed: &MetadataImage) {
+        // Also at the same version: only the log's image forgets deleted topics.
         if self.in_flight.is_empty() && committed.version() >= self.durable.version() {
             self.durable = Arc::new(committed.clone());
             self.newest = Arc::clone(&self.durable);

@@ -112,6 +112,7 @@ impl Quorum {
             (Purpose::BeginEpoch(_), E::InvalidVoterKey) => {
                 self.in_flight.pause(purpose, self.clock.after(self.config.timeouts.begin_epoch_ms()));
             }
+            // The leader is at the address that this node advertises. No other alarm has this code.
             (Purpose::OwnEntry, E::InvalidRequest) if is_own_address => {
                 return Err(Alarm::Refused(from, E::DuplicateVoter));
             }

@@ -1,7 +1,7 @@
 //! What of one batch stays. First the dirty batches are learned from, then all are thinned; a batch is gone through in pieces, and
 //! between two of them everybody else of the shard gets a turn.
 
-use super::keys::{KeyHash, Keys, Live};
+use super::keys::{CHUNK_BYTES, KeyHash, Keys, Live};
 use super::pass::CleanError;
 use super::throttle::Throttle;
 use crate::log::limits::CLEAN_RECORDS;
@@ -100,7 +100,7 @@ impl Filter {
             for &(key, offset) in self.hashes.iter().flatten() {
                 // The first keys hit every chunk, and the kernel clears each one's pages.
                 if self.keys.needs_chunk(key) {
-                    throttle.pause(io, 0).await?;
+                    throttle.pause(io, CHUNK_BYTES).await?;
                 }
                 if !self.keys.note(key, offset) {
                     return Ok(Some(offset));
@@ -278,5 +278,35 @@ fn is_newest(offset: i64, keys: &Keys, live: Option<&Live>, key: Option<(KeyHash
         Some((key, _)) if is_missed => keys.newest(key).is_none(),
         Some((key, _)) => keys.newest(key).is_none_or(|newest| newest <= offset),
         None => !is_missed && live.is_some_and(|live| live.has(offset)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::sim::SimWorld;
+    use crate::shard::Class;
+    use records::batch::BatchBuilder;
+    use std::rc::Rc;
+
+    #[test]
+    fn the_key_map_grows_by_one_chunk_per_turn() {
+        let io = Io::new(Box::new(SimWorld::new(1).driver()));
+        let keys = Keys::new(7, u64::MAX, 8 * CHUNK_BYTES);
+        let mut filter = Filter::new(keys, 0, io.wall(), 0, BTreeSet::new(), BTreeMap::new());
+        let mut throttle =
+            Throttle::new(&io, Class::new(&io, 1), Default::default(), Rc::default(), Rc::default(), Rc::default());
+        let mut batch = BatchBuilder::new();
+        (0..100).for_each(|key| batch.append(0, Some(&[key]), None, &[]));
+
+        let task_io = io.clone();
+        let learned = io.spawn_for_result(async move {
+            filter.learn(&task_io, &mut throttle, &BatchView::parse(&batch.build()).unwrap().0).await.unwrap()
+        });
+        let turns = (0..100).position(|_| {
+            io.turn(&mut Vec::new());
+            learned.take().is_some()
+        });
+        assert_eq!(turns, Some(8));
     }
 }

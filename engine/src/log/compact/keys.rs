@@ -11,6 +11,7 @@ const SLOT_BYTES: usize = 24;
 const LOAD_OF_FOUR: usize = 3;
 /// Slots that are made and given back together, 768 KiB: all at once would be milliseconds for whoever waits.
 const CHUNK_SLOTS: usize = 1 << 15;
+pub(super) const CHUNK_BYTES: usize = CHUNK_SLOTS * SLOT_BYTES;
 /// However small the budget, so many keys fit.
 const KEYS_MIN: usize = 64;
 /// A bit for every offset may take so small a part of what the keys take.

@@ -95,6 +95,22 @@ fn a_change_is_done_once_durable_and_applied_on_every_shard() {
 }
 
 #[test]
+fn deleted_topics_are_forgotten_with_the_log() {
+    let mut controller = started(1);
+    stage(&mut controller, &counted("a", None, None));
+    let mut plan = controller.plan();
+    plan.delete_topic(controller.newest().topic("a").unwrap()).unwrap();
+    controller.stage(plan);
+    settle(&mut controller, 1);
+    assert_eq!(controller.newest().deleted().len(), 1);
+
+    let mut committed = MetadataImage::clone(controller.newest());
+    committed.forget_deleted(controller.newest().deleted());
+    controller.follow(&committed);
+    assert!(controller.newest().deleted().is_empty());
+}
+
+#[test]
 fn overlapping_changes_see_each_other_and_fail_together() {
     let mut controller = started(1);
     let first = stage(&mut controller, &counted("a", None, None));

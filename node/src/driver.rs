@@ -69,7 +69,7 @@ impl Rings {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// io_uring cannot be had here.
-    #[error("io_uring is refused here: {0}. {ADVICE}")]
+    #[error("io_uring is refused here: {0}. {advice}", advice = advice(.0))]
     Uring(#[from] UringRefused),
     /// The process is out of descriptors or threads, mostly.
     #[error("the posix driver cannot start: {0}")]
@@ -80,8 +80,17 @@ pub enum OpenError {
 }
 
 /// What to do where io_uring is refused.
-const ADVICE: &str = "In a container, allow the io_uring system calls in its seccomp profile; on a host, see the sysctl \
-                      kernel.io_uring_disabled; or start with --io posix, which uses epoll";
+fn advice(refused: &UringRefused) -> String {
+    const ALLOW: &str = "In a container, allow the io_uring system calls in its seccomp profile; on a host, see the sysctl \
+                         kernel.io_uring_disabled; or start with --io posix, which uses epoll";
+    match refused {
+        UringRefused::NoMemory(_) => memory_limit(),
+        UringRefused::Other(error) if error.raw_os_error() == Some(libc::EMFILE) => {
+            "Raise the limit on open files (ulimit -n)".to_owned()
+        }
+        _ => ALLOW.to_owned(),
+    }
+}
 
 /// Tries what is wished for, for so many shards. An explicit wish that cannot be met is an error, `auto` falls back.
 pub fn choose(wish: IoChoice, data_dirs: &[PathBuf], shards: usize) -> Result<Choice, OpenError> {
@@ -107,9 +116,7 @@ pub fn choose(wish: IoChoice, data_dirs: &[PathBuf], shards: usize) -> Result<Ch
             }
             Err(refused) => {
                 let why = format!("io_uring is refused here: {refused}");
-                let advice =
-                    if matches!(refused, UringRefused::NoMemory(_)) { memory_limit() } else { ADVICE.to_owned() };
-                let warning = format!("{why}. The slower posix driver is used instead. {advice}");
+                let warning = format!("{why}. The slower posix driver is used instead. {}", advice(&refused));
                 choice(Kind::Posix, why, Some(warning))
             }
         }),

@@ -1,7 +1,7 @@
 //! Limits that a system puts on a process: locked memory for rings, open files. The broker starts within any of them, and what it
 //! has to refuse for a moment it takes again without a restart.
 
-use crate::common::{Broker, assert_contains, folder, ringlog, unprivileged, until};
+use crate::common::{Broker, assert_contains, folder, refused, ringlog, unprivileged, until};
 use nix::sys::resource::{Resource, setrlimit};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -40,6 +40,16 @@ fn auto_starts_whatever_memory_may_be_locked() {
         }
         broker.kill();
     }
+}
+
+#[test]
+fn too_few_descriptors_to_start_are_blamed_on_the_limit() {
+    if !skips::require(skips::Need::IoUring) {
+        return;
+    }
+    let data = folder();
+    let command = ringlog(data.path(), &["--io", "uring", "--shards", "64"]);
+    assert_contains(&refused(limited(command, Resource::RLIMIT_NOFILE, 32)), &["Too many open files", "ulimit -n"]);
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod watch;
 
 use crate::frames::{self, AnswerError};
 use crate::load::{self, Goes, LoadError, Pace, Plan as Load, Readers, Window, Writers};
+use crate::measure::wait_for_leaders;
 use crate::peers::Contender;
 use crate::peers::process::{Broker, BrokerError, Setup, Tools};
 use crate::stats::Stats;
@@ -199,12 +200,7 @@ pub fn run(contender: Contender, tools: &Tools, cpu: usize, parent: &Path, plan:
 fn make(broker: &Broker, topic: &str, configs: &[(String, String)]) -> Result<(), Error> {
     let answer = load::ask(broker.address, &frames::create_topic(topic, 1, 1, configs)?)?;
     frames::created(&answer).map_err(|error| Error::Refused { what: "making a topic", error })?;
-    // Kafka responds before its broker has the topic. If that never happens, the first write reports it.
-    let (metadata, begin) = (frames::metadata(topic)?, Instant::now());
-    while frames::leaders(&load::ask(broker.address, &metadata)?).ok() != Some(1) && begin.elapsed() < WITHIN {
-        std::thread::sleep(LOOK);
-    }
-    Ok(())
+    Ok(wait_for_leaders(broker, topic, 1).map_err(io::Error::other)?)
 }
 
 /// Lets a log be compacted; how long that took, in seconds.

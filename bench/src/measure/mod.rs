@@ -291,7 +291,7 @@ impl Job<'_> {
 }
 
 /// Until every partition of a topic has a leader that serves it: Kafka's metadata name one a moment before it does.
-fn wait_for_leaders(broker: &Broker, topic: &str, partitions: i32) -> Result<(), MeasureError> {
+pub(crate) fn wait_for_leaders(broker: &Broker, topic: &str, partitions: i32) -> Result<(), MeasureError> {
     let request = frames::metadata(topic)?;
     let mut served = 0;
     wait_until(&format!("a leader for each of {partitions} partitions"), 300, Duration::from_millis(20), || {

@@ -5,12 +5,11 @@ use super::cluster::{kafka_node, our_node};
 use super::process::{Broker, Tools, confined, fresh_folder, run_tool};
 use crate::frames;
 use crate::load::ask;
-use crate::measure::Context;
+use crate::measure::{Context, wait_for_leaders};
 use crate::wan::{Failure, Line, PARTITIONS, Site, TOPIC};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 /// Plaintext, for the load at the same site.
 const PORT: u16 = 9092;
@@ -230,15 +229,7 @@ fn node(
 fn make_topic(broker: &mut Broker, partitions: usize) -> Result<(), Failure> {
     broker.wait_for_port()?;
     frames::created(&ask(broker.address, &frames::create_topic(TOPIC, partitions as i32, 1, &[])?)?)?;
-    let began = Instant::now();
-    while frames::leaders(&ask(broker.address, &frames::metadata(TOPIC)?)?)? < partitions
-        && began.elapsed().as_secs() < 60
-    {
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    // Kafka's metadata name a leader a moment before it serves.
-    std::thread::sleep(Duration::from_secs(1));
-    Ok(())
+    Ok(wait_for_leaders(broker, TOPIC, partitions as i32)?)
 }
 
 fn mirror_maker(context: &Context, text: &str, beside: SocketAddr) -> Result<Broker, Failure> {

@@ -93,7 +93,7 @@ fn alters_region(image: &MetadataImage, resource: &Resource<'_>, mode: Mode) -> 
 fn alter_loggers(settings: &BrokerSettings, loggers: &Loggers, resource: &Resource<'_>) -> Result<Loggers, Rejection> {
     let How::Steps(steps) = how(resource, Mode::Incremental)? else { unreachable!("it was asked for steps") };
     let unexpected = |own, got| format!("Unexpected node id. Expected {own}, but received {got}");
-    own_number(settings, &resource.resource_name, unexpected)?;
+    own_number(settings, "Node", &resource.resource_name, unexpected)?;
     steps.iter().try_fold(loggers.clone(), |loggers, step| {
         let done = match step.operation {
             Operation::Set => loggers.with(&step.key, &step.value),
@@ -161,7 +161,7 @@ fn target(plan: &Plan, resource: &Resource<'_>) -> Result<Target, Rejection> {
         }
         Some(ResourceType::Broker) => {
             let unexpected = |own, got| format!("Unexpected broker id, expected {own}, but received {got}");
-            own_number(settings, name, unexpected).map(|()| Target::Broker(settings.node_id))
+            own_number(settings, "Node", name, unexpected).map(|()| Target::Broker(settings.node_id))
         }
         Some(ResourceType::Group) => Ok(Target::Group(name.to_owned())),
         Some(ResourceType::ClientMetrics) => Ok(Target::ClientMetrics(name.to_owned())),
@@ -169,13 +169,18 @@ fn target(plan: &Plan, resource: &Resource<'_>) -> Result<Target, Rejection> {
     }
 }
 
-/// Brokers are named by their number, and change for themselves alone.
-fn own_number(settings: &BrokerSettings, name: &str, unexpected: impl Fn(i32, i32) -> String) -> Result<(), Rejection> {
+/// Brokers are named by their number, and describe and change only themselves. `noun` is what the API's errors call a broker.
+pub(super) fn own_number(
+    settings: &BrokerSettings,
+    noun: &str,
+    name: &str,
+    unexpected: impl Fn(i32, i32) -> String,
+) -> Result<(), Rejection> {
     let own = settings.node_id;
     match name.parse::<i32>() {
         // Each of our cores may be a broker; their configuration is the node's.
         Ok(number) if settings.node_of(number) == own => Ok(()),
         Ok(number) => Err(invalid(unexpected(own, number))),
-        Err(_) => Err(invalid(format!("Node id must be an integer, but it is: {name}"))),
+        Err(_) => Err(invalid(format!("{noun} id must be an integer, but it is: {name}"))),
     }
 }

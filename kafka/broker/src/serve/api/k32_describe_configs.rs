@@ -9,6 +9,7 @@
 //! of a topic's key name every broker key that somebody set, also one of another unit (`log.retention.hours`), and the source is
 //! that key's; Kafka shows the value and calls it a default. Our own keys are listed too, and [`region`] adds a private resource type.
 
+use super::alteration::own_number;
 use super::answer::invalid;
 use super::description::{Describe, Entry, is_wanted};
 use super::region;
@@ -97,7 +98,7 @@ fn entries(
     resource: &DescribeConfigsResource<'_>,
 ) -> Result<Vec<Entry>, Rejection> {
     let name = &*resource.resource_name;
-    let own = describe.image.settings().node_id;
+    let settings = describe.image.settings();
     match ResourceType::of(resource.resource_type) {
         Some(ResourceType::Topic) => {
             names::validate(name)?;
@@ -109,13 +110,15 @@ fn entries(
         }
         Some(ResourceType::Broker) if name.is_empty() => Ok(describe.all_brokers()),
         Some(ResourceType::Broker) => {
-            let expected = format!("Unexpected broker id, expected {own} or empty string, but received {name}");
-            own_number(describe, name, expected)?;
+            let unexpected =
+                |own, _| format!("Unexpected broker id, expected {own} or empty string, but received {name}");
+            own_number(settings, "Broker", name, unexpected)?;
             Ok(describe.broker())
         }
         Some(ResourceType::BrokerLogger) if name.is_empty() => Err(invalid("Broker id must not be empty")),
         Some(ResourceType::BrokerLogger) => {
-            own_number(describe, name, format!("Unexpected broker id, expected {own} but received {name}"))?;
+            let unexpected = |own, _| format!("Unexpected broker id, expected {own} but received {name}");
+            own_number(settings, "Broker", name, unexpected)?;
             Ok(describe.loggers(loggers))
         }
         Some(ResourceType::ClientMetrics) if name.is_empty() => {
@@ -125,16 +128,5 @@ fn entries(
         Some(ResourceType::Group) if name.is_empty() => Err(invalid("Group name must not be empty")),
         Some(ResourceType::Group) => Ok(describe.group(name)),
         None => Err(invalid(format!("Resources of type {} have no configuration", resource.resource_type))),
-    }
-}
-
-/// Brokers are named by their number, and answer for themselves alone.
-fn own_number(describe: &Describe<'_>, name: &str, unexpected: String) -> Result<(), Rejection> {
-    let settings = describe.image.settings();
-    match name.parse::<i32>() {
-        // Each of our cores may be a broker; their configuration is the node's.
-        Ok(number) if settings.node_of(number) == settings.node_id => Ok(()),
-        Ok(_) => Err(invalid(unexpected)),
-        Err(_) => Err(invalid(format!("Broker id must be an integer, but it is: {name}"))),
     }
 }

@@ -223,11 +223,6 @@ fn assignment(bytes: &[u8]) -> Result<ConsumerProtocolAssignment<'_>, DecodeErro
 
 /// Partitions by id, of topics that exist.
 pub(super) fn ids_of(named: &[NamedPartitions<'_>], image: &MetadataImage) -> PartitionSet {
-    let mut all = PartitionSet::new();
-    for topic in named {
-        if let Some(known) = image.topic(&topic.topic) {
-            topic.partitions.iter().for_each(|partition| partitions::insert(&mut all, known.id, *partition));
-        }
-    }
-    all
+    let known = named.iter().filter_map(|it| Some((image.topic(&it.topic)?.id, &it.partitions)));
+    partitions::collect(known.flat_map(|(topic, indexes)| indexes.iter().map(move |&index| (topic, index))))
 }

@@ -59,11 +59,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 }
 
 fn gather(topics: &[TopicPartitions]) -> PartitionSet {
-    let mut all = PartitionSet::new();
-    for topic in topics {
-        topic.partitions.iter().for_each(|partition| partitions::insert(&mut all, topic.topic_id, *partition));
-    }
-    all
+    partitions::collect(topics.iter().flat_map(|topic| topic.partitions.iter().map(|&index| (topic.topic_id, index))))
 }
 
 /// The response once what changed is durable.

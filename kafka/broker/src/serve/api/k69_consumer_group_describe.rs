@@ -113,8 +113,7 @@ fn encode_member<'a>(
     target: &PartitionSet,
 ) -> Member<'a> {
     // A member owns a partition until it has acknowledged the revocation.
-    let mut owned = PartitionSet::new();
-    member.held().for_each(|(topic, partition)| partitions::insert(&mut owned, topic, partition));
+    let owned = partitions::collect(member.held());
 
     let facts = &member.facts;
     Member {

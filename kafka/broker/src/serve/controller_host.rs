@@ -290,17 +290,13 @@ impl<S: Store> Broker<S> {
 
     /// Does what the controller wants until it wants nothing.
     pub(crate) fn drive_controller(&mut self) {
-        while let Some(output) = self.controller_host.controller().and_then(Controller::poll) {
+        while let Some(controller) = self.controller_host.controller()
+            && let Some(output) = controller.poll()
+        {
             match output {
                 ControllerOutput::Append { ticket, batch } => self.append_to_quorum(ticket, &batch),
                 // The shards get what the quorum commits, as those of every other node do.
-                ControllerOutput::Publish(image) => {
-                    self.controller_host
-                        .controller()
-                        .into_iter()
-                        .for_each(|controller| controller.applied(CONTROLLER, image.version()));
-                }
-
+                ControllerOutput::Publish(image) => controller.applied(CONTROLLER, image.version()),
                 ControllerOutput::Done { ticket, result } => {
                     for waiter in self.controller_host.take(|waiting| waiting.ticket == ticket) {
                         self.resolve(waiter, result);

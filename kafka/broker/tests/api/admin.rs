@@ -33,7 +33,8 @@ fn create(name: &str, partitions: i32) -> CreateTopicsRequest<'_> {
     requests::create_topic(name, partitions, -1, &[])
 }
 
-fn make(world: &mut World, conn: ConnId, name: &str, partitions: i32) -> Uuid {
+/// Creates a topic through the API, and returns its id.
+pub(crate) fn make(world: &mut World, conn: ConnId, name: &str, partitions: i32) -> Uuid {
     let made = world.call(conn, 7, &create(name, partitions));
     assert_eq!(made.topics[0].error_code, OK, "{:?}", made.topics[0]);
     made.topics[0].topic_id

@@ -50,10 +50,7 @@ impl Cluster {
     }
 
     fn topic(&mut self, name: &str, partitions: i32) -> Uuid {
-        let request = requests::create_topic(name, partitions, -1, &[]);
-        let made = self.world.call(self.conn, 7, &request);
-        assert_eq!(made.topics[0].error_code, 0, "{made:?}");
-        made.topics[0].topic_id
+        crate::admin::make(&mut self.world, self.conn, name, partitions)
     }
 
     fn restart(&mut self, shards: u16) {

@@ -210,7 +210,7 @@ fn live(kind: Live, words: &[String]) -> Vec<String> {
 
 fn ask(kind: Live, words: &[String]) -> Option<Vec<String>> {
     let (mut out, mut err) = (std::io::sink(), std::io::sink());
-    let mut silent = Io { out: &mut out, err: &mut err, watched: false, cluster: None };
+    let mut silent = Io::unwatched(&mut out, &mut err);
     let args = ClusterArgs {
         bootstrap_server: value_of(words, &["-b", "--bootstrap-server", "-bootstrap-server", "--broker-list"]),
         command_config: value_of(words, &["--command-config", "-command-config"]).map(PathBuf::from),

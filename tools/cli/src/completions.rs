@@ -139,7 +139,7 @@ mod tests {
 
     fn script(shell: Shell, tool: Option<&str>) -> Result<String, Failure> {
         let (mut out, mut err) = (Vec::new(), Vec::new());
-        let mut io = Io { out: &mut out, err: &mut err, watched: false, cluster: None };
+        let mut io = Io::unwatched(&mut out, &mut err);
         let args = CompletionsArgs { shell, tool: tool.map(str::to_owned) };
         run(&args, &Command::new("ringlog").subcommand(Command::new("kafka-topics")), &mut io)?;
         Ok(String::from_utf8(out).unwrap())

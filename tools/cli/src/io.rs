@@ -25,7 +25,12 @@ impl fmt::Debug for Io<'_> {
     }
 }
 
-impl Io<'_> {
+impl<'a> Io<'a> {
+    /// Outputs that are not a terminal, such as buffers.
+    pub(crate) fn unwatched(out: &'a mut dyn Write, err: &'a mut dyn Write) -> Self {
+        Io { out, err, watched: false, cluster: None }
+    }
+
     /// Says something that the user should know and that is no error.
     pub fn notice(&mut self, text: impl fmt::Display) {
         // Who closes standard error does not want to know.

@@ -123,7 +123,7 @@ mod tests {
     fn installed(program: &Path, dir: &Path) -> Result<String, Failure> {
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let names = ["kafka-topics".to_owned(), "kafka-configs".to_owned()];
-        install(program, dir, &names, &mut Io { out: &mut out, err: &mut err, watched: false, cluster: None })?;
+        install(program, dir, &names, &mut Io::unwatched(&mut out, &mut err))?;
         Ok(String::from_utf8(out).unwrap())
     }
 
@@ -146,14 +146,7 @@ mod tests {
         let (dir, names) = (folder.path(), ["kafka-topics.sh".to_owned()]);
         let program = dir.join("it's a program");
         write("#!/bin/sh\necho \"$@\"\n", &program).unwrap();
-        let made = || {
-            install(
-                &program,
-                dir,
-                &names,
-                &mut Io { out: &mut Vec::new(), err: &mut Vec::new(), watched: false, cluster: None },
-            )
-        };
+        let made = || install(&program, dir, &names, &mut Io::unwatched(&mut Vec::new(), &mut Vec::new()));
         // The first release made a link.
         std::os::unix::fs::symlink(&program, dir.join(&names[0])).unwrap();
         for _ in 0..2 {

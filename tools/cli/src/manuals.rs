@@ -33,10 +33,9 @@ mod tests {
     fn each_command_has_a_page() {
         let temp = tempfile::tempdir().unwrap();
         let args = ManualsArgs { dir: temp.path().join("man1") };
-        let (mut out, mut err) = (Vec::new(), Vec::new());
         let topics = Command::new("topics").about("List topics").subcommand(Command::new("list"));
         let program = Command::new("ringlog").subcommand(topics);
-        run(&args, program, &mut Io { out: &mut out, err: &mut err, watched: false, cluster: None }).unwrap();
+        run(&args, program, &mut Io::unwatched(&mut Vec::new(), &mut Vec::new())).unwrap();
         let page = |name: &str| std::fs::read_to_string(args.dir.join(name)).unwrap();
         assert!(page("ringlog.1").contains("ringlog\\-topics(1)"));
         assert!(page("ringlog-topics.1").contains("List topics"));

@@ -95,7 +95,7 @@ mod tests {
 
     fn shown(on_terminal: bool, is_document: bool) -> String {
         let (mut out, mut err) = (Vec::new(), Vec::new());
-        let mut io = Io { out: &mut out, err: &mut err, watched: false, cluster: None };
+        let mut io = Io::unwatched(&mut out, &mut err);
         show(b"a\nb\n", on_terminal, is_document, &mut io).expect("a buffer");
         String::from_utf8(out).expect("text")
     }
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn of_a_picture_that_fails_nothing_is_shown() {
         let (mut out, mut err) = (Vec::new(), Vec::new());
-        let mut io = Io { out: &mut out, err: &mut err, watched: false, cluster: None };
+        let mut io = Io::unwatched(&mut out, &mut err);
         let mut look = |io: &mut Io<'_>| {
             writeln!(io.out, "half")?;
             Err(Failure::failed("the rest is missing"))

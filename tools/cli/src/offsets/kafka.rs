@@ -85,7 +85,7 @@ mod tests {
     fn lines_are_sorted_as_text_and_unknown_offsets_left_out() {
         let row = |partition, offset| FoundOffset { topic: "a".into(), partition, result: Ok((offset, -1)) };
         let (mut out, mut err) = (Vec::new(), Vec::new());
-        let mut io = Io { out: &mut out, err: &mut err, watched: false, cluster: None };
+        let mut io = Io::unwatched(&mut out, &mut err);
         print(vec![row(2, 5), row(10, 7), row(0, -1)], &mut io).unwrap();
         assert_eq!(String::from_utf8(out).unwrap(), "a:10:7\na:2:5\n");
     }

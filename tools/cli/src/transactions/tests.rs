@@ -135,9 +135,7 @@ fn run(model: Model, line: &str) -> Ran {
     words.splice(at..at, ["--bootstrap-server", &address, "--command-config", config.path().to_str().unwrap()]);
     let program = Program::try_parse_from(["ringlog"].into_iter().chain(words)).unwrap();
     let (mut out, mut err) = (Vec::new(), Vec::new());
-    let outcome = program
-        .command
-        .run(Program::command(), &mut Io { out: &mut out, err: &mut err, watched: false, cluster: None });
+    let outcome = program.command.run(Program::command(), &mut Io::unwatched(&mut out, &mut err));
     let code = outcome.map_or_else(|failure| failure.report(&mut err).map(|()| failure.exit as u8).unwrap(), |()| 0);
     let model = std::mem::take(&mut *model.lock().unwrap());
     Ran { code, out: String::from_utf8(out).unwrap(), err: String::from_utf8(err).unwrap(), model }

@@ -233,9 +233,8 @@ mod tests {
 
     fn checked(line: &str) -> Result<Action, Failure> {
         let args = args(line);
-        let (mut out, mut err) = (Vec::new(), Vec::new());
         let action = args.action()?;
-        args.check(action, &mut Io { out: &mut out, err: &mut err, watched: false, cluster: None })?;
+        args.check(action, &mut Io::unwatched(&mut Vec::new(), &mut Vec::new()))?;
         Ok(action)
     }
 

@@ -301,7 +301,10 @@ impl Change {
 }
 
 /// A request for all settings of the named resources, whose type is given by its number on the wire.
-pub fn describe_request<'a>(resource_type: i8, names: impl IntoIterator<Item = &'a str>) -> DescribeConfigsRequest<'a> {
+pub(crate) fn describe_request<'a>(
+    resource_type: i8,
+    names: impl IntoIterator<Item = &'a str>,
+) -> DescribeConfigsRequest<'a> {
     let resource =
         |name: &'a str| DescribeConfigsResource { resource_type, resource_name: name.into(), configuration_keys: None };
     DescribeConfigsRequest { resources: names.into_iter().map(resource).collect(), ..Default::default() }

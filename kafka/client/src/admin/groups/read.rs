@@ -223,7 +223,7 @@ fn describe_consumer(client: &mut Client, id: &str, broker: &Broker) -> Result<L
 }
 
 /// A member in a ConsumerGroupDescribe response.
-pub fn consumer_member(member: &consumer_group_describe::Member<'_>) -> Member {
+pub(super) fn consumer_member(member: &consumer_group_describe::Member<'_>) -> Member {
     let places = |assignment: &consumer_group_describe::Assignment<'_>| -> Vec<Place> {
         let rows = assignment.topic_partitions.iter();
         rows.flat_map(|row| row.partitions.iter().map(|partition| (row.topic_name.to_string(), *partition))).collect()
@@ -270,7 +270,7 @@ fn describe_classic(client: &mut Client, id: &str, broker: &Broker) -> Result<Gr
 }
 
 /// A member in a DescribeGroups response.
-pub fn classic_member(member: &describe_groups::DescribedGroupMember<'_>) -> Member {
+pub(super) fn classic_member(member: &describe_groups::DescribedGroupMember<'_>) -> Member {
     Member {
         id: member.member_id.to_string(),
         instance: member.group_instance_id.as_ref().map(ToString::to_string),

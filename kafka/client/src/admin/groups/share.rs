@@ -64,7 +64,7 @@ pub fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
 }
 
 /// The members in a response.
-pub fn members(group: &share_group_describe::DescribedGroup<'_>) -> Vec<Member> {
+pub(super) fn members(group: &share_group_describe::DescribedGroup<'_>) -> Vec<Member> {
     let member = |member: &share_group_describe::Member<'_>| {
         let topics = member.assignment.topic_partitions.iter();
         let assigned = topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_name.to_string(), *index)));

@@ -85,7 +85,7 @@ pub fn describe(client: &mut Client, id: &str) -> Result<StreamsGroup, Error> {
 }
 
 /// The members in a response, with the partitions that their active tasks read.
-pub fn members(group: &DescribedGroup<'_>) -> Vec<Member> {
+pub(super) fn members(group: &DescribedGroup<'_>) -> Vec<Member> {
     let member = |member: &wire::Member<'_>| Member {
         id: member.member_id.to_string(),
         instance: member.instance_id.as_ref().map(ToString::to_string),

@@ -10,6 +10,7 @@ use std::path::Path;
 const ALLOWED: &[(&str, &[&str])] = &[
     ("marks", &[]),
     ("faultfs", &[]),
+    ("loopdisk", &[]),
     ("skips", &[]),
     ("records", &[]),
     ("balancer", &[]),
@@ -69,7 +70,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("requests", &["protocol"]),
-    ("rigs", &["protocol", "requests"]),
+    ("rigs", &["loopdisk", "protocol", "requests"]),
     (
         "bench",
         &["protocol", "security", "client", "gateway", "engine", "requests", "rigs", "transport", "transport-quic"],
@@ -98,12 +99,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
 
 /// What tests and benches of a crate may use on top.
 const TESTS_MAY: &[(&str, &[&str])] = &[
-    ("node", &["faultfs", "requests", "skips"]),
+    ("node", &["faultfs", "loopdisk", "requests", "skips"]),
     ("broker", &["requests"]),
-    ("engine", &["faultfs", "skips"]),
+    ("engine", &["faultfs", "loopdisk", "skips"]),
     ("raft", &["skips"]),
     ("security", &["skips"]),
     ("faultfs", &["skips"]),
+    ("loopdisk", &["skips"]),
     ("rigs", &["skips"]),
     ("bench", &["skips"]),
     ("transport-unix", &["protocol", "requests"]),

@@ -53,6 +53,7 @@ const UNSAFE_LIVES_IN: &[&str] = &[
     "testing/skips/src/probes.rs",
     "node/src/sys.rs",
     "node/tests/",
+    "testing/loopdisk/src/sys.rs",
     "testing/rigs/src/sys.rs",
     "testing/sim/tests/seeds/counting.rs",
     "bench/src/wan/line.rs",

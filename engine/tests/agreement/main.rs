@@ -10,7 +10,6 @@
 #![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 mod hands;
-mod loops;
 mod plan;
 
 use engine::io::Driver;
@@ -18,7 +17,7 @@ use engine::io::posix::PosixDriver;
 use engine::io::sim::SimWorld;
 use engine::io::uring::UringDriver;
 use hands::{Hands, see};
-use loops::{Kind, LoopDisk};
+use loopdisk::{Disk, FileSystem};
 use plan::{Step, plan};
 use std::path::Path;
 
@@ -57,8 +56,8 @@ fn real_driver(uring: bool) -> Box<dyn Driver> {
 /// Performs the same steps on a real folder that has what the simulated one has.
 fn real(root: &Path, uring: bool, steps: &[Step]) -> Vec<String> {
     std::fs::create_dir(root).expect("new");
-    std::fs::File::create(root.join(plan::KEEP)).expect("new");
-    loops::sync_fs(root);
+    let kept = std::fs::File::create(root.join(plan::KEEP)).expect("new");
+    nix::unistd::syncfs(kept).expect("the file system is healthy");
     let mut hands = Hands::new(real_driver(uring), root);
     steps.iter().map(|step| hands.perform(step)).collect()
 }
@@ -100,9 +99,19 @@ fn answers_are_the_same() {
     }
 }
 
+/// The smallest disk of its kind, or `None` with a skip recorded.
+fn mount(kind: FileSystem) -> Option<Disk> {
+    let (need, size_bytes) = match kind {
+        FileSystem::Ext4 => (skips::Need::LoopExt4, 32 << 20),
+        FileSystem::Xfs => (skips::Need::LoopXfs, 320 << 20),
+    };
+    let parent = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    skips::require(need).then(|| Disk::make_sized(parent, kind, size_bytes).expect("the machine can mount it"))
+}
+
 /// Cuts the power after every prefix of every sequence; says how many cuts that were.
-fn cut_everywhere(kind: Kind) -> Option<u64> {
-    let mut disk = LoopDisk::mount(kind)?;
+fn cut_everywhere(kind: FileSystem) -> Option<u64> {
+    let disk = mount(kind)?;
     let mut cuts = 0;
     for seed in seeds(SEEDS) {
         let steps = plan(seed);
@@ -115,7 +124,7 @@ fn cut_everywhere(kind: Kind) -> Option<u64> {
             let root = disk.path().join(&name);
             let answers = real(&root, uring, steps);
             same_answers(&what, steps, &answers, &expected);
-            disk.cut_power();
+            disk.cut_power().and_then(|()| disk.power_up()).expect("its journal is good");
             if let Err(why) = world.allows(&see(&root)) {
                 panic!("{what}: the simulated disk does not allow what is there: {why}. Steps:\n{}", listed(steps));
             }
@@ -129,24 +138,24 @@ fn cut_everywhere(kind: Kind) -> Option<u64> {
 
 #[test]
 fn what_a_power_cut_leaves_on_ext4_is_allowed() {
-    assert_ne!(cut_everywhere(Kind::Ext4), Some(0));
+    assert_ne!(cut_everywhere(FileSystem::Ext4), Some(0));
 }
 
 #[test]
 fn what_a_power_cut_leaves_on_xfs_is_allowed() {
-    assert_ne!(cut_everywhere(Kind::Xfs), Some(0));
+    assert_ne!(cut_everywhere(FileSystem::Xfs), Some(0));
 }
 
 /// The control: a disk that was not asked to keep a thing is not said to have to lose it, and one that was asked must.
 #[test]
 fn the_question_can_be_answered_with_no() {
-    let Some(mut disk) = LoopDisk::mount(Kind::Ext4) else { return };
+    let Some(disk) = mount(FileSystem::Ext4) else { return };
     let steps = plan::one_durable_file();
     let root = disk.path().join("control");
     let (synced, _) = simulated(0, &steps);
     let answers = real(&root, false, &steps[..steps.len() - plan::SYNCS]);
     assert!(answers.iter().all(|answer| answer.starts_with("ok")), "{answers:?}");
-    disk.cut_power();
+    disk.cut_power().and_then(|()| disk.power_up()).expect("its journal is good");
     let why = synced.allows(&see(&root)).expect_err("without its syncs the file is not what it must be");
     println!("as it should be: {why}");
 }

@@ -3,7 +3,8 @@
 //!
 //! Needs root, for a file system of its own on a loop device; counts as a skip without.
 
-use crate::common::{Broker, Client, DRIVERS, KAFKA_STORAGE_ERROR, folder, succeeds};
+use crate::common::{Broker, Client, DRIVERS, KAFKA_STORAGE_ERROR, succeeds};
+use loopdisk::{Disk, FileSystem};
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -13,48 +14,19 @@ const DISK_BYTES: u64 = 64 << 20;
 /// Left free beside the ballast: less than the log that grows will want.
 const LEFT_BYTES: u64 = 3 << 20;
 
-/// A small file system, mounted until dropped.
-struct Disk {
-    parent: tempfile::TempDir,
+/// A small file system, or `None` with a skip recorded.
+fn mount() -> Option<Disk> {
+    skips::require(skips::Need::LoopExt4)
+        .then(|| Disk::make_sized(&std::env::temp_dir(), FileSystem::Ext4, DISK_BYTES).expect("a loop device"))
 }
 
-impl Disk {
-    /// `None`, with a skip recorded, where this process may not mount.
-    fn mount() -> Option<Disk> {
-        if !skips::require(skips::Need::LoopExt4) {
-            return None;
-        }
-        let parent = folder();
-        let (image, point) = (parent.path().join("image"), parent.path().join("mounted"));
-        fs::File::create(&image).and_then(|file| file.set_len(DISK_BYTES)).expect("a sparse file");
-        fs::create_dir(&point).expect("new");
-        succeeds(Command::new("mkfs.ext4").args(["-q", "-m", "0"]).arg(&image));
-        succeeds(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(&point));
-        Some(Disk { parent })
-    }
-
-    fn path(&self) -> PathBuf {
-        self.parent.path().join("mounted")
-    }
-
-    fn free_bytes(&self) -> u64 {
-        let text = succeeds(Command::new("stat").args(["-f", "-c", "%a %S"]).arg(self.path()));
-        text.split_whitespace().map(|word| word.parse::<u64>().expect("a number")).product()
-    }
-
-    /// Fills the disk up to [`LEFT_BYTES`].
-    fn add_ballast(&self) -> PathBuf {
-        let path = self.path().join("ballast");
-        let bytes = self.free_bytes() - LEFT_BYTES;
-        succeeds(Command::new("fallocate").arg("-l").arg(bytes.to_string()).arg(&path));
-        path
-    }
-}
-
-impl Drop for Disk {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("-l").arg(self.path()).status();
-    }
+/// Fills the disk up to [`LEFT_BYTES`].
+fn add_ballast(disk: &Disk) -> PathBuf {
+    let path = disk.path().join("ballast");
+    let space = nix::sys::statvfs::statvfs(disk.path()).expect("it is mounted");
+    let bytes = space.blocks_available() * space.fragment_size() - LEFT_BYTES;
+    succeeds(Command::new("fallocate").arg("-l").arg(bytes.to_string()).arg(&path));
+    path
 }
 
 /// Produces values of 200 KB until one is refused; the refusal's error code.
@@ -89,13 +61,13 @@ fn read_back(data: &Path, driver: &str, acknowledged: &[String], small: &[&str])
 #[test]
 fn a_full_disk_refuses_and_heals() {
     for driver in DRIVERS {
-        let Some(disk) = Disk::mount() else { return };
+        let Some(disk) = mount() else { return };
         let data = disk.path().join("data");
         // Other shards learn that the disk is full only after that is logged.
         let broker = Broker::start(&data, &["--io", driver, "--shards", "1"]);
         let mut client = broker.client_with_topic("grows", 1);
         client.seed_topic("small", 1, &["before"]);
-        let ballast = disk.add_ballast();
+        let ballast = add_ballast(&disk);
 
         let mut acknowledged = Vec::new();
         assert_eq!(fill(&mut client, "grows", &mut acknowledged), KAFKA_STORAGE_ERROR, "{driver}");
@@ -124,7 +96,7 @@ fn a_full_disk_refuses_and_heals() {
 #[test]
 fn a_full_disk_takes_offsets_and_heals_by_a_deletion() {
     for driver in DRIVERS {
-        let Some(disk) = Disk::mount() else { return };
+        let Some(disk) = mount() else { return };
         let data = disk.path().join("data");
         let broker = Broker::start(&data, &["--io", driver, "--override", "log.segment.delete.delay.ms=0"]);
         let mut client = broker.client();
@@ -134,7 +106,7 @@ fn a_full_disk_takes_offsets_and_heals_by_a_deletion() {
         client.produce_each("doomed", 0..40, |_| "x".repeat(200_000));
         assert_eq!(client.produce("small", 0, &["before"]), (0, 0));
         client.commit_in_time("group", "small", 1);
-        disk.add_ballast();
+        add_ballast(&disk);
         let mut acknowledged = Vec::new();
         assert_eq!(fill(&mut client, "grows", &mut acknowledged), KAFKA_STORAGE_ERROR, "{driver}");
         assert_eq!(client.commit("group", "small", 2), 0, "{driver}: in the space that its log has");
@@ -156,12 +128,12 @@ fn a_full_disk_takes_offsets_and_heals_by_a_deletion() {
 #[test]
 fn a_kill_while_the_disk_is_full_loses_nothing_acknowledged() {
     for driver in DRIVERS {
-        let Some(disk) = Disk::mount() else { return };
+        let Some(disk) = mount() else { return };
         let data = disk.path().join("data");
         let broker = Broker::start(&data, &["--io", driver]);
         let mut client = broker.client_with_topic("grows", 1);
         client.seed_topic("small", 1, &["before"]);
-        let ballast = disk.add_ballast();
+        let ballast = add_ballast(&disk);
         let mut acknowledged = Vec::new();
         assert_eq!(fill(&mut client, "grows", &mut acknowledged), KAFKA_STORAGE_ERROR, "{driver}");
         broker.kill();
@@ -181,10 +153,10 @@ fn a_kill_while_the_disk_is_full_loses_nothing_acknowledged() {
 #[test]
 fn topics_cannot_be_made_without_room_and_can_be_afterwards() {
     for driver in DRIVERS {
-        let Some(disk) = Disk::mount() else { return };
+        let Some(disk) = mount() else { return };
         let broker = Broker::start(&disk.path().join("data"), &["--io", driver]);
         let mut client = broker.client_with_topic("grows", 1);
-        let ballast = disk.add_ballast();
+        let ballast = add_ballast(&disk);
         assert_eq!(fill(&mut client, "grows", &mut Vec::new()), KAFKA_STORAGE_ERROR, "{driver}");
         use_up_space(&ballast);
         let refused = (0..400).map(|i| client.create_topic(&format!("t{i}"), 50)).find(|error| *error != 0);

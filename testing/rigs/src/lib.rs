@@ -14,7 +14,6 @@
 
 pub mod check;
 pub mod consumer;
-pub mod disk;
 pub mod history;
 pub mod life;
 pub mod node;
@@ -28,3 +27,5 @@ pub mod run;
 pub mod summary;
 pub mod sys;
 pub mod wire;
+
+pub use loopdisk as disk;

@@ -1,32 +1,9 @@
-//! The system calls that std has no name for. Mounting and making file systems is done by their own programs, in
-//! [`disk`](crate::disk).
+//! The system calls that std has no name for.
 
-use std::fs::File;
+pub use loopdisk::sys::{cut_power, is_root};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
 use std::process::Command;
-
-/// `FS_IOC_SHUTDOWN` of ext4 and `XFS_IOC_GOINGDOWN`: `_IOR('X', 125, __u32)`.
-const SHUTDOWN: libc::Ioctl = 0x8004_587d;
-/// Do not write the journal out first: what is not on the device now is lost.
-const NO_LOG_FLUSH: u32 = 2;
-
-/// Whether this process may mount.
-pub fn is_root() -> bool {
-    // SAFETY: the call takes nothing and cannot fail.
-    unsafe { libc::geteuid() == 0 }
-}
-
-/// Cuts the file system that holds `path` off from its device, as a power cut would: nothing more is written.
-pub fn cut_power(path: &Path) -> io::Result<()> {
-    let folder = File::open(path)?;
-    let how = NO_LOG_FLUSH;
-    // SAFETY: the descriptor is open, and the kernel reads one u32, which lives across the call.
-    let result = unsafe { libc::ioctl(folder.as_raw_fd(), SHUTDOWN, &raw const how) };
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
-}
 
 /// Asks the process to stop, as an operator does. `pid` is a child that was not waited for yet.
 pub fn terminate(pid: u32) {

@@ -3,7 +3,8 @@
 //! The device is a file; cutting the power stops the file system from writing to it, and mounting it again replays its
 //! journal. What a disk's own volatile cache would lose is not modelled: that is the simulator's part.
 
-use crate::sys;
+pub mod sys;
+
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,12 +18,12 @@ pub const NAME: &str = "ringlog-rigs-";
 /// XFS refuses less than 300 MB. The file is sparse.
 const IMAGE_BYTES: u64 = 512 << 20;
 /// How long the kernel may hold files of a process that was killed.
-const BUSY_MAX: Duration = Duration::from_secs(10);
+const BUSY_MAX: Duration = Duration::from_secs(60);
 
 /// Which file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileSystem {
-    /// ext4 with its defaults.
+    /// ext4 without reserved blocks, so that it is full for root when it reports so.
     Ext4,
     /// XFS with its defaults.
     Xfs,
@@ -95,13 +96,15 @@ impl Disk {
     }
 
     fn make_named(folder: &Path, name: &str, file_system: FileSystem, size_bytes: u64) -> Result<Disk, DiskError> {
+        // Mounts are listed by their canonical paths.
+        let folder = folder.canonicalize().map_err(|error| DiskError::File { path: folder.to_owned(), error })?;
         let (image, mount) = (folder.join(format!("{name}.img")), folder.join(name));
         let disk = Disk { file_system, image, mount };
         let made = File::create_new(&disk.image).and_then(|file| file.set_len(size_bytes));
         made.map_err(|error| DiskError::File { path: disk.image.clone(), error })?;
         fs::create_dir(&disk.mount).map_err(|error| DiskError::File { path: disk.mount.clone(), error })?;
         let (program, quiet): (_, &[&str]) = match file_system {
-            FileSystem::Ext4 => ("mkfs.ext4", &["-q", "-F"]),
+            FileSystem::Ext4 => ("mkfs.ext4", &["-q", "-F", "-m", "0"]),
             FileSystem::Xfs => ("mkfs.xfs", &["-q", "-f"]),
         };
         run(Command::new(program).args(quiet).arg(&disk.image))?;
@@ -174,7 +177,7 @@ fn remove(image: &Path, mount: &Path) -> Result<(), DiskError> {
     if is_mounted(mount) {
         unmount(mount)?;
     }
-    detach(image)?;
+    let detached = detach(image);
     for (path, removed) in [(mount, fs::remove_dir(mount)), (image, fs::remove_file(image))] {
         match removed {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -183,7 +186,7 @@ fn remove(image: &Path, mount: &Path) -> Result<(), DiskError> {
             _ => {}
         }
     }
-    Ok(())
+    detached
 }
 
 /// Waits for whatever the kernel still holds of a killed process.
@@ -210,7 +213,10 @@ fn detach(image: &Path) -> Result<(), DiskError> {
 
 fn is_mounted(mount: &Path) -> bool {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    mounts.lines().filter_map(|line| line.split(' ').nth(1)).any(|point| Path::new(point) == mount)
+    mounts
+        .lines()
+        .filter_map(|line| line.split(' ').nth(1))
+        .any(|point| Path::new(&point.replace("\\040", " ")) == mount)
 }
 
 fn run(command: &mut Command) -> Result<(), DiskError> {
@@ -231,7 +237,7 @@ mod tests {
         if !skips::require(skips::Need::LoopExt4) {
             return;
         }
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::TempDir::with_prefix("with space").expect("a temporary folder");
         // Linux gives out no process id above 2^22.
         let left = Disk::make_named(folder.path(), &format!("{NAME}4194305-0"), FileSystem::Ext4, IMAGE_BYTES)
             .expect("a disk");

@@ -167,13 +167,29 @@ impl Picture {
         }
     }
 
-    /// A sentence for the quorum if it has no leader, and one for each node that is not well.
+    /// One sentence for each problem of the quorum, and for each unhealthy node.
     pub fn problems(&self) -> Vec<String> {
         let nodes = self
             .nodes
             .iter()
             .filter_map(|(id, node)| self.ailment(node).map(|(word, why)| format!("node {id} is {word}: {why}")));
-        self.quorum.is_none().then(|| self.why_no_controller()).into_iter().chain(nodes).collect()
+        self.quorum
+            .is_none()
+            .then(|| self.why_no_controller())
+            .into_iter()
+            .chain(nodes)
+            .chain(self.shared_addresses())
+            .collect()
+    }
+
+    /// A voter that advertises another's address follows as usual, but nobody can ask for its vote or fetch from it.
+    fn shared_addresses(&self) -> impl Iterator<Item = String> {
+        let mut holders = BTreeMap::new();
+        self.quorum.iter().flat_map(|quorum| &quorum.listeners).filter_map(move |(id, listeners)| {
+            let (_, address) = listeners.first()?;
+            let other = holders.insert(address.to_string(), id)?;
+            Some(format!("voters {other} and {id} both advertise {address}: correct advertised.listeners"))
+        })
     }
 
     fn why_no_controller(&self) -> String {
@@ -310,6 +326,14 @@ mod tests {
         let is_blamed =
             |dead| with(picture(dead, None, &[]), Sickness::NoController).problems().concat().contains("node 3");
         assert!(is_blamed(&[]) && !is_blamed(&[1, 2]));
+    }
+
+    #[test]
+    fn voters_with_one_address_are_a_problem() {
+        let mut picture = picture(&[], Some(1), &[1]);
+        let listener = |(id, port)| (id, vec![("C".to_owned(), Address::new("a", port))]);
+        picture.quorum.as_mut().unwrap().listeners = [(1, 1), (2, 2), (3, 1)].map(listener).into();
+        assert_eq!(picture.problems(), ["voters 1 and 3 both advertise a:1: correct advertised.listeners"]);
     }
 
     #[test]

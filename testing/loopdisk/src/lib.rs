@@ -175,7 +175,8 @@ fn is_orphan(path: &Path) -> bool {
 
 fn remove(image: &Path, mount: &Path) -> Result<(), DiskError> {
     if is_mounted(mount) {
-        unmount(mount)?;
+        // A test that failed may still have files open there.
+        unmount(mount).or_else(|_| run(Command::new("umount").arg("--lazy").arg(mount)))?;
     }
     let detached = detach(image);
     for (path, removed) in [(mount, fs::remove_dir(mount)), (image, fs::remove_file(image))] {

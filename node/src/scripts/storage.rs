@@ -87,7 +87,7 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
     for (name, salted) in &users {
         let mechanism = security::sasl::Mechanism::Scram(salted.hash);
         io.notice(format!(
-            "{name} becomes a user of {} at the next start, unless there are users already",
+            "{} credentials for {name} will be created at the next start, unless users exist",
             mechanism.name()
         ));
         if !offers.clone().any(|offer| offer.mechanism() == mechanism) {

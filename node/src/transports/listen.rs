@@ -95,6 +95,7 @@ fn refusal(address: SocketAddr, error: io::Error) -> ListenError {
             "This machine has no such address; choose one that it has with --listen or in listeners. Set the \
                  address that clients use in advertised.listeners"
         }
+        _ if error.raw_os_error() == Some(libc::EMFILE) => "Raise the limit on open files (ulimit -n)",
         _ => "Choose another address with --listen or in listeners",
     };
     ListenError::Bind { address, error, hint }

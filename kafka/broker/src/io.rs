@@ -100,10 +100,18 @@ pub enum ReplyPart<C> {
 }
 
 /// Names a partition across re-creations of its topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionKey {
     /// The topic's id.
     pub topic: Uuid,
     /// The partition's index.
     pub index: i32,
+}
+
+/// Hashes integers, where the derived implementation would hash a slice and its length.
+impl std::hash::Hash for PartitionKey {
+    #[inline]
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        (u128::from_ne_bytes(self.topic.0), self.index).hash(state);
+    }
 }

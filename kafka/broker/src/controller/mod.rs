@@ -245,12 +245,12 @@ impl Controller {
 /// The batch behind what `image` has. Of several, the quorum sets the offsets.
 fn encode_batch(image: &MetadataImage, records: &[Record]) -> Vec<u8> {
     let empty = || BatchBuilder::new().position(image.version(), image.quorum().epoch);
-    let (mut bytes, mut builder) = (Vec::new(), empty());
+    let (mut bytes, mut builder, level) = (Vec::new(), empty(), image.metadata_version());
     for record in records {
         if builder.plain_size_bytes() > limits::BATCH_BYTES {
             bytes.extend(std::mem::replace(&mut builder, empty()).build());
         }
-        builder.append(NO_TIMESTAMP, None, Some(&record::encode(record, image.metadata_version())), &[]);
+        builder.append(NO_TIMESTAMP, None, Some(&record::encode(record, level)), &[]);
     }
     if bytes.is_empty() {
         return builder.build();

@@ -123,20 +123,23 @@ impl<S: Store> Partitions<S> {
         if self.has_peers || self.is_adopted(&key) {
             self.by_key.announce(key);
         }
-        let adopted = match self.adopted.remove(&key) {
+        let adopted = self.adopted.remove(&key);
+        let log = match &adopted {
             Some(adopted) => {
                 self.store.configure(adopted.log, &spec.settings);
-                adopted
+                adopted.log
             }
-            None => {
-                Adopted { is_offline: spec.home == Home::Offline, ..Adopted::of(self.store.create(spec), &spec.topic) }
-            }
+            None => self.store.create(spec),
         };
-        let log = adopted.log;
-        let mut partition = Partition::new(name, log, rules, leader_epoch, self.store.offsets(log));
-        partition.producers = adopted.producers;
-        partition.snapshots.kept = adopted.snapshot;
-        partition.is_offline = adopted.is_offline;
+        let partition =
+            self.by_key.insert(key, Partition::new(name, log, rules, leader_epoch, self.store.offsets(log)));
+        if let Some(adopted) = adopted {
+            partition.producers = adopted.producers;
+            partition.snapshots.kept = adopted.snapshot;
+            partition.is_offline = adopted.is_offline;
+        } else {
+            partition.is_offline = spec.home == Home::Offline;
+        }
 
         partition.salvage_epoch = self.checkpointed.take_salvage_epoch(key);
         partition.is_partial_copy = self.checkpointed.take_partial_copy(key);
@@ -173,7 +176,7 @@ impl<S: Store> Partitions<S> {
                 partition.offsets.start - 1
             );
         }
-        if adopted.is_offline {
+        if partition.is_offline {
             partition.health = Health::OutOfService;
         } else if self.store.is_fenced(log) {
             partition.health = Health::Fenced;
@@ -182,7 +185,6 @@ impl<S: Store> Partitions<S> {
         partition.producers.transactions.settle(partition.high_watermark);
         partition.producers.transactions.trim(partition.intended_start(), self.store.first_dirty(log));
         self.by_log.insert(log, key);
-        self.by_key.insert(key, partition);
         self.note_damage(key);
     }
 

@@ -70,10 +70,11 @@ impl<C> PartitionTable<C> {
     }
 
     /// Notifies only the review. Call [`PartitionTable::announce`] too if it may be fetched or checkpointed.
-    pub(super) fn insert(&mut self, key: PartitionKey, partition: Partition<C>) {
-        self.entries.insert(key, Box::new(Entry { partition, subscribers: 0 }));
+    pub(super) fn insert(&mut self, key: PartitionKey, partition: Partition<C>) -> &mut Partition<C> {
+        let entry = Box::new(Entry { partition, subscribers: 0 });
         self.keys.insert(key);
         self.changes[Subscriber::Review as usize].insert(key);
+        &mut self.entries.entry(key).insert_entry(entry).into_mut().partition
     }
 
     pub(super) fn remove(&mut self, key: &PartitionKey) -> Option<Partition<C>> {

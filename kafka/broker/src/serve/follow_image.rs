@@ -14,6 +14,21 @@ use crate::{Broker, Message};
 use protocol::Uuid;
 use std::sync::Arc;
 
+/// What the partitions of a topic have in common, resolved once for all of them.
+struct Template {
+    spec: LogSpec,
+    rules: AppendRules,
+    record_bytes_max: Option<u32>,
+}
+
+impl Template {
+    fn of(image: &MetadataImage, topic: &TopicImage) -> Template {
+        let (name, settings) = (String::from(&*topic.name), log_settings(image, topic));
+        let spec = LogSpec { topic: name, topic_id: topic.id.0, partition: 0, settings, home: Home::Any };
+        Template { spec, rules: AppendRules::of(&topic.settings), record_bytes_max: record_size::limit(image, topic) }
+    }
+}
+
 impl<S: Store> Broker<S> {
     /// Takes the owners by which a cluster node has recovered its logs. Call it as [`Broker::adopt`].
     pub fn adopt_shard_map(&mut self, map: Arc<ShardMap>) {
@@ -42,11 +57,10 @@ impl<S: Store> Broker<S> {
             }
         }
         self.partitions.follow_baselines(&self.image);
-        let (mut last_topic, mut record_bytes_max) = (None, None);
+        let mut last: Option<Template> = None;
         for PartitionChange { topic, partition, what } in changes {
-            if last_topic.replace(topic.id) != Some(topic.id) {
-                record_bytes_max = record_size::limit(&self.image, &topic);
-            }
+            last.take_if(|template| template.spec.topic_id != topic.id.0);
+            let template = last.get_or_insert_with(|| Template::of(&self.image, &topic));
             let key = PartitionKey { topic: topic.id, index: partition };
             if let Some(state) = topic.partition(partition).filter(|it| it.leader == self.settings.node_id)
                 && let Some(before) = old.partition(key)
@@ -56,10 +70,10 @@ impl<S: Store> Broker<S> {
             let is_wanted = what != Change::Removed && self.partitions.is_assigned(&topic, partition);
             let led = topic.internal && self.partitions.leads(&key);
             match (is_wanted, self.partitions.has(&key)) {
-                (true, false) => self.create_partition(key, &topic, record_bytes_max),
+                (true, false) => self.create_partition(key, &topic, template),
                 (true, true) => {
                     self.partitions.follow_settings(&self.image, key, &topic);
-                    self.partitions.follow_topic(key, &topic, record_bytes_max);
+                    self.partitions.follow_topic(key, &topic, template.record_bytes_max);
                 }
                 (false, _) => self.partitions.follow_removal(&self.image, key),
             }
@@ -118,21 +132,16 @@ impl<S: Store> Broker<S> {
         Arc::new(image.with_owners_after(&self.image, self.shards))
     }
 
-    fn create_partition(&mut self, key: PartitionKey, topic: &TopicImage, record_bytes_max: Option<u32>) {
-        let spec = LogSpec {
-            topic: String::from(&*topic.name),
-            topic_id: topic.id.0,
-            partition: key.index,
-            settings: log_settings(&self.image, topic),
-            home: self.home_of(key, &topic.name),
-        };
+    fn create_partition(&mut self, key: PartitionKey, topic: &TopicImage, template: &mut Template) {
+        let spec = &mut template.spec;
+        (spec.partition, spec.home) = (key.index, self.home_of(key, &topic.name));
         // A replica that was moved away and comes back has been deleted on purpose.
         let was_moved = topic.partition(key.index).is_some_and(|state| is_dispensable(state, self.settings.node_id));
         // So has a topic that a follower region creates again, under the same id. Before the first baseline, nothing relies on a shadow.
         let is_recreated =
             (self.has_image && !topic.internal) || (is_shadow_name(&topic.name) && self.image.baselines() == Some(0));
         if was_moved || (is_recreated && self.image.region_role().follows()) {
-            self.partitions.store_mut().write_off(&spec);
+            self.partitions.store_mut().write_off(spec);
         }
         if let (Some(state), Some(cluster)) = (topic.partition(key.index), &self.settings.cluster)
             && let [directory] = state.directories[..]
@@ -148,8 +157,8 @@ impl<S: Store> Broker<S> {
             );
         }
         let epoch = topic.partition(key.index).map_or(0, |partition| partition.leader_epoch);
-        self.partitions.open(key, Arc::clone(&topic.name), &spec, AppendRules::of(&topic.settings), epoch);
-        self.partitions.follow_topic(key, topic, record_bytes_max);
+        self.partitions.open(key, Arc::clone(&topic.name), spec, template.rules, epoch);
+        self.partitions.follow_topic(key, topic, template.record_bytes_max);
         self.hanging.suspect(&self.partitions, topic, key);
         // The review's passes would each load it from memory again. With peers, they have to see it once.
         if self.has_image && !self.partitions.has_peers {
@@ -168,7 +177,7 @@ impl<S: Store> Broker<S> {
             key.index
         );
         self.partitions.put_aside(key);
-        self.create_partition(key, &topic, record_size::limit(&self.image, &topic));
+        self.create_partition(key, &topic, &mut Template::of(&self.image, &topic));
     }
 
     /// Where the log of a partition goes that was not found. One that the metadata knew at the start may lie in a directory

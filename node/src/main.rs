@@ -20,11 +20,15 @@ fn main() -> ExitCode {
     if let Some(ended) = cli::applet::run_as_called(&args).or_else(|| cli::elsewhere::answer(&args)) {
         return ended;
     }
-    if let Some((word, meant)) = args.get(1).and_then(|word| Some((word, Cli::nearest_command(word)?))) {
+    let parsed = Cli::command_of(args.clone());
+    // A misspelled command parses as a properties file, or not at all. The search builds all definitions a second time.
+    if matches!(parsed, Ok(Command::Start(_)) | Err(_))
+        && let Some((word, meant)) = args.get(1).and_then(|word| Some((word, Cli::nearest_command(word)?)))
+    {
         eprintln!("error: there is no command `{}`\nhint: did you mean `{meant}`?", word.display());
         return ExitCode::from(2);
     }
-    let command = match Cli::command_of(args.clone()).map_err(|error| cli::usage::explain(error, &args)) {
+    let command = match parsed.map_err(|error| cli::usage::explain(error, &args)) {
         Ok(command) => command,
         // For a check, 2 means that a group is ill.
         Err(error)

@@ -377,9 +377,11 @@ impl Ending {
         }
         if now >= self.tell_at {
             self.tell_at = now + Self::EXPLAIN_AGAIN;
-            tracing::info!(
-                "still stopping: {unclosed} logs remain to be flushed and closed; a second signal exits immediately"
-            );
+            let work = match unclosed {
+                0 => "waiting for pending requests and disk I/O".to_owned(),
+                _ => format!("{unclosed} logs remain to be flushed and closed"),
+            };
+            tracing::info!("still stopping: {work}; a second signal exits immediately");
         }
         Ok(())
     }

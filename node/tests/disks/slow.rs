@@ -98,7 +98,7 @@ fn a_stop_on_a_stuck_disk_can_be_cut_short() {
         answers_without_disk(&mut client, driver);
         let begin = Instant::now();
         broker.signal("TERM");
-        broker.logged("still stopping");
+        assert!(!broker.logged("still stopping").contains(": 0 logs"), "{driver}: the line names no cause");
         timing::report("stop-logged", &format!("{driver}, first signal"), begin.elapsed());
         let begin = Instant::now();
         broker.signal("TERM");

@@ -47,14 +47,26 @@ pub fn reserve_descriptors() {
     unsafe { libc::close(libc::fcntl(libc::STDERR_FILENO, libc::F_DUPFD_CLOEXEC, highest as libc::c_int)) };
 }
 
-/// Returns this thread's free memory to the system. The allocator does that by itself only while it is busy.
+/// The number behind `key` in a file of /proc/self.
+pub(crate) fn of_proc(file: &str, key: &str) -> Option<u64> {
+    std::fs::read_to_string(format!("/proc/self/{file}"))
+        .ok()?
+        .lines()
+        .find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse().ok())
+}
+
+/// Collects this thread's free pages and returns free memory to the system. The allocator does that by itself only while it is busy.
 pub(crate) fn release_free_memory() {
+    // A smaller process has only a few MB to return. That would split huge pages, which the next requests fault in again 4 KiB at a time.
+    const RESIDENT_KIB_MIN: u64 = 48 << 10;
     use mimalloc as _;
     // SAFETY: this is the signature in mimalloc.h, and any thread may call it at any time.
     unsafe extern "C" {
         safe fn mi_collect(force: bool);
     }
-    mi_collect(true);
+    if of_proc("status", "VmRSS:").is_none_or(|kib| kib >= RESIDENT_KIB_MIN) {
+        mi_collect(true);
+    }
 }
 
 /// Lowers the priority of the calling thread, and of those that it starts, by so much niceness.

@@ -2,6 +2,7 @@
 
 use super::probe::{Readings, ShardReading, Supplement};
 use super::{Observed, Running};
+use crate::sys::of_proc;
 use broker::counters::{Appended, BOUNDS_US, ReplicaReading, TopicCounts};
 use console::exposition::Kind::{Counter, Gauge, Histogram, Untyped};
 use console::exposition::{Exposition, Kind};
@@ -12,14 +13,6 @@ use std::time::UNIX_EPOCH;
 
 /// A name, its kind and help, and what gives its values.
 type Family<Value> = (&'static str, Kind, &'static str, Value);
-
-/// The number behind `key` in a file of /proc/self.
-fn of_proc(file: &str, key: &str) -> Option<u64> {
-    fs::read_to_string(format!("/proc/self/{file}"))
-        .ok()?
-        .lines()
-        .find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse().ok())
-}
 
 pub(super) fn of_process(observed: &Observed, is_serving: bool, out: &mut Exposition<'_>) {
     out.family("ringlog_build_info", Gauge, "Ringlog version.").series(&[("version", &env!("CARGO_PKG_VERSION"))], 1);

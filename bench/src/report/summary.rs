@@ -258,7 +258,7 @@ fn off_rate(scenario: &Scenario, pairs: &[&Pair], contender: Contender) -> Optio
     };
     let got = estimate(pairs, contender.id(), "requests_per_s")?.median;
     let off = (got / per_s - 1.0).abs() > RATE_TOLERANCE;
-    off.then(|| format!("{} did not hold the rate: {got:.0} of {per_s:.0} requests a second", contender.name()))
+    off.then(|| format!("{} did not hold the rate: {got:.0} of {per_s:.0} requests per second", contender.name()))
 }
 
 /// The engine alone is its own generator.

@@ -50,7 +50,7 @@ impl Local {
             return Ok(());
         }
         Err(Failure::usage(format!(
-            "node {} is of cluster {}, and the brokers that were asked are of {}",
+            "node {} belongs to cluster {}, but the bootstrap brokers belong to {}",
             self.id, self.facts.cluster_id, survey.cluster_id
         )))
     }

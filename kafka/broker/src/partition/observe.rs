@@ -85,8 +85,8 @@ impl<C> Partition<C> {
         observer.is_tail_sure = true;
         if observer.tail.replace(offset) != Some(offset) {
             tracing::warn!(
-                "{}-{index} has records from offset {offset} on that the region which it follows lacks, so \
-                 replication is stalled. Save what you need of them, then run `ringlog region add --cut-tail`",
+                "{}-{index} diverges from the primary region at offset {offset}, so \
+                 replication is stalled. Save the records that you need, then run `ringlog region add --cut-tail`",
                 self.name
             );
         }

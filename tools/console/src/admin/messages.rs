@@ -153,7 +153,7 @@ impl Scan {
             note(format!("Partitions without a leader are left out: {}, such as {first}.", offline.len()))?;
         }
         if held > 0 {
-            note(format!("Offsets that wait behind an open transaction are left out: {held}."))?;
+            note(format!("Offsets behind an open transaction are left out: {held}."))?;
         }
         if start == Start::Live {
             return self.follow(ends, is_all, out);

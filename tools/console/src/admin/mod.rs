@@ -104,7 +104,7 @@ impl Sessions {
     /// The brokers judge the password.
     fn log_in(&self, guests: &Guests, request: &Request) -> Result<Value, Failure> {
         if request.body.len() > LOGIN_BYTES_MAX {
-            return Err(Failure::usage(format!("a login has at most {LOGIN_BYTES_MAX} bytes")));
+            return Err(Failure::usage(format!("credentials are limited to {LOGIN_BYTES_MAX} bytes")));
         }
         let body = request.document().map_err(Failure::usage)?;
         let [user, password] = ["user", "password"].map(|key| body[key].as_str().unwrap_or_default());

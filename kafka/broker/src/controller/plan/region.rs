@@ -99,7 +99,7 @@ impl Plan {
     /// Whether clients may make this topic, or add partitions to it.
     pub(super) fn check_region_writes(&self, name: &str) -> Result<(), Rejection> {
         if self.image.region_role().is_read_only() && !INTERNAL_TOPICS.contains(&name) {
-            let message = "This region follows another, and has that one's topics: make the change there";
+            let message = "This region is a read-only follower of the primary region: make the change there";
             return Err(Rejection::new(ErrorCode::PolicyViolation, message));
         }
         Ok(())

@@ -116,7 +116,7 @@ fn of_brokers(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
     let folders = inventory.folders.iter().filter(|(id, ..)| is_kafka(id)).filter_map(|(id, path, free)| match *free {
         None => Some(
             Failure::failed(format!("{path} of broker {id} has failed"))
-                .hint("fix it, or remove it from log.dirs, while the node still runs Kafka"),
+                .hint("mend it, or take it out of log.dirs, under Kafka"),
         ),
         Some(free) if free < ROOM_BYTES => Some(
             Failure::failed(format!("{path} of broker {id} has {} free", bytes(free.unsigned_abs())))

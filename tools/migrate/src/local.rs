@@ -50,7 +50,7 @@ impl Local {
             return Ok(());
         }
         Err(Failure::usage(format!(
-            "node {} belongs to cluster {}, but the bootstrap brokers belong to {}",
+            "node {} is of cluster {}, and the brokers that were asked are of {}",
             self.id, self.facts.cluster_id, survey.cluster_id
         )))
     }

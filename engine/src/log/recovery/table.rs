@@ -4,7 +4,7 @@
 //! | the valid part of a segment is followed by | last segment | earlier segment |
 //! |---|---|---|
 //! | its end of file, and joins the next segment | keep | keep |
-//! | its end of file, below the recovery point | read-only: a segment is missing, or this one was truncated | – |
+//! | its end of file, below the recovery point | read-only: a segment is missing, or this one was cut short | – |
 //! | zeros, a torn or stale batch, and joins the next | – | cut: its seal was interrupted |
 //! | zeros, a torn or stale batch, at or above the recovery point | cut: a torn tail | cut, drop what follows: none of it was promised |
 //! | zeros, a torn or stale batch, below the recovery point | read-only: rot | read-only: rot |
@@ -103,7 +103,7 @@ pub enum Action {
 pub(in crate::log) fn reason_of(stop: &Stop, lost_to: i64) -> String {
     match stop {
         Stop::EndOfFile => format!(
-            "the records up to offset {} were acknowledged and are in no file: a segment is missing, or this one was truncated",
+            "the records up to offset {} were acknowledged and are in no file: a segment is missing, or this one was cut short",
             lost_to - 1
         ),
         stop => stop.to_string(),

@@ -7,8 +7,8 @@ use crate::clients::offsets::fetch_one;
 use crate::faults::nemesis::ENOMEM;
 use crate::plan::Feature;
 use engine::io::sim::OpKind;
+use protocol::messages::ApiVersionsRequest;
 use protocol::messages::consumer_group_heartbeat::{ConsumerGroupHeartbeatRequest, TopicPartitions};
-use protocol::messages::{ApiVersionsRequest, ElectLeadersRequest};
 
 const GROUP: &str = "g";
 
@@ -47,25 +47,30 @@ pub(crate) fn held_heartbeat_returns_the_new_assignment() -> Checked {
 pub(crate) fn coordinator_that_cannot_read_hands_over() -> Checked {
     run(&[Feature::Groups], async |mut me| {
         create(&mut me, &[1], &[]).await?;
-        let preferred = await_coordinator(&mut me, GROUP, 0).await?;
-        me.ask(preferred, 8, &requests::offset_commit(GROUP, "t0", 0, 7)).await?;
-        // After a restart it has to read its records from disk.
-        me.stop(&[preferred]).await?;
-        rejoin(&me, preferred).await?;
-        // Another error would count as damage, for which a replica steps down anyway.
-        let machine = me.scene.node(preferred).machine.clone();
-        (1..100).for_each(|nth| machine.faults(|faults| faults.fail_nth(OpKind::Read, nth, ENOMEM)));
+        let first = await_coordinator(&mut me, GROUP, 0).await?;
+        me.ask(first, 8, &requests::offset_commit(GROUP, "t0", 0, 7)).await?;
+        let image = me.scene.image();
+        let partitions = &image.topic("__consumer_offsets").ok_or("no offsets topic")?.partitions;
+        let next = partitions.iter().find(|it| it.leader == first).ok_or("no leader")?.replicas[1];
 
-        let election = ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms: 2_000 };
-        me.ask(preferred, 2, &election).await?;
+        // After a restart, and once its read cache has expired, the next in line has to read its records from disk.
+        me.stop(&[next]).await?;
+        rejoin(&me, next).await?;
+        me.sleep(10_000).await;
+        // Another error would count as damage, for which a replica steps down anyway.
+        let machine = me.scene.node(next).machine.clone();
+        (1..1_000).for_each(|nth| machine.faults(|faults| faults.fail_nth(OpKind::Read, nth, ENOMEM)));
+
+        me.stop(&[first]).await?;
         for _ in 0..50 {
             me.sleep(300).await;
             let Some(to) = me.find_coordinator(GROUP, 0).await? else { continue };
             if fetch_one(&mut me, to, &requests::offset_fetch(GROUP, "t0", 0)).await? == Some(7) {
+                ensure!(to != next, "the script tests nothing: node {next} loaded the group without a read");
                 return Ok(());
             }
         }
-        Err(format!("node {preferred} keeps a group that it cannot load").into())
+        Err(format!("node {next} keeps a group that it cannot load").into())
     })
 }
 

@@ -1,4 +1,4 @@
-//! Where a batch may lie that leaves a gap before it, and the file that tells a start of such batches. `docs/design/storage.md` has
+//! Where a batch may lie that leaves a gap before it, and the file that tells a start of such batches. `engine/design/storage.md` has
 //! the reasons; `scan` holds a segment against the same rule.
 
 use super::files::OpenFile;

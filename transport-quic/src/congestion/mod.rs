@@ -1,7 +1,7 @@
 //! How fast a connection sends.
 //!
 //! A controller here sets nothing but the window; quinn's own pacer spreads that over the round trip. So it works alike in a shard and
-//! under tokio. `docs/design/congestion.md` has the design and its figures.
+//! under tokio. `transport-quic/design/congestion.md` has the design and its figures.
 
 mod ceiling;
 mod controller;

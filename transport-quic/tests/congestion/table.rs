@@ -19,7 +19,7 @@ pub(crate) const LONG: Shape = Shape {
     turn: Duration::from_millis(1),
 };
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/design/congestion.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/design/congestion.md");
 const MARKERS: [&str; 2] = ["<!-- table: begin -->\n", "<!-- table: end -->"];
 const HEAD: &str = "| loss | produce, 1 stream | produce, 8 streams | fetch, 1 stream | fetch, 8 streams | CUBIC, fetch |\n\
                     |---|---|---|---|---|---|\n";

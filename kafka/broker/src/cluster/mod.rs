@@ -1,7 +1,7 @@
 //! A node's part in its cluster, which may have no other node: the interface to the host, and the state machines.
 //!
 //! [`links`] are its connections to other nodes, [`metadata_replica`] its copy of the metadata log, [`member`] its registration and
-//! heartbeats, [`health`] the state of its disks. `serve::cluster` drives them; docs/design/cluster.md has the whole picture.
+//! heartbeats, [`health`] the state of its disks. `serve::cluster` drives them; `kafka/broker/design/cluster.md` has the whole picture.
 
 pub(crate) mod context;
 pub(crate) mod forward;

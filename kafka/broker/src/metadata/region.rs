@@ -1,4 +1,4 @@
-//! What a cluster is to another region. It stands in the settings of all brokers; docs/design/regions.md has the reasons.
+//! What a cluster is to another region. It stands in the settings of all brokers; `kafka/broker/design/regions.md` has the reasons.
 //!
 //! A follower is one generation above the region that it follows. The generation is the high part of its leader epochs and producer
 //! ids, so that what two regions write at the same time is never taken for the same.

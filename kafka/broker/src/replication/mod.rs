@@ -1,4 +1,4 @@
-//! The rules of replication, without logs and connections; docs/design/cluster.md has the reasons.
+//! The rules of replication, without logs and connections; `kafka/broker/design/cluster.md` has the reasons.
 //!
 //! [`leader`] knows a partition's followers, its high watermark and what its ISR should be. [`session`] is what a follower has told
 //! one leader. `partition::lead` and `partition::follow` apply them to logs, and `serve::cluster` sends the requests.

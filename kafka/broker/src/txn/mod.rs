@@ -1,5 +1,5 @@
 //! The coordinator of transactions (KIP-98, KIP-890): a pure machine over the partitions of `__transaction_state` that one shard leads.
-//! [`service`] is its interface, [`remote`] its requests to other brokers; docs/design/transactions.md has the whole picture.
+//! [`service`] is its interface, [`remote`] its requests to other brokers; `kafka/broker/design/transactions.md` has the whole picture.
 //!
 //! [`state`] is what is known of one transactional id, [`record`] that as Kafka's bytes. [`decide`] says what a request makes of it.
 //! [`coordinator`] writes that down and answers, [`ending`] sees a decided transaction to its end. [`ask`] has the words.

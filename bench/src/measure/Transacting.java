@@ -61,7 +61,7 @@ public final class Transacting {
             byte[] value = ByteBuffer.allocate(100).putLong(begin).array();
             producer.beginTransaction();
             for (int n = 0; n < RECORDS; n++) producer.send(new ProducerRecord<>("in", n % PARTITIONS, null, value));
-            // Without it the client now and then sends EndTxn before the records (docs/transactions.md).
+            // Without it the client now and then sends EndTxn before the records (docs/topics.md).
             producer.flush();
             producer.commitTransaction();
             if (counts) count(begin);

@@ -1,5 +1,5 @@
 //! Runs a generated table of certificate chains against [`Verifier`] and against the JDK on the `PATH`, and compares the verdicts.
-//! docs/security.md lists the differences for operators.
+//! docs/certificate-rules.md lists the differences for operators.
 
 mod draft;
 mod table;

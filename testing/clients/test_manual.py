@@ -1,6 +1,6 @@
 """Runs the commands of docs/getting-started.md and docs/cluster.md, as read from those pages, and checks what the pages promise.
 
-A command is a line of an `sh` block, any other fenced block as a whole, or inline code that starts with `ringlog `. Each must be used by
+A command is a line of an `sh` block, any other fenced block as a whole, or inline code that runs `ringlog`. Each must be used by
 the test that `follows` its section, or be listed in `NOT_RUN`.
 
 Every host is a network namespace without a route to the outside, so ports and host names stay as written. Only absolute paths are
@@ -49,8 +49,8 @@ def extract(markdown):
             yield from ((section, line) for line in lines if line)
         elif found["fence"]:
             yield section, found["block"]
-        elif re.match(r"ringlog\s", found["inline"]):
-            yield section, " ".join(found["inline"].split())
+        elif re.match(r"(echo .*\| )?ringlog\s", found["inline"]):
+            yield section, " ".join(found["inline"].replace(r"\|", "|").split())
 
 
 def commands_of(page):
@@ -86,7 +86,7 @@ def properties(block):
 
 
 class Host:
-    """A network namespace, a host name and a working directory, with `ringlog` on the PATH."""
+    """A network namespace, a host name and a home directory, with `ringlog` on the PATH."""
 
     def __init__(self, root, name, unshare):
         self.name, self.home, self.started = name, root / name, []
@@ -100,7 +100,8 @@ class Host:
         # A broker starts a shard per CPU, which would make the test expensive on a large machine.
         cpus = ",".join(map(str, sorted(os.sched_getaffinity(0))[:2]))
         self.enter = ["nsenter", *user, "--net", "--mount", "--uts", "--target", str(self.holder.pid), "taskset", "-c", cpus,
-                      "env", "-C", self.home, f"PATH={root / 'bin'}:{os.environ['PATH']}"]
+                      "env", "-C", self.home, "-u", "XDG_STATE_HOME", "-u", "STATE_DIRECTORY", f"HOME={self.home}",
+                      f"PATH={root / 'bin'}:{os.environ['PATH']}"]
 
     def localize(self, text):
         return re.sub(r"(?<=[ =])/(?=var/|etc/)", f"{self.home}/", text)
@@ -256,12 +257,12 @@ def test_every_command_is_run_or_has_a_reason():
     commands = commands_of(GETTING_STARTED) + commands_of(CLUSTER)
     assert [found for found in commands if found[:2] not in FOLLOWED and found not in NOT_RUN] == []
     assert set(NOT_RUN) <= set(commands)
-    assert FOLLOWED <= {found[:2] for found in commands}
+    assert {it for it in FOLLOWED if it[0] in (GETTING_STARTED, CLUSTER)} <= {found[:2] for found in commands}
 
 
 def test_commands_are_found_in_every_kind_of_markup():
-    markdown = "# A\n`x` and `ringlog\none`\n```sh\n# note\ntwo \\\n2  # why\n```\n## B\n* item\n  ```\n  three\n  ```\n"
-    assert list(extract(markdown)) == [("A", "ringlog one"), ("A", "two 2"), ("B", "  three\n")]
+    markdown = "# A\n`x`, `echo 0 \\| ringlog zero` and `ringlog\none`\n```sh\n# note\ntwo \\\n2  # why\n```\n## B\n* item\n  ```\n  three\n  ```\n"
+    assert list(extract(markdown)) == [("A", "echo 0 | ringlog zero"), ("A", "ringlog one"), ("A", "two 2"), ("B", "  three\n")]
 
 
 @follows(GETTING_STARTED, "Start a broker", "Produce and consume", "Use Kafka's clients and tools", "Accept remote clients")

@@ -7,7 +7,7 @@ import servers
 
 FENCED = re.compile(r"(?ms)^ *```.*?^ *```")
 LINK = re.compile(r'\]\(([^)\s]+)\)|<img src="([^"]+)"')
-CITATION = re.compile(r"(?<![\w/-])(?:\.\./)*(docs/[\w/-]+\.md(?:#[\w-]+)?)")
+CITATION = re.compile(r"docs/[\w/-]+\.md(?:#[\w-]+)?")
 
 
 def files(root, *suffixes):

@@ -1,0 +1,411 @@
+"""Runs the commands of the manual's pages on topics, security, regions and commands, in the way that `test_manual.py` describes."""
+import json
+import re
+import shlex
+import sys
+import textwrap
+
+import needs
+import pytest
+import test_manual
+from ours import wait_for
+from test_manual import FOLLOWED, Page, commands_of, follows, properties
+
+pytestmark = pytest.mark.ours
+network = test_manual.network
+
+TOPICS, SECURITY, CERTIFICATES, REGIONS, COMMANDS = PAGES = "topics.md", "security.md", "certificate-rules.md", "regions.md", "commands.md"
+#: Sections whose examples are not run: the reason.
+NOT_FOLLOWED = {
+    (SECURITY, "TLS between nodes"): "a fragment of a cluster's configuration",
+    (SECURITY, "OAuth"): "needs an identity provider",
+    (COMMANDS, "Broker"): "names the command; the page's first example runs it",
+    (COMMANDS, "Local cluster"): "names the command; test_manual.py runs it",
+}
+EAST, WEST = "127.0.0.1:9092", "127.0.0.1:9192"
+
+
+class Terminal:
+    """Runs a page's commands on a host. As in a shell, a variable stays set for later commands."""
+
+    def __init__(self, host, page, **placeholders):
+        self.host, self.page, self.placeholders, self.variables = host, page, placeholders, []
+
+    def take(self, fragment):
+        """The page's next command, which must contain `fragment`."""
+        while re.fullmatch(r'\w+=".*"', self.page.unused[0]):
+            self.variables.append(self.page.take("="))
+        line = self.page.take(fragment)
+        for name, value in self.placeholders.items():
+            line = re.sub(rf"\b{name}\b", value, line)
+        return line
+
+    def run(self, fragment, code=0):
+        return self.type(self.take(fragment), code)
+
+    def type(self, line, code=0):
+        """Runs a line that need not be on the page."""
+        return self.host.run("; ".join([*self.variables, line]), code)
+
+
+def with_broker(network, page):
+    host = network("host1")
+    host.serve("ringlog --override group.initial.rebalance.delay.ms=0")
+    return host, Terminal(host, page)
+
+
+def committed(host, group):
+    """The group's offsets in `orders`, by partition."""
+    rows = [line.split() for line in host.run(f"ringlog groups describe {group}").splitlines() if line.startswith("orders")]
+    return {int(partition): int(offset) for _, partition, offset, *_ in rows}
+
+
+def records(host, topic, options=""):
+    return [json.loads(line) for line in host.run(f"ringlog consume {topic} --exit -o json {options}").splitlines()]
+
+
+def test_every_section_with_commands_is_followed_or_has_a_reason():
+    sections = {found[:2] for name in PAGES for found in commands_of(name)}
+    assert sections == {it for it in FOLLOWED if it[0] in PAGES} | set(NOT_FOLLOWED)
+
+
+@follows(TOPICS, "Topics, groups and transactions", "Topics", "Compacted topics")
+def test_topics(network, page):
+    host, terminal = with_broker(network, page)
+    terminal.run("topics create")
+    terminal.run("produce")
+    assert sorted(terminal.run("consume").split()) == ["book", "lamp"]
+    assert "billing" in terminal.run("groups describe")
+    assert sum(committed(host, "billing").values()) == 2
+    host.await_topic("orders", configs={"retention.ms": "2592000000"})
+
+    terminal.run("create users")
+    assert re.search(r"(?ms)^orders +3 .*^users +1 ", terminal.run("topics list"))
+    assert "retention.ms" in terminal.run("topics describe")
+    terminal.run("add-partitions")
+    settings = [("retention.bytes", 10 << 30), ("retention.ms", -1), ("segment.ms", 3_600_000), ("min.insync.replicas", 2),
+                ("max.message.bytes", 8 << 20), ("compression.type", "zstd")]
+    for key, value in settings:
+        terminal.run(key)
+        assert host.topic("orders")["configs"][key] == str(value)
+    assert "cleanup.policy" in terminal.run("--all")
+    terminal.run("configs unset")
+    assert "min.insync.replicas" not in host.topic("orders")["configs"]
+
+    host.run("seq 1000 | ringlog produce orders --partition 0")
+    assert len(re.findall(r"(?m)^orders", terminal.run("offsets"))) == 6
+    assert "ringlog-data" in terminal.run("log-dirs")
+    assert "1000" in terminal.run("delete-records")
+    assert records(host, "orders") != []
+    terminal.run(":end")
+    assert records(host, "orders") == []
+    terminal.run("cleanup.policy=compact")
+    terminal.run("topics delete")
+    assert host.topic("orders") == {}
+
+    terminal.run("null")
+    assert [(it["key"], it["value"]) for it in records(host, "users")] == [("alice", None)]
+
+
+@follows(TOPICS, "Produce and consume", "Consumer groups")
+def test_records_and_offsets(network, page):
+    host, terminal = with_broker(network, page)
+    host.run("seq 0 49 | ringlog produce orders")
+    terminal.run("--header")
+    last = terminal.run("--offset -10").splitlines()
+    assert len(last) == 10 and all(part in last[-1] for part in ("alice", "source", "book"))
+    assert len(terminal.run("@-1h").split()) == 51
+    assert terminal.run("--max 1") == "42\n"
+    assert terminal.run("wc -l") == "51\n"
+    terminal.run("kafka-console-producer")
+    consumer = host.start(terminal.take("kafka-console-consumer"))
+    wait_for(lambda: consumer.lines[50:] == ["book", "book"])
+    consumer.interrupt()
+
+    host.run("ringlog consume orders --group billing --offset start --exit")
+    for fragment in ("groups list", "groups describe", "groups status"):
+        assert "billing" in terminal.run(fragment)
+    for fragment, offset in [("earliest", 0), ("latest", 52), ("@-1h", 0), ("@2026", 0), ("--to 42", 42), ("+1", 43)]:
+        terminal.run(fragment)
+        assert committed(host, "billing") == {0: offset}
+    terminal.run("delete-offsets")
+    assert committed(host, "billing") == {}
+    terminal.run("groups delete")
+    host.run("ringlog groups describe billing", code=5)
+
+    host.run("ringlog consume orders --group billing --offset start --exit")
+    terminal.run("--export")
+    terminal.run("--from-file")
+    assert committed(host, "billing-v2") == {0: 52}
+
+
+@follows(TOPICS, "Transactions", "Stuck consumers and hanging transactions")
+def test_transactions(network, page):
+    host, terminal = with_broker(network, page)
+    program = terminal.take("commit_transaction")
+    host.run(shlex.join([sys.executable, "-c", program]))
+    # The coordinator confirms a commit before it has written the markers.
+    consume = terminal.take("--committed")
+    wait_for(lambda: host.run(consume) == "42\n")
+
+    # The same producer again, which now exits in the middle of its transaction.
+    host.run(shlex.join([sys.executable, "-c", program.replace("commit_transaction", "flush").replace("})", ', "transaction.timeout.ms": 900000})')]))
+    host.run("echo later | ringlog produce invoices")
+    assert host.run(consume) == "42\n"
+    terminal.placeholders["ID"] = "billing-1"
+    assert "billing-1" in terminal.run("--open")
+    terminal.run("abort")
+    wait_for(lambda: host.run(consume) == "42\nlater\n")
+    assert "billing-1" in terminal.run("describe")
+    terminal.run("find-hanging")
+
+
+@follows(TOPICS, "Share groups", "Dead-letter topics", "Streams groups")
+def test_share_and_streams_groups(network, page):
+    host, terminal = with_broker(network, page)
+    for fragment in ("topics create", "share.auto.offset.reset", "produce"):
+        terminal.run(fragment)
+    worker = terminal.take("share-consumer")
+    assert sorted(map(int, host.run(worker).split())) == list(range(1, 101))
+    assert re.search(r"(?m)^jobs +0 +100 ", terminal.run("groups describe"))
+
+    for fragment in ("share.version=2", "dlq.jobs", "configs set group"):
+        terminal.run(fragment)
+    host.run("echo poison | ringlog produce jobs")
+    host.run(worker.replace("--max-messages 100", "--max-messages 1 --reject"))
+    [letter] = wait_for(lambda: records(host, "dlq.jobs"))
+    assert letter["value"] == "poison" and "__dlq.errors.offset" in str(letter["headers"])
+
+    terminal.run("standby")
+    assert re.search(r"streams.num.standby.replicas +1", host.run("ringlog configs describe group my-app"))
+
+
+@follows(SECURITY, "Try a secure cluster", "Create, list and delete users", "ACLs", "Quotas")
+def test_a_secure_cluster(network, page):
+    needs.program("kcat")
+    host = network("host1")
+    terminal = Terminal(host, page)
+
+    def shows(fragment, text):
+        """Any of the three brokers may respond, and each learns of a change by itself."""
+        line = terminal.take(fragment)
+        wait_for(lambda: text in terminal.type(line))
+
+    host.serve(terminal.take("--secure"))
+    for fragment in ("topics create", "SCRAM-SHA-512", "acls allow"):
+        terminal.run(fragment)
+    produce = terminal.take("kcat")
+    wait_for(lambda: host.poll(produce).returncode == 0)
+    wait_for(lambda: "book" in terminal.type("ringlog consume orders --exit $admin"))
+    assert "authorization failed" in host.poll(produce.replace("-t orders", "-t invoices")).stderr
+
+    terminal.run("--user bob")
+    shows("--describe", "'bob'")
+    terminal.run("--delete-config")
+
+    authorizer = properties(terminal.take("authorizer"))["authorizer.class.name"]
+    assert authorizer in (host.home / "ringlog-cluster/node-1/server.properties").read_text()
+    for fragment in ("consumer", "producer", "deny"):
+        terminal.run(fragment)
+    shows("acls list", "audit.")
+    terminal.run("acls remove")
+    shows("kafka-acls", "shipping-1")
+
+    for fragment in ("--user alice", "--user-defaults", "--client"):
+        terminal.run(fragment)
+    shows("--describe", "producer_byte_rate=1048576")
+    terminal.run("--delete-config")
+
+
+def restart(host, settings):
+    if host.started:
+        host.terminate()
+    host.configure(settings)
+    host.serve("ringlog server.properties")
+
+
+def connect(host, line, settings):
+    """The exit code of a command that reads `client.properties`."""
+    (host.home / "client.properties").write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+    return host.poll(line).returncode
+
+
+@pytest.mark.full
+@follows(SECURITY, "TLS", "mTLS", "SASL", "SASL/PLAIN", "Secrets")
+def test_tls_and_sasl_on_one_broker(network, page):
+    needs.program("openssl")
+    host = network("host1")
+    terminal = Terminal(host, page)
+    for fragment in ("CN=ca", "CN=broker", "broker.ext", "x509"):
+        terminal.run(fragment)
+    tls, trust = properties(page.take("listeners")), properties(page.take("security.protocol"))
+    restart(host, tls)
+    topics = page.take("topics list")
+    assert connect(host, topics, trust) == 0
+
+    for fragment in ("CN=alice", "alice.ext", "x509"):
+        terminal.run(fragment)
+    mtls, alice = tls | properties(page.take("ssl.client.auth")), trust | properties(page.take("alice.pem"))
+    restart(host, mtls)
+    assert connect(host, topics, trust) != 0
+    assert connect(host, topics, alice) == 0
+    assert "User:CN=alice" in terminal.run("principal")
+
+    for line in Page(CERTIFICATES, ["Trust one client without a CA"]).unused:
+        host.run(line)
+    restart(host, mtls | {"ssl.truststore.location": "trust.pem"})
+    assert connect(host, topics, alice | {"ssl.keystore.location": "bob.pem"}) == 0
+
+    host.terminate()
+    host.configure(sasl := tls | properties(page.take("SASL_SSL")))
+    terminal.run("--add-scram")
+    host.serve("ringlog server.properties")
+    admin = trust | properties(page.take("sasl.jaas.config"))
+    assert connect(host, topics, admin) == 0
+    assert connect(host, topics, {key: value.replace("change-me", "wrong") for key, value in admin.items()}) == 4
+
+    # The keystore now has a password, which only the config provider knows.
+    host.run("openssl pkcs12 -export -in broker.pem -out broker.p12 -passout pass:secret && echo store=secret > secrets")
+    plain, secrets = properties(page.take("PLAIN")), properties(page.take("config.providers").replace("/etc/ringlog", str(host.home)))
+    restart(host, sasl | plain | secrets | {"ssl.keystore.type": "PKCS12", "ssl.keystore.location": "broker.p12"})
+    login = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="change-me";'
+    assert connect(host, topics, admin | {"sasl.mechanism": "PLAIN", "sasl.jaas.config": login}) == 0
+
+
+FOLLOWED.add((CERTIFICATES, "Trust one client without a CA"))
+
+
+def start_regions(host, lines):
+    clusters = [host.start(line) for line in lines]
+    for cluster in clusters:
+        cluster.await_ready()
+    return clusters
+
+
+def is_writable(host, address):
+    return host.poll(f"ringlog configs set topic greetings retention.ms=-1 -b {address}").returncode == 0
+
+
+@follows(REGIONS, "Try two regions on one machine")
+def test_two_regions(network, page):
+    host = network("host1")
+    terminal = Terminal(host, page)
+    start_regions(host, [page.take("east"), page.take("west")])
+    terminal.run("region add")
+    terminal.run("produce")
+    assert terminal.run("consume") == "hello\n"
+    terminal.run("region status")
+    assert not is_writable(host, WEST)
+
+    assert "the other region follows this one" in terminal.run("switchover")
+    host.run(f"echo again | ringlog produce greetings -b {WEST}")
+    assert host.run(f"ringlog consume greetings --max 2 -b {EAST}") == "hello\nagain\n"
+
+
+@pytest.mark.full
+@follows(REGIONS, "Planned switchover", "Failover", "The consistent cut", "Failback")
+def test_failover_and_failback(network, page):
+    host = network("host1")
+    terminal = Terminal(host, page, FOLLOWER=EAST, PROMOTED=WEST, OLD=EAST)
+    start_east, start_west, *_ = Page(REGIONS, ["Try two regions on one machine"]).unused
+    east, west = start_regions(host, [start_east, start_west])
+    host.run(f"ringlog region add --from {WEST} -b {EAST} && seq 300 | ringlog produce orders -b {WEST}")
+    host.run(f"ringlog topics create greetings -b {WEST}")
+    terminal.run("switchover")
+
+    # East takes a record that never reaches west, and fails.
+    west.interrupt()
+    host.run(f"echo unreplicated | ringlog produce orders -b {EAST}")
+    east.interrupt()
+    host.serve(start_west)
+    terminal.placeholders["FOLLOWER"] = WEST
+    terminal.run("failover")
+    terminal.run("set-aside")
+    host.run(f"echo new | ringlog produce orders -b {WEST}")
+
+    host.serve(start_east)
+    status = terminal.take("region status")
+    wait_for(lambda: (done := host.poll(status)).returncode == 1 and re.search(r"orders.*300", done.stdout) and "--cut-tail" in done.stdout + done.stderr)
+    terminal.run("orders-0.jsonl")
+    assert json.loads((host.home / "orders-0.jsonl").read_text())["value"] == "unreplicated"
+    terminal.run("--cut-tail")
+    assert host.run(f"ringlog consume orders -p 0 --offset 300 --max 1 -b {EAST}") == "new\n"
+
+    assert not is_writable(host, EAST)
+    terminal.placeholders["FOLLOWER"] = EAST
+    terminal.run("region.role")
+    wait_for(lambda: is_writable(host, EAST))
+
+
+@pytest.mark.full
+@follows(REGIONS, "TLS, SASL and ACLs")
+def test_a_link_between_secure_regions(network, page):
+    host = network("host1")
+    lines = [line.replace("cluster start", "cluster start --secure") for line in Page(REGIONS, ["Try two regions on one machine"]).unused[:2]]
+    for cluster in start_regions(host, lines):
+        assert cluster.interrupt() == 0
+    host.run("mkdir -p /etc/ringlog && cat east/ca.pem west/ca.pem > /etc/ringlog/both.pem")
+    settings = host.localize(textwrap.dedent(page.take("region.sasl.jaas.config")))
+    for region in ("east", "west"):
+        with (host.home / region / "node-1/server.properties").open("a") as file:
+            file.write(settings)
+    start_regions(host, lines)
+
+    grant = "\n".join(["set -e", *(page.take(fragment) for fragment in ("admin=", "--user link", "--cluster", "--topic", "--group"))])
+    host.run(grant)
+    host.run(grant.replace("9092", "9192").replace("east", "west"))
+    host.run(page.take("region add"))
+
+    east, west = f"-b {EAST} --command-config east/client.properties", f"-b {WEST} --command-config west/client.properties"
+    host.run(f"echo hello | ringlog produce greetings {east}")
+    assert "the other region follows this one" in host.run(f"ringlog region switchover {west} --from-config east/client.properties")
+    host.run(f"echo again | ringlog produce greetings {west}")
+    assert host.run(f"ringlog consume greetings --max 2 {east}") == "hello\nagain\n"
+
+
+@follows(REGIONS, "Clients over QUIC")
+def test_clients_over_quic(network, page):
+    needs.program("kcat")
+    host, client = network("broker.example"), network("client")
+    broker = host.serve(page.take("--transport quic"))
+    terminal = Terminal(client, page, FINGERPRINT=re.search(r"#sha256:(\w+)", "\n".join(broker.lines))[1])
+    client.serve(terminal.take("gateway"))
+    terminal.run("kcat")
+    assert terminal.run("consume") == "hello\n"
+    assert host.udp_received()
+    assert list((client.home / ".local/state/ringlog/gateway").glob("*.ports"))
+
+
+@follows(COMMANDS, "Commands", "Client", "CSV input", "Kafka's tools", "Shell completion and man pages")
+def test_commands(network, page):
+    host = network("host1")
+    terminal = Terminal(host, page)
+    host.serve(page.take("ringlog &"))
+    terminal.run("produce")
+    assert terminal.run("consume") == "hello\n"
+    assert "greetings" in terminal.run("kafka-topics").split()
+
+    terminal.run("produce copy")
+    terminal.run("produce logins")
+    terminal.run("people.csv")
+    terminal.run("--input csv")
+    written = [(it["key"], it["value"]) for topic in ("copy", "logins", "people") for it in records(host, topic)]
+    assert written == [(None, "hello"), ("ann", '{"user": "ann"}'), ("007", '{"id":"007","name":"Ann"}')]
+
+    host.run(page.take("kafka-topics …").replace("…", "--help"))
+    terminal.run("install-links")
+    assert "people" in terminal.run("kafka-topics.sh").split()
+
+    for fragment in ("mkdir", "completions", "manuals"):
+        terminal.run(fragment)
+    assert "complete " in (host.home / ".local/share/bash-completion/completions/ringlog").read_text()
+    assert (host.home / ".local/share/man/man1/ringlog.1").exists()
+
+
+@pytest.mark.full
+@follows(COMMANDS, "Performance tests")
+def test_performance_tests(network, page):
+    _, terminal = with_broker(network, page)
+    assert "10000 records sent" in terminal.run("producer-perf-test")
+    assert ", 10000, " in terminal.run("consumer-perf-test")
+    assert "Percentiles" in terminal.run("e2e-latency")

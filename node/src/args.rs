@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 ///
 /// Without arguments it serves 127.0.0.1:9092 from ./ringlog-data; there is no format step.
 #[derive(Debug, Parser)]
-#[command(name = "ringlog", version, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
+#[command(name = "ringlog", version = crate::version::text(), args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
 pub struct Cli {
     /// The command; starts a broker if omitted.
     #[command(subcommand)]

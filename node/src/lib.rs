@@ -37,6 +37,7 @@ pub mod stages;
 pub mod store;
 pub mod sys;
 mod transports;
+pub mod version;
 pub mod zookeeper;
 
 pub use ::dump::{self, verify};

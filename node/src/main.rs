@@ -14,6 +14,7 @@ use std::time::Duration;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    node::version::init();
     end_on_panic();
     let _gateways = gateway::lend_to_commands();
     let args: Vec<OsString> = std::env::args_os().collect();

@@ -49,7 +49,7 @@ pub struct Report<'a> {
 impl Report<'_> {
     /// The lines before the last one.
     pub fn text(&self) -> String {
-        let mut out = format!("ringlog {}\n", env!("CARGO_PKG_VERSION"));
+        let mut out = format!("ringlog {}\n", crate::version::text());
         let mut line = |name: &str, value: String| {
             let _ = writeln!(out, "  {name:<11} {value}");
         };
@@ -156,7 +156,7 @@ mod tests {
   shards      2 shards, pinned to core 0, 1; sized for 2048 MiB of memory
   durability  fsync
 ",
-            env!("CARGO_PKG_VERSION")
+            crate::version::text()
         );
         assert_eq!(report.text(), expect);
         // The patterns of Testcontainers for Java, Go and Python.

@@ -46,6 +46,8 @@ def test_a_controller_only_node_names_its_cause(sick_host, tmp_path):
     with Cluster([controller, broker]) as cluster:
         cluster.start()
         wait_for(lambda: status(broker) == (0, {}))
+        builds = [f"ringlog {it['version']} ({it['commit']})\n".encode() for it in broker.status()["nodes"]]
+        assert builds == [ours("--version").out] * 2
         (controller.faults / "full").write_text("on")
         wait_for(lambda: status(broker) == (1, {2: ["disk_full"]}))
 

@@ -159,6 +159,13 @@ def test_shards_folders_and_the_quorum_are_shown(console):
     console.open("cluster").says("Node 1 is the controller").says("Healthy")
 
 
+def test_each_node_shows_its_version_and_commit(console):
+    build = ours("--version").out.decode().removeprefix("ringlog ").strip()
+    expect(console.open("cluster").column("Nodes", 7)).to_have_text([build])
+    expect(console.open("brokers").column("Brokers", 7)).to_have_text([build])
+    expect(console.page.locator("#who")).to_contain_text(build)
+
+
 def test_a_cluster_without_followers_is_a_primary(console):
     console.open("regions").says("No follower has reported")
     expect(console.main.locator(".verdict h2")).to_have_text("Primary")

@@ -397,7 +397,7 @@ fn copy(error: &io::Error) -> io::Error {
 fn question() -> Option<Vec<u8>> {
     let request = ApiVersionsRequest {
         client_software_name: "ringlog".into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        client_software_version: protocol::build::VERSION.into(),
     };
     QUESTION.frame("ringlog", |w| request.encode(w, QUESTION.version)).ok()
 }

@@ -26,7 +26,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("transport-quic", &["engine", "transport", "transport-tcp", "protocol", "security", "marks"]),
     ("transport-unix", &["engine", "transport", "node"]),
     ("gateway", &["protocol", "transport-quic"]),
-    ("zookeeper", &[]),
+    ("zookeeper", &["protocol"]),
     ("console", &["protocol", "security", "client"]),
     ("node-storage", &["protocol", "engine", "broker", "raft", "marks"]),
     ("dump", &["node-storage", "protocol", "cli", "engine"]),

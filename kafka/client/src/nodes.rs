@@ -3,6 +3,7 @@
 use super::{Address, Answer, Api, Broker, Cause, Client, Error, Settings, connect};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
+use protocol::build::Build;
 use protocol::messages::DescribeClusterRequest;
 use protocol::sickness::{self, Sickness};
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,6 +57,13 @@ pub struct Hello {
     pub supported: BTreeMap<String, i16>,
     /// The levels in force.
     pub finalized: BTreeMap<String, i16>,
+}
+
+/// What a Ringlog node reports about itself. Empty for Kafka.
+#[derive(Debug, Default)]
+pub(crate) struct SelfReport {
+    pub(crate) sickness: Vec<Sickness>,
+    pub(crate) build: Option<Build>,
 }
 
 impl Client {
@@ -134,13 +142,16 @@ impl Client {
         })
     }
 
-    /// As [`Client::probe`], with what each node that responds says is wrong with it.
-    pub(crate) fn examine(&self, addresses: &[&Address], within: Duration) -> Vec<Result<Vec<Sickness>, Cause>> {
+    /// As [`Client::probe`], with what each node that responds reports about itself.
+    pub(crate) fn examine(&self, addresses: &[&Address], within: Duration) -> Vec<Result<SelfReport, Cause>> {
         let (name, way) = (self.settings.client_id.as_str(), &self.way);
         let examine = move |address: &Address| {
             let request = crate::api_versions_request(sickness::CLIENT_SOFTWARE_NAME);
-            let response = connect::one(address, name, way, within)?.ask(&request, within);
-            Ok(Sickness::decode(response.map_or(0, |response| response.read().ringlog)))
+            let Ok(response) = connect::one(address, name, way, within)?.ask(&request, within) else {
+                return Ok(SelfReport::default());
+            };
+            let response = response.read();
+            Ok(SelfReport { sickness: Sickness::decode(response.ringlog), build: Build::decode(&response) })
         };
         std::thread::scope(|scope| {
             let begun: Vec<_> = addresses.iter().map(|address| scope.spawn(move || examine(address))).collect();

@@ -47,6 +47,6 @@ pub(super) fn spoken<Q: Api>() -> VersionRange {
 pub fn api_versions_request(software: &'static str) -> ApiVersionsRequest<'static> {
     ApiVersionsRequest {
         client_software_name: software.into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        client_software_version: protocol::build::VERSION.into(),
     }
 }

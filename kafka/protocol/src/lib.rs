@@ -12,6 +12,7 @@
 //! Messages are generated from readable tables in `kafka/protocol/schema` by `cargo xtask codegen`; `kafka/protocol/README.md`
 //! describes their language.
 
+pub mod build;
 pub mod client;
 pub mod cluster_probe;
 pub mod decision_times;

@@ -180,7 +180,7 @@ fn connect(address: SocketAddr, host: &str, protection: &Protection) -> Option<S
 fn api_versions(stream: &mut Stream) -> Option<Answer<ApiVersionsRequest<'static>>> {
     let hello = ApiVersionsRequest {
         client_software_name: "ringlog".into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        client_software_version: protocol::build::VERSION.into(),
     };
     call(stream, &hello, 3)
 }

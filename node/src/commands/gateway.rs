@@ -122,7 +122,7 @@ mod with_quic {
                 args.listen
             );
         }
-        writeln!(io.out, "ringlog {}\n  {:<11} {}", env!("CARGO_PKG_VERSION"), "brokers", brokers.join(", "))?;
+        writeln!(io.out, "ringlog {}\n  {:<11} {}", crate::version::text(), "brokers", brokers.join(", "))?;
         writeln!(io.out, "ready: Kafka clients can connect to {}", gateway.address())?;
         io.out.flush()?;
         service::tell(State::Ready);

@@ -6,6 +6,7 @@ use crate::sys::of_proc;
 use broker::counters::{Appended, BOUNDS_US, ReplicaReading, TopicCounts};
 use console::exposition::Kind::{Counter, Gauge, Histogram, Untyped};
 use console::exposition::{Exposition, Kind};
+use protocol::build::Build;
 use protocol::{ApiKey, Uuid};
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +16,9 @@ use std::time::UNIX_EPOCH;
 type Family<Value> = (&'static str, Kind, &'static str, Value);
 
 pub(super) fn of_process(observed: &Observed, is_serving: bool, out: &mut Exposition<'_>) {
-    out.family("ringlog_build_info", Gauge, "Ringlog version.").series(&[("version", &env!("CARGO_PKG_VERSION"))], 1);
+    let build = Build::current();
+    out.family("ringlog_build_info", Gauge, "Ringlog version and commit.")
+        .series(&[("version", &build.version), ("commit", &build.commit)], 1);
     out.family("ringlog_serving", Gauge, "1 if all shards have started and respond.").series(&[], u8::from(is_serving));
     let cpu = nix::time::clock_gettime(nix::time::ClockId::CLOCK_PROCESS_CPUTIME_ID)
         .map(|it| std::time::Duration::from(it).as_secs_f64());

@@ -178,7 +178,7 @@ pub fn run_as_called(args: &[OsString]) -> Option<ExitCode> {
 
 /// What `--version` prints: the Kafka that a script may count on, and who it is really.
 pub fn print_version(io: &mut Io<'_>) -> Outcome {
-    io.notice(format!("this is ringlog {}", env!("CARGO_PKG_VERSION")));
+    io.notice(format!("this is ringlog {}", protocol::build::Build::current()));
     Ok(writeln!(io.out, "{KAFKA_VERSION}")?)
 }
 

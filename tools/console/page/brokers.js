@@ -1,6 +1,6 @@
 // All brokers with their disks, and one broker.
 import { get, poll, session } from "./api.js";
-import { nodeOf, unhealthyTable } from "./cluster.js";
+import { buildOf, nodeOf, unhealthyTable } from "./cluster.js";
 import { address, bytes, h, link, meter, refresh } from "./parts.js";
 import { linked, numeric, status, table, textual } from "./table.js";
 
@@ -32,6 +32,7 @@ const brokerTable = (/** @type {ClusterNode[]} */ nodes) => table("Brokers", nod
   status("State", (it) => it.state),
   numeric("Leaders", (it) => it.leads),
   numeric("Replicas", (it) => it.replicas),
+  textual("Version", buildOf),
   { title: "Settings", cell: (it) => h("a", { href: address("configs", { name: String(it.id) }) }, `Settings of ${it.id}`) },
 ], { empty: "There is no such broker." });
 

@@ -44,6 +44,9 @@ export function overview(/** @type {AbortSignal} */ signal) {
 /** The node that a problem of the cluster status is about. */
 export const nodeOf = (/** @type {string} */ problem) => /^node (\d+) /.exec(problem)?.[1];
 
+/** A node's version and commit, if it reports them. */
+export const buildOf = (/** @type {ClusterNode} */ node) => node.version && `${node.version} (${node.commit})`;
+
 export const unhealthyTable = (/** @type {UnhealthyPartition[]} */ rows) => table("Unhealthy partitions", rows, [
   { title: "Topic", key: (it) => it.topic, cell: (it) => h("a", { href: address("topic", { name: it.topic, tab: "Partitions" }) }, it.topic) },
   numeric("Partition", (it) => it.partition, String),
@@ -67,6 +70,7 @@ export function cluster(/** @type {AbortSignal} */ signal) {
       textual("Quorum role", (it) => it.quorum),
       numeric("Metadata lag", (it) => it.lag),
       numeric("Last fetch", (it) => it.fetched_ms_ago, duration),
+      textual("Version", buildOf),
     ]), h("h2", {}, "Unhealthy partitions"), unhealthyTable(partitions));
   });
   return [region];

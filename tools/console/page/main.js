@@ -64,7 +64,7 @@ function draw(/** @type {AbortSignal} */ signal) {
     else entry.removeAttribute("aria-current");
   }
   const exit = gate && session.may_change && h("button", { type: "button", click: logOut }, `Log out ${session.user ?? ""}`);
-  fill(byId("who"), h("span", {}, `node ${session.node} · ${session.version}`), exit);
+  fill(byId("who"), h("span", {}, `node ${session.node} · ${session.version} (${session.commit})`), exit);
   fill(main, h("h1", {}, title), page(signal, parameters));
 }
 

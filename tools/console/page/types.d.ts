@@ -12,7 +12,7 @@ type Read<Route extends keyof Reads> = Reads[Route] & { stale?: string };
 
 /** GET responses by route. */
 interface Reads {
-  session: { node: number; version: string; has_logins: boolean; needs_token: boolean; user: string | null; may_change: boolean };
+  session: { node: number; version: string; commit: string; has_logins: boolean; needs_token: boolean; user: string | null; may_change: boolean };
   "token-file": { path: string; error: string | null };
   overview: Overview;
   cluster: ClusterStatus;
@@ -86,6 +86,8 @@ interface ClusterNode {
   fetched_ms_ago: number | null;
   leads: number;
   replicas: number;
+  version: string | null;
+  commit: string | null;
 }
 
 interface TopicPartition { topic: string; partition: number }

@@ -72,7 +72,7 @@ pub(crate) async fn probe(
 ) -> Result<Option<String>, Box<dyn std::error::Error + Send + Sync>> {
     let request = ApiVersionsRequest {
         client_software_name: cluster_probe::CLIENT_SOFTWARE_NAME.into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        client_software_version: protocol::build::VERSION.into(),
     };
     let asked = InFlight { key: ApiKey::ApiVersions, version: 3, correlation_id: 0 };
     let frame = asked.frame("ringlog-gateway", |w| request.encode(w, asked.version))?;

@@ -6,9 +6,6 @@ use crate::layout::session_of;
 use crate::server::Server;
 use std::collections::BTreeSet;
 
-/// Monitors match this with patterns that want a release of ZooKeeper and a date.
-const VERSION: &str = concat!("3.8.4-ringlog-", env!("CARGO_PKG_VERSION"), ", built on 01/01/1970 00:00 GMT");
-
 /// The text that is sent before the connection ends.
 pub(crate) fn answer(server: &Server, word: &[u8; 4], now_ms: u64) -> String {
     let Server { cluster, tree, connections, .. } = server;
@@ -25,22 +22,24 @@ pub(crate) fn answer(server: &Server, word: &[u8; 4], now_ms: u64) -> String {
         "Latency min/avg/max: 0/0/0\nReceived: {received}\nSent: {sent}\nConnections: {open}\nOutstanding: 0\n\
          Zxid: {zxid:#x}\nMode: {mode}\nNode count: {znodes}\n"
     );
+    // Monitors match this with patterns that want a release of ZooKeeper and a date.
+    let version = format!("3.8.4-ringlog-{}, built on 01/01/1970 00:00 GMT", protocol::build::VERSION);
     let clients = || connections.values().map(client_line).collect::<String>();
     match word {
         b"ruok" => "imok".to_owned(),
-        b"envi" => format!("Environment:\nzookeeper.version={VERSION}\n"),
+        b"envi" => format!("Environment:\nzookeeper.version={version}\n"),
         b"conf" if server.conf.is_some() => server.conf.clone().unwrap_or_default(),
         _ if znodes == 0 || (server.conf.is_some() && cluster.controller.is_none()) => {
             "This ZooKeeper instance is not currently serving requests\n".to_owned()
         }
         // To a monitor "ro" means that the quorum is lost.
         b"isro" => "rw".to_owned(),
-        b"srvr" => format!("Zookeeper version: {VERSION}\n{summary}"),
-        b"stat" => format!("Zookeeper version: {VERSION}\nClients:\n{}\n{summary}", clients()),
+        b"srvr" => format!("Zookeeper version: {version}\n{summary}"),
+        b"stat" => format!("Zookeeper version: {version}\nClients:\n{}\n{summary}", clients()),
         b"cons" => clients() + "\n",
         b"dump" => dump(server),
         b"mntr" => format!(
-            "zk_version\t{VERSION}\nzk_avg_latency\t0\nzk_max_latency\t0\nzk_min_latency\t0\n\
+            "zk_version\t{version}\nzk_avg_latency\t0\nzk_max_latency\t0\nzk_min_latency\t0\n\
              zk_packets_received\t{received}\nzk_packets_sent\t{sent}\nzk_num_alive_connections\t{open}\n\
              zk_outstanding_requests\t0\nzk_server_state\t{mode}\nzk_znode_count\t{znodes}\nzk_watch_count\t{}\n\
              zk_ephemerals_count\t{}\nzk_approximate_data_size\t{}\nzk_uptime\t{now_ms}\n",

@@ -8,11 +8,12 @@ use broker::controller::random::Random;
 use broker::settings::SecuritySettings;
 use broker::testing::{self as calls, Call, Outcome, World, values};
 use broker::{BrokerSettings, ConnId, Control};
+use protocol::build::Build;
 use protocol::client::Api;
 use protocol::messages::delete_acls::DeleteAclsFilter;
 use protocol::messages::keys::VERSIONS;
 use protocol::messages::*;
-use protocol::{ApiKey, ErrorCode, Uuid};
+use protocol::{ApiKey, ErrorCode, Uuid, sickness};
 use security::acl::{Operation, Pattern, Permission, Resource};
 use security::{Keys, ListenerSecurity, Protocol};
 use std::collections::BTreeMap;
@@ -75,6 +76,20 @@ fn has_ended(world: &mut World, conn: ConnId) -> bool {
 /// Whether the connection ends in that request's turn, behind the answers to those before it.
 fn is_cut(world: &World, conn: ConnId, seq: u64) -> bool {
     matches!(world.outcome(conn, seq), Some(Outcome::Close(_)))
+}
+
+#[test]
+fn only_an_authenticated_health_check_learns_the_build() {
+    let mut world = world(0);
+    let (anonymous, alice) = (world.connect(0), session(&mut world, 0, "alice"));
+    let mut build = |conn, software: &'static str| {
+        let request = ApiVersionsRequest { client_software_name: software.into(), client_software_version: "1".into() };
+        Build::decode(&ask(&mut world, conn, &request))
+    };
+
+    assert_eq!(build(alice, sickness::CLIENT_SOFTWARE_NAME), Some(Build::current()));
+    assert_eq!(build(alice, "apache-kafka-java"), None);
+    assert_eq!(build(anonymous, sickness::CLIENT_SOFTWARE_NAME), None);
 }
 
 #[test]

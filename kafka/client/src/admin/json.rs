@@ -5,7 +5,7 @@ use super::groups::lag;
 use super::groups::plan::Place;
 use super::groups::read::{Group, Listed};
 use super::groups::reset::Preview;
-use super::health::{Finding, Picture, Seat};
+use super::health::{Finding, Picture, Seat, Status};
 use serde_json::{Value, json};
 
 /// The health of a cluster.
@@ -33,6 +33,17 @@ pub fn health(picture: &Picture) -> Value {
         "nodes": Value::from_iter(nodes), "problems": picture.problems(), "topic_count": picture.topics.len(),
         "partition_count": picture.partitions().count(), "unhealthy_partitions": Value::from_iter(findings),
     })
+}
+
+/// As [`health`], with each node's `version` and `commit`, which are null if it reports none.
+pub fn status(status: &Status) -> Value {
+    let mut document = health(&status.picture);
+    for (index, id) in status.picture.nodes.keys().enumerate() {
+        let (node, build) = (&mut document["nodes"][index], status.builds.get(id));
+        node["version"] = json!(build.map(|build| &build.version));
+        node["commit"] = json!(build.map(|build| &build.commit));
+    }
+    document
 }
 
 /// The configs of one resource.

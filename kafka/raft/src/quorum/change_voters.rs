@@ -251,7 +251,7 @@ impl Quorum {
         }
         let request = ApiVersionsRequest {
             client_software_name: "ringlog".into(),
-            client_software_version: env!("CARGO_PKG_VERSION").into(),
+            client_software_version: protocol::build::VERSION.into(),
         };
         self.send(Purpose::Probe, to, Request::ApiVersions(request));
         Ok(Step::Probe(voter))

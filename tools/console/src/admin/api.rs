@@ -40,7 +40,7 @@ fn dispatch(console: &Console, person: &Person, route: &str, request: &Request) 
         "overview" => {
             overview(console, person, request.parameter("seconds").and_then(|it| it.parse().ok()).unwrap_or(3600))
         }
-        "cluster" => Ok(json::health(&health::describe(&mut person.connect()?)?)),
+        "cluster" => Ok(json::status(&health::status(&mut person.connect()?)?)),
         "regions" => RegionStatus::read(person).map(|status| status.to_json()),
         "configs" => {
             let resource = config_resource(&request.parameter("kind").unwrap_or_default(), &name)?;

@@ -212,8 +212,10 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
     let person = sessions.person(guests, request);
     match (request.is_reading(), name) {
         (true, "api/session") => {
+            let build = protocol::build::Build::current();
             return Ok(document(json!({
-                "version": env!("CARGO_PKG_VERSION"), "node": ways.node_id, "has_logins": has_logins, "needs_token": needs_token,
+                "version": build.version, "commit": build.commit,
+                "node": ways.node_id, "has_logins": has_logins, "needs_token": needs_token,
                 "user": person.as_ref().and_then(|it| it.user.as_ref()), "may_change": person.as_ref().is_some_and(|it| it.may_change),
             })));
         }

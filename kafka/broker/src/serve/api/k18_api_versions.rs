@@ -19,6 +19,7 @@ use crate::metadata::features;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Client, Store};
 use protocol::btree::CollectBTree;
+use protocol::build::Build;
 use protocol::messages::api_versions_v5::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
@@ -80,6 +81,10 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                 min_version: it.min_version,
                 max_version: it.max_version,
             }));
+        }
+        if &*body.client_software_name == sickness::CLIENT_SOFTWARE_NAME && is_authenticated {
+            let name = Build::current().feature_name().into();
+            response.supported_features.push(SupportedFeatureKey { name, min_version: 1, max_version: 1 });
         }
         ApiVersionsResponse { ringlog, ..response }
     };

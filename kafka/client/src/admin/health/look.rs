@@ -6,6 +6,7 @@ use crate::admin::quorum::{self, Quorum};
 use crate::admin::topics::read;
 use crate::{Address, Client, Error, Settings, Topics};
 use protocol::ErrorCode;
+use protocol::build::Build;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -14,8 +15,26 @@ const QUORUM_WITHIN: Duration = Duration::from_secs(3);
 /// Time for a connection to a controller's listener, which a firewall may hide from clients.
 const CONTROLLER_WITHIN: Duration = Duration::from_secs(1);
 
+/// The version and commit of each node that reports them, by node id.
+type Builds = BTreeMap<i32, Build>;
+
+/// A [`Picture`], with what each node runs.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Status {
+    /// Nodes, quorum and topics.
+    pub picture: Picture,
+    /// By node id. Missing for nodes that this client cannot reach, for Kafka, and for Ringlog before 0.4.
+    pub builds: BTreeMap<i32, Build>,
+}
+
 /// Collects the state of nodes, quorum and topics.
 pub fn describe(client: &mut Client) -> Result<Picture, Error> {
+    status(client).map(|status| status.picture)
+}
+
+/// As [`describe`], with the version of each node.
+pub fn status(client: &mut Client) -> Result<Status, Error> {
     match look(client) {
         // A topic was deleted between two requests.
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => look(client),
@@ -23,7 +42,7 @@ pub fn describe(client: &mut Client) -> Result<Picture, Error> {
     }
 }
 
-fn look(client: &mut Client) -> Result<Picture, Error> {
+fn look(client: &mut Client) -> Result<Status, Error> {
     let cluster = client.metadata(Topics::All)?;
     let registered = client.nodes()?;
     let names: Vec<&str> = cluster.topics.iter().map(|topic| topic.name.as_str()).collect();
@@ -41,13 +60,13 @@ fn look(client: &mut Client) -> Result<Picture, Error> {
             Node { address: Some(broker.address), rack: broker.rack, is_broker: true, is_fenced, ..Node::default() };
         nodes.insert(broker.id, node);
     }
-    probe(client, nodes.values_mut());
+    let mut builds = probe(client, nodes.iter_mut());
     match &quorum {
         Some(quorum) => {
             seat(&mut nodes, quorum);
             // The leader remembers for minutes an observer that has left.
             nodes.retain(|_, node| node.is_broker || node.votes() || !node.is_late());
-            examine_controllers(client, &mut nodes, quorum);
+            builds.extend(examine_controllers(client, &mut nodes, quorum));
             if topics.iter().flat_map(|topic| &topic.topic.partitions).any(|row| row.isr.len() < row.replicas.len()) {
                 read::add_moves(client, &mut topics)?;
             }
@@ -58,27 +77,34 @@ fn look(client: &mut Client) -> Result<Picture, Error> {
                 nodes.entry(id).or_insert_with(|| Node { address: Some(address), ..Node::default() }).seat =
                     Some(Seat::Voter);
             }
-            probe(client, nodes.values_mut().filter(|node| !node.is_broker));
+            builds.extend(probe(client, nodes.iter_mut().filter(|(_, node)| !node.is_broker)));
         }
     }
-    Ok(Picture { cluster_id: registered.cluster_id, quorum, nodes, topics })
+    Ok(Status { picture: Picture { cluster_id: registered.cluster_id, quorum, nodes, topics }, builds })
 }
 
-fn probe<'n>(client: &Client, nodes: impl Iterator<Item = &'n mut Node>) {
-    let (addresses, findings): (Vec<_>, Vec<_>) =
-        nodes.filter_map(|node| Some((node.address.as_ref()?, (&mut node.silence, &mut node.sickness)))).unzip();
-    for ((silence, sickness), result) in
-        findings.into_iter().zip(client.examine(&addresses, client.settings().connect_timeout))
-    {
+/// Adds what each node reports, or why it does not respond.
+fn probe<'n>(client: &Client, nodes: impl Iterator<Item = (&'n i32, &'n mut Node)>) -> Builds {
+    let (addresses, findings): (Vec<_>, Vec<_>) = nodes
+        .filter_map(|(id, node)| Some((node.address.as_ref()?, (*id, &mut node.silence, &mut node.sickness))))
+        .unzip();
+    let results = client.examine(&addresses, client.settings().connect_timeout);
+
+    let mut builds = Builds::new();
+    for ((id, silence, sickness), result) in findings.into_iter().zip(results) {
         match result {
-            Ok(causes) => *sickness = causes,
+            Ok(report) => {
+                *sickness = report.sickness;
+                builds.extend(report.build.map(|build| (id, build)));
+            }
             Err(cause) => *silence = Some(cause.to_string()),
         }
     }
+    builds
 }
 
 /// Adds what controller-only nodes report. Their listeners may be closed to this client, so a failure is no finding.
-fn examine_controllers(client: &Client, nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) {
+fn examine_controllers(client: &Client, nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) -> Builds {
     // DescribeQuorum has the addresses of voters only.
     if nodes.values().any(|node| node.address.is_none())
         && let Some((_, leader)) = quorum.listeners.get(&quorum.leader.replica_id).and_then(|all| all.first())
@@ -98,12 +124,17 @@ fn examine_controllers(client: &Client, nodes: &mut BTreeMap<i32, Node>, quorum:
         }
     }
 
-    let controllers = nodes.values_mut().filter(|node| !node.is_broker);
+    let controllers = nodes.iter_mut().filter(|(_, node)| !node.is_broker);
     let (addresses, findings): (Vec<_>, Vec<_>) =
-        controllers.filter_map(|node| Some((node.address.as_ref()?, &mut node.sickness))).unzip();
-    for (sickness, result) in findings.into_iter().zip(client.examine(&addresses, CONTROLLER_WITHIN)) {
-        *sickness = result.unwrap_or_default();
+        controllers.filter_map(|(id, node)| Some((node.address.as_ref()?, (*id, &mut node.sickness)))).unzip();
+
+    let mut builds = Builds::new();
+    for ((id, sickness), result) in findings.into_iter().zip(client.examine(&addresses, CONTROLLER_WITHIN)) {
+        let report = result.unwrap_or_default();
+        *sickness = report.sickness;
+        builds.extend(report.build.map(|build| (id, build)));
     }
+    builds
 }
 
 /// Adds what the leader knows. Voters come last: a node with a new disk is there twice, and its vote is what counts.

@@ -5,5 +5,5 @@ mod look;
 mod stop;
 
 pub use judge::{Finding, Harm, Node, Picture, Seat};
-pub use look::describe;
+pub use look::{Status, describe, status};
 pub use stop::Risk;

@@ -11,7 +11,7 @@ use crate::progress::counted;
 use crate::table::Table;
 use crate::watch::WatchArgs;
 use clap::Args;
-use client::admin::health::{Finding, Picture, Seat};
+use client::admin::health::{Finding, Picture, Seat, Status};
 use client::admin::{balancing, health, json};
 
 /// Partitions that are listed without `--all`.
@@ -42,31 +42,36 @@ pub fn run(args: &StatusArgs, io: &mut Io<'_>) -> Outcome {
 
     let mut is_well = true;
     args.watch.run(args.output == Output::Json, io, |io| {
-        let picture = health::describe(&mut client)?;
+        let status = health::status(&mut client)?;
+        let picture = &status.picture;
         let findings = picture.findings();
         is_well = findings.is_empty() && picture.problems().is_empty();
         match args.output {
-            Output::Json => print_json(io, &json::health(&picture)),
+            Output::Json => print_json(io, &json::status(&status)),
             Output::Table => {
-                print_nodes(&picture, io)?;
-                print_operations(&mut client, &picture, io)?;
-                warn_of_unreplicated_internal_topics(&picture, io);
-                print_partitions(&picture, &findings, if args.all { usize::MAX } else { SHOWN_MAX }, io)
+                print_nodes(&status, io)?;
+                print_operations(&mut client, picture, io)?;
+                warn_of_unreplicated_internal_topics(picture, io);
+                print_partitions(picture, &findings, if args.all { usize::MAX } else { SHOWN_MAX }, io)
             }
         }
     })?;
     if is_well { Ok(()) } else { Err(Failure::failed("")) }
 }
 
-fn print_nodes(picture: &Picture, io: &mut Io<'_>) -> Outcome {
+fn print_nodes(status: &Status, io: &mut Io<'_>) -> Outcome {
+    let picture = &status.picture;
     let controller = picture.quorum.as_ref().map_or_else(
         || "no controller".to_owned(),
         |quorum| format!("node {} is the controller, in epoch {}", quorum.leader.replica_id, quorum.epoch),
     );
     writeln!(io.out, "cluster {}: {controller}\n", picture.cluster_id)?;
-    let mut table = Table::new(&["NODE", "ADDRESS", "RACK", "ROLES", "STATE", "QUORUM", "LAG", "LEADS", "REPLICAS"]);
+    let mut table = Table::new(&[
+        "NODE", "ADDRESS", "RACK", "ROLES", "STATE", "QUORUM", "LAG", "LEADS", "REPLICAS", "VERSION", "COMMIT",
+    ]);
     for (id, node) in &picture.nodes {
         let (leads, replicas) = picture.load(*id);
+        let build = status.builds.get(id);
         table.row(vec![
             id.to_string(),
             cell(&node.address),
@@ -77,6 +82,8 @@ fn print_nodes(picture: &Picture, io: &mut Io<'_>) -> Outcome {
             cell(node.lag),
             leads.to_string(),
             replicas.to_string(),
+            cell(build.map(|build| &build.version)),
+            cell(build.map(|build| &build.commit)),
         ]);
     }
     table.print(io.out)?;

@@ -70,7 +70,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("requests", &["protocol"]),
-    ("rigs", &["loopdisk", "protocol", "requests"]),
+    ("rigs", &["loopdisk", "protocol", "requests", "skips"]),
     (
         "bench",
         &["protocol", "security", "client", "gateway", "engine", "requests", "rigs", "transport", "transport-quic"],
@@ -106,7 +106,6 @@ const TESTS_MAY: &[(&str, &[&str])] = &[
     ("security", &["skips"]),
     ("faultfs", &["skips"]),
     ("loopdisk", &["skips"]),
-    ("rigs", &["skips"]),
     ("bench", &["skips"]),
     ("transport-unix", &["protocol", "requests"]),
 ];

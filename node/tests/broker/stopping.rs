@@ -7,7 +7,7 @@ use nix::unistd::Pid;
 use std::io::{PipeWriter, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Child;
 
 #[test]
 fn every_signal_that_asks_for_an_end_gets_a_clean_one() {
@@ -29,7 +29,7 @@ fn every_signal_that_asks_for_an_end_gets_a_clean_one() {
 fn a_broker_that_is_to_outlive_its_terminal_does() {
     let data = folder();
     let command = ringlog(data.path(), &["--shards", "1"]);
-    let mut shell = Command::new("sh");
+    let mut shell = crate::common::isolated("sh");
     shell.args(["-c", "trap '' HUP; exec \"$0\" \"$@\""]).arg(command.get_program()).args(command.get_args());
     let broker = Broker::spawn(shell);
     broker.signal("HUP");

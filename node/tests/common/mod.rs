@@ -17,6 +17,7 @@ pub use groups::Join;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::fmt::Debug;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -89,10 +90,17 @@ pub fn binary() -> PathBuf {
     std::fs::canonicalize(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The binary with these arguments only, and without the log level or the input of the test.
+/// The binary with these arguments only.
 pub fn program(args: &[&str]) -> Command {
-    let mut command = Command::new(binary());
-    command.args(args).env_remove("RUST_LOG").stdin(Stdio::null());
+    let mut command = isolated(binary());
+    command.args(args);
+    command
+}
+
+/// A command without the test's input, and without the variables that configure a broker.
+pub fn isolated(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    skips::isolate(&mut command).stdin(Stdio::null());
     command
 }
 
@@ -135,9 +143,8 @@ pub fn unprivileged(data: &Path, args: &[&str]) -> Command {
     }
 
     // The checkout may be in root's home directory, which other users cannot enter.
-    let mut command = Command::new(format!("/proc/self/fd/{}", BINARY.as_raw_fd()));
+    let mut command = isolated(format!("/proc/self/fd/{}", BINARY.as_raw_fd()));
     command.arg0("ringlog").args(plain.get_args()).uid(NOBODY).gid(NOBODY);
-    command.env_remove("RUST_LOG").stdin(Stdio::null());
     command
 }
 
@@ -150,9 +157,8 @@ pub fn ringlog(data: &Path, args: &[&str]) -> Command {
 pub fn ringlog_at(address: &str, data: &Path, args: &[&str]) -> Command {
     // The installed binary lacks the two drivers that exist for comparison, so these always run on this build.
     let compares = args.iter().any(|arg| ["tokio-uring", "glommio"].contains(arg));
-    let mut command = Command::new(if compares { env!("CARGO_BIN_EXE_ringlog").into() } else { binary() });
+    let mut command = isolated(if compares { env!("CARGO_BIN_EXE_ringlog").into() } else { binary() });
     command.args(["--listen", address, "--data-dir"]).arg(data).args(args);
-    command.env_remove("RUST_LOG").stdin(Stdio::null());
     command
 }
 

@@ -9,7 +9,6 @@ use crate::common::witness::{Comparison, Ends};
 use crate::common::{Broker, DRIVERS, PATIENCE, memory_folder, ringlog, timing, until};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -138,7 +137,7 @@ fn a_crowd_leaves_descriptors_for_files() {
     for driver in DRIVERS {
         let data = memory_folder();
         let plain = ringlog(data.path(), &["--io", driver, "--shards", "1"]);
-        let mut command = Command::new("sh");
+        let mut command = crate::common::isolated("sh");
         command.args(["-c", "ulimit -n 160; exec \"$0\" \"$@\""]).arg(plain.get_program()).args(plain.get_args());
         let broker = Broker::spawn(command);
         let mut witness = broker.client();

@@ -75,6 +75,7 @@ impl Node {
     /// Starts the process with `data` as its folder and does not wait for it.
     pub fn spawn(options: &NodeOptions, data: &Path) -> Result<Node, NodeError> {
         let mut command = Command::new(&options.binary);
+        skips::isolate(&mut command);
         command.args(["--listen", "127.0.0.1:0", "--io", options.io, "--shards", &options.shards.to_string()]);
         command.arg("--data-dir").arg(data);
         for property in [

@@ -1,15 +1,17 @@
 //! Records tests that cannot run on this machine. Rust's test harness has no such outcome: a test that returns early passes.
 //!
-//! `cargo xtask test` names a file in `RINGLOG_SKIPS` and counts its lines, each `TEST<TAB>REASON`. Without that variable a skip
-//! would go unnoticed, so it fails the test. A skip follows a probe of the machine ([`Need`]), never an error from Ringlog's code.
+//! `cargo xtask test` names a file in `RINGLOG_SKIPS` and counts its lines, each `TEST<TAB>REASON`. Without that variable, as
+//! under plain `cargo test`, each skip is printed. A skip follows a probe of the machine ([`Need`]), never an error from Ringlog's code.
 
+mod environment;
 mod probes;
 
+pub use environment::{configures_broker, isolate};
 pub use probes::Need;
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
@@ -28,26 +30,28 @@ pub fn require(need: Need) -> bool {
 ///
 /// # Panics
 ///
-/// If `RINGLOG_SKIPS` is unset, or its file cannot be written.
+/// If the skip cannot be written.
 pub fn skip(reason: &str) {
-    record(std::env::var_os("RINGLOG_SKIPS").as_deref().map(Path::new), reason);
+    // The test harness captures `eprintln!`, and shows it only if the test fails.
+    record(std::env::var_os("RINGLOG_SKIPS").as_deref().map(Path::new), &mut io::stderr(), reason);
 }
 
-fn record(file: Option<&Path>, reason: &str) {
-    let test = current_test();
-    let Some(file) = file else {
-        panic!("{test} cannot run here: it {reason}. `cargo xtask test` counts this as a skip.");
-    };
-
-    let line = format!("{test}\t{}\n", reason.replace(['\t', '\n'], " "));
+fn record(file: Option<&Path>, terminal: &mut impl Write, reason: &str) {
+    let (test, reason) = (current_test(), reason.replace(['\t', '\n'], " "));
+    let line = format!("{test}\t{reason}\n");
     if !RECORDED.lock().unwrap_or_else(PoisonError::into_inner).insert(line.clone()) {
         return;
     }
 
-    // One write with O_APPEND keeps the lines of concurrent test binaries apart.
-    let written = File::options().create(true).append(true).open(file).and_then(|mut to| to.write_all(line.as_bytes()));
+    // A single write keeps the lines of concurrent tests apart.
+    let written = match file {
+        Some(file) => {
+            File::options().create(true).append(true).open(file).and_then(|mut to| to.write_all(line.as_bytes()))
+        }
+        None => terminal.write_all(format!("SKIPPED {test}: {reason}\n").as_bytes()),
+    };
     if let Err(error) = written {
-        panic!("cannot record a skip in {}: {error}", file.display());
+        panic!("cannot record a skip in {}: {error}", file.unwrap_or(Path::new("standard error")).display());
     }
 }
 
@@ -69,7 +73,7 @@ mod tests {
     fn one_line_per_reason() {
         let file = std::env::temp_dir().join(format!("ringlog-skips-{}", std::process::id()));
         for reason in ["needs a", "needs\tb\nc", "needs a"] {
-            record(Some(&file), reason);
+            record(Some(&file), &mut io::sink(), reason);
         }
 
         let text = std::fs::read_to_string(&file).unwrap();
@@ -79,11 +83,12 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(
-        expected = "it needs no-such-program (Debian package none). `cargo xtask test` counts this as a skip"
-    )]
-    fn an_uncounted_skip_fails() {
+    fn without_a_file_it_is_printed() {
         assert_eq!(Need::Program { name: "sh", package: "dash" }.missing(), None);
-        record(None, &Need::Program { name: "no-such-program", package: "none" }.missing().unwrap());
+        let mut printed = Vec::new();
+        record(None, &mut printed, &Need::Program { name: "no-such-program", package: "none" }.missing().unwrap());
+
+        let line = "SKIPPED skips::tests::without_a_file_it_is_printed: needs no-such-program (Debian package none)\n";
+        assert_eq!(String::from_utf8(printed).unwrap(), line);
     }
 }

@@ -2,15 +2,10 @@
 
 use std::process::Command;
 
-/// Broker settings, which can name real log directories or clusters; then options that select, shorten or rewrite tests; the locale.
-const PREFIXES: &[&str] = &["KAFKA_", "RINGLOG_", "PYTEST_", "LOOM_", "SHUTTLE_", "LC_"];
+/// Beside the broker's own variables: options that select, shorten or rewrite tests, and the locale.
+const PREFIXES: &[&str] = &["PYTEST_", "LOOM_", "SHUTTLE_", "LC_"];
 
 const NAMES: &[&str] = &[
-    // The broker reads these.
-    "CLUSTER_ID",
-    "LOG_DIR",
-    "NOTIFY_SOCKET",
-    "RUST_LOG",
     // The first removes assertions; the second overrides the pinned clients.
     "PYTHONOPTIMIZE",
     "PYTHONPATH",
@@ -41,7 +36,8 @@ pub(super) fn isolate(command: &mut Command) {
 }
 
 fn is_ignored(name: &str) -> bool {
-    !KEPT.contains(&name) && (NAMES.contains(&name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix)))
+    let is_listed = NAMES.contains(&name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+    (is_listed || skips::configures_broker(name)) && !KEPT.contains(&name)
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs the clients that the tests need into .cache/ (or $RINGLOG_CACHE). What is there already is left alone.
 #
+#   install.sh --system only the Debian packages of the quick tier
 #   install.sh          what the quick tier needs
 #   install.sh --full   also Kafka 3.9, Burrow, franz-go, Helm, Docker Compose and the previous release of Ringlog
 #
@@ -9,9 +10,9 @@
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 case "$*" in
-  '') full=false ;;
+  '' | --system) full=false ;;
   --full) full=true ;;
-  *) echo "usage: install.sh [--full]" >&2; exit 2 ;;
+  *) echo "usage: install.sh [--system | --full]" >&2; exit 2 ;;
 esac
 cache=${RINGLOG_CACHE:-$here/../../.cache}
 mkdir -p "$cache"
@@ -172,6 +173,7 @@ previous_release() {
 }
 
 system_tools
+[ "$*" != --system ] || exit 0
 # Checkouts may share a cache.
 exec 9>"$cache/install.lock"
 if has flock && ! flock -n 9; then

@@ -40,6 +40,7 @@ const USAGE: &str = "usage: cargo xtask <command>
   quick                         check for the edit loop: of the tests only the unit tests of the crates that are being edited
   fix                           write what check would complain about: generated code, the tables of settings in docs/, format
   test [PART…]                  the quick tier, as in CI, or the named parts; installs real clients into .cache/ first
+  test --after-cargo-test       the quick tier without what `cargo test --workspace` has run; .ci/run calls both
   test --full [--resume]        the full tier, on the installed binary; --resume leaves out parts that passed; --list names the parts
   kafka-tests [CLASS…]          Apache Kafka's own integration tests against Ringlog; see testing/kafka-tests/README.md
   clients [PYTEST ARGS]         only the client suite, e.g. `clients -k groups`, `clients --against kafka`

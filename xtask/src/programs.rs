@@ -1,5 +1,7 @@
 //! The Rust tests: built once for everything that CI runs, then several of their programs at a time. Unlike `cargo test`, which
 //! runs one after the other: many of them wait for a broker or a disk and leave the cores idle.
+//!
+//! A target with `test = false` in its manifest is left out of `cargo test --workspace`, to keep that command short. It still runs here.
 
 use crate::check::{command, run};
 use crate::packages;
@@ -22,6 +24,12 @@ const HANG_TIMEOUT: &str = "30m";
 /// choose other features of the dependencies, and build them again.
 const TESTS: [&str; 4] = ["test", "--quiet", "--workspace", "--no-run"];
 
+/// Selects targets whatever their manifests say of `test`. Examples cannot be added: they would be built as tests.
+const ALL_TARGETS: [&str; 4] = ["--lib", "--bins", "--test", "*"];
+
+/// Where `.ci/run` has `cargo test --workspace` record its skips.
+const CARGO_TEST_SKIPS: &str = "target/cargo-test.skips";
+
 /// Builds the broker that clients meet.
 pub(crate) fn build_broker(root: &Path) -> Result<(), String> {
     run(root, "cargo", &build_broker_args(), &[])
@@ -34,8 +42,11 @@ pub(crate) fn build_broker_args() -> Vec<&'static str> {
 
 /// Builds all tests and programs, and writes down where they are.
 pub(crate) fn build(root: &Path) -> Result<(), String> {
+    // This builds the examples too.
+    run(root, "cargo", &TESTS, &[])?;
+
     let mut cargo = command(root, "cargo");
-    cargo.args(TESTS).arg("--message-format=json-render-diagnostics");
+    cargo.args(TESTS).args(ALL_TARGETS).arg("--message-format=json-render-diagnostics");
     let output = cargo.stderr(std::process::Stdio::inherit()).output().map_err(|error| format!("cargo: {error}"))?;
     if !output.status.success() {
         return Err(format!("the tests do not build: {}", output.status));
@@ -62,6 +73,8 @@ struct Program {
     name: String,
     path: PathBuf,
     folder: PathBuf,
+    /// `cargo test --workspace` runs it.
+    is_default: bool,
 }
 
 /// The test programs among cargo's messages.
@@ -82,7 +95,7 @@ fn program(message: &Value) -> Option<Program> {
         "test" => format!("{package}, tests/{}", target["name"].as_str()?),
         kind => format!("{package}, unit tests of its {kind}"),
     };
-    Some(Program { name, path: path.into(), folder: folder.into() })
+    Some(Program { name, path: path.into(), folder: folder.into(), is_default: target["test"] == true })
 }
 
 /// The examples in doc comments.
@@ -92,23 +105,38 @@ pub(crate) fn doc_tests(root: &Path) -> Result<(), String> {
 
 /// The tests that are not marked `#[ignore]`.
 pub(crate) fn quick(root: &Path) -> Result<(), String> {
-    run_all(root, &[], &[])
+    run_all(&built(root)?, &[], &[])
+}
+
+/// Those of them that `cargo test --workspace` leaves out. The skips of that command are counted here, so that CI judges them too.
+pub(crate) fn remaining(root: &Path) -> Result<(), String> {
+    let skips = fs::read_to_string(root.join(CARGO_TEST_SKIPS)).map_err(|error| {
+        format!("{CARGO_TEST_SKIPS}: {error}; `.ci/run` writes it while it runs `cargo test --workspace`")
+    })?;
+
+    let mut programs = built(root)?;
+    programs.retain(|program| !program.is_default);
+    let result = run_all(&programs, &[], &[]);
+
+    skipped::parse(&skips).iter().try_for_each(|skip| skipped::record(&skip.test, &skip.reason))?;
+    result
 }
 
 /// All tests; those that start a broker start the installed binary.
 pub(crate) fn full(root: &Path) -> Result<(), String> {
-    run_all(root, &["--include-ignored"], &[("RINGLOG_BIN", &packages::installed(root).display().to_string())])
+    run_all(&built(root)?, &["--include-ignored"], &[("RINGLOG_BIN", &packages::installed(root).display().to_string())])
 }
 
-/// Runs each test binary once, and prints the output of those that fail.
-fn run_all(root: &Path, args: &[&str], env: &[(&str, &str)]) -> Result<(), String> {
+/// What [`build`] has built.
+fn built(root: &Path) -> Result<Vec<Program>, String> {
     let list = list(root);
     let messages = fs::read_to_string(&list).map_err(|error| format!("{}: {error}", list.display()))?;
     let programs = programs(&messages);
-    if programs.is_empty() {
-        return Err(format!("{} names no tests", list.display()));
-    }
+    if programs.is_empty() { Err(format!("{} names no tests", list.display())) } else { Ok(programs) }
+}
 
+/// Runs each test binary once, and prints the output of those that fail.
+fn run_all(programs: &[Program], args: &[&str], env: &[(&str, &str)]) -> Result<(), String> {
     let [next, passed, failed] = [0; 3].map(AtomicUsize::new);
     let worker = || {
         while let Some(program) = programs.get(next.fetch_add(1, Relaxed)) {
@@ -157,12 +185,24 @@ mod tests {
     #[test]
     fn success_needs_the_summary_line() {
         let directory = tempfile::tempdir().unwrap();
-        let program =
-            Program { name: String::new(), path: directory.path().join("echo"), folder: directory.path().into() };
+        let (path, folder) = (directory.path().join("echo"), directory.path().into());
+        let program = Program { name: String::new(), path, folder, is_default: true };
         std::os::unix::fs::symlink("/bin/echo", &program.path).unwrap();
 
         assert!(execute(&program, &["test result: ok. 5 passed"], &[]).unwrap().0);
         assert!(!execute(&program, &["running 5 tests"], &[]).unwrap().0);
+    }
+
+    #[test]
+    fn a_target_with_test_false_is_still_found() {
+        let message = |name: &str, test: bool| {
+            let target = serde_json::json!({ "kind": ["test"], "name": name, "test": test });
+            let profile = serde_json::json!({ "test": true });
+            serde_json::json!({ "executable": name, "manifest_path": "/node/Cargo.toml", "target": target, "profile": profile })
+        };
+        let found = programs(&format!("{}\n{}\n", message("broker", true), message("hostile", false)));
+        let found = Vec::from_iter(found.iter().map(|program| (program.name.as_str(), program.is_default)));
+        assert_eq!(found, [("node, tests/broker", true), ("node, tests/hostile", false)]);
     }
 
     #[test]

@@ -14,8 +14,9 @@ use resume::Passed;
 use std::fs;
 use std::path::Path;
 use std::time::Instant;
-use tiers::{FULL, Part, QUICK};
+use tiers::{FULL, IN_CARGO_TEST, Part, QUICK, REMAINING};
 
+const FLAGS: [&str; 4] = ["--full", "--resume", "--list", "--after-cargo-test"];
 const LOGS: &str = "target/parts";
 /// Every running part holds a shared lock on this file in [`LOGS`].
 const PARTS_LOCK: &str = "parts.lock";
@@ -23,13 +24,16 @@ const PARTS_LOCK: &str = "parts.lock";
 /// Runs a tier, or the named parts, with the builds that they need.
 pub(crate) fn test(root: &Path, args: &[&str]) -> Result<(), String> {
     let (flags, names): (Vec<&str>, Vec<&str>) = args.iter().partition(|arg| arg.starts_with('-'));
-    if let Some(flag) = flags.iter().find(|flag| !["--full", "--resume", "--list"].contains(flag)) {
-        return Err(format!("unknown option `{flag}`; usage: cargo xtask test [--full] [--resume] [--list] [PART…]"));
+    if let Some(flag) = flags.iter().find(|flag| !FLAGS.contains(flag)) {
+        return Err(format!("unknown option `{flag}`; usage: cargo xtask test [{}] [PART…]", FLAGS.join("] [")));
     }
     let mut wanted: Vec<&Part> = names.iter().map(|name| find(name)).collect::<Result<_, _>>()?;
     if wanted.is_empty() {
         let tier = if flags.contains(&"--full") { FULL } else { QUICK };
         wanted.extend(tier.iter().filter(|part| !is_prerequisite(part)));
+    }
+    if flags.contains(&"--after-cargo-test") {
+        wanted = after_cargo_test(wanted);
     }
     if flags.contains(&"--list") {
         with_prerequisites(&wanted).iter().for_each(|part| println!("{}", part.name));
@@ -63,8 +67,16 @@ pub(crate) fn part(root: &Path, name: &str) -> Result<(), String> {
     (find(name)?.run)(root)
 }
 
-fn all() -> impl Iterator<Item = &'static Part> {
-    QUICK.iter().chain(FULL)
+fn all() -> impl DoubleEndedIterator<Item = &'static Part> {
+    QUICK.iter().chain([&REMAINING]).chain(FULL)
+}
+
+/// Leaves out what `cargo test --workspace` has run.
+fn after_cargo_test(mut wanted: Vec<&Part>) -> Vec<&Part> {
+    if wanted.extract_if(.., |part| IN_CARGO_TEST.contains(&part.name)).count() > 0 {
+        wanted.push(&REMAINING);
+    }
+    wanted
 }
 
 fn find(name: &str) -> Result<&'static Part, String> {
@@ -82,7 +94,7 @@ fn is_prerequisite(part: &Part) -> bool {
 fn with_prerequisites(wanted: &[&Part]) -> Vec<&'static Part> {
     // A part needs only earlier ones, so one pass from the end finds them all.
     let mut parts: Vec<&Part> = Vec::new();
-    for part in QUICK.iter().chain(FULL).rev() {
+    for part in all().rev() {
         if wanted.iter().any(|it| it.name == part.name) || parts.iter().any(|it| it.needs.contains(&part.name)) {
             parts.insert(0, part);
         }
@@ -127,6 +139,13 @@ mod tests {
         fs::write(logs.path().join(PARTS_LOCK), "").unwrap();
         let _part = lock_as_part(logs.path()).unwrap();
         assert!(lock(logs.path()).unwrap_err().contains("still running"));
+    }
+
+    #[test]
+    fn after_cargo_test_only_its_own_tests_are_left_out() {
+        let names = Vec::from_iter(after_cargo_test(QUICK.iter().collect()).iter().map(|part| part.name));
+        let left_out = Vec::from_iter(QUICK.iter().map(|part| part.name).filter(|name| !names.contains(name)));
+        assert_eq!((left_out, names.last()), (IN_CARGO_TEST.to_vec(), Some(&REMAINING.name)));
     }
 
     #[test]

@@ -51,6 +51,10 @@ pub(super) const QUICK: &[Part] = &[
     part("simulator", Rust, &["build tests"], simulate::brief),
 ];
 
+/// With `--after-cargo-test`, this replaces the parts that [`IN_CARGO_TEST`] names.
+pub(super) const REMAINING: Part = part("remaining tests", Rust, &["build tests"], programs::remaining);
+pub(super) const IN_CARGO_TEST: [&str; 2] = ["examples", "tests"];
+
 /// What `cargo xtask test --full` runs. Parts that need "build release" test the installed binary.
 pub(super) const FULL: &[Part] = &[
     part("install all clients", Install, &[], clients::install),

@@ -1,9 +1,10 @@
 """Whole deployments of a release: `node` is a single node, `cluster` is three nodes and a region that follows them.
 
-usage: RINGLOG_BIN=PATH unshare --net --map-root-user .cache/venv/bin/python testing/clients/released/deployments.py write VERSION
+usage: RINGLOG_BIN=PATH unshare --net --map-root-user .cache/venv/bin/python testing/clients/released/deployments.py write VERSION [KIND…]
 
-That writes VERSION-node.tar.xz and VERSION-cluster.tar.xz beside this file. Each holds the log directories, and in `expected.json`
-what the release served from them. `test_released.py` unpacks them and calls `verify`.
+That writes VERSION-node.tar.xz (killed), VERSION-stopped-node.tar.xz and VERSION-cluster.tar.xz beside this file. Each holds the log
+directories, and in `expected.json` what the release served from them. `test_released.py` unpacks them and calls `verify`.
+Writing needs release 0.3 or later. The archives of 0.2 have no share or streams groups.
 
 A cluster's metadata log holds the addresses of its nodes and of the other region. So its ports are fixed, and it runs only in a
 network namespace of its own.
@@ -12,6 +13,7 @@ import contextlib
 import fcntl
 import json
 import pathlib
+import re
 import socket
 import struct
 import sys
@@ -23,6 +25,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent))
+import group_types  # noqa: E402
 import raw  # noqa: E402
 import servers  # noqa: E402
 import transactors  # noqa: E402
@@ -47,6 +50,7 @@ SETTINGS = {
 TOPICS = ["orders", "ledger"]
 #: One of each group protocol, and one whose offsets transactions have committed.
 GROUPS = ["classic", "consumer", "finished"]
+BUSY_PARTITIONS = 16
 USERS = {"alice": "SCRAM-SHA-256", "bob": "SCRAM-SHA-512"}
 
 
@@ -60,7 +64,9 @@ class Deployed(Cluster):
         for node, port in zip(nodes, range(first_port, first_port + 3 * count, 3), strict=True):
             node.data, node.port, node.controller_port, node.address = home / f"{name}-{node.id}", port, port + 1, f"127.0.0.1:{port}"
         super().__init__(nodes, {
-            **SETTINGS, **links, "offsets.topic.replication.factor": count, "transaction.state.log.replication.factor": count,
+            **SETTINGS, **group_types.SETTINGS, **links,
+            "share.coordinator.state.topic.replication.factor": count, "share.coordinator.state.topic.min.isr": min(count, 2),
+            "offsets.topic.replication.factor": count, "transaction.state.log.replication.factor": count,
             "min.insync.replicas": min(count, 2), "transaction.state.log.min.isr": min(count, 2)})
         for node in nodes:
             listeners = f"PLAINTEXT://{node.address},CONTROLLER://127.0.0.1:{node.controller_port},USERS://127.0.0.1:{node.port + 2}"
@@ -69,6 +75,9 @@ class Deployed(Cluster):
 
     def run(self, *words: object, stdin: bytes = b"") -> str:
         return ours(*words, "--bootstrap-server", self.address, stdin=stdin).out.decode()
+
+    def features(self, *words: str) -> str:
+        return ours("kafka-features", "--bootstrap-server", self.address, *words).out.decode()
 
     def document(self, *words: object) -> dict:
         return json.loads(self.run(*words, "-o", "json"))
@@ -83,14 +92,15 @@ class Deployed(Cluster):
         return [[it.topic, it.partition, it.offset, it.metadata] for it in committed if it.offset >= 0]
 
     def await_replicas(self) -> None:
-        for topic in [*TOPICS, "__consumer_offsets", "__transaction_state"]:
+        share_state = ["__share_group_state"] if self.partitions("__share_group_state") else []
+        for topic in [*TOPICS, "__consumer_offsets", "__transaction_state", *share_state]:
             self.settled(topic)
 
 
 @contextlib.contextmanager
 def deployment(home: pathlib.Path, kind: str) -> Iterator[list[Deployed]]:
     """The cluster that takes writes, then the regions that follow it. None runs yet."""
-    if kind == "node":
+    if kind.endswith("node"):
         with Deployed(home, "node", 1, servers.free_port(3), {}) as node:
             yield [node]
     else:
@@ -133,6 +143,28 @@ def populate(cluster: Deployed) -> Producer:
     return transactors.begin(producer, "ledger", "open", partition=0)
 
 
+def fill_journal(cluster: Deployed) -> int:
+    """Flushes small batches until the node has a journal, and then some more. Returns how many records each partition has."""
+    cluster.create("busy", BUSY_PARTITIONS, 1)
+    producer = Producer({**cluster.client, "enable.idempotence": True, "linger.ms": 0})
+    count = with_journal = 0
+    while with_journal < 20:
+        for partition in range(BUSY_PARTITIONS):
+            producer.produce("busy", f"busy {count}.", partition=partition)
+        assert producer.flush(60) == 0
+        count += 1
+        with_journal += any(cluster[1].data.glob(".ringlog/journal-*.rjnl"))
+    return count
+
+
+def is_only_in_journal(data: pathlib.Path, value: bytes) -> bool:
+    """Whether a partition of "busy" has a record that only journal replay can restore."""
+    def copies(pattern: str) -> int:
+        return sum(path.read_bytes().count(value) for path in data.glob(pattern))
+
+    return copies(".ringlog/journal-*.rjnl") > 0 and copies("busy-*/*.log") < BUSY_PARTITIONS
+
+
 def replicated_state(cluster: Deployed) -> dict:
     """What a region copies."""
     return {
@@ -158,21 +190,32 @@ def own_state(cluster: Deployed) -> dict:
     }
 
 
+def state_since_0_3(cluster: Deployed) -> dict:
+    levels = re.findall(r"Feature: (\S+).* FinalizedVersionLevel: (\S+)", cluster.features("describe"))
+    return {"feature levels": dict(levels), **group_types.state(cluster)}
+
+
 def write(version: str, kind: str) -> None:
     with tempfile.TemporaryDirectory() as name:
         home = pathlib.Path(name)
         with deployment(home, kind) as (first, *regions):
             for cluster in (first, *regions):
                 cluster[1].format(cluster_id=cluster.name)
-                cluster.start()
+                cluster.start().await_voters()
+                cluster.features("upgrade", "--feature", "ringlog.version=1", "--feature", "share.version=2")
             producer = populate(first)
+            member_epoch = group_types.populate(first)
             first.await_replicas()
-            expected = {"replicated": replicated_state(first), "own": own_state(first)}
+            expected = {"replicated": replicated_state(first), "own": own_state(first), "since 0.3": state_since_0_3(first),
+                        "member epoch": member_epoch}
             for region in regions:
                 region.run("region", "add", "--from", first.client["bootstrap.servers"])
                 wait_for(lambda region=region: all(map(region.partitions, TOPICS)) and replicated_state(region) == expected["replicated"])
-            # The third node and the region stop cleanly. The others are killed.
-            for node in [*first.nodes[2:], *(region[1] for region in regions)]:
+                wait_for(lambda region=region: list(region[1].data.glob("__ringlog_region_transactions-*")))
+            if kind == "node":
+                expected["busy records"] = fill_journal(first)
+            # Of a cluster, the third node and the region stop cleanly. The others are killed.
+            for node in first.nodes if kind == "stopped-node" else [*first.nodes[2:], *(region[1] for region in regions)]:
                 node.stop()
         del producer
 
@@ -185,14 +228,23 @@ def write(version: str, kind: str) -> None:
 def verify(home: pathlib.Path, kind: str) -> None:
     """Everything in an unpacked archive is served as it was, and can be continued."""
     expected = json.loads((home / "expected.json").read_text())
+    busy = [f"busy {n}." for n in range(expected.get("busy records", 0))]
+    assert not busy or is_only_in_journal(home / "node-1", busy[-1].encode())
+
     with deployment(home, kind) as (first, *regions):
         # A region starts first, so that what it serves comes from its own disk.
         for region in regions:
             assert_same(replicated_state(region.start()), expected["replicated"])
         first.start().await_replicas()
         assert_same(replicated_state(first), expected["replicated"])
+        if busy:
+            assert [record["value"] for record in first.records("busy")] == busy * BUSY_PARTITIONS
+            first.run("topics", "delete", "busy")
         assert_same(own_state(first), expected["own"])
         verify_access(first, home / "client.properties")
+        if "since 0.3" in expected:
+            assert_same(state_since_0_3(first), expected["since 0.3"])
+            group_types.resume(first, expected["member epoch"])
 
         commit_open_transaction(first, expected["own"]["transactions"]["open"])
         first.run("produce", "orders", stdin=b"new\n")
@@ -233,9 +285,9 @@ def commit_open_transaction(cluster: Deployed, transaction: dict) -> None:
 
 if __name__ == "__main__":
     match sys.argv[1:]:
-        case ["write", version]:
-            write(version, "cluster")
-            write(version, "node")
+        case ["write", version, *kinds]:
+            for kind in kinds or ["cluster", "node", "stopped-node"]:
+                write(version, kind)
         case ["verify", directory, kind]:
             verify(pathlib.Path(directory), kind)
         case _:

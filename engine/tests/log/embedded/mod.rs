@@ -3,6 +3,7 @@
 mod crash;
 mod faults;
 mod misuse;
+mod released;
 mod usage;
 
 use engine::{Engine, Partition, Wait};

@@ -40,6 +40,8 @@ pub mod shard;
 
 pub mod log;
 
+mod compat;
+
 #[cfg(feature = "embedded")]
 mod embedded;
 

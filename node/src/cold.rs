@@ -4,6 +4,9 @@
 //! A fetch holds what it has read until its last partition is done, so it must not wait for more memory: it would wait for itself.
 //! Only its first read on a shard waits. The others are optional: they begin at once, or are left to the next fetch.
 
+#[doc(hidden)]
+pub use crate::compat::in_cold::*;
+
 use broker::store::{LogId, ReadRange};
 use engine::time::Mono;
 use std::collections::VecDeque;

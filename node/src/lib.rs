@@ -44,3 +44,8 @@ pub use ::dump::{self, verify};
 pub use migrate::hand_back;
 pub use node_storage::{data_dir, identity, kafka_folder, log_dirs, metadata_log, stopped};
 pub use transports::{endpoints, listen, quic};
+
+#[doc(hidden)]
+mod compat;
+#[doc(hidden)]
+pub use compat::in_root::*;

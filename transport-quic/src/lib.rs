@@ -44,6 +44,11 @@ pub use server::{Handshake, Server};
 pub use steering::STEERING_BYTE;
 pub use transport::Stray;
 
+#[doc(hidden)]
+mod compat;
+#[doc(hidden)]
+pub use compat::*;
+
 const NAMESPACE: transport::Namespace = transport::Namespace::new(4);
 
 /// ALPN name of a client's connection: each stream is one Kafka wire.

@@ -10,10 +10,12 @@
 //! the other side, for links between nodes, and [`binding`] opens both on a shard.
 
 mod binding;
+mod compat;
 mod conn;
 mod connections;
 mod dialer;
-mod limits;
+#[doc(hidden)]
+pub mod limits;
 mod moving;
 
 pub use binding::{TcpBinding, bind};

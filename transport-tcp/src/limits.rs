@@ -1,5 +1,7 @@
 //! The bounds that only connections of TCP need.
 
+pub use crate::compat::in_limits::*;
+
 /// Most connections that wait for the head of a large frame, each with a page of memory; the others wait without.
 pub(crate) const HEADS_MAX: usize = 1024;
 

@@ -101,3 +101,6 @@ pub use shortage::Shortage;
 pub(crate) use tasks::free_bytes;
 pub use tasks::{make_folder, read_through, read_whole, replace, unlink};
 pub use verify::{Advice, Finding, Verified, verify};
+
+#[doc(hidden)]
+pub use crate::compat::in_log::*;

@@ -1,6 +1,9 @@
 //! The parsers of this module's files, one function each, for the fuzz targets. Behind the feature `testing`; nothing that
 //! ships uses it. What the bytes mean is said where the parsers are.
 
+#[doc(hidden)]
+pub use crate::compat::in_testing::*;
+
 use super::checkpoint::CheckpointFile;
 use super::copies::TopicSeal;
 use super::envelope::{self, EnvelopeError, Kind};

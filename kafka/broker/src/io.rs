@@ -1,5 +1,8 @@
 //! Shards, connections, partitions, offsets, epochs and clocks: the words for where something comes from and when.
 
+#[doc(hidden)]
+pub use crate::compat::in_io::*;
+
 use protocol::Uuid;
 
 /// One core of this process.

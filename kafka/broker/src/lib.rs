@@ -54,3 +54,8 @@ pub use serve::message::Message;
 pub use serve::response_buffer::Responses;
 pub use settings::BrokerSettings;
 pub use store::{Chunk, LogId, Store};
+
+#[doc(hidden)]
+mod compat;
+#[doc(hidden)]
+pub use compat::in_root::*;

@@ -1,5 +1,8 @@
 //! Every bound of this crate, beside the reason that it is enough.
 
+#[doc(hidden)]
+pub use crate::compat::in_limits::*;
+
 /// Batches remembered per idempotent producer and partition: a producer keeps at most five in flight (Kafka's
 /// `ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
 pub const PRODUCER_BATCHES_MAX: usize = 5;

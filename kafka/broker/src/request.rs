@@ -1,6 +1,9 @@
 //! A request off the wire: who sent it, its header, and the frame that its body borrows from. Decoding bodies is each API's
 //! own file.
 
+#[doc(hidden)]
+pub use crate::compat::in_request::*;
+
 use crate::client::Client;
 use crate::io::Origin;
 use crate::store::Chunk;

@@ -241,6 +241,11 @@ impl Bound {
         self.ports[0].tcp.is_none()
     }
 
+    /// The socket that a shard accepts from, unless only QUIC serves the listener.
+    pub(crate) fn tcp_socket(&self, shard: usize) -> Option<&TcpListener> {
+        self.ports.get(shard).unwrap_or(&self.ports[0]).tcp.as_ref()
+    }
+
     /// The ports of all cores.
     pub fn ports(&self) -> Vec<u16> {
         self.addresses().map(|address| address.port()).collect()

@@ -3,6 +3,9 @@
 //! `kafka-topics`, `kafka-topics.sh` and `ringlog kafka-topics` are the same. Options are parsed by clap after two habits of
 //! Kafka's parser were smoothed over: a long option may have one dash only, and prefixes of options are not options.
 
+#[doc(hidden)]
+pub use crate::compat::*;
+
 use crate::failure::Outcome;
 use crate::io::{self, Io};
 use crate::zookeeper::shell;
@@ -164,7 +167,7 @@ pub fn tool<'p>(program: &'p clap::Command, word: &OsStr) -> Option<&'p clap::Co
 /// The line of a program that was called by the name of one of its tools, as clap takes it.
 pub fn as_called(program: &clap::Command, args: &[OsString]) -> Option<Vec<OsString>> {
     let tool = tool(program, Path::new(args.first()?).file_name()?)?;
-    Some(std::iter::once(tool.get_name().into()).chain(two_dashes(tool, &args[1..])).collect())
+    Some(std::iter::once(tool.get_name().into()).chain(with_two_dashes(tool, &args[1..])).collect())
 }
 
 /// Runs the tool whose name the program was called by, if it was.
@@ -192,12 +195,12 @@ fn answer(error: &clap::Error) -> ExitCode {
 /// A command line of `program` where it names a tool, as clap takes it: `ringlog kafka-topics.sh -list`.
 pub fn normal(program: &clap::Command, args: Vec<OsString>) -> Vec<OsString> {
     let Some(tool) = args.get(1).and_then(|word| tool(program, word)) else { return args };
-    let rest = two_dashes(tool, &args[2..]);
+    let rest = with_two_dashes(tool, &args[2..]);
     args.into_iter().take(1).chain([tool.get_name().into()]).chain(rest).collect()
 }
 
 /// Kafka's parser takes `-topic` for `--topic`. Rewrites exactly the options that the tool has.
-fn two_dashes(tool: &clap::Command, args: &[OsString]) -> Vec<OsString> {
+pub(crate) fn with_two_dashes(tool: &clap::Command, args: &[OsString]) -> Vec<OsString> {
     let is_option = |name: &str| tool.get_arguments().any(|arg| arg.get_long() == Some(name));
     let rewrite = |arg: &OsString| match arg.to_str().and_then(|text| text.strip_prefix('-')) {
         Some(text) if is_option(text.split('=').next().unwrap_or(text)) => OsString::from(format!("--{text}")),

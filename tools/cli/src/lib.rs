@@ -16,6 +16,7 @@ pub mod applet;
 pub mod brokers;
 pub mod cluster;
 pub mod command;
+mod compat;
 pub mod complete;
 pub mod completions;
 pub mod configs;

@@ -10,7 +10,7 @@ const SOURCES: &str = "kafka/broker/src";
 /// From the lowest layer up.
 const ORDER: &str = "io random limits loggers log_dirs config store client quota settings \
     metadata cores counters request access replication partition connections controller hand_back \
-    cluster coordinator share_state group txn share membership region fetcher serve testing";
+    cluster coordinator share_state group txn share membership region fetcher serve compat testing";
 
 /// Describes every path that points upward, and every module that has no layer.
 pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
@@ -48,7 +48,9 @@ fn violations(file: &str, text: &str, exports: &BTreeMap<&str, &str>) -> Vec<Str
     }
 
     let lines = text.lines().take_while(|line| *line != "mod tests {");
-    let code = lines.filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n");
+    // A module may re-export its old names, but not use them.
+    let is_exempt = |line: &str| line.trim_start().starts_with("//") || line.starts_with("pub use crate::compat::");
+    let code = lines.filter(|line| !is_exempt(line)).collect::<Vec<_>>().join("\n");
     let depth = file.trim_end_matches("/mod.rs").split('/').count();
     let code = code.replace(&"super::".repeat(depth), "crate::");
 
@@ -96,6 +98,7 @@ mod tests {
             ("region/mod.rs", "use super::Broker;", 1),
             ("quota.rs", "use crate::*;", 1),
             ("quota.rs", "/// [`crate::Broker`]\nmod tests {\n    use crate::Broker;\n}", 0),
+            ("io.rs", "pub use crate::compat::in_io::*;\nuse crate::compat::in_root::Then;", 1),
             ("unlisted.rs", "", 1),
         ] {
             assert_eq!(violations(file, text, &exports).len(), count, "{file}: {text}");

@@ -26,3 +26,6 @@ pub use layers::{Layers, Source, Values};
 pub use legacy_clients::LegacyClients;
 pub use topic_settings::TopicSettings;
 pub use value::{InvalidValue, Kind, Rule};
+
+#[doc(hidden)]
+pub use crate::compat::in_config::*;

@@ -1,6 +1,9 @@
 //! The values that configuration keys take: their type, the rule they obey and the check of both. Kafka's counterpart
 //! is `ConfigDef` in its clients library.
 
+#[doc(hidden)]
+pub use crate::compat::in_config::*;
+
 use std::fmt;
 
 /// The type of a configuration value, with Kafka's number for it in DescribeConfigs.

@@ -16,6 +16,9 @@ pub mod sessions;
 
 pub use crate::random;
 
+#[doc(hidden)]
+pub use crate::compat::in_controller::*;
+
 use crate::io::ShardId;
 use crate::metadata::MetadataImage;
 use crate::metadata::batches::NO_TIMESTAMP;

@@ -32,5 +32,8 @@ pub(crate) mod transactional;
 #[cfg(feature = "testing")]
 pub(crate) use {coordinator::Coordinator, records::Fact, settings::GroupSettings, subscription::topics_of};
 
+#[doc(hidden)]
+pub use crate::compat::in_group::*;
+
 #[cfg(test)]
 mod tests;

@@ -83,6 +83,11 @@ impl<S: Store> Partitions<S> {
         self.adopted.iter().map(|(key, adopted)| (*key, &*adopted.topic))
     }
 
+    /// The ids of the same logs.
+    pub(crate) fn adopted_logs(&self) -> impl Iterator<Item = LogId> {
+        self.adopted.values().map(|adopted| adopted.log)
+    }
+
     /// Whether recovery found the log of a partition that was not opened yet.
     pub(crate) fn is_adopted(&self, key: &PartitionKey) -> bool {
         self.adopted.contains_key(key)

@@ -14,7 +14,8 @@
 pub mod ask;
 
 pub mod accept;
-mod append;
+#[doc(hidden)]
+pub mod append;
 pub mod append_then;
 pub(crate) mod convert;
 mod disk;

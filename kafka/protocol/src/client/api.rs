@@ -23,6 +23,16 @@ pub trait Api {
     /// For how long the broker will not read from the connection, because of a quota (KIP-219); zero where answers of this
     /// API have no word about it.
     fn throttled(response: &Self::Response<'_>) -> Duration;
+
+    // The names of release 0.1. A trait's items cannot be added from a `compat` module.
+    #[doc(hidden)]
+    #[deprecated(note = "use `VERSIONS`")]
+    const SPOKEN: VersionRange = Self::VERSIONS;
+    #[doc(hidden)]
+    #[deprecated(note = "use `decode_response`")]
+    fn decode<'a>(r: &mut Reader<'a>, version: i16) -> Result<Self::Response<'a>, DecodeError> {
+        Self::decode_response(r, version)
+    }
 }
 
 /// Makes each row an [`Api`]. `throttled` says that the answer has a throttle time.

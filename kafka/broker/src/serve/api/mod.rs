@@ -95,6 +95,9 @@ mod share_request;
 pub mod telemetry;
 mod tokens;
 
+#[doc(hidden)]
+pub use crate::compat::in_api::*;
+
 use super::groups::GroupHandler;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Client, Store};

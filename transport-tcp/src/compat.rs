@@ -1,0 +1,27 @@
+//! The paths and methods of release 0.1 that moved to the `transport` crate. The binary uses none of them.
+
+use crate::TcpTransport;
+use std::ops::{Deref, DerefMut};
+use transport::Transport;
+
+pub(crate) mod in_limits {
+    pub use transport::Limits;
+}
+
+/// Lets callers of release 0.1, which do not import [`Transport`], call its methods. Inherent wrappers would instead shadow the
+/// trait for the callers of later releases, and cause warnings there.
+#[doc(hidden)]
+impl Deref for TcpTransport {
+    type Target = dyn Transport;
+
+    fn deref(&self) -> &Self::Target {
+        self
+    }
+}
+
+#[doc(hidden)]
+impl DerefMut for TcpTransport {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        self
+    }
+}

@@ -28,6 +28,10 @@ pub(crate) const SHUTTLE: Variant = Variant { name: "shuttle", flags: "--cfg shu
 /// Every access of our crates to memory is checked.
 pub(crate) const ADDRESS: Variant =
     Variant { name: "address-sanitizer", flags: "-Zsanitizer=address --cfg asan -Copt-level=0" };
+/// The sources of the previous release. Without a flag of their own, cargo would mistake their crates for this checkout's.
+pub(crate) const RELEASED_API: Variant = Variant { name: "released-api", flags: "--cap-lints allow --cfg released" };
+/// This checkout's side of the comparison with those.
+pub(crate) const CURRENT_API: Variant = Variant { name: "current-api", flags: "--cap-lints allow" };
 
 impl Variant {
     /// Runs cargo for this build. `more_env` adds to the variables that select it.

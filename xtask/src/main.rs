@@ -4,6 +4,7 @@
 
 mod advisories;
 mod agreement;
+mod api_compat;
 mod bench;
 mod cargo;
 mod check;

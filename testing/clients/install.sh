@@ -168,8 +168,20 @@ servers() {
   if $full; then server burrow legacy/burrow Burrow; fi
 }
 
+# Releases 0.2 and 0.3 share most dependencies.
 previous_release() {
-  if $full && has git && has cargo; then RINGLOG_CACHE=$cache "$here/released/build.sh" 19c43844 --quiet; fi
+  $full && has git && has cargo || return 0
+  local commit target=$cache/released/target
+  for commit in 19c43844 884f4a16; do
+    RINGLOG_CACHE=$cache RINGLOG_RELEASE_TARGET=${RINGLOG_RELEASE_TARGET:-$target} "$here/released/build.sh" $commit --quiet
+  done
+  rm -rf "$target"
+}
+
+semver_checks() {
+  $full && has cargo || return 0
+  # Optimizing it would take far longer than it runs.
+  CARGO_PROFILE_DEV_DEBUG=false cargo install --quiet --locked --debug --root "$cache/semver" cargo-semver-checks@0.51.0
 }
 
 system_tools
@@ -182,7 +194,7 @@ if has flock && ! flock -n 9; then
 fi
 
 pids=()
-for part in with_maven with_pip with_npm with_go with_conda kubernetes_schemas servers previous_release; do
+for part in with_maven with_pip with_npm with_go with_conda kubernetes_schemas servers previous_release semver_checks; do
   "$part" &
   pids+=($!)
 done

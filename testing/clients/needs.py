@@ -32,7 +32,8 @@ INSTALLED = {
     "legacy/burrow/usr/bin": "Burrow (Debian package burrow, then install.sh --full)",
     "deployment/bin": "Helm and Docker Compose (micromamba, then install.sh --full)",
     "kubernetes/bin": "kubernetes-validate (install.sh --full)",
-    "released/19c43844/ringlog": "release 19c43844 (a clone with its history, then install.sh --full)",
+    "released/19c43844/ringlog": "release 0.2 (a clone with its history, then install.sh --full)",
+    "released/884f4a16/ringlog": "release 0.3 (a clone with its history, then install.sh --full)",
     "franz-go/bin": "franz-go (Go 1.21 or later, then install.sh --full)",
 }
 

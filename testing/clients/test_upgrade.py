@@ -1,5 +1,6 @@
-"""A rolling upgrade from the binary of release 19c43844, and the rollback, under load. If this breaks, an upgrade loses records or
-cannot be undone."""
+"""Rolling upgrades from the binaries of releases 0.2 and 0.3, and the rollbacks, under load. If this breaks, an upgrade loses records
+or cannot be undone."""
+import contextlib
 import re
 import subprocess
 import threading
@@ -19,8 +20,9 @@ GROUP_TYPES = ("share.version", "streams.version")
 UNFINALIZE = ("downgrade", "--feature", "ringlog.version=0")
 
 
-def old():
-    return needs.installed("released/19c43844/ringlog")
+def old(release="0.2"):
+    commit = {"0.2": "19c43844", "0.3": "884f4a16"}[release]
+    return needs.installed(f"released/{commit}/ringlog")
 
 
 def new():
@@ -28,11 +30,11 @@ def new():
 
 
 class VersionedNode(Node):
-    """Begins with the old release."""
+    """Begins with an old release."""
 
-    def __init__(self, *args):
+    def __init__(self, *args, release="0.2"):
         super().__init__(*args)
-        self.binary = old()
+        self.binary = old(release)
 
     def format(self, cluster_id=CLUSTER_ID):
         subprocess.run([self.binary, "format", "--cluster-id", cluster_id, self.file], check=True, capture_output=True)
@@ -104,10 +106,12 @@ def wait_until_safe_to_stop(cluster, node):
     ours("cluster", "safe-to-stop", node.id, "--wait", 120, "-b", cluster.client["bootstrap.servers"], timeout=180)
 
 
-@pytest.mark.parametrize("links", ["tcp", "quic"])
-def test_upgrade_roll_back_and_finalize_under_load(tmp_path, links):
-    settings = {**SETTINGS, **(over_quic(tmp_path) if links == "quic" else {})}
-    with Cluster([VersionedNode(tmp_path, n) for n in (1, 2, 3)], settings) as cluster:
+@contextlib.contextmanager
+def under_load(folder, links, release):
+    """Yields three nodes of a release, and a function that waits for every client to progress. In the end, no record may be lost or
+    duplicated."""
+    settings = {**SETTINGS, **(over_quic(folder) if links == "quic" else {})}
+    with Cluster([VersionedNode(folder, n, release=release) for n in (1, 2, 3)], settings) as cluster:
         cluster.start()
         for topic in ("in", "out"):
             cluster.create(topic, 3, config={"segment.ms": "10000"})
@@ -119,44 +123,8 @@ def test_upgrade_roll_back_and_finalize_under_load(tmp_path, links):
                     for member in (copier, reader):
                         member.reaches(3 * load.sent)
 
-                def replace(node, binary, end=Node.stop):
-                    wait_until_safe_to_stop(cluster, node)
-                    node.restart(binary, end).ready()
-                    all_go_on()
-
                 all_go_on()
-                for node in cluster.nodes:
-                    assert "Could not upgrade" in features(cluster, *FINALIZE, code=1)
-                    for name in GROUP_TYPES:
-                        assert "Could not upgrade" in features(cluster, "upgrade", "--feature", f"{name}=1", code=1)
-                    replace(node, new())
-
-                # An upgrade enables neither, and disabling them again allows the rollback below.
-                for name in GROUP_TYPES:
-                    assert re.search(f"{name} .* FinalizedVersionLevel: 0", features(cluster, "describe"))
-                    wait_for(lambda name=name: "was upgraded" in features(cluster, "upgrade", "--feature", f"{name}=1", code=None))
-                    features(cluster, "disable", "--feature", name)
-                assert re.search("ringlog.version .* FinalizedVersionLevel: 0", features(cluster, "describe"))
-                cluster.create("new", 1)
-                assert cluster.write("new", [b"written by the new version"]) == []
-
-                # The old release must also recover what a crash of the new one leaves.
-                for node, end in zip(cluster.nodes, (Node.kill, Node.stop, Node.stop), strict=True):
-                    replace(node, old(), end)
-                assert cluster.read("new") == {0: [b"written by the new version"]}
-                ours("configs", "set", "broker", "default", "log.retention.ms=86400000", "-b", cluster[1].address)
-
-                for node in reversed(cluster.nodes):
-                    replace(node, new())
-                wait_for(lambda: "can be upgraded" in features(cluster, *FINALIZE, "--dry-run", code=None))
-                features(cluster, *FINALIZE)
-
-                wait_until_safe_to_stop(cluster, cluster[2])
-                assert cluster[2].restart(old()).process.wait(90) == 1
-                assert "ringlog.version=1, which this version lacks" in cluster[2].said()
-                features(cluster, *UNFINALIZE)
-                cluster[2].start().ready()
-                all_go_on()
+                yield cluster, all_go_on
 
             for member in (copier, reader):
                 member.reaches(3 * load.sent)
@@ -167,6 +135,63 @@ def test_upgrade_roll_back_and_finalize_under_load(tmp_path, links):
         wait_for(lambda: cluster.read("out") == cluster.read("in"))
         assert not any("linked by TCP" in node.log.read_text() for node in cluster.nodes)
         print(f"{3 * load.sent} records")
+
+
+def replace(cluster, all_go_on, node, binary, end=Node.stop):
+    wait_until_safe_to_stop(cluster, node)
+    node.restart(binary, end).ready()
+    all_go_on()
+
+
+def roll_back(cluster, all_go_on, release):
+    cluster.create("new", 1)
+    assert cluster.write("new", [b"written by the new version"]) == []
+
+    # The old release must also recover what a crash of the new one leaves.
+    for node, end in zip(cluster.nodes, (Node.kill, Node.stop, Node.stop), strict=True):
+        replace(cluster, all_go_on, node, old(release), end)
+    assert cluster.read("new") == {0: [b"written by the new version"]}
+    ours("configs", "set", "broker", "default", "log.retention.ms=86400000", "-b", cluster[1].address)
+
+
+@pytest.mark.parametrize("links", ["tcp", "quic"])
+def test_upgrade_from_0_3_and_roll_back_under_load(tmp_path, links):
+    with under_load(tmp_path, links, "0.3") as (cluster, all_go_on):
+        for node in cluster.nodes:
+            replace(cluster, all_go_on, node, new())
+        # Finalizing locks out only release 0.2.
+        wait_for(lambda: "was upgraded" in features(cluster, *FINALIZE, code=None))
+        roll_back(cluster, all_go_on, "0.3")
+
+
+@pytest.mark.parametrize("links", ["tcp", "quic"])
+def test_upgrade_from_0_2_roll_back_and_finalize_under_load(tmp_path, links):
+    with under_load(tmp_path, links, "0.2") as (cluster, all_go_on):
+        for node in cluster.nodes:
+            assert "Could not upgrade" in features(cluster, *FINALIZE, code=1)
+            for name in GROUP_TYPES:
+                assert "Could not upgrade" in features(cluster, "upgrade", "--feature", f"{name}=1", code=1)
+            replace(cluster, all_go_on, node, new())
+
+        # An upgrade enables neither, and disabling them again allows the rollback below.
+        for name in GROUP_TYPES:
+            assert re.search(f"{name} .* FinalizedVersionLevel: 0", features(cluster, "describe"))
+            wait_for(lambda name=name: "was upgraded" in features(cluster, "upgrade", "--feature", f"{name}=1", code=None))
+            features(cluster, "disable", "--feature", name)
+        assert re.search("ringlog.version .* FinalizedVersionLevel: 0", features(cluster, "describe"))
+        roll_back(cluster, all_go_on, "0.2")
+
+        for node in reversed(cluster.nodes):
+            replace(cluster, all_go_on, node, new())
+        wait_for(lambda: "can be upgraded" in features(cluster, *FINALIZE, "--dry-run", code=None))
+        features(cluster, *FINALIZE)
+
+        wait_until_safe_to_stop(cluster, cluster[2])
+        assert cluster[2].restart(old()).process.wait(90) == 1
+        assert "ringlog.version=1, which this version lacks" in cluster[2].said()
+        features(cluster, *UNFINALIZE)
+        cluster[2].start().ready()
+        all_go_on()
 
 
 def test_regions_store_nothing_new_until_the_upgrade_is_finalized(tmp_path):

@@ -351,6 +351,7 @@ fn the_coordinator_is_the_broker_as_the_client_reached_it() {
             if version < 4 {
                 let found = (response.error_code, response.node_id, &*response.host, response.port);
                 assert_eq!(found, (NONE, 1, "127.0.0.1", 9092));
+                assert!(version == 0 || response.error_message.as_deref() == Some("NONE"));
             } else {
                 let keys: Vec<_> = response.coordinators.iter().map(|c| (&*c.key, c.node_id, c.error_code)).collect();
                 assert_eq!(keys, [("g", 1, NONE), ("h", 1, NONE)]);

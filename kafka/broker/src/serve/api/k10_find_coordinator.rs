@@ -4,7 +4,7 @@
 //! `__transaction_state`; with `core.endpoints` that is the core which owns it. The first question has the topic made; until that is
 //! there the answer is COORDINATOR_NOT_AVAILABLE, and clients ask again, as with Kafka. From version 4 on several keys at once.
 //!
-//! KIPs: 98 (key types), 699 (batches), 932 (key type 2, version 6).
+//! KIPs: 98 (key types), 699 (batches), 932 (key type 2, version 6). Deviations: none known.
 //!
 //! Share coordinators (key type 2) lead `__share_group_state`, and only brokers may look for them. Unknown key types are INVALID_REQUEST.
 
@@ -27,6 +27,8 @@ const NO_NODE: i32 = -1;
 /// Names the coordinator of each key.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(FindCoordinatorRequest::decode)?;
+    // As in Kafka, a success has the error's name as its message, except in a batched response.
+    let success = if request.header.version >= BATCH_SINCE { "" } else { ErrorCode::None.name() };
     let mut coordinator = |key: &Str<'_>| match find(broker, request, body.key_type, key) {
         Ok(Endpoint { id, host, port }) => Coordinator {
             key: key.to_string().into(),
@@ -34,7 +36,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             host: host.into(),
             port: i32::from(port),
             error_code: ErrorCode::None.code(),
-            error_message: Some("".into()),
+            error_message: Some(success.into()),
         },
         Err(error) => Coordinator {
             key: key.to_string().into(),

@@ -56,7 +56,7 @@ pub(crate) enum ForwardCall {
 pub(crate) enum Asker<C> {
     /// A client, for the answer to its request.
     Client(Request<C>),
-    /// This node, for topics that it needs or that a Metadata request names.
+    /// This node, for topics that it needs or that a waiting request needs.
     Topics(Option<Request<C>>),
     /// A member of the streams group with this id, for its internal topics.
     StreamsTopics(String, Box<Client>),
@@ -117,13 +117,13 @@ impl<C: Chunk> Forwards<C> {
         self.ended.push_back((asker, response));
     }
 
-    /// Has the controller make topics with the defaults for their names, and then answers a Metadata request.
+    /// Has the controller create topics with the defaults for their names. The `waiting` request is returned when that has ended.
     pub(crate) fn request_topics(
         &mut self,
         cx: &mut Context<'_>,
         names: &[String],
         configs: &[(&str, &str)],
-        metadata: Option<&Request<C>>,
+        waiting: Option<&Request<C>>,
     ) {
         let settings = cx.settings;
         let topic = |name: &String| {
@@ -151,8 +151,8 @@ impl<C: Chunk> Forwards<C> {
             }
         };
         let frame = create_topics_frame(names.iter().map(topic).collect(), settings.request_timeout_ms);
-        if metadata.is_some() || self.by_id.values().all(|other| *other.request != frame) {
-            self.begin(cx, C::from_vec(frame), Asker::Topics(metadata.cloned()));
+        if waiting.is_some() || self.by_id.values().all(|other| *other.request != frame) {
+            self.begin(cx, C::from_vec(frame), Asker::Topics(waiting.cloned()));
         }
     }
 

@@ -1,8 +1,10 @@
 //! AddOffsetsToTxn, key 25, versions 0 to 4.
 //!
-//! Behaviour: AddPartitionsToTxn for the group's partition of `__consumer_offsets`.
+//! Behaviour: AddPartitionsToTxn for the group's partition of `__consumer_offsets`. If that topic does not exist, the request waits until
+//! it is created: KafkaJS does not retry this request.
 //!
-//! KIPs: 98, 588. Deviations: until that topic is made the answer is COORDINATOR_LOAD_IN_PROGRESS, and clients ask again.
+//! KIPs: 98, 588. Deviations: if the topic cannot be created, the response is COORDINATOR_LOAD_IN_PROGRESS. Kafka fails the
+//! FindCoordinator that follows.
 
 use super::k24_add_partitions_to_txn::{FENCED_SINCE, known_to};
 use crate::group::offsets::TopicPartition;
@@ -14,7 +16,7 @@ use protocol::ErrorCode;
 use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use std::sync::Arc;
 
-/// Asks the coordinator.
+/// Authorizes the request, and has the offsets topic created if necessary.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(AddOffsetsToTxnRequest::decode)?;
     let access = broker.access(request);
@@ -22,8 +24,20 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         answer(broker, request, &Err(code));
         return Ok(());
     }
+
+    if broker.image.topic(OFFSETS_TOPIC).is_some() {
+        return add(broker, request);
+    }
+    if !broker.forward_to_controller(request) {
+        broker.request_topics(&[OFFSETS_TOPIC.to_owned()], &[], Some(request));
+    }
+    Ok(())
+}
+
+/// Passes an authorized request to the transaction coordinator.
+pub(crate) fn add<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+    let body = request.body(AddOffsetsToTxnRequest::decode)?;
     let Some(home) = Coordinated::Groups.home(&broker.image, &body.group_id) else {
-        broker.ensure_topic(OFFSETS_TOPIC);
         answer(broker, request, &Err(ErrorCode::CoordinatorLoadInProgress));
         return Ok(());
     };

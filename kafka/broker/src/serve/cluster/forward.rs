@@ -1,7 +1,7 @@
 //! Hands requests to [`Forwards`](crate::cluster::forward::Forwards), and its results to the clients.
 
 use super::context;
-use crate::api::{self, Api, k03_metadata};
+use crate::api::{self, Api, k03_metadata, k25_add_offsets_to_txn};
 use crate::cluster::forward::{ADD_USERS, Asker, refused_topics};
 use crate::controller::plan::Rejection;
 use crate::io::{ReplyPart, Timer};
@@ -17,14 +17,14 @@ impl<S: Store> Broker<S> {
         self.drain_forwards();
     }
 
-    /// Has the controller create topics with `configs` over their defaults, and then responds to a Metadata request.
+    /// Has the controller create topics with `configs` over their defaults, and then resumes a Metadata or AddOffsetsToTxn request.
     pub(in crate::serve) fn request_topics(
         &mut self,
         names: &[String],
         configs: &[(&str, &str)],
-        metadata: Option<&Request<S::Chunk>>,
+        waiting: Option<&Request<S::Chunk>>,
     ) {
-        self.cluster.forwards.request_topics(context!(self), names, configs, metadata);
+        self.cluster.forwards.request_topics(context!(self), names, configs, waiting);
         self.drain_forwards();
     }
 
@@ -67,12 +67,15 @@ impl<S: Store> Broker<S> {
                 return;
             }
             (Asker::StreamsTopics(group, _), response) => return self.end_streams_topics(group.into(), response),
-            (Asker::Topics(metadata), answer) => {
+            (Asker::Topics(waiting), answer) => {
                 for (topic, rejection) in refused_topics(&answer.unwrap_or_default()) {
                     self.controller_host.note_refused(&self.image, &topic, &rejection);
                 }
-                let Some(request) = metadata else { return };
-                (k03_metadata::answer(self, &request), request)
+                let Some(request) = waiting else { return };
+                match request.header.key {
+                    ApiKey::AddOffsetsToTxn => (k25_add_offsets_to_txn::add(self, &request), request),
+                    _ => (k03_metadata::answer(self, &request), request),
+                }
             }
         };
         if let Err(refusal) = served {

@@ -1,7 +1,8 @@
 //! Offsets that are committed in transactions.
 
-use super::rig::{ID, OVERDUE_MS, Producer, Rig, Told, each_rig, each_rig_with, end_request, told};
-use crate::calls::encoded;
+use super::rig::{ID, OVERDUE_MS, Producer, Rig, Told, each_rig, each_rig_with, end_request, init_request, told};
+use crate::calls::{Calls, encoded};
+use broker::testing::{World, settings_with};
 use protocol::ErrorCode;
 use protocol::messages::*;
 
@@ -54,6 +55,24 @@ fn the_newest_record_that_counts_wins_before_and_after_a_restart() {
             producer = rig.end(5, producer, false).unwrap();
         }
     });
+}
+
+/// KafkaJS does not retry AddOffsetsToTxn.
+#[test]
+fn offsets_are_added_at_the_first_attempt_before_any_group_exists() {
+    for (shards, shard) in [(1, 0), (3, 2)] {
+        let mut world = World::with(shards, 1, settings_with(&[])).started();
+        let conn = world.connect(shard);
+        world.call(conn, 7, &requests::create_topic("t", 1, 1, &[]));
+        world.call(conn, 3, &FindCoordinatorRequest { key: ID.into(), key_type: 1, ..Default::default() });
+        let init = world.call(conn, 4, &init_request(ID));
+        assert!(world.brokers[0].image().topic("__consumer_offsets").is_none());
+
+        let producer = (init.producer_id, init.producer_epoch);
+        let add = requests::Transactional(ID, producer).add_offsets("g");
+        assert_eq!(told(world.call(conn, 1, &add).error_code), Ok(()));
+        assert_eq!(told(world.call(conn, 3, &stage_request(producer, 5)).topics[0].partitions[0].error_code), Ok(()));
+    }
 }
 
 #[test]

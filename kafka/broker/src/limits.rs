@@ -25,6 +25,16 @@ pub const OPEN_TRANSACTIONS_MAX: usize = PRODUCERS_PER_PARTITION_MAX / 2;
 /// Batches of one producer that wait in a partition for its coordinator: five in flight, and those of connections that it gave up.
 pub const UNVERIFIED_BATCHES_MAX: usize = 4 * PRODUCER_BATCHES_MAX;
 
+/// Batches that are rejected for overtaking a producer's first batch before that counts as abandoned: those in flight behind it, on
+/// the producer's current connection and on one that it has closed.
+pub(crate) const OVERTAKING_BATCHES_MAX: usize = 2 * PRODUCER_BATCHES_MAX;
+
+/// Batches for unknown partitions that a shard remembers: about 6 MB. Further ones can be overtaken, as in Kafka.
+pub(crate) const EARLY_BATCHES_MAX: usize = 65_536;
+
+/// Milliseconds for which it remembers each: Kafka's default `request.timeout.ms`, after which a client closes the connection.
+pub(crate) const EARLY_BATCH_MS: u64 = 30_000;
+
 /// Milliseconds by which another machine's clock may be wrong: Kafka's default `message.timestamp.after.max.ms`.
 pub const CLOCK_SKEW_MS: i64 = 3_600_000;
 

@@ -220,8 +220,8 @@ fn located(records: &[u8], error: &BatchError, checks: &ProduceRules) -> Failure
 pub(super) fn misplaced(error: &SequenceError) -> Failure {
     let code = match error {
         SequenceError::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
-        SequenceError::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
-        SequenceError::Forgotten { .. } => ErrorCode::DuplicateSequenceNumber,
+        // Never DUPLICATE_SEQUENCE_NUMBER: clients report it as success, and some reuse sequences for new records.
+        SequenceError::OutOfOrder { .. } | SequenceError::Forgotten { .. } => ErrorCode::OutOfOrderSequenceNumber,
     };
     failure(code, error.to_string())
 }

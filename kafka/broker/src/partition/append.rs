@@ -13,7 +13,7 @@ use crate::limits::{
 };
 use crate::store::{Append, AppendRefused, BatchFacts, Chunk, Store};
 use protocol::ErrorCode;
-use protocol::batch::{BatchHeader, BatchView, ProducerBatch};
+use protocol::batch::{BatchView, ProducerBatch};
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
@@ -37,20 +37,20 @@ impl<C: Chunk> Parked<C> {
     }
 }
 
-/// The producer fields of a record set that has not been validated yet.
-#[inline(always)]
-fn sequenced(records: &[u8]) -> Option<Sequenced> {
-    records.first_chunk().and_then(|header| Sequenced::of(&BatchHeader::decode(header)))
-}
-
 impl<S: Store> Partitions<S> {
     /// Appends one record set of a Produce request. The result is reported once, now or later.
     #[inline(always)]
     pub(crate) fn produce(&mut self, now: Now, ticket: PartTicket, key: PartitionKey, mut ask: ProduceAsk<S::Chunk>) {
         if (self.has_peers || ask.enlisting.is_some())
-            && let Some(batch) = sequenced(&ask.records)
-            && let Some(partition) = self.by_key.get_mut(&key)
+            && let Some(batch) = Sequenced::peek(&ask.records)
         {
+            let Some(partition) = self.by_key.get_mut(&key) else {
+                self.early_batches.insert(key, &batch, now.mono_ms);
+                return self.tell_produced(ticket, Err(self.absent().into()));
+            };
+            if !self.early_batches.is_empty() && self.early_batches.rejects(key, &batch, now.mono_ms) {
+                return self.tell_produced(ticket, Err(overtaking_failure()));
+            }
             partition.producers.note_arrival(&batch);
         }
 
@@ -137,11 +137,11 @@ impl<S: Store> Partitions<S> {
             return Err(failure(ErrorCode::PolicyViolation, message.to_owned()));
         }
         if let Err(failure) = partition.check_appends(ask.acks) {
-            sequenced(&ask.records).iter().for_each(|batch| partition.producers.expect_retry(batch.producer_id));
+            Sequenced::peek(&ask.records).iter().for_each(|batch| partition.producers.expect_retry(batch.producer_id));
             return Err(failure);
         }
         if partition.is_disk_full {
-            let batch = sequenced(&ask.records);
+            let batch = Sequenced::peek(&ask.records);
             batch.iter().for_each(|batch| partition.producers.note_refusal(batch, now.wall_ms));
             return Err(storage_failure(AppendRefused::Full));
         }
@@ -158,22 +158,13 @@ impl<S: Store> Partitions<S> {
             ask.message_set = false;
         }
         if let Some(bytes_max) = partition.record_bytes_max {
-            record_size::check(&ask.records, bytes_max, &partition.rules)?;
+            record_size::check(&ask.records, bytes_max, &partition.rules)
+                .map_err(|failure| partition.reject(&ask.records, failure))?;
         }
         let now_ms = now.wall_ms;
         let verdict = accept(&ask.records, ask.zstd_allowed, &partition.rules, &partition.producers, now_ms);
         let (end, produced) = match verdict {
-            Err(mut failure) => {
-                // Unlike Kafka. On this error librdkafka bumps its epoch and renumbers all unacknowledged batches, which duplicates
-                // those that the previous leader has replicated.
-                if failure.code == ErrorCode::OutOfOrderSequenceNumber
-                    && partition.is_replicated
-                    && sequenced(&ask.records).is_some_and(|batch| partition.producers.excuse_gap(batch.producer_id))
-                {
-                    failure.code = ErrorCode::NotLeaderOrFollower;
-                }
-                return Err(failure);
-            }
+            Err(failure) => return Err(partition.reject(&ask.records, failure)),
             Ok(Verdict::Repeated(earlier)) => {
                 marks::reached!("broker: a batch was sent again and was there");
                 let append_time_ms = if partition.rules.log_append_time { earlier.timestamp } else { -1 };
@@ -183,11 +174,8 @@ impl<S: Store> Partitions<S> {
             Ok(Verdict::Append(accepted)) => {
                 let taken = Taken::from(accepted);
                 partition.check_transaction(&taken, ask.enlisting.as_ref())?;
-                if (self.has_peers || taken.is_transactional)
-                    && taken.sequenced.is_some_and(|batch| partition.producers.doubts(&batch))
-                {
-                    let message = "this leader has not seen the producer's earlier batches: retry";
-                    return Err(failure(ErrorCode::NotLeaderOrFollower, message.to_owned()));
+                if taken.sequenced.is_some_and(|batch| partition.producers.doubts(&batch)) {
+                    return Err(overtaking_failure());
                 }
                 if partition.is_replicated {
                     self.unsent.insert(key);
@@ -407,6 +395,12 @@ pub(super) fn storage_failure(refused: AppendRefused) -> Failure {
     failure(ErrorCode::KafkaStorageError, refused.to_string())
 }
 
+/// Not OUT_OF_ORDER_SEQUENCE_NUMBER, on which librdkafka bumps its epoch.
+#[cold]
+pub(crate) fn overtaking_failure() -> Failure {
+    failure(ErrorCode::NotLeaderOrFollower, "an earlier batch of this producer was rejected: retry in order".to_owned())
+}
+
 impl<C> Partition<C> {
     /// Acknowledges a Produce part once the log below `end` is as safe as `acks` requires, which may be at once.
     #[inline(always)]
@@ -441,6 +435,22 @@ impl<C> Partition<C> {
             return Err(failure(ErrorCode::NotEnoughReplicas, "an in-sync replica is not responding".to_owned()));
         }
         Ok(())
+    }
+
+    /// Notes that a record set has failed validation, and returns the error for its producer.
+    #[cold]
+    fn reject(&mut self, records: &[u8], mut failure: Failure) -> Failure {
+        let Some(batch) = Sequenced::peek(records) else { return failure };
+        match failure.code {
+            // Unlike Kafka. On this error librdkafka bumps its epoch and renumbers all unacknowledged batches, which duplicates
+            // those that the previous leader has replicated.
+            ErrorCode::OutOfOrderSequenceNumber if self.is_replicated && self.producers.excuse_gap(&batch) => {
+                failure.code = ErrorCode::NotLeaderOrFollower;
+            }
+            code if code == ErrorCode::OutOfOrderSequenceNumber || code.is_retriable() => {}
+            _ => self.producers.note_invalid(&batch),
+        }
+        failure
     }
 
     /// Whether a batch fits the transaction that its producer has open, or may begin one.

@@ -328,6 +328,7 @@ impl<S: Store> Partitions<S> {
         }
         self.producers_checked_ms = now.mono_ms;
         self.warn_of_late_transactions(now);
+        self.early_batches.expire(now.mono_ms);
         let Some(expiration_ms) = expiration_ms().filter(|_| self.baselines.permits_expiry()) else { return };
         self.by_key.update_all(|partition| partition.producers.expire(now.wall_ms, expiration_ms));
     }

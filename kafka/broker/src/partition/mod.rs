@@ -19,6 +19,7 @@ pub mod append;
 pub mod append_then;
 pub(crate) mod convert;
 mod disk;
+mod early_batches;
 pub(crate) mod follow;
 pub(crate) mod from_image;
 mod holdback;
@@ -53,6 +54,7 @@ mod table;
 pub mod transactions;
 mod verify;
 
+pub(crate) use append::overtaking_failure;
 pub use role::ReplicaState;
 
 use crate::counters::{Appended, ReplicaReading};
@@ -66,6 +68,7 @@ use crate::store::{LogId, ReadRange, Store};
 use append_then::CallBack;
 use ask::{Ask, AskPart, PartTicket, Produced, Question, Tell};
 use disk::Disk;
+use early_batches::EarlyBatches;
 use lifecycle::Adopted;
 use protocol::{ErrorCode, Uuid};
 use replay::{Replay, ReplayOf};
@@ -130,6 +133,8 @@ pub(crate) struct Partitions<S: Store> {
     acknowledged: VecDeque<(PartTicket, Produced)>,
     pub(crate) appended_ever: Appended,
     producers_checked_ms: u64,
+    /// Of partitions that were not open here, and of topics that this shard's connections named before it knew them.
+    pub(crate) early_batches: EarlyBatches,
     /// How often a coordinator was asked.
     questions: u64,
     /// The time of this turn, in monotonic milliseconds.
@@ -194,6 +199,7 @@ impl<S: Store> Partitions<S> {
             acknowledged: VecDeque::new(),
             appended_ever: Appended::default(),
             producers_checked_ms: 0,
+            early_batches: EarlyBatches::default(),
             questions: 0,
             now_ms: 0,
             checkpointed: HighWatermarks::default(),

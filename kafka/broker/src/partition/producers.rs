@@ -4,7 +4,7 @@
 //! The bytes of a snapshot are in `snapshot`.
 
 use super::transactions::Transactions;
-use crate::limits::{PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
+use crate::limits::{OVERTAKING_BATCHES_MAX, PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
 use protocol::batch::{BatchHeader, Marker, NO_PRODUCER_ID, ProducerBatch};
 use protocol::btree::CollectBTree;
 use protocol::region::revoked_from;
@@ -32,6 +32,12 @@ impl Sequenced {
             first: header.base_sequence,
             last: header.base_sequence.wrapping_add(header.last_offset_delta) & i32::MAX,
         })
+    }
+
+    /// Those of a record set that has not been validated yet.
+    #[inline(always)]
+    pub(crate) fn peek(records: &[u8]) -> Option<Sequenced> {
+        records.first_chunk().and_then(|header| Sequenced::of(&BatchHeader::decode(header)))
     }
 }
 
@@ -80,7 +86,7 @@ pub enum SequenceError {
         /// The batch's.
         got: i16,
     },
-    /// Records before this batch are missing (OUT_OF_ORDER_SEQUENCE_NUMBER).
+    /// The batch is neither the next one nor a remembered one (OUT_OF_ORDER_SEQUENCE_NUMBER).
     #[error("producer {producer_id}: expected sequence {expected}, got {got}")]
     OutOfOrder {
         /// The producer.
@@ -90,7 +96,7 @@ pub enum SequenceError {
         /// The batch's first.
         got: i32,
     },
-    /// Appended so long ago that its offset is forgotten (DUPLICATE_SEQUENCE_NUMBER).
+    /// Never returned. A sequence below the remembered batches is [`SequenceError::OutOfOrder`], since its records may be new.
     #[error("producer {producer_id}: sequence {got} was appended before, its offset is no longer known")]
     Forgotten {
         /// The producer.
@@ -119,6 +125,17 @@ pub(super) struct LastMarker {
     pub(super) coordinator_epoch: i32,
 }
 
+/// The lowest batch that has arrived from a producer without an appended one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct FirstBatch {
+    epoch: i16,
+    sequence: i32,
+    /// Later batches that have arrived since this one last did.
+    overtaking_count: usize,
+    /// It has not arrived since the last expiration check, so the next check drops it.
+    is_stale: bool,
+}
+
 /// All producers of one partition.
 #[derive(Clone, Debug, Default, Eq)]
 pub struct Producers {
@@ -129,8 +146,8 @@ pub struct Producers {
     /// Producers of which storage dropped everything that was remembered: when they were seen, their epoch, and the sequence
     /// of the first batch dropped. What comes behind it must not be taken before it.
     dropped: BTreeMap<i64, (i64, i16, i32)>,
-    /// Unknown producers that have sent something: the epoch, the lowest sequence, and whether that has come more than once.
-    doubted: BTreeMap<i64, (i16, i32, bool)>,
+    /// Of producers without an appended batch.
+    first_batches: BTreeMap<i64, FirstBatch>,
     /// Producers that were told to retry a batch, with how many more of their batches may have been in flight behind it.
     retrying: BTreeMap<i64, usize>,
     /// What they have begun and ended.
@@ -139,19 +156,25 @@ pub struct Producers {
 
 impl PartialEq for Producers {
     fn eq(&self, other: &Self) -> bool {
-        let Producers { by_id, by_age: _, retrying: _, dropped, doubted, transactions } = self;
-        (by_id, dropped, doubted, transactions) == (&other.by_id, &other.dropped, &other.doubted, &other.transactions)
+        let Producers { by_id, by_age: _, retrying: _, dropped, first_batches, transactions } = self;
+        (by_id, dropped, first_batches, transactions)
+            == (&other.by_id, &other.dropped, &other.first_batches, &other.transactions)
     }
 }
 
 /// The sequence after `last`.
-fn next(last: i32) -> i32 {
+pub(super) fn next(last: i32) -> i32 {
     if last == i32::MAX { 0 } else { last + 1 }
 }
 
 /// How far `to` lies behind `from` on the ring of 2^31 sequences.
 fn distance(from: i32, to: i32) -> i32 {
     to.wrapping_sub(from) & i32::MAX
+}
+
+/// Whether `sequence` comes after `other`, by less than half the ring.
+fn is_after(sequence: i32, other: i32) -> bool {
+    (1..i32::MAX / 2).contains(&distance(other, sequence))
 }
 
 impl Producers {
@@ -193,29 +216,42 @@ impl Producers {
         known.check_next(batch).map(|()| None)
     }
 
-    /// Whether `batch` has to be sent again before it is believed to be its producer's next.
+    /// Whether `batch` would overtake its producer's first batch, which arrived here and was not appended.
     ///
-    /// In a cluster a producer's first batches may have gone to an earlier leader, or been refused, while later ones arrive. Clients send
-    /// again in order: so an unknown producer may start above 0 only with the lowest batch that it has sent, the second time.
+    /// An unknown producer may start at any sequence, so the retry of that first batch would be out of order forever. A client that does
+    /// not pipeline is unaffected if it retries the batch, reuses its sequence (KafkaJS) or bumps its epoch (sarama).
     pub fn doubts(&self, batch: &Sequenced) -> bool {
-        batch.first != 0
-            && !self.has_batches(batch.producer_id)
-            && self.doubted.get(&batch.producer_id) != Some(&(batch.epoch, batch.first, true))
+        let first = self.first_batches.get(&batch.producer_id);
+        first.is_some_and(|first| first.epoch == batch.epoch && is_after(batch.first, first.sequence))
     }
 
-    /// `batch` has come, whatever becomes of it: if it is refused, none behind it may pass for its producer's first.
+    /// Call it for every batch before it is validated, so that [`Producers::doubts`] knows which one is a producer's first.
     pub fn note_arrival(&mut self, batch: &Sequenced) {
         if self.has_batches(batch.producer_id) {
             return;
         }
-        if self.doubted.len() >= PRODUCERS_PER_PARTITION_MAX {
-            self.doubted.clear();
+        if self.first_batches.len() >= PRODUCERS_PER_PARTITION_MAX {
+            self.first_batches.clear();
         }
-        match self.doubted.get_mut(&batch.producer_id) {
-            Some((epoch, lowest, is_again)) if *epoch == batch.epoch && *lowest <= batch.first => {
-                *is_again |= *lowest == batch.first
-            }
-            _ => _ = self.doubted.insert(batch.producer_id, (batch.epoch, batch.first, false)),
+
+        let arrived = FirstBatch { epoch: batch.epoch, sequence: batch.first, overtaking_count: 0, is_stale: false };
+        let first = self.first_batches.entry(batch.producer_id).or_insert(arrived);
+        if batch.epoch < first.epoch {
+            return;
+        }
+        let is_later = batch.epoch == first.epoch && is_after(batch.first, first.sequence);
+        if is_later && first.overtaking_count < OVERTAKING_BATCHES_MAX {
+            first.overtaking_count += 1;
+        } else {
+            *first = arrived;
+        }
+    }
+
+    /// `batch` is invalid and will not be retried, so later ones must not wait for it.
+    pub(super) fn note_invalid(&mut self, batch: &Sequenced) {
+        let first = self.first_batches.get(&batch.producer_id);
+        if first.is_some_and(|first| (first.epoch, first.sequence) == (batch.epoch, batch.first)) {
+            self.first_batches.remove(&batch.producer_id);
         }
     }
 
@@ -235,8 +271,16 @@ impl Producers {
         self.retrying.insert(producer_id, PRODUCER_BATCHES_MAX);
     }
 
-    /// Whether that explains a gap in its sequence. Each call counts, so a real gap is reported after a few retries.
-    pub(super) fn excuse_gap(&mut self, producer_id: i64) -> bool {
+    /// Whether that explains a gap before `batch`. Each call counts, so a real gap is reported after a few retries.
+    ///
+    /// A reused sequence is never excused: KafkaJS would retry its records on another partition instead of reporting the error.
+    pub(super) fn excuse_gap(&mut self, batch: &Sequenced) -> bool {
+        let producer_id = batch.producer_id;
+        if !matches!(self.check(batch), Err(SequenceError::OutOfOrder { expected, got, .. }) if is_after(got, expected))
+        {
+            return false;
+        }
+
         let Some(left) = self.retrying.remove(&producer_id) else { return false };
         if left > 1 {
             self.retrying.insert(producer_id, left - 1);
@@ -282,7 +326,7 @@ impl Producers {
     fn check_dropped(&self, batch: &Sequenced) -> Result<(), SequenceError> {
         let Sequenced { producer_id, epoch, first: got, .. } = *batch;
         match self.dropped.get(&producer_id) {
-            Some(&(_, of, expected)) if of == epoch && (1..i32::MAX / 2).contains(&distance(expected, got)) => {
+            Some(&(_, of, expected)) if of == epoch && is_after(got, expected) => {
                 Err(SequenceError::OutOfOrder { producer_id, expected, got })
             }
             _ => Ok(()),
@@ -338,11 +382,11 @@ impl Producers {
 
         if known.batches.is_empty() {
             self.dropped.remove(&id);
-            self.doubted.remove(&id);
+            self.first_batches.remove(&id);
         } else if known.epoch != epoch {
             known.batches.clear();
         }
-        debug_assert!(!self.dropped.contains_key(&id) && !self.doubted.contains_key(&id), "only without batches");
+        debug_assert!(!self.dropped.contains_key(&id) && !self.first_batches.contains_key(&id), "only without batches");
 
         if let Some(by_age) = &mut self.by_age {
             by_age.remove(&(known.seen_ms, id));
@@ -372,7 +416,7 @@ impl Producers {
             now_ms.saturating_sub(it.seen_ms) < expiration_ms || self.transactions.open_of(*id).is_some()
         });
         self.by_age = None;
-        self.doubted.clear();
+        self.first_batches.retain(|_, first| !std::mem::replace(&mut first.is_stale, true));
         self.retrying.retain(|id, _| self.by_id.contains_key(id));
         self.dropped.retain(|_, (seen_ms, ..)| now_ms.saturating_sub(*seen_ms) < expiration_ms);
     }
@@ -425,7 +469,7 @@ impl Producers {
             self.take(oldest);
         }
         self.dropped.remove(&id);
-        self.doubted.remove(&id);
+        self.first_batches.remove(&id);
         if let Some(by_age) = &mut self.by_age {
             by_age.insert((producer.seen_ms, id));
         }
@@ -459,15 +503,10 @@ impl Producer {
     /// Whether `batch`, of this epoch and none of the remembered ones, comes next.
     fn check_next(&self, batch: &Sequenced) -> Result<(), SequenceError> {
         let producer_id = batch.producer_id;
-        let (Some(oldest), Some(newest)) = (self.batches.front(), self.batches.back()) else { return Ok(()) };
+        let Some(newest) = self.batches.back() else { return Ok(()) };
         let expected = next(newest.last);
         if batch.first == expected {
             return Ok(());
-        }
-        // Behind the oldest remembered batch by less than half the ring: appended once, and forgotten since.
-        let behind = distance(batch.last, oldest.first);
-        if behind > 0 && behind < i32::MAX / 2 && self.batches.len() == PRODUCER_BATCHES_MAX {
-            return Err(SequenceError::Forgotten { producer_id, got: batch.first });
         }
         Err(SequenceError::OutOfOrder { producer_id, expected, got: batch.first })
     }
@@ -509,7 +548,7 @@ mod tests {
         assert_eq!(offset_of(seq(0, 70, 79)), Ok(None));
         assert_eq!(offset_of(seq(0, 60, 69)), Ok(Some(60)));
         assert_eq!(offset_of(seq(0, 20, 29)), Ok(Some(20)));
-        assert_eq!(offset_of(seq(0, 10, 19)), Err(SequenceError::Forgotten { producer_id: 7, got: 10 }));
+        assert_eq!(offset_of(seq(0, 10, 19)), Err(SequenceError::OutOfOrder { producer_id: 7, expected: 70, got: 10 }));
         assert_eq!(offset_of(seq(0, 80, 89)), Err(SequenceError::OutOfOrder { producer_id: 7, expected: 70, got: 80 }));
         assert_eq!(offset_of(seq(0, 60, 64)), Err(SequenceError::OutOfOrder { producer_id: 7, expected: 70, got: 60 }));
         assert_eq!(offset_of(seq(1, 0, 3)), Ok(None));
@@ -517,15 +556,29 @@ mod tests {
         assert_eq!(offset_of(Sequenced { producer_id: 8, ..seq(3, 500, 501) }), Ok(None));
     }
 
+    fn is_doubted(producers: &mut Producers, epoch: i16, first: i32) -> bool {
+        producers.note_arrival(&seq(epoch, first, first + 9));
+        producers.doubts(&seq(epoch, first, first + 9))
+    }
+
     #[test]
-    fn an_unknown_producer_begins_with_the_lowest_batch_that_has_come() {
+    fn an_unknown_producer_begins_with_the_lowest_batch_of_its_newest_epoch() {
         let mut producers = Producers::default();
-        let mut is_doubted = |first| {
-            producers.note_arrival(&seq(0, first, first + 9));
-            producers.doubts(&seq(0, first, first + 9))
-        };
-        // The batch at 10 is refused for other reasons, twice.
-        assert_eq!([20, 10, 20, 10, 20, 10].map(&mut is_doubted), [true, true, true, false, true, false]);
+        // None of them is appended.
+        let arrivals = [(1, 20), (1, 10), (1, 20), (0, 0), (1, 20), (1, 10), (2, 30)];
+        let doubted = arrivals.map(|(epoch, first)| is_doubted(&mut producers, epoch, first));
+        assert_eq!(doubted, [false, false, true, false, true, false, false]);
+    }
+
+    #[test]
+    fn a_first_batch_outlasts_one_expiration_check() {
+        let mut producers = Producers::default();
+        producers.note_arrival(&seq(0, 0, 9));
+        let doubted = [1000, 2000].map(|now_ms| {
+            producers.expire(now_ms, 1);
+            is_doubted(&mut producers, 0, 10)
+        });
+        assert_eq!(doubted, [true, false]);
     }
 
     #[test]

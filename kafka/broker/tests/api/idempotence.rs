@@ -36,9 +36,23 @@ fn a_repeated_batch_is_answered_with_its_first_offset() {
         }
         assert_eq!(send(&mut world, &batch(0, 60, 69)), Ok(60));
         assert_eq!(send(&mut world, &batch(0, 20, 29)), Ok(20));
-        assert_eq!(send(&mut world, &batch(0, 10, 19)), Err(ErrorCode::DuplicateSequenceNumber));
+        assert_eq!(send(&mut world, &batch(0, 10, 19)), Err(ErrorCode::OutOfOrderSequenceNumber));
         assert_eq!(send(&mut world, &batch(0, 71, 72)), Err(ErrorCode::OutOfOrderSequenceNumber));
         assert_eq!(end_of(&mut world), 70);
+    }
+}
+
+/// sarama 1.45 does this after an epoch bump, and would report DUPLICATE_SEQUENCE_NUMBER as success.
+#[test]
+fn a_reused_sequence_is_out_of_order_however_old() {
+    for (mut world, ..) in worlds_with_topic(1) {
+        for sequence in 0..20 {
+            send(&mut world, &batch(0, sequence, sequence)).unwrap();
+        }
+        for sequence in 0..15 {
+            assert_eq!(send(&mut world, &batch(0, sequence, sequence)), Err(ErrorCode::OutOfOrderSequenceNumber));
+        }
+        assert_eq!(end_of(&mut world), 20);
     }
 }
 
@@ -100,7 +114,7 @@ fn state_survives_a_restart_from_headers_alone() {
             world.restart(shards);
             assert_eq!(send(&mut world, &batch(0, 50, 59)), Ok(50));
             assert_eq!(send(&mut world, &batch(0, 10, 19)), Ok(10));
-            assert_eq!(send(&mut world, &batch(0, 0, 9)), Err(ErrorCode::DuplicateSequenceNumber));
+            assert_eq!(send(&mut world, &batch(0, 0, 9)), Err(ErrorCode::OutOfOrderSequenceNumber));
             assert_eq!(send(&mut world, &batch(0, 60, 69)), Ok(60));
         }
     }

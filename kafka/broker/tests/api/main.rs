@@ -20,6 +20,7 @@ mod log_dirs;
 mod metadata_snapshots;
 mod offsets;
 mod produce;
+mod producer_order;
 mod questions;
 mod security;
 mod setting_effects;

@@ -255,8 +255,5 @@ impl Session {
 }
 
 fn is_sequence_error(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber | ErrorCode::UnknownProducerId
-    )
+    matches!(code, ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId)
 }

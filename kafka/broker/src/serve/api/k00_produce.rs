@@ -20,16 +20,17 @@
 //! | POLICY_VIOLATION | a producer's batch for a mirrored topic, or a mirror's for another |
 //! | OFFSET_OUT_OF_RANGE, FENCED_LEADER_EPOCH, CLUSTER_AUTHORIZATION_FAILED | a mirror's batches: see `partition::mirror` |
 //! | KAFKA_STORAGE_ERROR | disk full, or the log was fenced by an I/O error |
-//! | NOT_LEADER_OR_FOLLOWER | another broker leads, or none |
+//! | NOT_LEADER_OR_FOLLOWER | another broker leads, or none; or the batch would overtake a rejected one |
 //! | NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND | acks=all, and the ISR is or became too small; or the transaction's coordinator does not answer |
 //! | REQUEST_TIMED_OUT | not durable within `timeout_ms`; the records may become so later |
 //!
 //! KIPs: 98 (idempotence, transactions), 467 (record errors), 516 (topic ids), 890 (verification), 951 (leader hints).
 //!
-//! Deviations: acks=1 waits for the leader's disk. A batch older than the five remembered ones of its producer is
-//! DUPLICATE_SEQUENCE_NUMBER, which clients take for success; Kafka 4.3.1 says OUT_OF_ORDER_SEQUENCE_NUMBER. A repeated
-//! batch that is not durable yet waits for its original. The first thousand bad records are listed, Kafka lists all. Producers
-//! expire by the time of their last append, in Kafka by their last record's timestamp. A `timeout_ms` below five seconds counts as five.
+//! Deviations: acks=1 waits for the leader's disk, and a repeated batch that is not durable yet waits for its original. A batch in
+//! flight behind one that this broker rejected with a retriable error gets NOT_LEADER_OR_FOLLOWER, where Kafka appends it or returns
+//! OUT_OF_ORDER_SEQUENCE_NUMBER (`partition::producers`, `partition::early_batches`). The first thousand bad records are listed, Kafka
+//! lists all. Producers expire by the time of their last append, in Kafka by their last record's timestamp. A `timeout_ms` below five
+//! seconds counts as five. `protocol::batch::validate_produce` rejects two kinds of malformed batches that Kafka accepts.
 
 mod response;
 
@@ -39,6 +40,8 @@ use crate::limits::PRODUCE_WAIT_MIN_MS;
 use crate::metadata::TopicImage;
 use crate::partition::ask::{Acks, Ask, AskPart, Enlisting, PartTicket, ProduceAsk};
 use crate::partition::convert::PRODUCE_BATCHES_SINCE;
+use crate::partition::overtaking_failure;
+use crate::partition::producers::Sequenced;
 use crate::request::{Disconnect, Request};
 use crate::serve::effects::Effect;
 use crate::serve::pending_produces::{Part, PendingProduce};
@@ -132,6 +135,9 @@ fn produce<S: Store>(
     }
 
     route(broker, request, refusal, &mut pending);
+    if pending.waiting < pending.parts.len() || !broker.partitions.early_batches.is_empty() {
+        keep_order(broker, request, &mut pending, apart.as_deref());
+    }
     if pending.waiting == 0 {
         response::finish(broker, pending);
     } else {
@@ -175,6 +181,37 @@ fn route<S: Store>(
                     pending.waiting += 1;
                 }
                 Err(code) => pending.parts.push(Part::failed(code)),
+            }
+        }
+    }
+}
+
+/// Remembers the batches for unknown partitions, and rejects those that were in flight behind them on this connection.
+#[cold]
+fn keep_order<S: Store>(
+    broker: &mut Broker<S>,
+    request: &Request<S::Chunk>,
+    pending: &mut PendingProduce,
+    apart: Option<&[u8]>,
+) {
+    let (early_batches, now_ms) = (&mut broker.partitions.early_batches, broker.now.mono_ms);
+    let body = &request.frame[request.body..];
+    for topic in pending.body.topics() {
+        for slot in topic.partitions.clone() {
+            let partition = &pending.body.partitions()[slot];
+            let Some(batch) = Sequenced::peek(apart.unwrap_or(&body[partition.records.clone()])) else { continue };
+            let route = (request.origin.conn, pending.body.name(topic), topic.id, partition.index);
+            match &pending.parts[slot] {
+                Part::Failed(failure)
+                    if matches!(failure.code, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) =>
+                {
+                    early_batches.insert(route, &batch, now_ms);
+                }
+                Part::Waiting(_) if early_batches.rejects(route, &batch, now_ms) => {
+                    pending.parts[slot] = Part::failed(overtaking_failure());
+                    pending.waiting -= 1;
+                }
+                _ => {}
             }
         }
     }

@@ -56,6 +56,23 @@ fn a_second_batch_does_not_pass_a_first_that_was_refused() {
 }
 
 #[test]
+fn a_producer_whose_state_has_expired_continues_at_once() {
+    each_rig(|rig| {
+        let producer = rig.init();
+        for sequence in 0..2 {
+            rig.add(3, producer, &[0]);
+            assert_eq!(rig.write(7, producer, 0, sequence, "a"), Ok(2 * i64::from(sequence)));
+            rig.end(4, producer, true).unwrap();
+            rig.world.advance(2 * 86_400_000);
+
+            let topic = describe_producers::TopicRequest { name: "t".into(), partition_indexes: vec![0] };
+            let response = rig.ask(0, &DescribeProducersRequest { topics: vec![topic] });
+            assert!(response.topics[0].partitions[0].active_producers.is_empty());
+        }
+    });
+}
+
+#[test]
 fn a_late_marker_does_not_end_the_next_transaction() {
     each_rig(|rig| {
         let first = rig.init();

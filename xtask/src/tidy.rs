@@ -1,11 +1,13 @@
 //! Rules about the text of our sources that no compiler checks.
 
+mod deviations;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Every Rust file opens with `//!`, says nothing is left for later, and every unsafe block is where unsafe may live.
 pub(crate) fn check(root: &Path) -> Result<(), String> {
-    let mut wrong = Vec::new();
+    let mut wrong = deviations::check(root)?;
     for file in sources(root) {
         let text = fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
         let name = file.strip_prefix(root).unwrap_or(&file).display().to_string();

@@ -27,6 +27,7 @@
 //!
 //! Deviations: Batches are never cut at a limit, they are left out. With several shards each may read up to the limit; what
 //! does not fit the answer is left for the next fetch. A consumer beyond its quota gets its records and then waits; Kafka answers without them.
+//! An unknown partition beside known ones does not end the wait.
 
 use super::observer_fetch;
 use crate::connections::sender::Sender;

@@ -4,9 +4,9 @@
 //! version 1 on the request says which types, none meaning all: topics, brokers and their loggers, and the groups and
 //! subscriptions for which something was set. A type that nobody knows is UNSUPPORTED_VERSION.
 //!
-//! The kinds come as in Kafka, from groups to topics; names are sorted, while in Kafka they come as a hash table has them.
+//! The kinds come as in Kafka, from groups to topics.
 //!
-//! KIPs: 1000, 1142. Deviations: none known.
+//! KIPs: 1000, 1142. Deviations: names are sorted; Kafka's are in hash order.
 
 use crate::config::resource::ResourceType;
 use crate::metadata::MetadataImage;

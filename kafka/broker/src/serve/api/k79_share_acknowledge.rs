@@ -12,7 +12,7 @@
 //!
 //! Errors of the whole request are those of [ShareFetch](super::k78_share_fetch).
 //!
-//! Deviation: for a share partition that is not loaded, Kafka returns UNKNOWN_TOPIC_OR_PARTITION.
+//! Deviations: a share partition that is not loaded is INVALID_RECORD_STATE; Kafka returns UNKNOWN_TOPIC_OR_PARTITION.
 
 use super::share_request::{LeaderHints, authorize, check_partition_count, submit};
 use crate::request::{Disconnect, Header, Request};

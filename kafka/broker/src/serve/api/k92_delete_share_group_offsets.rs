@@ -3,7 +3,7 @@
 //! Behaviour: deletes a group's state for whole topics. A group with members is NON_EMPTY_GROUP, and a topic without state
 //! UNKNOWN_TOPIC_OR_PARTITION. Repeating the request completes a deletion that failed.
 //!
-//! KIPs: 932.
+//! KIPs: 932. Deviations: none known.
 
 use crate::group::modern::Refused;
 use crate::group::share::admin::TopicResult;

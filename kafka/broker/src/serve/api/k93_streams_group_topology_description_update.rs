@@ -3,7 +3,7 @@
 //! Behaviour: that of Kafka without `group.streams.topology.description.plugin.class`, its default. Heartbeats never solicit a
 //! description, and one that is sent anyway gets UNSUPPORTED_VERSION.
 //!
-//! KIPs: 1331.
+//! KIPs: 1331. Deviations: none known.
 
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};

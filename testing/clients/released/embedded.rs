@@ -3,7 +3,7 @@
 //!
 //! ```sh
 //! cargo run -p engine --example embedded -- data
-//! tar --owner=0 --group=0 --numeric-owner --mtime=@0 -cJf COMMIT-embedded.tar.xz data
+//! tar --owner=0 --group=0 --numeric-owner --mtime=@0 -czf COMMIT-embedded.tar.gz data
 //! ```
 
 use engine::{Engine, Retention, Wait};

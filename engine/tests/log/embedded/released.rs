@@ -6,7 +6,7 @@ use engine::{Engine, Retention, Topic, Wait};
 use std::process::Command;
 use std::time::Duration;
 
-const ARCHIVE: &str = "../testing/clients/released/884f4a16-embedded.tar.xz";
+const ARCHIVE: &str = "../testing/clients/released/884f4a16-embedded.tar.gz";
 
 #[test]
 fn a_directory_of_release_0_3_opens_whole_and_takes_appends() {

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 const DIGITS: usize = 8;
 
@@ -15,6 +16,15 @@ pub(crate) fn of_checkout(root: &Path, mut watch: impl FnMut(&Path)) -> Option<S
     let head = fs::read_to_string(git.join("HEAD")).ok()?;
     watch(&git.join("HEAD"));
     let Some(branch) = head.trim().strip_prefix("ref: ") else { return abbreviate(head.trim()) };
+
+    // Only git reads the reftable format. Every update of a reference rewrites the list of tables.
+    if common.join("reftable").is_dir() {
+        for directory in [&git, &common] {
+            watch(&directory.join("reftable/tables.list"));
+        }
+        let output = Command::new("git").arg("--git-dir").arg(&git).args(["rev-parse", "HEAD"]).output().ok()?;
+        return abbreviate(String::from_utf8_lossy(&output.stdout).trim());
+    }
 
     let loose = common.join(branch);
     if let Ok(hash) = fs::read_to_string(&loose) {
@@ -82,6 +92,12 @@ mod tests {
             (branch, HASH),
         ];
         check(&files, Some("01234567"), &[head, branch]);
+    }
+
+    #[test]
+    fn a_reftable_that_git_cannot_read() {
+        let list = ".git/reftable/tables.list";
+        check(&[(".git/HEAD", "ref: refs/heads/.invalid\n"), (list, "")], None, &[".git/HEAD", list, list]);
     }
 
     #[test]

@@ -48,7 +48,11 @@ impl<S: Store> Partitions<S> {
                 self.early_batches.insert(key, &batch, now.mono_ms);
                 return self.tell_produced(ticket, Err(self.absent().into()));
             };
-            if !self.early_batches.is_empty() && self.early_batches.rejects(key, &batch, now.mono_ms) {
+            // Another leader may have appended the early batch since.
+            if !self.early_batches.is_empty()
+                && !partition.producers.has_batches(batch.producer_id)
+                && self.early_batches.rejects(key, &batch, now.mono_ms)
+            {
                 return self.tell_produced(ticket, Err(overtaking_failure()));
             }
             partition.producers.note_arrival(&batch);
@@ -447,6 +451,8 @@ impl<C> Partition<C> {
             ErrorCode::OutOfOrderSequenceNumber if self.is_replicated && self.producers.excuse_gap(&batch) => {
                 failure.code = ErrorCode::NotLeaderOrFollower;
             }
+            // The Java client and kafka-python split such a batch, and send the parts with its sequences.
+            ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge if batch.first != batch.last => {}
             code if code == ErrorCode::OutOfOrderSequenceNumber || code.is_retriable() => {}
             _ => self.producers.note_invalid(&batch),
         }

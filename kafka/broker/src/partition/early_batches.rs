@@ -20,6 +20,8 @@ use std::hash::{BuildHasher, Hash};
 pub(crate) struct EarlyBatches {
     /// By the hash of the route, and the producer id.
     successors: BTreeMap<(u64, i64), Successor>,
+    /// When to look for expired entries next. While the table has any entry, every Produce request of the shard looks it up.
+    next_expiry_ms: u64,
 }
 
 /// The batch that may be in flight behind a rejected one.
@@ -40,6 +42,7 @@ impl EarlyBatches {
     /// Remembers a batch that is rejected because its partition is unknown.
     #[cold]
     pub(crate) fn insert(&mut self, route: impl Hash, batch: &Sequenced, now_ms: u64) {
+        self.expire(now_ms);
         if self.successors.len() < EARLY_BATCHES_MAX {
             let successor =
                 Successor { epoch: batch.epoch, sequence: next(batch.last), until_ms: now_ms + EARLY_BATCH_MS };
@@ -51,6 +54,7 @@ impl EarlyBatches {
     /// producer is retrying then.
     #[cold]
     pub(crate) fn rejects(&mut self, route: impl Hash, batch: &Sequenced, now_ms: u64) -> bool {
+        self.expire(now_ms);
         let successor = self.successors.remove(&(FxBuildHasher.hash_one(&route), batch.producer_id));
         let is_successor =
             successor.is_some_and(|it| (it.epoch, it.sequence) == (batch.epoch, batch.first) && now_ms < it.until_ms);
@@ -61,7 +65,10 @@ impl EarlyBatches {
     }
 
     pub(super) fn expire(&mut self, now_ms: u64) {
-        self.successors.retain(|_, successor| now_ms < successor.until_ms);
+        if now_ms >= self.next_expiry_ms {
+            self.successors.retain(|_, successor| now_ms < successor.until_ms);
+            self.next_expiry_ms = now_ms + EARLY_BATCH_MS;
+        }
     }
 }
 
@@ -93,7 +100,7 @@ mod tests {
         let mut early = EarlyBatches::default();
         (0..=EARLY_BATCHES_MAX).for_each(|route| early.insert(route, &batch(0), 0));
         assert_eq!(early.successors.len(), EARLY_BATCHES_MAX);
-        early.expire(EARLY_BATCH_MS);
+        assert!(!early.rejects("another", &batch(0), EARLY_BATCH_MS));
         assert!(early.is_empty());
     }
 }

@@ -45,16 +45,18 @@ impl Producer {
         self.cluster.change(&[PartitionChangeRecord { topic_id: ID, partition_id: 0, ..change }.into()]);
     }
 
-    fn send_value(&mut self, sequence: i32, value: &[u8]) -> Result<i64, ErrorCode> {
+    fn send_batch(&mut self, sequence: i32, values: &[&[u8]]) -> Result<i64, ErrorCode> {
         let mut builder = BatchBuilder::new().producer(7, 0, sequence);
-        builder.append(NOW_MS, Option::None, Some(value), &[]);
+        for value in values {
+            builder.append(NOW_MS, Option::None, Some(value), &[]);
+        }
         let outcome = self.cluster.ask(self.conn, produce_frame(7, 1, &[("t", Uuid::ZERO, 0, &builder.build())]));
         let result = &produced(&outcome, 7)[0];
         if result.code == ErrorCode::None { Ok(result.base_offset) } else { Err(result.code) }
     }
 
     fn send<const N: usize>(&mut self, sequences: [i32; N]) -> [Result<i64, ErrorCode>; N] {
-        sequences.map(|sequence| self.send_value(sequence, b"v"))
+        sequences.map(|sequence| self.send_batch(sequence, &[b"v"]))
     }
 
     /// Sends a batch while node 1 leads.
@@ -125,8 +127,16 @@ fn no_batch_overtakes_a_first_batch_that_arrived_before_the_replica() {
 #[test]
 fn an_invalid_first_batch_holds_nothing_back() {
     let mut producer = Producer::new();
-    assert_eq!(producer.send_value(0, &vec![0; 2 << 20]), Err(MessageTooLarge));
+    assert_eq!(producer.send_batch(0, &[&vec![0; 2 << 20]]), Err(MessageTooLarge));
     assert_eq!(producer.send([1]), [Ok(0)]);
+}
+
+#[test]
+fn no_batch_overtakes_the_parts_of_a_first_batch_that_was_too_large() {
+    let mut producer = Producer::new();
+    let value = vec![0; 600_000];
+    assert_eq!(producer.send_batch(0, &[&value, &value]), Err(MessageTooLarge));
+    assert_eq!(producer.send([2, 0, 1, 2]), [Err(NotLeaderOrFollower), Ok(0), Ok(1), Ok(2)]);
 }
 
 #[test]

@@ -7,9 +7,7 @@
 name: ringlog
 
 x-node: &node
-  build:
-    context: ..
-    dockerfile: packaging/Containerfile
+  image: ${RINGLOG_IMAGE:-localhost/ringlog:0.4.0}
   restart: unless-stopped
   stop_grace_period: 90s
   healthcheck:
@@ -36,6 +34,10 @@ x-environment: &environment
 services:
   ringlog-1:
     <<: *node
+    # Builds the image of all three, unless it has been loaded or can be pulled.
+    build:
+      context: ..
+      dockerfile: packaging/Containerfile
     environment:
       <<: *environment
       KAFKA_NODE_ID: 1

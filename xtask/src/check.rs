@@ -1,7 +1,7 @@
 //! `cargo xtask check` and `quick`: what a change is held against while it is being made, in the order in which a mistake is cheapest
 //! to find. Neither changes anything. What CI runs on top is in `test/tiers.rs`.
 
-use crate::{codegen, layering, packages, test, tidy};
+use crate::{codegen, layering, packages, release, test, tidy};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
@@ -51,6 +51,7 @@ pub(crate) fn text(root: &Path) -> Result<(), String> {
     step("tidy", || tidy::check(root))?;
     step("layers", || layering::check(root))?;
     step("package manifest", || packages::check_manifest(root))?;
+    step("versions", || release::check_versions(root))?;
     step("generated code", || codegen::check(root))
 }
 

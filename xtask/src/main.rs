@@ -25,6 +25,7 @@ mod layering;
 mod models;
 mod packages;
 mod programs;
+mod release;
 mod rigs;
 mod sanitize;
 mod simulate;
@@ -46,6 +47,7 @@ const USAGE: &str = "usage: cargo xtask <command>
   kafka-tests [CLASS…]          Apache Kafka's own integration tests against Ringlog; see testing/kafka-tests/README.md
   clients [PYTEST ARGS]         only the client suite, e.g. `clients -k groups`, `clients --against kafka`
   deb                           build the Debian package into target/debian
+  release [OPTIONS]             build the tarball, Debian package, image and chart into target/release-artifacts; --help lists the options
   install                       install the clients and Kafka into .cache/
   install-peers                 build NATS JetStream's server into .cache/bin, for the comparison; needs Go
   bench-regress [--save] [PERCENT]  criterion's benches of the hot path: keep them as baseline, or fail when one is slower by more than so much (15)
@@ -77,6 +79,7 @@ fn main() -> ExitCode {
         ["kafka-tests", rest @ ..] => clients::kafka_tests(&root(), rest),
         ["install"] => clients::install(&root()),
         ["deb"] => packages::deb(&root()),
+        ["release", options @ ..] => release::release(&root(), options),
         ["loom"] => models::loom(&root()),
         ["shuttle"] => models::shuttle(&root(), None),
         ["shuttle", runs] => models::shuttle(&root(), Some(runs)),

@@ -1,6 +1,6 @@
 //! What people install: the package `ringlog` in `packaging/ringlog`, which `cargo install` finds, and the Debian package that
 //! `packaging/debian/build` makes of it. `cargo xtask deb` builds the latter; the full test tier installs both and uses
-//! them.
+//! them. The artifacts that are published are in `release`.
 
 use crate::check::run;
 use crate::test::skipped;
@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-const MANIFEST: &str = "packaging/ringlog/Cargo.toml";
+pub(crate) const MANIFEST: &str = "packaging/ringlog/Cargo.toml";
 /// Unpacked, in bytes: above what it has, so that growth is noticed. QUIC, TLS and the console keep it from the goal of 15 MB.
 const SIZE_MAX: u64 = 28_000_000;
 /// In both manifests, the release profile's settings follow this line, up to the end of the file.
@@ -17,7 +17,7 @@ const SHARED_PROFILE: &str = "# `cargo xtask fix` copies the rest of the workspa
 
 const THROWAWAY_ROOT: [Need; 2] = [Need::NetworkNamespace, Need::Program { name: "ip", package: "iproute2" }];
 const DEBIAN_TOOLS: [Need; 2] = [
-    Need::Program { name: "dpkg-shlibdeps", package: "dpkg-dev" },
+    Need::Program { name: "dpkg-deb", package: "dpkg" },
     Need::Program { name: "systemd-analyze", package: "systemd" },
 ];
 
@@ -85,7 +85,7 @@ fn resolve(root: &Path, options: &[&str]) -> Result<(), String> {
     output(Command::new("cargo").args(tree).args(options).current_dir(root)).map(drop)
 }
 
-fn read(root: &Path, name: &str) -> Result<String, String> {
+pub(crate) fn read(root: &Path, name: &str) -> Result<String, String> {
     fs::read_to_string(root.join(name)).map_err(|error| format!("{name}: {error}"))
 }
 
@@ -97,7 +97,7 @@ fn pack(root: &Path, program: &Path, folder: &Path, level: &str) -> Result<Strin
 }
 
 /// What a program prints; an error unless it succeeds.
-fn output(command: &mut Command) -> Result<String, String> {
+pub(crate) fn output(command: &mut Command) -> Result<String, String> {
     let output = command.stderr(Stdio::inherit()).output().map_err(|error| format!("{command:?}: {error}"))?;
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() { Ok(said) } else { Err(format!("{command:?} ended with {}", output.status)) }

@@ -1,4 +1,4 @@
-# Build packaging/Containerfile and push it to your registry. The tag defaults to the chart's appVersion.
+# A published chart names the image that was published with it. The tag defaults to the chart's appVersion.
 image:
   repository: ringlog
   tag: ""

@@ -1,6 +1,6 @@
 //! The parts of the two test tiers. What a part does is in the module that it names.
 
-use crate::{advisories, check, clients, fuzz, models, packages, programs, rigs, sanitize, simulate};
+use crate::{advisories, check, clients, fuzz, models, packages, programs, release, rigs, sanitize, simulate};
 use Lane::{Alone, Clients, Compile, Install, Rust};
 use std::path::{Path, PathBuf};
 
@@ -62,9 +62,13 @@ pub(super) const FULL: &[Part] = &[
     part("advisories", Install, &[], advisories::check),
     part("build release", Compile, &[], packages::install),
     part("build planted bugs", Compile, &[], rigs::build_planted),
+    part("build artifacts", Compile, &[], release::build_if_possible),
     part("packages", Alone, &["build release"], packages::check),
+    part("artifacts", Alone, &["install all clients", "build artifacts"], |root| clients::full(root, "artifacts")),
     part("all tests", Alone, &["install all clients", "build tests", "build release"], programs::full),
-    part("all clients", Alone, RELEASE, |root| clients::full(root, "not (with_kafka or migration or upstream)")),
+    part("all clients", Alone, RELEASE, |root| {
+        clients::full(root, "not (with_kafka or migration or upstream or artifacts)")
+    }),
     part("clients over QUIC", Alone, RELEASE, clients::over_quic),
     part("mixed clusters", Alone, RELEASE, |root| clients::full(root, "with_kafka")),
     part("migration", Alone, RELEASE, |root| clients::full(root, "migration")),

@@ -1,21 +1,23 @@
-"""Stands in for a container engine. A container has its own network namespace and a read-only root with the image's scripts, and runs as its user.
+"""Stands in for a container engine, and runs the image that `cargo xtask release` has built.
 
-The rest of the root is the host's /usr. There is no image build, seccomp profile, cgroup or DNS server.
+A container has its own network, mount and pid namespaces and a read-only root. Its entrypoint is process 1, runs as the image's user,
+and is denied io_uring. There is no cgroup or DNS server.
 """
 import concurrent.futures
 import contextlib
 import ctypes
 import os
+import pathlib
 import shlex
-import shutil
+import signal
 import socket
 import subprocess
 import threading
 
 import needs
+import oci
 import servers
-from ours import command, wait_for
-from processes import Background
+from processes import START_S, Background, wait_for
 from watched import http
 
 PACKAGING = servers.ROOT / "packaging"
@@ -57,6 +59,7 @@ class Host(Namespace, contextlib.AbstractContextManager):
     def __init__(self, folder):
         needs.root("connect network namespaces")
         needs.network_namespace(), needs.program("ip"), needs.program("nsenter")
+        self.image = oci.Image(needs.artifact("*.oci.tar"), folder / "image")
         self.folder, self.hosts, self.containers, self.listeners = folder, folder / "hosts", [], []
         self.hosts.write_text("127.0.0.1 localhost\n")
         self.hosts.chmod(0o644)
@@ -116,14 +119,21 @@ class Host(Namespace, contextlib.AbstractContextManager):
 
 
 class Container(Namespace, Background):
-    def __init__(self, host, name, environment, mounts, entrypoint=("container-start",)):
+    def __init__(self, host, name, environment, mounts, entrypoint=None, root_mode="ro"):
         """`mounts` has host directories by their paths in the container."""
-        self.host, self.name, self.environment, self.entrypoint = host, name, environment, entrypoint
+        self.host, self.name, self.environment, self.config = host, name, environment, host.image.config
+        self.entrypoint = entrypoint or self.config["Entrypoint"]
         number = len(host.containers) + 2
-        self.address, self.root = f"10.0.0.{number}", host.folder / f"root-{number}"
+        self.address, self.layer = f"10.0.0.{number}", host.folder / f"layer-{number}"
+        self.root = self.layer / "root"
         Background.__init__(self, host.folder / f"{number}.log")
-        self.root.mkdir(), self.log.touch()
-        Namespace.__init__(self, self.root_script(mounts))
+        self.layer.mkdir(), self.log.touch()
+
+        # An anonymous volume starts as a copy of the image's directory, with its owner.
+        anonymous = {path: host.folder / f"volume-{number}-{index}" for index, path in enumerate(self.config["Volumes"]) if path not in mounts}
+        for path, volume in anonymous.items():
+            subprocess.run(["cp", "-a", f"{host.image.root}{path}", volume], check=True)
+        Namespace.__init__(self, self.root_script(anonymous | mounts, root_mode))
         host.containers.append(self)
 
         host.ip(f"link add to{number} type veth peer name eth0 netns {self.holder.pid}", f"link set to{number} master bridge0 up")
@@ -131,30 +141,48 @@ class Container(Namespace, Background):
         with open(host.hosts, "a") as hosts:
             hosts.write(f"{self.address} {name}\n")
 
-    def root_script(self, mounts):
-        [copied] = (line.split()[1:-1] for line in (PACKAGING / "Containerfile").read_text().splitlines() if line.startswith("COPY packaging/"))
-        files = {f"/image/{os.path.basename(it)}": servers.ROOT / it for it in copied}
-        files |= {"/image/ringlog": os.path.abspath(command()[0]), "/etc/hosts": self.host.hosts, "/dev/null": "/dev/null", "/dev/urandom": "/dev/urandom"}
-        system = {it: it for it in ("/usr", "/bin", "/lib", "/lib64") if os.path.exists(it)}
-
-        steps = [["umask", "022"], ["mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", self.root], ["cd", self.root]]
-        steps += [["mkdir", "image", "etc", "dev", "proc"], ["mount", "-t", "proc", "proc", "proc"]]
-        for create, options, binds in [(["touch"], "bind,ro", files), (["mkdir"], "bind,ro", system), (["mkdir", "-p"], "bind", mounts)]:
+    def root_script(self, mounts, root_mode):
+        files = {"/etc/hosts": self.host.hosts, "/dev/null": "/dev/null", "/dev/urandom": "/dev/urandom"}
+        steps = [["umask", "022"], ["mount", "-t", "tmpfs", "tmpfs", self.layer], ["cd", self.layer], ["mkdir", "upper", "work", "root"]]
+        steps += [["mount", "-t", "overlay", "-o", f"lowerdir={self.host.image.root},upperdir=upper,workdir=work", "overlay", "root"], ["cd", "root"]]
+        steps += [["mount", "-t", "proc", "proc", "proc"], ["mount", "-t", "sysfs", "-o", "ro", "sysfs", "sys"], ["ln", "-s", "/proc/self/fd", "dev/fd"]]
+        for create, options, binds in [(["touch"], "bind,ro", files), (["mkdir", "-p"], "bind", mounts)]:
             for target, source in binds.items():
                 steps += [[*create, f".{target}"], ["mount", "-o", options, source, f".{target}"]]
-        steps.append(["mount", "-o", "remount,ro", self.root])
+        steps.append(["mount", "-o", f"remount,bind,{root_mode}", self.root])
         return "\n".join(shlex.join(map(str, step)) for step in steps)
 
-    def line(self, *args):
-        variables = {"PATH": "/image:/usr/bin:/bin", "RINGLOG_CONTAINER": 1, **self.environment}
-        chroot = shutil.which("chroot") or "/usr/sbin/chroot"
-        return [*self.enter, chroot, f"--userspec={USER}:{USER}", self.root, "/usr/bin/env", "-i", *(f"{name}={it}" for name, it in variables.items()), *args]
+    def line(self, *args, namespaces=()):
+        user, group = self.config["User"].split(":")
+        inside = [f"--root={self.root}", f"--wd={self.config['WorkingDir']}", f"--setuid={user}", f"--setgid={group}"]
+        variables = [*self.config["Env"], *(f"{name}={it}" for name, it in self.environment.items())]
+        return [*self.enter, "unshare", *namespaces, *inside, "/usr/bin/env", "-i", *variables, *args]
 
-    def exec(self, *args):
-        return subprocess.run(self.line(*args), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120, check=False)
+    def exec(self, *args, stdin=""):
+        return subprocess.run(self.line(*args), input=stdin, capture_output=True, text=True, timeout=120, check=False)
 
     def start(self):
-        return self.spawn(self.line(*self.entrypoint), stdin=subprocess.DEVNULL)
+        line = self.line(*self.entrypoint, namespaces=["--pid", "--fork", "--mount-proc"])
+        return self.spawn(line, stdin=subprocess.DEVNULL, preexec_fn=oci.deny_io_uring)
+
+    def init(self):
+        """The host's id of process 1, as a list that is empty once it has ended. `process` is its parent, and exits with its code."""
+        children = pathlib.Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children")
+        wait_for(lambda: self.process.poll() is not None or children.read_text(), every=0.01)
+        return [] if self.process.poll() is not None else [int(it) for it in children.read_text().split()]
+
+    def signal(self, number, seconds):
+        for pid in self.init():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, number)
+        return self.process.wait(seconds)
+
+    def terminate(self, seconds=START_S):
+        return self.signal(signal.SIGTERM, seconds)
+
+    def kill(self):
+        if self.process:
+            self.signal(signal.SIGKILL, START_S)
 
     def passes(self, path="/readyz", port=9404):
         """An HTTP probe from outside."""

@@ -3,7 +3,7 @@
 #
 #   install.sh --system only the Debian packages of the quick tier
 #   install.sh          what the quick tier needs
-#   install.sh --full   also Kafka 3.9, Burrow, franz-go, Helm, Docker Compose and the previous release of Ringlog
+#   install.sh --full   also Kafka 3.9, Burrow, franz-go, Helm, Docker Compose, actionlint and the previous release of Ringlog
 #
 # As root, it installs missing tools with apt-get. Otherwise it lists them and exits 0, and the tests that need them are skipped.
 # A download that fails is an error.
@@ -40,6 +40,7 @@ system_tools() {
   done
   has_venv || missing+=("python3 (3.11 or later) with venv:python3-venv")
   if $full && ! has go; then missing+=(go:golang-go); fi
+  if $full; then for pair in skopeo umoci; do has $pair || missing+=("$pair:$pair"); done; fi
   [ ${#missing[@]} != 0 ] || return 0
 
   if [ "$EUID" = 0 ] && has apt-get; then

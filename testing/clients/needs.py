@@ -12,12 +12,13 @@ from collections.abc import Iterator
 import pytest
 
 CACHE = pathlib.Path(os.environ.get("RINGLOG_CACHE", pathlib.Path(__file__).resolve().parents[2] / ".cache"))
+ARTIFACTS = pathlib.Path(os.environ.get("RINGLOG_ARTIFACTS", pathlib.Path(__file__).resolve().parents[2] / "target/release-artifacts"))
 
 #: The Debian package of each program.
 PACKAGES = {
     "chromium": "chromium", "ip": "iproute2", "java": "default-jdk-headless", "javac": "default-jdk-headless", "kcat": "kcat",
     "keytool": "default-jdk-headless", "mkfs.ext4": "e2fsprogs", "node": "nodejs", "nsenter": "util-linux", "openssl": "openssl",
-    "unshare": "util-linux",
+    "unshare": "util-linux", "skopeo": "skopeo", "umoci": "umoci",
 }
 
 #: What install.sh puts into the cache, by path.
@@ -30,7 +31,7 @@ INSTALLED = {
     "legacy/java": "the jars of old clients (Debian package maven, then install.sh)",
     "legacy/kafka-3": "the jars of Kafka 3.9 (Debian package maven, then install.sh --full)",
     "legacy/burrow/usr/bin": "Burrow (Debian package burrow, then install.sh --full)",
-    "deployment/bin": "Helm and Docker Compose (micromamba, then install.sh --full)",
+    "deployment/bin": "Helm, Docker Compose and actionlint (micromamba, then install.sh --full)",
     "kubernetes/bin": "kubernetes-validate (install.sh --full)",
     "released/19c43844/ringlog": "release 0.2 (a clone with its history, then install.sh --full)",
     "released/884f4a16/ringlog": "release 0.3 (a clone with its history, then install.sh --full)",
@@ -48,6 +49,15 @@ def installed(name: str) -> pathlib.Path:
     if not (CACHE / name).exists():
         pytest.skip(f"needs {INSTALLED[name]}")
     return CACHE / name
+
+
+def artifact(pattern: str) -> pathlib.Path:
+    """The path of a file that `cargo xtask release` has built."""
+    found = list(ARTIFACTS.glob(pattern))
+    if not found:
+        pytest.skip("needs the release artifacts (cargo xtask release)")
+    [path] = found
+    return path
 
 
 def node() -> list[str]:

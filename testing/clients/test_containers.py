@@ -9,7 +9,7 @@ from containers import PACKAGING, Container, Host
 from ours import wait_for
 from secured import issue
 
-pytestmark = [pytest.mark.ours, pytest.mark.full]
+pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.artifacts]
 TOKEN = "c2VjcmV0+of/the+console=="
 
 
@@ -23,8 +23,10 @@ def compose(host, **variables):
     """The containers of the compose file, started and healthy."""
     line = [needs.installed("deployment/bin") / "docker-compose", "--file", PACKAGING / "compose.yaml", "config", "--format", "json"]
     services = json.loads(subprocess.check_output(line, env={"HOME": host.folder, **variables}))["services"]
+    [build] = (it["build"] for it in services.values() if "build" in it)
+    assert (PACKAGING / "Containerfile").samefile(f"{build['context']}/{build['dockerfile']}")
     for name, service in services.items():
-        assert (PACKAGING / "Containerfile").samefile(f"{service['build']['context']}/{service['build']['dockerfile']}")
+        assert service["image"] == host.image.name or not host.image.name.startswith("localhost/")
         node = Container(host, name, service["environment"], {it["target"]: host.volume(it["source"]) for it in service["volumes"]})
         for port in service["ports"]:
             host.publish((port["host_ip"], int(port["published"])), node, port["target"])

@@ -14,7 +14,7 @@ from ours import Running, wait_for
 from secured import issue
 from traffic import Writer
 
-pytestmark = [pytest.mark.ours, pytest.mark.full]
+pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.artifacts]
 
 CHART = PACKAGING / "helm/ringlog"
 DOMAIN = "ringlog-headless.shop.svc.cluster.local"
@@ -116,6 +116,13 @@ def installed(folder, values):
         wait_for(lambda: pods[0].exec(ADMIN, "cluster", "status").returncode == 0)
         yield host, pods
         assert not any(text in it.said() for it in pods for text in ("s3cret", "unknown and ignored", "panicked"))
+
+
+def test_the_chart_archive_renders_like_its_source(tmp_path):
+    archive = needs.artifact("ringlog-*.tgz")
+    assert helm(tmp_path, SECURED, "lint", "--strict", chart=archive).returncode == 0
+    values = SECURED | {"image": {"repository": "example.com/ringlog"}}
+    assert helm(tmp_path, values, chart=archive).stdout == helm(tmp_path, values).stdout != ""
 
 
 def test_the_resources_match_kubernetes_schemas(tmp_path):

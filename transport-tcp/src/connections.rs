@@ -462,8 +462,11 @@ impl TcpTransport {
         }
         match conn.phase {
             Phase::Open if self.is_stopping && conn.is_quiet() => self.end(slot, CloseReason::Stopping),
-            Phase::Open if let Some(to) = conn.moves_to.filter(|_| !self.is_stopping) => self.depart(slot, to),
-            Phase::Open if !conn.recv_pending && !self.is_stopping => self.read(slot),
+            Phase::Open if !self.is_stopping => match conn.moves_to {
+                Some(to) => self.depart(slot, to),
+                None if !conn.recv_pending => self.read(slot),
+                None => {}
+            },
             Phase::LastWords if conn.is_flushed() => self.shut_down(slot),
             Phase::Alert if !conn.send_pending => self.shut_down(slot),
             Phase::Ending if conn.is_idle_in_kernel() => {

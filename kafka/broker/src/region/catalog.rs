@@ -52,11 +52,15 @@ impl Catalog {
                 ["round", round] => self.round = round.parse().unwrap_or(0),
                 ["hidden", name] => self.hidden.extend(SHADOWS.iter().map(|it| it.1).find(|log| *log == name)),
                 ["undescribed"] => self.is_undescribed = true,
-                ["bucket", index] if let Ok(index @ ..BUCKETS) = index.parse() => is_replaced[index] = true,
-                ["topic", id, digest, name]
-                    if let (Ok(id), Ok(digest)) = (id.parse::<Uuid>(), digest.parse::<u64>()) =>
-                {
-                    topics.push((id, (name.to_owned(), digest)));
+                ["bucket", index] => {
+                    if let Ok(index @ ..BUCKETS) = index.parse() {
+                        is_replaced[index] = true;
+                    }
+                }
+                ["topic", id, digest, name] => {
+                    if let (Ok(id), Ok(digest)) = (id.parse::<Uuid>(), digest.parse::<u64>()) {
+                        topics.push((id, (name.to_owned(), digest)));
+                    }
                 }
                 _ => {}
             }

@@ -154,14 +154,15 @@ impl Region {
                     let is_sent = self.commit_offsets(cx, offsets);
                     Stage::Committing(taken_ms.filter(|_| is_sent))
                 }
-                stage @ Stage::Committing(_) if let Some(step) = copy.baseline.poll() => {
-                    self.store_baseline(cx, step);
-                    stage
-                }
                 Stage::Committing(taken_ms) => {
-                    copy.applied_ms = taken_ms.or(copy.applied_ms);
-                    self.publish_report(cx);
-                    Stage::Idle
+                    if let Some(step) = copy.baseline.poll() {
+                        self.store_baseline(cx, step);
+                        Stage::Committing(taken_ms)
+                    } else {
+                        copy.applied_ms = taken_ms.or(copy.applied_ms);
+                        self.publish_report(cx);
+                        Stage::Idle
+                    }
                 }
             };
         }

@@ -88,7 +88,9 @@ impl<S: Store> Broker<S> {
             _ if !self.connections.by_id.contains_key(&conn) => return,
             _ => {
                 let start = buffer.writer.len();
-                buffer.runs.push_back_mut(Run { conn, seqs: seq..seq, bytes: start..start, effects_before })
+                let last = buffer.runs.len();
+                buffer.runs.push_back(Run { conn, seqs: seq..seq, bytes: start..start, effects_before });
+                &mut buffer.runs[last]
             }
         };
         encode(&mut buffer.writer);

@@ -144,13 +144,16 @@ fn expand(found: &Captures<'_, str>, replacement: &str, out: &mut String) {
         let named = || after.strip_prefix('{')?.split_once('}');
         match letter {
             '\\' => out.extend(rest.next()),
-            '$' if let Some((group, len)) = (1..=digits).rev().find_map(number) => {
-                out.push_str(found.get(group).map_or("", |it| it.as_str()));
-                rest = after[len..].chars();
-            }
-            '$' if let Some((name, behind)) = named() => {
-                out.push_str(found.name(name).map_or("", |it| it.as_str()));
-                rest = behind.chars();
+            '$' => {
+                if let Some((group, len)) = (1..=digits).rev().find_map(number) {
+                    out.push_str(found.get(group).map_or("", |it| it.as_str()));
+                    rest = after[len..].chars();
+                } else if let Some((name, behind)) = named() {
+                    out.push_str(found.name(name).map_or("", |it| it.as_str()));
+                    rest = behind.chars();
+                } else {
+                    out.push(letter);
+                }
             }
             _ => out.push(letter),
         }

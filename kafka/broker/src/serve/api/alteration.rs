@@ -57,21 +57,22 @@ pub(crate) fn plan(planning: &Planning<'_>, asked: &[Resource<'_>], mode: Mode) 
     asked.iter().for_each(|it| *times.entry((it.resource_type, &*it.resource_name)).or_default() += 1);
     let outcomes = asked.iter().map(|resource| {
         let (kind, name) = (resource.resource_type, &*resource.resource_name);
-        match times.get(&(kind, name)) {
-            Some(1) if let Err(code) = planning.access.configs(kind, name) => Err(code.into()),
-            // These keys make the nodes log in elsewhere with their own credentials, and stop producers.
-            Some(1)
-                if alters_region(plan.image(), resource, mode)
-                    && !planning.access.may_on_cluster(acl::Operation::ClusterAction) =>
-            {
-                let message = "Changing region.* needs the CLUSTER_ACTION permission on the cluster.";
-                Err(Rejection::new(ErrorCode::ClusterAuthorizationFailed, message))
-            }
-            Some(1) if kind == ResourceType::BrokerLogger as i8 && mode == Mode::Incremental => {
-                alter_loggers(plan.image().settings(), &loggers, resource).map(|next| loggers = next)
-            }
-            Some(1) => alter(&mut plan, resource, mode),
-            _ => Err(invalid("Each resource must appear at most once.")),
+        if times.get(&(kind, name)) != Some(&1) {
+            return Err(invalid("Each resource must appear at most once."));
+        }
+        planning.access.configs(kind, name)?;
+
+        // These keys make the nodes log in elsewhere with their own credentials, and stop producers.
+        if alters_region(plan.image(), resource, mode) && !planning.access.may_on_cluster(acl::Operation::ClusterAction)
+        {
+            let message = "Changing region.* needs the CLUSTER_ACTION permission on the cluster.";
+            return Err(Rejection::new(ErrorCode::ClusterAuthorizationFailed, message));
+        }
+
+        if kind == ResourceType::BrokerLogger as i8 && mode == Mode::Incremental {
+            alter_loggers(plan.image().settings(), &loggers, resource).map(|next| loggers = next)
+        } else {
+            alter(&mut plan, resource, mode)
         }
     });
     let outcomes = outcomes.collect();

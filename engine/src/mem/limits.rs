@@ -1,6 +1,6 @@
 //! Bounds of the memory pool and what they have to do with each other.
 
-/// Alignment of every buffer and the unit of direct I/O, in bytes: a page, and a multiple of any device's sector.
+/// Alignment of every buffer and the unit of direct I/O, in bytes: a multiple of any device's sector. A page may be larger.
 pub const BLOCK: usize = 4096;
 
 /// Smallest size class, in bytes.

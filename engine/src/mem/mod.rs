@@ -1,4 +1,4 @@
-//! Memory of a shard: page-aligned buffers that are written by one owner and then shared without copying.
+//! Memory of a shard: block-aligned buffers that are written by one owner and then shared without copying.
 //!
 //! * [`Buf`] is unique and writable, taken from a per-thread pool of size classes.
 //! * [`Slice`] is a shared, immutable range of a buffer; cloning it is a reference count.
@@ -38,4 +38,4 @@ pub use track::scribble;
 pub const fn round_up_to_block(bytes: usize) -> usize {
     bytes.next_multiple_of(BLOCK)
 }
-pub(crate) use region::size_for as allocated_bytes;
+pub(crate) use region::{page_bytes, size_for as allocated_bytes};

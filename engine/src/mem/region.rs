@@ -59,6 +59,12 @@ pub(crate) fn size_for(bytes: usize) -> usize {
     if bytes <= CLASS_MAX { bytes.max(CLASS_MIN).next_power_of_two() } else { bytes.next_multiple_of(BLOCK) }
 }
 
+/// The kernel's page size: 4 KiB on x86-64, and 4, 16 or 64 KiB on arm64.
+pub(crate) fn page_bytes() -> usize {
+    // SAFETY: a call without pointers, which cannot fail for this name.
+    unsafe { libc::sysconf(libc::_SC_PAGESIZE) as usize }
+}
+
 fn layout(size: usize) -> Layout {
     #[expect(
         clippy::expect_used,
@@ -75,7 +81,7 @@ const fn is_mapped(size: usize) -> bool {
 
 fn allocate(size: usize) -> NonNull<u8> {
     if is_mapped(size) {
-        return map_huge(size);
+        return map_huge(size, page_bytes());
     }
     let layout = layout(size);
     // SAFETY: size_for never returns zero.
@@ -91,7 +97,7 @@ pub(super) unsafe fn release(ptr: NonNull<u8>, size: usize) {
     track::released(ptr.as_ptr(), size);
     poison::allow(ptr.as_ptr(), size);
     if is_mapped(size) {
-        // SAFETY: map_huge left exactly this range mapped, and the caller owns it.
+        // SAFETY: map_huge left exactly the pages of this range mapped, and the caller owns them.
         let rc = unsafe { libc::munmap(ptr.as_ptr().cast(), size) };
         assert!(rc == 0, "munmap of our own mapping failed");
     } else {
@@ -101,7 +107,9 @@ pub(super) unsafe fn release(ptr: NonNull<u8>, size: usize) {
 }
 
 /// Maps `size` bytes on a huge-page boundary: maps one huge page more and cuts both ends off.
-fn map_huge(size: usize) -> NonNull<u8> {
+fn map_huge(size: usize, page_bytes: usize) -> NonNull<u8> {
+    // munmap fails at an address inside a page, and a page may be larger than a block.
+    let size = size.next_multiple_of(page_bytes);
     let span = size + HUGE_PAGE;
     // SAFETY: an anonymous private mapping at an address of the kernel's choice touches nobody's memory.
     let base = unsafe {
@@ -144,6 +152,19 @@ mod tests {
             (CLASS_MAX + 1, CLASS_MAX + BLOCK),
         ] {
             assert_eq!(size_for(asked), got, "asked for {asked}");
+        }
+    }
+
+    /// Smaller pages are part of a larger one, so any host can show where the mapping was cut.
+    #[test]
+    #[cfg_attr(miri, ignore = "miri cannot cut a mapping")]
+    fn a_mapping_is_cut_only_between_pages() {
+        for page in [16 << 10, 64 << 10].map(|bytes: usize| bytes.max(page_bytes())) {
+            let (start, whole_pages) = (map_huge(CLASS_MAX + BLOCK, page), CLASS_MAX + page);
+            // SAFETY: an asynchronous msync changes nothing, and fails if a part of the range is not mapped.
+            let result = unsafe { libc::msync(start.as_ptr().cast(), whole_pages, libc::MS_ASYNC) };
+            assert_eq!(result, 0, "a page of {page} bytes was cut");
+            unmap_part(start.as_ptr(), whole_pages);
         }
     }
 

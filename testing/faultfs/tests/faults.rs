@@ -13,7 +13,6 @@ use std::time::{Duration, Instant};
 
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
-const O_DIRECT: i32 = 0o40_000;
 
 /// Fields go in order: unmounted before the folder goes.
 struct Rig {
@@ -87,7 +86,7 @@ fn long_folders_are_listed_whole() {
 fn direct_writes_arrive() {
     let Some(rig) = rig() else { return };
     let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).custom_flags(O_DIRECT);
+    options.read(true).write(true).create(true).custom_flags(libc::O_DIRECT);
     let file = options.open(rig.disk.path().join("direct")).expect("FUSE knows direct I/O");
     let room = vec![b'x'; 3 * 4096];
     let skip = room.as_ptr().align_offset(4096);

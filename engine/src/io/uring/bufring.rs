@@ -2,7 +2,7 @@
 //! none.
 
 use crate::io::limits::{ANY_BYTES, CROWD_COPIED_MAX, RING_BUFFERS};
-use crate::mem::Buf;
+use crate::mem::{BLOCK, Buf, page_bytes};
 use io_uring::types::BufRingEntry;
 use io_uring::{IoUring, cqueue};
 use std::io;
@@ -14,8 +14,8 @@ pub(super) const GROUP: u16 = 0;
 
 /// Buffers lent to the kernel, by buffer id.
 pub(super) struct BufRing {
-    /// The entries that the kernel reads; page-aligned, alive until the ring is gone.
-    entries: Buf,
+    /// The entries that the kernel reads; alive until the ring is gone.
+    entries: Entries,
     /// What each buffer id stands for.
     bufs: Vec<Buf>,
     tail: u16,
@@ -26,10 +26,8 @@ pub(super) struct BufRing {
 impl BufRing {
     /// Registers a ring with one buffer. EINVAL on kernels before 5.19.
     pub(super) fn register(ring: &IoUring) -> io::Result<BufRing> {
-        let bytes = usize::from(RING_BUFFERS) * size_of::<BufRingEntry>();
-        let mut entries = Buf::with_capacity(bytes);
-        entries.fill_zero(bytes);
-        let address = entries.as_mut_slice().as_mut_ptr() as u64;
+        let mut entries = Entries::new(page_bytes());
+        let address = entries.as_mut_ptr() as u64;
         // SAFETY: the memory holds RING_BUFFERS entries, is page-aligned, and lives in the BufRing, which the driver
         // keeps (or leaks) until the ring is gone.
         unsafe { ring.submitter().register_buf_ring_with_flags(address, RING_BUFFERS, GROUP, 0)? };
@@ -56,7 +54,7 @@ impl BufRing {
     fn lend(&mut self, id: u16) {
         let index = usize::from(self.tail & (RING_BUFFERS - 1));
         let buf = &mut self.bufs[usize::from(id)];
-        let base = self.entries.as_mut_slice().as_mut_ptr().cast::<BufRingEntry>();
+        let base = self.entries.as_mut_ptr();
         self.tail = self.tail.wrapping_add(1);
         // SAFETY: `index` is inside the RING_BUFFERS entries; the kernel does not read an entry before the tail passes
         // it. The tail lies in the unused bytes of the first entry, which setting address, length and id leaves alone.
@@ -91,5 +89,44 @@ impl BufRing {
         self.lend(id);
         self.grow();
         taken
+    }
+}
+
+/// [`RING_BUFFERS`] zeroed entries at the start of a page, as the kernel requires. A buffer only starts at a block.
+struct Entries {
+    memory: Buf,
+    /// Where the page starts in `memory`.
+    start: usize,
+}
+
+impl Entries {
+    const BYTES: usize = RING_BUFFERS as usize * size_of::<BufRingEntry>();
+
+    fn new(page_bytes: usize) -> Entries {
+        let bytes = page_bytes.saturating_sub(BLOCK) + Self::BYTES;
+        let mut memory = Buf::with_capacity(bytes);
+        memory.fill_zero(bytes);
+
+        let address = memory.as_slice().as_ptr().addr();
+        Entries { memory, start: address.next_multiple_of(page_bytes) - address }
+    }
+
+    fn as_mut_ptr(&mut self) -> *mut BufRingEntry {
+        self.memory.as_mut_slice()[self.start..][..Self::BYTES].as_mut_ptr().cast()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_start_a_page_of_any_size() {
+        for page_bytes in [4 << 10, 16 << 10, 64 << 10] {
+            // Several at once, since one may be aligned by chance.
+            for mut entries in Vec::from_iter((0..16).map(|_| Entries::new(page_bytes))) {
+                assert_eq!(entries.as_mut_ptr().addr() % page_bytes, 0);
+            }
+        }
     }
 }

@@ -23,6 +23,8 @@ mod hostile;
 mod kafka_tests;
 mod layering;
 mod models;
+#[cfg(test)]
+mod other_systems;
 mod packages;
 mod programs;
 mod release;

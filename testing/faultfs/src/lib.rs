@@ -9,6 +9,9 @@
 //!
 //! Needs Linux, root and `/dev/fuse`.
 
+// Elsewhere the engine's build script stops the build, with the only message.
+#![cfg(target_os = "linux")]
+
 mod file;
 mod rules;
 mod serve;

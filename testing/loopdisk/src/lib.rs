@@ -3,6 +3,9 @@
 //! The device is a file; cutting the power stops the file system from writing to it, and mounting it again replays its
 //! journal. What a disk's own volatile cache would lose is not modelled: that is the simulator's part.
 
+// Elsewhere the engine's build script stops the build, with the only message.
+#![cfg(target_os = "linux")]
+
 pub mod sys;
 
 use std::fs::{self, File};

@@ -15,7 +15,9 @@ pub fn is_fuse(path: &Path) -> io::Result<bool> {
     check(unsafe { libc::statfs(path.as_ptr(), stat.as_mut_ptr()) })?;
     // SAFETY: zeroed is a valid statfs, a plain struct of integers; the kernel has filled it.
     let stat = unsafe { stat.assume_init() };
-    Ok(stat.f_type == libc::FUSE_SUPER_MAGIC)
+    // The field is unsigned in musl.
+    let kind: libc::c_long = stat.f_type as _;
+    Ok(kind == libc::FUSE_SUPER_MAGIC)
 }
 
 /// Sets an open file description lock on a whole file, or fails with `WouldBlock`. `kind` is `F_WRLCK` or `F_UNLCK`.

@@ -88,7 +88,7 @@ impl Envelope {
         self.header.msg_name = (&raw mut self.peer).cast();
         self.header.msg_namelen = size_of::<libc::sockaddr_storage>() as u32;
         self.header.msg_control = self.control.0.as_mut_ptr().cast();
-        self.header.msg_controllen = CONTROL_BYTES;
+        self.header.msg_controllen = CONTROL_BYTES as _;
         &raw mut self.header
     }
 
@@ -154,7 +154,7 @@ impl Envelope {
         self.peer = unsafe { *peer.as_ptr().cast() };
         self.header.msg_name = (&raw mut self.peer).cast();
         self.header.msg_control = self.control.0.as_mut_ptr().cast();
-        self.header.msg_controllen = self.describe(datagrams, bytes);
+        self.header.msg_controllen = self.describe(datagrams, bytes) as _;
         if self.header.msg_controllen == 0 {
             self.header.msg_control = std::ptr::null_mut();
         }
@@ -198,10 +198,13 @@ impl Envelope {
         // SAFETY: calls that only count.
         let (len, space) = unsafe { (libc::CMSG_LEN(size), libc::CMSG_SPACE(size)) };
         assert!(*at + space as usize <= CONTROL_BYTES, "all control messages fit");
+        // SAFETY: all zeros is a valid cmsghdr. musl's has a private field, and other types.
+        let mut header: libc::cmsghdr = unsafe { std::mem::zeroed() };
+        (header.cmsg_len, header.cmsg_level, header.cmsg_type) = (len as _, level, kind);
         let message = self.control.0[*at..].as_mut_ptr().cast::<libc::cmsghdr>();
         // SAFETY: the message fits the buffer, which is aligned as messages are, and so is every message's end.
         unsafe {
-            message.write(libc::cmsghdr { cmsg_len: len as usize, cmsg_level: level, cmsg_type: kind });
+            message.write(header);
             libc::CMSG_DATA(message).cast::<T>().write_unaligned(value);
         }
         *at += space as usize;

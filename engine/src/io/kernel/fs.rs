@@ -97,7 +97,7 @@ pub(super) fn is_on_local_disk(fd: RawFd) -> bool {
     let mut stat: libc::statfs = unsafe { std::mem::zeroed() };
     // SAFETY: the kernel fills the struct we own.
     let known = check(unsafe { libc::fstatfs(fd, &raw mut stat) }).is_ok();
-    known && SYNCING.contains(&stat.f_type)
+    known && SYNCING.contains(&(stat.f_type as _))
 }
 
 fn done(rc: i32) -> io::Result<u32> {

@@ -83,7 +83,7 @@ pub(in crate::io) fn message(iovecs: &mut [libc::iovec]) -> libc::msghdr {
     // SAFETY: all zeros is a valid, empty msghdr.
     let mut message: libc::msghdr = unsafe { std::mem::zeroed() };
     message.msg_iov = iovecs.as_mut_ptr();
-    message.msg_iovlen = iovecs.len();
+    message.msg_iovlen = iovecs.len() as _;
     message
 }
 

@@ -37,6 +37,9 @@ pub(super) enum Kind {
 }
 
 impl Kind {
+    pub(super) const ALL: [Kind; 6] =
+        [Kind::Index, Kind::Snapshot, Kind::Checkpoint, Kind::Topic, Kind::Copy, Kind::Compaction];
+
     /// The version that is written; all from [`VERSION_OLDEST`] on are read.
     pub(super) fn version(self) -> u16 {
         match self {
@@ -118,8 +121,8 @@ pub(super) fn open(kind: Kind, file: &[u8]) -> Result<&[u8], EnvelopeError> {
 
 /// As [`open`], with the version that wrote the file.
 pub(super) fn open_version(kind: Kind, file: &[u8]) -> Result<(u16, &[u8]), EnvelopeError> {
-    let short = |needed: u64| EnvelopeError::Short { got: file.len(), needed };
-    let header: &[u8; HEADER_LEN] = file.first_chunk().ok_or(short(OVERHEAD as u64))?;
+    let short = EnvelopeError::Short { got: file.len(), needed: OVERHEAD as u64 };
+    let header: &[u8; HEADER_LEN] = file.first_chunk().ok_or(short)?;
     if header[..MAGIC.len()] != MAGIC {
         return Err(EnvelopeError::Magic);
     }
@@ -131,6 +134,21 @@ pub(super) fn open_version(kind: Kind, file: &[u8]) -> Result<(u16, &[u8]), Enve
     if !(VERSION_OLDEST..=kind.version()).contains(&version) {
         return Err(EnvelopeError::Version { got: version, newest: kind.version() });
     }
+    checked_payload(file).map(|payload| (version, payload))
+}
+
+/// The version of an intact envelope, if it is newer than the one that this release writes for its kind.
+pub(super) fn newer_version(file: &[u8]) -> Option<u16> {
+    Kind::ALL.into_iter().find_map(|kind| match open(kind, file) {
+        Err(EnvelopeError::Version { got, newest }) if got > newest && checked_payload(file).is_ok() => Some(got),
+        _ => None,
+    })
+}
+
+/// Verifies length and checksum, which are in the same place in every version.
+fn checked_payload(file: &[u8]) -> Result<&[u8], EnvelopeError> {
+    let short = |needed: u64| EnvelopeError::Short { got: file.len(), needed };
+    let header: &[u8; HEADER_LEN] = file.first_chunk().ok_or(short(OVERHEAD as u64))?;
     let mut length = [0; 8];
     length.copy_from_slice(&header[LENGTH_AT..LENGTH_AT + 8]);
     let needed = u64::from_le_bytes(length).saturating_add(OVERHEAD as u64);
@@ -141,7 +159,7 @@ pub(super) fn open_version(kind: Kind, file: &[u8]) -> Result<(u16, &[u8]), Enve
     if stored != computed {
         return Err(EnvelopeError::Crc { stored, computed });
     }
-    Ok((version, &body[HEADER_LEN..]))
+    Ok(&body[HEADER_LEN..])
 }
 
 #[cfg(test)]

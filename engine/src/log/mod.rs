@@ -30,6 +30,9 @@ mod check;
 
 mod journal;
 
+mod versions;
+pub use versions::check_version;
+
 mod commit_rounds;
 mod compact;
 

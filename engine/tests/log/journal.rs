@@ -147,6 +147,33 @@ fn so_does_one_that_finds_a_folder_without_its_name() {
 }
 
 #[test]
+fn a_file_of_a_newer_release_is_refused_and_the_journal_is_kept() {
+    for path in ["/data/.ringlog/journal-0.rjnl", "/data/.ringlog/floor-merged.rckp", "/data/t-1/ringlog.compacted"] {
+        let config = LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() };
+        let (world, _rig, _) = warmed_up(1, &config, roomy(limits()), 3);
+        world.crash();
+
+        let original = world.read_file(path);
+        let newer = match original.as_deref() {
+            Ok(journal) if path.ends_with(".rjnl") => [&journal[..8], &[9], &journal[9..]].concat(),
+            _ => engine::log::testing::sealed(2, Some(9), b"newer"),
+        };
+        world.write_file(path, &newer).unwrap();
+
+        let refusal = Rig::try_boot(Box::new(world.restart()), Path::new(DATA), &config, limits()).err().expect(path);
+        assert!(refusal.contains("unknown format version 9"), "{path}: {refusal}");
+        assert!(world.read_file(path).unwrap() == newer && has_journal(&world), "{path}");
+
+        world.kill();
+        original.map_or_else(|_| world.remove_file(path), |bytes| world.write_file(path, &bytes)).unwrap();
+        let mut rig = Rig::simulated(&world, &config, limits());
+        for id in logs(&mut rig, &config) {
+            assert_eq!(rig.set().offsets(id).end, 120, "{path}");
+        }
+    }
+}
+
+#[test]
 fn a_log_is_cut_after_its_journal_has_failed() {
     let config = LogConfig { preallocate: true, ..small() };
     let (world, mut rig, ids) = warmed_up(1, &config, roomy(quiet()), 1);

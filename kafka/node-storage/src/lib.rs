@@ -16,5 +16,6 @@ pub mod quorum_log;
 pub mod stopped;
 pub mod sys;
 pub mod unfinished;
+mod versions;
 
 pub use error::RecoverError;

@@ -130,6 +130,8 @@ struct Known {
 impl Places {
     /// Opens what can be opened, and holds it against what was there last time. Nothing but locks is written.
     pub fn open(configured: &[PathBuf]) -> Result<Places, LogDirsError> {
+        configured.iter().try_for_each(|path| crate::versions::check(path))?;
+
         let mut places = Vec::new();
         for path in configured {
             let state = match DataDir::open(path) {

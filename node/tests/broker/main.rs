@@ -28,6 +28,7 @@ mod log_dirs;
 mod metadata_log;
 mod missing_files;
 mod moves;
+mod newer_files;
 mod produce_fetch;
 mod properties;
 mod quic;

@@ -4,7 +4,7 @@
 use crate::log::copies::first_difference;
 use crate::log::envelope::{self, EnvelopeError, Kind};
 use crate::log::limits::STATE_BYTES_MAX;
-use crate::log::{names, tasks};
+use crate::log::{check_version, names, tasks};
 use crate::shard::Io;
 use std::io;
 use std::path::Path;
@@ -71,8 +71,10 @@ impl Mark {
 
 /// The mark of a log; `None` where there is no such file. The inner error says why it cannot be believed.
 pub(in crate::log) async fn load(io: &Io, dir: &Path) -> io::Result<Option<Result<FoundMark, EnvelopeError>>> {
-    let file = tasks::if_exists(tasks::read_whole(io, &dir.join(names::COMPACTED), STATE_BYTES_MAX).await)?;
-    Ok(file.map(|file| Mark::from_file(&file)))
+    let path = dir.join(names::COMPACTED);
+    let Some(file) = tasks::if_exists(tasks::read_whole(io, &path, STATE_BYTES_MAX).await)? else { return Ok(None) };
+    check_version(&path, &file)?;
+    Ok(Some(Mark::from_file(&file)))
 }
 
 #[cfg(test)]

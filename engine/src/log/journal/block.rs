@@ -86,12 +86,7 @@ impl Block {
 
     /// The block at the beginning of `bytes`, its records, and its whole length; `None` if none begins here that is whole.
     pub(in crate::log) fn open(bytes: &[u8]) -> Option<(Block, &[u8], u64)> {
-        let header: &[u8; HEADER_LEN] = bytes.first_chunk()?;
-        let version = u16::from_le_bytes([header[8], header[9]]);
-        let kind = u16::from_le_bytes([header[10], header[11]]);
-        if header[..8] != MAGIC || version != VERSION || kind != KIND {
-            return None;
-        }
+        let (_, header) = header_of(bytes).filter(|(version, _)| *version == VERSION)?;
         let end = HEADER_LEN.checked_add(u32_at(header, 12) as usize)?;
         let (body, rest) = bytes.split_at_checked(end)?;
         let stored = u32::from_le_bytes(*rest.first_chunk()?);
@@ -106,6 +101,20 @@ impl Block {
         };
         Some((block, &body[HEADER_LEN..], Block::len_with(end - HEADER_LEN)))
     }
+
+    /// Version and nonce, if a block of an unknown version begins here. Its checksum is not verified: it may be anywhere.
+    pub(in crate::log) fn of_unknown_version(bytes: &[u8]) -> Option<(u16, u64)> {
+        let (version, header) = header_of(bytes).filter(|(version, _)| *version != VERSION)?;
+        Some((version, u64_at(header, 24)))
+    }
+}
+
+/// Version and header of a block of any version.
+fn header_of(bytes: &[u8]) -> Option<(u16, &[u8; HEADER_LEN])> {
+    let header: &[u8; HEADER_LEN] = bytes.first_chunk()?;
+    let version = u16::from_le_bytes([header[8], header[9]]);
+    let kind = u16::from_le_bytes([header[10], header[11]]);
+    (header[..8] == MAGIC && kind == KIND).then_some((version, header))
 }
 
 impl Place {

@@ -15,6 +15,6 @@ mod walk;
 
 pub(super) use block::{Block, PLACE_LEN, Place};
 pub(super) use demand::Demand;
-pub(super) use read::{JournalDamage, read_journal};
+pub(super) use read::{JournalDamage, read_journal, unknown_version};
 pub(super) use replay::{load, replay};
 pub(super) use ring::{Landed, Ring, Room, Stretch};

@@ -28,6 +28,19 @@ struct Found<'a> {
     end: u64,
 }
 
+/// The version of a block that [`read_journal`] would take for the end, although it was written in a format unknown to it.
+pub(in crate::log) fn unknown_version(file: &[u8]) -> Option<u16> {
+    let region_bytes = (file.len() / JOURNAL_REGIONS).max(1);
+    let first_blocks = (0..file.len()).step_by(region_bytes).filter_map(|at| Block::open(&file[at..]));
+    let nonces = Vec::from_iter(first_blocks.map(|(block, _, _)| block.nonce));
+
+    (0..file.len()).step_by(BLOCK_BYTES as usize).find_map(|at| {
+        let (version, nonce) = Block::of_unknown_version(&file[at..])?;
+        // Inside a region, this could be a producer's bytes, which must not be able to prevent a start.
+        (at.is_multiple_of(region_bytes) || nonces.contains(&nonce)).then_some(version)
+    })
+}
+
 /// What `file` holds, oldest first. The walk ends at the first block that is missing; that is damage if a later one says
 /// that it was durable.
 pub(in crate::log) fn read_journal(file: &[u8]) -> Result<Vec<Journaled<'_>>, JournalDamage> {
@@ -189,6 +202,39 @@ mod tests {
         let mut file = File::new();
         file.put(0, 0, 1, 1, b"a").put(0, 1, 2, 1, b"").put(0, 2, 3, 1, b"c");
         assert_eq!(file.texts().as_deref(), Ok("c"));
+    }
+
+    #[test]
+    fn a_block_of_an_unknown_version_is_not_the_end() {
+        for (region, n) in [(0, 0), (0, 1), (1, 0)] {
+            let mut file = File::new();
+            file.put(0, 0, 1, 1, b"a").put(0, 1, 2, 1, b"b").put(1, 0, 3, 1, b"c");
+            assert_eq!(unknown_version(&file.bytes), None);
+
+            file.bytes[region * REGION + n * BLOCK_BYTES as usize + 8] = 2;
+            assert_eq!(unknown_version(&file.bytes), Some(2), "region {region}, block {n}");
+        }
+
+        let other_layout = [&b"RINGLOG\0\x07\0\x04\0"[..], &[0xff; 100]].concat();
+        assert_eq!(unknown_version(&other_layout), Some(7));
+    }
+
+    #[test]
+    fn a_torn_or_unwritten_block_is_the_end() {
+        for written in 0..BLOCK_BYTES as usize / 32 {
+            let mut file = File::new();
+            file.put(0, 0, 1, 1, b"a").put(1, 0, 2, 1, &[b'b'; 100]);
+            file.bytes[REGION + written..].fill(0);
+            assert_eq!((unknown_version(&file.bytes), file.texts().as_deref()), (None, Ok("a")), "{written} bytes");
+        }
+    }
+
+    #[test]
+    fn record_bytes_that_look_like_a_newer_block_are_ignored() {
+        let mut file = File::new();
+        file.put(0, 0, 1, 1, b"a");
+        file.bytes[BLOCK_BYTES as usize..][..12].copy_from_slice(b"RINGLOG\0\x02\0\x04\0");
+        assert_eq!(unknown_version(&file.bytes), None);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::io::{Op, OpenMode};
 use crate::log::compact::mark;
 use crate::log::files::OpenFile;
 use crate::log::limits::{STATE_BYTES_MAX, ZERO_BYTES};
-use crate::log::{DataDirError, names, tasks};
+use crate::log::{DataDirError, check_version, names, tasks};
 use crate::mem::Slice;
 use crate::shard::{Io, side_by_side};
 use std::collections::{BTreeMap, HashMap};
@@ -22,6 +22,7 @@ type Segments<'a> = BTreeMap<i64, Vec<(u64, &'a [u8])>>;
 /// A journal's whole file, which can be put in place; nothing is changed yet.
 pub(in crate::log) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, Vec<u8>), DataDirError> {
     let file = tasks::read_whole(io, &path, STATE_BYTES_MAX).await;
+    let file = file.and_then(|file| check_version(&path, &file).map(|()| file));
     let file = file.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
     live_records(&path, &file)?;
     Ok((path, file))

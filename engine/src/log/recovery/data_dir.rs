@@ -7,7 +7,7 @@ use crate::log::config::LogName;
 use crate::log::copies::TopicSeal;
 use crate::log::journal::{load, replay};
 use crate::log::limits::STATE_BYTES_MAX;
-use crate::log::{kafka_files, names, set, tasks};
+use crate::log::{check_version, kafka_files, names, set, tasks};
 use crate::shard::{Io, side_by_side};
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -274,6 +274,7 @@ impl Checkpoints {
         for entry in tasks::list(io, &dir).await?.into_iter().filter(|entry| entry.name.ends_with(names::CHECKPOINT)) {
             let path = dir.join(&entry.name);
             let file = tasks::read_whole(io, &path, STATE_BYTES_MAX).await?;
+            check_version(&path, &file)?;
             match CheckpointFile::from_file(&file) {
                 Ok((file, wrong)) => {
                     if let Some((at, reason)) = wrong {

@@ -6,7 +6,7 @@ use crate::log::copies::{first_difference, open_copy};
 use crate::log::journal::{JournalDamage, read_journal};
 use crate::log::limits::STATE_BYTES_MAX;
 use crate::log::recovery::Promised;
-use crate::log::{RecoverHints, names, tasks};
+use crate::log::{RecoverHints, check_version, names, tasks};
 use crate::shard::Io;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -104,7 +104,7 @@ pub(super) async fn verify(io: &Io, data: &Path, verified: &mut Verified) -> io:
 }
 
 async fn checkpoint(io: &Io, path: &Path, promises: &mut Promises, verified: &mut Verified) {
-    let Some(file) = whole(io, path, STATE_BYTES_MAX, verified).await else { return };
+    let Some(file) = of_known_version(io, path, verified).await else { return };
     match CheckpointFile::from_file(&file) {
         Ok((file, wrong)) => {
             promises.add(&file);
@@ -119,7 +119,7 @@ async fn checkpoint(io: &Io, path: &Path, promises: &mut Promises, verified: &mu
 
 /// A killed broker leaves one; the next start puts what it holds into the segments.
 async fn journal(io: &Io, path: &Path, promises: &mut Promises, verified: &mut Verified) {
-    let Some(file) = whole(io, path, STATE_BYTES_MAX, verified).await else { return };
+    let Some(file) = of_known_version(io, path, verified).await else { return };
     match read_journal(&file) {
         Ok(live) => promises.in_journal.extend(live.iter().map(|one| (one.place.uid, one.place.partition))),
         Err(JournalDamage { position, sequence }) => {
@@ -131,7 +131,7 @@ async fn journal(io: &Io, path: &Path, promises: &mut Promises, verified: &mut V
 
 /// What the folder remembers of all of them; the next start writes it anew.
 async fn log_dirs(io: &Io, path: &Path, verified: &mut Verified) {
-    let Some(file) = whole(io, path, STATE_BYTES_MAX, verified).await else { return };
+    let Some(file) = of_known_version(io, path, verified).await else { return };
     if let Err(error) = open_copy(&file) {
         verified.note(path, format!("list of all data folders: {error}"), Advice::NextStart);
     }
@@ -139,7 +139,7 @@ async fn log_dirs(io: &Io, path: &Path, verified: &mut Verified) {
 
 /// A copy and what it is a copy of.
 async fn copy(io: &Io, path: &Path, original: &Path, verified: &mut Verified) {
-    let Some(file) = whole(io, path, STATE_BYTES_MAX, verified).await else { return };
+    let Some(file) = of_known_version(io, path, verified).await else { return };
     let kept = match open_copy(&file) {
         Ok(kept) => kept,
         Err(error) => return verified.note(path, format!("copy of a file: {error}"), Advice::NextStart),
@@ -156,6 +156,13 @@ async fn copy(io: &Io, path: &Path, original: &Path, verified: &mut Verified) {
         let what = format!("differs from its copy {}", path.display());
         verified.note_at(original, at as u64, what, Advice::PutBackCopy);
     }
+}
+
+/// As [`whole`], for a file that is not rebuilt if a newer release wrote it. That is a finding too.
+pub(super) async fn of_known_version(io: &Io, path: &Path, verified: &mut Verified) -> Option<Vec<u8>> {
+    let file = whole(io, path, STATE_BYTES_MAX, verified).await?;
+    let checked = check_version(path, &file);
+    checked.map_err(|error| verified.note(path, error.to_string(), Advice::RestoreFile)).ok().map(|()| file)
 }
 
 /// A whole small file; one that cannot be read is a finding.

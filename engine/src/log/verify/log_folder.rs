@@ -1,7 +1,7 @@
 //! One log: whose it is, its segments against their indexes and against each other, its snapshots. Where a log ends, and
 //! whether that is a torn tail or rot, is decided by recovery's own table, so that both say the same.
 
-use super::data_dir::{Promises, whole};
+use super::data_dir::{Promises, of_known_version, whole};
 use super::{Advice, Finding, Verified};
 use crate::log::check::{AtOnce, Check, check_segment};
 use crate::log::compact::mark::Mark;
@@ -124,7 +124,7 @@ async fn mark(io: &Io, dir: &Path, exists: bool, verified: &mut Verified) -> i64
     if !exists {
         return i64::MIN;
     }
-    let Some(file) = whole(io, &path, STATE_BYTES_MAX, verified).await else { return i64::MAX };
+    let Some(file) = of_known_version(io, &path, verified).await else { return i64::MAX };
     match Mark::from_file(&file) {
         Ok(found) => {
             if let Some((at, reason)) = found.wrong {

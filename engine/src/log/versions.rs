@@ -1,0 +1,61 @@
+//! Refuses files that a newer release wrote. Taking one for corrupt would replace or remove it, with all that only it records.
+//!
+//! Indexes, snapshots and identity files are not checked: they are rebuilt from the log.
+
+use super::limits::BLOCK_BYTES;
+use super::{envelope, journal, names};
+use std::io;
+use std::path::Path;
+
+/// Fails if `file`, the content of `path`, has a format version that this release does not know. Corruption is not an error here.
+///
+/// The first block of a journal is enough to recognize one that a newer release has created.
+pub fn check_version(path: &Path, file: &[u8]) -> io::Result<()> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let (version, remedy) = if name.ends_with(names::JOURNAL) {
+        let remedy = "It may hold acknowledged records: start that release and stop it cleanly, which empties the journal. \
+                      If no newer release has run here, the file is corrupt";
+        (journal::unknown_version(file), remedy)
+    } else {
+        // Some files have a second copy at a block boundary.
+        let mut copies = (0..file.len()).step_by(BLOCK_BYTES as usize);
+        (copies.find_map(|at| envelope::newer_version(&file[at..])), "Start that release instead")
+    };
+
+    let Some(version) = version else { return Ok(()) };
+    let message =
+        format!("{name} has the unknown format version {version}, so a newer release of Ringlog wrote it. {remedy}");
+    Err(io::Error::new(io::ErrorKind::InvalidData, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use envelope::Kind;
+
+    fn is_refused(file: &[u8]) -> bool {
+        check_version(Path::new("file"), file).is_err()
+    }
+
+    #[test]
+    fn an_intact_copy_of_a_newer_version_is_refused() {
+        for kind in Kind::ALL {
+            let mut file = envelope::seal(kind, b"payload");
+            assert!(!is_refused(&file));
+
+            envelope::set_version(&mut file, kind.version() + 1);
+            assert!(is_refused(&file));
+            assert!(is_refused(&[&[0xff; BLOCK_BYTES as usize][..], &file].concat()), "after a corrupt copy");
+        }
+    }
+
+    #[test]
+    fn a_flipped_bit_is_no_newer_version() {
+        let file = envelope::seal(Kind::Copy, b"payload");
+        for bit in 0..file.len() * 8 {
+            let mut corrupt = file.clone();
+            corrupt[bit / 8] ^= 1 << (bit % 8);
+            assert!(!is_refused(&corrupt), "bit {bit}");
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! Refuses a log directory in which a newer release has left files that this one would discard as corrupt.
+
+use crate::checkpoints::PRIVATE;
+use crate::log_dirs::LogDirsError;
+use crate::metadata_log::FILE_BYTES_MAX;
+use engine::mem::BLOCK;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::Path;
+
+/// Checks the format version of every file in the private directory, and changes nothing.
+pub(crate) fn check(data: &Path) -> Result<(), LogDirsError> {
+    // The step that needs an unreadable directory or file reports it.
+    let entries = fs::read_dir(data.join(PRIVATE)).into_iter().flatten().flatten();
+    for path in entries.map(|entry| entry.path()).filter(|path| path.is_file()) {
+        let Ok(file) = read(&path) else { continue };
+        engine::log::check_version(&path, &file)
+            .map_err(|error| LogDirsError::Io { path: data.join(PRIVATE), error })?;
+    }
+    Ok(())
+}
+
+/// Journals are large, and recovery checks the rest of them.
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let bytes_max = if path.extension() == Some("rjnl".as_ref()) { BLOCK as u64 } else { FILE_BYTES_MAX };
+    let mut bytes = Vec::new();
+    File::open(path)?.take(bytes_max).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}

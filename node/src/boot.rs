@@ -105,7 +105,11 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
 pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), StartError> {
     // Each step that reads the metadata log passes it on, so that it is decoded once.
     let mut unlocked_log = None;
-    let mut config = crate::ensemble::configure(args, Config::load_keeping(args, &mut unlocked_log)?)?;
+    let loaded = Config::load_keeping(args, &mut unlocked_log)?;
+    node_storage::tiered::check(&loaded.data_dirs, loaded.statics.get("metadata.log.dir").map(Path::new))
+        .map_err(io::Error::other)
+        .map_err(system("take over Kafka's log directories, so nothing was changed"))?;
+    let mut config = crate::ensemble::configure(args, loaded)?;
     let is_controller_optional = !config.shares_metadata_log() && standalone::is_marked(&config.data_dirs);
     if is_controller_optional {
         config = standalone::open(config, args, unlocked_log.as_ref());

@@ -15,6 +15,7 @@ pub mod metadata_log;
 pub mod quorum_log;
 pub mod stopped;
 pub mod sys;
+pub mod tiered;
 pub mod unfinished;
 mod versions;
 

@@ -42,5 +42,6 @@ mod stock_properties;
 mod stopping;
 mod survival;
 mod testcontainers;
+mod tiered_topics;
 mod verify;
 mod version;

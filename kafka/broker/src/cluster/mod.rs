@@ -11,6 +11,7 @@ pub(crate) mod member;
 pub(crate) mod metadata_replica;
 pub(crate) mod neighbours;
 pub(crate) mod review;
+pub mod tiered;
 
 use crate::controller::random::Random;
 use crate::log_dirs::DirId;

@@ -2,10 +2,10 @@
 //! on no image from before its registration: the roles there are those of an earlier process.
 
 use super::{Context, MemberCall, Membership};
-use crate::cluster::NO_CONTROLLER;
 use crate::cluster::health::NodeHealth;
 use crate::cluster::links::Lane;
 use crate::cluster::member::check_levels;
+use crate::cluster::{NO_CONTROLLER, tiered};
 use crate::config::{Layers, Source, Values, topic};
 use crate::controller::Controller;
 use crate::io::Timer;
@@ -116,6 +116,9 @@ impl Membership {
         // A single node can do without the features that it inherited from Kafka.
         if is_current && committed.has_peers() {
             check_levels(committed)?;
+            if is_first {
+                tiered::check_joining(committed)?;
+            }
         }
         self.member.follow(committed)?;
         if is_first && !(if cluster.is_broker { self.member.epoch.is_some() } else { is_current }) {

@@ -18,8 +18,8 @@ pub(super) const NO_CLASS: &str =
 pub(super) const NO_POLICY: &str = "Java policy classes cannot be loaded, and ignoring one would allow what it forbids";
 pub(super) const NO_SUCH_PROTECTION: &str =
     "there is no such TLS or SASL setting, and ignoring it might weaken security";
-pub(super) const NO_TIER: &str =
-    "tiered storage is not supported, and continuing without it would keep or delete the wrong data";
+pub(super) const NO_TIER: &str = "tiered storage is not supported. If a topic has remote.storage.enable=true, copy the cluster with `ringlog mirror`; \
+     otherwise remove this setting";
 pub(super) const OFFSETS: &str = "offsets are written through the same log as everything else";
 pub(super) const OWN_LOGINS: &str = "a node refreshes its token after 75% of its lifetime";
 pub(super) const PEERS: &str = "nodes use built-in sizes and timeouts";

@@ -361,12 +361,12 @@ mod tests {
     #[test]
     fn a_topic_of_kafkas_has_its_settings_all_partitions_and_later_epochs() {
         let never = Uuid([8; 16]);
-        let settings = [("cleanup.policy", "compact"), ("remote.storage.enable", "true")];
+        let settings = [("cleanup.policy", "compact"), ("message.format.version", "3.0")];
         let kafka = kafka(&[("t", ID, &settings), ("never.written", never, &[])]);
         let mut plan = empty();
         let account = plan.take_over(&TakeOver { topics: vec![found("t", ID, &[Some(3)])], kafka, was_told: false });
         assert_eq!(overrides(&plan, "t"), values(&[("cleanup.policy", "compact")]));
-        assert_eq!(account.dropped.text().as_deref(), Some("remote.storage.enable=true"));
+        assert_eq!(account.dropped.text().as_deref(), Some("message.format.version=3.0"));
         let epochs = |name| -> Vec<i32> {
             plan.image().topic(name).expect("there").partitions.iter().map(|partition| partition.leader_epoch).collect()
         };

@@ -16,6 +16,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     node::version::init();
     end_on_panic();
+    node::sys::exit_on_stop_signals_as_init();
     let _gateways = gateway::lend_to_commands();
     let args: Vec<OsString> = std::env::args_os().collect();
     if let Some(ended) = cli::applet::run_as_called(&args).or_else(|| cli::elsewhere::answer(&args)) {

@@ -126,6 +126,26 @@ impl Signals {
     }
 }
 
+/// Lets stop signals end a container's process 1 as they end any other, whenever nothing waits for them.
+///
+/// The kernel drops a signal for process 1 that is neither handled nor blocked.
+pub fn exit_on_stop_signals_as_init() {
+    extern "C" fn exit(signal: libc::c_int) {
+        // SAFETY: _exit may be called in a signal handler. The code is what a shell reports for a process that the signal ended.
+        unsafe { libc::_exit(128 + signal) }
+    }
+
+    if std::process::id() != 1 {
+        return;
+    }
+    for stop in [SIGTERM, SIGINT, SIGHUP] {
+        if is_ignored(stop as libc::c_int).is_ok_and(|is_ignored| !is_ignored) {
+            // SAFETY: the handler only calls _exit. Setting it fails only for an invalid signal.
+            let _ = unsafe { signal::signal(stop, signal::SigHandler::Handler(exit)) };
+        }
+    }
+}
+
 /// Whether this process was started to ignore a signal.
 fn is_ignored(signal: libc::c_int) -> io::Result<bool> {
     let mut action = MaybeUninit::<libc::sigaction>::zeroed();

@@ -29,6 +29,7 @@ mod metadata_log;
 mod missing_files;
 mod moves;
 mod newer_files;
+mod process_one;
 mod produce_fetch;
 mod properties;
 mod quic;

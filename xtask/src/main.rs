@@ -5,6 +5,7 @@
 mod advisories;
 mod agreement;
 mod api_compat;
+mod arm64;
 mod bench;
 mod cargo;
 mod check;

@@ -21,7 +21,7 @@ const NAMES: &[&str] = &[
 ];
 
 /// These only say where files are.
-const KEPT: &[&str] = &["KAFKA_CLIENTS_JAR", "RINGLOG_OLD_KAFKA", "RINGLOG_SCREENSHOTS"];
+const KEPT: &[&str] = &["KAFKA_CLIENTS_JAR", "RINGLOG_OLD_KAFKA", "RINGLOG_SCREENSHOTS", crate::arm64::TARGET_DIR];
 
 /// The variables of this process that parts do not inherit.
 pub(super) fn ignored() -> Vec<String> {

@@ -78,6 +78,7 @@ pub(super) const FULL: &[Part] = &[
     part("release rigs", Alone, &["build tests", "build release"], rigs::on_release),
     part("rigs' controls", Alone, &["build tests", "build planted bugs"], rigs::controls),
     part("public API", Alone, &["install all clients"], crate::api_compat::public_api::check),
+    part("arm64", Alone, &[], crate::arm64::check),
     part("shuttle", Alone, &[], |root| models::shuttle(root, None)),
     part("address sanitizer", Alone, &[], sanitize::address),
     part("thread sanitizer", Alone, &[], sanitize::thread_if_installed),

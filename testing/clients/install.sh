@@ -1,18 +1,21 @@
 #!/usr/bin/env bash
 # Installs the clients that the tests need into .cache/ (or $RINGLOG_CACHE). What is there already is left alone.
 #
-#   install.sh --system only the Debian packages of the quick tier
-#   install.sh          what the quick tier needs
-#   install.sh --full   also Kafka 3.9, Burrow, franz-go, Helm, Docker Compose, actionlint and the previous release of Ringlog
+#   install.sh --system         only the Debian packages of the quick tier
+#   install.sh                  what the quick tier needs
+#   install.sh --full           also Kafka 3.9, Burrow, franz-go, Helm, Docker Compose, actionlint and the previous release of Ringlog
+#   install.sh --applications   what the quick tier needs, and Flink, Spark, Debezium, PostgreSQL, Spring Kafka and sarama
 #
 # As root, it installs missing tools with apt-get. Otherwise it lists them and exits 0, and the tests that need them are skipped.
 # A download that fails is an error.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+full=false applications=false
 case "$*" in
-  '' | --system) full=false ;;
+  '' | --system) ;;
   --full) full=true ;;
-  *) echo "usage: install.sh [--system | --full]" >&2; exit 2 ;;
+  --applications) applications=true ;;
+  *) echo "usage: install.sh [--system | --full | --applications]" >&2; exit 2 ;;
 esac
 cache=${RINGLOG_CACHE:-$here/../../.cache}
 mkdir -p "$cache"
@@ -39,7 +42,7 @@ system_tools() {
     PATH=$PATH:/usr/sbin:/sbin has "${pair%:*}" || missing+=("$pair")
   done
   has_venv || missing+=("python3 (3.11 or later) with venv:python3-venv")
-  if $full && ! has go; then missing+=(go:golang-go); fi
+  if { $full || $applications; } && ! has go; then missing+=(go:golang-go); fi
   if $full; then for pair in skopeo umoci; do has $pair || missing+=("$pair:$pair"); done; fi
   [ ${#missing[@]} != 0 ] || return 0
 
@@ -61,12 +64,22 @@ jars() {
   stamp "$1" "$here/$2"
 }
 
+application_jars() {
+  local name goal=(dependency:copy-dependencies -DincludeScope=runtime)
+  for name in flink-1 flink-2 spark spring; do
+    jars "$name" "applications/pom-$name.xml" "applications/$name" "${goal[@]}"
+  done
+  # Connect takes each subdirectory of plugin.path for a plugin, and provides its own API.
+  jars debezium applications/pom-debezium.xml applications/debezium/postgres "${goal[@]}" -DexcludeGroupIds=org.apache.kafka,org.slf4j
+}
+
 with_maven() {
   has mvn && has java || return 0
   jars kafka pom.xml kafka/libs dependency:copy-dependencies
   jars kafka-4.4 pom-kafka-4.4.xml kafka-4.4/libs dependency:copy-dependencies
   jars ecosystem pom-ecosystem.xml ecosystem/libs dependency:copy-dependencies -DexcludeTransitive=true
   jars legacy-java legacy/pom.xml legacy/java dependency:copy
+  if $applications; then application_jars; fi
   $full || return 0
   jars kafka-3 legacy/pom-kafka-3.xml legacy/kafka-3 dependency:copy-dependencies
 }
@@ -118,15 +131,37 @@ with_go() {
   stamp franz-go "$here"/go/*
 }
 
-# Helm and Docker Compose only render files here, so they need no cluster and no container engine.
-with_conda() {
-  $full || return 0
-  if current deployment "$here/deployment/conda.txt" && [ -d "$cache/deployment/bin" ]; then return; fi
+sarama() {
+  $applications && has go || return 0
+  has_go || { report "Go 1.21 or later, for sarama"; return; }
+  local module name sources=$here/applications/sarama
+  for module in "$sources"/*.mod; do
+    name=sarama-$(basename "$module" .mod)
+    if current "$name" "$module" "$sources/main.go" && [ -x "$cache/applications/$name/client" ]; then continue; fi
+    rm -f "$cache/$name.stamp"
+    mkdir -p "$cache/applications/$name"
+    cd "$cache/applications/$name"
+    cp "$module" go.mod
+    cp "$sources/main.go" .
+    go build -mod=mod -o client .
+    stamp "$name" "$module" "$sources/main.go"
+  done
+}
+
+# conda_packages STAMP LIST DIRECTORY DESCRIPTION
+conda_packages() {
+  if current "$1" "$here/$2" && [ -d "$cache/$3/bin" ]; then return; fi
   local conda
-  conda=$(command -v micromamba || command -v mamba || command -v conda) || { report "micromamba, for Helm and Docker Compose"; return; }
-  rm -rf "$cache/deployment.stamp" "$cache/deployment"
-  "$conda" create -y -q -p "$cache/deployment" --override-channels -c conda-forge --file "$here/deployment/conda.txt" >/dev/null
-  stamp deployment "$here/deployment/conda.txt"
+  conda=$(command -v micromamba || command -v mamba || command -v conda) || { report "micromamba, for $4"; return; }
+  rm -rf "$cache/$1.stamp" "${cache:?}/$3"
+  "$conda" create -y -q -p "$cache/$3" --override-channels -c conda-forge --file "$here/$2" >/dev/null
+  stamp "$1" "$here/$2"
+}
+
+with_conda() {
+  # Helm and Docker Compose only render files here, so they need no cluster and no container engine.
+  if $full; then conda_packages deployment deployment/conda.txt deployment "Helm and Docker Compose"; fi
+  if $applications; then conda_packages postgresql applications/conda.txt applications/postgresql PostgreSQL; fi
 }
 
 kubernetes_schemas() {
@@ -195,7 +230,7 @@ if has flock && ! flock -n 9; then
 fi
 
 pids=()
-for part in with_maven with_pip with_npm with_go with_conda kubernetes_schemas servers previous_release semver_checks; do
+for part in with_maven with_pip with_npm with_go sarama with_conda kubernetes_schemas servers previous_release semver_checks; do
   "$part" &
   pids+=($!)
 done

@@ -5,6 +5,7 @@ Helpers call these where they build a command line, so a test needs no declarati
 import contextlib
 import os
 import pathlib
+import pwd
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -36,6 +37,11 @@ INSTALLED = {
     "released/19c43844/ringlog": "release 0.2 (a clone with its history, then install.sh --full)",
     "released/884f4a16/ringlog": "release 0.3 (a clone with its history, then install.sh --full)",
     "franz-go/bin": "franz-go (Go 1.21 or later, then install.sh --full)",
+    "applications/postgresql/bin": "PostgreSQL (micromamba, then install.sh --applications)",
+    **{f"applications/{name}": f"the jars of {name} (Debian package maven, then install.sh --applications)"
+       for name in ("debezium", "flink-1", "flink-2", "spark", "spring")},
+    **{f"applications/sarama-{version}/client": f"sarama {version} (Go 1.21 or later, then install.sh --applications)"
+       for version in ("1.45.2", "1.62.0")},
 }
 
 
@@ -68,6 +74,17 @@ def node() -> list[str]:
 def root(purpose: str) -> None:
     if os.geteuid() != 0:
         pytest.skip(f"needs root to {purpose}")
+
+
+def unprivileged(path: pathlib.Path) -> dict:
+    """The options of `subprocess` that run this program as `nobody` instead of root. Empty for any other user."""
+    if os.geteuid() != 0:
+        return {}
+    nobody = pwd.getpwnam("nobody")
+    options = {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []}
+    if subprocess.run(["test", "-x", path], check=False, **options).returncode:
+        pytest.skip(f"needs a checkout whose .cache the user nobody can read, because {path.name} does not run as root")
+    return options
 
 
 def network_namespace() -> list[str]:

@@ -22,13 +22,17 @@ const JAVA: &[Need] = &[
 const NODE: &[Need] =
     &[Need::Program { name: "node", package: "nodejs" }, Need::Program { name: "npm", package: "npm" }];
 
-/// Installs the clients of both tiers into `.cache/`.
+/// Installs the clients of both tiers into `.cache/`, except for the applications.
 pub(crate) fn install(root: &Path) -> Result<(), String> {
     run(root, "bash", &[INSTALL, "--full"], &[])
 }
 
 pub(crate) fn install_quick(root: &Path) -> Result<(), String> {
     run(root, "bash", &[INSTALL], &[])
+}
+
+pub(crate) fn install_applications(root: &Path) -> Result<(), String> {
+    run(root, "bash", &[INSTALL, "--applications"], &[])
 }
 
 pub(crate) fn install_kafka_tests(root: &Path) -> Result<(), String> {
@@ -69,6 +73,11 @@ pub(crate) fn quick(root: &Path) -> Result<(), String> {
 /// The tests that match a marker expression, at full length.
 pub(crate) fn full(root: &Path, markers: &str) -> Result<(), String> {
     pytest(root, &packages::installed(root), &[PARALLEL, &["-m", markers]])
+}
+
+/// One test at a time, because Flink and Spark each keep the cores busy.
+pub(crate) fn applications(root: &Path) -> Result<(), String> {
+    pytest(root, &packages::installed(root), &[&["-m", "application", "--durations", "25"]])
 }
 
 /// Every client through a gateway, then the failures of a cluster that replicates over QUIC.

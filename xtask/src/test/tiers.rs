@@ -59,6 +59,7 @@ pub(super) const IN_CARGO_TEST: [&str; 2] = ["examples", "tests"];
 /// What `cargo xtask test --full` runs. Parts that need "build release" test the installed binary.
 pub(super) const FULL: &[Part] = &[
     part("install all clients", Install, &[], clients::install),
+    part("install applications", Install, &[], clients::install_applications),
     part("advisories", Install, &[], advisories::check),
     part("build release", Compile, &[], packages::install),
     part("build planted bugs", Compile, &[], rigs::build_planted),
@@ -66,13 +67,12 @@ pub(super) const FULL: &[Part] = &[
     part("packages", Alone, &["build release"], packages::check),
     part("artifacts", Alone, &["install all clients", "build artifacts"], |root| clients::full(root, "artifacts")),
     part("all tests", Alone, &["install all clients", "build tests", "build release"], programs::full),
-    part("all clients", Alone, RELEASE, |root| {
-        clients::full(root, "not (with_kafka or migration or upstream or artifacts)")
-    }),
+    part("all clients", Alone, RELEASE, |root| clients::full(root, OTHER_CLIENT_TESTS)),
     part("clients over QUIC", Alone, RELEASE, clients::over_quic),
     part("mixed clusters", Alone, RELEASE, |root| clients::full(root, "with_kafka")),
     part("migration", Alone, RELEASE, |root| clients::full(root, "migration")),
     part("upstream suites", Alone, RELEASE, |root| clients::full(root, "upstream")),
+    part("applications", Alone, &["install applications", "build release"], clients::applications),
     part("all kafka tests", Alone, &["install kafka tests", "build release"], clients::kafka_tests_full),
     part("rigs", Alone, &["build tests"], rigs::faults),
     part("release rigs", Alone, &["build tests", "build release"], rigs::on_release),
@@ -89,6 +89,9 @@ pub(super) const FULL: &[Part] = &[
 ];
 
 const RELEASE: &[&str] = &["install all clients", "build release"];
+
+/// Each of these markers has its own part.
+const OTHER_CLIENT_TESTS: &str = "not (with_kafka or migration or upstream or application or artifacts)";
 
 pub(super) const fn part(name: &'static str, lane: Lane, needs: &'static [&'static str], run: Run) -> Part {
     Part { name, lane, needs, run }

@@ -91,30 +91,30 @@ pub mod frame {
         assert!(i32::try_from(len).is_ok(), "a frame length is an int32, got {len}");
         (len as i32).to_be_bytes()
     }
+}
 
-    #[cfg(test)]
-    #[expect(deprecated, reason = "it is under test")]
-    mod tests {
-        use super::*;
+#[cfg(test)]
+#[expect(deprecated, reason = "it is under test")]
+mod tests {
+    use super::frame::*;
 
-        #[test]
-        fn frames_are_found_wherever_the_stream_is_split() {
-            let stream = [&prefix(2)[..], b"ab", &prefix(1), b"c", &prefix(3), b"d"].concat();
-            for size in 1..=stream.len() {
-                let (mut decoder, mut frames) = (Decoder::new(3), Vec::new());
-                stream.chunks(size).for_each(|bytes| decoder.push(bytes, |frame| frames.push(frame)).unwrap());
-                assert_eq!(frames, [&b"ab"[..], b"c"]);
-                assert_eq!(decoder.finish(), Err(FrameError::Cut { got: 5, expected: 7 }));
-            }
+    #[test]
+    fn frames_are_found_wherever_the_stream_is_split() {
+        let stream = [&prefix(2)[..], b"ab", &prefix(1), b"c", &prefix(3), b"d"].concat();
+        for size in 1..=stream.len() {
+            let (mut decoder, mut frames) = (Decoder::new(3), Vec::new());
+            stream.chunks(size).for_each(|bytes| decoder.push(bytes, |frame| frames.push(frame)).unwrap());
+            assert_eq!(frames, [&b"ab"[..], b"c"]);
+            assert_eq!(decoder.finish(), Err(FrameError::Cut { got: 5, expected: 7 }));
         }
+    }
 
-        #[test]
-        fn an_invalid_length_is_final() {
-            let (mut decoder, error) = (Decoder::new(3), Err(FrameError::Length { got: 4, max: 3 }));
-            assert_eq!(decoder.finish(), Ok(()));
-            assert_eq!(decoder.push(&prefix(4), drop), error);
-            assert_eq!(decoder.push(&prefix(1), drop), error);
-            assert_eq!(decoder.finish(), error);
-        }
+    #[test]
+    fn an_invalid_length_is_final() {
+        let (mut decoder, error) = (Decoder::new(3), Err(FrameError::Length { got: 4, max: 3 }));
+        assert_eq!(decoder.finish(), Ok(()));
+        assert_eq!(decoder.push(&prefix(4), drop), error);
+        assert_eq!(decoder.push(&prefix(1), drop), error);
+        assert_eq!(decoder.finish(), error);
     }
 }

@@ -3,6 +3,7 @@
 use crate::checkpoints::PRIVATE;
 use crate::log_dirs::LogDirsError;
 use crate::metadata_log::FILE_BYTES_MAX;
+use crate::quorum_log::reserve;
 use engine::mem::BLOCK;
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -20,9 +21,10 @@ pub(crate) fn check(data: &Path) -> Result<(), LogDirsError> {
     Ok(())
 }
 
-/// Journals are large, and recovery checks the rest of them.
+/// The first block of the large files: recovery checks the rest of a journal, and the reserve only holds space.
 fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let bytes_max = if path.extension() == Some("rjnl".as_ref()) { BLOCK as u64 } else { FILE_BYTES_MAX };
+    let is_large = path.extension() == Some("rjnl".as_ref()) || path.ends_with(reserve::FILE);
+    let bytes_max = if is_large { BLOCK as u64 } else { FILE_BYTES_MAX };
     let mut bytes = Vec::new();
     File::open(path)?.take(bytes_max).read_to_end(&mut bytes)?;
     Ok(bytes)

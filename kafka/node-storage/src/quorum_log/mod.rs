@@ -19,7 +19,7 @@ mod lost_files;
 mod merge;
 mod read;
 mod refetch;
-mod reserve;
+pub(crate) mod reserve;
 mod scrub;
 mod segment;
 pub(crate) mod verify;

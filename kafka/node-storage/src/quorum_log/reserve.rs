@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// In the log directory. Its content is never read.
-const FILE: &str = ".ringlog/metadata-reserve";
+pub(crate) const FILE: &str = ".ringlog/metadata-reserve";
 const STEP_BYTES: u64 = 16 << 10;
 const BYTES_MIN: u64 = 256 << 10;
 /// About 100,000 leader changes.

@@ -210,6 +210,23 @@ impl Shards {
         bindings: Vec<Bindings>,
         signals: Signals,
     ) -> Result<Spawned, ShardsError> {
+        let mut threads = Vec::new();
+        let spawned = Shards::spawn_into(&mut threads, settings, bindings, signals);
+
+        // The threads' inboxes are closed now, so they exit. The failure may be a lack of file descriptors, and the caller needs
+        // some of theirs to remove a new log directory again.
+        if spawned.is_err() {
+            threads.into_iter().for_each(|thread| drop(thread.join()));
+        }
+        spawned
+    }
+
+    fn spawn_into(
+        threads: &mut Vec<thread::JoinHandle<()>>,
+        settings: &ShardSettings,
+        bindings: Vec<Bindings>,
+        signals: Signals,
+    ) -> Result<Spawned, ShardsError> {
         let (to_main, reports) = channel();
         let mut shards = Shards {
             orders: Vec::new(),
@@ -238,10 +255,8 @@ impl Shards {
                 inbox,
                 to_main: to_main.clone(),
             };
-            thread::Builder::new()
-                .name(format!("shard-{shard}"))
-                .spawn(move || member.live())
-                .map_err(system("start a thread"))?;
+            let thread = thread::Builder::new().name(format!("shard-{shard}")).spawn(move || member.live());
+            threads.push(thread.map_err(system("start a thread"))?);
             shards.orders.push(to_shard);
         }
 

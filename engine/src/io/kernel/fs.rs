@@ -214,6 +214,11 @@ fn write(fd: RawFd, at: u64, bufs: &[Slice], flags: i32, lost_direct: &mut bool)
             Ok(wrote) => done += wrote,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) && drop_direct(fd)? => *lost_direct = true,
+            // Emulators such as qemu-user lack pwritev2. glibc then falls back only for a write without flags.
+            Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) && flags == libc::RWF_DSYNC => {
+                let count = write(fd, at, bufs, 0, lost_direct)?;
+                return sync_data(fd).map(|_| count);
+            }
             Err(error) => return Err(error),
         }
     }

@@ -66,7 +66,11 @@ fn a_full_disk_refuses_and_heals() {
         // Other shards learn that the disk is full only after that is logged.
         let broker = Broker::start(&data, &["--io", driver, "--shards", "1"]);
         let mut client = broker.client_with_topic("grows", 1);
-        client.seed_topic("small", 1, &["before"]);
+        assert_eq!(client.create_topic("small", 1), 0);
+        let mut idempotent = protocol::batch::BatchBuilder::new().producer(7, 0, 0);
+        idempotent.append(1_700_000_000_000, None, Some(b"before"), &[]);
+        let idempotent = idempotent.build();
+        assert_eq!(client.produce_batch("small", 0, &idempotent), (0, 0));
         let ballast = add_ballast(&disk);
 
         let mut acknowledged = Vec::new();
@@ -78,6 +82,7 @@ fn a_full_disk_refuses_and_heals() {
         assert!(broker.logged("is nearly full").contains("WARN"));
         assert!(client.fetch_all("grows", 0) == acknowledged, "{driver}: while the disk is full");
         assert_eq!(client.produce("small", 0, &["while full"]), (KAFKA_STORAGE_ERROR, -1), "{driver}");
+        assert_eq!(client.produce_batch("small", 0, &idempotent), (0, 0), "{driver}: a duplicate needs no space");
         assert_eq!(client.fetch_all("small", 0), ["before"], "{driver}");
 
         fs::remove_file(ballast).expect("ours");

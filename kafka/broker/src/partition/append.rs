@@ -41,9 +41,7 @@ impl<S: Store> Partitions<S> {
     /// Appends one record set of a Produce request. The result is reported once, now or later.
     #[inline(always)]
     pub(crate) fn produce(&mut self, now: Now, ticket: PartTicket, key: PartitionKey, mut ask: ProduceAsk<S::Chunk>) {
-        if (self.has_peers || ask.enlisting.is_some())
-            && let Some(batch) = Sequenced::peek(&ask.records)
-        {
+        if let Some(batch) = Sequenced::peek(&ask.records) {
             let Some(partition) = self.by_key.get_mut(&key) else {
                 self.early_batches.insert(key, &batch, now.mono_ms);
                 return self.tell_produced(ticket, Err(self.absent().into()));
@@ -146,8 +144,11 @@ impl<S: Store> Partitions<S> {
         }
         if partition.is_disk_full {
             let batch = Sequenced::peek(&ask.records);
-            batch.iter().for_each(|batch| partition.producers.note_refusal(batch, now.wall_ms));
-            return Err(storage_failure(AppendRefused::Full));
+            // A duplicate needs no space. If it were refused, librdkafka could send it again in a new epoch.
+            if !batch.is_some_and(|batch| matches!(partition.producers.check(&batch), Ok(Some(_)))) {
+                batch.iter().for_each(|batch| partition.producers.note_refusal(batch, now.wall_ms));
+                return Err(storage_failure(AppendRefused::Full));
+            }
         }
         if ask.mirror_at.is_some() || partition.rules.is_mirrored {
             return self.try_mirror(now, ticket, key, ask);

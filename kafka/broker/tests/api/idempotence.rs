@@ -176,6 +176,15 @@ fn what_was_rejected_may_be_sent_again() {
 }
 
 #[test]
+fn on_a_single_node_no_batch_overtakes_the_parts_of_a_first_batch_that_was_too_large() {
+    for (mut world, _, _) in worlds_with_topic(1) {
+        assert_eq!(send(&mut world, &batch(0, 0, 199_999)), Err(ErrorCode::MessageTooLarge));
+        let results = [2, 0, 1, 2].map(|sequence| send(&mut world, &batch(0, sequence, sequence)));
+        assert_eq!(results, [Err(ErrorCode::NotLeaderOrFollower), Ok(0), Ok(1), Ok(2)]);
+    }
+}
+
+#[test]
 fn a_power_cut_takes_what_was_not_acknowledged_and_nothing_else() {
     for (mut world, conn, _) in worlds_with_topic(1) {
         send(&mut world, &batch(0, 0, 9)).unwrap();

@@ -25,11 +25,6 @@ pub(crate) mod in_root {
         pub use super::Then;
     }
 
-    #[deprecated(note = "use `broker::Broker`")]
-    pub mod broker {
-        pub use crate::serve::broker::Broker;
-    }
-
     #[deprecated(note = "use `broker::connections`, `broker::partition::ask` and `broker::Message`")]
     pub mod front {
         pub use message::{Message, Ticket};

@@ -27,7 +27,7 @@ mod of_broker {
         it
     }
 
-    fn shard<S: Store>(broker: &mut broker::broker::Broker<S>, key: PartitionKey) -> Vec<LogId> {
+    fn shard<S: Store>(broker: &mut broker::Broker<S>, key: PartitionKey) -> Vec<LogId> {
         let then: broker::append_then::Then = Then::Group(1);
         broker.append_then(key, Vec::new(), then);
         broker.strays().collect()

@@ -21,11 +21,11 @@ pub(crate) use std::sync::{
     atomic::{AtomicBool, AtomicUsize, Ordering, fence},
 };
 
-#[cfg(all(loom, feature = "glommio"))]
+#[cfg(loom)]
 pub(crate) use loom::sync::{Mutex, MutexGuard};
-#[cfg(all(shuttle, feature = "glommio"))]
+#[cfg(shuttle)]
 pub(crate) use shuttle::sync::{Mutex, MutexGuard};
-#[cfg(all(not(any(loom, shuttle)), feature = "glommio"))]
+#[cfg(not(any(loom, shuttle)))]
 pub(crate) use std::sync::{Mutex, MutexGuard};
 
 /// The standard cell behind loom's interface, which sees when each access begins and ends.

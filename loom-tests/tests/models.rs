@@ -7,7 +7,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use engine::io::ShardId;
-use engine::mailbox::{ParkState, mesh_with_slots, ring};
+use engine::mailbox::{Endpoint, ParkState, mesh_with_slots, ring};
 use loom::sync::Arc;
 use loom::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
 use loom::thread;
@@ -309,6 +309,65 @@ fn endpoints_at_capacity_one() {
         }
         assert_eq!(reader.join().unwrap().0, [1, 2]);
     });
+}
+
+/// Receives `count` values as a shard does, sleeping whenever there are none.
+fn receive(me: &mut Endpoint<u32>, bed: &Bed, count: usize) -> Vec<u32> {
+    let mut got = Vec::new();
+    loop {
+        got.extend(std::iter::from_fn(|| me.recv()).map(|(_, value)| value));
+        if got.len() == count {
+            return got;
+        }
+        if let Some(_asleep) = me.park() {
+            bed.wait();
+        }
+    }
+}
+
+/// Each sender has a turn per value, and they share one word of ready bits. `flushes` says whether they end their turns properly.
+fn send_to_sleeper(values: &'static [&'static [u32]], flushes: bool) {
+    bounded(move || {
+        let mut ends = mesh_with_slots(values.len() + 1, 2).into_iter();
+        // The deadlock is reported by a panic, and loom's own Arc must not be dropped while that unwinds.
+        let (mut receiver, bed) = (ManuallyDrop::new(ends.next().unwrap()), std::sync::Arc::new(Bed::new()));
+        let send = |(mut end, values): (Endpoint<u32>, &'static &'static [u32])| {
+            let alarm = bed.clone();
+            thread::spawn(move || {
+                for value in *values {
+                    end.send(ShardId(0), *value).unwrap();
+                    if flushes {
+                        end.flush(|_| alarm.notify());
+                    }
+                }
+            })
+        };
+        let senders = Vec::from_iter(ends.zip(values).map(send));
+
+        let expected = values.concat();
+        let mut got = receive(&mut receiver, &bed, expected.len());
+        got.sort_unstable();
+        assert_eq!(got, expected);
+        senders.into_iter().for_each(|sender| sender.join().unwrap());
+        drop(ManuallyDrop::into_inner(receiver));
+    });
+}
+
+#[test]
+fn no_ready_bit_or_new_ring_of_two_senders_is_lost() {
+    send_to_sleeper(&[&[1], &[2]], true);
+}
+
+/// The second message may find the first one's bit still set, although the receiver is about to take it.
+#[test]
+fn an_outdated_ready_bit_loses_no_message() {
+    send_to_sleeper(&[&[1, 2]], true);
+}
+
+#[test]
+#[should_panic(expected = "deadlock")]
+fn control_a_ready_bit_alone_wakes_nobody() {
+    send_to_sleeper(&[&[1]], false);
 }
 
 /// What a broken copy leaves out.

@@ -1,14 +1,19 @@
-//! Rings between all pairs of shards, in the hands of each as one [`Endpoint`].
+//! Rings between pairs of shards, in the hands of each as one [`Endpoint`]. A ring is allocated with its first message, and no
+//! operation looks at a ring that has none.
 
 use super::park::ParkState;
+use super::ready::ReadyBits;
 use super::ring::{Receiver, Sender, ring};
 use crate::io::ShardId;
-use crate::sync::Arc;
+use crate::sync::{Arc, AtomicBool, Mutex, MutexGuard, Ordering};
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 
-/// Values that a ring holds. Enough that a turn's worth of messages rarely overflows, few enough that the slots of a pair
-/// stay in the second-level cache.
-const SLOTS: usize = 256;
+/// The slots of all rings to one shard, so that memory is linear in the number of shards.
+const SLOTS_PER_SHARD: usize = 4096;
+
+/// The slots of one ring. Enough that a turn's messages rarely overflow, and few enough to stay in the second-level cache.
+const SLOTS: RangeInclusive<usize> = 16..=256;
 
 /// One shard's end of all its rings.
 ///
@@ -16,14 +21,32 @@ const SLOTS: usize = 256;
 /// end; before it sleeps, [`Endpoint::park`].
 pub struct Endpoint<T> {
     me: ShardId,
-    /// By shard; `None` at `me`.
-    out: Vec<Option<Outbox<T>>>,
-    /// By shard; `None` at `me`.
-    inbox: Vec<Option<Inbox<T>>>,
+    slots: usize,
     /// By shard, ours too.
-    parks: Vec<Arc<ParkState>>,
-    /// The inbox to look into first, so that no shard starves another.
-    turn: usize,
+    doors: std::sync::Arc<[Door<T>]>,
+    /// By shard.
+    out: Vec<Option<Box<Outbox<T>>>>,
+    /// By shard.
+    inbox: Vec<Option<Box<Inbox<T>>>>,
+    /// The shards whose outboxes the next flush has to look at.
+    sent_to: Vec<usize>,
+    /// The shards whose inboxes were popped since the last flush.
+    received_from: Vec<usize>,
+    /// The inboxes that may have messages. They take turns, so that no shard starves another.
+    ready: VecDeque<usize>,
+    /// How many more of them are served before the bits are taken again.
+    round_left: usize,
+    /// Messages in all overflows.
+    pending: usize,
+}
+
+/// What a shard shares with all that send to it.
+struct Door<T> {
+    ready: ReadyBits,
+    park: Arc<ParkState>,
+    /// New rings with their senders, until the shard takes them.
+    new_rings: Mutex<Vec<(usize, Receiver<T>)>>,
+    is_closed: AtomicBool,
 }
 
 struct Outbox<T> {
@@ -36,43 +59,52 @@ struct Outbox<T> {
 
 struct Inbox<T> {
     receiver: Receiver<T>,
-    /// Something was popped since the last flush.
+    /// It is in [`Endpoint::received_from`].
     popped: bool,
+    /// It is in [`Endpoint::ready`].
+    is_ready: bool,
 }
 
 /// Endpoints of `shards` shards, by [`ShardId`].
 pub fn mesh<T>(shards: usize) -> Vec<Endpoint<T>> {
-    mesh_with_slots(shards, SLOTS)
+    mesh_with_slots(shards, (SLOTS_PER_SHARD / shards.next_power_of_two()).clamp(*SLOTS.start(), *SLOTS.end()))
 }
 
 /// As [`mesh`], with rings of `slots` slots, a power of two.
 pub fn mesh_with_slots<T>(shards: usize, slots: usize) -> Vec<Endpoint<T>> {
-    let parks: Vec<_> = (0..shards).map(|_| Arc::new(ParkState::new())).collect();
-    let mut endpoints: Vec<Endpoint<T>> = (0..shards)
-        .map(|me| Endpoint {
-            me: shard(me),
-            out: Vec::with_capacity(shards),
-            inbox: (0..shards).map(|_| None).collect(),
-            parks: parks.iter().map(Arc::clone).collect(),
-            turn: 0,
-        })
-        .collect();
-    for from in 0..shards {
-        for to in 0..shards {
-            let outbox = (from != to).then(|| {
-                let (sender, receiver) = ring(slots);
-                endpoints[to].inbox[from] = Some(Inbox { receiver, popped: false });
-                Outbox { sender, overflow: VecDeque::new(), pushed: false }
-            });
-            endpoints[from].out.push(outbox);
-        }
-    }
-    endpoints
+    assert!(slots.is_power_of_two(), "{slots} slots: indexes wrap only around powers of two");
+    let door = |_| Door {
+        ready: ReadyBits::new(shards),
+        park: Arc::new(ParkState::new()),
+        new_rings: Mutex::new(Vec::new()),
+        is_closed: AtomicBool::new(false),
+    };
+    let doors: std::sync::Arc<[Door<T>]> = (0..shards).map(door).collect();
+
+    let endpoint = |me| Endpoint {
+        me: shard(me),
+        slots,
+        doors: std::sync::Arc::clone(&doors),
+        out: (0..shards).map(|_| None).collect(),
+        inbox: (0..shards).map(|_| None).collect(),
+        sent_to: Vec::new(),
+        received_from: Vec::new(),
+        ready: VecDeque::new(),
+        round_left: 0,
+        pending: 0,
+    };
+    (0..shards).map(endpoint).collect()
 }
 
 fn shard(index: usize) -> ShardId {
     #[expect(clippy::expect_used, reason = "a machine has fewer than 65,536 cores")]
     ShardId(u16::try_from(index).expect("a shard number fits 16 bits"))
+}
+
+impl<T> Door<T> {
+    fn new_rings(&self) -> MutexGuard<'_, Vec<(usize, Receiver<T>)>> {
+        self.new_rings.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
 }
 
 impl<T> Outbox<T> {
@@ -102,56 +134,102 @@ impl<T> Endpoint<T> {
     /// Sends `value` to another shard. It is on its way at once if there is room, and otherwise waits here for
     /// [`Endpoint::flush`]. Gives the value back only when that shard has ended.
     pub fn send(&mut self, to: ShardId, value: T) -> Result<(), T> {
-        let outbox = self.out.get_mut(usize::from(to.0)).and_then(Option::as_mut);
-        let Some(outbox) = outbox else {
-            panic!("shard {} sends to shard {}, which is not another one", self.me.0, to.0)
-        };
-        if outbox.sender.is_orphan() {
+        let (me, to) = (usize::from(self.me.0), usize::from(to.0));
+        assert!(to != me && to < self.doors.len(), "shard {me} sends to shard {to}, which is not another one");
+        let door = &self.doors[to];
+        if door.is_closed.load(Ordering::Relaxed) {
             return Err(value);
         }
-        if !outbox.overflow.is_empty() {
-            outbox.overflow.push_back(value);
-            return Ok(());
+
+        let outbox = self.out[to].get_or_insert_with(|| {
+            let (sender, receiver) = ring(self.slots);
+            door.new_rings().push((me, receiver));
+            Box::new(Outbox { sender, overflow: VecDeque::new(), pushed: false })
+        });
+        if !outbox.pushed && outbox.overflow.is_empty() {
+            self.sent_to.push(to);
         }
-        match outbox.sender.try_push(value) {
-            Ok(()) => outbox.pushed = true,
-            Err(value) => outbox.overflow.push_back(value),
+
+        let refused = if outbox.overflow.is_empty() { outbox.sender.try_push(value).err() } else { Some(value) };
+        match refused {
+            Some(value) => {
+                outbox.overflow.push_back(value);
+                self.pending += 1;
+            }
+            None => {
+                outbox.pushed = true;
+                // This lets a receiver that is awake begin early. Only the flush guarantees that it will.
+                if !door.ready.seems_set(me) {
+                    door.ready.set(me);
+                }
+            }
         }
         Ok(())
     }
 
     /// The next message and who sent it; in turn from each shard that has any.
     pub fn recv(&mut self) -> Option<(ShardId, T)> {
-        let count = self.inbox.len();
-        for step in 0..count {
-            let from = (self.turn + step) % count;
-            if let Some(inbox) = &mut self.inbox[from]
-                && let Some(value) = inbox.receiver.try_pop()
-            {
-                inbox.popped = true;
-                self.turn = (from + 1) % count;
-                return Some((shard(from), value));
+        loop {
+            if self.round_left == 0 {
+                self.take_ready();
             }
+            let from = self.ready.pop_front()?;
+            self.round_left -= 1;
+
+            let Some(inbox) = &mut self.inbox[from] else { unreachable!("only an inbox is ready") };
+            let Some(value) = inbox.receiver.try_pop() else {
+                inbox.is_ready = false;
+                continue;
+            };
+            self.ready.push_back(from);
+            if !std::mem::replace(&mut inbox.popped, true) {
+                self.received_from.push(from);
+            }
+            return Some((shard(from), value));
         }
-        None
+    }
+
+    /// Begins a round over the inboxes that may have messages.
+    fn take_ready(&mut self) {
+        let door = &self.doors[usize::from(self.me.0)];
+        door.ready.take(|from| {
+            if self.inbox[from].is_none() {
+                for (from, receiver) in door.new_rings().drain(..) {
+                    self.inbox[from] = Some(Box::new(Inbox { receiver, popped: false, is_ready: false }));
+                }
+            }
+            let Some(inbox) = &mut self.inbox[from] else {
+                unreachable!("a ring is handed over before its bit is set")
+            };
+            if !std::mem::replace(&mut inbox.is_ready, true) {
+                self.ready.push_back(from);
+            }
+        });
+        self.round_left = self.ready.len();
     }
 
     /// Ends a turn: moves waiting messages up and calls `wake` for every shard that sleeps on what this turn did.
     pub fn flush(&mut self, mut wake: impl FnMut(ShardId)) {
-        for (to, outbox) in self.out.iter_mut().enumerate() {
-            let Some(outbox) = outbox else { continue };
+        let me = usize::from(self.me.0);
+        self.pending = 0;
+        self.sent_to.retain(|&to| {
+            let (Some(outbox), door) = (&mut self.out[to], &self.doors[to]) else { unreachable!("it was sent to") };
             outbox.move_up();
-            if std::mem::take(&mut outbox.pushed)
-                && self.parks[to].must_wake()
-                && !marks::planted!("engine: lose a wake-up")
-            {
-                wake(shard(to));
+            if std::mem::take(&mut outbox.pushed) {
+                door.ready.set(me);
+                if door.park.must_wake() && !marks::planted!("engine: lose a wake-up") {
+                    wake(shard(to));
+                }
             }
-        }
-        for (from, inbox) in self.inbox.iter_mut().enumerate() {
-            let Some(inbox) = inbox else { continue };
+            self.pending += outbox.overflow.len();
+            !outbox.overflow.is_empty()
+        });
+
+        for from in self.received_from.drain(..) {
+            let Some(inbox) = &mut self.inbox[from] else { unreachable!("it was received from") };
+            inbox.popped = false;
             // It may be asleep with messages that had no room.
-            if std::mem::take(&mut inbox.popped) && inbox.receiver.take_stalled() {
+            if inbox.receiver.take_stalled() {
                 wake(shard(from));
             }
         }
@@ -165,16 +243,28 @@ impl<T> Endpoint<T> {
 
     /// Messages to all shards that have found no room yet.
     pub fn pending_total(&self) -> usize {
-        self.out.iter().flatten().map(|outbox| outbox.overflow.len()).sum()
+        self.pending
     }
 
     /// Announces that this shard is about to sleep; `None` when there is something to receive instead. Hold the guard
     /// while asleep. Flush first: messages that wait here do not keep the shard awake, their receiver wakes it.
     pub fn park(&mut self) -> Option<Parking> {
-        let parking = Parking(Arc::clone(&self.parks[usize::from(self.me.0)]));
+        let door = &self.doors[usize::from(self.me.0)];
+        let parking = Parking(Arc::clone(&door.park));
         parking.0.announce();
-        let quiet = self.inbox.iter_mut().flatten().all(|inbox| inbox.receiver.is_empty());
-        quiet.then_some(parking)
+
+        // A bit may be left over from messages that were received before their sender's flush.
+        if !door.ready.is_empty() {
+            self.take_ready();
+        }
+        let is_empty = |from: &usize| self.inbox[*from].as_mut().is_none_or(|inbox| inbox.receiver.is_empty());
+        self.ready.iter().all(is_empty).then_some(parking)
+    }
+}
+
+impl<T> Drop for Endpoint<T> {
+    fn drop(&mut self) {
+        self.doors[usize::from(self.me.0)].is_closed.store(true, Ordering::Relaxed);
     }
 }
 
@@ -265,6 +355,17 @@ mod tests {
         }
         let order: Vec<_> = std::iter::from_fn(|| c.recv()).map(|(from, _)| from.0).collect();
         assert_eq!(order, [0, 1, 0, 1, 0, 1]);
+    }
+
+    #[test]
+    fn only_pairs_that_talk_have_a_ring() {
+        let mut ends = mesh(200);
+        for from in [199, 64, 3] {
+            ends[from].send(A, from).expect("a lives");
+        }
+        assert_eq!(Vec::from_iter(std::iter::from_fn(|| ends[0].recv()).map(|(_, value)| value)), [3, 64, 199]);
+        assert_eq!(ends.iter().map(|end| end.out.iter().flatten().count()).sum::<usize>(), 3);
+        assert!(ends[0].ready.is_empty() && ends[0].slots * 200 <= SLOTS_PER_SHARD);
     }
 
     #[test]

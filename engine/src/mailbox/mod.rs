@@ -1,8 +1,8 @@
-//! Messages between cores: one bounded ring for each ordered pair, and waking a parked reader without losing a wake-up.
+//! Messages between cores: one bounded ring for each ordered pair that has any, and waking a parked reader without losing a wake-up.
 //!
 //! ```text
 //!  shard A                                   shard B
-//!  Endpoint::send ─▶ ring A→B (256 slots) ─▶ Endpoint::recv
+//!  Endpoint::send ─▶ ring A→B ────────────▶ Endpoint::recv
 //!        └ full: overflow, kept here ┘
 //! ```
 //! A push never fails and never waits, so shards cannot deadlock: what the ring has no room for stays with its sender
@@ -13,6 +13,7 @@
 
 mod mesh;
 mod park;
+mod ready;
 mod ring;
 mod signal;
 

@@ -190,7 +190,7 @@ pub struct FetchAsk {
     pub offset: i64,
     /// Most bytes wanted of this partition.
     pub bytes_max: usize,
-    /// Bytes that the whole answer may still take, the same in every part of one message.
+    /// Bytes that this shard's parts may take together, the same in every part of one message.
     pub budget: usize,
     /// The epoch that the client believes current, -1 for none.
     pub current_epoch: i32,

@@ -7,7 +7,7 @@ use crate::connections::sessions::{Place, Told, Want};
 use crate::io::{ConnId, Origin, ShardId};
 use crate::metadata::TopicImage;
 use crate::partition::PartitionKey;
-use crate::partition::ask::{Ask, AskPart, Fetched, PartTicket, Tell, is_trouble};
+use crate::partition::ask::{Ask, AskPart, FetchAsk, Fetched, PartTicket, Tell, is_trouble};
 use crate::request::Header;
 use crate::serve::effects::Effect;
 use crate::settings::Endpoint;
@@ -252,6 +252,14 @@ impl<C> Parts<C> {
     pub(crate) fn ask(&mut self, owner: ShardId, key: PartitionKey, ask: Ask<C>) {
         let slot = self.slot(key.index, None);
         self.asks.push((owner, slot, key, ask));
+    }
+
+    /// The parts that are fetches, with their owners.
+    pub(crate) fn fetches(&mut self) -> impl Iterator<Item = (ShardId, &mut FetchAsk)> {
+        self.asks.iter_mut().filter_map(|(owner, _, _, ask)| match ask {
+            Ask::Fetch(fetch) => Some((*owner, fetch)),
+            _ => None,
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use crate::store::{
 use protocol::batch::{BatchView, ProducerBatch, patch};
 use std::collections::BTreeMap;
 use std::ops::{Deref, Range};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 /// Shared bytes.
@@ -101,6 +102,8 @@ pub struct Memory {
     pub first_dirty: i64,
     /// Reads from disk fail.
     pub spoiled: Vec<Spoiled>,
+    /// What was read from disk.
+    pub disk_bytes: Arc<AtomicUsize>,
     events: Vec<StoreEvent>,
 }
 
@@ -246,7 +249,11 @@ impl Memory {
             }
         }
         match self.logs.get(&log) {
-            Some(found) if !found.deleted => Ok(found.range(range)),
+            Some(found) if !found.deleted => {
+                let chunks = found.range(range);
+                self.disk_bytes.fetch_add(chunks.iter().map(|chunk| chunk.len()).sum(), Ordering::Relaxed);
+                Ok(chunks)
+            }
             _ => Err(ReadFault::Gone),
         }
     }

@@ -4,6 +4,7 @@ use crate::calls::{Calls, NOW_MS, with_topic, worlds};
 use broker::ConnId;
 use broker::testing::{FetchCall, FetchedPart, Outcome, Spoiled, World, fetch, produce, produce_frame, records};
 use protocol::{ErrorCode, Uuid};
+use std::sync::atomic::Ordering::Relaxed;
 
 fn worlds_with_topic(partitions: i32) -> impl Iterator<Item = (World, ConnId, Uuid)> {
     worlds().chain([World::new(3, 4)]).map(move |world| with_topic(world, partitions))
@@ -73,6 +74,40 @@ fn limits_hold_but_for_the_first_batch() {
         assert_eq!(count(2100, 1 << 20), 2);
         assert!((4..=6).contains(&count(1 << 20, 2100)), "two of each, and whole first batches");
     }
+}
+
+#[test]
+fn the_shards_together_read_no_more_than_the_response_takes() {
+    let (mut world, conn, _) = with_topic(World::new(8, 1), 16);
+    for partition in (0..16).cycle().take(16 * 20) {
+        produce(&mut world, conn, &[("t", partition, &kilobyte())]);
+    }
+    world.brokers.iter_mut().for_each(|broker| broker.store_mut().cool());
+
+    let all = Vec::from_iter((0..16).map(|partition| ("t", Uuid::ZERO, partition, 0)));
+    let call = FetchCall { max_bytes: 40_000, partition_bytes: 20_000, ..FetchCall::default() };
+    let batches: usize = call.run(&mut world, conn, &all).2.iter().map(|part| part.batches.len()).sum();
+    let read: usize = world.brokers.iter().map(|broker| broker.store().disk_bytes.load(Relaxed)).sum();
+    assert!(batches >= 30 && read <= 60_000, "{batches} batches of the {read} bytes that were read");
+}
+
+#[test]
+fn the_backlog_of_one_shard_ends_a_wait_for_more_than_its_share() {
+    let (mut world, conn, _) = with_topic(World::new(8, 1), 16);
+    for _ in 0..20 {
+        produce(&mut world, conn, &[("t", 3, &kilobyte())]);
+    }
+
+    let all = Vec::from_iter((0..16).map(|partition| ("t", Uuid::ZERO, partition, 0)));
+    let call = FetchCall {
+        max_wait_ms: 500,
+        min_bytes: 8_500,
+        max_bytes: 40_000,
+        partition_bytes: 20_000,
+        ..FetchCall::default()
+    };
+    let seq = world.submit(conn, call.frame(&all));
+    assert!(world.outcome(conn, seq).is_some());
 }
 
 #[test]

@@ -25,8 +25,8 @@
 //!
 //! A reader of committed records gets nothing from the last stable offset on, and is told which of its records were aborted.
 //!
-//! Deviations: Batches are never cut at a limit, they are left out. With several shards each may read up to the limit; what
-//! does not fit the answer is left for the next fetch. A consumer beyond its quota gets its records and then waits; Kafka answers without them.
+//! Deviations: Batches are never cut at a limit, they are left out. The shards divide the limit by their partitions, so a
+//! response may be smaller than it although there are more records. A consumer beyond its quota gets its records and then waits; Kafka answers without them.
 //! An unknown partition beside known ones does not end the wait.
 
 use super::observer_fetch;
@@ -278,7 +278,36 @@ fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut FetchWait) -> P
             }
         }
     }
+
+    // An observer's response is selected from everything that was read.
+    if broker.shards > 1 && !matches!(wait.sender, Sender::Observer | Sender::QuietObserver) {
+        divide_limit(&mut parts, wait, broker.shards);
+    }
     parts
+}
+
+/// Gives each shard its part of the response's limit, in proportion to what its partitions may return.
+///
+/// The shards read at the same time, and what exceeded the limit would be read in vain. Quiet partitions leave a fetch session, so
+/// the limit soon goes to those that have records. Each shard still returns a first batch of any size.
+fn divide_limit<C>(parts: &mut Parts<C>, wait: &FetchWait, shards: u16) {
+    let mut wanted: SmallVec<[u64; 64]> = smallvec::smallvec![0; usize::from(shards)];
+    let mut largest = 0;
+    for (owner, ask) in parts.fetches() {
+        largest = ask.bytes_max.max(largest);
+        wanted[usize::from(owner.0)] += ask.bytes_max.min(wait.bytes_max) as u64;
+    }
+    let all: u64 = wanted.iter().sum();
+    if all <= wait.bytes_max as u64 {
+        return;
+    }
+
+    // One shard alone must be able to end the wait, with whole batches. Its first one is enough for the default minimum.
+    let floor = if wait.bytes_min > 1 { wait.bytes_min.saturating_add(largest).min(wait.bytes_max) } else { 1 };
+    for (owner, ask) in parts.fetches() {
+        let share = u128::from(wanted[usize::from(owner.0)]) * wait.bytes_max as u128 / u128::from(all);
+        ask.budget = (share as usize).max(floor);
+    }
 }
 
 fn fetched_of<C>(slot: &Option<Tell<C>>) -> Option<&Fetched<C>> {

@@ -205,7 +205,7 @@ pub enum IoChoice {
     Auto,
     /// io_uring; fails if unavailable.
     Uring,
-    /// epoll, with a helper thread for file I/O.
+    /// epoll, with threads for file I/O.
     Posix,
     /// io_uring through tokio-uring; fails if unavailable.
     #[cfg_attr(not(feature = "tokio-uring"), value(hide = true))]

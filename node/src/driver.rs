@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex};
 pub enum Kind {
     /// io_uring.
     Uring,
-    /// epoll and a helper thread.
+    /// epoll and disk threads.
     Posix,
     /// io_uring as tokio-uring drives it.
     TokioUring,

@@ -17,6 +17,7 @@ pub mod tokio_uring;
 pub mod uring;
 
 pub use host::is_fuse;
+pub use kernel::pool::DiskThreads;
 pub use kernel::shared_datagrams::{SharedDatagrams, SteeringByte};
 
 use crate::mem::{Buf, Slice};
@@ -312,10 +313,13 @@ pub trait Driver {
     fn reap(&mut self, out: &mut Vec<Done>) -> usize;
     /// Waits until something completes, a waker fires, or `until` passes (`None`: no limit).
     fn park(&mut self, until: Option<Mono>);
-    /// A hint that replaces the previous one: before `until`, [`Driver::park`] need only return for a timer, or when the writes in
-    /// flight have all completed. Other completions and wakers may wait, so that one turn handles them together.
+    /// Has no effect, and is never called.
     fn defer_wakeups(&mut self, until: Option<Mono>) {
         let _ = until;
+    }
+    /// A hint: all further writes to `file` that anyone waits for overwrite blocks that were written before.
+    fn expect_overwrites(&mut self, file: FileId) {
+        let _ = file;
     }
     /// Monotonic time.
     fn now(&self) -> Mono;

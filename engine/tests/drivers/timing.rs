@@ -11,7 +11,6 @@ crate::on_every_driver!(
     timers_in_order_of_time,
     a_cancelled_timer_is_interrupted,
     parking_ends_in_time,
-    a_deferred_wake_is_not_lost,
     a_wake_ends_the_park,
     a_wake_reaches_the_shard_it_names,
     wakes_do_not_add_up,
@@ -62,15 +61,6 @@ fn a_wake_ends_the_park(rig: &mut Rig) {
         assert!(rig.driver.now() < start.plus_millis(60_000), "the park ended at its limit, not at the wake");
         rig.driver.reap(&mut Vec::new());
     }
-}
-
-fn a_deferred_wake_is_not_lost(rig: &mut Rig) {
-    rig.linger();
-    let start = rig.driver.now();
-    rig.driver.defer_wakeups(Some(start.plus_millis(5)));
-    rig.driver.waker().wake();
-    rig.driver.park(Some(start.plus_millis(60_000)));
-    assert!(rig.driver.now() < start.plus_millis(60_000), "the park ended at its limit");
 }
 
 /// Counts the wakes that reach a shard.

@@ -31,7 +31,7 @@ fn clients_are_told_where_the_data_is() {
 #[test]
 fn the_start_lines_say_what_each_driver_is() {
     for (driver, said) in [
-        ("posix", "epoll, 1 helper thread for the disk"),
+        ("posix", "threads per log directory"),
         ("uring", "entries, "),
         ("tokio-uring", "tokio-uring 0.5, "),
         ("glommio", "glommio 0.9, 3 rings of "),

@@ -20,7 +20,7 @@ pub(super) enum File {
 }
 
 impl File {
-    /// Takes over `file`, which the helper thread has opened, for buffered I/O.
+    /// Takes over `file`, which a disk thread has opened, for buffered I/O.
     pub(super) fn buffered(file: OwnedFd) -> File {
         // SAFETY: the descriptor is open and given away here.
         File::Buffered(unsafe { BufferedFile::from_raw_fd(file.into_raw_fd()) })

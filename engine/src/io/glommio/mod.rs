@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  submit ─ sockets, reads, writes, syncs ─▶ queue ── tasks ─▶ executor ─▶ reap
-//!         ─ paths, lengths, space ────────▶ helper thread ── adopt files ─▶ reap
+//!         ─ paths, lengths, space ────────▶ disk threads ─── adopt files ─▶ reap
 //!         ─ timers ─▶ a table here; park runs the executor no longer than to the earliest
 //! ```
 //! The crate's ops belong to its executor, which runs only inside park and reap: there each op becomes a task, and tasks
@@ -14,9 +14,9 @@
 //! * vectored sends, receives into memory that nobody has written yet, accepting on a listener that several executors share:
 //!   non-blocking system calls, once its stream says that there is something to do;
 //! * several datagrams a call, and what is said of them: the same way; a full socket is tried again after a millisecond;
-//! * making a direct file of an open one, or with O_EXCL: the helper thread opens, the crate opens `/proc/self/fd/N` again;
+//! * making a direct file of an open one, or with O_EXCL: a disk thread opens, the crate opens `/proc/self/fd/N` again;
 //! * finding out whether a device can be polled (an empty file misleads it): a file without a name is tried first;
-//! * reserving space that does not begin at byte 0, and its truncation is a thread of its own anyway: the helper thread;
+//! * reserving space that does not begin at byte 0, and its truncation is a thread of its own anyway: a disk thread;
 //! * holding files (it keeps its three rings to itself): the rings are found by their descriptors, see `kernel/rings.rs`.
 //!
 //! Its executor may go to sleep over a task that is ready, if its own timer for interrupting tasks comes due just then; so
@@ -140,7 +140,7 @@ impl GlommioDriver {
         }
     }
 
-    /// Takes over what the helper thread has done; files that it opened still have to become the executor's.
+    /// Takes over what the disk threads have done; files that they opened still have to become the executor's.
     fn take_replies(&mut self) {
         while let Some(Reply { token, op, performed, .. }) = self.helper.next() {
             let direct = &self.shared.devices.direct;
@@ -220,7 +220,7 @@ fn notes(entries: usize, rings: &[RawFd]) -> Vec<String> {
         format!("glommio 0.9, {RINGS} rings of {entries} entries"),
         "file bytes are copied through its buffers".to_owned(),
         "accept, vectored sends and long receives by system call".to_owned(),
-        "1 helper thread for paths, lengths and space".to_owned(),
+        "threads for paths, lengths and space".to_owned(),
     ];
     if rings.is_empty() {
         notes.push("its rings were not found: after a kill, its last writes may end under the next start".to_owned());

@@ -17,7 +17,7 @@ use std::task::{Context, Poll, Waker};
 /// Something that only the executor can begin.
 pub(super) enum Start {
     Op(Token, Op),
-    /// A file that the helper thread has opened, whether direct I/O was granted there, and the op that asked for it.
+    /// A file that a disk thread has opened, whether direct I/O was granted there, and the op that asked for it.
     Adopt(Token, Op, OwnedFd, bool),
     /// Cut the op short that has this token, if it waits for a peer.
     Cut(Token),

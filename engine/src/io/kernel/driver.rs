@@ -3,7 +3,7 @@
 
 use super::clock;
 use super::timers::Timers;
-use crate::io::{Caps, ConnId, Done, Driver, ListenerId, Loose, Op, Token, UdpId, Waker};
+use crate::io::{Caps, ConnId, Done, Driver, FileId, ListenerId, Loose, Op, Token, UdpId, Waker};
 use crate::time::{Mono, Wall};
 use std::fs::File;
 use std::io;
@@ -21,8 +21,6 @@ pub(in crate::io) struct Common {
     deadlines: Timers,
     /// Connects under way.
     connecting: usize,
-    /// See [`Driver::defer_wakeups`].
-    quiet_until: Option<Mono>,
     waker: Arc<dyn Waker>,
     peers: Vec<Arc<dyn Waker>>,
 }
@@ -35,7 +33,6 @@ impl Common {
             timers: Timers::default(),
             deadlines: Timers::default(),
             connecting: 0,
-            quiet_until: None,
             waker,
             peers: Vec::new(),
         }
@@ -89,9 +86,9 @@ pub(in crate::io) trait KernelDriver {
     }
     /// Waits until something completes or a waker fires, at most for `limit`.
     fn wait(&mut self, limit: Option<Duration>);
-    /// As [`KernelDriver::wait`], but only the completion of all writes has to end it early.
-    fn wait_quietly(&mut self, limit: Duration) {
-        self.wait(Some(limit));
+    /// As [`Driver::expect_overwrites`].
+    fn expect_overwrites(&mut self, file: FileId) {
+        let _ = file;
     }
 
     /// As [`Driver::adopt_listener`].
@@ -165,16 +162,12 @@ impl<D: KernelDriver> Driver for D {
     fn park(&mut self, until: Option<Mono>) {
         if self.common().ready.is_empty() && !self.has_completions() {
             let until = until.into_iter().chain(self.common().next_due()).min();
-            let now = clock::mono();
-            match self.common().quiet_until.filter(|quiet| *quiet > now) {
-                Some(quiet) => self.wait_quietly(until.map_or(quiet, |at| at.min(quiet)).since(now)),
-                None => self.wait(until.map(|at| at.since(now))),
-            }
+            self.wait(until.map(|at| at.since(clock::mono())));
         }
     }
 
-    fn defer_wakeups(&mut self, until: Option<Mono>) {
-        self.common_mut().quiet_until = until;
+    fn expect_overwrites(&mut self, file: FileId) {
+        KernelDriver::expect_overwrites(self, file);
     }
 
     fn now(&self) -> Mono {

@@ -1,6 +1,7 @@
 //! Open files by id.
 
 use super::fs;
+use super::pool::Lane;
 use super::slots::Slots;
 use crate::io::FileId;
 use std::cell::OnceCell;
@@ -10,6 +11,11 @@ use std::sync::Arc;
 /// An open file.
 struct File {
     descriptor: Arc<OwnedFd>,
+    lane: Lane,
+    /// It was opened for direct I/O.
+    is_direct: bool,
+    /// A synchronous write to it is complete when the device says so, with nothing left for the file system to do.
+    is_write_through: bool,
     /// Its file system is known to flush what is written with RWF_DSYNC; asked once somebody writes, as most files are only read.
     syncs_writes: OnceCell<bool>,
 }
@@ -22,8 +28,27 @@ impl Files {
         Files(Slots::new())
     }
 
-    pub(in crate::io) fn insert(&mut self, descriptor: OwnedFd) -> FileId {
-        FileId(self.0.insert(File { descriptor: Arc::new(descriptor), syncs_writes: OnceCell::new() }))
+    pub(in crate::io) fn insert(&mut self, descriptor: OwnedFd, lane: Lane, is_direct: bool) -> FileId {
+        let (descriptor, syncs_writes) = (Arc::new(descriptor), OnceCell::new());
+        FileId(self.0.insert(File { descriptor, lane, is_direct, is_write_through: false, syncs_writes }))
+    }
+
+    pub(in crate::io) fn lane(&self, file: FileId) -> Lane {
+        self.file(file).lane
+    }
+
+    pub(in crate::io) fn is_direct(&self, file: FileId) -> bool {
+        self.file(file).is_direct
+    }
+
+    pub(in crate::io) fn is_write_through(&self, file: FileId) -> bool {
+        self.file(file).is_write_through
+    }
+
+    /// Writes to the file will overwrite existing blocks.
+    pub(in crate::io) fn expect_overwrites(&mut self, file: FileId) {
+        let is_write_through = fs::needs_no_flush(self.fd(file));
+        self.0.get_mut(file.0).into_iter().for_each(|file| file.is_write_through = is_write_through);
     }
 
     /// The descriptor of an open file; an id that is not open is our own mistake.
@@ -33,26 +58,19 @@ impl Files {
 
     /// Whether one entry writes and flushes; otherwise it takes two steps.
     pub(in crate::io) fn syncs_writes(&self, file: FileId) -> bool {
-        let File { descriptor, syncs_writes } = self.file(file);
+        let File { descriptor, syncs_writes, .. } = self.file(file);
         *syncs_writes.get_or_init(|| fs::syncs_writes(descriptor.as_raw_fd()))
     }
 
-    /// The descriptor, for another thread. Such a file is closed by [`Files::close_if_shared`] first.
+    /// The descriptor, for another thread.
     pub(in crate::io) fn share(&self, file: FileId) -> Arc<OwnedFd> {
         Arc::clone(&self.file(file).descriptor)
     }
 
-    /// Leaves the closing to a thread that still uses the file; false if there is none.
-    pub(in crate::io) fn close_if_shared(&mut self, file: FileId) -> bool {
-        Arc::strong_count(&self.file(file).descriptor) > 1 && self.0.remove(file.0).is_some()
-    }
-
-    pub(in crate::io) fn remove(&mut self, file: FileId) -> OwnedFd {
+    /// Forgets the file. It closes with the last reference to its descriptor.
+    pub(in crate::io) fn take(&mut self, file: FileId) -> Arc<OwnedFd> {
         #[expect(clippy::expect_used, reason = "a FileId is made by Open only and dies in Close")]
-        self.0
-            .remove(file.0)
-            .and_then(|file| Arc::into_inner(file.descriptor))
-            .expect("the file is open and not shared")
+        self.0.remove(file.0).expect("the file is open").descriptor
     }
 
     fn file(&self, file: FileId) -> &File {

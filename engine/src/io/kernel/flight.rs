@@ -115,14 +115,6 @@ pub(in crate::io) enum Call {
     },
     /// fdatasync.
     SyncData,
-    Allocate {
-        at: u64,
-        len: u64,
-    },
-    SetLen {
-        len: u64,
-    },
-    Close,
     /// With SOCK_CLOEXEC, without asking for the address.
     Accept,
     Connect {
@@ -157,6 +149,8 @@ pub(in crate::io) enum Step {
     LostDirect,
     /// The kernel does not send this from where it lies; start it again, copied.
     LostZeroCopy,
+    /// The kernel could not start a worker thread for a disk op, and has done nothing. A thread of ours can do it.
+    NoWorker,
 }
 
 /// A length as an entry carries it; what is longer is moved in several rounds.
@@ -194,10 +188,6 @@ impl Flight {
                 let flags = if self.flush == Flush::Within { libc::RWF_DSYNC } else { 0 };
                 write(*at, bufs, self.moved, &mut self.scratch.iovecs, flags)
             }
-            Op::SyncData { .. } => Call::SyncData,
-            Op::Allocate { at, len, .. } => Call::Allocate { at: *at, len: *len },
-            Op::SetLen { len, .. } => Call::SetLen { len: *len },
-            Op::Close { .. } => Call::Close,
             Op::Accept { .. } => Call::Accept,
             Op::Connect { to, .. } => {
                 let to = self.scratch.address.insert(SockAddr::from(*to));
@@ -234,7 +224,16 @@ impl Flight {
     }
 
     fn failed(&mut self, code: i32) -> Step {
-        if matches!(self.op, Op::SyncData { .. }) || self.flush == Flush::Now {
+        // Nobody cancels a disk op. A write can be repeated whole, but a read has advanced its buffer.
+        if code == libc::ECANCELED && !waits(&self.op) {
+            let is_begun = self.moved > 0 && matches!(self.op, Op::Read { .. });
+            return if is_begun {
+                Step::Finished(Err(io::Error::from_raw_os_error(libc::EAGAIN)))
+            } else {
+                Step::NoWorker
+            };
+        }
+        if self.flush == Flush::Now {
             return Step::Finished(Err(flush_failed(io::Error::from_raw_os_error(code))));
         }
         let is_direct = || fs::drop_direct(self.fd).unwrap_or(false);

@@ -1,7 +1,7 @@
-//! Disk ops as blocking system calls: what the helper thread runs.
+//! Disk ops as blocking system calls: what the thread pools run.
 
 use super::{check, count, reclaim, uninterrupted, vectors};
-use crate::io::{DirEntry, Op, OpenMode, flush_failed};
+use crate::io::{DirEntry, FileId, Op, OpenMode, flush_failed};
 use crate::mem::{Buf, Slice};
 use std::ffi::CString;
 use std::io;
@@ -34,7 +34,6 @@ pub(in crate::io) fn perform(op: &mut Op, fd: RawFd) -> Performed {
             0
         }),
         Op::WriteV { at, bufs, .. } => write(fd, *at, bufs, 0, &mut lost_direct),
-        Op::WriteSynced { at, bufs, .. } if syncs_writes(fd) => write(fd, *at, bufs, libc::RWF_DSYNC, &mut lost_direct),
         Op::WriteSynced { at, bufs, .. } => {
             write(fd, *at, bufs, 0, &mut lost_direct).and_then(|count| sync_data(fd).map(|_| count))
         }
@@ -64,6 +63,37 @@ pub(in crate::io) fn perform(op: &mut Op, fd: RawFd) -> Performed {
     Performed { result, opened, lost_direct }
 }
 
+/// The open file that a disk op names.
+pub(in crate::io) fn file_of(op: &Op) -> Option<FileId> {
+    match *op {
+        Op::Read { file, .. }
+        | Op::WriteV { file, .. }
+        | Op::WriteSynced { file, .. }
+        | Op::SyncData { file }
+        | Op::Allocate { file, .. }
+        | Op::SetLen { file, .. }
+        | Op::Close { file } => Some(file),
+        _ => None,
+    }
+}
+
+/// The path that a disk op names.
+pub(super) fn path_of(op: &Op) -> Option<&Path> {
+    match op {
+        Op::Open { path, .. }
+        | Op::ReadSmall { path, .. }
+        | Op::Rename { from: path, .. }
+        | Op::RenameNew { from: path, .. }
+        | Op::Unlink { path }
+        | Op::MakeDir { path }
+        | Op::RemoveDir { path }
+        | Op::SyncDir { path }
+        | Op::List { path, .. }
+        | Op::FreeSpace { path, .. } => Some(path),
+        _ => None,
+    }
+}
+
 /// As [`perform`], for a write to a file of which [`syncs_writes`] is known to be true.
 pub(in crate::io) fn perform_direct_write(op: &Op, fd: RawFd) -> Performed {
     let (Op::WriteV { at, bufs, .. } | Op::WriteSynced { at, bufs, .. }) = op else {
@@ -89,6 +119,17 @@ pub(in crate::io) fn syncs_writes(fd: RawFd) -> bool {
     let is_direct =
         check(unsafe { libc::fcntl(fd, libc::F_GETFL) }).is_ok_and(|flags| flags as i32 & libc::O_DIRECT != 0);
     is_direct && is_on_local_disk(fd)
+}
+
+/// Whether the device under `fd` makes a write durable without a separate flush: it has no volatile cache, or it supports FUA.
+pub(super) fn needs_no_flush(fd: RawFd) -> bool {
+    let Ok(device) = device(fd) else { return false };
+    let device = format!("/sys/dev/block/{}:{}", libc::major(device), libc::minor(device));
+    // A partition has the queue of its disk.
+    let read = |name: &str| {
+        ["queue", "../queue"].iter().find_map(|queue| std::fs::read(format!("{device}/{queue}/{name}")).ok())
+    };
+    read("write_cache").is_some_and(|mode| mode == b"write through\n") || read("fua").is_some_and(|fua| fua == b"1\n")
 }
 
 /// Whether `fd` is on one of the well-known disk file systems.
@@ -141,7 +182,6 @@ pub(in crate::io) fn open_unnamed(dir: &Path) -> io::Result<OwnedFd> {
 }
 
 /// The device that an open file is on.
-#[cfg(feature = "glommio")]
 pub(in crate::io) fn device(fd: RawFd) -> io::Result<u64> {
     // SAFETY: all zeros is a valid stat.
     let mut stat: libc::stat = unsafe { std::mem::zeroed() };

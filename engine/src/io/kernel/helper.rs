@@ -1,145 +1,166 @@
-//! The helper threads: they run disk ops that would block a shard, and wake the shard's driver. One runs everything in order. Only
-//! flushes of folders go to others, side by side: each waits for the device, and the file system joins those that wait together.
+//! One driver's use of the [thread pools](super::pool): it hands them the disk operations that would block a shard, and takes the replies.
+//!
+//! | Operation | Runs |
+//! |---|---|
+//! | Reads, direct writes, flushes, allocation | Side by side, because each waits for the device |
+//! | Writes to the page cache | Those of one turn in one task, because a wake-up costs more than the write |
+//! | Opening, closing, renaming, listing | In order, because they contend for the same directories |
 
 use super::files::Files;
 use super::fs::{self, Performed};
-use crate::io::{Done, Op, Token, Waker};
+use super::pool::{Lane, Pools, Priority, lock};
+use crate::io::{Done, Op, OpenMode, Token, Waker};
+use std::collections::VecDeque;
 use std::io;
-use std::os::fd::{OwnedFd, RawFd};
-use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
-use std::thread::JoinHandle;
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::path::Path;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
 
-/// Folders that are flushed side by side.
-const FLUSHERS_MAX: usize = 32;
-
-/// An op with everything it needs; its memory travels along, so nobody else can touch it meanwhile.
+/// An operation with everything that it needs.
 struct Job {
     token: Token,
     op: Op,
+    lane: Lane,
     fd: RawFd,
-    /// A file to close, once every earlier job on it is done.
-    close: Option<OwnedFd>,
+    /// Keeps `fd` open. For [`Op::Close`], this is the driver's own reference.
+    file: Option<Arc<OwnedFd>>,
+    /// The file is [known](fs::syncs_writes) to flush as part of a write.
+    syncs_writes: bool,
 }
 
-/// A disk op that a thread has done.
+/// A disk operation that a thread has performed.
 pub(in crate::io) struct Reply {
     pub(in crate::io) token: Token,
     pub(in crate::io) op: Op,
     pub(in crate::io) performed: Performed,
-    /// Which thread has done it.
-    thread: usize,
+    lane: Lane,
 }
 
-/// The driver's end of the helper threads.
-pub(in crate::io) struct Helper {
+/// The way back to a driver.
+struct Mailbox {
+    replies: Sender<Reply>,
     waker: Arc<dyn Waker>,
-    outbox: Sender<Reply>,
+}
+
+/// Jobs that run in order. `None` while no thread works on them.
+type Strand = Mutex<Option<VecDeque<Job>>>;
+
+pub(in crate::io) struct Helper {
+    pools: Arc<Pools>,
+    mailbox: Arc<Mailbox>,
     replies: Receiver<Reply>,
-    /// The first one runs everything but flushes of folders. The others are started when there are any.
-    threads: Vec<HelperThread>,
+    /// By lane.
+    strands: Vec<Arc<Strand>>,
+    /// By lane: the writes to the page cache since the last [`Helper::dispatch`].
+    cached_writes: Vec<Vec<Job>>,
     /// Jobs whose reply has not been taken yet.
     pending: usize,
 }
 
-struct HelperThread {
-    jobs: Sender<Job>,
-    handle: JoinHandle<()>,
-    pending: usize,
-}
-
 impl Helper {
-    /// Starts the first thread, which wakes `waker` after each reply.
+    /// `waker` is woken after replies.
     pub(in crate::io) fn start(waker: Arc<dyn Waker>) -> io::Result<Helper> {
-        let (outbox, replies) = channel();
-        let mut helper = Helper { waker, outbox, replies, threads: Vec::new(), pending: 0 };
-        helper.start_thread()?;
-        Ok(helper)
+        let (pools, (sender, replies)) = (Pools::current()?, channel());
+        Ok(Helper {
+            mailbox: Arc::new(Mailbox { replies: sender, waker }),
+            replies,
+            strands: (0..pools.lanes()).map(|_| Arc::default()).collect(),
+            cached_writes: (0..pools.lanes()).map(|_| Vec::new()).collect(),
+            pending: 0,
+            pools,
+        })
     }
 
-    fn start_thread(&mut self) -> io::Result<()> {
-        let (jobs, inbox) = channel::<Job>();
-        let (outbox, waker, thread) = (self.outbox.clone(), Arc::clone(&self.waker), self.threads.len());
-        let run = move || {
-            for Job { token, mut op, fd, close } in inbox {
-                let performed = match close {
-                    Some(file) => {
-                        drop(file);
-                        Performed { result: Ok(0), opened: None, lost_direct: false }
-                    }
-                    None => fs::perform(&mut op, fd),
-                };
-                if outbox.send(Reply { token, op, performed, thread }).is_err() {
-                    return;
-                }
-                waker.wake();
-            }
-        };
-        let handle = std::thread::Builder::new().name("disk-helper".to_owned()).spawn(run)?;
-        self.threads.push(HelperThread { jobs, handle, pending: 0 });
-        Ok(())
+    /// For the banner.
+    pub(in crate::io) fn describe(&self) -> String {
+        format!("up to {} threads per log directory", self.pools.limits.per_dir)
     }
 
-    /// The thread for the next flush of a folder: one that has nothing to do, a new one, or the least busy.
-    fn flusher(&mut self) -> usize {
-        let least = |threads: &[HelperThread]| (1..threads.len()).min_by_key(|at| threads[*at].pending);
-        let found = least(&self.threads);
-        let is_idle = found.is_some_and(|at| self.threads[at].pending == 0);
-        // Without a thread more it waits behind others.
-        if !is_idle && self.threads.len() <= FLUSHERS_MAX && self.start_thread().is_ok() {
-            return self.threads.len() - 1;
-        }
-        found.unwrap_or(0)
+    pub(in crate::io) fn workers_per_ring(&self) -> u32 {
+        self.pools.limits.per_ring
     }
 
-    /// Queues a disk op.
+    /// Whether a commit would start at once.
+    pub(in crate::io) fn has_room(&self, lane: Lane) -> bool {
+        self.pools.has_room(lane)
+    }
+
+    pub(in crate::io) fn serves_several_dirs(&self) -> bool {
+        self.pools.limits.dirs.len() > 1
+    }
+
+    /// Queues a disk operation. [`Helper::dispatch`] must follow before the driver waits.
     pub(in crate::io) fn submit(&mut self, token: Token, op: Op, files: &mut Files) {
-        let (fd, close) = match &op {
-            Op::Close { file } => (-1, Some(files.remove(*file))),
-            Op::Read { file, .. } | Op::WriteV { file, .. } | Op::WriteSynced { file, .. } => (files.fd(*file), None),
-            Op::SyncData { file } => (files.fd(*file), None),
-            Op::Allocate { file, .. } | Op::SetLen { file, .. } => (files.fd(*file), None),
-            _ => (-1, None),
-        };
-        self.send(Job { token, op, fd, close });
-    }
+        let Some(id) = fs::file_of(&op) else { return self.run(token, op, -1) };
+        let (lane, fd, is_direct) = (files.lane(id), files.fd(id), files.is_direct(id));
+        let syncs_writes = matches!(op, Op::WriteSynced { .. }) && files.syncs_writes(id);
+        let file = Some(if matches!(op, Op::Close { .. }) { files.take(id) } else { files.share(id) });
+        let job = Job { token, op, lane, fd, file, syncs_writes };
 
-    /// Queues a disk op on `fd`, for a driver that keeps its files itself; -1 for an op on a path.
-    #[cfg(feature = "glommio")]
-    pub(in crate::io) fn run(&mut self, token: Token, op: Op, fd: RawFd) {
-        self.send(Job { token, op, fd, close: None });
-    }
-
-    fn send(&mut self, job: Job) {
-        let at = if matches!(job.op, Op::SyncDir { .. }) { self.flusher() } else { 0 };
-        let thread = &mut self.threads[at];
-        thread.pending += 1;
         self.pending += 1;
-        assert!(thread.jobs.send(job).is_ok(), "a helper thread lives as long as its driver");
+        match job.op {
+            Op::WriteV { .. } if !is_direct => self.cached_writes[lane.0].push(job),
+            _ => self.send(job),
+        }
     }
 
-    /// The next op that is done.
+    /// Queues an operation on a path, or on the descriptor `fd` of a driver that keeps its files itself.
+    pub(in crate::io) fn run(&mut self, token: Token, op: Op, fd: RawFd) {
+        let lane = self.pools.lane_of(fs::path_of(&op).unwrap_or(Path::new("")));
+        self.pending += 1;
+        self.send(Job { token, op, lane, fd, file: None, syncs_writes: false });
+    }
+
+    fn send(&self, job: Job) {
+        let (lane, mailbox) = (job.lane, Arc::clone(&self.mailbox));
+        match job.op {
+            Op::WriteSynced { .. } => self.pools.run(lane, Priority::Commit, move || mailbox.perform([job])),
+            Op::Read { .. }
+            | Op::WriteV { .. }
+            | Op::SyncData { .. }
+            | Op::SyncDir { .. }
+            | Op::Allocate { .. }
+            | Op::SetLen { .. } => self.pools.run(lane, Priority::Other, move || mailbox.perform([job])),
+            _ => {
+                let strand = Arc::clone(&self.strands[lane.0]);
+                let mut jobs = lock(&strand);
+                let is_running = jobs.is_some();
+                jobs.get_or_insert_default().push_back(job);
+                drop(jobs);
+                if !is_running {
+                    self.pools.run(lane, Priority::Other, move || mailbox.perform_all(&strand));
+                }
+            }
+        }
+    }
+
+    /// Starts the writes to the page cache that were submitted since the last call.
+    pub(in crate::io) fn dispatch(&mut self) {
+        for (lane, jobs) in self.cached_writes.iter_mut().enumerate().filter(|(_, jobs)| !jobs.is_empty()) {
+            let (jobs, mailbox) = (std::mem::take(jobs), Arc::clone(&self.mailbox));
+            self.pools.run(Lane(lane), Priority::Commit, move || mailbox.perform(jobs));
+        }
+    }
+
+    /// The next operation that is done.
     pub(in crate::io) fn next(&mut self) -> Option<Reply> {
         if self.pending == 0 {
             return None;
         }
-        match self.replies.try_recv() {
-            Ok(reply) => {
-                self.pending -= 1;
-                self.threads[reply.thread].pending -= 1;
-                Some(reply)
-            }
-            Err(TryRecvError::Empty) => None,
-            Err(TryRecvError::Disconnected) => unreachable!("the driver has a sender, too"),
-        }
+        self.replies.try_recv().ok().inspect(|_| self.pending -= 1)
     }
 
-    /// Moves the ops that are done to `out`; `direct` turns false when a file fell back to buffered I/O.
+    /// Moves the operations that are done to `out`; `direct` turns false when a file fell back to buffered I/O.
     pub(in crate::io) fn reap(&mut self, files: &mut Files, direct: &mut bool, out: &mut Vec<Done>) {
-        while let Some(Reply { token, op, performed, .. }) = self.next() {
+        self.dispatch();
+        while let Some(Reply { token, op, performed, lane }) = self.next() {
             *direct &= !performed.lost_direct;
+            let is_buffered = matches!(op, Op::Open { mode: OpenMode::Read | OpenMode::Write, .. });
             let result = match performed.opened {
-                Some(file) => performed.result.map(|_| files.insert(file).0),
+                Some(file) => {
+                    performed.result.map(|_| files.insert(file, lane, !is_buffered && !performed.lost_direct).0)
+                }
                 None => performed.result,
             };
             out.push(Done { token, result, op });
@@ -148,12 +169,38 @@ impl Helper {
 }
 
 impl Drop for Helper {
-    /// Lets the threads finish what was queued.
+    /// No write outlives the driver: the log directory's lock may be released next.
     fn drop(&mut self) {
-        for HelperThread { jobs, handle, .. } in self.threads.drain(..) {
+        self.dispatch();
+        // Without the driver's own sender, the channel closes when the last task has ended, even by a panic.
+        self.mailbox = Arc::new(Mailbox { replies: channel().0, waker: Arc::clone(&self.mailbox.waker) });
+        self.replies.iter().for_each(drop);
+    }
+}
+
+impl Mailbox {
+    /// Performs the jobs, and wakes the driver once.
+    fn perform(&self, jobs: impl IntoIterator<Item = Job>) {
+        for Job { token, mut op, lane, fd, file, syncs_writes } in jobs {
+            debug_assert!(file.as_ref().is_none_or(|file| file.as_raw_fd() == fd));
+            let performed = match op {
+                Op::Close { .. } => Performed { result: Ok(0), opened: None, lost_direct: false },
+                _ if syncs_writes => fs::perform_direct_write(&op, fd),
+                _ => fs::perform(&mut op, fd),
+            };
+            drop(file);
+            // The driver receives until its last job has ended.
+            let _ = self.replies.send(Reply { token, op, performed, lane });
+        }
+        self.waker.wake();
+    }
+
+    fn perform_all(&self, strand: &Strand) {
+        loop {
+            let mut jobs = lock(strand);
+            let Some(job) = jobs.as_mut().and_then(VecDeque::pop_front) else { return *jobs = None };
             drop(jobs);
-            // A panic there has already been reported by the thread itself.
-            let _ = handle.join();
+            self.perform([job]);
         }
     }
 }
@@ -169,23 +216,14 @@ mod tests {
     }
 
     #[test]
-    fn folders_are_flushed_side_by_side_and_everything_else_in_order() {
+    fn operations_on_paths_run_in_order_and_end_before_the_driver_does() {
         let folder = tempfile::tempdir().unwrap();
-        let mut helper = Helper::start(Arc::new(Nobody)).unwrap();
-        let mut files = Files::new();
-        let mut round = |op: fn(&std::path::Path) -> Op, jobs: usize| {
-            (0..jobs).for_each(|at| helper.submit(Token(at as u64), op(folder.path()), &mut files));
-            let busy = helper.threads.iter().filter(|thread| thread.pending > 0).count();
-            let mut order = Vec::new();
-            while order.len() < jobs {
-                order.extend(helper.next().map(|reply| (reply.token.0, reply.performed.result.is_ok())));
-            }
-            (busy, order)
-        };
-        let make = |path: &std::path::Path| Op::MakeDir { path: path.join("inner") };
-        assert_eq!(round(make, 3), (1, vec![(0, true), (1, true), (2, true)]));
-        let flush = |path: &std::path::Path| Op::SyncDir { path: path.to_owned() };
-        assert_eq!(round(flush, 5).0, 5);
-        assert_eq!(round(flush, FLUSHERS_MAX + 9).0, FLUSHERS_MAX, "the rest waits behind others");
+        let (mut helper, mut path) = (Helper::start(Arc::new(Nobody)).unwrap(), folder.path().to_owned());
+        for number in 0..100 {
+            path.push("d");
+            helper.submit(Token(number), Op::MakeDir { path: path.clone() }, &mut Files::new());
+        }
+        drop(helper);
+        assert!(path.is_dir());
     }
 }

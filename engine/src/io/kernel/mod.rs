@@ -1,4 +1,4 @@
-//! What the real drivers share: system calls with our buffers, a helper thread for those that block, descriptors by
+//! What the real drivers share: system calls with our buffers, thread pools for those that block, descriptors by
 //! id, timers, waking. What differs between them (who waits for what) is in their own folders.
 
 pub(super) mod clock;
@@ -9,6 +9,7 @@ pub(super) mod flight;
 pub(super) mod fs;
 pub(super) mod helper;
 pub(super) mod nic;
+pub(super) mod pool;
 mod reclaim;
 pub(super) mod ring_sockets;
 pub(super) mod rings;

@@ -1,4 +1,4 @@
-//! The `posix` driver: epoll for sockets, a helper thread for the disk. For kernels without io_uring and containers
+//! The `posix` driver: epoll for sockets, thread pools for the disks. For kernels without io_uring and containers
 //! whose seccomp profile blocks it; chosen by itself there.
 //!
 //! Sockets are tried at once when an op is submitted; only what would block waits for an edge of epoll.
@@ -23,7 +23,7 @@ use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// One shard's driver over epoll and a helper thread.
+/// One shard's driver over epoll and the thread pools.
 pub struct PosixDriver {
     common: Common,
     epoll: Epoll,
@@ -40,7 +40,8 @@ impl PosixDriver {
         let epoll = Epoll::new()?;
         let waker = Arc::new(EventWaker::new(libc::EFD_NONBLOCK)?);
         epoll.watch_level(waker.fd(), Source::Waker)?;
-        let notes = vec!["epoll, 1 helper thread for the disk".to_owned()];
+        let helper = Helper::start(Arc::<EventWaker>::clone(&waker))?;
+        let notes = vec![format!("epoll, {}", helper.describe())];
         let caps = Caps { name: "posix", direct: true, block: BLOCK as u32, notes };
         Ok(PosixDriver {
             common: Common::new(caps, Arc::<EventWaker>::clone(&waker)),
@@ -48,7 +49,7 @@ impl PosixDriver {
             sockets: Sockets::new(),
             udp: DatagramSockets::new(),
             files: Files::new(),
-            helper: Helper::start(Arc::<EventWaker>::clone(&waker))?,
+            helper,
             waker,
         })
     }
@@ -128,6 +129,7 @@ impl KernelDriver for PosixDriver {
     }
 
     fn wait(&mut self, limit: Option<Duration>) {
+        self.helper.dispatch();
         self.epoll.wait(limit);
     }
 

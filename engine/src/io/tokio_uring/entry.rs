@@ -16,9 +16,6 @@ pub(super) fn of(fd: RawFd, call: Call) -> Entry {
             opcode::Writev::new(fd, vectors, count).offset(at).rw_flags(flags).build()
         }
         Call::SyncData => opcode::Fsync::new(fd).flags(types::FsyncFlags::DATASYNC).build(),
-        Call::Allocate { at, len } => opcode::Fallocate::new(fd, len).offset(at).build(),
-        Call::SetLen { .. } => unreachable!("this version has no ftruncate: the helper thread does it"),
-        Call::Close => opcode::Close::new(fd).build(),
         Call::Accept => opcode::Accept::new(fd, null.cast(), null.cast()).flags(libc::SOCK_CLOEXEC).build(),
         Call::Connect { to, len } => opcode::Connect::new(fd, to, len).build(),
         Call::RecvAny => opcode::Recv::new(fd, null, 0).buf_group(lent::GROUP).build().flags(Flags::BUFFER_SELECT),

@@ -58,6 +58,9 @@ pub(super) struct InFlight {
     /// Descriptors whose waiting ops are to be cut short.
     cuts: Vec<RawFd>,
     pub(super) arrived: Vec<Arrival>,
+    /// Disk ops for which the kernel could not start a worker.
+    #[expect(clippy::vec_box, reason = "flights come and go in their boxes")]
+    pub(super) unstarted: Vec<Box<Flight>>,
     /// A file fell back to buffered I/O.
     pub(super) lost_direct: bool,
     lent: Lent,
@@ -80,6 +83,7 @@ impl InFlight {
             queued: VecDeque::new(),
             cuts: Vec::new(),
             arrived: Vec::new(),
+            unstarted: Vec::new(),
             lost_direct: false,
             lent: Lent::new(),
             wakeups: Arc::default(),
@@ -143,7 +147,7 @@ impl InFlight {
             Until::Passed(passing) => Pin::new(passing.get_or_insert_with(operation::barrier)).poll(cx),
             Until::Event(limit) => {
                 let over = limit.as_mut().is_some_and(|limit| limit.as_mut().poll(cx).is_ready());
-                let happened = self.is_woken(cx) || over || !self.arrived.is_empty();
+                let happened = self.is_woken(cx) || over || !self.arrived.is_empty() || !self.unstarted.is_empty();
                 if happened { Poll::Ready(()) } else { Poll::Pending }
             }
         }
@@ -197,6 +201,10 @@ impl InFlight {
         match flight.step(result, picked) {
             Step::Finished(result) => {
                 self.arrived.push(Arrival { flight, result });
+                None
+            }
+            Step::NoWorker => {
+                self.unstarted.push(flight);
                 None
             }
             Step::Again | Step::LostZeroCopy => Some(flight),

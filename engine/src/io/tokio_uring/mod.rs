@@ -1,8 +1,8 @@
 //! The `tokio-uring` driver: io_uring as tokio-uring 0.5 drives it, for hosts that live on tokio and for the comparison.
 //!
 //! ```text
-//!  submit ─ sockets, reads, writes, syncs ─▶ queue ── futures ─▶ runtime ─▶ reap
-//!         ─ paths, file lengths ──────────▶ helper thread ────────────────▶ reap
+//!  submit ─ sockets, reads, writes ────────▶ queue ── futures ─▶ runtime ─▶ reap
+//!         ─ paths, flushes, allocation ───▶ thread pools ─────────────────▶ reap
 //!         ─ timers ─▶ a table here; park runs the runtime no longer than to the earliest
 //! ```
 //! The crate's ops belong to its runtime, which runs only inside park and reap: there queued ops start and completed ones
@@ -14,7 +14,6 @@
 //! * vectored sends and receives into a part of a buffer: entries of our own through its `UnsubmittedOneshot`;
 //! * a ring of provided buffers (it drives ops that complete once): the older kind, an entry for each buffer;
 //! * cancelling an op (it keeps its number to itself): cancelling by descriptor (Linux 5.19); what was not meant starts again;
-//! * ftruncate, which its version of the ring's crate does not know: the helper thread;
 //! * holding files (it keeps its ring to itself): the ring is found by its descriptor, see `kernel/rings.rs`.
 //!
 //! A kernel that has no memory for a request makes the crate panic, which ends the process.
@@ -41,7 +40,7 @@ use std::future::poll_fn;
 use std::io;
 use std::mem::ManuallyDrop;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
-use std::os::fd::{AsRawFd, FromRawFd, IntoRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,16 +109,8 @@ impl TokioUringDriver {
 
     fn start_disk(&mut self, token: Token, op: Op) {
         match &op {
-            Op::Read { file, .. }
-            | Op::WriteV { file, .. }
-            | Op::WriteSynced { file, .. }
-            | Op::SyncData { file }
-            | Op::Allocate { file, .. } => {
+            Op::Read { file, .. } | Op::WriteV { file, .. } | Op::WriteSynced { file, .. } => {
                 let fd = self.files.fd(*file);
-                self.fly(token, op, fd);
-            }
-            Op::Close { file } => {
-                let fd = self.files.remove(*file).into_raw_fd();
                 self.fly(token, op, fd);
             }
             _ => self.helper.submit(token, op, &mut self.files),
@@ -157,6 +148,9 @@ impl TokioUringDriver {
             self.common.complete(token, result, op);
         }
         self.in_flight.arrived = arrived;
+        for flight in self.in_flight.unstarted.drain(..) {
+            self.helper.submit(flight.token, flight.op, &mut self.files);
+        }
         self.common.caps.direct &= !self.in_flight.lost_direct;
     }
 }
@@ -184,7 +178,7 @@ fn runtime() -> Result<(Runtime, u32), UringRefused> {
 fn notes(entries: u32, ring: Option<RawFd>) -> Vec<String> {
     let mut notes = vec![
         format!("tokio-uring 0.5, {entries} entries, cooperative task work"),
-        "1 helper thread for paths and file lengths".to_owned(),
+        "threads for paths, flushes and allocation".to_owned(),
         "timers by the millisecond".to_owned(),
     ];
     if ring.is_none() {
@@ -235,7 +229,7 @@ impl KernelDriver for TokioUringDriver {
     }
 
     fn has_completions(&self) -> bool {
-        !self.in_flight.arrived.is_empty()
+        !self.in_flight.arrived.is_empty() || !self.in_flight.unstarted.is_empty()
     }
 
     fn wait(&mut self, limit: Option<Duration>) {

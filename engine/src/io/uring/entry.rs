@@ -17,9 +17,6 @@ pub(super) fn of(fd: RawFd, call: Call) -> Entry {
             opcode::Writev::new(fd, vectors, count).offset(at).rw_flags(flags).build()
         }
         Call::SyncData => opcode::Fsync::new(fd).flags(types::FsyncFlags::DATASYNC).build(),
-        Call::Allocate { at, len } => opcode::Fallocate::new(fd, len).offset(at).build(),
-        Call::SetLen { len } => opcode::Ftruncate::new(fd, len).build(),
-        Call::Close => opcode::Close::new(fd).build(),
         Call::Accept => opcode::Accept::new(fd, null.cast(), null.cast()).flags(libc::SOCK_CLOEXEC).build(),
         Call::Connect { to, len } => opcode::Connect::new(fd, to, len).build(),
         // The buffer's own length. Only since Linux 6.0 could this be 0: 5.19 would take that for a receive of nothing, which is

@@ -14,7 +14,7 @@ pub enum Kernel {
     Today,
 }
 
-/// Which ops the ring does here; the helper thread does the others.
+/// Which ops the ring has here.
 pub(super) struct Ops {
     probe: Probe,
     kernel: Kernel,
@@ -26,8 +26,8 @@ impl Ops {
     }
 
     pub(super) fn is_supported(&self, code: u8) -> bool {
-        // Truncation came with 6.9, sends without a copy with 6.1.
-        let is_new = matches!(code, opcode::Ftruncate::CODE | opcode::SendMsgZc::CODE);
+        // Sends without a copy came with 6.1.
+        let is_new = code == opcode::SendMsgZc::CODE;
         self.probe.is_supported(code) && (!is_new || self.kernel == Kernel::Today)
     }
 }

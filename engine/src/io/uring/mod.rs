@@ -1,21 +1,19 @@
 //! The `uring` driver: one io_uring for a shard's files and sockets, and the default where the kernel allows it.
 //!
 //! ```text
-//!  submit ─ sockets, reads, writes, syncs ─▶ queue ─▶ kernel ─▶ reap
-//!         ─ direct writes, while few ─▶ writer threads ───────▶ reap
-//!         ─ paths (open, rename, list, …) ─▶ helper thread ───▶ reap
+//!  submit ─ sockets, reads, direct writes ─────────────▶ queue ─▶ kernel ─▶ reap
+//!         ─ what blocks, or is slower in the ring ─────▶ thread pools ────▶ reap
 //!         ─ timers ─▶ a table here; the wait in park ends in time for the earliest
 //! ```
-//! Ops on paths take the helper thread: the kernel would hand them to a worker of its own anyway, and an open must also
-//! ask for the size. Accept is one entry for each [`Op::Accept`], so that a shard that takes no connections accepts none.
+//! `route` has the rule. Accept is one entry for each [`Op::Accept`], so that a shard that takes no connections accepts none.
 
 mod bufring;
 mod end;
 mod entry;
 mod kernel;
 mod queue;
+mod route;
 pub(super) mod setup;
-mod writers;
 mod zero_copy;
 
 pub use kernel::Kernel;
@@ -28,20 +26,20 @@ use super::kernel::helper::Helper;
 use super::kernel::ring_sockets::RingSockets;
 use super::kernel::slots::Slots;
 use super::kernel::wake::EventWaker;
-use super::kernel::{rings, socket, vectors};
+use super::kernel::{fs, rings, socket, vectors};
 use super::limits::{ANY_BYTES, CROWD};
-use super::{Caps, ConnId, ListenerId, Loose, LooseSocket, Op, RecvInto, Token, UdpId};
+use super::{Caps, ConnId, FileId, ListenerId, Loose, LooseSocket, Op, RecvInto, Token, UdpId};
 use crate::mem::{BLOCK, Buf};
 use bufring::BufRing;
 use io_uring::{cqueue, opcode, types};
 use kernel::Ops;
 use queue::{Completion, Queue};
+use route::Route;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
-use std::os::fd::{AsRawFd, IntoRawFd, RawFd};
+use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 use std::time::Duration;
-use writers::Writers;
 use zero_copy::ZeroCopy;
 
 /// User data of the read that waits for wakers; flights use their slot.
@@ -59,18 +57,14 @@ pub struct UringDriver {
     /// Dropped first, after [`Drop`] has seen to the flights.
     queue: Queue,
     flights: Slots<Flight>,
-    /// How many of them are disk operations.
-    disk_flights: usize,
     /// Kept apart from flights so that it is reused.
     #[expect(clippy::vec_box, reason = "their box is what keeps their address while they fly")]
     scratches: Vec<Box<Scratch>>,
     /// `None` on kernels before 5.19: each waiting receive then brings its buffer.
     bufring: Option<BufRing>,
-    probe: Ops,
     files: Files,
     sockets: RingSockets,
     helper: Helper,
-    writers: Writers,
     waker: Arc<EventWaker>,
     /// Where the ring reads the waker's counter to.
     wake_count: Box<u64>,
@@ -116,19 +110,19 @@ impl UringDriver {
             notes.push("zero-copy sends of 16 KiB and more to network cards".to_owned());
         }
         let waker = Arc::new(EventWaker::new(0).map_err(UringRefused::Other)?);
+        let helper = Helper::start(Arc::<EventWaker>::clone(&waker)).map_err(UringRefused::Other)?;
+        // Linux 5.15 added the limit; 0 leaves that for sockets, which hardly ever need a worker, as it is.
+        let _ = ring.submitter().register_iowq_max_workers(&mut [helper.workers_per_ring(), 0]);
         let caps = Caps { name: "uring", direct: true, block: BLOCK as u32, notes };
         let mut driver = UringDriver {
             common: Common::new(caps, Arc::<EventWaker>::clone(&waker)),
-            queue: Queue::new(ring),
+            queue: Queue::new(ring, kernel),
             flights: Slots::new(),
-            disk_flights: 0,
             scratches: Vec::new(),
             bufring,
-            probe,
             files: Files::new(),
             sockets: RingSockets::new(),
-            helper: Helper::start(Arc::<EventWaker>::clone(&waker)).map_err(UringRefused::Other)?,
-            writers: Writers::new(Arc::<EventWaker>::clone(&waker)),
+            helper,
             waker,
             wake_count: Box::new(0),
             wake_armed: false,
@@ -167,7 +161,6 @@ impl UringDriver {
     }
 
     fn take_off(&mut self, flight: Flight) {
-        self.disk_flights += usize::from(!flight::waits(&flight.op));
         let slot = self.flights.insert(flight);
         self.go_on(slot);
     }
@@ -207,41 +200,22 @@ impl UringDriver {
         *self.sockets.zero_copy(conn).get_or_insert_with(reaches)
     }
 
-    /// Whether the ring does this op of the disk here.
-    fn flies(&self, op: &Op) -> Option<RawFd> {
-        let (code, file) = match op {
-            Op::Read { file, .. } => (opcode::Read::CODE, file),
-            Op::WriteV { file, .. } | Op::WriteSynced { file, .. } => (opcode::Writev::CODE, file),
-            Op::SyncData { file } => (opcode::Fsync::CODE, file),
-            Op::Allocate { file, .. } => (opcode::Fallocate::CODE, file),
-            Op::SetLen { file, .. } => (opcode::Ftruncate::CODE, file),
-            Op::Close { file } => (opcode::Close::CODE, file),
-            _ => return None,
-        };
-        self.probe.is_supported(code).then(|| self.files.fd(*file))
-    }
-
     fn start_disk(&mut self, token: Token, op: Op) {
-        match (self.flies(&op), &op) {
-            (_, &(Op::WriteV { file, ref bufs, .. } | Op::WriteSynced { file, ref bufs, .. }))
-                if self.common.caps.direct
-                    && self.files.syncs_writes(file)
-                    && self.writers.ensure_idle(vectors::total(bufs)) =>
-            {
-                self.writers.submit(token, op, self.files.share(file));
-            }
-            (_, Op::Close { file }) if self.files.close_if_shared(*file) => self.common.complete(token, Ok(0), op),
-            (Some(_), Op::Close { file }) => {
-                let fd = self.files.remove(*file).into_raw_fd();
-                self.fly(token, op, fd);
-            }
-            // The kernel holds back disk requests until it has started all entries of a submission, and large sends take long to start.
-            (Some(fd), Op::Read { buf, .. }) if buf.capacity() >= EAGER_READ_BYTES_MIN => {
-                self.fly(token, op, fd);
-                self.queue.submit();
-            }
-            (Some(fd), _) => self.fly(token, op, fd),
-            (None, _) => self.helper.submit(token, op, &mut self.files),
+        let takes_ring = |file: &FileId| match route::of(&op, &self.files) {
+            Route::Ring => true,
+            // A hung disk has no free thread, and must not take the ring's workers from the other disks.
+            Route::ThreadIfFree => !self.helper.serves_several_dirs() && !self.helper.has_room(self.files.lane(*file)),
+            Route::Thread => false,
+        };
+        let Some(file) = fs::file_of(&op).filter(takes_ring) else {
+            return self.helper.submit(token, op, &mut self.files);
+        };
+
+        // The kernel holds back disk requests until it has started all entries of a submission, and large sends take long to start.
+        let is_eager = matches!(&op, Op::Read { buf, .. } if buf.capacity() >= EAGER_READ_BYTES_MIN);
+        self.fly(token, op, self.files.fd(file));
+        if is_eager {
+            self.queue.submit();
         }
     }
 
@@ -299,12 +273,15 @@ impl UringDriver {
                 self.go_on(slot);
             }
             Step::Again => self.go_on(slot),
+            Step::NoWorker => {
+                let Some(Flight { token, op, .. }) = self.flights.remove(slot) else { return };
+                self.helper.submit(token, op, &mut self.files);
+            }
         }
     }
 
     fn finish(&mut self, slot: u32, result: io::Result<u32>) {
         let Some(mut flight) = self.flights.remove(slot) else { return };
-        self.disk_flights -= usize::from(!flight::waits(&flight.op));
         let result = self.sockets.end(&mut flight, result);
         let Flight { token, op, scratch, .. } = flight;
         self.scratches.push(scratch);
@@ -354,23 +331,15 @@ impl KernelDriver for UringDriver {
         self.take_completions();
         let Common { caps, ready, .. } = &mut self.common;
         self.helper.reap(&mut self.files, &mut caps.direct, ready);
-        self.writers.reap(&mut caps.direct, ready);
     }
 
     fn wait(&mut self, limit: Option<Duration>) {
+        self.helper.dispatch();
         self.queue.wait(limit);
     }
 
-    fn wait_quietly(&mut self, limit: Duration) {
-        if self.disk_flights > 0 {
-            return self.wait(Some(limit));
-        }
-        // Responses leave first. A waker that this consumes is noticed after `limit`.
-        self.collect();
-        if self.common.ready.is_empty() {
-            let Common { caps, ready, .. } = &mut self.common;
-            self.writers.reap_all(limit, &mut caps.direct, ready);
-        }
+    fn expect_overwrites(&mut self, file: FileId) {
+        self.files.expect_overwrites(file);
     }
 
     fn hold(&mut self, files: &[Arc<std::fs::File>]) -> io::Result<()> {

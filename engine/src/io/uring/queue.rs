@@ -1,9 +1,14 @@
 //! The ring's two queues: entries go in whatever its size, waits end in time, completions come out.
 
+use super::Kernel;
 use io_uring::squeue::Entry;
-use io_uring::{IoUring, types};
+use io_uring::{EnterFlags, IoUring, types};
 use std::collections::VecDeque;
+use std::os::fd::AsRawFd;
 use std::time::Duration;
+
+/// Before Linux 6.15, a wait in the ring counts as iowait. One that has lasted this long continues in `ppoll`, which counts as idle.
+const IOWAIT_MAX: Duration = Duration::from_millis(2);
 
 /// A completion: user data, result, flags.
 pub(super) type Completion = (u64, i32, u32);
@@ -12,11 +17,13 @@ pub(super) struct Queue {
     ring: IoUring,
     /// Entries that found the submission queue full, in order.
     backlog: VecDeque<Entry>,
+    has_no_iowait: bool,
 }
 
 impl Queue {
-    pub(super) fn new(ring: IoUring) -> Queue {
-        Queue { ring, backlog: VecDeque::new() }
+    pub(super) fn new(ring: IoUring, kernel: Kernel) -> Queue {
+        let has_no_iowait = kernel == Kernel::Today && ring.params().is_feature_no_iowait();
+        Queue { ring, backlog: VecDeque::new(), has_no_iowait }
     }
 
     pub(super) fn ring(&self) -> &IoUring {
@@ -80,14 +87,39 @@ impl Queue {
         if !self.ring.completion().is_empty() {
             return;
         }
-        // As in `enter`, and ETIME: all of them only end the wait.
-        let _ = match limit {
-            None => self.ring.submitter().submit_and_wait(1),
-            Some(limit) => {
-                let limit = types::Timespec::from(limit);
-                self.ring.submitter().submit_with_args(1, &types::SubmitArgs::new().timespec(&limit))
-            }
+        if self.has_no_iowait {
+            return self.enter_and_wait(limit, EnterFlags::NO_IOWAIT);
+        }
+
+        self.enter_and_wait(Some(limit.map_or(IOWAIT_MAX, |limit| limit.min(IOWAIT_MAX))), EnterFlags::empty());
+        let is_idle = self.ring.completion().is_empty() && self.ring.submission().is_empty();
+        if is_idle && limit.is_none_or(|limit| limit > IOWAIT_MAX) {
+            self.poll(limit.map(|limit| limit - IOWAIT_MAX));
+        }
+    }
+
+    fn enter_and_wait(&mut self, limit: Option<Duration>, flags: EnterFlags) {
+        let limit = limit.map(types::Timespec::from);
+        let args = match &limit {
+            Some(limit) => types::SubmitArgs::new().timespec(limit),
+            None => types::SubmitArgs::new(),
         };
+        let (queued, flags) = (self.ring.submission().len(), flags | EnterFlags::GETEVENTS | EnterFlags::EXT_ARG);
+        // SAFETY: with EXT_ARG the kernel reads `args`, which has its layout, and the limit; both live across the call.
+        // The errors are as in `enter`, and ETIME: all of them only end the wait.
+        let _ = unsafe { self.ring.submitter().enter(queued as u32, 1, flags.bits(), Some(&args)) };
+    }
+
+    /// Waits until the ring has completions. Deferred task work would not end this wait, so such kernels' rings do not defer it.
+    fn poll(&self, limit: Option<Duration>) {
+        let mut ring = libc::pollfd { fd: self.ring.as_raw_fd(), events: libc::POLLIN, revents: 0 };
+        let limit = limit.map(|limit| libc::timespec {
+            tv_sec: limit.as_secs().min(i32::MAX as u64) as _,
+            tv_nsec: limit.subsec_nanos() as _,
+        });
+        let limit = limit.as_ref().map_or(std::ptr::null(), std::ptr::from_ref);
+        // SAFETY: both structs live across the call. An error only ends the wait.
+        unsafe { libc::ppoll(&raw mut ring, 1, limit, std::ptr::null()) };
     }
 
     /// Moves all completions that are there to `out`.

@@ -77,7 +77,8 @@ pub(super) struct Made {
 /// How the kernel runs the end of an op: the newest way that it knows is the cheapest.
 #[derive(Clone, Copy, Debug)]
 enum Style {
-    /// At our next look, on our thread only (Linux 6.1).
+    /// At our next look, on our thread only. Linux has it since 6.1, but before 6.15 an idle shard waits in `ppoll`, which deferred
+    /// work does not end.
     Deferred,
     /// On our thread's next system call, without interrupting it (5.19).
     Cooperative,
@@ -215,6 +216,7 @@ fn reserve(kernel: Kernel, count: usize) -> Result<Vec<Ring>, UringRefused> {
 fn ring(kernel: Kernel, entries: u32) -> Result<Ring, UringRefused> {
     for style in Style::BEST_FIRST.into_iter().filter(|style| style.since() <= kernel) {
         match style.build(entries) {
+            Ok(ring) if matches!(style, Style::Deferred) && !ring.params().is_feature_no_iowait() => {}
             Ok(ring) => return Ok(Ring { ring, style, entries }),
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {}
             Err(error) => return Err(refusal(error, entries)),

@@ -1,0 +1,289 @@
+//! The threads that make blocking system calls for all drivers of a process. Each log directory has its own pool, so that a disk that
+//! hangs takes no other with it.
+//!
+//! Threads start on demand up to a limit, and end when they are idle. One stays, so work never fails for lack of a thread.
+
+use std::collections::VecDeque;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::thread::{self, JoinHandle, Thread};
+use std::time::{Duration, Instant};
+
+const IDLE_MAX: Duration = Duration::from_secs(10);
+
+/// The shortest time slice that Linux grants.
+const SLICE_NS: u64 = 100_000;
+
+/// Threads for paths outside the log directories, if there are any.
+const OTHER_PATHS_THREADS: usize = 4;
+
+/// The limits for new drivers, and the pools of those that exist.
+static CURRENT: Mutex<(DiskThreads, Weak<Pools>)> = Mutex::new((DiskThreads::DEFAULT, Weak::new()));
+
+/// Bounds the threads that the drivers of this process use for file I/O.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DiskThreads {
+    /// Each of these directories gets a pool of its own.
+    pub dirs: Vec<PathBuf>,
+    /// The most threads of one pool.
+    pub per_dir: usize,
+    /// The most kernel workers of one ring of the `uring` driver.
+    pub per_ring: u32,
+}
+
+impl DiskThreads {
+    /// One pool for all paths.
+    pub const DEFAULT: DiskThreads = DiskThreads { dirs: Vec::new(), per_dir: 40, per_ring: 4 };
+
+    /// Applies to the drivers that are created from now on.
+    pub fn install(self) {
+        *lock(&CURRENT) = (self, Weak::new());
+    }
+}
+
+/// Whether an acknowledgement waits for a task. A quarter of each pool is kept for those that do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Priority {
+    Commit,
+    Other,
+}
+
+type Task = Box<dyn FnOnce() + Send>;
+
+/// The pools of a process. They end with the last driver that uses them.
+pub(super) struct Pools {
+    pub(super) limits: DiskThreads,
+    /// One for each of `limits.dirs`, and one for all other paths.
+    pools: Vec<Arc<Pool>>,
+}
+
+/// The index of a pool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::io) struct Lane(pub(super) usize);
+
+struct Pool {
+    threads_max: usize,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// By [`Priority`].
+    queues: [VecDeque<Task>; 2],
+    others_running: usize,
+    threads: Vec<JoinHandle<()>>,
+    /// The most recently used is last, and is woken first. The others can then end.
+    idle: Vec<Thread>,
+    is_closed: bool,
+}
+
+impl Pools {
+    /// Those of the other drivers, or new ones.
+    pub(super) fn current() -> io::Result<Arc<Pools>> {
+        let (limits, current) = &mut *lock(&CURRENT);
+        if let Some(pools) = current.upgrade() {
+            return Ok(pools);
+        }
+        let pools = Arc::new(Pools::start(limits.clone())?);
+        *current = Arc::downgrade(&pools);
+        Ok(pools)
+    }
+
+    pub(super) fn start(limits: DiskThreads) -> io::Result<Pools> {
+        let other_paths = if limits.dirs.is_empty() { limits.per_dir } else { limits.per_dir.min(OTHER_PATHS_THREADS) };
+        let sizes = std::iter::repeat_n(limits.per_dir, limits.dirs.len()).chain([other_paths]);
+        let pools = sizes.map(|size| Arc::new(Pool { threads_max: size.max(1), state: Mutex::default() })).collect();
+        let pools = Pools { limits, pools };
+        pools.pools.iter().try_for_each(|pool| pool.start_thread(&mut lock(&pool.state)))?;
+        Ok(pools)
+    }
+
+    pub(super) fn lanes(&self) -> usize {
+        self.pools.len()
+    }
+
+    pub(super) fn lane_of(&self, path: &Path) -> Lane {
+        Lane(self.limits.dirs.iter().position(|dir| path.starts_with(dir)).unwrap_or(self.limits.dirs.len()))
+    }
+
+    /// Whether a commit would start at once.
+    pub(super) fn has_room(&self, lane: Lane) -> bool {
+        let pool = &self.pools[lane.0];
+        let state = lock(&pool.state);
+        !state.idle.is_empty() || (state.threads.len() < pool.threads_max && state.queues[0].is_empty())
+    }
+
+    pub(super) fn run(&self, lane: Lane, priority: Priority, task: impl FnOnce() + Send + 'static) {
+        let pool = &self.pools[lane.0];
+        let mut state = lock(&pool.state);
+        state.queues[priority as usize].push_back(Box::new(task));
+        if priority == Priority::Other && state.others_running >= pool.others_max() {
+            return;
+        }
+
+        if let Some(thread) = state.idle.pop() {
+            drop(state);
+            thread.unpark();
+        } else if state.threads.len() < pool.threads_max {
+            // Under a task limit the existing threads do it, a little later.
+            let _ = pool.start_thread(&mut state);
+        }
+    }
+}
+
+impl Drop for Pools {
+    fn drop(&mut self) {
+        for pool in &self.pools {
+            let mut state = lock(&pool.state);
+            state.is_closed = true;
+            let threads = std::mem::take(&mut state.threads);
+            drop(state);
+            for thread in threads {
+                thread.thread().unpark();
+                // The thread has reported its own panic.
+                let _ = thread.join();
+            }
+        }
+    }
+}
+
+impl Pool {
+    fn others_max(&self) -> usize {
+        self.threads_max - self.threads_max / 4
+    }
+
+    fn start_thread(self: &Arc<Pool>, state: &mut State) -> io::Result<()> {
+        let pool = Arc::clone(self);
+        let builder = thread::Builder::new().name("disk-io".to_owned());
+        state.threads.push(with_signals_blocked(|| builder.spawn(move || pool.work()))?);
+        Ok(())
+    }
+
+    fn work(&self) {
+        unpin();
+        shorten_time_slice();
+        let mut state = lock(&self.state);
+        loop {
+            let [commits, others] = &mut state.queues;
+            if let Some(task) = commits.pop_front() {
+                drop(state);
+                task();
+                state = lock(&self.state);
+            } else if !others.is_empty() && state.others_running < self.others_max() {
+                let task = state.queues[Priority::Other as usize].pop_front();
+                state.others_running += 1;
+                drop(state);
+                task.into_iter().for_each(|task| task());
+                state = lock(&self.state);
+                state.others_running -= 1;
+            } else {
+                let Some(woken) = self.rest(state) else { return };
+                state = woken;
+            }
+        }
+    }
+
+    /// Sleeps until there is work. `None` if the thread is to end instead.
+    fn rest<'a>(&'a self, mut state: MutexGuard<'a, State>) -> Option<MutexGuard<'a, State>> {
+        let (me, since) = (thread::current(), Instant::now());
+        state.idle.push(me.clone());
+        while !state.is_closed {
+            let is_last = state.threads.len() == 1;
+            drop(state);
+            if is_last {
+                thread::park()
+            } else {
+                thread::park_timeout(IDLE_MAX)
+            }
+
+            state = lock(&self.state);
+            let Some(at) = state.idle.iter().rposition(|thread| thread.id() == me.id()) else { return Some(state) };
+            if state.threads.len() > 1 && since.elapsed() >= IDLE_MAX {
+                state.idle.remove(at);
+                state.threads.retain(|thread| thread.thread().id() != me.id());
+                return None;
+            }
+        }
+        None
+    }
+}
+
+/// Tasks run outside the lock, so a panic leaves the state intact.
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A thread that `spawn` starts takes no signal that is meant for the process, whoever starts it.
+fn with_signals_blocked<T>(spawn: impl FnOnce() -> T) -> T {
+    // SAFETY: all zeros is a valid sigset_t, and both sets live across the calls that read and fill them.
+    let before = unsafe {
+        let (mut all, mut before): (libc::sigset_t, libc::sigset_t) = std::mem::zeroed();
+        libc::sigfillset(&raw mut all);
+        libc::pthread_sigmask(libc::SIG_BLOCK, &raw const all, &raw mut before);
+        before
+    };
+    let spawned = spawn();
+    // SAFETY: the set was filled above.
+    unsafe { libc::pthread_sigmask(libc::SIG_SETMASK, &raw const before, std::ptr::null_mut()) };
+    spawned
+}
+
+/// A new thread inherits the single core of the shard that started it. It serves all shards, so it takes the main thread's cores.
+fn unpin() {
+    // SAFETY: all zeros is a valid cpu_set_t; the kernel fills and reads a struct that we own. A refusal only costs latency.
+    unsafe {
+        let mut cores: libc::cpu_set_t = std::mem::zeroed();
+        if libc::sched_getaffinity(libc::getpid(), size_of_val(&cores), &raw mut cores) == 0 {
+            libc::sched_setaffinity(0, size_of_val(&cores), &raw const cores);
+        }
+    }
+}
+
+/// Since Linux 6.12, a thread with a shorter slice can preempt a busy shard when it wakes. This needs no privilege.
+fn shorten_time_slice() {
+    // SAFETY: all zeros is a valid sched_attr.
+    let mut attributes: libc::sched_attr = unsafe { std::mem::zeroed() };
+    // SAFETY: the kernel fills at most the given size of a struct that we own.
+    let read = unsafe { libc::syscall(libc::SYS_sched_getattr, 0, &raw mut attributes, size_of_val(&attributes), 0) };
+    if read == 0 && attributes.sched_policy == libc::SCHED_OTHER as u32 {
+        attributes.sched_runtime = SLICE_NS;
+        // SAFETY: the kernel reads the struct that it has just filled. A refusal only costs latency.
+        unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::RwLock;
+    use std::sync::mpsc::channel;
+
+    #[test]
+    fn a_hanging_disk_takes_a_bounded_number_of_threads_and_holds_up_nothing_else() {
+        let dirs = vec![PathBuf::from("/a"), PathBuf::from("/b")];
+        let pools = Pools::start(DiskThreads { dirs, per_dir: 4, ..DiskThreads::DEFAULT }).unwrap();
+        let [a, b] = ["/a/t-0", "/b/t-0"].map(|path| pools.lane_of(Path::new(path)));
+        let (disk, (sender, started)) = (Arc::new(RwLock::new(())), channel());
+        let hang = disk.write().unwrap();
+        let run = |lane, priority, name: &'static str| {
+            let (disk, sender) = (Arc::clone(&disk), sender.clone());
+            pools.run(lane, priority, move || {
+                sender.send(name).unwrap();
+                drop(disk.read());
+            });
+        };
+
+        (0..50).for_each(|_| run(a, Priority::Other, "write-back"));
+        assert_eq!(Vec::from_iter(started.iter().take(3)), ["write-back"; 3]);
+        run(a, Priority::Commit, "commit");
+        assert_eq!(started.recv(), Ok("commit"));
+        run(b, Priority::Other, "another disk");
+        assert_eq!(started.recv(), Ok("another disk"));
+        assert_eq!((lock(&pools.pools[a.0].state).threads.len(), pools.has_room(a)), (4, false));
+
+        drop(hang);
+        assert_eq!(started.iter().take(47).count(), 47);
+    }
+}

@@ -81,12 +81,12 @@ impl Builder {
         Engine::start(path.as_ref().to_owned(), self).await
     }
 
-    pub(super) fn log_limits(&self) -> LogLimits {
+    pub(super) fn log_limits(&self, shards: usize) -> LogLimits {
         LogLimits {
             tail_cache_bytes: self.cache_bytes,
             // Unwritten data is either unacknowledged, which the write buffer bounds, or in the journal. So no log is ever busy.
             unwritten_bytes_max: usize::MAX,
-            journal_bytes: self.write_buffer_bytes.min(32 << 20) as u64,
+            journal_bytes: (self.write_buffer_bytes.min(32 << 20) * shards) as u64,
             retention_check_ms: RETENTION_CHECK_MS,
             read_files_max: READ_FILES_MAX,
             clean_backoff_ms: None,

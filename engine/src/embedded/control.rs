@@ -7,7 +7,7 @@ use super::recovery::Inventory;
 use super::reply::{self, Pending, Reply};
 use super::shard::{Request, ShardSetup, ShardThread};
 use super::{Builder, Error, Partition, Result, Retention, Topic, Wait, threads};
-use crate::log::ShardDir;
+use crate::log::{CommitPolicy, Devices, ShardDir};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -81,10 +81,12 @@ impl Control {
         let is_new = stored.is_none();
         let catalog = stored.unwrap_or(Catalog { shards, topics: Vec::new() });
         let mut control = Control { directory, catalog, topics: Vec::new(), shards: Vec::new(), handle };
+        let devices = Devices::new(shards, CommitPolicy::default());
         for index in 0..shards {
             control.shards.push(ShardThread::spawn(ShardSetup {
                 index: index as u16,
                 dir: ShardDir { path: path.clone(), incarnation: scan.incarnation },
+                devices: devices.clone(),
                 running: Arc::clone(&control.directory.running),
                 ring: rings.pop(),
                 options: options.clone(),

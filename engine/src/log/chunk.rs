@@ -273,18 +273,27 @@ impl TailMemory {
     /// block at the end is copied and filled up with zeros.
     pub(super) fn write_slices(&self, segment: i64, range: Range<u64>, pad: bool) -> (Vec<Slice>, u64) {
         let mut slices = Vec::new();
-        let mut at = range.start;
-        while at < range.end && slices.len() < WRITE_SLICES_MAX - 1 {
-            let Some(chunk) = self.chunks.iter().rev().find(|c| c.segment == segment && c.start <= at) else {
-                panic!("bytes {at}.. of segment {segment} left memory before they were written")
-            };
-            let next = self.chunks.iter().find(|c| c.segment == segment && c.start > at).map_or(u64::MAX, |c| c.start);
-            let end = range.end.min(chunk.end()).min(next);
-            assert!(at < end, "bytes {at}..{} of segment {segment} are not in memory", range.end);
-            push_for_write(&mut slices, chunk, at, end, pad);
-            at = end;
+        let end = self.push_slices(segment, range, pad, &mut slices);
+        (slices, end)
+    }
+
+    /// As [`TailMemory::write_slices`], appending to `slices`. Returns where they end: one write takes only so many.
+    pub(super) fn push_slices(&self, segment: i64, range: Range<u64>, pad: bool, slices: &mut Vec<Slice>) -> u64 {
+        let (mut at, len_max) = (range.start, slices.len() + WRITE_SLICES_MAX - 1);
+        let Some(mut index) = self.chunks.iter().rposition(|chunk| chunk.segment == segment && chunk.start <= at)
+        else {
+            panic!("bytes {at}.. of segment {segment} left memory before they were written")
+        };
+        while at < range.end && slices.len() < len_max {
+            // Where two chunks have a block, the later one has more of it.
+            let chunk = &self.chunks[index];
+            let next = self.chunks.get(index + 1).filter(|next| next.segment == segment);
+            let end = range.end.min(next.map_or(chunk.end(), |next| next.start));
+            assert!(at < end || next.is_some(), "bytes {at}..{} of segment {segment} are not in memory", range.end);
+            push_for_write(slices, chunk, at, end, pad);
+            (at, index) = (end, index + usize::from(next.is_some()));
         }
-        (slices, at)
+        at
     }
 
     /// Replaces everything by a begun block; returns what was freed.

@@ -1,5 +1,6 @@
 //! What a log is told: its name, its topic's settings, and the shard's bounds.
 
+use super::limits::{JOURNAL_BYTES_MAX, JOURNAL_BYTES_MIN, JOURNAL_UNIT};
 use std::path::{Path, PathBuf};
 
 /// One log of a [`LogSet`](super::LogSet). Never reused within a process.
@@ -30,7 +31,7 @@ pub enum Durability {
         /// Longest time between a write and its flush, in milliseconds.
         ms: u64,
     },
-    /// The write completed: survives kill -9, not a power cut.
+    /// The page cache has it: survives kill -9, not a power cut.
     None,
 }
 
@@ -107,7 +108,8 @@ impl LogConfig {
     }
 }
 
-/// Bounds of all logs of one shard.
+/// Bounds of all logs of one shard. Those of the journal, the cleaner, the scrubber and moves apply to all sets together that share
+/// their [`Devices`](super::Devices).
 #[derive(Clone, Debug)]
 pub struct LogLimits {
     /// Most memory of recent batches, in bytes; what is not yet written may exceed it. The read cache takes up to a quarter more.
@@ -130,9 +132,9 @@ pub struct LogLimits {
     pub spares_max: usize,
     /// A log that writes fewer bytes per second does not recycle its deleted segments.
     pub spare_rate_min: u64,
-    /// Bytes of the journal that a shard makes in a data folder once many small flushes are asked for there; 0 makes none.
+    /// The size to which the journal of a log directory may grow, up to 256 MiB; 0 creates none.
     pub journal_bytes: u64,
-    /// So many small flushes in a second make it worth having.
+    /// It is created after so many small commits.
     pub journal_flushes_min: u32,
     /// Flush what somebody waits for as part of its write, instead of all that was written together afterwards.
     pub synced_writes: bool,
@@ -151,19 +153,19 @@ pub struct LogLimits {
     pub relocate_bytes_per_s: u64,
     /// Between two looks for a log to compact (`log.cleaner.backoff.ms`); `None` compacts none (`log.cleaner.enable`).
     pub clean_backoff_ms: Option<u64>,
-    /// Memory for the keys of one pass, in bytes (a shard's share of `log.cleaner.dedupe.buffer.size`).
+    /// Memory for the keys of all passes, in bytes (`log.cleaner.dedupe.buffer.size`).
     pub clean_keys_bytes: usize,
     /// Bytes a second that passes may read and write together (`log.cleaner.io.max.bytes.per.second`).
     pub clean_bytes_per_s: u64,
 }
 
 impl LogLimits {
-    /// Bytes of a journal within these bounds, a whole number of blocks a region; none where it would be too small. What it
-    /// holds is not written to segments yet, so it takes at most half of what may be unwritten.
-    pub(super) fn journal(&self) -> Option<u64> {
-        let unit = super::limits::JOURNAL_REGIONS as u64 * super::limits::BLOCK_BYTES;
-        let bytes = self.journal_bytes.min(self.unwritten_bytes_max as u64 / 2) / unit * unit;
-        (bytes >= super::limits::JOURNAL_BYTES_MIN).then_some(bytes)
+    /// The largest journal for `shards` sets with these limits; `None` where it would be too small. Recovery holds it in memory, so it is
+    /// no larger than their write buffers.
+    pub(super) fn journal(&self, shards: usize) -> Option<u64> {
+        let buffers = self.unwritten_bytes_max.saturating_mul(shards) as u64;
+        let bytes = self.journal_bytes.min(buffers).min(JOURNAL_BYTES_MAX) / JOURNAL_UNIT * JOURNAL_UNIT;
+        (bytes >= JOURNAL_BYTES_MIN).then_some(bytes)
     }
 
     /// A topic's settings within these bounds.

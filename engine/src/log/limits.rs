@@ -30,11 +30,23 @@ pub(super) const LEASE_PAUSE_APPENDS: u32 = 16;
 /// Batches closer together than this share an entry of a chunk's index, in bytes: finding one walks at most that far.
 pub(super) const CHUNK_MARK_BYTES: usize = 2048;
 
-/// First step in which a segment reserves space, in bytes.
+/// The smallest step in which a segment preallocates space, in bytes.
 pub(super) const GROW_MIN: u64 = 16 << 10;
 
-/// Largest step in which a segment reserves space, in bytes.
+/// The largest such step.
 pub(super) const GROW_MAX: u64 = 64 << 20;
+
+/// A step covers this many seconds of a log's writes.
+pub(super) const GROW_SECONDS: u64 = 10;
+
+/// A slow log still doubles, by up to this many bytes: a write costs one request per extent. It keeps as much when it is idle.
+pub(super) const GROW_SLOW_MAX: u64 = 1 << 20;
+
+/// A step takes at most this part of the free space.
+pub(super) const GROW_FREE_SHARE: u64 = 64;
+
+/// For how long a shard relies on its last look at the free space, in milliseconds.
+pub(super) const FREE_SPACE_MS: u64 = 250;
 
 /// Bytes of one read of a recovery scan or a cold read.
 pub(super) const READ_BYTES: usize = 1 << 20;
@@ -57,8 +69,9 @@ pub(super) const RELOCATE_BYTES: usize = 1 << 20;
 /// somebody reads, in milliseconds.
 pub(super) const MISSING_MS_MAX: u64 = 1024;
 
-/// Logs that make their folders side by side. Each has three files open meanwhile, and thousands may be new.
+/// Logs that create their directories side by side, over all shards and on each at least. Each has three files open meanwhile.
 pub(super) const BEGIN_AT_ONCE: usize = 32;
+pub(super) const BEGIN_AT_ONCE_MIN: usize = 2;
 
 /// Bytes of one zero-write that prepares a journal.
 pub(super) const ZERO_BYTES: usize = 1 << 20;
@@ -66,43 +79,30 @@ pub(super) const ZERO_BYTES: usize = 1 << 20;
 /// Parts of a journal that are written again one after the other.
 pub(super) const JOURNAL_REGIONS: usize = 8;
 
+/// A journal's size is a multiple of this, in bytes.
+pub(super) const JOURNAL_UNIT: u64 = JOURNAL_REGIONS as u64 * BLOCK_BYTES;
+
 /// A journal smaller than this is not worth having, in bytes.
 pub(super) const JOURNAL_BYTES_MIN: u64 = 128 << 10;
+
+/// The largest journal that every release can replay.
+pub(super) const JOURNAL_BYTES_MAX: u64 = 256 << 20;
 
 /// Most bytes of one block of a journal.
 pub(super) const JOURNAL_BLOCK_MAX: u64 = 1 << 20;
 
-/// Writes of zeros in flight while a journal is made. On the disk that needs one most, each round waits behind a flush of every log.
-pub(super) const JOURNAL_ZEROS_AT_ONCE: usize = 32;
-
 /// Blocks of a journal that are written side by side.
-pub(super) const JOURNAL_IN_FLIGHT: usize = 2;
+pub(super) const JOURNAL_IN_FLIGHT: usize = 3;
 
-/// What a log has to make durable in one go from this many bytes on is worth a flush of its own: written once instead of
-/// twice.
-pub(super) const JOURNAL_BYPASS: u64 = 64 << 10;
+/// How long commits wait for a full journal before they bypass it, in milliseconds.
+pub(super) const JOURNAL_FULL_MS: u64 = 1000;
 
-/// A segment that is so many bytes behind the journal is filled.
-pub(super) const JOURNAL_FILL: u64 = 256 << 10;
+/// Write-backs in flight on one device: while they keep up, and when producers are about to wait for them. The most leaves
+/// some of a directory's threads to commits.
+pub(super) const WRITE_BACKS: std::ops::RangeInclusive<usize> = 2..=32;
 
-/// Segments that are filled and flushed side by side to free a part of the journal, by the number of free regions. Commits
-/// queue behind them, so they are few until the journal is about to fill up.
-pub(super) const JOURNAL_DRAINS: [usize; JOURNAL_REGIONS / 2] = [64, 32, 8, 2];
-
-/// Write-backs in flight above which no optional one starts. Evenly loaded logs all reach [`JOURNAL_FILL`] at the same moment.
-pub(super) const WRITE_BACKS_MAX: usize = 2;
-
-/// Small flushes are counted for so long before it is decided whether a journal is worth its space, in milliseconds.
-pub(super) const JOURNAL_WINDOW_MS: u64 = 1000;
-
-/// With so many of them it is known how long logs wait for one; fewer say nothing, however long they took.
-pub(super) const JOURNAL_SAMPLE: u32 = 16;
-
-/// What did not come together in this time is no sample, in milliseconds.
-pub(super) const JOURNAL_SAMPLE_MS: u64 = 10_000;
-
-/// So many logs that wait for a small flush at any moment make a journal worth its space.
-pub(super) const JOURNAL_WAITING_MIN: u32 = 4;
+/// With this many bytes overdue for a flush on one device, logs without durability wait.
+pub(super) const OVERDUE_BYTES_MAX: u64 = 32 << 20;
 
 /// Between two tries to make a journal for which there was no room, in milliseconds.
 pub(super) const JOURNAL_RETRY_MS: u64 = 60_000;
@@ -191,6 +191,6 @@ const _: () = assert!(GROW_MIN.is_multiple_of(BLOCK_BYTES) && GROW_MAX.is_multip
 const _: () = assert!(READ_BYTES.is_multiple_of(BLOCK) && ZERO_BYTES.is_multiple_of(BLOCK), "whole blocks");
 const _: () =
     assert!(JOURNAL_BYTES_MIN / JOURNAL_REGIONS as u64 >= 4 * BLOCK_BYTES, "a region holds some and a marker");
-const _: () = assert!(JOURNAL_REGIONS >= 4, "half of the regions are filled behind while the others are written");
+const _: () = assert!(JOURNAL_REGIONS >= 4, "a lap leaves slack beside the region being written");
 const _: () = assert!(CHUNK_MARK_BYTES < BLOCK, "a mark a block at least");
 const _: () = assert!(STOPPER_BYTES < BLOCK_BYTES, "one more block is always enough");

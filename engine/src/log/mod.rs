@@ -1,7 +1,7 @@
 //! Partition logs: append, read, flush, recovery, retention. What lies on disk is stated in `engine/FORMAT.md`.
 //!
 //! Reading order: [`LogConfig`] and the events are the vocabulary; `chunk` is a log's memory, `writer` its way to the
-//! device, `index` and `scan` what is known and proven of a segment, `reader` the cold reads; [`LogSet`] puts them
+//! device, `policy` how it commits, `device` what the shards share of a disk, `index` and `scan` what is known and proven of a segment, `reader` the cold reads; [`LogSet`] puts them
 //! together for one shard, and `recovery` brings logs back. Offsets, epochs and producer state are decided by the owner
 //! above; nothing here knows a Kafka request.
 
@@ -33,16 +33,17 @@ mod journal;
 mod versions;
 pub use versions::check_version;
 
-mod commit_rounds;
 mod compact;
 
 mod chunk;
 #[cfg(test)]
 mod chunk_oracle;
-mod group_commit;
+mod device;
+mod policy;
 mod rate;
 mod scheduler;
 mod space;
+mod stats;
 mod writer;
 
 mod files;
@@ -80,6 +81,7 @@ pub use at_rest::read_snapshot;
 pub use checkpoint::{CheckpointEntry, CheckpointFile};
 pub use config::{Durability, LogConfig, LogId, LogLimits, LogName};
 pub use copies::{TopicSeal, first_difference, open_copy, seal_copy};
+pub use device::Devices;
 pub use dump::{DumpEnd, DumpError, UNDERSTOOD, dump};
 pub use envelope::EnvelopeError;
 pub use epochs::Epochs;
@@ -88,6 +90,7 @@ pub use hand_back::{remove_at_once, remove_our_files, remove_private_folder};
 pub use index::{IndexEntry, SegmentIndex};
 pub use kafka_files::{base64_url, offsets as offsets_of_text, offsets_text, topic_id as topic_id_of_text};
 pub use names::{CATALOG, COPY, is_log_folder, log_of_folder, stray_folder};
+pub use policy::CommitPolicy;
 pub use reader::{Read, ReadPlan, TimeHit};
 pub use recovery::{
     Action, DataDir, DataDirError, FoundLog, Promised, RecoverError, RecoverHints, RecoveredLog, Repair, recover,
@@ -100,6 +103,7 @@ pub use set::{
     CompactionPace, CompactionTerms, DiskWork, FutureLog, LogSet, RelocateError, ShardDir, Shutdown, ShutdownError,
 };
 pub use shortage::Shortage;
+pub use stats::CommitStats;
 #[cfg(feature = "embedded")]
 pub(crate) use tasks::free_bytes;
 pub use tasks::{make_folder, read_through, read_whole, replace, unlink};

@@ -32,7 +32,7 @@ pub(super) const PRIVATE: &str = ".ringlog";
 pub(super) const SPARE: &str = "spare";
 /// What ends the name of a shard's checkpoint.
 pub(super) const CHECKPOINT: &str = ".rckp";
-/// What ends the name of a shard's journal.
+/// What ends the name of a journal.
 pub(super) const JOURNAL: &str = ".rjnl";
 /// Topic id of a partition folder, in Kafka's format.
 pub(super) const PARTITION_METADATA: &str = "partition.metadata";
@@ -278,9 +278,9 @@ pub(super) fn spares(data: &Path) -> PathBuf {
     data.join(PRIVATE).join(SPARE)
 }
 
-/// The journal of one shard.
-pub(super) fn journal(data: &Path, shard: u16) -> PathBuf {
-    private(data).join(format!("journal-{shard}{JOURNAL}"))
+/// A journal. A process that shares its devices has only number 0.
+pub(super) fn journal(data: &Path, number: u16) -> PathBuf {
+    private(data).join(format!("journal-{number}{JOURNAL}"))
 }
 
 /// The checkpoint of one shard.

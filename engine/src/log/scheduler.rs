@@ -4,20 +4,23 @@
 //! work therefore goes in small slices, and pauses for a commit in flight. Two rules keep it from starving: a pause is bounded, and
 //! every committed byte earns it credit, so that followers and compaction keep up with a saturating producer.
 //!
-//! Each shard schedules its own I/O. [`Class`](crate::shard::Class) bounds how many background operations are in flight.
+//! All shards share the scheduler of a log directory, so their pauses follow each other instead of overlapping.
 
-use super::limits::{BLOCK_BYTES, WRITE_BACKS_MAX};
+use super::device::lock;
+use super::limits::BLOCK_BYTES;
 use crate::shard::Io;
 use crate::time::Mono;
-use std::cell::RefCell;
-use std::rc::Rc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// After this long without a commit, background work has the disk to itself.
 const IDLE_AFTER: Duration = Duration::from_millis(100);
 
-/// The longest pause, which is also all that a hanging write costs a read.
+/// The longest pause.
 const PAUSE_MAX: Duration = Duration::from_millis(10);
+
+/// The longest wait behind the pauses of others, which is also all that a hanging write costs a read.
+const WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// Credit per committed byte: compaction reads each byte twice and writes it once.
 const CREDIT_PER_BYTE: usize = 3;
@@ -46,77 +49,74 @@ impl Background {
     }
 }
 
-/// The scheduler of one shard and log directory. Clones share their state.
+/// The scheduler of one log directory. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub(super) struct DiskScheduler(Rc<RefCell<State>>);
+pub(super) struct DiskScheduler(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
     commits_in_flight: usize,
-    write_backs_in_flight: usize,
     /// The end of the last commit, plus [`IDLE_AFTER`].
     idle_at: Mono,
     /// A moving average.
     commit_latency: Duration,
     /// By [`Background`].
     credit_bytes: [usize; 2],
+    /// When the last pause ends, by [`Background`].
+    paused_until: [Mono; 2],
 }
 
-/// A commit or a write-back in flight.
+/// A commit in flight.
 #[derive(Debug)]
-#[must_use = "background work yields until the operation is ended"]
+#[must_use = "background work yields until the commit is ended"]
 pub(super) struct InFlight {
     scheduler: DiskScheduler,
-    /// `None` for a write-back.
-    commit_began: Option<Mono>,
+    began: Mono,
 }
 
 impl DiskScheduler {
     pub(super) fn begin_commit(&self, now: Mono) -> InFlight {
-        self.0.borrow_mut().commits_in_flight += 1;
-        InFlight { scheduler: self.clone(), commit_began: Some(now) }
+        lock(&self.0).commits_in_flight += 1;
+        InFlight { scheduler: self.clone(), began: now }
     }
 
-    /// Journaled batches are written or flushed to their segment.
-    pub(super) fn begin_write_back(&self) -> InFlight {
-        self.0.borrow_mut().write_backs_in_flight += 1;
-        InFlight { scheduler: self.clone(), commit_began: None }
-    }
-
-    /// Whether a write-back that could also wait may start.
-    pub(super) fn admits_write_back(&self) -> bool {
-        self.0.borrow().write_backs_in_flight < WRITE_BACKS_MAX
+    /// A moving average.
+    pub(super) fn commit_latency(&self) -> Duration {
+        lock(&self.0).commit_latency
     }
 
     /// Waits for the turn of one operation, and returns how many of `wanted_bytes` it should move: all, or whole blocks.
     pub(super) async fn admit(&self, io: &Io, kind: Background, wanted_bytes: usize) -> usize {
-        let pause = self.0.borrow().pause(kind, wanted_bytes);
-        if !pause.is_zero() {
-            io.sleep_until(io.now() + pause).await;
+        let turn = lock(&self.0).next_turn(io.now(), kind, wanted_bytes);
+        if let Some(turn) = turn {
+            io.sleep_until(turn).await;
         }
-        self.0.borrow_mut().take_slice(io.now(), kind, wanted_bytes)
+        lock(&self.0).take_slice(io.now(), kind, wanted_bytes)
     }
 }
 
 impl InFlight {
-    /// The operation has written `bytes`. Returns the latency of a commit.
-    pub(super) fn end(self, now: Mono, bytes: usize) -> Option<Duration> {
-        let mut state = self.scheduler.0.borrow_mut();
-        let Some(latency) = self.commit_began.map(|began| now.since(began)) else {
-            state.write_backs_in_flight -= 1;
-            return None;
-        };
-
+    /// The commit has written `bytes`. Returns its latency.
+    pub(super) fn end(self, now: Mono, bytes: usize) -> Duration {
+        let (mut state, latency) = (lock(&self.scheduler.0), now.since(self.began));
         assert!(state.commits_in_flight > 0, "a commit ends once");
         state.commits_in_flight -= 1;
         state.idle_at = now + IDLE_AFTER;
         state.commit_latency = (state.commit_latency * 7 + latency) / 8;
         state.credit_bytes = state.credit_bytes.map(|credit| (credit + bytes * CREDIT_PER_BYTE).min(CREDIT_BYTES_MAX));
-        Some(latency)
+        latency
     }
 }
 
 impl State {
+    /// When an operation may start, if not at once.
+    fn next_turn(&mut self, now: Mono, kind: Background, wanted_bytes: usize) -> Option<Mono> {
+        let pause = Some(self.pause(kind, wanted_bytes)).filter(|pause| !pause.is_zero())?;
+        let paused_until = &mut self.paused_until[kind as usize];
+        *paused_until = (now.max(*paused_until) + pause).min(now + WAIT_MAX);
+        Some(*paused_until)
+    }
+
     fn pause(&self, kind: Background, wanted_bytes: usize) -> Duration {
         let yields =
             self.commits_in_flight > 0 && self.credit_bytes[kind as usize] < wanted_bytes.min(CREDIT_BYTES_MAX);
@@ -149,7 +149,7 @@ mod tests {
         let (scheduler, mut now, mut last) = (DiskScheduler::default(), Mono(0), (0, 0));
         for _ in 0..200 {
             let commit = scheduler.begin_commit(now);
-            let mut state = scheduler.0.borrow_mut();
+            let mut state = lock(&scheduler.0);
             let pause = state.pause(Background::Maintenance, wanted_bytes);
             last = (pause.as_nanos().div_ceil(1000), state.take_slice(now, Background::Maintenance, wanted_bytes));
             drop(state);
@@ -167,10 +167,17 @@ mod tests {
     }
 
     #[test]
+    fn the_pauses_of_several_shards_follow_each_other() {
+        let mut state = State { commits_in_flight: 1, commit_latency: Duration::from_millis(2), ..State::default() };
+        let turns = [0; 3].map(|_| state.next_turn(Mono(0), Background::Maintenance, MIB));
+        assert_eq!(turns, [1, 2, 3].map(|ms| Some(Mono(0).plus_millis(ms))));
+    }
+
+    #[test]
     fn an_idle_disk_is_not_throttled() {
         let scheduler = DiskScheduler::default();
         scheduler.begin_commit(Mono(0)).end(Mono(1000), 0);
-        let mut state = scheduler.0.borrow_mut();
+        let mut state = lock(&scheduler.0);
         assert_eq!(state.pause(Background::CatchUp, MIB), Duration::ZERO);
         assert_eq!(state.take_slice(Mono(1000), Background::CatchUp, MIB), MIB / 2);
         assert_eq!(state.take_slice(Mono(1000) + IDLE_AFTER, Background::CatchUp, MIB), MIB);

@@ -3,6 +3,7 @@
 
 use super::check::{Check, Known, Pace, check_segment};
 use super::config::LogId;
+use super::device::Pacer;
 use super::envelope::{self, Kind};
 use super::files::{OpenFile, read_mode};
 use super::index::{SegmentIndex, Start};
@@ -13,11 +14,11 @@ use super::scheduler::{Background, DiskScheduler};
 use super::shortage::Shortage;
 use super::tasks::{persist, read_whole};
 use crate::shard::{Class, Io, Permit};
-use crate::time::Mono;
 use std::cell::Cell;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// What a file costs besides its bytes, as bytes: many small segments are no burst either.
 const FILE_COST_BYTES: usize = 64 << 10;
@@ -51,8 +52,8 @@ pub(super) struct Outcome {
 pub(super) struct Slowly {
     pub(super) class: Class,
     pub(super) bytes_per_s: u64,
-    /// When the next bytes may be read; shared by all jobs of a shard.
-    pub(super) next: Rc<Cell<Mono>>,
+    /// Shared by all jobs that the rate applies to.
+    pub(super) pacer: Arc<Pacer>,
     pub(super) closing: Rc<Cell<bool>>,
 }
 
@@ -68,13 +69,13 @@ struct Turns {
 impl Pace for Turns {
     async fn turn(&mut self, io: &Io, bytes_min: usize, bytes: usize) -> Option<usize> {
         drop(self.permit.take());
-        let at = self.pace.next.get();
-        if at > io.now() {
-            io.sleep_until(at).await;
+        let (Slowly { pacer, bytes_per_s, .. }, wanted) = (&self.pace, bytes.max(bytes_min));
+        let turn = pacer.charge(io.now(), wanted as u64, *bytes_per_s).start;
+        if turn > io.now() {
+            io.sleep_until(turn).await;
         }
         let bytes = self.scheduler.admit(io, Background::Maintenance, bytes).await.max(bytes_min);
-        let cost_ns = (bytes as u64).saturating_mul(1_000_000_000) / self.pace.bytes_per_s.max(1);
-        self.pace.next.set(Mono(io.now().0.saturating_add(cost_ns)));
+        pacer.refund((wanted - bytes) as u64, *bytes_per_s);
         self.permit = Some(self.pace.class.acquire().await);
         self.bytes += bytes as u64;
         (self.alive.get() && !self.pace.closing.get()).then_some(bytes)

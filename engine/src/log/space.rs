@@ -2,24 +2,35 @@
 
 use super::config::LogConfig;
 use super::kafka_indexes::KafkaIndexes;
-use super::limits::{BLOCK_BYTES, GROW_MAX, GROW_MIN, SEGMENT_BYTES_MAX};
+use super::limits::{BLOCK_BYTES, GROW_FREE_SHARE, GROW_MAX, GROW_MIN, GROW_SECONDS, GROW_SLOW_MAX, SEGMENT_BYTES_MAX};
 
-/// The new reserved length of a segment that must hold `needed` bytes and has `reserved`. Doubles, so that an idle
-/// partition holds kilobytes and a hot one grows in large steps; stays within the segment's size unless one batch is
-/// larger.
-pub(super) fn grow_to(reserved: u64, needed: u64, config: &LogConfig) -> u64 {
-    let whole = config.segment_bytes.min(SEGMENT_BYTES_MAX);
-    let step = reserved.clamp(GROW_MIN, GROW_MAX);
-    let wanted = if config.preallocate { whole } else { (reserved + step).min(whole) };
-    wanted.max(needed).next_multiple_of(BLOCK_BYTES)
+/// What decides how much space a segment preallocates.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Growth {
+    pub(super) bytes_per_s: u64,
+    /// Of the disk; 0 to preallocate nothing.
+    pub(super) free_bytes: u64,
 }
 
-/// True when a segment should reserve more before it runs out: less than a quarter of the last step is left, or it is to
-/// have all of its space from the beginning and has not, because it began as a smaller file.
-pub(super) fn is_short(reserved: u64, appended: u64, config: &LogConfig) -> bool {
-    let step = reserved.min(GROW_MAX);
-    let runs_out = config.preallocate || reserved.saturating_sub(appended) < step / 4;
-    reserved < config.segment_bytes.min(SEGMENT_BYTES_MAX) && runs_out
+impl Growth {
+    /// The length to which a segment with `appended` bytes in `reserved` grows now, if it does. That is within the segment's size,
+    /// unless one batch is larger.
+    pub(super) fn next_length(self, reserved: u64, appended: u64, config: &LogConfig) -> Option<u64> {
+        let whole = config.segment_bytes.min(SEGMENT_BYTES_MAX);
+        let is_whole = config.preallocate && whole.saturating_sub(reserved) <= self.free_bytes / 2;
+        let step = if is_whole { whole } else { self.step(appended) };
+
+        // Growing early keeps the allocation out of the way of commits.
+        let runs_out = is_whole || appended + step / 4 > reserved;
+        let length = (appended + step).min(whole).max(appended).next_multiple_of(BLOCK_BYTES);
+        (runs_out && length > reserved).then_some(length)
+    }
+
+    /// Some seconds of writes. A young segment at most doubles, because its rate may be one burst.
+    fn step(self, appended: u64) -> u64 {
+        let wanted = self.bytes_per_s.saturating_mul(GROW_SECONDS).max(GROW_SLOW_MAX);
+        wanted.min(appended).clamp(GROW_MIN, GROW_MAX).min(self.free_bytes / GROW_FREE_SHARE)
+    }
 }
 
 /// What Kafka's `LogSegment.shouldRoll` looks at.
@@ -61,22 +72,41 @@ pub(super) fn should_roll(ask: &RollQuestion, config: &LogConfig) -> bool {
 mod tests {
     use super::*;
 
+    const KIB: u64 = 1 << 10;
+    const MIB: u64 = 1 << 20;
+
     #[test]
-    fn space_doubles_from_small_to_large_and_ends_with_the_segment() {
-        let config = LogConfig { segment_bytes: 200 << 20, ..LogConfig::default() };
-        let mut reserved = 0;
-        let mut steps = Vec::new();
-        while reserved < config.segment_bytes {
-            reserved = grow_to(reserved, reserved + 1, &config);
-            steps.push(reserved >> 10);
+    fn a_step_is_bounded_by_size_rate_and_free_space() {
+        let config = LogConfig { segment_bytes: 500 * MIB, ..LogConfig::default() };
+        for (appended, bytes_per_s, free_bytes, step) in [
+            (4 * KIB, 100 * MIB, u64::MAX, 16 * KIB),
+            (2 * MIB, 100 * MIB, u64::MAX, 2 * MIB),
+            (200 * MIB, 100 * MIB, u64::MAX, 64 * MIB),
+            (200 * MIB, MIB, u64::MAX, 10 * MIB),
+            (200 * MIB, 100, u64::MAX, MIB),
+            (200 * MIB, 100 * MIB, 640 * MIB, 10 * MIB),
+            (200 * MIB, 100 * MIB, 0, 0),
+            (490 * MIB, 100 * MIB, u64::MAX, 10 * MIB),
+            (600 * MIB, 100 * MIB, u64::MAX, 0),
+        ] {
+            let length = Growth { bytes_per_s, free_bytes }.next_length(0, appended, &config);
+            assert_eq!(length, Some(appended + step), "{appended} bytes at {bytes_per_s} B/s, {free_bytes} free");
         }
-        assert_eq!(steps[..4], [16, 32, 64, 128]);
-        assert_eq!(steps[steps.len() - 3..], [128 << 10, 192 << 10, 200 << 10]);
-        assert_eq!(grow_to(0, 300 << 20, &config), 300 << 20, "one batch may be larger than a segment");
-        assert!(!is_short(16 << 10, 4 << 10, &config) && is_short(16 << 10, 13 << 10, &config));
-        let whole = LogConfig { preallocate: true, ..config };
-        assert_eq!(grow_to(0, 1, &whole), 200 << 20);
-        assert!(is_short(16 << 10, 0, &whole) && !is_short(200 << 20, 0, &whole));
+    }
+
+    #[test]
+    fn a_segment_grows_before_it_runs_out() {
+        let (growth, config) = (Growth { bytes_per_s: 2 * MIB, free_bytes: 10 << 30 }, LogConfig::default());
+        let lengths = [95 * MIB, 95 * MIB + 1].map(|appended| growth.next_length(100 * MIB, appended, &config));
+        assert_eq!(lengths, [None, Some(115 * MIB + BLOCK_BYTES)]);
+    }
+
+    #[test]
+    fn preallocate_takes_the_whole_segment_unless_the_disk_is_nearly_full() {
+        let config = LogConfig { preallocate: true, segment_bytes: 200 * MIB, ..LogConfig::default() };
+        let length = |reserved, free_bytes| Growth { bytes_per_s: 0, free_bytes }.next_length(reserved, 1, &config);
+        assert_eq!([length(16 * KIB, 400 * MIB), length(200 * MIB, 400 * MIB)], [Some(200 * MIB), None]);
+        assert_eq!(length(0, 300 * MIB), Some(20 * KIB));
     }
 
     #[test]

@@ -1,21 +1,20 @@
 //! One log as the set holds it: its segments, writers, memory and health.
 
 use super::chunk::TailMemory;
-use super::commit_rounds::Pace;
 use super::compact::mark::Mark as CompactionMark;
 use super::config::{Durability, LogConfig, LogName};
 use super::epochs::Epochs;
 use super::files::OpenFile;
-use super::group_commit::GroupCommit;
 use super::index::SegmentIndex;
 use super::kafka_indexes::KafkaIndexes;
 use super::limits::CHUNK_MIN;
 use super::names;
+use super::policy::{Regroup, Stagger};
 use super::rate::Rate;
 use super::read_ahead::ReadHistory;
 use super::recovery::RecoverHints;
 use super::scan::Damage;
-use super::set::{LogJournal, Relocation, RepairPass};
+use super::set::{LogJournal, LogWriteBack, Relocation, RepairPass};
 use super::shortage::Shortage;
 use super::writer::{Mark, Writer, WriterFile};
 use crate::time::{Mono, Wall};
@@ -28,6 +27,8 @@ use std::rc::Rc;
 #[derive(Default)]
 pub(super) struct Log {
     pub(super) name: LogName,
+    /// The index of its log directory in the set.
+    pub(super) dir: usize,
     /// Topic id.
     pub(super) uid: [u8; 16],
     pub(super) partition: i32,
@@ -72,8 +73,7 @@ pub(super) struct Log {
     pub(super) is_dirty: bool,
     pub(super) last_used: Mono,
     pub(super) rate: Rate,
-    pub(super) group_commit: GroupCommit,
-    pub(super) pace: Pace,
+    pub(super) regroup: Regroup,
     /// When the next interval flush is due.
     pub(super) flush_at: Option<Mono>,
     /// Bad batches that recovery found below what was durable.
@@ -106,6 +106,7 @@ pub(super) struct Log {
     pub(super) snapshots: Vec<i64>,
     pub(super) jitter_ms: i64,
     pub(super) journal: LogJournal,
+    pub(super) write_back: LogWriteBack,
     /// A truncation that was asked for and met a full disk, or a log that was changing its folder.
     pub(super) truncate_to: Option<i64>,
     /// Retention removes nothing from this offset on; `i64::MAX` for a log without other replicas.
@@ -271,6 +272,15 @@ impl Log {
     /// True when durable means flushed.
     pub(super) fn flushes(&self) -> bool {
         self.config.durability == Durability::Fsync
+    }
+
+    /// True when its batches are written to the page cache.
+    pub(super) fn is_cached(&self) -> bool {
+        self.config.durability == Durability::None
+    }
+
+    pub(super) fn stagger(&self) -> Stagger {
+        Stagger::of(&self.uid, self.partition)
     }
 
     /// True when nothing of the log is in flight and no task touches its files.

@@ -2,10 +2,9 @@
 //! removal. Each is one async function over the shard's [`Io`] and owns nothing of the log set.
 
 use super::copies::TopicSeal;
-use super::files::{OpenFile, write_mode};
+use super::files::OpenFile;
 use super::index::SegmentIndex;
 use super::limits::{INDEX_BYTES_MAX, OPEN_PAUSE_MS};
-use super::scheduler::{Background, DiskScheduler};
 use super::shortage::Shortage;
 use super::{names, place};
 use crate::io::{DirEntry, Op, OpenMode};
@@ -412,39 +411,4 @@ pub(super) async fn make_private(io: &Io, data: &Path) -> io::Result<()> {
     make_dir(io, &names::spares(data)).await?;
     sync_dir(io, &names::private(data)).await?;
     sync_dir(io, data).await
-}
-
-/// Writes zeros over the first `len` bytes of a new file, so that later writes need no new extents. With at most `at_once` writes
-/// in flight. Gives up and removes the file once `goes_on` says no.
-pub(super) async fn write_zeros(
-    io: &Io,
-    scheduler: &DiskScheduler,
-    path: &Path,
-    len: u64,
-    at_once: usize,
-    mut goes_on: impl FnMut() -> bool,
-) -> io::Result<()> {
-    let file = OpenFile::open(io, path, write_mode(io)).await?;
-    allocate(io, &file, len).await?;
-    let mut zeros = Buf::with_capacity(super::limits::ZERO_BYTES);
-    zeros.fill_zero(super::limits::ZERO_BYTES);
-    let zeros = zeros.freeze();
-    let mut at = 0;
-    while at < len {
-        if !goes_on() {
-            drop(file);
-            unlink(io, path).await?;
-            return Err(io::ErrorKind::Interrupted.into());
-        }
-        let end = len.min(at + scheduler.admit(io, Background::Maintenance, at_once * zeros.len()).await as u64);
-        let write = |at: u64| {
-            io.call(Op::WriteV { file: file.id, at, bufs: vec![zeros.slice(0..zeros.len().min((end - at) as usize))] })
-        };
-        for done in crate::shard::side_by_side(at_once, (at..end).step_by(zeros.len()).map(write)).await {
-            done.result?;
-        }
-        at = end;
-        io.yield_now().await;
-    }
-    sync_data(io, &file).await
 }

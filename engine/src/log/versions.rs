@@ -11,18 +11,25 @@ use std::path::Path;
 ///
 /// The first block of a journal is enough to recognize one that a newer release has created.
 pub fn check_version(path: &Path, file: &[u8]) -> io::Result<()> {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let (version, remedy) = if name.ends_with(names::JOURNAL) {
-        let remedy = "It may hold acknowledged records: start that release and stop it cleanly, which empties the journal. \
-                      If no newer release has run here, the file is corrupt";
-        (journal::unknown_version(file), remedy)
-    } else {
-        // Some files have a second copy at a block boundary.
-        let mut copies = (0..file.len()).step_by(BLOCK_BYTES as usize);
-        (copies.find_map(|at| envelope::newer_version(&file[at..])), "Start that release instead")
-    };
+    if path.as_os_str().as_encoded_bytes().ends_with(names::JOURNAL.as_bytes()) {
+        let is_link = journal::Link::decode(file).is_some();
+        return if is_link { Ok(()) } else { check_journal_version(path, &journal::Image::of(file)) };
+    }
 
-    let Some(version) = version else { return Ok(()) };
+    // Some files have a second copy at a block boundary.
+    let mut copies = (0..file.len()).step_by(BLOCK_BYTES as usize);
+    refuse(path, copies.find_map(|at| envelope::newer_version(&file[at..])), "Start that release instead")
+}
+
+pub(super) fn check_journal_version(path: &Path, file: &journal::Image) -> io::Result<()> {
+    let remedy = "It may hold acknowledged records: start that release and stop it cleanly, which empties the journal. \
+                  If no newer release has run here, the file is corrupt";
+    refuse(path, journal::unknown_version(file), remedy)
+}
+
+fn refuse(path: &Path, unknown_version: Option<u16>, remedy: &str) -> io::Result<()> {
+    let Some(version) = unknown_version else { return Ok(()) };
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
     let message =
         format!("{name} has the unknown format version {version}, so a newer release of Ringlog wrote it. {remedy}");
     Err(io::Error::new(io::ErrorKind::InvalidData, message))

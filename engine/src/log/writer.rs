@@ -7,7 +7,7 @@
 //! ```
 
 use super::files::OpenFile;
-use super::limits::{BLOCK_BYTES, JOURNAL_FILL, STOPPER_BYTES};
+use super::limits::{BLOCK_BYTES, STOPPER_BYTES};
 use super::lost_file::Landmarks;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -28,9 +28,17 @@ pub(super) struct Writer {
     pub(super) unnamed: bool,
     /// Space that writes may use, in bytes.
     pub(super) reserved: u64,
-    pub(super) reserving: bool,
+    pub(super) resizing: Resizing,
     /// True once reserving ahead failed for want of space: only what is needed is asked for.
     pub(super) no_ahead: bool,
+    /// Every shard has released its preallocated space since this writer last got any.
+    pub(super) has_awaited_release: bool,
+    /// The file is known to have no space to spare.
+    pub(super) is_trimmed: bool,
+    /// The file was trimmed since its last check began, which may therefore find it too short.
+    pub(super) is_check_outdated: bool,
+    /// The file is open for writes to the page cache.
+    pub(super) is_cached: bool,
     /// True for a recycled file: behind the end lie old batches instead of zeros.
     pub(super) stale: bool,
     /// True while nobody has seen to what lies in the file's last block behind its end: a crash that took a length back may have
@@ -58,6 +66,12 @@ pub(super) struct Writer {
     durable: Mark,
     /// Everything below has to be written and flushed here; what lies above becomes durable in the journal first.
     direct_upto: u64,
+    /// Journaled bytes below are being written back, without a flush.
+    write_back_upto: u64,
+    /// Everything below is to be flushed, whatever the log's durability.
+    flush_upto: u64,
+    /// The end of the last bytes that became durable in the journal.
+    pinned_upto: u64,
     /// What the journal has of the segment.
     cover: Cover,
     /// True once the segment takes no more batches.
@@ -72,6 +86,18 @@ struct Cover {
     from: u64,
     durable: u64,
     submitted: u64,
+}
+
+/// What is happening to the file's length.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Resizing {
+    No,
+    Growing,
+    /// The disk is full, and the shards are releasing their preallocated space.
+    AwaitsRelease,
+    /// Its own preallocated space goes once its writes have completed.
+    AwaitsTrim,
+    Trimming,
 }
 
 pub(super) enum WriterFile {
@@ -134,8 +160,12 @@ impl Writer {
             file: WriterFile::Closed,
             unnamed: false,
             reserved: 0,
-            reserving: false,
+            resizing: Resizing::No,
             no_ahead: false,
+            has_awaited_release: false,
+            is_trimmed: false,
+            is_check_outdated: false,
+            is_cached: false,
             stale: false,
             rough: false,
             has_unannounced_gap: false,
@@ -152,6 +182,9 @@ impl Writer {
             has_lost_file: false,
             durable: end,
             direct_upto: at,
+            write_back_upto: at,
+            flush_upto: at,
+            pinned_upto: at,
             cover: Cover { from: at, durable: at, submitted: at },
             closed: false,
             unwritten_from: at,
@@ -188,7 +221,8 @@ impl Writer {
 
     pub(super) fn is_quiet(&self) -> bool {
         let is_over = self.flights.iter().all(|flight| flight.state != FlightState::UnderWay);
-        is_over && !self.syncing && !self.reserving && !matches!(self.file, WriterFile::Opening)
+        let is_resizing = !matches!(self.resizing, Resizing::No | Resizing::AwaitsTrim);
+        is_over && !self.syncing && !is_resizing && !matches!(self.file, WriterFile::Opening)
     }
 
     pub(super) fn has_unsubmitted(&self) -> bool {
@@ -204,7 +238,10 @@ impl Writer {
     }
 
     pub(super) fn needs_sync(&self) -> bool {
-        self.synced < self.written && self.synced < self.direct_upto && !self.syncing
+        // A flush now would make nothing durable, and the write in flight needs another anyway.
+        let is_early = !self.flights.is_empty() && self.written < self.direct_upto && self.written <= self.flushed();
+        let is_blocked = self.syncing || self.resizing == Resizing::Trimming;
+        self.synced < self.written.min(self.direct_upto) && !is_blocked && !is_early
     }
 
     /// Everything below is flushed.
@@ -217,9 +254,31 @@ impl Writer {
         self.appended - self.direct_upto.max(self.cover.submitted)
     }
 
-    /// Some of that was written already, together with what the journal has: memory need not have it any more.
-    pub(super) fn is_unrouted_written(&self) -> bool {
-        self.submitted > self.appended - self.unrouted()
+    /// Bytes at the end that are in no write and no journal block yet.
+    pub(super) fn waiting_bytes(&self) -> u64 {
+        self.appended - self.submitted.max(self.cover.submitted)
+    }
+
+    pub(super) fn waiting_batches(&self) -> usize {
+        self.batches_above(self.appended - self.waiting_bytes())
+    }
+
+    /// Bytes that are not durable yet, waiting or not.
+    pub(super) fn outstanding_bytes(&self, needs_flush: bool) -> u64 {
+        self.appended - self.reached(needs_flush)
+    }
+
+    /// Bytes that were not durable at the last [`Writer::advance_durable`], or were appended since.
+    pub(super) fn unacknowledged_bytes(&self) -> u64 {
+        self.appended - self.durable.position
+    }
+
+    pub(super) fn unacknowledged_batches(&self) -> usize {
+        self.batches_above(self.durable.position)
+    }
+
+    fn batches_above(&self, position: u64) -> usize {
+        self.marks.len() - self.marks.partition_point(|mark| mark.position <= position)
     }
 
     /// Gives back the room of lists that are empty while nothing is appended.
@@ -233,35 +292,48 @@ impl Writer {
         self.direct_upto = self.appended;
     }
 
-    /// Something is to be flushed in this file, and is not yet.
-    pub(super) fn has_flush_pending(&self) -> bool {
-        self.synced < self.direct_upto
-    }
-
-    /// The next write would only write journaled batches back, and nothing needs that yet.
-    pub(super) fn is_write_optional(&self) -> bool {
-        self.submitted >= self.direct_upto
-    }
-
-    /// Batches that are not written yet, in flight or not.
-    pub(super) fn unwritten_batches(&self) -> usize {
-        self.marks.len() - self.marks.partition_point(|mark| mark.position <= self.written)
-    }
-
-    /// Those of them that are not in flight.
-    pub(super) fn unsubmitted_batches(&self) -> usize {
-        self.marks.len() - self.marks.partition_point(|mark| mark.position <= self.submitted)
-    }
-
     /// What the journal has of the segment is written and flushed here, too.
     pub(super) fn fill(&mut self) {
-        self.direct_upto = self.direct_upto.max(self.cover.submitted);
+        let end = self.journaled_end();
+        (self.direct_upto, self.flush_upto) = (self.direct_upto.max(end), self.flush_upto.max(end));
     }
 
-    /// Whether the journal may make durable what was appended: its place in the file is there for certain, and nothing but
-    /// zeros lies behind.
-    pub(super) fn may_be_filled_later(&self) -> bool {
-        !self.unnamed && !self.stale && self.appended <= self.reserved
+    /// What is written is flushed, whatever the log's durability.
+    pub(super) fn order_flush(&mut self) {
+        self.flush_upto = self.flush_upto.max(self.written.min(self.direct_upto));
+    }
+
+    pub(super) fn is_flush_ordered(&self) -> bool {
+        self.synced < self.flush_upto
+    }
+
+    /// Everything below will be written and flushed here without further ado.
+    pub(super) fn flushing_upto(&self, needs_flush: bool) -> u64 {
+        if needs_flush { self.direct_upto } else { self.flush_upto }
+    }
+
+    /// The bytes that only the journal and memory have, and that are not on their way to the file.
+    pub(super) fn deferred(&self) -> Range<u64> {
+        let from = self.submitted.max(self.direct_upto).max(self.write_back_upto);
+        from..from.max(self.pinned_upto)
+    }
+
+    /// The whole blocks among the [deferred](Writer::deferred) bytes are written.
+    pub(super) fn write_back(&mut self) {
+        self.write_back_upto = self.write_back_upto.max(self.pinned_upto - self.pinned_upto % BLOCK_BYTES);
+    }
+
+    pub(super) fn is_writing_back(&self) -> bool {
+        self.written < self.write_back_upto || self.is_flush_ordered()
+    }
+
+    /// Whether what was appended has no certain place in a file yet.
+    pub(super) fn needs_allocation(&self) -> bool {
+        self.unnamed || self.appended > self.reserved
+    }
+
+    pub(super) fn is_trimming(&self) -> bool {
+        matches!(self.resizing, Resizing::AwaitsTrim | Resizing::Trimming)
     }
 
     /// `range` is on its way into the journal.
@@ -275,26 +347,38 @@ impl Writer {
     /// The journal has everything below `upto` that it was given.
     pub(super) fn journal_landed(&mut self, upto: u64) {
         self.cover.durable = self.cover.durable.max(upto.min(self.cover.submitted));
+        self.pinned_upto = self.pinned_upto.max(upto);
     }
 
-    /// What was on its way into the journal is lost there.
+    /// The journal has refused or lost something. All that is not durable there yet is written here instead.
     pub(super) fn journal_lost(&mut self) {
         self.cover.submitted = self.cover.durable;
+        self.take_directly();
     }
 
     /// The journal made something durable that is not flushed here.
     pub(super) fn is_behind_journal(&self) -> bool {
-        self.cover.from < self.cover.submitted && self.synced < self.cover.submitted
+        self.synced < self.journaled_end()
+    }
+
+    fn journaled_end(&self) -> u64 {
+        self.pinned_upto.max(if self.cover.from < self.cover.submitted { self.cover.submitted } else { 0 })
     }
 
     /// True while there is something to write that should not wait.
     pub(super) fn wants_write(&self) -> bool {
-        self.submitted < self.appended.min(self.direct_upto) || self.cover.submitted >= self.submitted + JOURNAL_FILL
+        self.submitted < self.direct_upto.max(self.write_back_upto)
+    }
+
+    /// Whether its file is closed, and is needed for a write, a flush or an allocation.
+    pub(super) fn wants_open(&self) -> bool {
+        let is_needed = || self.wants_write() || (self.unrouted() > 0 && self.needs_allocation()) || self.needs_sync();
+        matches!(self.file, WriterFile::Closed) && self.resizing == Resizing::No && is_needed()
     }
 
     /// An acknowledgement waits for this file, not only for the journal.
     pub(super) fn is_awaited(&self) -> bool {
-        self.direct_upto > self.cover.submitted || self.cover.from > self.synced
+        self.synced < self.direct_upto && (self.direct_upto > self.cover.submitted || self.cover.from > self.synced)
     }
 
     /// The durable end: flushed here, or flushed here and from there on in the journal.
@@ -302,11 +386,19 @@ impl Writer {
         if self.cover.from <= self.synced { self.synced.max(self.cover.durable) } else { self.synced }
     }
 
+    /// The durable end for a log that needs a flush, or only a write.
+    fn reached(&self, needs_flush: bool) -> u64 {
+        match needs_flush {
+            true => self.flushed(),
+            false if self.cover.from <= self.written => self.written.max(self.cover.durable),
+            false => self.written,
+        }
+    }
+
     /// The next write, if one may start now. At most one write is in flight a block.
     pub(super) fn next_write(&self, shape: &WriteShape) -> Option<WritePlan> {
-        // A batch that is queued for the journal stays out of a write-back: it would then need a flush of this file.
-        let end = self.writable_end().min(self.direct_upto.max(self.cover.submitted));
-        if !self.wants_write() || end <= self.submitted || self.flights.len() >= shape.in_flight_max {
+        let end = self.writable_end().min(self.direct_upto.max(self.write_back_upto));
+        if end <= self.submitted || self.flights.len() >= shape.in_flight_max || self.is_trimming() {
             return None;
         }
         // Behind unflushed bytes a flush of the whole file has to follow anyway.
@@ -380,7 +472,7 @@ impl Writer {
 
     /// Where durability stands now; the offset moved if it differs from the last answer.
     pub(super) fn advance_durable(&mut self, needs_flush: bool) -> i64 {
-        let upto = if needs_flush { self.flushed() } else { self.written };
+        let upto = self.reached(needs_flush);
         let upto = if marks::planted!("engine: acknowledge before the write") { self.appended } else { upto };
         if !self.unnamed {
             self.durable = self.last_mark(upto).unwrap_or(self.durable);
@@ -550,6 +642,8 @@ mod tests {
         assert_eq!((writer.advance_durable(true), writer.needs_sync()), (1, false));
         writer.appended(300_000, 2, 0);
         writer.journaled(5000..305_000);
+        writer.journal_landed(305_000);
+        writer.write_back();
         let plan = writer.next_write(&synced).unwrap();
         assert!(!plan.synced, "nobody waits for what the journal has");
         writer.submitted(&plan, plan.range.end);
@@ -558,7 +652,7 @@ mod tests {
         writer.appended(100, 3, 0);
         let range = start_with(&mut writer, &synced).unwrap();
         writer.completed(&range);
-        assert_eq!((writer.advance_durable(true), writer.needs_sync()), (1, true));
+        assert_eq!((writer.advance_durable(true), writer.needs_sync()), (2, true));
     }
 
     #[test]
@@ -573,6 +667,7 @@ mod tests {
         writer.journaled(200..300);
         writer.journal_landed(300);
         assert_eq!(writer.advance_durable(true), 1, "the second batch is on neither side");
+        writer.fill();
         let range = writer.next_write(&SHAPE).unwrap().range;
         writer.submitted(&WritePlan { range: range.clone(), stopper: false, synced: false }, range.end);
         writer.completed(&range);
@@ -583,15 +678,25 @@ mod tests {
     }
 
     #[test]
-    fn what_the_journal_lost_is_to_be_routed_anew() {
-        let mut writer = writer(&[100, 100]);
-        writer.journaled(0..100);
+    fn what_the_journal_refuses_is_written_directly_even_if_it_takes_what_follows() {
+        let mut writer = writer(&[100, 100, 100]);
+        [0..100, 100..200, 200..300].into_iter().for_each(|range| writer.journaled(range));
         writer.journal_landed(100);
-        writer.journaled(100..200);
         writer.journal_lost();
-        assert_eq!((writer.unrouted(), writer.advance_durable(true)), (100, 1));
-        assert!(writer.is_behind_journal());
-        writer.fill();
-        assert!(writer.wants_write() && writer.unrouted() == 100);
+        writer.journal_landed(300);
+        assert_eq!((writer.unrouted(), writer.advance_durable(true)), (0, 1));
+        assert!(writer.is_behind_journal() && writer.wants_write());
+    }
+
+    #[test]
+    fn the_journal_also_serves_a_log_that_needs_no_flush() {
+        let mut writer = writer(&[100, 100]);
+        let range = start(&mut writer).unwrap();
+        writer.appended(100, 3, 0);
+        writer.journaled(200..300);
+        writer.journal_landed(300);
+        assert_eq!(writer.advance_durable(false), 0, "what comes before it is not written yet");
+        writer.completed(&range);
+        assert_eq!((writer.advance_durable(false), writer.deferred()), (3, 200..300));
     }
 }

@@ -51,14 +51,17 @@ fn small_batches_of_many_logs_share_a_write() {
     let config = LogConfig { preallocate: true, ..small() };
     let (world, mut rig, ids) = warmed_up(1, &config, roomy(quiet()), 1);
     assert!(has_journal(&world));
-    let before = world.completions();
+    let before = rig.set().disk_work();
     for &id in &ids {
         rig.append(id, 1, 300).unwrap();
     }
     for &id in &ids {
         rig.until_durable(id);
     }
-    assert_eq!(world.completions() - before, 1, "one write for {LOGS} logs, and no flush");
+    let after = rig.set().disk_work();
+    let counts =
+        [after.journal_blocks - before.journal_blocks, after.writes - before.writes, after.flushes - before.flushes];
+    assert_eq!(counts, [1, 0, 0], "one write for {LOGS} logs, and no flush");
     world.crash();
     let mut rig = Rig::simulated(&world, &config, limits());
     for (n, id) in logs(&mut rig, &config).into_iter().enumerate() {

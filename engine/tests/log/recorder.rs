@@ -18,9 +18,8 @@ pub(crate) struct Recording {
     pub(crate) page_cache_bytes: usize,
     pub(crate) written_bytes: usize,
     pub(crate) index_loads: usize,
-    pub(crate) has_deferred_wakeups: bool,
-    /// The most writes without a flush that were in flight together.
-    pub(crate) unsynced_writes_max: usize,
+    /// The most writes to segments that were in flight together.
+    pub(crate) segment_writes_max: usize,
 }
 
 pub(crate) type Recorded = Rc<RefCell<Recording>>;
@@ -28,7 +27,8 @@ pub(crate) type Recorded = Rc<RefCell<Recording>>;
 struct Recorder {
     inner: SimDriver,
     modes: BTreeMap<FileId, OpenMode>,
-    unsynced_writes: usize,
+    is_segment: BTreeMap<FileId, bool>,
+    segment_writes: usize,
     recording: Recorded,
 }
 
@@ -43,7 +43,8 @@ pub(crate) fn boot(world: &SimWorld, config: &LogConfig, limits: LogLimits) -> (
     let driver = Recorder {
         inner: world.restart(),
         modes: BTreeMap::new(),
-        unsynced_writes: 0,
+        is_segment: BTreeMap::new(),
+        segment_writes: 0,
         recording: Rc::clone(&recording),
     };
     let rig = Rig::boot(Box::new(driver), Path::new("/data"), config, limits);
@@ -51,11 +52,17 @@ pub(crate) fn boot(world: &SimWorld, config: &LogConfig, limits: LogLimits) -> (
     (rig, recording)
 }
 
+impl Recorder {
+    fn is_segment_write(&self, op: &Op) -> bool {
+        matches!(op, Op::WriteV { file, .. } | Op::WriteSynced { file, .. } if self.is_segment.get(file) == Some(&true))
+    }
+}
+
 impl Driver for Recorder {
     fn submit(&mut self, token: Token, op: Op) {
-        self.unsynced_writes += usize::from(matches!(op, Op::WriteV { .. }));
+        self.segment_writes += usize::from(self.is_segment_write(&op));
         let mut recording = self.recording.borrow_mut();
-        recording.unsynced_writes_max = recording.unsynced_writes_max.max(self.unsynced_writes);
+        recording.segment_writes_max = recording.segment_writes_max.max(self.segment_writes);
         self.inner.submit(token, op);
     }
 
@@ -63,10 +70,13 @@ impl Driver for Recorder {
         let count = self.inner.reap(out);
         let mut recording = self.recording.borrow_mut();
         for done in &out[out.len() - count..] {
-            self.unsynced_writes -= usize::from(matches!(done.op, Op::WriteV { .. }));
+            self.segment_writes -= usize::from(self.is_segment_write(&done.op));
             let Ok(result) = done.result else { continue };
             match &done.op {
-                Op::Open { mode, .. } => _ = self.modes.insert(FileId(result), *mode),
+                Op::Open { path, mode, .. } => {
+                    self.modes.insert(FileId(result), *mode);
+                    self.is_segment.insert(FileId(result), path.to_string_lossy().contains(".log"));
+                }
                 Op::Read { file, .. } if self.modes[file] == OpenMode::Read => {
                     recording.page_cache_bytes += result as usize
                 }
@@ -85,10 +95,6 @@ impl Driver for Recorder {
         // The rig parks before it looks at a test's condition, which must not let caches expire.
         let soon = self.now() + std::time::Duration::from_micros(20);
         self.inner.park(Some(until.map_or(soon, |until| until.min(soon))));
-    }
-
-    fn defer_wakeups(&mut self, until: Option<Mono>) {
-        self.recording.borrow_mut().has_deferred_wakeups |= until.is_some();
     }
 
     fn now(&self) -> Mono {

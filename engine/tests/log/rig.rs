@@ -7,8 +7,8 @@ use engine::io::tokio_uring::TokioUringDriver;
 use engine::io::uring::UringDriver;
 use engine::io::{Done, Driver, Owner};
 use engine::log::{
-    Append, AppendError, AppendInfo, CompactionTerms, LogConfig, LogEvent, LogId, LogLimits, LogName, LogSet, Read,
-    ReadError, RecoveredLog, ShardDir, recover, scan_data_dir,
+    Append, AppendError, AppendInfo, CompactionTerms, Devices, LogConfig, LogEvent, LogId, LogLimits, LogName, LogSet,
+    Read, ReadError, RecoveredLog, ShardDir, recover, scan_data_dir,
 };
 use engine::mem::Slice;
 use engine::shard::Io;
@@ -118,8 +118,32 @@ impl Rig {
         let io = Io::new(driver);
         let (incarnation, logs) = block_on(&io, TURNS_MAX, recover_all(io.clone(), data.to_owned()))?;
         let dirs = vec![ShardDir { path: data.to_owned(), incarnation }];
-        let set = LogSet::new(io.clone(), limits.clone(), 0, dirs);
-        let mut rig = Rig {
+        let mut rig = Rig::empty(io.clone(), LogSet::new(io, limits.clone(), 0, dirs), data, config, limits);
+
+        // A folder that a crash left before it said whose it is: the node makes such a log anew.
+        let is_somebodys = |log: &RecoveredLog| log.uid != [0; 16] || !log.segments().is_empty();
+        logs.into_iter().filter(is_somebodys).for_each(|log| rig.adopt(log, config));
+        Ok(rig)
+    }
+
+    /// The `count` shards of a process in an empty simulated world.
+    pub(crate) fn sharing(
+        world: &SimWorld,
+        devices: &Devices,
+        count: usize,
+        config: &LogConfig,
+        limits: &LogLimits,
+    ) -> Vec<Rig> {
+        let shard = |number| {
+            let (io, dirs) = (Io::new(Box::new(world.driver())), vec![ShardDir { path: DATA.into(), incarnation: 1 }]);
+            let set = LogSet::sharing(devices, io.clone(), limits.clone(), number, dirs);
+            Rig::empty(io, set, Path::new(DATA), config, limits.clone())
+        };
+        (0..count as u16).map(shard).collect()
+    }
+
+    fn empty(io: Io, set: LogSet, data: &Path, config: &LogConfig, limits: LogLimits) -> Rig {
+        Rig {
             io,
             set: Some(set),
             events: Vec::new(),
@@ -132,11 +156,7 @@ impl Rig {
             aborted: Vec::new(),
             recovered: BTreeMap::new(),
             settings: (config.clone(), limits),
-        };
-        // A folder that a crash left before it said whose it is: the node makes such a log anew.
-        let is_somebodys = |log: &RecoveredLog| log.uid != [0; 16] || !log.segments().is_empty();
-        logs.into_iter().filter(is_somebodys).for_each(|log| rig.adopt(log, config));
-        Ok(rig)
+        }
     }
 
     /// Ends the process by `end`, a crash or a kill, and boots another with the same settings.

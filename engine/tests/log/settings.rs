@@ -2,7 +2,7 @@
 
 use crate::rig::{Rig, limits, new_log, on_every_driver, small};
 use engine::io::Op;
-use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, Shortage};
+use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits};
 
 /// Bytes of each segment's file, oldest first.
 fn file_lengths(rig: &mut Rig, folder: &str) -> Vec<u64> {
@@ -89,15 +89,11 @@ fn preallocate_gives_a_segment_its_space_with_its_first_batch_and_takes_the_rest
 }
 
 #[test]
-fn preallocate_on_a_disk_without_the_room_refuses_once_and_goes_on_with_less() {
+fn preallocate_on_a_disk_without_the_room_goes_on_with_less() {
     let config = LogConfig { segment_bytes: 64 << 20, preallocate: true, ..small() };
     let (world, mut rig, id) = new_log(3, config, LogLimits { journal_bytes: 0, ..limits() });
     world.faults(|faults| faults.capacity = 8 << 20);
-    rig.append(id, 1, 1000).unwrap();
-    rig.until_event("rejection", |event| *event == LogEvent::Rejected { id, from: 0, shortage: Shortage::Room });
-    rig.until_event("healing", |event| *event == LogEvent::Healed { id });
     rig.write_many(id, 100, 1, 1000);
     rig.check_whole(id);
-    let rejected = rig.events.iter().filter(|event| matches!(event, LogEvent::Rejected { .. })).count();
-    assert_eq!(rejected, 1);
+    assert!(!rig.events.iter().any(|event| matches!(event, LogEvent::Rejected { .. })));
 }

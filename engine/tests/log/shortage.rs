@@ -1,7 +1,7 @@
 //! Errors that pass: no descriptors, inodes, room or memory for the moment. Whatever meets them refuses, no other log hears of it, and
 //! everything takes records again once they end, without a restart. A failed flush never passes, whatever its reason.
 
-use crate::rig::{Rig, has_journal, new_log, small, unscrubbed, world};
+use crate::rig::{DATA, Rig, has_journal, new_log, small, unscrubbed, world};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
 use engine::log::{AppendError, Durability, LogConfig, LogEvent, LogId, LogLimits, Shortage};
 use libc::{EDQUOT, EMFILE, ENFILE, ENOMEM, ENOSPC};
@@ -257,6 +257,8 @@ fn retention_makes_room_on_a_full_disk() {
     try_all(&mut rig, &[old], 1500);
     rig.until_durable(old);
     rig.pass(200);
+    let release = rig.set().release_space(DATA.as_ref(), 1_000);
+    rig.run(release);
     let used = world.used_bytes();
     world.faults(|faults| faults.capacity = used);
     try_all(&mut rig, &[new], 5);

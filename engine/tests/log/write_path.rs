@@ -79,7 +79,7 @@ fn evenly_loaded_logs_do_not_write_back_all_at_once() {
     let before = rig.set().disk_work();
     produce(&mut rig, &ids, 30, 10_000);
     assert!(rig.set().disk_work().journal_bytes - before.journal_bytes >= (20 * 30 * BATCH) as u64);
-    assert_eq!(recording.borrow().unsynced_writes_max, 2);
+    assert!((1..=2).contains(&recording.borrow().segment_writes_max));
 }
 
 #[test]
@@ -125,17 +125,7 @@ fn maintenance_reads_are_small_only_while_producers_wait() {
 }
 
 #[test]
-fn producers_with_their_own_pace_commit_in_rounds() {
-    let (mut rig, ids, recording) = start::<4>(&world(), LogLimits { journal_bytes: 0, ..quiet() });
-    produce(&mut rig, &ids, 300, 300);
-    // Back to back, a commit would take 1.4 batches.
-    let writes = rig.set().disk_work().writes;
-    assert!(writes < 4 * 300 / 3, "{writes} writes");
-    assert!(recording.borrow().has_deferred_wakeups);
-}
-
-#[test]
-fn a_producer_that_waits_for_acknowledgements_leaves_the_rounds_of_others() {
+fn a_producer_that_waits_for_acknowledgements_is_not_slowed_by_others() {
     let (mut rig, ids, _) = start::<2>(&world(), LogLimits { journal_bytes: 0, ..quiet() });
     let began = rig.io.now();
     rig.until("600 paced batches", |rig| {
@@ -148,7 +138,7 @@ fn a_producer_that_waits_for_acknowledgements_leaves_the_rounds_of_others() {
         }
         paced.end >= 600
     });
-    // That is time for 450 commits, or for 150 rounds.
+    // That is time for 450 commits.
     let commits = rig.set().offsets(ids[1]).durable;
     assert!(commits > 300, "{commits} commits");
 }

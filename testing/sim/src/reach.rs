@@ -3,6 +3,7 @@
 /// Every mark. A test holds the list against the sources.
 pub const MARKS: &[&str] = &[
     "engine: a file was recycled",
+    "engine: preallocated space was released",
     "engine: a torn tail was cut",
     "region: a committed transaction was revoked",
     "engine: the journal went round",

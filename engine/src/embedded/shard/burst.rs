@@ -2,7 +2,7 @@
 //!
 //! A pipelining caller responds to sixteen acknowledgements with sixteen appends, microseconds apart. The shard is faster, so it would
 //! write and flush each as it arrives. It therefore polls briefly for the rest. A caller with one append in flight never waits.
-//! The log's own group commit covers only small writes, and waits on a timer.
+//! The log's own wait for such a group ends at a smaller size, and needs a timer.
 
 use crate::embedded::limits::{BURST_BYTES_MAX, BURST_DURATION_MAX, BURST_GAP_MAX, LARGE_BURST_FACTOR};
 use crate::time::Mono;

@@ -13,7 +13,7 @@ use super::{Builder, Error, Result, Retention, Wait, threads};
 use crate::io::posix::PosixDriver;
 use crate::io::uring::{Ring, UringDriver};
 use crate::io::{Driver, Waker};
-use crate::log::{LogId, LogSet, ShardDir, ShutdownError};
+use crate::log::{Devices, LogId, LogSet, ShardDir, ShutdownError};
 use crate::shard::Io;
 use checksum::{ChecksumSlot, Encoded};
 use partitions::Partitions;
@@ -89,6 +89,7 @@ impl ShardHandle {
 pub(super) struct ShardSetup {
     pub(super) index: u16,
     pub(super) dir: ShardDir,
+    pub(super) devices: Devices,
     pub(super) running: Arc<File>,
     /// `None` selects the posix driver.
     pub(super) ring: Option<Ring>,
@@ -128,7 +129,7 @@ impl ShardThread {
 }
 
 fn run(setup: ShardSetup, started: Reply<ShardHandle>) -> Result<()> {
-    let ShardSetup { index, dir, running, ring, options, control } = setup;
+    let ShardSetup { index, dir, devices, running, ring, options, control } = setup;
     let failed = |error| Error::io(&dir.path, error);
     let mut driver: Box<dyn Driver> = match ring.map(UringDriver::over) {
         Some(uring) => Box::new(uring.map_err(|refused| Error::UringUnavailable { reason: refused.to_string() })?),
@@ -147,7 +148,7 @@ fn run(setup: ShardSetup, started: Reply<ShardHandle>) -> Result<()> {
 
     let io = Io::new(driver);
     let _tasks = AbandonTasks(&io);
-    let logs = LogSet::new(io.clone(), options.log_limits(), index, vec![dir.clone()]);
+    let logs = LogSet::sharing(&devices, io.clone(), options.log_limits(devices.shards()), index, vec![dir.clone()]);
     let mut partitions = Partitions::new(io.clone(), logs, checksum, control);
     serve(&io, &mut partitions, inbox);
     partitions.close().map_err(|error| match error {

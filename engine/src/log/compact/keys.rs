@@ -38,6 +38,11 @@ impl Keys {
         Keys { seed, slots, chunks: vec![Vec::new(); slots.div_ceil(CHUNK_SLOTS)], used: 0 }
     }
 
+    /// The memory that it takes when it is full.
+    pub(in crate::log) fn capacity_bytes(&self) -> usize {
+        self.slots * SLOT_BYTES
+    }
+
     pub(in crate::log) fn hash(&self, key: &[u8]) -> KeyHash {
         let hash = XxHash3_128::oneshot_with_seed(self.seed, key);
         KeyHash((hash >> 64) as u64, hash as u64)

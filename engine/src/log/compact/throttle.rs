@@ -1,6 +1,7 @@
 //! How a pass goes about: clients first, never faster than so many bytes a second, and never beside a clean stop.
 
 use super::pass::CleanError;
+use crate::log::device::KeyMemoryTicket;
 use crate::log::limits::{CLEAN_SLICE_BYTES, CLEAN_SLICE_US, CLEAN_WAIT_MS};
 use crate::log::scheduler::{Background, DiskScheduler};
 use crate::shard::{Class, Io, Permit};
@@ -17,10 +18,12 @@ pub(in crate::log) struct Throttle {
     closing: Rc<Cell<bool>>,
     /// Set by the log when it needs its files for something else.
     stop: Rc<Cell<bool>>,
-    /// When bytes were read or written last, and how many: the next ones wait until these were worth their time.
+    /// When bytes were read or written last, and how many, times the passes that share the rate: the next ones wait until these were worth their time.
     last: (Mono, usize),
     /// When everybody else had a turn last, and what was gone through since, in bytes.
     slice: (Mono, usize),
+    /// A compaction's share of the cleaner's memory, and thereby of its rate.
+    ticket: Option<KeyMemoryTicket>,
 }
 
 impl Throttle {
@@ -33,7 +36,17 @@ impl Throttle {
         stop: Rc<Cell<bool>>,
     ) -> Throttle {
         let now = io.now();
-        Throttle { class, scheduler, bytes_per_s, closing, stop, last: (now, 0), slice: (now, 0) }
+        Throttle { class, scheduler, bytes_per_s, closing, stop, last: (now, 0), slice: (now, 0), ticket: None }
+    }
+
+    /// Waits until the passes of other shards leave enough key memory, and holds it from then on.
+    pub(in crate::log) async fn admit(&mut self, io: &Io, ticket: KeyMemoryTicket) -> Result<(), CleanError> {
+        while !ticket.is_admitted() {
+            self.check()?;
+            io.sleep_until(io.now().plus_millis(CLEAN_WAIT_MS)).await;
+        }
+        self.ticket = Some(ticket);
+        Ok(())
     }
 
     /// Waits for the right to read or write, and returns how many of `bytes` the operation should move.
@@ -47,7 +60,7 @@ impl Throttle {
             io.sleep_until(next.min(io.now().plus_millis(CLEAN_WAIT_MS))).await;
         }
         let bytes = self.scheduler.admit(io, Background::Maintenance, bytes).await.max(bytes_min);
-        self.last = (io.now(), bytes);
+        self.last = (io.now(), bytes * self.ticket.as_ref().map_or(1, KeyMemoryTicket::passes));
         self.check()?;
         Ok((self.class.acquire().await, bytes))
     }

@@ -10,8 +10,12 @@ use crate::log::envelope::MAGIC;
 use crate::log::limits::BLOCK_BYTES;
 use crate::mem::{Buf, Slice};
 use records::crc::crc32c;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
 
 const VERSION: u16 = 1;
+const LINK_VERSION: u16 = 2;
 const KIND: u16 = 4;
 
 /// Bytes before the records.
@@ -44,6 +48,14 @@ pub(in crate::log) struct Place {
     pub(in crate::log) position: u64,
 }
 
+/// The file that stands in a log directory for a journal on another device: a header, that journal's path, and a checksum.
+///
+/// No journal has its length, so every release that does not know links refuses to start.
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::log) struct Link {
+    pub(in crate::log) target: PathBuf,
+}
+
 /// A place and the bytes that belong there.
 type Record<'a> = (Place, &'a [u8]);
 
@@ -54,9 +66,9 @@ impl Block {
     }
 
     /// The block as it is written; `records` are places with the slices behind them.
-    pub(in crate::log) fn seal(&self, records: &[(Place, Vec<Slice>)]) -> Slice {
+    pub(in crate::log) fn seal<'a>(&self, records: impl Iterator<Item = (Place, &'a [Slice])> + Clone) -> Slice {
         let bytes = |slices: &[Slice]| slices.iter().map(|slice| slice.len()).sum::<usize>();
-        let payload: usize = records.iter().map(|(_, slices)| PLACE_LEN + bytes(slices)).sum();
+        let payload: usize = records.clone().map(|(_, slices)| PLACE_LEN + bytes(slices)).sum();
         let whole = Block::len_with(payload) as usize;
         let mut buf = Buf::with_capacity(whole);
         buf.extend_from_slice(&self.header(payload));
@@ -106,6 +118,24 @@ impl Block {
     pub(in crate::log) fn of_unknown_version(bytes: &[u8]) -> Option<(u16, u64)> {
         let (version, header) = header_of(bytes).filter(|(version, _)| *version != VERSION)?;
         Some((version, u64_at(header, 24)))
+    }
+}
+
+impl Link {
+    pub(in crate::log) fn encode(&self) -> Vec<u8> {
+        let target = self.target.as_os_str().as_bytes();
+        let mut file = Block { sequence: 0, nonce: 0, needed: 0, durable: 0 }.header(target.len()).to_vec();
+        file[8..10].copy_from_slice(&LINK_VERSION.to_le_bytes());
+        file.extend_from_slice(target);
+        file.extend_from_slice(&crc32c(&file).to_le_bytes());
+        file
+    }
+
+    pub(in crate::log) fn decode(file: &[u8]) -> Option<Link> {
+        header_of(file).filter(|(version, _)| *version == LINK_VERSION)?;
+        let (body, crc) = file.split_last_chunk::<CRC_LEN>()?;
+        let target = body.get(HEADER_LEN..).filter(|_| crc32c(body) == u32::from_le_bytes(*crc))?;
+        Some(Link { target: OsStr::from_bytes(target).into() })
     }
 }
 
@@ -168,8 +198,17 @@ mod tests {
     }
 
     fn sealed() -> Slice {
-        let two = vec![Slice::from_static(b"one"), Slice::from_static(b"two")];
-        BLOCK.seal(&[(place(1), two), (place(2), Vec::new())])
+        let two = [Slice::from_static(b"one"), Slice::from_static(b"two")];
+        BLOCK.seal([(place(1), &two[..]), (place(2), &[])].into_iter())
+    }
+
+    #[test]
+    fn a_link_is_no_block_and_is_believed_only_whole() {
+        let link = Link { target: "/mnt/journal/a.rjnl".into() };
+        let mut file = link.encode();
+        assert_eq!((Link::decode(&file), Block::open(&file), Link::decode(&sealed())), (Some(link), None, None));
+        file[HEADER_LEN] ^= 1;
+        assert_eq!(Link::decode(&file), None);
     }
 
     #[test]

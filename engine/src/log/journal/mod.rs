@@ -1,20 +1,23 @@
-//! A shard's journal: small batches of all its logs become durable in one place, one write for many logs. Segments are
-//! filled behind it. What lies in the file is stated in `FORMAT.md`.
+//! The journal of a log directory: small batches of all its logs, on all shards, become durable in one write. They are written back to
+//! their segments later. `FORMAT.md` specifies the file.
 //!
-//! `demand` says when one is worth its space, `block` is the layout, `ring` decides
-//! what goes where and which part of the file may be written again, `replay` puts records into their segments at a start. When a log's batches come here and when their segments are filled is the
-//! set's business (`set/journal.rs`).
+//! `block` is the layout, and `ring` places blocks in the file. `shared` is the state machine that all shards drive, and `pins` is what
+//! one shard still needs of the journal. `file` creates, grows and removes it. `image`, `read` and `replay` recover it.
 
 mod block;
-mod demand;
+pub(super) mod file;
+mod image;
+mod pins;
 mod read;
 mod replay;
 mod ring;
+mod shared;
 #[cfg(test)]
 mod walk;
 
-pub(super) use block::{Block, PLACE_LEN, Place};
-pub(super) use demand::Demand;
+pub(super) use block::{Link, Place};
+pub(super) use image::Image;
+pub(super) use pins::{LogPins, Pin, Pins};
 pub(super) use read::{JournalDamage, read_journal, unknown_version};
 pub(super) use replay::{load, replay};
-pub(super) use ring::{Landed, Ring, Room, Stretch};
+pub(super) use shared::{Batch, Journal, Needs, Phase, Receipt, Status, Step, Ticket};

@@ -2,6 +2,7 @@
 //! should be there.
 
 use super::block::{Block, Place};
+use super::image::Image;
 use crate::log::limits::{BLOCK_BYTES, JOURNAL_REGIONS};
 
 /// A record that counts: where its batches belong.
@@ -29,29 +30,30 @@ struct Found<'a> {
 }
 
 /// The version of a block that [`read_journal`] would take for the end, although it was written in a format unknown to it.
-pub(in crate::log) fn unknown_version(file: &[u8]) -> Option<u16> {
-    let region_bytes = (file.len() / JOURNAL_REGIONS).max(1);
-    let first_blocks = (0..file.len()).step_by(region_bytes).filter_map(|at| Block::open(&file[at..]));
+pub(in crate::log) fn unknown_version(file: &Image) -> Option<u16> {
+    let first_blocks = file.regions.iter().filter_map(|region| Block::open(region));
     let nonces = Vec::from_iter(first_blocks.map(|(block, _, _)| block.nonce));
 
-    (0..file.len()).step_by(BLOCK_BYTES as usize).find_map(|at| {
-        let (version, nonce) = Block::of_unknown_version(&file[at..])?;
-        // Inside a region, this could be a producer's bytes, which must not be able to prevent a start.
-        (at.is_multiple_of(region_bytes) || nonces.contains(&nonce)).then_some(version)
+    file.regions.iter().find_map(|region| {
+        (0..region.len()).step_by(BLOCK_BYTES as usize).find_map(|at| {
+            let (version, nonce) = Block::of_unknown_version(&region[at..])?;
+            // Inside a region, this could be a producer's bytes, which must not be able to prevent a start.
+            (at == 0 || nonces.contains(&nonce)).then_some(version)
+        })
     })
 }
 
 /// What `file` holds, oldest first. The walk ends at the first block that is missing; that is damage if a later one says
 /// that it was durable.
-pub(in crate::log) fn read_journal(file: &[u8]) -> Result<Vec<Journaled<'_>>, JournalDamage> {
-    if !file.len().is_multiple_of(JOURNAL_REGIONS * BLOCK_BYTES as usize) {
-        return Err(JournalDamage { position: file.len() as u64, sequence: 0 });
+pub(in crate::log) fn read_journal(file: &Image) -> Result<Vec<Journaled<'_>>, JournalDamage> {
+    if !file.has_journal_length() {
+        return Err(JournalDamage { position: file.file_bytes, sequence: 0 });
     }
-    let region_bytes = file.len() / JOURNAL_REGIONS;
+    let region_bytes = file.file_bytes as usize / JOURNAL_REGIONS;
     let mut runs: Vec<Vec<Found<'_>>> = Vec::new();
     let mut strays: Vec<Block> = Vec::new();
-    for at in (0..JOURNAL_REGIONS).map(|n| n * region_bytes) {
-        let region = &file[at..at + region_bytes];
+    for (number, region) in file.regions.iter().enumerate() {
+        let at = number * region_bytes;
         let run = run_of(region, at as u64);
         let walked = run.last().map_or(0, |last| (last.end as usize) - at);
         strays.extend(later_blocks(&region[walked..]));
@@ -140,14 +142,15 @@ mod tests {
         /// Writes block `sequence` as the n-th of a region; an empty text voids the log's earlier records.
         fn put(&mut self, region: usize, n: usize, sequence: u64, needed: u64, text: &'static [u8]) -> &mut File {
             let block = Block { sequence, nonce: 9, needed, durable: sequence.saturating_sub(3) };
-            let sealed = block.seal(&[(place(1, sequence), vec![Slice::from_static(text)])]);
+            let sealed = block.seal([(place(1, sequence), &[Slice::from_static(text)][..])].into_iter());
             let at = region * REGION + n * BLOCK_BYTES as usize;
             self.bytes[at..at + sealed.len()].copy_from_slice(&sealed);
             self
         }
 
         fn texts(&self) -> Result<String, JournalDamage> {
-            read_journal(&self.bytes).map(|live| live.iter().map(|one| str::from_utf8(one.bytes).unwrap()).collect())
+            read_journal(&Image::of(&self.bytes))
+                .map(|live| live.iter().map(|one| str::from_utf8(one.bytes).unwrap()).collect())
         }
     }
 
@@ -209,14 +212,14 @@ mod tests {
         for (region, n) in [(0, 0), (0, 1), (1, 0)] {
             let mut file = File::new();
             file.put(0, 0, 1, 1, b"a").put(0, 1, 2, 1, b"b").put(1, 0, 3, 1, b"c");
-            assert_eq!(unknown_version(&file.bytes), None);
+            assert_eq!(unknown_version(&Image::of(&file.bytes)), None);
 
             file.bytes[region * REGION + n * BLOCK_BYTES as usize + 8] = 2;
-            assert_eq!(unknown_version(&file.bytes), Some(2), "region {region}, block {n}");
+            assert_eq!(unknown_version(&Image::of(&file.bytes)), Some(2), "region {region}, block {n}");
         }
 
         let other_layout = [&b"RINGLOG\0\x07\0\x04\0"[..], &[0xff; 100]].concat();
-        assert_eq!(unknown_version(&other_layout), Some(7));
+        assert_eq!(unknown_version(&Image::of(&other_layout)), Some(7));
     }
 
     #[test]
@@ -225,7 +228,11 @@ mod tests {
             let mut file = File::new();
             file.put(0, 0, 1, 1, b"a").put(1, 0, 2, 1, &[b'b'; 100]);
             file.bytes[REGION + written..].fill(0);
-            assert_eq!((unknown_version(&file.bytes), file.texts().as_deref()), (None, Ok("a")), "{written} bytes");
+            assert_eq!(
+                (unknown_version(&Image::of(&file.bytes)), file.texts().as_deref()),
+                (None, Ok("a")),
+                "{written} bytes"
+            );
         }
     }
 
@@ -234,14 +241,14 @@ mod tests {
         let mut file = File::new();
         file.put(0, 0, 1, 1, b"a");
         file.bytes[BLOCK_BYTES as usize..][..12].copy_from_slice(b"RINGLOG\0\x02\0\x04\0");
-        assert_eq!(unknown_version(&file.bytes), None);
+        assert_eq!(unknown_version(&Image::of(&file.bytes)), None);
     }
 
     #[test]
     fn any_bytes_are_read_without_harm() {
         for len in [0, REGION * JOURNAL_REGIONS] {
-            assert_eq!(read_journal(&vec![0xff; len]), Ok(Vec::new()));
+            assert_eq!(read_journal(&Image::of(&vec![0xff; len])), Ok(Vec::new()));
         }
-        assert!(read_journal(b"records").is_err(), "no journal of ours has that length");
+        assert!(read_journal(&Image::of(b"records")).is_err(), "no journal of ours has that length");
     }
 }

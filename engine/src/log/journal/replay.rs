@@ -1,12 +1,14 @@
 //! At a start: puts what the journals hold into its segments, before anybody looks at these. Doing it twice does no harm: a
 //! record says which bytes lie where, and within the life of a log (see `Place`) no other bytes ever lie there.
 
+use super::image::Image;
 use super::read::{JournalDamage, Journaled, read_journal};
 use crate::io::{Op, OpenMode};
 use crate::log::compact::mark;
 use crate::log::files::OpenFile;
-use crate::log::limits::{STATE_BYTES_MAX, ZERO_BYTES};
-use crate::log::{DataDirError, check_version, names, tasks};
+use crate::log::limits::ZERO_BYTES;
+use crate::log::versions::check_journal_version;
+use crate::log::{DataDirError, names, tasks};
 use crate::mem::Slice;
 use crate::shard::{Io, side_by_side};
 use std::collections::{BTreeMap, HashMap};
@@ -20,16 +22,16 @@ const FILLED_AT_ONCE: usize = 64;
 type Segments<'a> = BTreeMap<i64, Vec<(u64, &'a [u8])>>;
 
 /// A journal's whole file, which can be put in place; nothing is changed yet.
-pub(in crate::log) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, Vec<u8>), DataDirError> {
-    let file = tasks::read_whole(io, &path, STATE_BYTES_MAX).await;
-    let file = file.and_then(|file| check_version(&path, &file).map(|()| file));
+pub(in crate::log) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, Image), DataDirError> {
+    let file = Image::load(io, &path).await;
+    let file = file.and_then(|file| check_journal_version(&path, &file).map(|()| file));
     let file = file.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
     live_records(&path, &file)?;
     Ok((path, file))
 }
 
 /// Fails for a damaged journal: something that was acknowledged may have been in the part that is lost.
-fn live_records<'a>(path: &Path, file: &'a [u8]) -> Result<Vec<Journaled<'a>>, DataDirError> {
+fn live_records<'a>(path: &Path, file: &'a Image) -> Result<Vec<Journaled<'a>>, DataDirError> {
     let damaged =
         |JournalDamage { position, sequence }| DataDirError::Journal { path: path.to_owned(), position, sequence };
     read_journal(file).map_err(damaged)
@@ -39,7 +41,7 @@ fn live_records<'a>(path: &Path, file: &'a [u8]) -> Result<Vec<Journaled<'a>>, D
 /// logs that are not there any more say nothing, unless one of the `unknown` folders, by partition, may be theirs.
 pub(in crate::log) async fn replay(
     io: &Io,
-    journals: Vec<(PathBuf, Vec<u8>)>,
+    journals: Vec<(PathBuf, Image)>,
     logs: &HashMap<([u8; 16], i32), PathBuf>,
     unknown: &HashMap<i32, PathBuf>,
 ) -> Result<(), DataDirError> {

@@ -1,233 +1,214 @@
-//! Where the next block of a journal goes, and which part of the file may be written again. It does no I/O.
+//! Where the next block of a journal goes, and which part of the file may be overwritten. It does no I/O.
 //!
 //! ```text
-//!   region 0            region 1            region 2            region 3
-//!   | block | block |.. | block | block     |                   | block | block | block |
-//!     still needed        ^ written now       free                still needed, older
+//!   region 0              region 1              region 2              region 3
+//!   | block | block |     | block |             |                     | block | block |     |
+//!     still needed  hole    ^ written now         free                  needed, older  hole
 //! ```
-//! Blocks follow each other within a region, and regions follow each other round the file. A region is written again from
-//! its beginning once every log has in its segments, flushed, what the region holds of it, and a durable block says so:
-//! otherwise a torn write there would look like the loss of what was needed. Room for one empty block that can say it is
-//! kept at the end of each region.
+//! Blocks follow each other within a region, and regions follow each other round the file. A region is reused once its records are
+//! flushed to their segments, and a durable block says so: otherwise a torn write there would look like the loss of what was needed.
+//! Each region keeps room for one empty block that can say it.
+//!
+//! Only the front of each region is in use at first. The rest is a hole in the file, into which the journal grows.
+//!
+//! A *position* counts the bytes that the ring has passed. Unlike an offset in the file, it never wraps.
 
-use crate::log::config::LogId;
-use crate::log::limits::{BLOCK_BYTES, JOURNAL_DRAINS, JOURNAL_REGIONS};
-use std::collections::{BTreeMap, VecDeque};
+use crate::log::limits::{BLOCK_BYTES, JOURNAL_REGIONS};
+use std::collections::VecDeque;
 
-pub(in crate::log) struct Ring {
+/// Each block in flight carries a `T`, which comes back when the block is durable.
+pub(super) struct Ring<T> {
+    /// From the start of one region to that of the next.
+    stride: u64,
+    /// The part of each region that is in use.
     region_bytes: u64,
     regions: [Region; JOURNAL_REGIONS],
     /// The region that is being written.
     current: usize,
-    /// Next free byte in it.
+    /// The next free byte in it.
     at: u64,
+    position: u64,
+    /// Blocks that end at or below this position are flushed to their segments.
+    released: u64,
     next_sequence: u64,
     /// Every block below is durable.
     durable_below: u64,
-    /// What durable blocks say is needed at the earliest.
+    /// The oldest block that is needed, according to durable blocks.
     durable_needed: u64,
-    flights: VecDeque<Flight>,
+    flights: VecDeque<Flight<T>>,
 }
 
 #[derive(Default)]
 struct Region {
-    /// Sequence of its first block, 0 while it has none.
+    /// The sequence of its first block, 0 while it has none.
     first: u64,
-    /// Sequence of its last block.
     last: u64,
-    /// Up to where each log's segment must be flushed before the region is free.
-    pins: BTreeMap<(LogId, i64), u64>,
+    /// The position after its last block.
+    end: u64,
 }
 
-struct Flight {
+struct Flight<T> {
     sequence: u64,
     needed: u64,
-    done: bool,
-    stretches: Vec<Stretch>,
-    /// Logs of which every earlier record is void with this block.
-    voids: Vec<LogId>,
-}
-
-/// Bytes of one segment that a block holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::log) struct Stretch {
-    pub(in crate::log) id: LogId,
-    pub(in crate::log) base: i64,
-    pub(in crate::log) upto: u64,
+    position: u64,
+    is_done: bool,
+    payload: T,
 }
 
 /// Where the next block may go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::log) enum Room {
-    /// At this position of the file, and it may be so long.
+pub(super) enum Room {
+    /// At this offset in the file, with at most this length.
     At(u64, u64),
-    /// Nowhere yet: an empty block at this position has to say first that the next region is free.
+    /// Nowhere yet: an empty block at this offset has to say first that the next region is free.
     Marker(u64),
-    /// Nowhere: the next region is still needed, or its marker is on the way.
+    /// Nowhere: the next region is still needed, or its marker is in flight.
     Full,
 }
 
-/// What became durable.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(in crate::log) struct Landed {
-    pub(in crate::log) stretches: Vec<Stretch>,
-    pub(in crate::log) voids: Vec<LogId>,
-}
-
-impl Ring {
-    /// The ring of an empty file of `bytes`.
-    pub(in crate::log) fn new(bytes: u64) -> Ring {
-        Ring {
-            region_bytes: bytes / JOURNAL_REGIONS as u64,
+impl<T: Default> Ring<T> {
+    /// The ring of an empty file of `file_bytes`, of which `bytes` are in use.
+    pub(super) fn new(file_bytes: u64, bytes: u64) -> Ring<T> {
+        let mut ring = Ring {
+            stride: file_bytes / JOURNAL_REGIONS as u64,
+            region_bytes: 0,
             regions: Default::default(),
             current: 0,
             at: 0,
+            position: 0,
+            released: 0,
             next_sequence: 1,
             durable_below: 1,
             durable_needed: 1,
             flights: VecDeque::new(),
-        }
+        };
+        ring.grow(bytes);
+        ring
     }
 
-    pub(in crate::log) fn flights(&self) -> usize {
-        self.flights.len()
+    pub(super) fn grow(&mut self, bytes: u64) {
+        assert!((self.bytes()..=self.file_bytes()).contains(&bytes), "a journal cannot grow to {bytes} bytes");
+        self.region_bytes = bytes / JOURNAL_REGIONS as u64;
+        assert!(self.region_bytes.is_multiple_of(BLOCK_BYTES), "a region is whole blocks");
     }
 
-    pub(in crate::log) fn next_sequence(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
+        self.region_bytes * JOURNAL_REGIONS as u64
+    }
+
+    pub(super) fn file_bytes(&self) -> u64 {
+        self.stride * JOURNAL_REGIONS as u64
+    }
+
+    pub(super) fn position(&self) -> u64 {
+        self.position
+    }
+
+    pub(super) fn flights(&self) -> impl ExactSizeIterator<Item = &T> {
+        self.flights.iter().map(|flight| &flight.payload)
+    }
+
+    pub(super) fn next_sequence(&self) -> u64 {
         self.next_sequence
     }
 
     /// The last block that is durable with all before it; 0 before the first.
-    pub(in crate::log) fn durable(&self) -> u64 {
+    pub(super) fn durable(&self) -> u64 {
         self.durable_below - 1
     }
 
-    /// The oldest block that holds something its segment may not have.
-    pub(in crate::log) fn needed(&self) -> u64 {
-        let pinned = self.regions.iter().filter(|region| !region.pins.is_empty()).map(|region| region.first);
+    /// Of the blocks that are durable, none before the position `oldest` is needed any more.
+    pub(super) fn release_below(&mut self, oldest: u64) {
+        let in_flight = self.flights.front().map_or(self.position, |flight| flight.position);
+        let released = oldest.min(in_flight);
+        assert!(released >= self.released, "position {released} is needed, but {} was released", self.released);
+        self.released = released;
+    }
+
+    /// The oldest block that may hold something that its segment lacks.
+    pub(super) fn needed(&self) -> u64 {
+        let pinned = self.regions.iter().filter(|region| region.end > self.released).map(|region| region.first);
         pinned.chain([self.regions[self.current].first]).filter(|&first| first > 0).min().unwrap_or(self.next_sequence)
     }
 
+    /// The position below which everything has to be released before the next region can be used.
+    pub(super) fn next_region_end(&self) -> u64 {
+        self.regions[(self.current + 1) % JOURNAL_REGIONS].end
+    }
+
     /// The longest block that fits a region.
-    pub(in crate::log) fn block_max(&self) -> u64 {
+    pub(super) fn block_max(&self) -> u64 {
         self.region_bytes - BLOCK_BYTES
     }
 
     /// Where a block of `len` bytes may go now.
-    pub(in crate::log) fn room(&self, len: u64) -> Room {
+    pub(super) fn room(&self, len: u64) -> Room {
         assert!(len <= self.block_max(), "a block of {len} bytes fits no region");
-        let here = self.current as u64 * self.region_bytes + self.at;
+        let here = self.current as u64 * self.stride + self.at;
         if self.at + len <= self.block_max() {
             return Room::At(here, self.block_max() - self.at);
         }
+
         let next = (self.current + 1) % JOURNAL_REGIONS;
-        let Region { last, pins, .. } = &self.regions[next];
-        let is_free = pins.is_empty() || marks::planted!("engine: write the journal over what is needed");
-        match (is_free, *last < self.durable_needed) {
-            (true, true) => Room::At(next as u64 * self.region_bytes, self.block_max()),
-            (true, false) if self.at < self.region_bytes && self.flights.iter().all(|f| f.needed <= *last) => {
+        let Region { last, end, .. } = self.regions[next];
+        let is_free = end <= self.released || marks::planted!("engine: write the journal over what is needed");
+        match (is_free, last < self.durable_needed) {
+            (true, true) => Room::At(next as u64 * self.stride, self.block_max()),
+            (true, false) if self.at < self.region_bytes && self.flights.iter().all(|it| it.needed <= last) => {
                 Room::Marker(here)
             }
             _ => Room::Full,
         }
     }
 
-    /// A block of `len` bytes goes to `place`, which is where [`Ring::room`] said.
-    pub(in crate::log) fn begin(&mut self, place: u64, len: u64, stretches: Vec<Stretch>, voids: Vec<LogId>) {
+    /// A block of `len` bytes goes to `offset`, which [`Ring::room`] has returned.
+    pub(super) fn begin(&mut self, offset: u64, len: u64, payload: T) {
         let (sequence, needed) = (self.next_sequence, self.needed());
-        if place / self.region_bytes != self.current as u64 {
+        if offset / self.stride != self.current as u64 {
             self.current = (self.current + 1) % JOURNAL_REGIONS;
+            self.position += self.region_bytes - self.at;
             self.at = 0;
             if self.regions[self.current].first > 0 {
                 marks::reached!("engine: the journal went round");
             }
-            self.regions[self.current] = Region::default();
         }
-        assert!(place == self.current as u64 * self.region_bytes + self.at, "a block at {place} follows no other");
+        assert!(offset == self.current as u64 * self.stride + self.at, "a block at {offset} follows no other");
         assert!(self.at + len <= self.region_bytes, "a block ends with its region at the latest");
+
         let region = &mut self.regions[self.current];
         if self.at == 0 {
             region.first = sequence;
         }
-        region.last = sequence;
+        let position = self.position;
         self.at += len;
-        for stretch in &stretches {
-            let upto = region.pins.entry((stretch.id, stretch.base)).or_default();
-            *upto = stretch.upto.max(*upto);
-        }
+        self.position += len;
+        (region.last, region.end) = (sequence, self.position);
         self.next_sequence += 1;
-        self.flights.push_back(Flight { sequence, needed, done: false, stretches, voids });
+        self.flights.push_back(Flight { sequence, needed, position, is_done: false, payload });
     }
 
-    /// The write of block `sequence` completed. What is durable now is what it and all before it hold: a replay ends at the
-    /// first block that is missing.
-    pub(in crate::log) fn completed(&mut self, sequence: u64) -> Landed {
+    /// The write of block `sequence` has completed. Returns the blocks that are durable now, with their positions. A block is durable
+    /// only with all before it, because replay ends at the first that is missing.
+    pub(super) fn completed(&mut self, sequence: u64) -> Vec<(u64, T)> {
         let flight = self.flights.iter_mut().find(|flight| flight.sequence == sequence);
         let Some(flight) = flight else { panic!("block {sequence} of the journal was not in flight") };
-        flight.done = true;
+        flight.is_done = true;
+
+        let mut durable = Vec::new();
         if marks::planted!("engine: take a block of the journal for durable before those in front of it") {
-            let stretches = std::mem::take(&mut flight.stretches);
-            let voids = std::mem::take(&mut flight.voids);
-            return Landed { stretches, voids };
+            durable.push((flight.position, std::mem::take(&mut flight.payload)));
         }
-        let mut landed = Landed::default();
-        while let Some(flight) = self.flights.pop_front_if(|flight| flight.done) {
+        while let Some(flight) = self.flights.pop_front_if(|flight| flight.is_done) {
             self.durable_below = flight.sequence + 1;
             self.durable_needed = self.durable_needed.max(flight.needed);
-            landed.stretches.extend(flight.stretches);
-            landed.voids.extend(flight.voids);
+            durable.push((flight.position, flight.payload));
         }
-        landed
+        durable
     }
 
-    /// The journal failed: what was under way counts as never written. Returns it.
-    pub(in crate::log) fn abandon(&mut self) -> Landed {
-        let mut lost = Landed::default();
-        for flight in self.flights.drain(..) {
-            lost.stretches.extend(flight.stretches);
-            lost.voids.extend(flight.voids);
-        }
-        lost
-    }
-
-    /// The segment `base` of a log is flushed up to `synced`.
-    pub(in crate::log) fn release(&mut self, id: LogId, base: i64, synced: u64) {
-        for region in &mut self.regions {
-            if region.pins.get(&(id, base)).is_some_and(|upto| *upto <= synced) {
-                region.pins.remove(&(id, base));
-            }
-        }
-    }
-
-    /// Nothing of a log matters any more.
-    pub(in crate::log) fn release_log(&mut self, id: LogId) {
-        for region in &mut self.regions {
-            region.pins.retain(|&(of, _), _| of != id);
-        }
-    }
-
-    /// True while a log has something here that its segments may not have.
-    pub(in crate::log) fn pins(&self, id: LogId) -> bool {
-        let of = (id, i64::MIN)..=(id, i64::MAX);
-        self.regions.iter().any(|region| region.pins.range(of.clone()).next().is_some())
-    }
-
-    pub(in crate::log) fn is_unpinned(&self) -> bool {
-        self.regions.iter().all(|region| region.pins.is_empty())
-    }
-
-    /// How many of [`Ring::pressing`] to write back at a time.
-    pub(in crate::log) fn drains_max(&self) -> usize {
-        let is_pinned = |free: &usize| !self.regions[(self.current + 1 + free) % JOURNAL_REGIONS].pins.is_empty();
-        (0..JOURNAL_DRAINS.len()).find(is_pinned).map_or(0, |free| JOURNAL_DRAINS[free])
-    }
-
-    /// Logs whose segments should be filled and flushed so that the ring goes on turning: those of the oldest regions, once
-    /// less than half of the file is free.
-    pub(in crate::log) fn pressing(&self) -> impl Iterator<Item = (LogId, i64)> {
-        let others = (1..JOURNAL_REGIONS).map(|ahead| &self.regions[(self.current + ahead) % JOURNAL_REGIONS]);
-        let near = others.take(JOURNAL_REGIONS / 2);
-        near.flat_map(|region| region.pins.keys().copied())
+    /// The journal has failed: the blocks in flight count as never written.
+    pub(super) fn abandon(&mut self) -> impl Iterator<Item = T> {
+        self.flights.drain(..).map(|flight| flight.payload)
     }
 }
 
@@ -236,21 +217,15 @@ mod tests {
     use super::*;
 
     const LEN: u64 = 10 * BLOCK_BYTES;
+    const REGION: u64 = LEN + BLOCK_BYTES;
+    const BYTES: u64 = REGION * JOURNAL_REGIONS as u64;
 
-    /// A block of `LEN` fills a region but for the marker.
-    fn ring() -> Ring {
-        Ring::new((LEN + BLOCK_BYTES) * JOURNAL_REGIONS as u64)
-    }
-
-    fn stretch(id: u32, upto: u64) -> Stretch {
-        Stretch { id: LogId(id), base: 0, upto }
-    }
-
-    fn begin(ring: &mut Ring, len: u64, id: u32, upto: u64) -> Room {
+    /// Begins a block that carries `tag`, or the marker that has to come first.
+    fn begin(ring: &mut Ring<u32>, len: u64, tag: u32) -> Room {
         let room = ring.room(len);
         match room {
-            Room::At(at, _) => ring.begin(at, len, vec![stretch(id, upto)], Vec::new()),
-            Room::Marker(at) => ring.begin(at, BLOCK_BYTES, Vec::new(), Vec::new()),
+            Room::At(at, _) => ring.begin(at, len, tag),
+            Room::Marker(at) => ring.begin(at, BLOCK_BYTES, 0),
             Room::Full => {}
         }
         room
@@ -258,61 +233,47 @@ mod tests {
 
     #[test]
     fn blocks_follow_each_other_and_straddle_no_region() {
-        let mut ring = ring();
-        let region = LEN + BLOCK_BYTES;
-        for (blocks, at) in [(6, 0), (4, 6 * BLOCK_BYTES), (6, region), (6, 2 * region)] {
-            assert!(
-                matches!(begin(&mut ring, blocks * BLOCK_BYTES, 1, 1), Room::At(to, _) if to == at),
-                "{blocks} at {at}"
-            );
+        let mut ring = Ring::new(BYTES, BYTES);
+        for (blocks, at) in [(6, 0), (4, 6 * BLOCK_BYTES), (6, REGION), (6, 2 * REGION)] {
+            let room = begin(&mut ring, blocks * BLOCK_BYTES, 1);
+            assert!(matches!(room, Room::At(to, _) if to == at), "{blocks} at {at}");
         }
     }
 
     #[test]
-    fn a_region_is_written_again_only_when_a_durable_block_says_that_nobody_needs_it() {
-        let (mut ring, region) = (ring(), LEN + BLOCK_BYTES);
+    fn a_region_is_reused_only_when_a_durable_block_says_that_it_is_not_needed() {
+        let mut ring = Ring::new(BYTES, BYTES);
         for n in 0..JOURNAL_REGIONS as u64 {
-            assert_eq!(begin(&mut ring, LEN, 1 + n as u32 % 2, n + 1), Room::At(n * region, LEN));
+            assert_eq!(begin(&mut ring, LEN, 1), Room::At(n * REGION, LEN));
             ring.completed(n + 1);
         }
         assert_eq!(ring.room(1), Room::Full);
-        ring.release(LogId(1), 0, 0);
-        assert_eq!(ring.room(1), Room::Full, "flushed, but not so far");
-        ring.release(LogId(1), 0, 1);
+        ring.release_below(LEN - 1);
+        assert_eq!(ring.room(1), Room::Full, "flushed, but not far enough");
+
+        ring.release_below(LEN);
         assert_eq!(ring.needed(), 2, "the second region's block is the oldest now");
-        let end = JOURNAL_REGIONS as u64 * region - BLOCK_BYTES;
-        assert_eq!(begin(&mut ring, LEN, 9, 1), Room::Marker(end), "nothing durable says so yet");
+        assert_eq!(begin(&mut ring, LEN, 9), Room::Marker(BYTES - BLOCK_BYTES), "nothing durable says so yet");
         assert_eq!(ring.room(LEN), Room::Full, "one marker is enough");
         ring.completed(JOURNAL_REGIONS as u64 + 1);
-        assert_eq!(begin(&mut ring, LEN, 9, 1), Room::At(0, LEN));
+        assert_eq!(begin(&mut ring, LEN, 9), Room::At(0, LEN));
     }
 
     #[test]
     fn what_is_durable_has_no_gap() {
-        let mut ring = ring();
-        for n in 1..=3 {
-            begin(&mut ring, BLOCK_BYTES, n, 1);
-        }
-        assert_eq!(ring.completed(2), Landed::default());
-        assert_eq!(ring.durable(), 0);
-        let landed = ring.completed(1);
-        assert_eq!(landed.stretches, [stretch(1, 1), stretch(2, 1)]);
-        assert_eq!((ring.durable(), ring.flights()), (2, 1));
-        assert_eq!(ring.abandon().stretches, [stretch(3, 1)]);
-        assert_eq!((ring.durable(), ring.flights()), (2, 0));
+        let mut ring = Ring::new(BYTES, BYTES);
+        (1..=3).for_each(|tag| _ = begin(&mut ring, BLOCK_BYTES, tag));
+        assert_eq!((ring.completed(2), ring.durable()), (Vec::new(), 0));
+        assert_eq!((ring.completed(1), ring.durable()), (vec![(0, 1), (BLOCK_BYTES, 2)], 2));
+        assert_eq!(Vec::from_iter(ring.abandon()), [3]);
+        assert_eq!((ring.durable(), ring.flights().len()), (2, 0));
     }
 
     #[test]
-    fn the_oldest_regions_press_before_the_ring_is_full() {
-        let mut ring = ring();
-        for n in 0..JOURNAL_REGIONS as u64 / 2 {
-            assert_eq!(ring.pressing().count(), 0, "{n} regions are begun");
-            begin(&mut ring, LEN, n as u32, 1);
-        }
-        begin(&mut ring, LEN, 99, 1);
-        assert_eq!(ring.pressing().next(), Some((LogId(0), 0)));
-        assert!(ring.pins(LogId(0)) && !ring.pins(LogId(77)));
-        ring.release_log(LogId(0));
-        assert_eq!(ring.pressing().next(), None);
+    fn a_small_journal_uses_the_front_of_each_region_and_grows_in_place() {
+        let mut ring = Ring::new(4 * BYTES, BYTES);
+        assert_eq!([1, 2].map(|tag| begin(&mut ring, LEN, tag)), [Room::At(0, LEN), Room::At(4 * REGION, LEN)]);
+        ring.grow(2 * BYTES);
+        assert_eq!(begin(&mut ring, LEN, 3), Room::At(4 * REGION + LEN, REGION));
     }
 }

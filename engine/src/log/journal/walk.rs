@@ -1,34 +1,42 @@
 //! Ring and reader against each other: whatever was durable and is not in its segment yet is found in the file after a
 //! crash at any moment, and a crash is never taken for damage.
 
-use super::block::{Block, Place};
+use super::block::{Block, PLACE_LEN, Place};
+use super::image::Image;
 use super::read::read_journal;
-use super::ring::{Ring, Room, Stretch};
+use super::ring::{Ring, Room};
 use crate::io::sim::Rng;
-use crate::log::config::LogId;
 use crate::log::limits::{BLOCK_BYTES, JOURNAL_REGIONS};
 use crate::mem::Slice;
 use std::collections::BTreeMap;
 
 const BYTES: u64 = JOURNAL_REGIONS as u64 * 4 * BLOCK_BYTES;
 
+/// A log, and the end of its bytes in a block.
+type Stretch = (usize, u64);
+
 struct Walk {
     rng: Rng,
-    ring: Ring,
+    ring: Ring<Vec<Stretch>>,
     file: Vec<u8>,
     /// Blocks under way: sequence, position, bytes.
     flights: Vec<(u64, u64, Slice)>,
     /// Bytes of each log that were given to the journal, are durable there, and are flushed in the segment.
     logs: [(u64, u64, u64); 3],
+    /// The position of each log's oldest durable block that is not flushed.
+    pins: [Option<u64>; 3],
 }
 
 impl Walk {
     fn new(seed: u64) -> Walk {
-        let (ring, file) = (Ring::new(BYTES), vec![0; BYTES as usize]);
-        Walk { rng: Rng::new(seed), ring, file, flights: Vec::new(), logs: [(0, 0, 0); 3] }
+        let (ring, file) = (Ring::new(2 * BYTES, BYTES), vec![0; 2 * BYTES as usize]);
+        Walk { rng: Rng::new(seed), ring, file, flights: Vec::new(), logs: [(0, 0, 0); 3], pins: [None; 3] }
     }
 
     fn step(&mut self) {
+        if self.rng.below(300) == 0 {
+            self.ring.grow(2 * BYTES);
+        }
         match self.rng.below(4) {
             0 | 1 => self.begin(),
             2 if !self.flights.is_empty() => self.land(),
@@ -48,10 +56,10 @@ impl Walk {
                 let place = Place { uid: [n as u8; 16], partition: 0, base: 0, position: log.0 };
                 records.push((place, vec![Slice::from(vec![n as u8; len as usize])]));
                 log.0 += len;
-                stretches.push(Stretch { id: LogId(n as u32), base: 0, upto: log.0 });
+                stretches.push((n, log.0));
             }
         }
-        let payload: usize = records.iter().map(|(_, slices)| super::PLACE_LEN + slices[0].len()).sum();
+        let payload: usize = records.iter().map(|(_, slices)| PLACE_LEN + slices[0].len()).sum();
         let len = Block::len_with(payload);
         let at = match self.ring.room(len) {
             Room::At(at, most) => {
@@ -67,14 +75,14 @@ impl Walk {
         };
         let sequence = self.ring.next_sequence();
         let block = Block { sequence, nonce: 77, needed: self.ring.needed(), durable: self.ring.durable() };
-        let bytes = block.seal(&records);
-        self.ring.begin(at, bytes.len() as u64, stretches, Vec::new());
+        let bytes = block.seal(records.iter().map(|(place, slices)| (*place, &slices[..])));
+        self.ring.begin(at, bytes.len() as u64, stretches);
         self.flights.push((sequence, at, bytes));
     }
 
     fn undo(&mut self, stretches: &[Stretch], records: &[(Place, Vec<Slice>)]) {
         for (stretch, (place, _)) in stretches.iter().zip(records) {
-            self.logs[stretch.id.0 as usize].0 = place.position;
+            self.logs[stretch.0].0 = place.position;
         }
     }
 
@@ -82,15 +90,19 @@ impl Walk {
         let n = self.rng.below(self.flights.len() as u64) as usize;
         let (sequence, at, bytes) = self.flights.remove(n);
         self.file[at as usize..at as usize + bytes.len()].copy_from_slice(&bytes);
-        for stretch in self.ring.completed(sequence).stretches {
-            self.logs[stretch.id.0 as usize].1 = stretch.upto;
+        for (position, stretches) in self.ring.completed(sequence) {
+            for (n, upto) in stretches {
+                self.logs[n].1 = upto;
+                self.pins[n].get_or_insert(position);
+            }
         }
     }
 
     fn flush(&mut self) {
         let n = self.rng.below(3) as usize;
         self.logs[n].2 = self.logs[n].1;
-        self.ring.release(LogId(n as u32), 0, self.logs[n].2);
+        self.pins[n] = None;
+        self.ring.release_below(self.pins.into_iter().flatten().min().unwrap_or(u64::MAX));
     }
 
     /// What a power cut leaves: of what was under way each sector is there or not.
@@ -105,6 +117,7 @@ impl Walk {
                 }
             }
         }
+        let left = Image::of(&left);
         let live = read_journal(&left).unwrap_or_else(|damage| panic!("{damage:?} after a crash"));
         let mut found: BTreeMap<u8, u64> = BTreeMap::new();
         for record in live {

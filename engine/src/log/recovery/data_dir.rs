@@ -5,7 +5,7 @@ use crate::io::{DirEntry, Op};
 use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::config::LogName;
 use crate::log::copies::TopicSeal;
-use crate::log::journal::{load, replay};
+use crate::log::journal::{Image, load, replay};
 use crate::log::limits::STATE_BYTES_MAX;
 use crate::log::{check_version, kafka_files, names, set, tasks};
 use crate::shard::{Io, side_by_side};
@@ -219,8 +219,8 @@ async fn look_at_all(io: &Io, logs: &[FoundLog]) -> Vec<Looked> {
     side_by_side(LOOKS_AT_ONCE, logs.iter().map(|log| topic_file::look(io, &log.name.dir, log.partition))).await
 }
 
-/// The journals of all shards that wrote here, whole.
-async fn journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>, DataDirError> {
+/// The directory's journal, or those that an earlier release wrote here, one per shard.
+async fn journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, Image)>, DataDirError> {
     let private = names::private(data);
     let mut journals = Vec::new();
     let entries = match tasks::list(io, &private).await {

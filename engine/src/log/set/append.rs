@@ -84,7 +84,6 @@ impl LogSet {
         log.last_used = now;
         let appended = log.remember(batch, body, &info, log.chunk_len);
         log.rate.add(batch.len as u64);
-        self.rate.add(batch.len as u64);
         self.unwritten += batch.len as u64;
         self.copied += appended.copied as u64;
         self.account_chunk(id, appended.grown, info.position);

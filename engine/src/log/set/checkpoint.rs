@@ -1,6 +1,7 @@
 //! Writing the durable-offset checkpoint, a file a shard and data folder.
 
 use super::LogSet;
+use super::dirs::DirState;
 use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::config::LogId;
 use crate::log::names;
@@ -25,37 +26,33 @@ impl LogSet {
 
     /// The log's durable offset or start changed.
     pub(super) fn note_checkpoint(&mut self, id: LogId) {
-        let Some(data) = self.any_log_mut(id).map(|log| log.name.data_dir().to_owned()) else { return };
-        let due = self.now.plus_millis(self.limits.checkpoint_ms);
-        self.dirs.get_mut(&data).into_iter().for_each(|dir| _ = dir.checkpoint_at.get_or_insert(due));
+        let Some(dir) = self.any_log_mut(id).map(|log| log.dir) else { return };
+        self.dirs[dir].checkpoint_at.get_or_insert(self.now.plus_millis(self.limits.checkpoint_ms));
     }
 
     /// As [`LogSet::note_checkpoint`] for a log that the caller holds.
     pub(super) fn note_checkpoint_of(&mut self, log: &Log) {
-        let due = self.now.plus_millis(self.limits.checkpoint_ms);
-        self.dirs.get_mut(log.name.data_dir()).into_iter().for_each(|dir| _ = dir.checkpoint_at.get_or_insert(due));
+        self.dirs[log.dir].checkpoint_at.get_or_insert_with(|| self.now.plus_millis(self.limits.checkpoint_ms));
     }
 
     /// The change should not wait.
     pub(super) fn checkpoint_now(&mut self, id: LogId) {
-        let Some(data) = self.any_log_mut(id).map(|log| log.name.data_dir().to_owned()) else { return };
-        let now = self.now;
-        self.dirs.get_mut(&data).into_iter().for_each(|dir| dir.checkpoint_at = Some(now));
+        let Some(dir) = self.any_log_mut(id).map(|log| log.dir) else { return };
+        self.dirs[dir].checkpoint_at = Some(self.now);
     }
 
     /// Starts every checkpoint that is due.
     pub(super) fn write_checkpoints(&mut self) {
         if self.closing.get() {
             // The clean stop writes the last one; two that replace the same file would tear it.
-            self.dirs.values_mut().for_each(|dir| dir.checkpoint_at = None);
+            self.dirs.iter_mut().for_each(|dir| dir.checkpoint_at = None);
             return;
         }
-        for dir in self.dirs.values_mut().filter(|dir| dir.checkpoint_failed.get() && !dir.checkpointing.get()) {
+        for dir in self.dirs.iter_mut().filter(|dir| dir.checkpoint_failed.get() && !dir.checkpointing.get()) {
             dir.checkpoint_at.get_or_insert(self.now.plus_millis(self.limits.checkpoint_ms));
         }
-        let due =
-            |dir: &super::DirState| dir.checkpoint_at.is_some_and(|at| at <= self.now) && !dir.checkpointing.get();
-        let due: Vec<_> = self.dirs.iter().filter(|(_, dir)| due(dir)).map(|(data, _)| data.clone()).collect();
+        let due = |dir: &&DirState| dir.checkpoint_at.is_some_and(|at| at <= self.now) && !dir.checkpointing.get();
+        let due: Vec<_> = self.dirs.iter().filter(due).map(|dir| dir.path.clone()).collect();
         for data in due {
             self.write_checkpoint(data);
         }
@@ -64,7 +61,7 @@ impl LogSet {
     fn write_checkpoint(&mut self, data: PathBuf) {
         let Some(job) = self.checkpoint_job(&data, None, false) else { return };
         let markers = self.take_obsolete_markers(&data);
-        let Some(dir) = self.dirs.get_mut(&data) else { return };
+        let Some(dir) = self.dirs.find_mut(&data) else { return };
         dir.checkpoint_at = None;
         dir.checkpointing.set(true);
         let (flag, failed) = (Rc::clone(&dir.checkpointing), Rc::clone(&dir.checkpoint_failed));
@@ -89,7 +86,7 @@ impl LogSet {
     /// The checkpoint as of now, with the log that the caller holds. `clean` when nothing but it is left to do.
     pub(super) fn checkpoint_job(&self, data: &Path, held: Option<&Log>, clean: bool) -> Option<CheckpointJob> {
         Some(CheckpointJob {
-            lock: self.dirs.get(data)?.lock.clone(),
+            lock: self.dirs.find(data)?.lock.clone(),
             data: data.to_owned(),
             path: names::checkpoint(data, self.shard),
             bytes: self.encode_checkpoint(data, held, clean),
@@ -115,7 +112,7 @@ impl LogSet {
         };
         let logs = self.logs.iter().filter_map(Option::as_deref).chain(held);
         let entries = logs.filter(here).map(entry).collect();
-        let incarnation = self.dirs.get(data).map_or(0, |dir| dir.incarnation);
+        let incarnation = self.dirs.find(data).map_or(0, |dir| dir.incarnation);
         CheckpointFile { incarnation, clean, entries }.to_file()
     }
 }

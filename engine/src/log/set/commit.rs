@@ -1,51 +1,81 @@
-//! When a hot log starts its next commit: with [its producer's next batches](crate::log::group_commit), or in the
-//! [shard's next round](crate::log::commit_rounds).
+//! Applies the [commit policy](crate::log::policy) to a log: describes its load, and carries out the plan.
 
 use super::LogSet;
 use crate::log::config::LogId;
-use crate::log::group_commit::{ENOUGH_BYTES, GroupCommit};
+use crate::log::policy::{JournalAccess, Load, Plan, Regroup, Wait};
 use crate::log::state::{Health, Log};
 use crate::log::writer::Writer;
-use crate::time::Mono;
 use std::time::Duration;
 
 impl LogSet {
-    /// Until when the next write of `writer`, of `bytes`, waits.
-    pub(super) fn commit_waits_until(&mut self, log: &Log, writer: &Writer, bytes: u64) -> Option<Mono> {
-        if !matches!(log.health, Health::Good) || writer.closed || self.closing.get() {
-            return None;
+    /// Decides how what was appended becomes durable.
+    pub(super) fn route(&mut self, id: LogId, log: &mut Log) {
+        let is_serving = !self.closing.get() && matches!(log.health, Health::Good);
+        let Some((writer, older)) = log.writers.make_contiguous().split_last_mut() else { return };
+        older.iter_mut().for_each(Writer::take_directly);
+        if !is_serving || writer.closed {
+            return writer.take_directly();
         }
-        if bytes >= ENOUGH_BYTES || !self.takes_part_in_rounds(log) {
-            self.rounds.handle_other_io(self.now);
-        } else if self.rounds.is_active() {
-            return self.rounds.join(self.now);
+        match writer.unrouted() {
+            0 => return,
+            // Earlier batches wait for a direct write, which can take these along.
+            bytes if bytes < writer.waiting_bytes() => return writer.take_directly(),
+            _ => {}
         }
-        log.group_commit.waits_until(self.now, writer.unwritten_batches(), bytes)
+
+        let load = self.load_of(log);
+        let plan = self.policy.plan(&load);
+        self.stats.count(plan);
+        match plan {
+            Plan::Journal => self.dirs[log.dir].journal.add(id, log),
+            Plan::Direct | Plan::Cache => log.writers.iter_mut().for_each(Writer::take_directly),
+            Plan::Wait(Wait::Batches(until)) => _ = self.timers.insert((until, id)),
+            Plan::Wait(Wait::Journal) => self.dirs[log.dir].journal.enqueue(id, log),
+            Plan::Wait(Wait::WriteBack) => self.dirs[log.dir].write_backs.block(id, log),
+            // The completion drives the log again.
+            Plan::Wait(Wait::Commit | Wait::Allocation) => {}
+        }
+
+        let with_journal = Load { journal: JournalAccess::Open, ..load };
+        if plan == Plan::Direct && log.may_journal() && self.policy.plan(&with_journal) == Plan::Journal {
+            self.count_small_commit(log.dir);
+        }
     }
 
-    /// A commit of the log has ended, and its writer does not know yet.
-    pub(super) fn commit_ended(&mut self, id: LogId, now: Mono, latency: Duration) {
-        let log = self.logs.get_mut(id.0 as usize).and_then(Option::as_deref_mut);
-        let Some(log) = log.filter(|log| log.flushes() && log.rate.is_hot(&self.rate)) else { return };
+    fn load_of(&self, log: &Log) -> Load {
+        let Some(writer) = log.writers.back() else { unreachable!("a log with waiting batches has a writer") };
+        let (dir, waiting_bytes) = (&self.dirs[log.dir], writer.waiting_bytes());
+        let journal = match log.may_journal() && dir.journal.takes(waiting_bytes) {
+            false => JournalAccess::Closed,
+            true if writer.needs_allocation() => JournalAccess::AfterAllocation,
+            true if dir.journal.status.room_bytes == 0 => JournalAccess::AfterBacklog,
+            true => JournalAccess::Open,
+        };
+        Load {
+            durability: log.config.durability,
+            waiting_bytes,
+            in_flight_bytes: writer.outstanding_bytes(log.flushes()) - waiting_bytes,
+            bytes_per_s: log.rate.momentary_bytes_per_s(self.now),
+            journal,
+            is_cache_full: log.is_cached() && dir.is_cache_full(),
+            regroups_until: log.regroup.waits_until(self.now, || writer.waiting_batches()),
+        }
+    }
+
+    /// A commit of the log has ended, and is not acknowledged yet.
+    pub(super) fn commit_ended(&mut self, id: LogId, latency: impl FnOnce() -> Duration) {
+        let Some(log) = self.logs.get_mut(id.0 as usize).and_then(Option::as_deref_mut) else { return };
         let Some(writer) = log.writers.back() else { return };
-        log.group_commit = GroupCommit::after_commit(now, latency, writer.unwritten_batches());
-        self.ended_commits.push((id, latency, writer.unwritten_batches() - writer.unsubmitted_batches()));
-    }
-
-    /// Called after the turn's appends: a quiet shard reads the requests that arrived during a commit only when that ends.
-    pub(super) fn sample_commits(&mut self) {
-        while let Some((id, latency, committed_batches)) = self.ended_commits.pop() {
-            let Some(log) = self.log_mut(id) else { continue };
-            let arrived_batches = log.writers.back().map_or(0, Writer::unsubmitted_batches);
-            log.pace.handle_commit(arrived_batches);
-            if self.log(id).is_some_and(|log| self.takes_part_in_rounds(log)) {
-                self.rounds.handle_commit(self.now, latency, committed_batches, arrived_batches);
-            }
+        if self.policy.regroups(writer.unacknowledged_bytes(), log.rate.momentary_bytes_per_s(self.now)) {
+            log.regroup = Regroup::after_commit(self.io.now(), latency(), writer.unacknowledged_batches());
         }
     }
+}
 
-    /// In a cluster, producers wait for followers too, so arrivals during a commit do not show whether they are blocked.
-    fn takes_part_in_rounds(&self, log: &Log) -> bool {
-        log.flushes() && !log.is_replicated() && log.pace.is_own() && log.rate.is_hot(&self.rate)
+impl Log {
+    /// Write-back must not run out of space, so a file system that cannot preallocate gets no journal. Nor does a recycled file: its
+    /// stale batches would follow the replayed ones.
+    fn may_journal(&self) -> bool {
+        self.config.may_journal && !self.hollow && self.writers.back().is_some_and(|writer| !writer.stale)
     }
 }

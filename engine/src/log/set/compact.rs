@@ -17,6 +17,7 @@ use crate::log::compact::mark::Mark;
 use crate::log::compact::pass::{CleanError, Cleaned, Done, Pass, Source};
 use crate::log::compact::swap;
 use crate::log::config::{LogId, LogLimits};
+use crate::log::device::KeyMemoryTicket;
 use crate::log::event::LogEvent;
 use crate::log::files::OpenFile;
 use crate::log::index::SegmentIndex;
@@ -55,7 +56,7 @@ pub(super) struct Compacting {
 pub struct CompactionPace {
     /// Between two looks for a log to compact, in milliseconds. A set that compacts nothing goes on doing so.
     pub backoff_ms: Option<u64>,
-    /// Memory for the keys of one pass, in bytes; the next one has it.
+    /// Memory for the keys of all passes, in bytes. It applies from the next pass on.
     pub keys_bytes: Option<usize>,
     /// Bytes a second that passes may read and write together.
     pub bytes_per_s: Option<u64>,
@@ -183,6 +184,7 @@ impl LogSet {
         };
         let stop = Rc::new(Cell::new(false));
         let keys = Keys::new(io.random(), (dirty.upto - dirty.from).unsigned_abs(), self.compacting.keys_bytes);
+        let ticket = self.devices.key_memory().request(keys.capacity_bytes(), self.compacting.keys_bytes);
         let bytes_per_s = Rc::clone(&self.compacting.bytes_per_s);
         let last_batches = terms.last_batches.into_iter().collect_set();
         let aborted = terms.aborted.iter().map(|it| ((it.producer_id, it.last), it.first)).collect_map();
@@ -212,7 +214,7 @@ impl LogSet {
         let mark = Mark { gaps_below: dirty.upto.max(log.compaction.mark.gaps_below), ..log.compaction.mark };
         log.compaction.mark = mark;
         self.compacting.running = Some(id);
-        self.start(id, async move { Outcome::Compaction(begin(&io, Box::new(pass), mark).await) });
+        self.start(id, async move { Outcome::Compaction(begin(&io, Box::new(pass), mark, ticket).await) });
     }
 
     pub(super) fn compaction(&mut self, id: LogId, step: Step) {
@@ -365,7 +367,10 @@ impl LogSet {
     }
 }
 
-async fn begin(io: &Io, mut pass: Box<Pass>, mark: Mark) -> Step {
+async fn begin(io: &Io, mut pass: Box<Pass>, mark: Mark, ticket: KeyMemoryTicket) -> Step {
+    if let Err(error) = pass.throttle.admit(io, ticket).await {
+        return Step::Failed(error);
+    }
     if let Err(error) = remove_leftovers(io, &pass.dir).await {
         return Step::Failed(CleanError::Io { file: pass.dir.clone(), error });
     }

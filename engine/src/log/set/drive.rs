@@ -1,24 +1,22 @@
-//! One log's share of a turn: open, reserve, write, flush, say what became durable, seal.
+//! One log's share of a turn: plan, open, reserve, write, flush, say what became durable, seal.
 
 use super::outcome::{Opened, Result};
 use super::retain::Checkpoints;
 use super::{LogOp, LogSet, health::Trouble, markers};
 use crate::io::{Op, OpenMode};
 use crate::log::chunk::chunk_len;
-use crate::log::config::{Durability, LogConfig, LogId};
+use crate::log::config::{Durability, LogId};
 use crate::log::event::LogEvent;
 use crate::log::files::{OpenFile, write_mode};
-use crate::log::limits::{BLOCK_BYTES, OPEN_PATIENCE_MS, OPEN_PAUSE_MS};
+use crate::log::limits::{BLOCK_BYTES, GROW_FREE_SHARE, OPEN_PATIENCE_MS, OPEN_PAUSE_MS};
 use crate::log::recovery::cut;
-use crate::log::scheduler::{DiskScheduler, InFlight};
+use crate::log::scheduler::InFlight;
 use crate::log::shortage::Shortage;
-use crate::log::space::{grow_to, is_short};
 use crate::log::state::{Cut, Health, Log, Prepared};
 use crate::log::writer::{WritePlan, WriteShape, Writer, WriterFile};
 use crate::log::{gaps, lost_file, names, tasks};
 use crate::mem::{Buf, Slice};
 use crate::shard::Io;
-use crate::time::Mono;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -34,6 +32,7 @@ impl LogSet {
         if !matches!(log.health, Health::Good) {
             log.stop_compaction();
         }
+        self.drive_trims(id, &mut log);
         match log.health {
             Health::Good => self.drive_writers(id, &mut log),
             Health::Short { .. } => {
@@ -62,6 +61,7 @@ impl LogSet {
         self.drive_relocation(id, &mut log);
         self.publish_durable(id, &mut log);
         self.start_snapshot(id, &mut log);
+        self.dirs[log.dir].account_write_back(&mut log);
         log.check_order();
         let is_repairing = log.repair.is_some();
         self.logs[id.0 as usize] = Some(log);
@@ -81,13 +81,13 @@ impl LogSet {
 
     fn drive_writers(&mut self, id: LogId, log: &mut Log) {
         if log.writers.back().is_some_and(|writer| writer.unrouted() > 0) {
-            self.rate.update(self.now);
             log.rate.update(self.now);
             log.chunk_len = chunk_len(log.rate.bytes_per_s, log.chunk_len, self.limits.tail_cache_bytes);
         }
         self.route(id, log);
         for at in 0..log.writers.len() {
-            if matches!(log.writers[at].file, WriterFile::Closed) && log.writers[at].wants_write() {
+            self.close_if_miscached(log, at);
+            if log.writers[at].wants_open() {
                 self.open_writer(id, log, at);
             }
             if let WriterFile::Open(file) = &log.writers[at].file {
@@ -111,13 +111,13 @@ impl LogSet {
     }
 
     /// What the journal made durable is written and flushed, whatever else may not be any more.
-    fn settle_journaled(&mut self, id: LogId, log: &mut Log) {
+    pub(super) fn settle_journaled(&mut self, id: LogId, log: &mut Log) {
         for at in 0..log.writers.len() {
             if !log.writers[at].is_behind_journal() {
                 continue;
             }
             log.writers[at].fill();
-            if matches!(log.writers[at].file, WriterFile::Closed) && log.writers[at].wants_write() {
+            if log.writers[at].wants_open() {
                 self.open_writer(id, log, at);
             }
             if let WriterFile::Open(file) = &log.writers[at].file {
@@ -125,6 +125,24 @@ impl LogSet {
                 self.write(id, log, at, file);
                 self.flush(id, log, at, file);
             }
+        }
+    }
+
+    /// Whether the writer should write to the page cache. A recycled file needs the stoppers of direct writes.
+    fn wants_cache(&self, log: &Log, at: usize) -> bool {
+        log.is_cached() && !log.writers[at].stale && self.io.caps().direct
+    }
+
+    /// A file is created for direct writes, and a log's durability may change. It is then opened again in the other mode.
+    fn close_if_miscached(&self, log: &mut Log, at: usize) {
+        let (wants_cache, writer) = (self.wants_cache(log, at), &mut log.writers[at]);
+        if writer.is_cached == wants_cache || !matches!(writer.file, WriterFile::Open(_)) {
+            return;
+        }
+        // An error in writing back the page cache has to reach the descriptor that wrote.
+        let is_flushed = !writer.is_cached || writer.synced() == writer.written();
+        if writer.is_quiet() && is_flushed && !writer.unnamed && !writer.has_lost_file {
+            writer.file = WriterFile::Closed;
         }
     }
 
@@ -142,16 +160,19 @@ impl LogSet {
             log.writers[at].file = WriterFile::Opening;
             let (written, is_rough) = (log.writers[at].written(), log.writers[at].rough);
             let (io, dir, is_replicated) = (self.io.clone(), log.name.dir.clone(), log.is_replicated());
+            let is_cached = self.wants_cache(log, at);
+            log.writers[at].is_cached = is_cached;
+            let mode = if is_cached { OpenMode::Write } else { write_mode(&io) };
             let task = async move {
                 if has_gap {
                     gaps::announce(&io, &dir).await?;
                 }
-                let opened = reopen(&io, path.clone()).await?;
+                let opened = reopen(&io, path.clone(), mode).await?;
                 // Opening a deleted file for writing creates an empty one in its place, which only other replicas can fill.
                 if opened.file.len < written {
                     return if is_replicated { Ok(opened) } else { Err(lost_file::error()) };
                 }
-                if is_rough { reopen_at(&io, path, opened, written).await } else { Ok(opened) }
+                if is_rough { reopen_at(&io, path, mode, opened, written).await } else { Ok(opened) }
             };
             self.start_on(id, log, async move { Result::Opened { base, result: task.await } });
             return;
@@ -184,7 +205,9 @@ impl LogSet {
         }
         log.writers[at].file = WriterFile::Opening;
         let ready_made = if needs_zeros { None } else { take_recycled(log) };
-        let reserved = new_file_bytes(&log.writers[at], &log.config);
+        let reserved =
+            self.growth(log, at).next_length(0, log.writers[at].appended, &log.config).unwrap_or(BLOCK_BYTES);
+        self.measure_free_space(log.dir);
         let (io, uid, partition) = (self.io.clone(), log.uid, log.partition);
         let (dir, has_folder, beginning) = (log.name.dir.clone(), log.has_folder, self.beginning.clone());
         let task = async move {
@@ -210,40 +233,10 @@ impl LogSet {
         self.start_on(id, log, async move { Result::Opened { base, result: task.await } });
     }
 
-    fn reserve(&mut self, id: LogId, log: &mut Log, at: usize, file: crate::io::FileId) {
-        let Log { writers, config, hollow, .. } = log;
-        let writer = &mut writers[at];
-        let ahead = !writer.no_ahead && !writer.closed && is_short(writer.reserved, writer.appended, config);
-        if writer.reserving || (writer.appended <= writer.reserved && !ahead) {
-            return;
-        }
-        let needed = writer.appended.next_multiple_of(BLOCK_BYTES);
-        let upto = if writer.no_ahead { needed } else { grow_to(writer.reserved, writer.appended, config) };
-        if upto <= writer.reserved {
-            return;
-        }
-        writer.reserving = true;
-        let from = writer.reserved;
-        let op = match *hollow {
-            true => Op::SetLen { file, len: upto },
-            false => Op::Allocate { file, at: from, len: upto - from },
-        };
-        self.submit(LogOp::Reserve { id, base: writer.base, upto }, None, op);
-    }
-
     fn write(&mut self, id: LogId, log: &mut Log, at: usize, file: crate::io::FileId) {
-        let shape = WriteShape { synced: self.limits.synced_writes && log.flushes(), ..self.write_shape() };
+        let shape = self.write_shape(log, at);
         while let Some(plan) = log.writers[at].next_write(&shape) {
-            if let Some(until) = self.commit_waits_until(log, &log.writers[at], plan.range.end - plan.range.start) {
-                self.timers.insert((until, id));
-                return;
-            }
-            let scheduler = self.scheduler(log.name.data_dir());
-            if log.writers[at].is_write_optional() && !scheduler.admits_write_back() {
-                // The log's next append tries again. Without one, a filling journal or idleness forces the write.
-                return;
-            }
-            let in_flight = begin_op(&scheduler, &log.writers[at], self.now);
+            let in_flight = self.begin_commit(log, at);
             let base = log.writers[at].base;
             let (bufs, end) = write_bufs(log, base, &plan, shape.direct);
             let range = plan.range.start..end;
@@ -255,7 +248,7 @@ impl LogSet {
                 true => Op::WriteSynced { file, at, bufs },
                 false => Op::WriteV { file, at, bufs },
             };
-            self.submit(LogOp::Write { id, base, range }, Some(in_flight), op);
+            self.submit(LogOp::Write { id, base, range }, in_flight, op);
         }
     }
 
@@ -266,8 +259,7 @@ impl LogSet {
         match log.config.durability {
             Durability::Fsync => {}
             _ if self.closing.get() || (log.writers[at].closed && log.writers[at].is_written()) => {}
-            // The topic had `fsync` until lately. The journal's room, a cut and a move all wait for this.
-            _ if log.writers[at].is_behind_journal() => {}
+            _ if log.writers[at].is_flush_ordered() => {}
             Durability::None => return,
             Durability::Interval { ms } => {
                 let due = *log.flush_at.get_or_insert_with(|| {
@@ -285,16 +277,23 @@ impl LogSet {
         if marks::planted!("engine: skip the data sync") {
             return log.writers[at].end_sync(Some(upto));
         }
-        let in_flight = begin_op(&self.scheduler(log.name.data_dir()), &log.writers[at], self.now);
-        self.submit(LogOp::Sync { id, base: log.writers[at].base, upto }, Some(in_flight), Op::SyncData { file });
+        let in_flight = self.begin_commit(log, at);
+        self.submit(LogOp::Sync { id, base: log.writers[at].base, upto }, in_flight, Op::SyncData { file });
     }
 
-    fn write_shape(&self) -> WriteShape {
+    /// Tells the disk's scheduler of the writer's next operation, if an acknowledgement waits for the disk with it.
+    fn begin_commit(&self, log: &Log, at: usize) -> Option<InFlight> {
+        let is_commit = log.writers[at].is_awaited() && !log.is_cached();
+        is_commit.then(|| self.dirs[log.dir].seat.scheduler().begin_commit(self.now))
+    }
+
+    fn write_shape(&self, log: &Log, at: usize) -> WriteShape {
+        let writer = &log.writers[at];
         WriteShape {
-            direct: self.io.caps().direct,
+            direct: self.io.caps().direct && !writer.is_cached,
             bytes_max: (self.limits.write_bytes_max as u64).next_multiple_of(BLOCK_BYTES),
             in_flight_max: self.limits.writes_in_flight_max,
-            synced: false,
+            synced: self.limits.synced_writes && (log.flushes() || (writer.is_flush_ordered() && !log.is_cached())),
         }
     }
 
@@ -313,7 +312,6 @@ impl LogSet {
         }
         if upto > log.durable {
             log.durable = upto;
-            self.note_wait(log);
             self.events.push_back(LogEvent::Durable { id, upto });
             self.note_checkpoint_of(log);
         }
@@ -325,13 +323,23 @@ impl LogSet {
         let near = active.bytes >= log.config.segment_bytes / 4 * 3;
         let worth_it =
             log.rate.bytes_per_s >= PREPARE_RATE_MIN && !self.closing.get() && self.now >= log.prepare_retry_at;
-        if log.prepared.is_some() || log.preparing || !near || !worth_it || !log.has_folder || log.is_linked {
+        if log.prepared.is_some()
+            || log.preparing
+            || !near
+            || !worth_it
+            || !log.has_folder
+            || log.is_linked
+            || log.writers.is_empty()
+        {
             return;
         }
         log.preparing = true;
         let ready_made = take_recycled(log);
         let fresh = self.private_path(log, "next");
-        let reserved = grow_to(log.rate.bytes_per_s / 4, 0, &log.config);
+        // Its first quarter of a second needs no allocation.
+        let (growth, early_bytes) = (self.growth(log, log.writers.len() - 1), log.rate.bytes_per_s / 4);
+        let early_bytes = early_bytes.min(growth.free_bytes / GROW_FREE_SHARE).min(log.config.segment_bytes);
+        let reserved = growth.next_length(0, early_bytes, &log.config).unwrap_or(BLOCK_BYTES);
         let (io, data) = (self.io.clone(), log.name.data_dir().to_owned());
         self.start_on(id, log, async move {
             let made = async {
@@ -345,7 +353,7 @@ impl LogSet {
     /// A new name in the spare folder for a file of `log`.
     pub(super) fn private_path(&mut self, log: &Log, suffix: &str) -> PathBuf {
         let data = log.name.data_dir().to_owned();
-        let incarnation = self.dirs.get(&data).map_or(0, |dir| dir.incarnation);
+        let incarnation = self.dirs[log.dir].incarnation;
         let (uid, partition, shard) = (names::hex(&log.uid), log.partition, self.shard);
         let serial = self.next_serial();
         names::spares(&data).join(format!("{uid}-{partition}-{incarnation}-{shard}-{serial}.{suffix}"))
@@ -361,6 +369,7 @@ impl LogSet {
                 self.unwritten -= newly;
                 self.evict_over_budget();
                 self.release_journal(id, base);
+                self.note_written(id, base, range.clone());
             }
             Err(_) if marks::planted!("engine: take a failed write for a write") => {
                 writer.completed(range);
@@ -399,30 +408,15 @@ impl LogSet {
         }
     }
 
-    pub(super) fn reserve_done(&mut self, id: LogId, base: i64, upto: u64, result: io::Result<u32>) {
-        let Some(log) = self.any_log_mut(id) else { return };
-        let was_hollow = log.hollow;
-        let Some(writer) = log.writer_mut(base) else { return };
-        writer.reserving = false;
-        match result {
-            Ok(_) => {
-                writer.reserved = writer.reserved.max(upto);
-                writer.no_ahead = false;
-            }
-            // The file is lengthened instead, and its space not counted on.
-            Err(error) if !was_hollow && tasks::is_unsupported(&error) => log.hollow = true,
-            Err(error) if Shortage::of(&error).is_some() && !writer.no_ahead => writer.no_ahead = true,
-            Err(error) if Shortage::of(&error).is_some() && writer.appended <= writer.reserved => {}
-            Err(error) => self.trouble(id, Trouble::at_segment("reserve space", base, error)),
-        }
-    }
-
     /// A segment has its file, or cannot have it now.
     pub(super) fn opened(&mut self, id: LogId, base: i64, result: io::Result<Opened>) {
         let error = match result {
             Ok(opened) => return self.take_opened(id, base, opened),
             Err(error) => error,
         };
+        if self.awaits_release(id, base, &error) {
+            return self.open_again(id, base);
+        }
         let (now, shortage) = (self.now, Shortage::of(&error));
         // Descriptors are a cache: those of logs that have nothing to write are as good as free.
         let frees = shortage == Some(Shortage::Files) && self.give_back_files();
@@ -453,7 +447,7 @@ impl LogSet {
         let Some(writer) = log.writer_mut(base) else { return };
         writer.has_lost_file |= opened.file.len < writer.written();
         writer.file = WriterFile::Open(opened.file);
-        writer.reserved = opened.reserved;
+        (writer.reserved, writer.has_awaited_release) = (opened.reserved, false);
         // A recycled file that was closed while it was idle is one still.
         writer.stale |= opened.stale;
         writer.unnamed = false;
@@ -469,10 +463,6 @@ impl LogSet {
     }
 }
 
-fn begin_op(scheduler: &DiskScheduler, writer: &Writer, now: Mono) -> InFlight {
-    if writer.is_awaited() { scheduler.begin_commit(now) } else { scheduler.begin_write_back() }
-}
-
 /// One of the log's own deleted segments, whose stale batches end below any new base offset.
 fn take_recycled(log: &mut Log) -> Option<PathBuf> {
     let path = log.recycled.pop()?;
@@ -480,20 +470,15 @@ fn take_recycled(log: &mut Log) -> Option<PathBuf> {
     Some(path)
 }
 
-/// Space that a new segment file begins with. A disk that had no room for more gets what is there to be written.
-fn new_file_bytes(writer: &Writer, config: &LogConfig) -> u64 {
-    if writer.no_ahead { writer.appended.next_multiple_of(BLOCK_BYTES) } else { grow_to(0, writer.appended, config) }
-}
-
 /// Cuts a file that ends at `end`, as a start found it, and opens it again.
-async fn reopen_at(io: &Io, path: PathBuf, opened: Opened, end: u64) -> io::Result<Opened> {
+async fn reopen_at(io: &Io, path: PathBuf, mode: OpenMode, opened: Opened, end: u64) -> io::Result<Opened> {
     drop(opened);
     cut(io, &path, end).await?;
-    reopen(io, path).await
+    reopen(io, path, mode).await
 }
 
-async fn reopen(io: &Io, path: PathBuf) -> io::Result<Opened> {
-    let file = OpenFile::open(io, &path, write_mode(io)).await?;
+async fn reopen(io: &Io, path: PathBuf, mode: OpenMode) -> io::Result<Opened> {
+    let file = OpenFile::open(io, &path, mode).await?;
     let reserved = file.len - file.len % BLOCK_BYTES;
     Ok(Opened { file, reserved, stale: false, hollow: false })
 }
@@ -502,7 +487,7 @@ async fn reopen(io: &Io, path: PathBuf) -> io::Result<Opened> {
 async fn take_over(io: &Io, from: PathBuf, path: PathBuf) -> io::Result<Opened> {
     let taken = async {
         tasks::name(io, from.clone(), path.clone()).await?;
-        reopen(io, path.clone()).await
+        reopen(io, path.clone(), write_mode(io)).await
     };
     let opened = taken.await;
     if let Err(error) = &opened {

@@ -70,11 +70,12 @@ impl LogSet {
             Depth::Batches => return,
         };
         writer.is_unchecked &= landmarks.batches.is_empty();
+        writer.is_check_outdated = false;
         let (base, is_known) = (writer.base, writer.has_lost_file);
 
         // As one of the log's tasks, it holds back a truncation or a move, which would remove the file legitimately.
         let Some(log) = self.log(id) else { return };
-        let Some(dir) = self.dirs.get(log.name.data_dir()) else { return };
+        let dir = &self.dirs[log.dir];
         let (io, turn, path) = (self.io.clone(), dir.file_check.clone(), names::segment(&log.name.dir, base));
         self.file_check.running += 1;
         self.start(id, async move {
@@ -87,6 +88,9 @@ impl LogSet {
         self.file_check.running -= 1;
         let (wall, is_closing) = (self.wall, self.closing.get());
         let Some(log) = self.log_mut(id).filter(|_| is_lost) else { return };
+        if log.writer_mut(base).is_some_and(|writer| writer.is_check_outdated) {
+            return;
+        }
         log.writer_mut(base).into_iter().for_each(|writer| writer.has_lost_file = true);
         let is_replicated = log.is_replicated();
         let Some(writer) = log.writer_to_check().filter(|writer| writer.base == base && !is_closing) else { return };

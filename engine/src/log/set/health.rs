@@ -13,7 +13,6 @@ use crate::log::event::LogEvent;
 use crate::log::files::OpenFile;
 use crate::log::limits::{FULL_RESERVE_BYTES, SHORT_RETRY_MS};
 use crate::log::shortage::Shortage;
-use crate::log::space::grow_to;
 use crate::log::state::{Cut, Health, Lack, Log};
 use crate::log::writer::Writer;
 use crate::log::{names, tasks};
@@ -59,14 +58,14 @@ impl LogSet {
             LogSet::restart_relocation(log);
             log.truncate_to = cutting;
             let needed = match shortage {
-                Shortage::Room => grow_to(0, unwritten, &log.config).min(unwritten.max(1 << 20)),
+                Shortage::Room => unwritten,
                 Shortage::Files | Shortage::Memory => 0,
             };
             log.health = Health::Draining(Lack { shortage, needed });
-            let (dir, data) = (log.name.dir.clone(), log.name.data_dir().to_owned());
+            let (dir, index) = (log.name.dir.clone(), log.dir);
             self.tell_short(id, &dir, shortage, &trouble.error);
             if shortage == Shortage::Room {
-                self.give_back_ready_made(&data);
+                self.request_release(index);
             }
         }
     }
@@ -111,7 +110,8 @@ impl LogSet {
         let error = format!("{}: {}: {}", file.display(), trouble.what, trouble.error);
         tracing::error!(%error, "the log is fenced until a restart has verified it");
         log.health = Health::Fenced;
-        self.dirs.get_mut(log.name.data_dir()).into_iter().for_each(|dir| dir.journal.note_fenced(id));
+        self.dirs[log.dir].journal.note_fenced(id, log);
+        self.dirs[log.dir].account_write_back(log);
         let unwritten: u64 = log.writers.iter_mut().map(Writer::forget_unwritten).sum();
         self.unwritten -= unwritten;
         self.is_short_no_more(id);

@@ -35,7 +35,8 @@ impl LogSet {
     /// A log that starts after such a segment gets a [missing start](LogSet::missing_start), unless a checkpoint says where it starts.
     pub async fn lost_segments(&mut self, is_own: impl Fn([u8; 16], i32) -> bool) -> io::Result<Vec<([u8; 16], i32)>> {
         let (mut lost, unpromised) = (Vec::new(), std::mem::take(&mut self.unpromised));
-        for (data, dir) in &mut self.dirs {
+        for dir in self.dirs.iter_mut() {
+            let data = &dir.path;
             for entry in tasks::list(&self.io, &names::private(data)).await? {
                 let Some((uid, partition, base)) = parse(&entry.name).filter(|it| is_own(it.0, it.1)) else { continue };
                 let mut logs = (0..).zip(&self.logs).filter_map(|(at, log)| Some((LogId(at), log.as_deref()?)));
@@ -60,7 +61,7 @@ impl LogSet {
         }
 
         for (id, offsets) in unpromised {
-            let markers = self.dirs.values().flat_map(|dir| &dir.markers);
+            let markers = self.dirs.iter().flat_map(|dir| &dir.markers);
             if let Some(base) = markers.filter(|it| it.id == id && offsets.contains(&it.base)).map(|it| it.base).min() {
                 self.set_missing_start(id, Some(base));
             }
@@ -81,7 +82,7 @@ impl LogSet {
     /// The marker that the new segment at `base` needs, if any. A log that does not flush promises nothing after a crash.
     pub(super) fn new_marker(&mut self, id: LogId, log: &Log, base: i64) -> Option<PathBuf> {
         let is_replicated = log.is_replicated();
-        let dir = self.dirs.get_mut(log.name.data_dir()).filter(|_| is_replicated && log.flushes())?;
+        let dir = self.dirs.find_mut(log.name.data_dir()).filter(|_| is_replicated && log.flushes())?;
         let name = format!("{PREFIX}{}-{}-{base}", names::hex(&log.uid), log.partition);
         let path = names::private(log.name.data_dir()).join(name);
         dir.markers.push(Marker { id, base, path: path.clone() });
@@ -90,11 +91,11 @@ impl LogSet {
 
     /// The markers that a checkpoint taken now makes obsolete, and those of segments that were truncated or deleted.
     pub(super) fn take_obsolete_markers(&mut self, data: &Path) -> Vec<PathBuf> {
-        let mut markers = self.dirs.get_mut(data).map(|dir| std::mem::take(&mut dir.markers)).unwrap_or_default();
+        let mut markers = self.dirs.find_mut(data).map(|dir| std::mem::take(&mut dir.markers)).unwrap_or_default();
         let is_needed =
             |it: &Marker| self.log(it.id).is_some_and(|log| (log.promise(false).1..log.end).contains(&it.base));
         let obsolete = markers.extract_if(.., |it| !is_needed(it)).map(|it| it.path).collect();
-        if let Some(dir) = self.dirs.get_mut(data) {
+        if let Some(dir) = self.dirs.find_mut(data) {
             dir.markers = markers;
         }
         obsolete

@@ -8,6 +8,7 @@ mod append;
 mod checkpoint;
 mod commit;
 mod compact;
+mod dirs;
 mod drive;
 mod empty;
 mod file_check;
@@ -20,6 +21,7 @@ mod readback;
 mod relocate;
 mod remove;
 mod repair;
+mod reserve;
 mod retain;
 mod scrub;
 mod seal;
@@ -27,6 +29,7 @@ mod shutdown;
 mod snapshot;
 mod truncate;
 mod verbatim;
+mod write_back;
 
 pub use compact::{CompactionPace, CompactionTerms};
 pub(super) use journal::LogJournal;
@@ -36,32 +39,33 @@ pub use relocate::{FutureLog, RelocateError};
 pub(super) use remove::remove_folder;
 pub(super) use repair::RepairPass;
 pub use shutdown::{Shutdown, ShutdownError};
+pub(super) use write_back::LogWriteBack;
 
-use super::commit_rounds::CommitRounds;
 use super::compact::throttle::Throttle;
 use super::config::{LogConfig, LogId, LogLimits, LogName};
+use super::device::Devices;
 use super::epochs::Epochs;
 use super::event::{LogEvent, LogOffsets};
-use super::files::ReadFiles;
+use super::files::{OpenFile, ReadFiles};
 use super::index_cache::IndexCache;
-use super::limits::{BEGIN_AT_ONCE, READ_CACHE_BYTES_MAX};
-use super::rate::Rate;
+use super::limits::{BEGIN_AT_ONCE, BEGIN_AT_ONCE_MIN, READ_CACHE_BYTES_MAX};
+use super::policy::CommitPolicy;
 use super::read_cache::ReadCache;
 use super::recovery::RecoveredLog;
 use super::repair::{Suspects, exchange};
 use super::scheduler::{DiskScheduler, InFlight};
 use super::state::{Health, Log};
+use super::stats::CommitStats;
 use crate::io::{Done, Op, Owner, Token};
 use crate::mem::Gauge;
 use crate::shard::{Class, Io};
 use crate::time::{Mono, Wall};
+use dirs::{DirState, Dirs};
 use outcome::Outcome;
-use records::btree::CollectBTree;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::time::Duration;
 
 /// A data folder as this shard uses it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,7 +100,9 @@ pub struct LogSet {
     io: Io,
     limits: LogLimits,
     shard: u16,
-    dirs: BTreeMap<PathBuf, DirState>,
+    devices: Devices,
+    policy: CommitPolicy,
+    dirs: Dirs,
     logs: Vec<Option<Box<Log>>>,
     /// Occupied slots of `logs`. Those of deleted logs stay empty.
     log_count: usize,
@@ -127,11 +133,7 @@ pub struct LogSet {
     copied: u64,
     /// Bytes of begun blocks that were copied, for the next chunk or for a write of whole blocks, ever.
     edges: u64,
-    /// Of all logs together.
-    rate: Rate,
-    rounds: CommitRounds,
-    /// The commits of hot logs that ended in this turn, each with its latency and its number of batches.
-    ended_commits: Vec<(LogId, Duration, usize)>,
+    stats: CommitStats,
     work: DiskWork,
     serial: u64,
     now: Mono,
@@ -155,30 +157,13 @@ pub struct LogSet {
     unpromised: Vec<(LogId, std::ops::Range<i64>)>,
 }
 
-/// What the set knows of a data folder.
-struct DirState {
-    incarnation: u64,
-    /// When the durable offsets are to be written; none while nothing changed.
-    checkpoint_at: Option<Mono>,
-    checkpointing: Rc<Cell<bool>>,
-    /// The last one could not be written, which was said once.
-    checkpoint_failed: Rc<Cell<bool>>,
-    /// One writer of the checkpoint file at a time, in the order of what they wrote down.
-    lock: Class,
-    markers: Vec<markers::Marker>,
-    /// Checks for lost segment files take one descriptor at a time, and do not wait for another disk.
-    file_check: Class,
-    scheduler: DiskScheduler,
-    journal: journal::Journal,
-}
-
 /// What an op of the writer was for.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 enum LogOp {
     Write { id: LogId, base: i64, range: std::ops::Range<u64> },
     Sync { id: LogId, base: i64, upto: u64 },
     Reserve { id: LogId, base: i64, upto: u64 },
-    Journal { data: PathBuf, sequence: u64 },
+    Journal { dir: usize, sequence: u64, _file: Rc<OpenFile> },
 }
 
 /// Pending ops by token payload.
@@ -215,23 +200,34 @@ impl Ops {
 impl LogSet {
     /// An empty set for logs in `dirs`, which exist. `shard` names this shard's private files.
     pub fn new(io: Io, limits: LogLimits, shard: u16, dirs: Vec<ShardDir>) -> LogSet {
+        LogSet::sharing(&Devices::private(shard), io, limits, shard, dirs)
+    }
+
+    /// As [`LogSet::new`], for one of several shards. All must have the same `limits`.
+    pub fn sharing(devices: &Devices, io: Io, limits: LogLimits, shard: u16, dirs: Vec<ShardDir>) -> LogSet {
         let background = Class::new(&io, limits.background_ops);
         let catch_up = Class::new(&io, limits.catch_up_ops);
-        let beginning = Class::new(&io, BEGIN_AT_ONCE);
+        let beginning = Class::new(&io, (BEGIN_AT_ONCE / devices.shards()).max(BEGIN_AT_ONCE_MIN));
         let files = Rc::new(RefCell::new(ReadFiles::new(limits.read_files_max)));
         let read_cache = ReadCache::new((limits.tail_cache_bytes / 4).min(READ_CACHE_BYTES_MAX), limits.idle_ms / 2);
         let (now, wall) = (io.now(), io.wall());
         let closing = Rc::new(Cell::new(false));
-        let scrub = scrub::Scrub::new(&io, &limits, background.clone(), Rc::clone(&closing));
-        let relocations = relocate::Pace::new(&io, limits.relocate_bytes_per_s);
+        let scrub = scrub::Scrub::new(&io, &limits, background.clone(), devices.scrubbing(), Rc::clone(&closing));
+        let relocations = relocate::Pace::new(&io, limits.relocate_bytes_per_s, devices.moving());
         let compacting = compact::Compacting::new(now, &limits);
-        let dirs = dirs.into_iter().map(|dir| (dir.path, DirState::new(&io, dir.incarnation))).collect_map();
+        let join = |ShardDir { path, incarnation }| {
+            let seat = devices.join(&path, &limits, io.with_driver(|driver| driver.waker()));
+            DirState::new(&io, path, incarnation, seat)
+        };
+        let dirs = Dirs::new(dirs.into_iter().map(join).collect());
         LogSet {
             retention_at: now.plus_millis(limits.retention_check_ms),
             file_check: file_check::FileCheck::new(&io),
             io,
             limits,
             shard,
+            devices: devices.clone(),
+            policy: devices.policy(),
             dirs,
             logs: Vec::new(),
             log_count: 0,
@@ -253,9 +249,7 @@ impl LogSet {
             unwritten: 0,
             copied: 0,
             edges: 0,
-            rate: Rate::default(),
-            rounds: CommitRounds::default(),
-            ended_commits: Vec::new(),
+            stats: CommitStats::default(),
             work: DiskWork::default(),
             serial: 0,
             now,
@@ -284,7 +278,6 @@ impl LogSet {
         config: LogConfig,
         start_offset: i64,
     ) -> LogId {
-        assert!(self.dirs.contains_key(name.data_dir()), "{} is no folder of this set", name.data_dir().display());
         let mut log = Log::new(name, uid, partition, self.limits.bound(config), start_offset);
         log.jitter_ms = self.jitter(&log.config);
         self.add(log)
@@ -292,7 +285,6 @@ impl LogSet {
 
     /// Takes a recovered log into service.
     pub fn adopt(&mut self, recovered: RecoveredLog, config: LogConfig) -> LogId {
-        assert!(self.dirs.contains_key(recovered.name.data_dir()), "a log is adopted where its data folder is");
         let unpromised_from = recovered.unpromised_from;
         let mut log = recovered.into_log(self.limits.bound(config));
         log.jitter_ms = self.jitter(&log.config);
@@ -304,7 +296,7 @@ impl LogSet {
     }
 
     fn add(&mut self, mut log: Log) -> LogId {
-        log.last_used = self.now;
+        (log.dir, log.last_used) = (self.dirs.index_of(log.name.data_dir()), self.now);
         self.log_count += 1;
         self.logs.push(Some(Box::new(log)));
         LogId(u32::try_from(self.logs.len() - 1).unwrap_or_else(|_| unreachable!("memory ends before 2^32 logs")))
@@ -385,6 +377,11 @@ impl LogSet {
         DiskWork { unwritten_bytes: self.unwritten, ..self.work }
     }
 
+    /// What the commit policy has decided for its logs.
+    pub fn commit_stats(&self) -> CommitStats {
+        self.stats
+    }
+
     /// Bytes of tail memory of all logs.
     pub fn held_bytes(&self) -> usize {
         self.held
@@ -406,10 +403,9 @@ impl LogSet {
         let files = self.file_check.deadline().filter(|_| logs && !self.closing.get());
         let logs = logs.then_some(self.retention_at);
         let timer = self.timers.first().map(|&(at, _)| at);
-        let checkpoint =
-            self.dirs.values().filter(|dir| !dir.checkpointing.get()).filter_map(|dir| dir.checkpoint_at).min();
+        let dirs = self.dirs.iter().filter_map(|dir| dir.deadline(self.now)).min();
         let reads = self.read_cache.borrow().deadline();
-        [logs, reads, scrub, compacting, files, timer, checkpoint, self.idle_at].into_iter().flatten().min()
+        [logs, reads, scrub, compacting, files, timer, dirs, self.idle_at].into_iter().flatten().min()
     }
 
     fn log(&self, id: LogId) -> Option<&Log> {
@@ -442,11 +438,11 @@ impl LogSet {
 
     /// The scheduler of a log directory.
     fn scheduler(&self, data: &Path) -> DiskScheduler {
-        self.dirs.get(data).map(|dir| dir.scheduler.clone()).unwrap_or_default()
+        self.dirs.find(data).map(|dir| dir.seat.scheduler().clone()).unwrap_or_default()
     }
 
     fn scheduler_of(&self, id: LogId) -> DiskScheduler {
-        self.data_dir(id).map(|data| self.scheduler(data)).unwrap_or_default()
+        self.log(id).map(|log| self.dirs[log.dir].seat.scheduler().clone()).unwrap_or_default()
     }
 
     /// Paces a compaction or a repair of the log.
@@ -480,6 +476,12 @@ impl LogSet {
         self.spawn(id, task);
     }
 
+    /// Starts a task that belongs to a log directory, and to none of its logs.
+    fn start_on_dir(&mut self, dir: usize, task: impl Future<Output = outcome::Result> + 'static) {
+        self.dirs[dir].tasks += 1;
+        self.spawn(LogId(u32::MAX), task);
+    }
+
     /// Runs a task that hands back one outcome, without counting it among the log's tasks.
     fn spawn(&self, id: LogId, task: impl Future<Output = outcome::Result> + 'static) {
         let outcomes = Rc::clone(&self.outcomes);
@@ -498,11 +500,11 @@ impl LogSet {
     /// Takes a completion of `Owner::Log`.
     pub fn handle(&mut self, done: Done) {
         let (what, in_flight) = self.ops.end(done.token);
-        let (now, bytes) = (self.io.now(), done.result.as_ref().map_or(0, |bytes| *bytes as usize));
-        if let Some(latency) = in_flight.and_then(|in_flight| in_flight.end(now, bytes))
-            && let LogOp::Write { id, .. } = what
-        {
-            self.commit_ended(id, now, latency);
+        let bytes = done.result.as_ref().map_or(0, |bytes| *bytes as usize);
+        let latency = in_flight.map(|in_flight| in_flight.end(self.io.now(), bytes));
+        latency.into_iter().for_each(|latency| self.stats.latency.record(latency));
+        if let (LogOp::Write { id, .. }, Some(latency)) = (&what, latency) {
+            self.commit_ended(*id, || latency);
         }
         match (&what, &done.result) {
             (LogOp::Reserve { .. }, _) => {}
@@ -527,7 +529,9 @@ impl LogSet {
                 self.reserve_done(id, base, upto, done.result);
                 id
             }
-            LogOp::Journal { data, sequence } => return self.block_done(&data, sequence, done.result),
+            LogOp::Journal { dir, sequence, .. } => {
+                return self.block_done(dir, sequence, done.result.map(|_| latency.unwrap_or_default()));
+            }
         };
         self.mark_dirty(id);
     }
@@ -537,7 +541,10 @@ impl LogSet {
         self.now = now;
         self.wall = wall;
         self.take_outcomes();
-        self.sample_commits();
+        for dir in 0..self.dirs.len() {
+            self.take_news(dir);
+            self.pump_write_backs(dir);
+        }
         while let Some(&(at, id)) = self.timers.first()
             && at <= now
         {
@@ -548,13 +555,16 @@ impl LogSet {
             self.retention_at = now.plus_millis(self.limits.retention_check_ms);
             self.check_retention();
         }
+        (0..self.dirs.len()).for_each(|dir| self.admit_to_journal(dir));
         for _ in 0..self.dirty.len() {
             if let Some(id) = self.dirty.pop_front() {
                 self.drive(id);
             }
         }
-        self.pump_journals();
-        self.io.with_driver(|driver| driver.defer_wakeups(self.rounds.quiet_until(now)));
+        for dir in 0..self.dirs.len() {
+            self.pump_journal(dir);
+            self.pump_release(dir);
+        }
         if self.read_cache.borrow_mut().expire(now) {
             self.idle_at.get_or_insert(now.plus_millis(self.limits.idle_ms));
         }
@@ -564,20 +574,26 @@ impl LogSet {
         self.look_for_compaction();
         self.write_checkpoints();
     }
-}
 
-impl DirState {
-    fn new(io: &Io, incarnation: u64) -> DirState {
-        DirState {
-            incarnation,
-            checkpoint_at: None,
-            checkpointing: Rc::default(),
-            checkpoint_failed: Rc::default(),
-            lock: Class::new(io, 1),
-            markers: Vec::new(),
-            file_check: Class::new(io, 1),
-            scheduler: DiskScheduler::default(),
-            journal: journal::Journal::default(),
+    /// Applies what has changed for this shard on the device of a log directory.
+    fn take_news(&mut self, index: usize) {
+        let DirState { seat, journal, write_backs, .. } = &mut self.dirs[index];
+        if !seat.take_news() {
+            return;
+        }
+        (journal.is_changed, write_backs.is_changed) = (true, true);
+        let (status, must_release, is_releasing) = seat.with(|state, me| {
+            state.journal.collect(me, &mut journal.receipts);
+            (state.journal.status_for(me), state.release.take_duty(me), state.release.is_in_progress())
+        });
+
+        // The receipts come first: the new status may ask for a flush of what they pin.
+        self.apply_receipts(index);
+        self.set_journal_status(index, status);
+        if must_release {
+            self.begin_release(index);
+        } else if !is_releasing {
+            self.resume_after_release(index);
         }
     }
 }

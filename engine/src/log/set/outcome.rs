@@ -1,7 +1,8 @@
 //! What tasks hand back to the set, and what the set makes of it.
 
 use super::{
-    LogSet, compact::Step, empty, health::Trouble, journal::Made, relocate, repair, retain::Removed, truncate::CutJob,
+    LogSet, compact::Step, empty, health::Trouble, journal::FileEvent, relocate, repair, reserve::SpaceEvent,
+    retain::Removed, truncate::CutJob,
 };
 use crate::log::config::LogId;
 use crate::log::files::OpenFile;
@@ -41,8 +42,12 @@ pub(super) enum Result {
     Probed(io::Result<bool>),
     /// Files of segments out of service were taken away.
     Removed(Removed),
-    /// A journal for this data folder is ready.
-    Journal { data: PathBuf, made: io::Result<Made> },
+    /// A segment's preallocated space was released.
+    Trimmed { base: i64, result: io::Result<()> },
+    /// A task of the log directory `dir` has ended.
+    Journal { dir: usize, event: FileEvent },
+    /// Likewise.
+    Space { dir: usize, event: SpaceEvent },
     /// A pass of compaction has come so far.
     Compaction(Step),
     /// The snapshot is durable, or was given up with a warning; or it comes back, to be tried again.
@@ -127,7 +132,15 @@ impl LogSet {
             Result::Emptying { step, result } => self.emptying(id, step, result),
             Result::Probed(enough) => self.probed(id, enough),
             Result::Removed(removed) => self.removed(id, removed),
-            Result::Journal { data, made } => self.journal_made(&data, made),
+            Result::Trimmed { base, result } => self.trimmed(id, base, result),
+            Result::Journal { dir, event } => {
+                self.dirs[dir].tasks -= 1;
+                self.journal_file_event(dir, event);
+            }
+            Result::Space { dir, event } => {
+                self.dirs[dir].tasks -= 1;
+                self.space_event(dir, event);
+            }
             Result::Compaction(step) => self.compaction(id, step),
             Result::Snapshot(again) => self.snapshot_written(id, again),
             Result::ReadBack(outcome) => self.segment_read_back(*outcome),

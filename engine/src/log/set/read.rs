@@ -40,7 +40,6 @@ impl LogSet {
     /// Carries a plan out in a task. Every batch's checksum is verified before it is handed out; an empty answer means
     /// that nothing at or past the offset is there any more.
     pub fn read_disk(&mut self, plan: ReadPlan) -> impl Future<Output = Result<Vec<Slice>, ReadError>> + 'static {
-        self.rounds.handle_other_io(self.now);
         self.evict_over_budget();
         self.reader(plan.id).read(plan)
     }

@@ -7,6 +7,7 @@ use crate::log::scrub::{self, Slowly};
 use crate::log::state::Health;
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// How far a log has been read since [`LogSet::read_back`].
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +49,7 @@ impl LogSet {
 
             self.readbacks.is_reading = true;
             let (class, closing) = (self.background.clone(), Rc::clone(&self.closing));
-            let pace = Slowly { class, bytes_per_s: u64::MAX, next: Rc::default(), closing };
+            let pace = Slowly { class, bytes_per_s: u64::MAX, pacer: Arc::default(), closing };
             let (io, scheduler) = (self.io.clone(), self.scheduler_of(id));
             self.spawn(id, async move { Result::ReadBack(Box::new(job.run(&io, pace, scheduler).await)) });
         }

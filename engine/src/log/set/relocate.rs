@@ -9,6 +9,7 @@ use super::health::Trouble;
 use super::outcome::Result;
 use crate::log::check::{Check, Known};
 use crate::log::config::LogId;
+use crate::log::device::Pacer;
 use crate::log::event::LogEvent;
 use crate::log::index::Start;
 use crate::log::limits::{RELOCATE_BYTES, SHORT_RETRY_MS};
@@ -25,6 +26,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// A log on its way to another data folder.
 #[derive(Default)]
@@ -120,24 +122,21 @@ pub struct FutureLog {
     pub end: i64,
 }
 
-/// How fast all moves of a shard may be together; one step at a time.
+/// How fast the moves of all shards may be together. Each shard takes one step at a time.
 pub(super) struct Pace {
-    pub(super) class: Class,
-    pub(super) bytes_per_s: u64,
-    pub(super) next: Rc<Cell<Mono>>,
+    class: Class,
+    bytes_per_s: u64,
+    pacer: Arc<Pacer>,
 }
 
 impl Pace {
-    pub(super) fn new(io: &Io, bytes_per_s: u64) -> Pace {
-        Pace { class: Class::new(io, 1), bytes_per_s: bytes_per_s.max(1), next: Rc::default() }
+    pub(super) fn new(io: &Io, bytes_per_s: u64, pacer: Arc<Pacer>) -> Pace {
+        Pace { class: Class::new(io, 1), bytes_per_s: bytes_per_s.max(1), pacer }
     }
 
     /// When the step after `bytes` may begin.
     fn after(&self, now: Mono, bytes: u64) -> Mono {
-        let cost_ns = u128::from(bytes) * 1_000_000_000 / u128::from(self.bytes_per_s);
-        let from = self.next.get().max(now);
-        self.next.set(Mono(from.0.saturating_add(u64::try_from(cost_ns).unwrap_or(u64::MAX))));
-        self.next.get()
+        self.pacer.charge(now, bytes, self.bytes_per_s).end
     }
 }
 
@@ -145,7 +144,7 @@ impl LogSet {
     /// Moves the log to another data folder of the set, in the background; `Relocated` or `NotRelocated` says how it ended.
     /// A move to yet another folder is given up; to the folder that the log lies in, it only does that.
     pub fn relocate(&mut self, id: LogId, to: &Path) -> std::result::Result<(), RelocateError> {
-        if !self.dirs.contains_key(to) {
+        if self.dirs.find(to).is_none() {
             return Err(RelocateError::NoSuchFolder);
         }
         let log = self.log_mut(id).filter(|log| !matches!(log.health, Health::Fenced) && !log.damaged);
@@ -172,7 +171,7 @@ impl LogSet {
 
         // A pause computed from a very low rate could outlast the throttle by days.
         let now = self.now;
-        self.relocations.next.set(now);
+        self.relocations.pacer.reset();
         for id in (0..).map(LogId).take(self.logs.len()) {
             if let Some(moving) = self.log_mut(id).and_then(|log| log.relocation.as_mut()) {
                 moving.not_before = now;
@@ -310,8 +309,6 @@ impl LogSet {
             self.events.push_back(LogEvent::NotRelocated { id, error });
             return self.discard(id, log);
         }
-        let from_data = log.name.data_dir().to_owned();
-        self.dirs.get_mut(&from_data).into_iter().for_each(|dir| dir.journal.forget_queued(id));
         log.rest();
         log.health = Health::Switching { started: true };
         let Some(moving) = &mut log.relocation else { return };
@@ -448,8 +445,10 @@ impl LogSet {
         self.forget_in_journal(id);
         self.checkpoint_now(id);
         self.forget_cached(id);
-        let Some(log) = self.any_log_mut(id) else { return };
+        let Some(log) = self.logs.get_mut(id.0 as usize).and_then(Option::as_deref_mut) else { return };
         let Some(moving) = log.relocation.take() else { return };
+        self.dirs[log.dir].forget_write_back(log);
+        log.dir = self.dirs.index_of(&moving.to);
         let old = log.move_into(&moving.to);
         let (deleted, delay_ms) = (names::deleted_folder(&old, &log.uid), log.config.file_delete_delay_ms);
         match log.health {

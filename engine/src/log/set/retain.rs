@@ -17,7 +17,7 @@ use crate::shard::Io;
 use crate::time::Wall;
 use std::collections::HashMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::rc::Rc;
 
 /// Clocks differ; Kafka takes records as far ahead.
@@ -143,7 +143,8 @@ impl LogSet {
         }
         let Some(mut log) = self.logs.get_mut(id.0 as usize).and_then(Option::take) else { return };
         let is_hot = log.rate.bytes_per_s >= self.limits.spare_rate_min;
-        let may_recycle = is_hot && self.io.caps().direct && !log.is_linked && self.short.is_empty();
+        let may_recycle =
+            is_hot && self.io.caps().direct && !log.is_cached() && !log.is_linked && self.short.is_empty();
         let most = if may_recycle { self.recycled_most(&log) } else { 0 };
         let recycled: Vec<_> = (0..most).map(|_| self.private_path(&log, "recycled")).collect();
         (log.obsolete.is_leaving, log.obsolete.recycling) = (true, recycled.len());
@@ -198,13 +199,6 @@ impl LogSet {
         self.remove_below_start(id);
     }
 
-    /// A data folder is full: files that were kept for later segments go at once.
-    pub(super) fn give_back_ready_made(&mut self, data: &Path) {
-        let logs = self.logs.iter_mut().flatten().filter(|log| log.name.data_dir() == data);
-        let files = logs.flat_map(|log| log.recycled.drain(..)).collect();
-        self.unlink_all(files);
-    }
-
     /// Removes private files that nothing refers to any more.
     pub(super) fn unlink_all(&self, files: Vec<PathBuf>) {
         if files.is_empty() {
@@ -250,20 +244,21 @@ impl LogSet {
         let idle_ns = self.limits.idle_ms * 1_000_000;
         // What goes back to the pool now leaves it with the next look, unless somebody wants it before.
         let mut look_again = false;
-        let (mut behind, mut unused) = (Vec::new(), Vec::new());
+        let (mut behind, mut trimmed, mut unused) = (Vec::new(), Vec::new(), Vec::new());
         for (at, log) in self.logs.iter_mut().enumerate().filter_map(|(at, log)| Some((at, log.as_deref_mut()?))) {
             let is_idle = self.now.0.saturating_sub(log.last_used.0) >= idle_ns;
-            if is_idle && log.writers.iter().any(Writer::has_unsubmitted) {
-                log.writers.iter_mut().for_each(Writer::fill);
+            let is_behind = log.writers.iter().any(Writer::is_behind_journal);
+            if is_idle && is_behind {
                 behind.push(LogId(at as u32));
             }
             let written = log.writers.iter().all(|writer| writer.is_written() && writer.is_quiet());
             let open = !log.tail.is_empty();
             // A shutdown restores a lost file from its descriptor.
-            if is_idle && written && !self.closing.get() {
+            if is_idle && written && !is_behind && !self.closing.get() {
                 let freed = log.tail.evict_all();
                 self.held -= freed;
                 look_again |= freed > 0;
+                trimmed.extend(log.order_idle_trim().then_some(LogId(at as u32)));
                 log.rest();
                 (log.rate, log.chunk_len) = (Rate::default(), CHUNK_MIN);
                 unused.extend(log.take_spares());
@@ -272,7 +267,8 @@ impl LogSet {
             }
         }
         self.unlink_all(unused);
-        behind.into_iter().for_each(|id| self.mark_dirty(id));
+        behind.into_iter().for_each(|id| self.request_flush(id));
+        trimmed.into_iter().for_each(|id| self.mark_dirty(id));
         if look_again {
             self.idle_at = Some(self.now.plus_millis(self.limits.idle_ms.max(1)));
         }

@@ -4,6 +4,7 @@
 
 use super::LogSet;
 use crate::log::config::{LogId, LogLimits};
+use crate::log::device::Pacer;
 use crate::log::event::LogEvent;
 use crate::log::limits::SCRUB_FIRST_MS;
 use crate::log::names;
@@ -16,6 +17,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// Where the scrub stands.
 pub(super) struct Scrub {
@@ -40,10 +42,10 @@ struct Pass {
 }
 
 impl Scrub {
-    pub(super) fn new(io: &Io, limits: &LogLimits, class: Class, closing: Rc<Cell<bool>>) -> Scrub {
+    pub(super) fn new(io: &Io, limits: &LogLimits, class: Class, pacer: Arc<Pacer>, closing: Rc<Cell<bool>>) -> Scrub {
         let first = io.now().plus_millis(limits.scrub_interval_ms.min(SCRUB_FIRST_MS));
         let is_on = limits.scrub_interval_ms > 0 && limits.scrub_bytes_per_s > 0;
-        let pace = Slowly { class, bytes_per_s: limits.scrub_bytes_per_s, next: Rc::default(), closing };
+        let pace = Slowly { class, bytes_per_s: limits.scrub_bytes_per_s, pacer, closing };
         Scrub {
             at: is_on.then_some(first),
             done: Rc::default(),

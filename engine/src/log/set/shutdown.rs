@@ -4,6 +4,7 @@ use super::LogSet;
 use super::seal::{SealedFile, complete};
 use crate::io::{Done, Owner};
 use crate::log::config::LogId;
+use crate::log::device::Seat;
 use crate::log::index::SegmentIndex;
 use crate::log::state::{Health, SegmentIndexState};
 use crate::log::tasks::CheckpointJob;
@@ -167,7 +168,7 @@ impl LogSet {
         self.ops.pending() == 0
             && self.outcomes.borrow().is_empty()
             && self.unsettled().next().is_none()
-            && self.dirs.values().all(|dir| !dir.checkpointing.get())
+            && self.dirs.iter().all(|dir| !dir.checkpointing.get() && dir.tasks == 0 && !dir.journal.is_changed)
     }
 
     /// Logs that have something to write, to flush or to finish.
@@ -184,7 +185,7 @@ impl LogSet {
     }
 
     fn unclean_checkpoints(&self) -> Vec<CheckpointJob> {
-        self.dirs.keys().filter_map(|data| self.checkpoint_job(data, None, false)).collect()
+        self.dirs.iter().filter_map(|dir| self.checkpoint_job(&dir.path, None, false)).collect()
     }
 
     fn closing_job(&mut self) -> ClosingJob {
@@ -215,11 +216,11 @@ impl LogSet {
             }
         }
         // A log that still has its folder's name is found by the next start, which needs the journal to make it whole.
-        let journals = self.dirs.values_mut().filter_map(|dir| dir.journal.take_path());
-        obsolete.extend(journals.filter(|_| self.leaving.folders.is_empty()));
+        let seats =
+            self.dirs.iter().filter(|_| self.leaving.folders.is_empty()).map(|dir| Rc::clone(&dir.seat)).collect();
         self.files.borrow_mut().clear();
-        let checkpoints = self.dirs.keys().filter_map(|data| self.checkpoint_job(data, None, true)).collect();
-        ClosingJob { io: self.io.clone(), segments, obsolete, checkpoints, unclean }
+        let checkpoints = self.dirs.iter().filter_map(|dir| self.checkpoint_job(&dir.path, None, true)).collect();
+        ClosingJob { io: self.io.clone(), segments, obsolete, seats, checkpoints, unclean }
     }
 }
 
@@ -229,6 +230,8 @@ struct ClosingJob {
     /// Segment file, index file, index and writer of every segment that was written.
     segments: Vec<(PathBuf, PathBuf, Rc<SegmentIndex>, Option<Writer>)>,
     obsolete: Vec<PathBuf>,
+    /// The directories whose journals this set needs no more.
+    seats: Vec<Rc<Seat>>,
     /// The last checkpoint of each data folder.
     checkpoints: Vec<CheckpointJob>,
     /// The same for a stop that cannot be clean, because the files of a log are gone, say: then it has to be known what was in them.
@@ -251,6 +254,9 @@ impl ClosingJob {
         }
         for path in self.obsolete {
             tasks::unlink(&self.io, &path).await?;
+        }
+        for journal in self.seats.iter().filter_map(|seat| seat.with(|state, me| state.journal.leave(me))) {
+            journal.remove(&self.io).await?;
         }
         for checkpoint in self.checkpoints {
             checkpoint.run(&self.io).await?;

@@ -5,7 +5,7 @@ use super::LogSet;
 use crate::log::config::LogId;
 use crate::log::event::{AppendError, AppendInfo, Body, Facts, VerbatimError};
 use crate::log::gaps;
-use crate::log::group_commit::GroupCommit;
+use crate::log::policy::Regroup;
 use crate::log::state::Log;
 use crate::log::writer::WriterFile;
 use crate::time::Wall;
@@ -23,7 +23,7 @@ impl LogSet {
         if let Some(log) = self.log_mut(id) {
             log.has_followed = true;
             // A fetch response is a complete group.
-            log.group_commit = GroupCommit::default();
+            log.regroup = Regroup::default();
         }
         if gap.is_empty() {
             return Ok(self.take(id, &facts, body));

@@ -3,9 +3,10 @@
 use super::{Advice, Verified, log_folder};
 use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::copies::{first_difference, open_copy};
-use crate::log::journal::{JournalDamage, read_journal};
+use crate::log::journal::{Image, JournalDamage, read_journal};
 use crate::log::limits::STATE_BYTES_MAX;
 use crate::log::recovery::Promised;
+use crate::log::versions::check_journal_version;
 use crate::log::{RecoverHints, check_version, names, tasks};
 use crate::shard::Io;
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,7 +120,14 @@ async fn checkpoint(io: &Io, path: &Path, promises: &mut Promises, verified: &mu
 
 /// A killed broker leaves one; the next start puts what it holds into the segments.
 async fn journal(io: &Io, path: &Path, promises: &mut Promises, verified: &mut Verified) {
-    let Some(file) = of_known_version(io, path, verified).await else { return };
+    let file = match Image::load(io, path).await {
+        Ok(file) => file,
+        Err(error) => return verified.note_unreadable(path, &error),
+    };
+    verified.note_read(file.bytes_in_use());
+    if let Err(error) = check_journal_version(path, &file) {
+        return verified.note(path, error.to_string(), Advice::RestoreFile);
+    }
     match read_journal(&file) {
         Ok(live) => promises.in_journal.extend(live.iter().map(|one| (one.place.uid, one.place.partition))),
         Err(JournalDamage { position, sequence }) => {

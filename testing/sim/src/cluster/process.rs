@@ -12,7 +12,7 @@ use broker::log_dirs::LogDir;
 use broker::{Broker, BrokerSettings, ShardId};
 use engine::io::sim::{Rng, SimDriver, SimWorld};
 use engine::io::{Driver, ListenerId, Op, Owner, Token, UdpId};
-use engine::log::LogLimits;
+use engine::log::{CommitPolicy, LogLimits};
 use engine::mailbox::Parking;
 use engine::shard::Io;
 use engine::time::Mono;
@@ -53,6 +53,8 @@ pub struct Setup {
     pub shards: usize,
     /// Of each shard's logs.
     pub log_limits: LogLimits,
+    /// The thresholds of their write path.
+    pub policy: CommitPolicy,
     /// How many data folders.
     pub folders: usize,
     /// Bytes that a shard's connections may hold.
@@ -166,7 +168,10 @@ impl Process {
             member.io.with_driver(|driver| driver.set_peers(wakers.clone()));
         }
         let (io, scan_orders) = (members[0].io.clone(), settings.clone());
-        let scanned = members[0].io.spawn_for_result(async move { recover::scan(&io, &scan_orders).await });
+        let (shards, policy) = (setup.shards, setup.policy);
+        let scan =
+            async move { recover::scan(&io, &scan_orders).await.map(|it| it.with_commit_policy(shards, policy)) };
+        let scanned = members[0].io.spawn_for_result(scan);
         Process {
             settings,
             stages: Arc::new(Stages::new(wakers)),

@@ -201,10 +201,10 @@ impl Run {
     fn live(&mut self, life: u64) -> Result<(), Violation> {
         while self.rng.below(3) == 0 {
             let turns = 1 + self.rng.below(START_TURNS_MAX) as usize;
-            drop(Shard::boot(&self.world, self.limits.clone(), 1, turns)?);
+            drop(Shard::boot(&self.world, (self.limits.clone(), Default::default()), 1, turns)?);
             self.crash();
         }
-        let (mut shard, found) = Shard::boot_fully(&self.world, &self.limits, 1)?;
+        let (mut shard, found) = Shard::boot_fully(&self.world, (&self.limits, Default::default()), 1)?;
         let Some(Found { recovered, log, .. }) = found.into_iter().find(|found| found.name == NAME) else {
             return Err(Violation::LogLost { log: NAME.to_owned(), durable: 0 });
         };

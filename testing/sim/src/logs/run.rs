@@ -12,7 +12,7 @@ use super::step::{Step, log_config, log_limits};
 use super::violation::Violation;
 use crate::cluster::process::{DATA, Slot};
 use engine::io::sim::{Rng, SimWorld};
-use engine::log::{AppendError, LogConfig, LogEvent, LogId, LogLimits, LogName, LogOffsets, ReadError};
+use engine::log::{AppendError, CommitPolicy, LogConfig, LogEvent, LogId, LogLimits, LogName, LogOffsets, ReadError};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -118,6 +118,7 @@ struct Run {
     moves: Rng,
     folders: usize,
     limits: LogLimits,
+    policy: CommitPolicy,
     /// `None` only between two lives.
     shard: Option<Shard>,
     logs: BTreeMap<String, Model>,
@@ -156,7 +157,8 @@ impl Run {
             limits.relocate_bytes_per_s = 1 << (12 + moves.below(10));
         }
         let (shard, logs, ids, nameless, summary) = Default::default();
-        Ok(Run { world, rng, moves, folders, limits, shard, logs, ids, nameless, epoch: 0, serial: 0, summary })
+        let policy = crate::plan::commit_policy(seed);
+        Ok(Run { world, rng, moves, folders, limits, policy, shard, logs, ids, nameless, epoch: 0, serial: 0, summary })
     }
 
     fn step(&mut self, tell: &mut dyn FnMut(&str)) -> Result<(), Violation> {
@@ -442,7 +444,7 @@ impl Run {
         self.end_life(power_fails);
         for _ in 0..self.rng.below(3) {
             let most = 1 + self.rng.below(RECOVERY_TURNS_MAX) as usize;
-            if let Some(booted) = Shard::boot(&self.world, self.limits.clone(), self.folders, most)? {
+            if let Some(booted) = Shard::boot(&self.world, (self.limits.clone(), self.policy), self.folders, most)? {
                 return self.adopt(booted, Ended::Crashed);
             }
             let power_fails = self.rng.coin();
@@ -458,7 +460,7 @@ impl Run {
     }
 
     fn boot(&mut self, ended: Ended) -> Result<(), Violation> {
-        let booted = Shard::boot_fully(&self.world, &self.limits, self.folders)?;
+        let booted = Shard::boot_fully(&self.world, (&self.limits, self.policy), self.folders)?;
         self.adopt(booted, ended)
     }
 

@@ -6,8 +6,8 @@ use super::violation::Violation;
 use crate::cluster::process::{DATA, Slot};
 use engine::io::sim::SimWorld;
 use engine::log::{
-    LogId, LogLimits, LogSet, Read, ReadError, RecoveredLog, ShardDir, ShutdownError, recover, scan_data_dir,
-    settle_moves,
+    CommitPolicy, Devices, LogId, LogLimits, LogSet, Read, ReadError, RecoveredLog, ShardDir, ShutdownError, recover,
+    scan_data_dir, settle_moves,
 };
 use engine::mem::Slice;
 use engine::shard::Io;
@@ -34,7 +34,7 @@ impl Shard {
     /// Opens everything in the first `folders` data folders, within so many turns; `None` when they did not suffice.
     pub(crate) fn boot(
         world: &SimWorld,
-        limits: LogLimits,
+        (limits, policy): (LogLimits, CommitPolicy),
         folders: usize,
         turns: usize,
     ) -> Result<Option<(Shard, Vec<Found>)>, Violation> {
@@ -44,17 +44,18 @@ impl Shard {
             return Ok(None);
         };
         let (dirs, logs) = opened.map_err(Violation::Boot)?;
-        let set = Some(LogSet::new(io.clone(), limits, 0, dirs));
+        let set = Some(LogSet::sharing(&Devices::new(1, policy), io.clone(), limits, 0, dirs));
         Ok(Some((Shard { io, set }, logs.into_iter().map(Found::new).collect())))
     }
 
     /// As [`Shard::boot`], for a start that is not cut off.
     pub(crate) fn boot_fully(
         world: &SimWorld,
-        limits: &LogLimits,
+        (limits, policy): (&LogLimits, CommitPolicy),
         folders: usize,
     ) -> Result<(Shard, Vec<Found>), Violation> {
-        Shard::boot(world, limits.clone(), folders, TURNS_MAX)?.ok_or_else(|| Violation::Stuck("recovery".to_owned()))
+        Shard::boot(world, (limits.clone(), policy), folders, TURNS_MAX)?
+            .ok_or_else(|| Violation::Stuck("recovery".to_owned()))
     }
 
     #[expect(clippy::expect_used, reason = "only stop takes the set, and it takes the shard too")]

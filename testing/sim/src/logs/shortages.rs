@@ -11,7 +11,7 @@ use super::violation::Violation;
 use crate::cluster::process::DATA;
 use crate::plan::pick;
 use engine::io::sim::{OpKind, Rng, SimWorld};
-use engine::log::{AppendError, LogEvent, LogId, LogLimits, LogName, LogOffsets, ReadError};
+use engine::log::{AppendError, CommitPolicy, LogEvent, LogId, LogLimits, LogName, LogOffsets, ReadError};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -44,6 +44,7 @@ struct World {
     world: SimWorld,
     rng: Rng,
     limits: LogLimits,
+    policy: CommitPolicy,
     shard: Shard,
     logs: BTreeMap<LogId, Model>,
     /// Logs of which a flush failed in this life: one of records, or of what follows from them.
@@ -69,12 +70,13 @@ fn live(seed: u64, tell: &mut dyn FnMut(&str)) -> Result<Summary, Violation> {
     let mut rng = Rng::new(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ 2);
     // A few bytes of the tails' memory at a time, and segments that end often.
     let limits = LogLimits { idle_ms: 50 + rng.below(2_000), ..log_limits(&mut rng) };
-    let (shard, _) = Shard::boot_fully(&world, &limits, 1)?;
+    let policy = crate::plan::commit_policy(seed);
+    let (shard, _) = Shard::boot_fully(&world, (&limits, policy), 1)?;
     let (logs, unflushed, summary) = (BTreeMap::new(), BTreeMap::new(), Summary::default());
     if rng.below(3) == 0 {
         world.faults(|faults| faults.is_without_allocate = true);
     }
-    let mut run = World { world, rng, limits, shard, logs, unflushed, epoch: 1, serial: 0, summary };
+    let mut run = World { world, rng, limits, policy, shard, logs, unflushed, epoch: 1, serial: 0, summary };
     (0..LOGS).for_each(|at| run.create(at));
     for life in 1..=LIVES {
         for _ in 0..SHORTAGES {
@@ -249,7 +251,7 @@ impl World {
         self.world.take_unflushed();
         self.summary.crashes += 1;
         self.epoch += 1;
-        let (shard, found) = Shard::boot_fully(&self.world, &self.limits, 1)?;
+        let (shard, found) = Shard::boot_fully(&self.world, (&self.limits, self.policy), 1)?;
         self.shard = shard;
         self.unflushed.clear();
         let mut models: BTreeMap<String, Model> =

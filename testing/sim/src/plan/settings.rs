@@ -6,7 +6,7 @@ use crate::cluster::process::{PORT, Setup};
 use broker::BrokerSettings;
 use broker::config::Values;
 use broker::settings::{ClusterSettings, ControllerListener, ListenerSettings};
-use engine::log::LogLimits;
+use engine::log::{CommitPolicy, LogLimits};
 use raft::Address;
 use security::acl::ANONYMOUS;
 use security::{Keys, ListenerSecurity, Protocol};
@@ -130,7 +130,15 @@ impl Plan {
         }
         let folders = if self.has(Feature::Folders) { pick(own, &[2, 3]) } else { 1 };
         let quic = self.has(Feature::Quic).then(|| self.congestion());
-        Setup { shards: 1, log_limits, folders, network_bytes, quic, broker }
+        Setup {
+            shards: 1,
+            log_limits,
+            policy: commit_policy(self.seed ^ id as u64),
+            folders,
+            network_bytes,
+            quic,
+            broker,
+        }
     }
 
     /// The congestion controller of QUIC clients and their node.
@@ -166,6 +174,19 @@ fn add_guests(broker: &mut BrokerSettings, bind: SocketAddr) {
     broker.security.listeners =
         open.map(|name| (name.clone(), Arc::default())).chain([(name.clone(), Arc::new(guests))]).collect();
     broker.listeners.push(ListenerSettings { name, bind, advertised: None });
+}
+
+/// The thresholds of the write path. Small ones bring every plan and every kind of write-back into a short run.
+pub(crate) fn commit_policy(seed: u64) -> CommitPolicy {
+    let (rng, mut policy) = (&mut stream(seed, "commit policy"), CommitPolicy::default());
+    policy.direct_bytes = pick(rng, &[2 << 10, 16 << 10, policy.direct_bytes, u64::MAX]);
+    policy.hot_bytes_per_s = pick(rng, &[200 << 10, policy.hot_bytes_per_s, u64::MAX]);
+    policy.gather_bytes = pick(rng, &[0, 1 << 10, policy.gather_bytes]);
+    policy.overlap_bytes = pick(rng, &[0, 0, policy.overlap_bytes]);
+    policy.write_back_bytes = pick(rng, &[4 << 10, 32 << 10, policy.write_back_bytes]);
+    policy.journal_initial_bytes = pick(rng, &[0, policy.journal_initial_bytes]);
+    policy.window_bytes = pick(rng, &[0, 8 << 10, policy.window_bytes]);
+    policy
 }
 
 /// The limits of a node's logs, and the bytes that a shard's connections may hold.

@@ -73,7 +73,7 @@ fn with_journal() -> Result<Run, Violation> {
 }
 
 fn start(seed: u64, limits: LogLimits, config: LogConfig) -> Result<Run, Violation> {
-    let mut run = Run { limits, ..Run::new(seed, 1, Role::Leader)? };
+    let mut run = Run { limits, policy: Default::default(), ..Run::new(seed, 1, Role::Leader)? };
     run.boot(super::Ended::Crashed)?;
     run.create_with(|_| config);
     Ok(run)

@@ -1,0 +1,208 @@
+//! What the shards of a process share because they share its disks: the journal, the budget for write-back and background I/O, and free
+//! space. Partition state is never here.
+//!
+//! ```text
+//!   shard 0 ── Seat ──┐                 ┌─ journal       which batches go into the next block
+//!   shard 1 ── Seat ──┼── Device ── lock ─ write-backs   who may start one
+//!   shard 2 ── Seat ──┘                 └─ release       who has yet to give up preallocated space
+//! ```
+//! There is no thread behind a device. A shard takes the lock at most a few times per turn, never across I/O, and does whatever is
+//! due there for all shards. When that concerns another shard, it rings that shard's doorbell.
+
+mod allowances;
+mod release;
+mod write_backs;
+
+pub(super) use allowances::{KeyMemory, KeyMemoryTicket, Pacer};
+
+use super::config::LogLimits;
+use super::journal::Journal;
+use super::policy::CommitPolicy;
+use super::scheduler::DiskScheduler;
+use crate::io::Waker;
+use release::Release;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use write_backs::WriteBacks;
+
+/// The disks of one process, for [`LogSet::sharing`](super::LogSet::sharing). Clones are the same.
+///
+/// The sets that share it have one journal per log directory. Their limits for the journal, compaction, scrubbing and moves apply to
+/// all of them together.
+#[derive(Clone)]
+pub struct Devices(Arc<Shared>);
+
+struct Shared {
+    policy: CommitPolicy,
+    shards: usize,
+    /// In the names of the journals, which must differ from those of other `Devices` in the same directories.
+    number: u16,
+    by_dir: Mutex<BTreeMap<PathBuf, Arc<Device>>>,
+    key_memory: Arc<KeyMemory>,
+    scrubbing: Arc<Pacer>,
+    moving: Arc<Pacer>,
+}
+
+impl Devices {
+    /// For all `shards` sets of a process.
+    pub fn new(shards: usize, policy: CommitPolicy) -> Devices {
+        Devices::numbered(0, shards, policy)
+    }
+
+    /// For a set that shares nothing.
+    pub(super) fn private(shard: u16) -> Devices {
+        Devices::numbered(shard, 1, CommitPolicy::default())
+    }
+
+    fn numbered(number: u16, shards: usize, policy: CommitPolicy) -> Devices {
+        let (by_dir, key_memory, scrubbing, moving) = Default::default();
+        Devices(Arc::new(Shared { policy, shards: shards.max(1), number, by_dir, key_memory, scrubbing, moving }))
+    }
+
+    pub(super) fn policy(&self) -> CommitPolicy {
+        self.0.policy
+    }
+
+    pub(crate) fn shards(&self) -> usize {
+        self.0.shards
+    }
+
+    pub(super) fn number(&self) -> u16 {
+        self.0.number
+    }
+
+    pub(super) fn key_memory(&self) -> Arc<KeyMemory> {
+        Arc::clone(&self.0.key_memory)
+    }
+
+    pub(super) fn scrubbing(&self) -> Arc<Pacer> {
+        Arc::clone(&self.0.scrubbing)
+    }
+
+    pub(super) fn moving(&self) -> Arc<Pacer> {
+        Arc::clone(&self.0.moving)
+    }
+
+    /// Adds a shard to the device of the log directory `data`.
+    pub(super) fn join(&self, data: &Path, limits: &LogLimits, waker: Arc<dyn Waker>) -> Seat {
+        let create = || {
+            let journal = Journal::new(limits.journal(self.0.shards), limits.journal_flushes_min, self.0.policy);
+            let (write_backs, release, doorbells) = Default::default();
+            let state = Mutex::new(State { journal, write_backs, release, doorbells });
+            Arc::new(Device { state, scheduler: DiskScheduler::default(), overdue_bytes: AtomicU64::new(0) })
+        };
+        let device = Arc::clone(lock(&self.0.by_dir).entry(data.to_owned()).or_insert_with(create));
+
+        let doorbell = Arc::new(Doorbell { has_news: AtomicBool::new(true), waker });
+        let mut state = lock(&device.state);
+        let member = Member(state.doorbells.len());
+        state.doorbells.push(Arc::clone(&doorbell));
+        state.journal.join(member);
+        state.write_backs.join(member);
+        state.release.join(member);
+        drop(state);
+        Seat { device, member, doorbell }
+    }
+}
+
+impl std::fmt::Debug for Devices {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Devices").field("shards", &self.0.shards).finish_non_exhaustive()
+    }
+}
+
+/// One log directory.
+struct Device {
+    state: Mutex<State>,
+    scheduler: DiskScheduler,
+    /// Bytes in the page cache whose flush is due, over all shards.
+    overdue_bytes: AtomicU64,
+}
+
+/// What a device keeps under its lock. Each part is a pure state machine, and lists the members that have to look at it again.
+pub(super) struct State {
+    pub(super) journal: Journal,
+    pub(super) write_backs: WriteBacks,
+    pub(super) release: Release,
+    /// By member.
+    doorbells: Vec<Arc<Doorbell>>,
+}
+
+/// A shard as one device knows it: they are numbered in the order in which they joined.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Member(pub(super) usize);
+
+struct Doorbell {
+    /// Set after the state has changed, and cleared before it is read, so that no change is missed.
+    has_news: AtomicBool,
+    waker: Arc<dyn Waker>,
+}
+
+/// One shard's access to a device.
+pub(super) struct Seat {
+    device: Arc<Device>,
+    member: Member,
+    doorbell: Arc<Doorbell>,
+}
+
+impl Seat {
+    /// Runs `change` under the device's lock, and then wakes the shards that it concerns.
+    pub(super) fn with<T>(&self, change: impl FnOnce(&mut State, Member) -> T) -> T {
+        let mut guard = lock(&self.device.state);
+        let result = change(&mut guard, self.member);
+
+        let State { journal, write_backs, release, doorbells } = &mut *guard;
+        let notified = journal.notified.drain(..).chain(write_backs.notified.drain(..));
+        let mut sleepers = Vec::new();
+        for member in notified.chain(release.notified.drain(..)) {
+            let doorbell = &doorbells[member.0];
+            if !doorbell.has_news.swap(true, Ordering::AcqRel) && member != self.member {
+                sleepers.push(Arc::clone(doorbell));
+            }
+        }
+        // A wake-up is a system call.
+        drop(guard);
+        sleepers.iter().for_each(|doorbell| doorbell.waker.wake());
+        result
+    }
+
+    pub(super) fn has_news(&self) -> bool {
+        self.doorbell.has_news.load(Ordering::Acquire)
+    }
+
+    /// Whether the state has changed for this shard since the last call.
+    pub(super) fn take_news(&self) -> bool {
+        self.has_news() && self.doorbell.has_news.swap(false, Ordering::AcqRel)
+    }
+
+    pub(super) fn scheduler(&self) -> &DiskScheduler {
+        &self.device.scheduler
+    }
+
+    pub(super) fn overdue_bytes(&self) -> u64 {
+        self.device.overdue_bytes.load(Ordering::Relaxed)
+    }
+
+    /// This shard's part of [`Seat::overdue_bytes`] has changed.
+    pub(super) fn change_overdue_bytes(&self, from: u64, to: u64) {
+        self.device.overdue_bytes.fetch_add(to.wrapping_sub(from), Ordering::Relaxed);
+    }
+}
+
+impl Drop for Seat {
+    /// Other shards must not wait for one that has ended, however it did.
+    fn drop(&mut self) {
+        self.with(|state, me| {
+            state.journal.abandon(me);
+            state.write_backs.leave(me);
+            state.release.leave(me);
+        });
+    }
+}
+
+/// A panic under a lock ends the broker. In a library it ends one shard, and the others must still be able to shut down.
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,117 @@
+//! Bounds the write-backs in flight on one device, and serves the shards that wait for one in turn.
+//!
+//! Commits queue behind write-backs, so there are two as long as that keeps up. The limit rises with the most urgent backlog.
+
+use super::Member;
+use crate::log::limits::WRITE_BACKS;
+use std::collections::VecDeque;
+
+#[derive(Default)]
+pub(in crate::log) struct WriteBacks {
+    /// By member.
+    shares: Vec<Share>,
+    /// Running or granted, over all shares.
+    used: usize,
+    /// The members that wait for more than they were granted.
+    line: VecDeque<Member>,
+    pub(super) notified: Vec<Member>,
+}
+
+#[derive(Default)]
+struct Share {
+    running: usize,
+    /// Reserved for the member, which has not heard of it yet.
+    granted: usize,
+    waiting: usize,
+    /// In thousandths.
+    urgency: u64,
+}
+
+impl WriteBacks {
+    pub(super) fn join(&mut self, member: Member) {
+        assert_eq!(member.0, self.shares.len(), "members join in order");
+        self.shares.push(Share::default());
+    }
+
+    pub(super) fn leave(&mut self, me: Member) {
+        self.update(me, 0, 0, 0);
+    }
+
+    /// A member still has `running` write-backs, and `waiting` logs that need one. Returns how many it may start.
+    ///
+    /// `urgency` rises from 0 to 1,000 as its backlog approaches the point at which producers have to wait.
+    pub(in crate::log) fn update(&mut self, me: Member, running: usize, waiting: usize, urgency: u64) -> usize {
+        let share = &mut self.shares[me.0];
+        assert!(running <= share.running, "{running} write-backs run, and {} were allowed", share.running);
+        let granted = share.granted.min(waiting);
+        self.used -= (share.running - running) + (share.granted - granted);
+        *share = Share { running, granted, waiting, urgency };
+        match (waiting > granted, self.line.iter().position(|member| *member == me)) {
+            (true, None) => self.line.push_back(me),
+            (false, Some(at)) => _ = self.line.remove(at),
+            _ => {}
+        }
+
+        let limit = self.limit();
+        while self.used < limit
+            && let Some(next) = self.line.pop_front()
+        {
+            let share = &mut self.shares[next.0];
+            share.granted += 1;
+            self.used += 1;
+            self.line.extend((share.waiting > share.granted).then_some(next));
+            self.notified.extend((next != me).then_some(next));
+        }
+
+        let share = &mut self.shares[me.0];
+        let granted = std::mem::take(&mut share.granted);
+        share.running += granted;
+        share.waiting -= granted;
+        granted
+    }
+
+    fn limit(&self) -> usize {
+        let urgency = self.line.iter().map(|member| self.shares[member.0].urgency).max().unwrap_or(0);
+        WRITE_BACKS.start() + (WRITE_BACKS.end() - WRITE_BACKS.start()) * urgency.min(1000) as usize / 1000
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const A: Member = Member(0);
+    const B: Member = Member(1);
+
+    fn two_shards() -> WriteBacks {
+        let mut write_backs = WriteBacks::default();
+        [A, B].into_iter().for_each(|member| write_backs.join(member));
+        write_backs
+    }
+
+    #[test]
+    fn shards_share_one_limit_and_take_turns() {
+        let mut write_backs = two_shards();
+        assert_eq!([write_backs.update(A, 0, 9, 0), write_backs.update(B, 0, 9, 0)], [2, 0]);
+        assert_eq!(write_backs.update(A, 0, 7, 0), 1, "the other one is B's");
+        assert_eq!(write_backs.notified, [B]);
+        assert_eq!(write_backs.update(B, 0, 9, 0), 1);
+    }
+
+    #[test]
+    fn the_limit_rises_with_urgency() {
+        for (urgency, limit) in [(0, 2), (500, 33), (1000, 64), (9000, 64)] {
+            assert_eq!(two_shards().update(A, 0, 100, urgency), limit);
+        }
+    }
+
+    #[test]
+    fn a_shard_that_leaves_frees_what_it_was_granted() {
+        let mut write_backs = two_shards();
+        write_backs.update(A, 0, 2, 0);
+        write_backs.update(B, 0, 2, 0);
+        write_backs.update(A, 0, 0, 0);
+        write_backs.leave(B);
+        assert_eq!(write_backs.update(A, 0, 9, 0), 2);
+    }
+}

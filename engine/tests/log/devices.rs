@@ -1,0 +1,293 @@
+//! Several shards on one disk. If these break, more cores mean more disk operations, or one shard's trouble costs another's records.
+
+use crate::recorder::quiet;
+use crate::rig::{DATA, Rig, has_journal, world};
+use engine::io::sim::{OpKind, SimWorld};
+use engine::log::{CommitPolicy, Devices, Durability, LogConfig, LogEvent, LogId, LogLimits};
+use std::path::Path;
+
+fn config() -> LogConfig {
+    LogConfig { retention_ms: -1, ..LogConfig::default() }
+}
+
+fn limits() -> LogLimits {
+    LogLimits { journal_bytes: 8 << 20, journal_flushes_min: 2, idle_ms: 600_000, ..quiet() }
+}
+
+/// A process whose shards share its disk. Partition `n` is on shard `n % shards`.
+struct Process {
+    world: SimWorld,
+    shards: Vec<Rig>,
+    logs: Vec<LogId>,
+}
+
+impl Process {
+    fn new(shards: usize, partitions: usize, config: &LogConfig, limits: &LogLimits) -> Process {
+        let (world, mut policy) = (world(1), CommitPolicy::default());
+        policy.journal_initial_bytes = 1 << 20;
+        let devices = Devices::new(shards, policy);
+        let mut shards = Rig::sharing(&world, &devices, shards, config, limits);
+        let count = shards.len();
+        let logs = (0..partitions).map(|n| shards[n % count].find_or_create(n as i32, config)).collect();
+        Process { world, shards, logs }
+    }
+
+    /// With a journal that is in use.
+    fn warmed_up(shards: usize, partitions: usize) -> Process {
+        let mut process = Process::new(shards, partitions, &config(), &limits());
+        while process.sum(|rig| rig.set().commit_stats().journaled) < 2 * partitions as u64 {
+            process.write_all(100);
+        }
+        process
+    }
+
+    fn shard_of(&mut self, partition: usize) -> &mut Rig {
+        let count = self.shards.len();
+        &mut self.shards[partition % count]
+    }
+
+    fn until(&mut self, what: &str, mut ready: impl FnMut(&mut Process) -> bool) {
+        for _ in 0..100_000 {
+            if ready(self) {
+                return;
+            }
+            self.shards.iter_mut().for_each(Rig::turn);
+        }
+        panic!("waited in vain for {what}");
+    }
+
+    fn is_durable(&mut self, partition: usize) -> bool {
+        let id = self.logs[partition];
+        let offsets = self.shard_of(partition).set().offsets(id);
+        offsets.durable == offsets.end
+    }
+
+    fn append(&mut self, partition: usize, bytes: usize) {
+        let id = self.logs[partition];
+        self.shard_of(partition).append(id, 1, bytes).unwrap();
+    }
+
+    fn write(&mut self, partition: usize, bytes: usize) {
+        self.append(partition, bytes);
+        self.until("durable", |process| process.is_durable(partition));
+    }
+
+    /// One request with a batch for every partition.
+    fn write_all(&mut self, bytes: usize) {
+        let partitions = 0..self.logs.len();
+        partitions.clone().for_each(|partition| self.append(partition, bytes));
+        self.until("durable", |process| partitions.clone().all(|partition| process.is_durable(partition)));
+    }
+
+    fn sum(&mut self, count: impl FnMut(&mut Rig) -> u64) -> u64 {
+        self.shards.iter_mut().map(count).sum()
+    }
+
+    fn disk_operations(&mut self) -> u64 {
+        self.sum(|rig| {
+            let work = rig.set().disk_work();
+            work.writes + work.flushes + work.journal_blocks
+        })
+    }
+
+    /// Cuts the power, restarts with one shard, and checks that every log is whole.
+    fn check_after_crash(mut self) {
+        let end_of = |partition: usize| {
+            let id = self.logs[partition];
+            let count = self.shards.len();
+            self.shards[partition % count].set().offsets(id).end
+        };
+        let ends = Vec::from_iter((0..self.logs.len()).map(end_of));
+        self.world.crash();
+        drop(self.shards);
+
+        let mut rig = Rig::simulated(&self.world, &config(), limits());
+        for (partition, end) in ends.into_iter().enumerate() {
+            let id = rig.logs[&format!("t-{partition}")];
+            assert_eq!(rig.set().offsets(id).end, end, "partition {partition}");
+            rig.check_whole(id);
+        }
+    }
+}
+
+#[test]
+fn a_request_costs_the_same_few_writes_on_any_number_of_shards() {
+    for shards in [1, 2, 32, 128] {
+        let mut process = Process::warmed_up(shards, 128);
+        let blocks = |process: &mut Process| process.sum(|rig| rig.set().disk_work().journal_blocks);
+        let before = blocks(&mut process);
+        (0..10).for_each(|_| process.write_all(100));
+        assert!(blocks(&mut process) - before <= 3 * 10, "{shards} shards: {} blocks", blocks(&mut process) - before);
+        assert_eq!(
+            process.world.fs_list().iter().filter(|(path, _)| path.extension() == Some("rjnl".as_ref())).count(),
+            1
+        );
+        process.check_after_crash();
+    }
+}
+
+#[test]
+fn logs_that_wait_for_the_window_gather_direct_commits() {
+    let mut process = Process::warmed_up(2, 200);
+    (0..200).for_each(|partition| process.append(partition, 30_000));
+    process.until("the window is full", |process| process.sum(|rig| rig.set().commit_stats().journal_waits) > 0);
+
+    let before = process.sum(|rig| rig.set().commit_stats().direct);
+    process.write_all(40_000);
+    assert!(process.sum(|rig| rig.set().commit_stats().direct) >= before + 50);
+    process.check_after_crash();
+}
+
+#[test]
+fn a_truncation_waits_for_a_failed_journal_to_go() {
+    let mut process = Process::warmed_up(2, 4);
+    process.world.faults(|faults| faults.fail_nth(OpKind::WriteV, 1, libc::EIO));
+    process.append(1, 100);
+    process.until("the failure", |process| process.sum(|rig| rig.set().commit_stats().journal_refusals) > 0);
+
+    let id = process.logs[0];
+    let end = process.shard_of(0).set().offsets(id).end;
+    process.shard_of(0).set().truncate_suffix(id, end - 1);
+    process.until("the truncation", |process| {
+        process.shards[0].events.iter().any(|event| matches!(event, LogEvent::Truncated { .. }))
+    });
+    assert!(!has_journal(&process.world) && process.shard_of(0).set().offsets(id).end == end - 1);
+}
+
+#[test]
+fn a_busy_shard_makes_an_idle_one_flush_what_it_has_in_the_journal() {
+    let mut process = Process::warmed_up(2, 2);
+    (0..1_000).for_each(|_| process.write(0, 10_000));
+    assert_eq!(process.sum(|rig| rig.set().commit_stats().journal_refusals), 0);
+    assert_eq!(process.shards[1].set().disk_work().unwritten_bytes, 0);
+    process.check_after_crash();
+}
+
+#[test]
+fn the_journal_grows_until_write_backs_are_large() {
+    let mut process = Process::warmed_up(4, 16);
+    (0..100).for_each(|_| process.write_all(4_000));
+    let write_backs = |process: &mut Process| process.sum(|rig| rig.set().commit_stats().write_backs);
+    let before = write_backs(&mut process);
+    (0..200).for_each(|_| process.write_all(4_000));
+
+    // In the journal's first megabyte, each of these would be 40 kB.
+    let bytes = 200 * 16 * 4_000 / (write_backs(&mut process) - before);
+    assert!(bytes > 100_000, "{bytes} bytes per write-back");
+    process.check_after_crash();
+}
+
+#[test]
+fn a_failed_block_loses_no_shard_s_batches() {
+    let mut process = Process::warmed_up(3, 6);
+    process.world.faults(|faults| faults.fail_nth(OpKind::WriteV, 1, libc::EIO));
+    process.write_all(100);
+    process.until("the journal's removal", |process| !has_journal(&process.world));
+    process.write_all(100);
+    process.check_after_crash();
+}
+
+#[test]
+fn the_journal_goes_with_the_last_shard_that_stops_cleanly() {
+    let mut process = Process::warmed_up(2, 2);
+    process.world.take_the_clock();
+    let stop = |process: &mut Process| {
+        let mut rig = process.shards.pop().unwrap();
+        let mut shutdown = rig.set.take().unwrap().begin_shutdown(rig.io.now().plus_millis(10_000));
+        loop {
+            let mut dones = Vec::new();
+            rig.io.turn(&mut dones);
+            dones.into_iter().for_each(|done| shutdown.handle(done));
+            if let Some(result) = shutdown.poll(rig.io.now(), rig.io.wall()) {
+                return result.unwrap();
+            }
+            process.world.advance(std::time::Duration::from_micros(200));
+        }
+    };
+    stop(&mut process);
+    assert!(has_journal(&process.world), "the other shard still has records there");
+    stop(&mut process);
+    assert!(!has_journal(&process.world));
+}
+
+#[test]
+fn every_shard_releases_its_preallocated_space_before_an_append_is_refused() {
+    let mut process = Process::new(2, 2, &config(), &LogLimits { journal_bytes: 0, ..limits() });
+    (0..8).for_each(|_| process.write(1, 500_000));
+    let used = process.world.used_bytes();
+    assert!(used > 5_000_000, "{used} bytes are not worth releasing");
+    process.world.faults(|faults| faults.capacity = used);
+
+    process.write(0, 500_000);
+    assert!(!process.shards[0].events.iter().any(|event| matches!(event, LogEvent::Rejected { .. })));
+    process.world.faults(|faults| faults.capacity = u64::MAX);
+    process.check_after_crash();
+}
+
+#[test]
+fn an_idle_log_gives_back_what_it_has_preallocated() {
+    let mut process = Process::new(1, 1, &config(), &LogLimits { idle_ms: 100, ..limits() });
+    (0..18).for_each(|_| process.write(0, 1_000_000));
+    assert!(process.world.used_bytes() > 22_000_000);
+    process.shards[0].pass(1_000);
+    assert!(process.world.used_bytes() < 18_100_000, "{} bytes", process.world.used_bytes());
+    process.write(0, 100);
+    process.check_after_crash();
+}
+
+#[test]
+fn interval_durability_shares_the_journal() {
+    let config = LogConfig { durability: Durability::Interval { ms: 10 }, ..config() };
+    let mut process = Process::new(2, 20, &config, &limits());
+    (0..20).for_each(|_| process.write_all(100));
+    let before = process.disk_operations();
+    (0..20).for_each(|_| process.write_all(100));
+    assert!(process.disk_operations() - before < 20 * 4, "{} operations", process.disk_operations() - before);
+}
+
+#[test]
+fn without_durability_batches_go_to_the_page_cache_and_are_flushed_in_large_pieces() {
+    let mut process = Process::new(2, 4, &LogConfig { durability: Durability::None, ..config() }, &limits());
+    (0..200).for_each(|_| process.write_all(10_000));
+
+    // A direct write would repeat the block that the previous one ended in.
+    let written = process.sum(|rig| rig.set().disk_work().written_bytes);
+    assert!(written < 4 * 200 * 10_500, "{written} bytes");
+    let flushes = process.sum(|rig| rig.set().disk_work().flushes);
+    assert!((4 * 2..=4 * 4).contains(&flushes), "{flushes} flushes");
+    assert!(!has_journal(&process.world));
+}
+
+/// A process whose journal is in `/journals`, after a power cut.
+fn crashed_with_an_external_journal() -> SimWorld {
+    let mut process = Process::new(2, 4, &config(), &limits());
+    process.world.write_file("/journals/ours-earlier.rjnl", b"replayed").unwrap();
+    process.world.write_file("/journals/another-node.rjnl", b"in use").unwrap();
+    process.shards.iter_mut().for_each(|rig| rig.set().place_journal(Path::new(DATA), Some("/journals/ours-".into())));
+    (0..60).for_each(|_| process.write_all(100));
+    assert!(process.sum(|rig| rig.set().commit_stats().journaled) > 0);
+    process.world.crash();
+    process.world
+}
+
+#[test]
+fn a_journal_on_another_device_is_replayed_and_is_needed_for_a_start() {
+    let world = crashed_with_an_external_journal();
+    let journals = Vec::from_iter(world.fs_list().into_iter().filter(|(path, _)| path.starts_with("/journals")));
+    let [(other, _), (ours, 8_388_608)] = &journals[..] else { panic!("{journals:?}") };
+    assert!(other.ends_with("another-node.rjnl"));
+
+    let contents = world.read_file(ours).unwrap();
+    world.remove_file(ours).unwrap();
+    let refusal = Rig::try_boot(Box::new(world.restart()), Path::new(DATA), &config(), limits()).err().unwrap();
+    assert!(refusal.contains(&*ours.to_string_lossy()) && refusal.contains("Mount its device"), "{refusal}");
+
+    world.kill();
+    world.write_file(ours, &contents).unwrap();
+    let mut rig = Rig::simulated(&world, &config(), limits());
+    for id in Vec::from_iter(rig.logs.values().copied()) {
+        assert_eq!(rig.set().offsets(id).end, 60);
+        rig.check_whole(id);
+    }
+    assert!(rig.logs.len() == 4 && !has_journal(&world));
+}

@@ -16,6 +16,7 @@ mod ensemble;
 mod first_topics;
 pub mod first_users;
 mod help;
+mod journal_dirs;
 mod kafka_bootstrap;
 pub mod links;
 pub mod live;

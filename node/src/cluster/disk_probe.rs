@@ -6,7 +6,7 @@ use engine::io::{FileId, Op, OpenMode};
 use engine::mem::Slice;
 use engine::shard::Io;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// It is overwritten in place, so a probe needs no free space and no journal commit of the file system.
 const FILE: &str = ".ringlog/disk-probe";
@@ -19,16 +19,26 @@ pub(crate) async fn probe(io: &Io, dir: &Path) -> Probed {
     }
 }
 
-async fn write_and_measure(io: &Io, dir: &Path) -> io::Result<Volume> {
-    let file = FileId(io.call(Op::Open { path: dir.join(FILE), mode: OpenMode::Write, len: 0 }).await.result?);
+/// Waits for the device of the journals whose paths start with `prefix`. Only a hang counts: the logs do without a failed journal.
+pub(crate) async fn probe_journal(io: &Io, prefix: &Path) {
+    let mut path = prefix.as_os_str().to_owned();
+    path.push("disk-probe");
+    let _ = write(io, path.into()).await;
+}
+
+async fn write(io: &Io, path: PathBuf) -> io::Result<()> {
+    let file = FileId(io.call(Op::Open { path, mode: OpenMode::Write, len: 0 }).await.result?);
     let bufs = vec![Slice::copy_of(&io.wall().0.to_be_bytes())];
     let mut written = io.call(Op::WriteV { file, at: 0, bufs }).await.result;
     if written.is_ok() {
         written = io.call(Op::SyncData { file }).await.result;
     }
     io.detach(Op::Close { file });
-    written?;
+    written.map(drop)
+}
 
+async fn write_and_measure(io: &Io, dir: &Path) -> io::Result<Volume> {
+    write(io, dir.join(FILE)).await?;
     let done = io.call(Op::FreeSpace { path: dir.to_owned(), free: 0, total: 0 }).await;
     done.result?;
     let Op::FreeSpace { free, total, .. } = done.op else { unreachable!("a completion returns its op") };

@@ -4,7 +4,7 @@
 //! Needs root and `/dev/fuse`, for a file system that is slow on demand; counts as a skip without.
 
 use crate::common::faulty::FaultyDisk;
-use crate::common::{Broker, Client, timing};
+use crate::common::{Broker, Client, program, succeeds, timing};
 use faultfs::{Fault, OpKind};
 use std::time::{Duration, Instant};
 
@@ -56,7 +56,7 @@ fn a_slow_disk_is_only_slow() {
     }
 }
 
-/// A flush of one log that does not come back. Others go on with io_uring; the posix driver has one thread for the disk.
+/// A flush of one log that does not come back. Others go on, except with the drivers that exist for comparison.
 #[test]
 fn a_stuck_flush_is_waited_for_by_its_log_alone() {
     for (driver, disk) in FaultyDisk::for_each_driver() {
@@ -67,7 +67,7 @@ fn a_stuck_flush_is_waited_for_by_its_log_alone() {
         let waiting = std::thread::spawn(move || producer.produce("hurt", 0, &["stuck"]));
         disk.await_strike(rule);
         answers_without_disk(&mut client, driver);
-        if driver == "uring" {
+        if ["uring", "posix"].contains(&driver) {
             soon("another log", || assert_eq!(client.produce("well", 0, &["second"]), (0, 1)));
             soon("a new topic", || assert_eq!(client.create_topic("new", 1), 0));
         }
@@ -114,4 +114,17 @@ fn a_stop_on_a_stuck_disk_can_be_cut_short() {
         assert_eq!(broker.client().produce("hurt", 0, &["after"]), (0, read.len() as i64), "{driver}");
         broker.stop();
     }
+}
+
+#[test]
+fn a_hanging_journal_device_counts_as_a_hanging_log_directory() {
+    let Some(disk) = FaultyDisk::mount() else { return };
+    let broker = Broker::fresh(&["--override", &format!("log.journal.dirs={}", disk.faults.path().display())]);
+    let upgrade = ["upgrade", "--feature", "ringlog.version=2"];
+    succeeds(program(&["kafka-features", "--bootstrap-server", &broker.address.to_string()]).args(upgrade));
+
+    let rule = disk.faults.inject(OpKind::Sync, "*", Fault::Stuck);
+    assert!(broker.logged(" hangs: ").contains("ERROR"));
+    disk.faults.lift(rule);
+    broker.stop();
 }

@@ -23,6 +23,13 @@ const HANGING_AFTER_MS: u64 = 5_000;
 const RESERVE_DIVISOR: u64 = 50;
 const RESERVE_BYTES_MAX: u64 = 256 << 20;
 
+impl Volume {
+    /// With less free space, the volume's partitions refuse producers.
+    pub fn reserve_bytes(&self) -> u64 {
+        (self.total_bytes / RESERVE_DIVISOR).min(RESERVE_BYTES_MAX)
+    }
+}
+
 /// The result of one probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -132,7 +139,7 @@ impl Watchdog {
         let (was_full, path) = (dir.health == DirHealth::Full, &dir.path);
         let is_full = match result {
             Probed::Written(volume) => {
-                let reserve = (volume.total_bytes / RESERVE_DIVISOR).min(RESERVE_BYTES_MAX);
+                let reserve = volume.reserve_bytes();
 
                 // The next probe comes before half of the free space is gone, so that fast producers do not overrun the reserve.
                 let (free_before, then_ms) = std::mem::replace(&mut dir.last_free, (volume.usable_bytes, now_ms));

@@ -25,8 +25,11 @@ pub(crate) const RINGLOG_REPORTS: &str = "ringlog.replica.reports";
 /// Ours, and never in force: a node whose ApiVersions name it takes links over QUIC.
 pub const RINGLOG_QUIC: &str = "ringlog.quic";
 /// Ours. Level 1 ends the option of a rollback to release 19c43844, and allows the formats which that release misreads.
+/// Level 2 does the same for release 0.3.
 pub const RINGLOG_VERSION: &str = "ringlog.version";
-pub(crate) const RINGLOG_VERSIONS: (&str, i16, i16) = (RINGLOG_VERSION, 0, 1);
+pub(crate) const RINGLOG_VERSIONS: (&str, i16, i16) = (RINGLOG_VERSION, 0, 2);
+/// The first [`RINGLOG_VERSION`] in which a journal may be outside its log directory.
+pub const EXTERNAL_JOURNALS_SINCE: i16 = 2;
 /// A cluster-wide default that the controller sets from an upgrade until [`RINGLOG_VERSION`] is finalized.
 pub const UPGRADE_PENDING: &str = "ringlog.upgrade.pending";
 

@@ -125,7 +125,11 @@ impl Plan {
              downgrade."
         } else if level > self.level(name) && direction != Direction::Upgrade {
             "Can't downgrade to a newer version."
-        } else if name == RINGLOG_VERSION && direction == Direction::SafeDowngrade && self.may_have_new_formats() {
+        } else if name == RINGLOG_VERSION
+            && level == 0
+            && direction == Direction::SafeDowngrade
+            && self.may_have_new_formats()
+        {
             "Replication between regions may have stored data that the previous release misreads."
         } else if name == KRAFT_VERSION && (level == 0 || self.image.settings().cluster().has_quorum_address()) {
             // Without a quorum address there is no voter to wait for. The voter record follows when the log is shared.

@@ -1,7 +1,7 @@
 //! Keeps a rollback to release 19c43844 possible until the operator finalizes `ringlog.version`.
 //!
 //! That release misreads only what a region's consistent cut stores: shadow topics, rounds and revocation markers. They are held back
-//! while [`UPGRADE_PENDING`] is set. A cluster that never ran that release needs neither the setting nor the level, which would keep
+//! while [`UPGRADE_PENDING`] is set. A cluster that never ran that release needs neither the setting nor level 1, which would keep
 //! Kafka nodes out.
 
 use super::Plan;

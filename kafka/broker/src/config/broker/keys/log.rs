@@ -51,6 +51,10 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Index size at which a segment is rolled, for topics without a segment.index.bytes."),
     long("log.initial.task.delay.ms", Some("30000"), Min(0), Fixed)
         .unused(RECOVERY, "Delay after startup before periodic log tasks run."),
+    list("log.journal.dirs", None, Any, Fixed).used(
+        "Ringlog only: directories on other devices for the journals of log.dirs, one for all or one for each. Needs \
+         ringlog.version 2.",
+    ),
     long("log.local.retention.bytes", Some("-2"), Min(-2), Cluster).unused(
         TIERED,
         "With tiered storage, the size that stays on local disks, for topics without a local.retention.bytes.",

@@ -38,11 +38,13 @@ pub struct Links {
     sent: u64,
     /// Batches of datagrams sent, ever.
     strays: u64,
+    /// Sleeping shards that were woken, ever.
+    wakeups: u64,
 }
 
 /// The links of `shards` shards, by their number.
 pub fn mesh(shards: usize) -> Vec<Links> {
-    mailbox::mesh(shards).into_iter().map(|ends| Links { ends, sent: 0, strays: 0 }).collect()
+    mailbox::mesh(shards).into_iter().map(|ends| Links { ends, sent: 0, strays: 0, wakeups: 0 }).collect()
 }
 
 impl Links {
@@ -91,7 +93,15 @@ impl Links {
 
     /// Ends a turn: wakes everybody who sleeps on what it did.
     pub fn flush(&mut self, io: &Io) {
-        self.ends.flush(|shard| io.detach(Op::Wake(shard)));
+        self.ends.flush(|shard| {
+            self.wakeups += 1;
+            io.detach(Op::Wake(shard));
+        });
+    }
+
+    /// Sleeping shards that were woken for mail, ever.
+    pub fn wakeups(&self) -> u64 {
+        self.wakeups
     }
 
     /// True while others cannot keep up with this shard.

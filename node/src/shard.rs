@@ -38,7 +38,7 @@ use engine::log::{LogEvent, ShutdownError};
 use engine::mailbox::Parking;
 use engine::mem::Slice;
 use engine::shard::Io;
-use engine::time::Mono;
+use engine::time::{LatencyHistogram, Mono};
 use protocol::Uuid;
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -87,6 +87,10 @@ pub struct Shard {
     early: Vec<Arrival>,
     /// How often somebody had asked for the counts when they were last logged.
     counts_told: usize,
+    /// How long its turns took.
+    turn_times: LatencyHistogram,
+    /// `log.journal.dirs` waits for its feature level, which was logged.
+    has_warned_of_journals: bool,
     dones: Vec<Done>,
     /// Empty between turns; kept for its capacity.
     events: VecDeque<Event>,
@@ -136,6 +140,8 @@ impl Shard {
             fetched,
             early: Vec::new(),
             counts_told,
+            turn_times: LatencyHistogram::default(),
+            has_warned_of_journals: false,
             dones,
             events: VecDeque::new(),
             outside: Box::new(drop),
@@ -253,7 +259,7 @@ impl Shard {
 
     /// One turn.
     pub fn turn(&mut self) -> Turn {
-        let mut dones = std::mem::take(&mut self.dones);
+        let (mut dones, began) = (std::mem::take(&mut self.dones), self.io.now());
         self.io.turn(&mut dones);
         let now = self.io.now();
         for done in dones.drain(..) {
@@ -293,6 +299,7 @@ impl Shard {
         self.send_strays();
         self.links.flush(&self.io);
         self.tell_counts();
+        self.turn_times.record(self.io.now().since(began));
         self.next(now)
     }
 
@@ -436,6 +443,7 @@ impl Shard {
             Effect::FindTime { ticket, log, timestamp } => self.find_time(ticket, log, timestamp),
             Effect::Reconfigured => (self.outside)(Outside::Configs(Arc::clone(self.broker.image()))),
             Effect::Published => {
+                self.place_journals();
                 let image = self.broker.image();
                 self.dialer.prefetch(image);
                 if image.settings().statics.contains_key("zookeeper.listener") {

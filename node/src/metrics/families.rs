@@ -131,6 +131,7 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
         out.family(&format!("ringlog_{name}"), kind, help);
         readings.supplements.iter().enumerate().for_each(|(shard, it)| _ = out.series(&[("shard", &shard)], value(it)));
     }
+    super::write_path::families(&readings.supplements, out);
     for (name, help, is_budget) in [
         ("ringlog_memory_bytes", "Buffer memory in use.", false),
         ("ringlog_memory_budget_bytes", "Buffer memory limit.", true),

@@ -8,6 +8,7 @@ mod requests;
 mod shares;
 mod summary;
 mod ways;
+mod write_path;
 
 pub use probe::{Probe, ShardReading, Way};
 pub(crate) use probe::{Supplement, SupplementSlot};

@@ -62,6 +62,11 @@ pub(crate) struct Supplement {
     pub(crate) region_skipped_records: u64,
     pub(crate) replication: ReplicationCounters,
     pub(crate) shares: ShareCounters,
+    pub(crate) commits: engine::log::CommitStats,
+    pub(crate) turn_times: engine::time::LatencyHistogram,
+    /// To other shards.
+    pub(crate) messages: u64,
+    pub(crate) wakeups: u64,
 }
 
 /// A shard updates its slot before it responds to [`Probe::Read`].

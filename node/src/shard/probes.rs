@@ -47,6 +47,10 @@ impl Shard {
             region_skipped_records: self.broker.region_skipped_records(),
             replication: self.broker.replication_counters(),
             shares: self.broker.share_counters(),
+            commits: self.broker.store().logs.commit_stats(),
+            turn_times: self.turn_times,
+            messages: self.links.sent(),
+            wakeups: self.links.wakeups(),
         };
         if let Ok(mut slot) = self.supplement.lock() {
             *slot = supplement;

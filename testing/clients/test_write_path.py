@@ -1,0 +1,125 @@
+"""What a request costs on many shards, in operations, and a journal on another device. If this breaks, more cores make a broker slower
+on a capped disk, or a release that does not know such a journal starts without its records."""
+import subprocess
+
+import needs
+import pytest
+import servers
+from confluent_kafka import Producer
+from ours import ours
+from traffic import read_topic
+from watched import Watched, create, series
+
+pytestmark = pytest.mark.ours
+
+PARTITIONS = 128
+COSTS = ("cross_shard_messages", "cross_shard_wakeups", "disk_writes", "disk_flushes", "journal_writes")
+
+
+def write_rounds(broker, rounds, partitions=PARTITIONS):
+    """Each round is one Produce request, with a record for every partition."""
+    producer, errors = Producer({**broker.client, "linger.ms": 5_000}), []
+    producer.list_topics("t", timeout=60)
+    for _ in range(rounds):
+        for partition in range(partitions):
+            producer.produce("t", b"v" * 100, partition=partition, on_delivery=lambda error, _: errors.append(error))
+        assert producer.flush(60) == 0
+    assert not any(errors)
+
+
+def total(broker, name, **labels):
+    return sum(series(broker.scrape(), name, **labels))
+
+
+def write_until_journaled(broker, partitions=PARTITIONS):
+    """Returns the number of records that every partition has."""
+    for rounds in range(5, 2_000, 5):
+        write_rounds(broker, 5, partitions)
+        if total(broker, "ringlog_commit_plans_total", plan="journal") > 0:
+            return rounds
+    raise AssertionError(f"no commit was journaled:\n{broker.said()}")
+
+
+@pytest.mark.parametrize("io", ["auto", "posix"])
+@pytest.mark.parametrize("shards", [2, 16, 128])
+def test_operations_per_request_are_bounded_on_any_number_of_shards(shards, io, monkeypatch):
+    monkeypatch.setattr(Watched, "shards", shards)
+    monkeypatch.setenv("RINGLOG_IO", io)
+    with Watched() as broker:
+        create(broker.address, ["t"], PARTITIONS)
+        write_until_journaled(broker)
+
+        def counters():
+            text = broker.scrape()
+            requests = sum(series(text, "kafka_network_requestmetrics_requests_total", request="Produce"))
+            return {"requests": requests} | {name: sum(series(text, f"ringlog_{name}_total")) for name in COSTS}
+
+        # A scrape asks every shard too.
+        idle, before = counters(), counters()
+        write_rounds(broker, 50)
+        after = counters()
+        done = {name: after[name] - 2 * before[name] + idle[name] for name in after}
+        cost = {name: done[name] / done["requests"] for name in COSTS}
+        print(shards, io, done["requests"], cost)
+
+        # A message to the partition's shard, and its response. Timers add a few.
+        assert 0.5 <= cost["cross_shard_messages"] <= 2.5
+        assert cost["cross_shard_wakeups"] <= cost["cross_shard_messages"]
+        # Without a shared journal, each request would cost a write and a flush.
+        assert 0 < cost["journal_writes"] and cost["disk_writes"] + cost["disk_flushes"] <= 0.5
+        assert total(broker, "ringlog_commit_duration_seconds_count") > 0 < total(broker, "ringlog_event_loop_duration_seconds_count")
+        assert int(subprocess.check_output(["ps", "-o", "nlwp=", "-p", str(broker.process.pid)])) <= max(100, 5 * shards)
+
+
+def features(broker, *words):
+    ours("kafka-features", "--bootstrap-server", broker.address, *words)
+
+
+def test_a_journal_on_another_device_waits_for_its_level_and_release_0_3_refuses_it(tmp_path):
+    journals = tmp_path / "journals"
+    journals.mkdir()
+    with Watched({"log.journal.dirs": journals}, data=tmp_path / "data") as broker:
+        assert "log.journal.dirs has no effect yet" in broker.said()
+        create(broker.address, ["t"], 16)
+        records = write_until_journaled(broker, 16)
+        assert list(journals.iterdir()) == []
+
+        features(broker, "upgrade", "--feature", "ringlog.version=2")
+        assert broker.terminate() == 0
+        broker.start()
+        records += write_until_journaled(broker, 16)
+        write_rounds(broker, 10, 16)
+        broker.kill()
+        [journal] = journals.glob("*.rjnl")
+
+        def refusal(binary):
+            done = subprocess.run([binary, "start", broker.config], capture_output=True, text=True, timeout=60)
+            assert done.returncode == 1
+            return done.stderr
+
+        assert "journal-0.rjnl" in refusal(needs.installed("released/884f4a16/ringlog"))
+        journal.rename(tmp_path / "unmounted")
+        assert str(journal) in refusal(servers.BINARY)
+        (tmp_path / "unmounted").rename(journal)
+
+        broker.start()
+        assert len(list(read_topic(broker.client, "t", 16))) == 16 * (records + 10)
+
+
+@pytest.mark.parametrize("value, message", [("relative", "not an absolute path"), ("/no/such/volume", "Mount its volume")])
+def test_an_unusable_journal_directory_stops_the_start(tmp_path, value, message):
+    options = [*servers.HTTP_OVERRIDES, *servers.overrides({"log.journal.dirs": value})]
+    error = ours("start", "--listen", "127.0.0.1:0", "--data-dir", tmp_path / "data", *options, code=1).err
+    assert "log.journal.dirs" in error and message in error
+
+
+def test_release_0_3_replays_the_shared_journal(tmp_path, monkeypatch):
+    with Watched(data=tmp_path / "data") as broker:
+        create(broker.address, ["t"], 16)
+        records = write_until_journaled(broker, 16)
+        write_rounds(broker, 10, 16)
+        broker.kill()
+
+        monkeypatch.setattr(servers, "BINARY", str(needs.installed("released/884f4a16/ringlog")))
+        broker.start()
+        assert len(list(read_topic(broker.client, "t", 16))) == 16 * (records + 10)

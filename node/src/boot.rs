@@ -2,7 +2,7 @@
 //! folders, ports, identity, driver, then threads.
 
 use crate::args::StartArgs;
-use crate::budget::{CleanerShare, ConnectionBudget, ShardBudget};
+use crate::budget::{CleanerShare, ConnectionBudget, ShardBudget, TaskLimit};
 use crate::cluster::{join, standalone};
 use crate::config::{Config, ConfigError, Environment, notice};
 use crate::data_dir::{self, NOT_BY_FIRST};
@@ -142,13 +142,16 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let signals = Signals::block().map_err(system("block signals"))?;
     let machine = Machine::probe();
     let shards_max = ShardBudget::shards_max(machine.memory_bytes);
-    let shards = args.shards.map_or(machine.parallelism().min(shards_max), usize::from);
+    let tasks = TaskLimit(crate::machine::tasks_max());
+    let shards = args.shards.map_or(machine.parallelism().min(shards_max).min(tasks.shards_max()), usize::from);
     if shards > shards_max {
         let mib = machine.memory_bytes >> 20;
         tracing::warn!(
             "--shards {shards}: {mib} MiB of memory are enough for {shards_max}; under load the process may be OOM-killed"
         );
     }
+    let journal_dirs =
+        crate::journal_dirs::check(&config.statics, &config.data_dirs).map_err(system("use log.journal.dirs"))?;
     let cores = if config.core_endpoints { Some(endpoints::check(&config.listeners, shards)?) } else { None };
     let bind = || -> Result<_, StartError> {
         let sockets = endpoints::bind_all(&config, shards, cores)?;
@@ -193,6 +196,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     };
     let controller = controller.filter(|_| controller_socket.is_some());
     let paths: Vec<PathBuf> = dirs.iter().map(|dir| dir.path.clone()).collect();
+    tasks.disk_threads(shards, paths.iter().cloned().chain(journal_dirs).collect()).install();
     let choice = driver::choose(args.io, &paths, shards)?;
     let is_new_cluster = past == join::Past::Alone && dirs.iter().all(|dir| dir.is_new);
     if is_new_cluster && (config.is_set_up || config.shares_metadata_log()) {
@@ -356,7 +360,7 @@ fn settings(
     sockets: &[Bound],
 ) -> Result<ShardSettings, StartError> {
     let budget = ShardBudget::share(machine.memory_bytes, shards);
-    let cleaner = CleanerShare::new(shards, budget.tail_bytes);
+    let cleaner = CleanerShare::whole(shards, budget.tail_bytes);
     // Port 0 was a wish; what clients are told is what the system chose.
     let listeners = config.listeners.iter().zip(sockets).map(|(plan, bound)| ListenerSettings {
         name: plan.name.clone(),
@@ -399,8 +403,8 @@ fn settings(
     live.limit_listeners(&broker, Layers { broker: &none, cluster: &none, statics: &config.statics });
     Ok(ShardSettings {
         shards,
-        // With a quota, as containers have, the first cores would be those of every container on the machine.
-        cores: (machine.quota.is_none() && shards <= machine.cores.len()).then(|| machine.cores[..shards].to_vec()),
+        // A process that takes only some of its cores would take the same as every other container on the machine.
+        cores: (machine.quota.is_none() && shards == machine.cores.len()).then(|| machine.cores.clone()),
         driver: choice.kind,
         rings: choice.rings.clone(),
         data_dirs: places.usable().iter().map(|dir| dir.path.clone()).collect(),
@@ -408,8 +412,8 @@ fn settings(
         running: Vec::new(),
         log_limits: LogLimits {
             scrub_interval_ms: config.scrub_interval_ms,
-            scrub_bytes_per_s: (config.scrub_bytes_per_s / shards as u64).max(1),
-            relocate_bytes_per_s: (config.relocate_bytes_per_s / shards as u64).max(1),
+            scrub_bytes_per_s: config.scrub_bytes_per_s,
+            relocate_bytes_per_s: config.relocate_bytes_per_s,
             clean_backoff_ms: Some(config.clean_backoff_ms),
             clean_keys_bytes: cleaner.keys_bytes(config.clean_keys_bytes),
             clean_bytes_per_s: cleaner.bytes_per_s(config.clean_bytes_per_s),

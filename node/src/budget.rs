@@ -1,8 +1,10 @@
-//! How the memory and the descriptors of the process are shared out: what a shard may hold in sockets and logs, and how many
-//! connections leave enough for files.
+//! How the memory, threads and descriptors of the process are shared out: how many shards fit, what each may hold in sockets and
+//! logs, and how many connections leave enough for files.
 
 use broker::config::CleanerSettings;
+use engine::io::DiskThreads;
 use engine::log::{CompactionPace, LogLimits};
+use std::path::PathBuf;
 
 /// Part of the memory that buffers may take in all; the rest is for indexes, state and the page cache.
 const BUFFERS_DIVISOR: u64 = 2;
@@ -10,8 +12,21 @@ const BUFFERS_DIVISOR: u64 = 2;
 /// A shard gets no less than this, in bytes: one request of the largest default size must fit.
 const SHARD_MIN: u64 = 32 << 20;
 
+/// What a shard may hold besides its buffers: idle buffers (16 MiB), sealed indexes (16), the read cache (8 at this size), receive
+/// buffers (4), and mailboxes and stacks.
+const SHARD_OVERHEAD: u64 = 48 << 20;
+
+/// What the process needs whatever its shards: code, metadata and the console.
+const PROCESS_BYTES: u64 = 32 << 20;
+
+/// The cleaner's key map takes at most this part of the memory, which is what all tails may hold.
+const KEYS_DIVISOR: u64 = 4 * BUFFERS_DIVISOR;
+
 /// A shard gets no more than this, in bytes: memory beyond serves better as page cache.
 const SHARD_MAX: u64 = 1 << 30;
+
+/// The size to which a journal may grow. With 1,000 active partitions, each is then flushed 160 KiB at a time.
+const JOURNAL_BYTES: u64 = 256 << 20;
 
 /// Bytes for one shard's buffers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,9 +57,12 @@ impl ShardBudget {
         }
     }
 
-    /// How many shards fit into `memory_bytes`; one always has to.
+    /// How many shards fit into `memory_bytes` when all their limits are reached at once; one always has to.
     pub fn shards_max(memory_bytes: u64) -> usize {
-        usize::try_from(memory_bytes / BUFFERS_DIVISOR / SHARD_MIN).unwrap_or(usize::MAX).max(1)
+        let divided = memory_bytes / BUFFERS_DIVISOR + memory_bytes / KEYS_DIVISOR;
+        usize::try_from((memory_bytes - divided).saturating_sub(PROCESS_BYTES) / SHARD_OVERHEAD)
+            .unwrap_or(usize::MAX)
+            .max(1)
     }
 
     /// The bounds of the shard's logs.
@@ -53,8 +71,42 @@ impl ShardBudget {
             tail_cache_bytes: self.tail_bytes,
             unwritten_bytes_max: self.unwritten_bytes,
             retention_check_ms,
+            journal_bytes: JOURNAL_BYTES,
             ..LogLimits::default()
         }
+    }
+}
+
+/// Threads besides those of shards and disks: the main thread, signals, logging, metrics and the console's connections.
+const OTHER_THREADS: usize = 32;
+
+/// Threads for all log directories together: this many, or two per shard if that is more.
+const DISK_THREADS: usize = 40;
+const DISK_THREADS_PER_DIR_MIN: usize = 8;
+
+/// Kernel workers for all rings together. They only submit what could not be submitted at once.
+const RING_WORKERS: usize = 16;
+
+/// How many threads a process may have: its `pids.max`, for example.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TaskLimit(pub(crate) usize);
+
+impl TaskLimit {
+    /// Each shard needs a thread, a worker for its ring, and its part of the disks' threads. One shard always has to fit.
+    pub(crate) fn shards_max(self) -> usize {
+        (self.0.saturating_sub(OTHER_THREADS) / 4).max(1)
+    }
+
+    pub(crate) fn disk_threads(self, shards: usize, dirs: Vec<PathBuf>) -> DiskThreads {
+        let left = self.0.saturating_sub(OTHER_THREADS + shards);
+        let per_ring = (RING_WORKERS.min(left / 4) / shards).clamp(1, 4);
+        let wanted = (DISK_THREADS.max(2 * shards) / dirs.len()).max(DISK_THREADS_PER_DIR_MIN);
+
+        let mut threads = DiskThreads::DEFAULT;
+        // Fewer than four would leave none for commits alone.
+        threads.per_dir = wanted.min(left.saturating_sub(per_ring * shards) / dirs.len()).max(4);
+        (threads.per_ring, threads.dirs) = (per_ring as u32, dirs);
+        threads
     }
 }
 
@@ -105,6 +157,11 @@ impl CleanerShare {
         CleanerShare { shards: shards as u64, keys_bytes_max: tail_bytes.max(SHARD_MIN as usize) }
     }
 
+    /// For shards that [share](engine::log::Devices) the cleaner's limits. Each may use all of them.
+    pub(crate) fn whole(shards: usize, tail_bytes: usize) -> CleanerShare {
+        CleanerShare::new(1, tail_bytes.saturating_mul(shards))
+    }
+
     /// The share of what somebody set.
     pub fn pace(self, settings: &CleanerSettings) -> CompactionPace {
         CompactionPace {
@@ -145,10 +202,25 @@ mod tests {
 
     #[test]
     fn no_more_shards_than_memory_has_room_for() {
-        for (memory, shards) in [(1 << 30, 16), (256 << 20, 4), (64 << 20, 1), (1 << 20, 1)] {
+        for (memory, shards) in [(8 << 30, 63), (1 << 30, 7), (512 << 20, 3), (256 << 20, 1), (1 << 20, 1)] {
             assert_eq!(ShardBudget::shards_max(memory), shards, "{memory}");
             let all = ShardBudget::share(memory, shards).network_bytes * shards;
             assert!(all as u64 <= memory.max(SHARD_MIN), "{memory}: {all}");
+        }
+    }
+
+    #[test]
+    fn threads_fit_the_task_limit() {
+        for (tasks, cores, dirs, expected) in [
+            (usize::MAX, 16, 1, (16, 40, 1)),
+            (usize::MAX, 2, 12, (2, 8, 4)),
+            (1024, 64, 2, (64, 64, 1)),
+            (100, 64, 1, (17, 34, 1)),
+            (10, 64, 1, (1, 4, 1)),
+        ] {
+            let shards = TaskLimit(tasks).shards_max().min(cores);
+            let threads = TaskLimit(tasks).disk_threads(shards, vec![PathBuf::new(); dirs]);
+            assert_eq!((shards, threads.per_dir, threads.per_ring), expected, "{tasks} tasks on {cores} cores");
         }
     }
 

@@ -34,6 +34,20 @@ impl Machine {
     }
 }
 
+/// How many threads the control groups allow this process; `usize::MAX` without a limit.
+pub(crate) fn tasks_max() -> usize {
+    tasks(&|path: &Path| fs::read_to_string(path).ok())
+}
+
+/// Other processes in a group use up its limit too. Without one, `pids.max` says `max`.
+fn tasks(read: &impl Fn(&Path) -> Option<String>) -> usize {
+    let left = groups(read, "pids").into_iter().filter_map(|group| {
+        let number = |file: &str| read(&group.folder.join(file))?.trim().parse::<usize>().ok();
+        Some(number("pids.max")?.saturating_sub(number("pids.current").unwrap_or(0)))
+    });
+    left.min().unwrap_or(usize::MAX)
+}
+
 /// The tightest of the control groups' limits and the installed memory. `read` gives a file's text.
 fn memory_bytes(read: &impl Fn(&Path) -> Option<String>) -> u64 {
     let installed = read(Path::new("/proc/meminfo")).and_then(|text| installed_bytes(&text));
@@ -158,6 +172,18 @@ mod tests {
         ] {
             assert_eq!(quota(&|path: &Path| text(&files, path)), cores, "{files:?}");
         }
+    }
+
+    #[test]
+    fn the_group_with_the_fewest_free_tasks_counts() {
+        let files = [
+            ("/proc/self/cgroup", "0::/a/b\n"),
+            ("/sys/fs/cgroup/a/b/pids.max", "1024\n"),
+            ("/sys/fs/cgroup/a/pids.max", "4096\n"),
+            ("/sys/fs/cgroup/a/pids.current", "4000\n"),
+            ("/sys/fs/cgroup/pids.max", "max\n"),
+        ];
+        assert_eq!([1, 2, 5].map(|count| tasks(&|path: &Path| text(&files[..count], path))), [usize::MAX, 1024, 96]);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use broker::log_dirs::LogDir;
 use broker::metadata::{MetadataImage, ShardMap};
 use broker::{Broker, ShardId};
 use engine::io::Op;
-use engine::log::{self, FoundLog, LogSet, Promised, ShardDir};
+use engine::log::{self, CommitPolicy, Devices, FoundLog, LogSet, Promised, ShardDir};
 use engine::shard::{Io, side_by_side};
 pub use node_storage::RecoverError;
 use node_storage::quorum_log::Inspected;
@@ -52,6 +52,8 @@ pub struct Found {
     shard_map: Option<Arc<ShardMap>>,
     /// The shared metadata log, if it was read. Shard 0 reads it again when it opens it, but need not decode it again.
     metadata: Option<Arc<Inspected>>,
+    /// What the shards share of the disks; `None` only during the scan.
+    devices: Option<Devices>,
     /// Topics that this broker has never served, for the controller.
     pub topics: Vec<FoundTopic>,
     /// What Kafka's metadata say of them.
@@ -69,6 +71,7 @@ impl Found {
             nameless: BTreeMap::new(),
             shard_map: None,
             metadata: None,
+            devices: None,
             topics: Vec::new(),
             kafka,
         };
@@ -82,6 +85,11 @@ impl Found {
             found.logs.extend(known);
         }
         found
+    }
+
+    /// Replaces the default thresholds of the write path, for `shards` shards.
+    pub fn with_commit_policy(self, shards: usize, policy: CommitPolicy) -> Found {
+        Found { devices: Some(Devices::new(shards, policy)), ..self }
     }
 
     /// What the controller is to take over.
@@ -132,6 +140,14 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
 
 /// As [`scan`]. `metadata` is the shared metadata log, if it was read since the log directories were locked.
 pub(crate) async fn scan_with(
+    io: &Io,
+    settings: &ShardSettings,
+    metadata: Option<Arc<Inspected>>,
+) -> Result<Found, RecoverError> {
+    Ok(scan_dirs(io, settings, metadata).await?.with_commit_policy(settings.shards, CommitPolicy::default()))
+}
+
+async fn scan_dirs(
     io: &Io,
     settings: &ShardSettings,
     mut metadata: Option<Arc<Inspected>>,
@@ -359,8 +375,9 @@ pub async fn open(
     found: Found,
 ) -> Result<Broker<EngineStore>, RecoverError> {
     let limits = settings.log_limits.clone();
-    let logs = LogSet::new(io.clone(), limits, me.0, found.dirs);
-    let share = CleanerShare::new(settings.shards, settings.log_limits.tail_cache_bytes);
+    let Some(devices) = &found.devices else { unreachable!("a scan ends with the devices") };
+    let logs = LogSet::sharing(devices, io.clone(), limits, me.0, found.dirs);
+    let share = CleanerShare::whole(settings.shards, settings.log_limits.tail_cache_bytes);
     let mut store = EngineStore::new(logs, me.0, folders(settings), share);
     store.miss(found.promised, found.nameless);
     let shards = u16::try_from(settings.shards).unwrap_or(u16::MAX);

@@ -114,6 +114,9 @@ impl Report<'_> {
         let place = match (self.cores, self.quota) {
             (Some(cores), _) => format!("pinned to core {}", joined(cores, ", ")),
             (None, Some(quota)) => format!("not pinned, with the time of {}", counted(quota as u64, "core")),
+            (None, None) if self.shards < crate::machine::Machine::probe().cores.len() => {
+                "fewer than cores, not pinned".to_owned()
+            }
             (None, None) => "more than cores, not pinned".to_owned(),
         };
         format!("{count}, {place}; sized for {} MiB of memory", self.memory_bytes >> 20)

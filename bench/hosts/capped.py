@@ -1,0 +1,108 @@
+"""Produce throughput on a disk that is capped like a cloud volume, as a share of what fio writes under the same cap.
+
+usage: python3 bench/hosts/capped.py [WORKLOAD...] [--shards 1,8,32] [--io uring,posix]
+
+It needs root, fio, cgroup v1, `cargo build --release -p node -p bench`, and $TMPDIR on a disk. It exits 1 if a limit is missed.
+"""
+import argparse
+import contextlib
+import dataclasses
+import json
+import pathlib
+import sys
+import time
+
+import rig
+
+BYTES_PER_S, WRITES_PER_S = 125_000_000, 3000
+CONNECTIONS = 64
+WARM_UP_SECONDS = 4
+
+
+@dataclasses.dataclass(frozen=True)
+class Workload:
+    batch: int
+    partitions: int
+    # Requests in flight per connection.
+    depth: int
+    share_min: float
+    durability: str = "fsync"
+    has_journal_device: bool = False
+
+
+WORKLOADS = {
+    "1k-100": Workload(1000, 100, 32, 0.45),
+    "1k-1000": Workload(1000, 1000, 32, 0.45),
+    "1k-10000": Workload(1000, 10_000, 32, 0),
+    "16k-100": Workload(16_000, 100, 8, 0.65),
+    "16k-100-shallow": Workload(16_000, 100, 1, 0),
+    "journal-100": Workload(1000, 100, 32, 0.8, has_journal_device=True),
+    "journal-1000": Workload(1000, 1000, 32, 0.8, has_journal_device=True),
+    "none-100": Workload(1000, 100, 32, 0.8, "none"),
+    "none-1000": Workload(1000, 1000, 32, 0.8, "none"),
+    "interval-100": Workload(1000, 100, 32, 0.45, "interval"),
+    "interval-1000": Workload(1000, 1000, 32, 0.45, "interval"),
+}
+
+
+def fio_mb_per_s() -> float:
+    with rig.directory() as home, rig.DiskCap() as cap:
+        cap.limit(home, BYTES_PER_S, WRITES_PER_S)
+        options = "--name=cap --rw=write --bs=1M --direct=1 --ioengine=libaio --iodepth=8 --size=1G --ramp_time=1 --runtime=3 --output-format=json"
+        report = json.loads(rig.run(*cap.prefix, "fio", f"--directory={home}", *options.split()))
+        return float(report["jobs"][0]["write"]["bw_bytes"]) / 1e6
+
+
+def measure(work: Workload, shards: int, driver: str, seconds: int) -> dict[str, float]:
+    with contextlib.ExitStack() as stack:
+        home, cap = stack.enter_context(rig.directory()), stack.enter_context(rig.DiskCap())
+        disks, args = [home], ["--shards", shards, "--io", driver]
+        if work.has_journal_device:
+            # An image on the first disk would count against that disk's cap too.
+            disks.append(stack.enter_context(rig.file_system("ext4", 5, pathlib.Path("/dev/shm"))))
+            args += ["--override", f"log.journal.dirs={disks[1]}"]
+        broker = stack.enter_context(rig.broker(home / "data", *args, prefix=cap.prefix))
+        if work.has_journal_device:
+            rig.run(broker.binary, "kafka-features", "--bootstrap-server", broker.address, "upgrade", "--feature", "ringlog.version=2")
+
+        # The logs get their files without the cap.
+        broker.create_topic(work.partitions, f"durability={work.durability}")
+        load = {"partitions": work.partitions, "connections": CONNECTIONS, "batch": work.batch, "depth": work.depth}
+        broker.produce(**load, warm_up=0, warm_up_requests=2 * work.partitions, seconds=1)
+
+        for disk in disks:
+            cap.limit(disk, BYTES_PER_S, WRITES_PER_S)
+            stack.callback(cap.limit, disk, 0, 0)
+        with broker.producing(**load, warm_up=WARM_UP_SECONDS, seconds=seconds) as result:
+            before, cpu_before = cap.written(home), broker.cpu_seconds()
+            time.sleep(seconds)
+            after, cpu = cap.written(home), broker.cpu_seconds() - cpu_before
+        disk_bytes, writes = ((end - start) / seconds for start, end in zip(before, after, strict=True))
+        return {**result, "disk_mb_per_s": disk_bytes / 1e6, "disk_writes_per_s": writes, "cores": cpu / seconds}
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("workloads", nargs="*", metavar="WORKLOAD", help=", ".join(WORKLOADS))
+    parser.add_argument("--shards", default="1,8,32")
+    parser.add_argument("--io", default="uring,posix")
+    parser.add_argument("--seconds", type=int, default=6)
+    args = parser.parse_args()
+    if unknown := set(args.workloads) - set(WORKLOADS):
+        parser.error(f"no such workload: {', '.join(sorted(unknown))}")
+
+    fio, is_missed = fio_mb_per_s(), False
+    print(f"fio: {fio:.0f} MB/s\n\n| Workload | Shards | Driver | Share of fio | Disk MB/s | Disk writes/s | Broker cores |\n|---|--:|---|--:|--:|--:|--:|")
+    for name in args.workloads or WORKLOADS:
+        for shards in map(int, args.shards.split(",")):
+            for driver in args.io.split(","):
+                result = measure(WORKLOADS[name], shards, driver, args.seconds)
+                share = result["mb_per_s"] / fio
+                is_missed |= share < WORKLOADS[name].share_min
+                print(f"| {name} | {shards} | {driver} | {share:.2f} | {result['disk_mb_per_s']:.0f} | {result['disk_writes_per_s']:,.0f} "
+                      f"| {result['cores']:.2f} |", flush=True)
+    return int(is_missed)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,167 @@
+"""Brokers, disks and loads for the benchmarks of this directory. Everything is temporary, and on loopback."""
+import contextlib
+import dataclasses
+import json
+import os
+import pathlib
+import re
+import socket
+import subprocess
+import tempfile
+import time
+import urllib.request
+from collections.abc import Iterator, Sequence
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+RINGLOG = pathlib.Path(os.environ.get("RINGLOG_BIN", ROOT / "target" / "release" / "ringlog"))
+BENCH = ROOT / "target" / "release" / "bench"
+TOPIC = "bench"
+START_SECONDS = 60
+
+
+def run(*command: object, seconds: float = 120) -> str:
+    done = subprocess.run([str(word) for word in command], capture_output=True, text=True, timeout=seconds, check=False)
+    if done.returncode:
+        raise RuntimeError(f"{command[0]} failed: {done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        return int(server.getsockname()[1])
+
+
+@contextlib.contextmanager
+def directory(parent: pathlib.Path | None = None) -> Iterator[pathlib.Path]:
+    with tempfile.TemporaryDirectory(prefix="ringlog-bench-", dir=parent) as name:
+        yield pathlib.Path(name)
+
+
+@contextlib.contextmanager
+def file_system(kind: str, gib: int, parent: pathlib.Path | None = None) -> Iterator[pathlib.Path]:
+    """A new `ext4` or `xfs` file system with a journal, on a loop device whose image is below `parent`."""
+    options = {"ext4": ["-E", "lazy_itable_init=0,lazy_journal_init=0,nodiscard"], "xfs": ["-K"]}[kind]
+    with directory(parent) as home, contextlib.ExitStack() as undo:
+        run("fallocate", "-l", f"{gib}G", home / "image")
+        device = run("losetup", "--find", "--show", "--direct-io=on", home / "image").strip()
+        undo.callback(run, "losetup", "-d", device)
+        run(f"mkfs.{kind}", "-q", *options, device)
+        (home / "mount").mkdir()
+        run("mount", device, home / "mount")
+        undo.callback(run, "umount", home / "mount")
+        yield home / "mount"
+
+
+class DiskCap:
+    """A control group (version 1) that limits writes, as a cloud volume does. A flush counts as one write."""
+
+    def __init__(self) -> None:
+        self.path = pathlib.Path(f"/sys/fs/cgroup/blkio/ringlog-bench-{os.getpid()}")
+
+    def __enter__(self) -> "DiskCap":
+        self.path.mkdir()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        # The kernel lets go of a process a moment after it was reaped.
+        for _attempt in range(100):
+            with contextlib.suppress(OSError):
+                self.path.rmdir()
+                return
+            time.sleep(0.05)
+
+    @property
+    def prefix(self) -> list[str]:
+        """Runs the command that follows in the group."""
+        return ["sh", "-c", f'echo $$ >{self.path}/cgroup.procs && exec "$@"', "sh"]
+
+    def limit(self, path: pathlib.Path, bytes_per_s: int, writes_per_s: int) -> None:
+        """Limits the device of `path`; zeros lift the limits."""
+        (self.path / "blkio.throttle.write_bps_device").write_text(f"{self.device(path)} {bytes_per_s}")
+        (self.path / "blkio.throttle.write_iops_device").write_text(f"{self.device(path)} {writes_per_s}")
+
+    def written(self, path: pathlib.Path) -> tuple[int, int]:
+        """Bytes and writes so far."""
+        def read(name: str) -> int:
+            found = re.search(rf"^{self.device(path)} Write (\d+)", (self.path / name).read_text(), re.MULTILINE)
+            return int(found[1]) if found else 0
+        return read("blkio.throttle.io_service_bytes"), read("blkio.throttle.io_serviced")
+
+    @staticmethod
+    def device(path: pathlib.Path) -> str:
+        number = path.stat().st_dev
+        return f"{os.major(number)}:{os.minor(number)}"
+
+
+@dataclasses.dataclass
+class Broker:
+    binary: pathlib.Path
+    process: "subprocess.Popen[bytes]"
+    address: str
+    metrics_port: int
+
+    def cli(self, *words: object) -> str:
+        return run(self.binary, *words, "--bootstrap-server", self.address)
+
+    def create_topic(self, partitions: int, *settings: str) -> None:
+        configs = [word for setting in settings for word in ("--config", setting)]
+        self.cli("kafka-topics", "--create", "--topic", TOPIC, "--partitions", partitions, *configs)
+
+    def metrics(self) -> dict[str, float]:
+        """By series, summed over the shards."""
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.metrics_port}/metrics", timeout=30) as response:
+            lines = [line.rsplit(" ", 1) for line in response.read().decode().splitlines() if line.startswith("ringlog_")]
+        sums: dict[str, float] = {}
+        for series, value in lines:
+            name = re.sub(r'shard="\d+",?', "", series).replace("{}", "")
+            sums[name] = sums.get(name, 0) + float(value)
+        return sums
+
+    def status(self, key: str) -> int:
+        """A number from /proc/PID/status."""
+        found = re.search(rf"^{key}:\s+(\d+)", pathlib.Path(f"/proc/{self.process.pid}/status").read_text(), re.MULTILINE)
+        assert found, key
+        return int(found[1])
+
+    def cpu_seconds(self) -> float:
+        fields = pathlib.Path(f"/proc/{self.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+    @contextlib.contextmanager
+    def producing(self, prefix: Sequence[str] = (), **options: object) -> Iterator[dict[str, float]]:
+        """Runs `bench produce`. The body starts with the measured window; the result is filled in after both have ended."""
+        flags = [str(word) for name, value in options.items() for word in ("--" + name.replace("_", "-"), value)]
+        command = [*prefix, str(BENCH), "produce", "--json", "--bootstrap", self.address, "--topic", TOPIC, *flags]
+        result: dict[str, float] = {}
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as load:
+            assert load.stdout
+            try:
+                if load.stdout.readline().strip() != "begin":
+                    raise RuntimeError("the load ended during its warm-up")
+                yield result
+                result.update(json.loads(load.stdout.readline())["writes"])
+            finally:
+                load.kill()
+
+    def produce(self, prefix: Sequence[str] = (), **options: object) -> dict[str, float]:
+        with self.producing(prefix, **options) as result:
+            pass
+        return result
+
+
+@contextlib.contextmanager
+def broker(data: pathlib.Path, *args: object, binary: pathlib.Path = RINGLOG, prefix: Sequence[str] = ()) -> Iterator[Broker]:
+    """A broker that is ready. It is killed afterwards."""
+    address, metrics_port = f"127.0.0.1:{free_port()}", free_port()
+    settings = ["--override", "admin.listener=", "--override", f"metrics.listener=127.0.0.1:{metrics_port}"]
+    command = [*prefix, binary, "--listen", address, "--data-dir", data, *settings, *args]
+    with tempfile.NamedTemporaryFile() as log, subprocess.Popen([str(word) for word in command], stdout=log, stderr=log) as process:
+        try:
+            deadline = time.monotonic() + START_SECONDS
+            while "ready:" not in (said := pathlib.Path(log.name).read_text()):
+                if process.poll() is not None or time.monotonic() > deadline:
+                    raise RuntimeError(f"the broker did not start: {said}")
+                time.sleep(0.02)
+            yield Broker(binary, process, address, metrics_port)
+        finally:
+            process.kill()

@@ -1,0 +1,74 @@
+"""What more shards cost: CPU and operations per 100-byte Produce request, threads under load, and idle memory.
+
+usage: python3 bench/hosts/shards.py [--shards 1,2,16,64,128]
+
+It needs root for perf, two cores, and `cargo build --release -p node -p bench`. All shards run on one core and the load on another, so
+the figures are costs and counts, not parallel speed-up. It exits 1 if a limit is missed.
+"""
+import argparse
+import pathlib
+import sys
+import time
+
+import rig
+
+PARTITIONS, CONNECTIONS, DEPTH = 256, 64, 16
+CPU_RATIO_MAX, THREADS_MAX = 1.3, 100
+
+
+def system_calls_per_s(broker: rig.Broker, seconds: float) -> float:
+    with rig.directory() as home:
+        rig.run("perf", "stat", "-x,", "-e", "raw_syscalls:sys_enter", "-p", broker.process.pid, "-o", home / "out", "sleep", seconds)
+        return float((home / "out").read_text().splitlines()[-1].split(",")[0]) / seconds
+
+
+def device_writes(path: pathlib.Path) -> int:
+    return int(pathlib.Path(f"/sys/dev/block/{rig.DiskCap.device(path)}/stat").read_text().split()[4])
+
+
+def measure(shards: int, driver: str, seconds: int) -> dict[str, float]:
+    with rig.directory() as home, rig.broker(home / "data", "--shards", shards, "--io", driver, prefix=["taskset", "-c", "0"]) as broker:
+        time.sleep(0.5)
+        idle_mib = broker.status("VmRSS") / 1024
+        broker.create_topic(PARTITIONS)
+
+        def counters() -> dict[str, float]:
+            metrics = broker.metrics()
+            return {"cpu_us": broker.cpu_seconds() * 1e6, "requests": metrics["ringlog_produced_records_total"], "writes": device_writes(home),
+                    "messages": metrics.get("ringlog_cross_shard_messages_total", 0), "wakeups": metrics.get("ringlog_cross_shard_wakeups_total", 0)}
+
+        load = {"partitions": PARTITIONS, "connections": CONNECTIONS, "depth": DEPTH, "batch": 1, "record": 100}
+        with broker.producing(["taskset", "-c", "1"], **load, warm_up=2, seconds=seconds + 2) as result:
+            before, threads = counters(), 0
+            for _ in range(10 * seconds):
+                threads = max(threads, broker.status("Threads"))
+                time.sleep(0.1)
+            after = counters()
+            # Tracing slows the broker down, so it comes after the CPU is measured.
+            calls_per_s = system_calls_per_s(broker, 1)
+
+    requests = after["requests"] - before["requests"]
+    per_request = {name: (after[name] - before[name]) / requests for name in after}
+    return {**per_request, "calls": calls_per_s / result["requests_per_s"], "threads": threads, "idle_mib": idle_mib}
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--shards", default="1,2,16,64,128")
+    parser.add_argument("--io", default="uring")
+    parser.add_argument("--seconds", type=int, default=3)
+    args = parser.parse_args()
+
+    print("| Shards | CPU µs | Messages | Wake-ups | System calls | Device writes | Threads | Idle MiB |\n" + "|--:" * 8 + "|")
+    rows = {}
+    for shards in map(int, args.shards.split(",")):
+        row = rows[shards] = measure(shards, args.io, args.seconds)
+        counts = " | ".join(f"{row[name]:.3f}" for name in ("messages", "wakeups", "calls", "writes"))
+        print(f"| {shards} | {row['cpu_us']:.2f} | {counts} | {row['threads']} | {row['idle_mib']:.0f} |", flush=True)
+
+    is_costly = {1, 2} <= rows.keys() and rows[2]["cpu_us"] > CPU_RATIO_MAX * rows[1]["cpu_us"]
+    return int(is_costly or (16 in rows and rows[16]["threads"] > THREADS_MAX))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

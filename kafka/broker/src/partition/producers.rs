@@ -37,7 +37,9 @@ impl Sequenced {
     /// Those of a record set that has not been validated yet.
     #[inline(always)]
     pub(crate) fn peek(records: &[u8]) -> Option<Sequenced> {
-        records.first_chunk().and_then(|header| Sequenced::of(&BatchHeader::decode(header)))
+        // An old message set has no producer, and other bytes in its place.
+        let header = records.first_chunk().map(BatchHeader::decode).filter(|header| header.magic == 2)?;
+        Sequenced::of(&header)
     }
 }
 
@@ -255,8 +257,9 @@ impl Producers {
         }
     }
 
-    /// Storage has refused `batch`. If it is its producer's first, those in flight behind it must not be appended before its retry.
+    /// Storage has refused `batch`. Those in flight behind it must neither be appended before its retry, nor get a fatal error.
     pub(super) fn note_refusal(&mut self, batch: &Sequenced, now_ms: i64) {
+        self.expect_retry(batch.producer_id);
         if batch.first == 0 && !self.has_batches(batch.producer_id) && self.dropped.len() < PRODUCERS_PER_PARTITION_MAX
         {
             self.dropped.insert(batch.producer_id, (now_ms, batch.epoch, 0));
@@ -529,6 +532,20 @@ mod tests {
             producers.record(&batch, i64::from(10 * i), 5, 1000);
         }
         producers
+    }
+
+    #[test]
+    fn an_old_message_set_has_no_sequence() {
+        assert_eq!(Sequenced::peek(&[1; 100]), None);
+        assert!(Sequenced::peek(&[2; 100]).is_some());
+    }
+
+    #[test]
+    fn a_batch_that_storage_refused_excuses_the_gap_behind_it() {
+        let mut producers = after(1);
+        assert!(!producers.excuse_gap(&seq(0, 20, 29)));
+        producers.note_refusal(&seq(0, 10, 19), 1000);
+        assert!(producers.excuse_gap(&seq(0, 20, 29)));
     }
 
     #[test]

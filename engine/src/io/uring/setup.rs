@@ -5,6 +5,7 @@ use crate::io::kernel::rings;
 use crate::io::limits::{RING_ENTRIES, UNCHARGED_MS};
 use io_uring::{IoUring, Probe, opcode};
 use std::io;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 /// Why there is no `uring` driver here. `--io auto` shows it and takes `posix`.
@@ -213,10 +214,16 @@ fn reserve(kernel: Kernel, count: usize) -> Result<Vec<Ring>, UringRefused> {
 }
 
 /// One ring, made in the newest way that the kernel knows.
+/// Asks a minimal ring, because a ring's locked memory stays charged for a moment after it is dropped.
+fn has_no_iowait() -> bool {
+    static HAS: OnceLock<bool> = OnceLock::new();
+    *HAS.get_or_init(|| Style::Plain.build(2).is_ok_and(|ring| ring.params().is_feature_no_iowait()))
+}
+
 fn ring(kernel: Kernel, entries: u32) -> Result<Ring, UringRefused> {
-    for style in Style::BEST_FIRST.into_iter().filter(|style| style.since() <= kernel) {
+    let is_usable = |style: &Style| style.since() <= kernel && (!matches!(style, Style::Deferred) || has_no_iowait());
+    for style in Style::BEST_FIRST.into_iter().filter(is_usable) {
         match style.build(entries) {
-            Ok(ring) if matches!(style, Style::Deferred) && !ring.params().is_feature_no_iowait() => {}
             Ok(ring) => return Ok(Ring { ring, style, entries }),
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {}
             Err(error) => return Err(refusal(error, entries)),

@@ -196,7 +196,10 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     };
     let controller = controller.filter(|_| controller_socket.is_some());
     let paths: Vec<PathBuf> = dirs.iter().map(|dir| dir.path.clone()).collect();
-    tasks.disk_threads(shards, paths.iter().cloned().chain(journal_dirs).collect()).install();
+    let mut disk_threads = tasks.disk_threads(shards, paths.clone());
+    // A journal has few operations in flight, so its pool takes no share of the threads.
+    disk_threads.dirs.extend(journal_dirs);
+    disk_threads.install();
     let choice = driver::choose(args.io, &paths, shards)?;
     let is_new_cluster = past == join::Past::Alone && dirs.iter().all(|dir| dir.is_new);
     if is_new_cluster && (config.is_set_up || config.shares_metadata_log()) {

@@ -51,8 +51,8 @@ pub(crate) fn check(statics: &Values, log_dirs: &[PathBuf]) -> io::Result<BTreeS
     Ok(dirs)
 }
 
-/// Tells a shard's logs where journals go from now on. Returns false if the setting waits for its feature level.
-pub(crate) fn apply(image: &MetadataImage, log_dirs: &[&Path], logs: &mut LogSet) -> bool {
+/// Tells the logs of all shards where journals go from now on. Returns false if the setting waits for its feature level.
+pub(crate) fn apply(image: &MetadataImage, log_dirs: &[&Path], logs: &LogSet) -> bool {
     let settings = image.settings();
     let dirs = parse(&settings.statics, log_dirs.len()).unwrap_or_default();
     let is_allowed = image.features().get(RINGLOG_VERSION).is_some_and(|level| *level >= EXTERNAL_JOURNALS_SINCE);

@@ -90,7 +90,7 @@ pub struct Shard {
     /// How long its turns took.
     turn_times: LatencyHistogram,
     /// `log.journal.dirs` waits for its feature level, which was logged.
-    has_warned_of_journals: bool,
+    external_journals: disks::ExternalJournals,
     dones: Vec<Done>,
     /// Empty between turns; kept for its capacity.
     events: VecDeque<Event>,
@@ -141,7 +141,7 @@ impl Shard {
             early: Vec::new(),
             counts_told,
             turn_times: LatencyHistogram::default(),
-            has_warned_of_journals: false,
+            external_journals: disks::ExternalJournals::default(),
             dones,
             events: VecDeque::new(),
             outside: Box::new(drop),

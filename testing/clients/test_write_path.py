@@ -75,7 +75,8 @@ def features(broker, *words):
     ours("kafka-features", "--bootstrap-server", broker.address, *words)
 
 
-def test_a_journal_on_another_device_waits_for_its_level_and_release_0_3_refuses_it(tmp_path):
+def test_a_journal_on_another_device_waits_for_its_level_and_release_0_3_refuses_it(tmp_path, monkeypatch):
+    monkeypatch.setattr(Watched, "shards", 16)
     journals = tmp_path / "journals"
     journals.mkdir()
     with Watched({"log.journal.dirs": journals}, data=tmp_path / "data") as broker:

@@ -263,8 +263,12 @@ fn crashed_with_an_external_journal() -> SimWorld {
     let mut process = Process::new(2, 4, &config(), &limits());
     process.world.write_file("/journals/ours-earlier.rjnl", b"replayed").unwrap();
     process.world.write_file("/journals/another-node.rjnl", b"in use").unwrap();
-    process.shards.iter_mut().for_each(|rig| rig.set().place_journal(Path::new(DATA), Some("/journals/ours-".into())));
-    (0..60).for_each(|_| process.write_all(100));
+    process.shards[1].set().place_journal(Path::new(DATA), Some("/journals/ours-".into()));
+    // The other shard writes first, so it creates the journal.
+    (0..30).for_each(|_| process.write(0, 100));
+    (0..30).for_each(|_| process.write(2, 100));
+    (0..30).for_each(|_| [1, 3].into_iter().for_each(|partition| process.write(partition, 100)));
+    (0..30).for_each(|_| process.write_all(100));
     assert!(process.sum(|rig| rig.set().commit_stats().journaled) > 0);
     process.world.crash();
     process.world

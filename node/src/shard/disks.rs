@@ -7,12 +7,20 @@ use broker::Input;
 use broker::cluster::ClusterInput;
 use broker::cluster::health::Probed;
 use broker::log_dirs::DirId;
-use std::path::Path;
 use std::rc::Rc;
-use std::sync::Arc;
 
 /// How long a probe waits for preallocated space to be released. The wait counts as the disk's latency, and must not look like a hang.
 const RELEASE_MS: u64 = 200;
+
+/// What a shard tracks for journals on other devices.
+#[derive(Default)]
+pub(super) struct ExternalJournals {
+    has_warned_of_level: bool,
+    /// Each probe that waits for such a device holds a clone.
+    probes: Rc<()>,
+    /// What had been written to segments at the last look.
+    written_bytes: u64,
+}
 
 impl Shard {
     pub(super) fn probe_dir(&self, dir: DirId) {
@@ -21,9 +29,10 @@ impl Shard {
         let has_log = self.broker.image().settings().cluster().metadata_directory == usize::from(dir.0);
         let files = self.broker.store().cluster.clone().filter(|_| has_log);
         let release = self.broker.store().logs.release_space(&path, RELEASE_MS);
-        let journal = self.broker.store().logs.journal_prefix(&path).map(Path::to_owned);
+        let journal = self.broker.store().logs.journal_prefix(&path);
+        let journal = journal.map(|prefix| (prefix, Rc::clone(&self.external_journals.probes)));
         self.io.spawn(async move {
-            if let Some(prefix) = journal {
+            if let Some((prefix, _probing)) = journal {
                 disk_probe::probe_journal(&io, &prefix).await;
             }
             let mut result = disk_probe::probe(&io, &path).await;
@@ -41,23 +50,29 @@ impl Shard {
 
     /// Applies `log.journal.dirs`, as far as the current metadata allows it.
     pub(super) fn place_journals(&mut self) {
-        let (image, dirs) = (Arc::clone(self.broker.image()), self.broker.store().dirs().to_vec());
-        let dirs = Vec::from_iter(dirs.iter().map(|dir| dir.path.as_path()));
-        let is_applied = journal_dirs::apply(&image, &dirs, &mut self.broker.store_mut().logs);
+        let dirs = Vec::from_iter(self.broker.store().dirs().iter().map(|dir| dir.path.as_path()));
+        let is_applied = journal_dirs::apply(self.broker.image(), &dirs, &self.broker.store().logs);
         if !is_applied
-            && self.number() == 0
             && self.broker.is_ready()
-            && !std::mem::replace(&mut self.has_warned_of_journals, true)
+            && !std::mem::replace(&mut self.external_journals.has_warned_of_level, true)
         {
             journal_dirs::warn_of_level();
         }
     }
 
-    /// Reports the last flush if probes share its queue, which is when there is one log directory that holds its own journal.
+    /// Reports the disk's last progress if probes share its queue, which is when there is one log directory.
     pub(super) fn note_flushes(&mut self) {
-        let store = self.broker.store();
-        if matches!(store.dirs(), [dir] if store.logs.journal_prefix(&dir.path).is_none()) {
-            self.broker.note_flush(self.io.last_flush().0 / 1_000_000);
+        let (store, journals) = (self.broker.store(), &mut self.external_journals);
+        let [dir] = store.dirs() else { return };
+        if store.logs.journal_prefix(&dir.path).is_none() {
+            return self.broker.note_flush(self.io.last_flush().0 / 1_000_000);
+        }
+
+        // The flushes of one device must not hide a hang of the other.
+        let written_bytes = store.logs.disk_work().written_bytes;
+        let has_written = std::mem::replace(&mut journals.written_bytes, written_bytes) != written_bytes;
+        if has_written && Rc::strong_count(&journals.probes) == 1 {
+            self.broker.note_flush(self.io.now().0 / 1_000_000);
         }
     }
 }

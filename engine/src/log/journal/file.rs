@@ -73,12 +73,16 @@ pub(in crate::log) async fn create(
     closing: &Cell<bool>,
 ) -> io::Result<Created> {
     let nonce = io.random();
-    tasks::make_private(io, names::parent(names::parent(&order.entry))).await?;
+    // On the disk that needs a journal most, each flush takes a second.
+    let private = names::parent(&order.entry);
+    if tasks::if_exists(tasks::list(io, private).await)?.is_none() {
+        tasks::make_private(io, names::parent(private)).await?;
+    }
     let external = match &order.external_prefix {
         Some(prefix) => {
             // An earlier attempt may have left its link, which must not outlive its journal.
             tasks::unlink(io, &order.entry).await?;
-            tasks::sync_dir(io, names::parent(&order.entry)).await?;
+            tasks::sync_dir(io, private).await?;
             Some(replace_external(io, prefix, nonce).await?)
         }
         None => None,

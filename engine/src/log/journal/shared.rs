@@ -18,6 +18,7 @@ use crate::log::policy::{CommitPolicy, Spacing};
 use crate::mem::Slice;
 use crate::time::Mono;
 use std::collections::VecDeque;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// See the module. Every method that takes a [`Member`] is called by that shard.
@@ -27,6 +28,8 @@ pub(in crate::log) struct Journal {
     queue: Queue,
     /// By member.
     shares: Vec<Share>,
+    /// The start of the next journal's path, if that is to be on another device.
+    pub(in crate::log) external_prefix: Option<PathBuf>,
     /// The members that have a receipt to collect, a flush that is due, or a new [`Status`].
     pub(in crate::log) notified: Vec<Member>,
 }
@@ -73,8 +76,9 @@ struct Open {
     is_bypassed: bool,
     /// Write-back has fallen behind since it last grew.
     was_late: bool,
-    /// It is growing, or has failed to and stays as it is.
     is_growing: bool,
+    /// It does not grow before this time.
+    grows_at: Mono,
 }
 
 #[derive(Default)]
@@ -238,7 +242,14 @@ impl Journal {
     pub(in crate::log) fn new(file_bytes: Option<u64>, commits_min: u32, policy: CommitPolicy) -> Journal {
         let absent = |file_bytes| State::Absent { file_bytes, commits_left: commits_min, retry_at: Mono(0) };
         let state = file_bytes.map_or(State::Off, absent);
-        Journal { policy, state, queue: Queue::default(), shares: Vec::new(), notified: Vec::new() }
+        Journal {
+            policy,
+            state,
+            queue: Queue::default(),
+            shares: Vec::new(),
+            external_prefix: None,
+            notified: Vec::new(),
+        }
     }
 
     pub(in crate::log) fn join(&mut self, member: Member) {
@@ -304,6 +315,7 @@ impl Journal {
             is_bypassed: false,
             was_late: false,
             is_growing: false,
+            grows_at: Mono(0),
         };
         self.change_state(State::Open(Box::new(open)));
     }
@@ -320,6 +332,12 @@ impl Journal {
         let State::Open(open) = &mut self.state else { return };
         open.ring.grow(bytes);
         (open.is_growing, open.was_late) = (false, false);
+    }
+
+    /// There was no space to grow into.
+    pub(in crate::log) fn not_grown(&mut self, now: Mono) {
+        let State::Open(open) = &mut self.state else { return };
+        (open.is_growing, open.grows_at) = (false, now.plus_millis(JOURNAL_RETRY_MS));
     }
 
     pub(in crate::log) fn removed(&mut self) {
@@ -386,7 +404,7 @@ impl Journal {
                 break;
             }
         }
-        steps.extend(self.next_growth(oldest));
+        steps.extend(self.next_growth(oldest, now));
     }
 
     pub(in crate::log) fn block_written(&mut self, sequence: u64, latency: Duration) {
@@ -506,11 +524,11 @@ impl Journal {
     }
 
     /// The journal grows while write-back is late, or its laps are too short for the logs' flushes to be large.
-    fn next_growth(&mut self, oldest: Option<u64>) -> Option<Step> {
+    fn next_growth(&mut self, oldest: Option<u64>, now: Mono) -> Option<Step> {
         let status = self.status();
         let State::Open(open) = &mut self.state else { return None };
         let (from, file_bytes) = (open.ring.bytes(), open.ring.file_bytes());
-        if open.is_growing || from == file_bytes {
+        if open.is_growing || now < open.grows_at || from == file_bytes {
             return None;
         }
 

@@ -41,8 +41,6 @@ pub(super) struct ShardJournal {
     /// Fenced logs with pins, which they never release.
     fenced: Vec<LogId>,
     file: File,
-    /// See [`LogSet::place_journal`].
-    external_prefix: Option<PathBuf>,
     has_warned: bool,
 }
 
@@ -137,17 +135,19 @@ impl ShardJournal {
 
 impl LogSet {
     /// Puts the next journal of the log directory `data` on another device, or with `None` into the directory itself. A journal that
-    /// exists stays where it is until the shutdown.
+    /// exists stays where it is until the shutdown. It applies to all shards.
     ///
     /// Its path starts with `prefix`, an absolute path in an existing directory. Other journals there must not start the same.
-    pub fn place_journal(&mut self, data: &Path, prefix: Option<PathBuf>) {
+    pub fn place_journal(&self, data: &Path, prefix: Option<PathBuf>) {
         assert!(prefix.as_deref().is_none_or(Path::is_absolute), "a link must not depend on the working directory");
-        self.dirs.find_mut(data).into_iter().for_each(|dir| dir.journal.external_prefix.clone_from(&prefix));
+        let Some(dir) = self.dirs.find(data) else { return };
+        dir.seat.with(|state, _| state.journal.external_prefix = prefix);
     }
 
-    /// What [`LogSet::place_journal`] was last given for the log directory `data`.
-    pub fn journal_prefix(&self, data: &Path) -> Option<&Path> {
-        self.dirs.find(data)?.journal.external_prefix.as_deref()
+    /// What [`LogSet::place_journal`] was last given for the log directory `data`, unless its journal is disabled.
+    pub fn journal_prefix(&self, data: &Path) -> Option<PathBuf> {
+        let dir = self.dirs.find(data).filter(|dir| dir.journal.status.phase != Phase::Off)?;
+        dir.seat.with(|state, _| state.journal.external_prefix.clone())
     }
 
     /// A commit was written directly only because there is no journal. Enough of those pay for one.
@@ -160,7 +160,7 @@ impl LogSet {
 
         let order = Order {
             entry: names::journal(&dir.path, self.devices.number()),
-            external_prefix: dir.journal.external_prefix.clone(),
+            external_prefix: dir.seat.with(|state, _| state.journal.external_prefix.clone()),
             file_bytes,
             bytes: self.policy.journal_initial_bytes,
         };
@@ -226,7 +226,16 @@ impl LogSet {
             }
             (Step::Write(..) | Step::Grow { .. }, _) => unreachable!("only a shard with a descriptor writes"),
             (Step::Remove(location), _) => {
-                self.start_on_file(index, async move { FileEvent::Removed(location.remove(&io).await) });
+                let closing = Rc::clone(&self.closing);
+                self.start_on_file(index, async move {
+                    loop {
+                        match location.remove(&io).await {
+                            Err(error) if Shortage::of(&error).is_some() && !closing.get() => {}
+                            result => return FileEvent::Removed(result),
+                        }
+                        io.sleep_until(io.now().plus_millis(SHORT_RETRY_MS)).await;
+                    }
+                });
             }
             (Step::RetryAt(at), _) => dir.journal.retry_at = Some(at),
             (Step::GiveUp, _) => {
@@ -307,7 +316,8 @@ impl LogSet {
             FileEvent::Grown(Ok(bytes)) => dir.seat.with(|state, _| state.journal.grown(bytes)),
             FileEvent::Grown(Err(_)) if self.closing.get() => {}
             FileEvent::Grown(Err(error)) if Shortage::of(&error).is_some() => {
-                tracing::info!(%data, %error, "the journal keeps its size");
+                tracing::debug!(%data, %error, "the journal keeps its size for now");
+                dir.seat.with(|state, _| state.journal.not_grown(now));
             }
             // The error of a failed flush may belong to a block, whose own write would then not report it.
             FileEvent::Grown(Err(error)) => self.fail_journal(index, &error),

@@ -16,7 +16,6 @@ import rig
 
 BYTES_PER_S, WRITES_PER_S = 125_000_000, 3000
 CONNECTIONS = 64
-WARM_UP_SECONDS = 4
 
 
 @dataclasses.dataclass(frozen=True)
@@ -65,15 +64,16 @@ def measure(work: Workload, shards: int, driver: str, seconds: int) -> dict[str,
         if work.has_journal_device:
             rig.run(broker.binary, "kafka-features", "--bootstrap-server", broker.address, "upgrade", "--feature", "ringlog.version=2")
 
-        # The logs get their files without the cap.
+        # The logs get their files, and the directory its journal, without the cap.
         broker.create_topic(work.partitions, f"durability={work.durability}")
         load = {"partitions": work.partitions, "connections": CONNECTIONS, "batch": work.batch, "depth": work.depth}
-        broker.produce(**load, warm_up=0, warm_up_requests=2 * work.partitions, seconds=1)
+        broker.produce(**{**load, "batch": 1000}, warm_up=0, warm_up_requests=2 * work.partitions, seconds=1)
 
         for disk in disks:
             cap.limit(disk, BYTES_PER_S, WRITES_PER_S)
             stack.callback(cap.limit, disk, 0, 0)
-        with broker.producing(**load, warm_up=WARM_UP_SECONDS, seconds=seconds) as result:
+        # The journal and the segments' preallocation grow for longer with more partitions.
+        with broker.producing(**load, warm_up=2 if work.partitions <= 100 else 7, seconds=seconds) as result:
             before, cpu_before = cap.written(home), broker.cpu_seconds()
             time.sleep(seconds)
             after, cpu = cap.written(home), broker.cpu_seconds() - cpu_before

@@ -37,6 +37,16 @@ def directory(parent: pathlib.Path | None = None) -> Iterator[pathlib.Path]:
         yield pathlib.Path(name)
 
 
+def unmount(path: pathlib.Path) -> None:
+    """The ring of a killed broker keeps its files open for a moment."""
+    for _attempt in range(100):
+        with contextlib.suppress(RuntimeError):
+            run("umount", path)
+            return
+        time.sleep(0.05)
+    run("umount", path)
+
+
 @contextlib.contextmanager
 def file_system(kind: str, gib: int, parent: pathlib.Path | None = None) -> Iterator[pathlib.Path]:
     """A new `ext4` or `xfs` file system with a journal, on a loop device whose image is below `parent`."""
@@ -48,7 +58,7 @@ def file_system(kind: str, gib: int, parent: pathlib.Path | None = None) -> Iter
         run(f"mkfs.{kind}", "-q", *options, device)
         (home / "mount").mkdir()
         run("mount", device, home / "mount")
-        undo.callback(run, "umount", home / "mount")
+        undo.callback(unmount, home / "mount")
         yield home / "mount"
 
 

@@ -12,7 +12,8 @@ import time
 
 import rig
 
-PARTITIONS, CONNECTIONS, DEPTH = 256, 64, 16
+# With an even number of connections, either all of their partitions or none would be on their own shard.
+PARTITIONS, CONNECTIONS, DEPTH = 252, 63, 16
 CPU_RATIO_MAX, THREADS_MAX = 1.3, 100
 
 
@@ -32,24 +33,26 @@ def measure(shards: int, driver: str, seconds: int) -> dict[str, float]:
         idle_mib = broker.status("VmRSS") / 1024
         broker.create_topic(PARTITIONS)
 
-        def counters() -> dict[str, float]:
-            metrics = broker.metrics()
-            return {"cpu_us": broker.cpu_seconds() * 1e6, "requests": metrics["ringlog_produced_records_total"], "writes": device_writes(home),
-                    "messages": metrics.get("ringlog_cross_shard_messages_total", 0), "wakeups": metrics.get("ringlog_cross_shard_wakeups_total", 0)}
-
         load = {"partitions": PARTITIONS, "connections": CONNECTIONS, "depth": DEPTH, "batch": 1, "record": 100}
         with broker.producing(["taskset", "-c", "1"], **load, warm_up=2, seconds=seconds + 2) as result:
-            before, threads = counters(), 0
+            began, cpu_before, writes_before, threads = time.monotonic(), broker.cpu_seconds(), device_writes(home), 0
             for _ in range(10 * seconds):
                 threads = max(threads, broker.status("Threads"))
                 time.sleep(0.1)
-            after = counters()
+            elapsed, cpu, writes = time.monotonic() - began, broker.cpu_seconds() - cpu_before, device_writes(home) - writes_before
             # Tracing slows the broker down, so it comes after the CPU is measured.
             calls_per_s = system_calls_per_s(broker, 1)
+        # A scrape has the lowest priority, and would wait for the load.
+        metrics = broker.metrics()
 
-    requests = after["requests"] - before["requests"]
-    per_request = {name: (after[name] - before[name]) / requests for name in after}
-    return {**per_request, "calls": calls_per_s / result["requests_per_s"], "threads": threads, "idle_mib": idle_mib}
+    per_s = {"cpu_us": cpu * 1e6 / elapsed, "writes": writes / elapsed, "calls": calls_per_s}
+    totals = {name: metrics.get(f"ringlog_cross_shard_{name}_total", 0) for name in ("messages", "wakeups")}
+    return {
+        **{name: rate / result["requests_per_s"] for name, rate in per_s.items()},
+        **{name: total / metrics["ringlog_produced_records_total"] for name, total in totals.items()},
+        "threads": threads,
+        "idle_mib": idle_mib,
+    }
 
 
 def main() -> int:

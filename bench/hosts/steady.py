@@ -1,4 +1,4 @@
-"""p99 produce latency at a steady 97 MB/s over 100 partitions, on ext4 and XFS with their journals, beside fio and an earlier binary.
+"""p99 produce latency at a steady 97 MB/s over 100 partitions, on ext4 and XFS with their journals, beside fio, a minimal server and an earlier binary.
 
 usage: python3 bench/hosts/steady.py EARLIER-BINARY [--rounds 3]
 
@@ -12,6 +12,7 @@ import pathlib
 import statistics
 import sys
 
+import minimal
 import rig
 
 BYTES_PER_S, BATCH = 97_000_000, 16_000
@@ -22,6 +23,11 @@ def fio_ms(home: pathlib.Path, seconds: int) -> tuple[float, float]:
     options = f"--name=steady --rw=write --bs=128k --direct=1 --sync=dsync --rate={BYTES_PER_S} --size={BYTES_PER_S * seconds} --unlink=1"
     latency = json.loads(rig.run("fio", f"--directory={home}", "--output-format=json", *options.split()))["jobs"][0]["write"]["clat_ns"]
     return latency["percentile"]["99.000000"] / 1e6, latency["max"] / 1e6
+
+
+def minimal_ms(home: pathlib.Path, seconds: int) -> tuple[float, float]:
+    latencies = minimal.latencies_ms(home, BYTES_PER_S, seconds)
+    return latencies[len(latencies) * 99 // 100], latencies[-1]
 
 
 def broker_ms(binary: pathlib.Path, parent: pathlib.Path, partitions: int, seconds: int) -> tuple[float, float]:
@@ -45,8 +51,9 @@ def main() -> int:
     print("| File system | Writer | p99 in ms, by round | Maximum in ms |\n|---|---|--:|--:|")
     for kind in args.file_systems.split(","):
         with rig.file_system(kind, 8) as home:
-            rounds: dict[str, list[tuple[float, float]]] = {"fio": [fio_ms(home, args.seconds)], "earlier": [], "this build": []}
+            rounds: dict[str, list[tuple[float, float]]] = {"fio": [fio_ms(home, args.seconds)], "minimal": [], "earlier": [], "this build": []}
             for number in range(args.rounds):
+                rounds["minimal"].append(minimal_ms(home, args.seconds))
                 for name, binary in [("earlier", args.earlier), ("this build", rig.RINGLOG)][::-1 if number % 2 else 1]:
                     rounds[name].append(broker_ms(binary, home, args.partitions, args.seconds))
 

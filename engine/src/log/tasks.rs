@@ -10,7 +10,7 @@ use super::{names, place};
 use crate::io::{DirEntry, Op, OpenMode};
 use crate::mem::{Buf, Slice};
 use crate::shard::{Class, Io, OpFuture};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -340,6 +340,10 @@ pub(super) struct CheckpointJob {
 impl CheckpointJob {
     pub(super) async fn run(self, io: &Io) -> io::Result<()> {
         let _turn = self.lock.acquire().await;
+        self.write(io).await
+    }
+
+    async fn write(self, io: &Io) -> io::Result<()> {
         make_private(io, &self.data).await?;
         replace(io, &self.path, self.bytes).await
     }
@@ -352,8 +356,8 @@ pub(super) struct SharedCheckpoint(Rc<Shared>);
 
 struct Shared {
     turn: Class,
-    /// Absent once somebody has taken it on.
-    job: Cell<Option<CheckpointJob>>,
+    /// Absent once it is being written.
+    job: RefCell<Option<CheckpointJob>>,
     is_durable: Cell<bool>,
     /// The system's reason why it was not written.
     refused: Cell<Option<i32>>,
@@ -364,17 +368,29 @@ impl SharedCheckpoint {
         let turn = Class::new(io, 1);
         SharedCheckpoint(Rc::new(Shared {
             turn,
-            job: Cell::new(Some(job)),
+            job: RefCell::new(Some(job)),
             is_durable: Cell::new(false),
             refused: Cell::default(),
         }))
     }
 
+    /// Replaces its contents with those of a newer `job`, or returns that if it is too late. No other checkpoint may lie between them.
+    pub(super) fn update(&self, job: CheckpointJob) -> Result<(), CheckpointJob> {
+        match &mut *self.0.job.borrow_mut() {
+            Some(waiting) => *waiting = job,
+            None => return Err(job),
+        }
+        Ok(())
+    }
+
     /// Returns once it is durable; fails for everybody when it cannot be written.
     pub(super) async fn run(&self, io: &Io) -> io::Result<()> {
         let _turn = self.0.turn.acquire().await;
-        if let Some(job) = self.0.job.take() {
-            job.run(io).await.inspect_err(|error| self.0.refused.set(error.raw_os_error()))?;
+        let lock = self.0.job.borrow().as_ref().map(|job| job.lock.clone());
+        if let Some(lock) = lock {
+            let _file = lock.acquire().await;
+            let Some(job) = self.0.job.take() else { unreachable!("only the task whose turn it is takes the job") };
+            job.write(io).await.inspect_err(|error| self.0.refused.set(error.raw_os_error()))?;
             self.0.is_durable.set(true);
         }
         match self.0.refused.get() {

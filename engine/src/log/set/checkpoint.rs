@@ -6,7 +6,7 @@ use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::config::LogId;
 use crate::log::names;
 use crate::log::state::{Health, Log};
-use crate::log::tasks::{self, CheckpointJob};
+use crate::log::tasks::{self, CheckpointJob, SharedCheckpoint};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -85,12 +85,28 @@ impl LogSet {
 
     /// The checkpoint as of now, with the log that the caller holds. `clean` when nothing but it is left to do.
     pub(super) fn checkpoint_job(&self, data: &Path, held: Option<&Log>, clean: bool) -> Option<CheckpointJob> {
+        let dir = self.dirs.find(data)?;
+        // An earlier checkpoint must not become newer than this one, which is written after it.
+        dir.removal_checkpoint.take();
         Some(CheckpointJob {
-            lock: self.dirs.find(data)?.lock.clone(),
+            lock: dir.lock.clone(),
             data: data.to_owned(),
             path: names::checkpoint(data, self.shard),
             bytes: self.encode_checkpoint(data, held, clean),
         })
+    }
+
+    /// The checkpoint that a removal from `log` waits for. Each has an entry per log, so only one is kept waiting.
+    pub(super) fn removal_checkpoint(&self, log: &Log) -> Option<SharedCheckpoint> {
+        let dir = &self.dirs[log.dir];
+        let waiting = dir.removal_checkpoint.take();
+        let job = self.checkpoint_job(&dir.path, Some(log), false)?;
+        let shared = match waiting {
+            Some(waiting) => waiting.update(job).map_or_else(|job| SharedCheckpoint::new(&self.io, job), |()| waiting),
+            None => SharedCheckpoint::new(&self.io, job),
+        };
+        dir.removal_checkpoint.set(Some(shared.clone()));
+        Some(shared)
     }
 
     fn encode_checkpoint(&self, data: &Path, held: Option<&Log>, clean: bool) -> Vec<u8> {

@@ -5,6 +5,7 @@ use super::markers::Marker;
 use super::reserve::DirSpace;
 use super::write_back::ShardWriteBacks;
 use crate::log::device::Seat;
+use crate::log::tasks::SharedCheckpoint;
 use crate::shard::{Class, Io};
 use crate::time::Mono;
 use std::cell::Cell;
@@ -26,6 +27,8 @@ pub(super) struct DirState {
     pub(super) checkpoint_failed: Rc<Cell<bool>>,
     /// One writer of the checkpoint file at a time, in the order of what they wrote down.
     pub(super) lock: Class,
+    /// The newest checkpoint, if removals wait for it. Later ones join it until it is written.
+    pub(super) removal_checkpoint: Cell<Option<SharedCheckpoint>>,
     pub(super) markers: Vec<Marker>,
     /// Checks and trims of segment files take one descriptor at a time, and do not wait for another disk.
     pub(super) file_check: Class,
@@ -80,6 +83,7 @@ impl DirState {
             checkpointing: Rc::default(),
             checkpoint_failed: Rc::default(),
             lock: Class::new(io, 1),
+            removal_checkpoint: Cell::default(),
             markers: Vec::new(),
             file_check: Class::new(io, 1),
             seat: Rc::new(seat),

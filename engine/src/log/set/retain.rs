@@ -150,9 +150,9 @@ impl LogSet {
         (log.obsolete.is_leaving, log.obsolete.recycling) = (true, recycled.len());
         let data = log.name.data_dir();
         if !checkpoints.contains_key(data)
-            && let Some(checkpoint) = self.checkpoint_job(data, Some(&log), false)
+            && let Some(checkpoint) = self.removal_checkpoint(&log)
         {
-            checkpoints.insert(data.to_owned(), SharedCheckpoint::new(&self.io, checkpoint));
+            checkpoints.insert(data.to_owned(), checkpoint);
         }
         let oldest = log.segments.front().map(|segment| segment.base);
         let job = RemoveJob {

@@ -37,7 +37,12 @@ impl LogSet {
         }
 
         let with_journal = Load { journal: JournalAccess::Open, ..load };
-        if plan == Plan::Direct && log.may_journal() && self.policy.plan(&with_journal) == Plan::Journal {
+        // Only a log's first file shows whether its file system can preallocate.
+        if plan == Plan::Direct
+            && log.has_folder
+            && log.may_journal()
+            && self.policy.plan(&with_journal) == Plan::Journal
+        {
             self.count_small_commit(log.dir);
         }
     }

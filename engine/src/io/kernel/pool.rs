@@ -281,7 +281,8 @@ mod tests {
         assert_eq!(started.recv(), Ok("commit"));
         run(b, Priority::Other, "another disk");
         assert_eq!(started.recv(), Ok("another disk"));
-        assert_eq!((lock(&pools.pools[a.0].state).threads.len(), pools.has_room(a)), (4, false));
+        assert_eq!(lock(&pools.pools[a.0].state).threads.len(), 4);
+        assert!(!pools.has_room(a));
 
         drop(hang);
         assert_eq!(started.iter().take(47).count(), 47);

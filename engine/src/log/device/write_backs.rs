@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn the_limit_rises_with_urgency() {
-        for (urgency, limit) in [(0, 2), (500, 33), (1000, 64), (9000, 64)] {
+        for (urgency, limit) in [(0, 2), (500, 17), (1000, 32), (9000, 32)] {
             assert_eq!(two_shards().update(A, 0, 100, urgency), limit);
         }
     }

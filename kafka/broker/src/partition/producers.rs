@@ -127,6 +127,9 @@ pub(super) struct LastMarker {
     pub(super) coordinator_epoch: i32,
 }
 
+/// A first batch is waited for at least this long, however often producers are checked for expiry. It exceeds clients' delivery timeouts.
+const FIRST_BATCH_WAIT_MS: i64 = 300_000;
+
 /// The lowest batch that has arrived from a producer without an appended one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FirstBatch {
@@ -134,8 +137,8 @@ struct FirstBatch {
     sequence: i32,
     /// Later batches that have arrived since this one last did.
     overtaking_count: usize,
-    /// It has not arrived since the last expiration check, so the next check drops it.
-    is_stale: bool,
+    /// The first expiration check since it last arrived, in wall clock milliseconds.
+    checked_ms: Option<i64>,
 }
 
 /// All producers of one partition.
@@ -236,7 +239,7 @@ impl Producers {
             self.first_batches.clear();
         }
 
-        let arrived = FirstBatch { epoch: batch.epoch, sequence: batch.first, overtaking_count: 0, is_stale: false };
+        let arrived = FirstBatch { epoch: batch.epoch, sequence: batch.first, overtaking_count: 0, checked_ms: None };
         let first = self.first_batches.entry(batch.producer_id).or_insert(arrived);
         if batch.epoch < first.epoch {
             return;
@@ -419,7 +422,8 @@ impl Producers {
             now_ms.saturating_sub(it.seen_ms) < expiration_ms || self.transactions.open_of(*id).is_some()
         });
         self.by_age = None;
-        self.first_batches.retain(|_, first| !std::mem::replace(&mut first.is_stale, true));
+        self.first_batches
+            .retain(|_, first| now_ms.saturating_sub(*first.checked_ms.get_or_insert(now_ms)) < FIRST_BATCH_WAIT_MS);
         self.retrying.retain(|id, _| self.by_id.contains_key(id));
         self.dropped.retain(|_, (seen_ms, ..)| now_ms.saturating_sub(*seen_ms) < expiration_ms);
     }
@@ -588,14 +592,14 @@ mod tests {
     }
 
     #[test]
-    fn a_first_batch_outlasts_one_expiration_check() {
+    fn a_first_batch_outlasts_frequent_expiration_checks() {
         let mut producers = Producers::default();
         producers.note_arrival(&seq(0, 0, 9));
-        let doubted = [1000, 2000].map(|now_ms| {
+        let doubted = [1000, 2000, 1000 + FIRST_BATCH_WAIT_MS].map(|now_ms| {
             producers.expire(now_ms, 1);
             is_doubted(&mut producers, 0, 10)
         });
-        assert_eq!(doubted, [true, false]);
+        assert_eq!(doubted, [true, true, false]);
     }
 
     #[test]

@@ -69,7 +69,7 @@ fn every_expected_key_is_there_once() {
     let mut names: Vec<&str> = keys().map(|key| key.name).collect();
     names.sort_unstable();
     names.dedup();
-    assert_eq!(names.len(), 412, "no key twice");
+    assert_eq!(names.len(), 413, "no key twice");
 }
 
 #[test]

@@ -75,36 +75,49 @@ def features(broker, *words):
     ours("kafka-features", "--bootstrap-server", broker.address, *words)
 
 
-def test_a_journal_on_another_device_waits_for_its_level_and_release_0_3_refuses_it(tmp_path, monkeypatch):
+def refusal(broker, binary):
+    done = subprocess.run([binary, "start", broker.config], capture_output=True, text=True, timeout=60)
+    assert done.returncode == 1
+    return done.stderr
+
+
+@pytest.fixture
+def crashed(tmp_path, monkeypatch):
+    """A killed broker, its journal on another device, and the number of its records."""
     monkeypatch.setattr(Watched, "shards", 16)
     journals = tmp_path / "journals"
     journals.mkdir()
     with Watched({"log.journal.dirs": journals}, data=tmp_path / "data") as broker:
-        assert "log.journal.dirs has no effect yet" in broker.said()
         create(broker.address, ["t"], 16)
-        records = write_until_journaled(broker, 16)
-        assert list(journals.iterdir()) == []
+        rounds = write_until_journaled(broker, 16)
+        assert "log.journal.dirs has no effect yet" in broker.said() and list(journals.iterdir()) == []
 
         features(broker, "upgrade", "--feature", "ringlog.version=2")
         assert broker.terminate() == 0
         broker.start()
-        records += write_until_journaled(broker, 16)
+        rounds += write_until_journaled(broker, 16)
         write_rounds(broker, 10, 16)
         broker.kill()
         [journal] = journals.glob("*.rjnl")
+        yield broker, journal, 16 * (rounds + 10)
 
-        def refusal(binary):
-            done = subprocess.run([binary, "start", broker.config], capture_output=True, text=True, timeout=60)
-            assert done.returncode == 1
-            return done.stderr
 
-        assert "journal-0.rjnl" in refusal(needs.installed("released/884f4a16/ringlog"))
-        journal.rename(tmp_path / "unmounted")
-        assert str(journal) in refusal(servers.BINARY)
-        (tmp_path / "unmounted").rename(journal)
+def test_a_journal_on_another_device_waits_for_its_level_and_is_needed_after_a_crash(crashed, tmp_path):
+    broker, journal, records = crashed
+    journal.rename(tmp_path / "unmounted")
+    assert str(journal) in refusal(broker, servers.BINARY)
 
-        broker.start()
-        assert len(list(read_topic(broker.client, "t", 16))) == 16 * (records + 10)
+    (tmp_path / "unmounted").rename(journal)
+    broker.start()
+    assert len(list(read_topic(broker.client, "t", 16))) == records
+
+
+@pytest.mark.full
+def test_release_0_3_refuses_a_journal_on_another_device(crashed):
+    broker, _, records = crashed
+    assert "journal-0.rjnl" in refusal(broker, needs.installed("released/884f4a16/ringlog"))
+    broker.start()
+    assert len(list(read_topic(broker.client, "t", 16))) == records
 
 
 @pytest.mark.parametrize("value, message", [("relative", "not an absolute path"), ("/no/such/volume", "Mount its volume")])
@@ -114,6 +127,7 @@ def test_an_unusable_journal_directory_stops_the_start(tmp_path, value, message)
     assert "log.journal.dirs" in error and message in error
 
 
+@pytest.mark.full
 def test_release_0_3_replays_the_shared_journal(tmp_path, monkeypatch):
     with Watched(data=tmp_path / "data") as broker:
         create(broker.address, ["t"], 16)

@@ -53,7 +53,7 @@ impl Process {
             }
             self.shards.iter_mut().for_each(Rig::turn);
         }
-        panic!("waited in vain for {what}");
+        panic!("timed out waiting for {what}");
     }
 
     fn is_durable(&mut self, partition: usize) -> bool {

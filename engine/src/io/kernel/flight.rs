@@ -224,7 +224,7 @@ impl Flight {
     }
 
     fn failed(&mut self, code: i32) -> Step {
-        // Nobody cancels a disk op. A write can be repeated whole, but a read has advanced its buffer.
+        // Disk operations are never cancelled. A write can be repeated whole, but a read has advanced its buffer.
         if code == libc::ECANCELED && !waits(&self.op) {
             let is_begun = self.moved > 0 && matches!(self.op, Op::Read { .. });
             return if is_begun {

@@ -215,7 +215,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A thread that `spawn` starts takes no signal that is meant for the process, whoever starts it.
+/// A thread that `spawn` starts blocks all signals, regardless of its parent's mask.
 fn with_signals_blocked<T>(spawn: impl FnOnce() -> T) -> T {
     // SAFETY: all zeros is a valid sigset_t, and both sets live across the calls that read and fill them.
     let before = unsafe {

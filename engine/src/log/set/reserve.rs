@@ -191,7 +191,7 @@ impl LogSet {
         writer.resizing = Resizing::No;
         match result {
             Ok(()) => marks::reached!("engine: preallocated space was released"),
-            // Zeros beyond the length that the writer believes in do no harm, but stale batches would.
+            // Zeros beyond the recorded length do no harm, but stale batches would.
             Err(error) if Shortage::of(&error).is_some() && writer.stale => writer.file = WriterFile::Closed,
             Err(error) if Shortage::of(&error).is_some() => {}
             Err(error) => self.fence(id, &Trouble::at_segment("release space", base, error)),

@@ -288,7 +288,7 @@ fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut FetchWait) -> P
 
 /// Gives each shard its part of the response's limit, in proportion to what its partitions may return.
 ///
-/// The shards read at the same time, and what exceeded the limit would be read in vain. Quiet partitions leave a fetch session, so
+/// The shards read at the same time, and what exceeded the limit would be discarded. Idle partitions leave a fetch session, so
 /// the limit soon goes to those that have records. Each shard still returns a first batch of any size.
 fn divide_limit<C>(parts: &mut Parts<C>, wait: &FetchWait, shards: u16) {
     let mut wanted: SmallVec<[u64; 64]> = smallvec::smallvec![0; usize::from(shards)];

@@ -1,4 +1,4 @@
-"""A single node grows into a cluster with its records, offsets and transactional ids, as docs/growing.md describes."""
+"""A single node grows into a cluster with its records, offsets and transactional ids, as docs/cluster.md describes."""
 import socket
 
 import pytest

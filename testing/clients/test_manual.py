@@ -1,4 +1,4 @@
-"""Runs the commands of docs/getting-started.md and docs/cluster.md, as read from those pages, and checks what the pages promise.
+"""Runs the commands of the manual's pages on getting started, clusters and recovery, as read from them, and checks what they promise.
 
 A command is a line of an `sh` block, any other fenced block as a whole, or inline code that runs `ringlog`. Each must be used by
 the test that `follows` its section, or be listed in `NOT_RUN`.
@@ -6,9 +6,11 @@ the test that `follows` its section, or be listed in `NOT_RUN`.
 Every host is a network namespace without a route to the outside, so ports and host names stay as written. Only absolute paths are
 rewritten, into the host's temporary directory.
 """
+import contextlib
 import functools
 import json
 import os
+import pathlib
 import re
 import shlex
 import shutil
@@ -23,11 +25,10 @@ from ours import Running, command, wait_for
 
 pytestmark = pytest.mark.ours
 
-GETTING_STARTED, CLUSTER = "getting-started.md", "cluster.md"
+GETTING_STARTED, CLUSTER, RECOVERY = PAGES = "getting-started.md", "cluster.md", "recovery.md"
 #: (page, section, command): the reason.
 NOT_RUN = {
-    (CLUSTER, "Limitations", "ringlog verify"): "names the tool; not an instruction",
-    (CLUSTER, "If every metadata log is damaged", "ringlog cluster recover server.properties --merge from-node2,from-node3"):
+    (RECOVERY, "If every metadata log is damaged", "ringlog cluster recover server.properties --merge from-node2,from-node3"):
         "test_cluster_faults.py damages the logs and runs it",
 }
 #: The (page, section) pairs that have a test.
@@ -35,6 +36,8 @@ FOLLOWED = set()
 HOSTS = ["broker.example", "client", "host1", "host2", "host3", "host4", "new1", "new2", "new3"]
 #: Added to the page's cluster configuration: an overloaded machine must not get a live broker fenced between two steps.
 LONG_SESSION = {"broker.session.timeout.ms": 60_000}
+#: Lets the balancer move replicas however full this machine's disk is.
+ANY_DISK = "ringlog configs set broker default balancer.disk.high.percent=100 balancer.disk.low.percent=100"
 
 
 def extract(markdown):
@@ -54,7 +57,9 @@ def extract(markdown):
 
 
 def commands_of(page):
-    return [(page, *found) for found in extract((servers.ROOT / "docs" / page).read_text())]
+    """The commands of a page, without its generated tables."""
+    text = (servers.ROOT / "docs" / page).read_text().partition("<!-- tables")[0]
+    return [(page, *found) for found in extract(text)]
 
 
 class Page:
@@ -170,7 +175,17 @@ class Host:
                 running.interrupt()
             running.stop()
             print(f"--- {self.name}: {running.process.args[-1]}", *running.errors[-30:], sep="\n")
+        self.kill_daemons()
         self.holder.communicate()
+
+    def kill_daemons(self):
+        """Kills what the page's commands have left in the background, which is every other process in this host's network namespace."""
+        namespace = os.readlink(f"/proc/{self.holder.pid}/ns/net")
+        assert namespace != os.readlink("/proc/self/ns/net")
+        for process in pathlib.Path("/proc").glob("[0-9]*"):
+            with contextlib.suppress(OSError):
+                if int(process.name) != self.holder.pid and os.readlink(process / "ns/net") == namespace:
+                    os.kill(int(process.name), signal.SIGKILL)
 
 
 @pytest.fixture
@@ -254,10 +269,10 @@ def await_vote(host, describe="ringlog kafka-metadata-quorum --bootstrap-server 
 
 
 def test_every_command_is_run_or_has_a_reason():
-    commands = commands_of(GETTING_STARTED) + commands_of(CLUSTER)
+    commands = [found for name in PAGES for found in commands_of(name)]
     assert [found for found in commands if found[:2] not in FOLLOWED and found not in NOT_RUN] == []
     assert set(NOT_RUN) <= set(commands)
-    assert {it for it in FOLLOWED if it[0] in (GETTING_STARTED, CLUSTER)} <= {found[:2] for found in commands}
+    assert {it for it in FOLLOWED if it[0] in PAGES} <= {found[:2] for found in commands}
 
 
 def test_commands_are_found_in_every_kind_of_markup():
@@ -293,6 +308,14 @@ def test_a_first_broker(network, page):
     assert broker.interrupt() == 0
     host.serve(page.take("advertised.listeners"))
     assert sorted(client.run(remote).split()) == ["book", "lamp"]
+
+
+@follows(GETTING_STARTED, "Run a broker for integration tests")
+def test_a_broker_on_a_free_port(network, page):
+    host = network("host1")
+    broker = host.serve(page.take("mktemp").replace("mktemp -d", "mktemp -d -p ."))
+    [address] = re.findall(r"(?m)^ready: .*?(127\.0\.0\.1:\d+)", "\n".join(broker.lines))
+    assert host.run(f"echo hello | ringlog produce greetings -b {address} && ringlog consume greetings --exit -b {address}") == "hello\n"
 
 
 @follows(GETTING_STARTED, "Try a failover")
@@ -337,6 +360,7 @@ def test_set_up_restart_and_reassign(network, page):
     first.run("ringlog configs unset topic orders min.insync.replicas")
 
     reassign(first, page)
+    first.run(ANY_DISK)
     first.run(page.take("set-replication-factor"))
     first.await_topic("orders", replicas=[1, 2])
     first.await_records("orders", ["book"])
@@ -366,7 +390,7 @@ def test_existing_kafka_configurations(network, page):
 
 
 @pytest.mark.full
-@follows(CLUSTER, "Add or remove nodes")
+@follows(CLUSTER, "Add or remove nodes", "Rebalance")
 def test_add_and_remove_a_broker(network, page):
     first, *_ = hosts = set_up_cluster(network)
     added = network("host4")
@@ -374,8 +398,7 @@ def test_add_and_remove_a_broker(network, page):
     added.serve("ringlog server.properties")
     create_orders([*hosts, added], [4, 1])
 
-    # However full this machine's disk is.
-    first.run("ringlog configs set broker default balancer.disk.high.percent=100")
+    first.run(ANY_DISK)
     first.run(page.take("decommission"))
     added.terminate()
     # The status lists a quorum observer for some seconds after its last fetch.
@@ -383,10 +406,58 @@ def test_add_and_remove_a_broker(network, page):
     first.await_healthy()
     first.await_records("orders", ["book"])
 
+    # With the id in use again, a rebalance fills the new broker.
+    first.run(page.take("recommission"))
+    shutil.rmtree(added.log_dir())
+    added.serve("ringlog server.properties")
+    first.await_healthy()
+    first.run("ringlog kafka-topics --bootstrap-server localhost:9092 --create --topic events --replica-assignment 1:2:3,1:2:3,1:2:3,1:2:3")
+
+    def has_moved():
+        return any(4 in it["replicas"] for topic in ("orders", "events") for it in first.topic(topic)["partitions"])
+
+    first.run(page.take("--dry-run"))
+    assert not has_moved()
+    first.run(page.take("--throttle"))
+    wait_for(has_moved)
+    first.run(page.take("moves"))
+    first.run(page.take("balancer.enable"))
+    wait_for(lambda: re.search(r"balancer.enable +true", first.run("ringlog configs describe broker default")))
+
 
 @pytest.mark.full
-@follows(CLUSTER, "Failover", "Replace a failed disk or broker")
+@follows(CLUSTER, "Maintenance")
+def test_maintenance(network, page):
+    first, *_ = hosts = set_up_cluster(network)
+    create_orders(hosts, [2, 1, 3])
+    first.run(page.take("on 2"))
+    first.await_topic("orders", leader=1)
+    first.run(page.take("off 2"))
+    first.await_topic("orders", leader=2)
+
+
+@pytest.mark.full
+@follows(CLUSTER, "Grow a single node into a cluster")
+def test_a_single_node_grows(network, page):
+    first, *_ = hosts = [network(f"host{n}") for n in (1, 2, 3)]
+    first.serve("ringlog")
+    first.run("echo book | ringlog produce orders")
+    first.run(ANY_DISK)
+    first.terminate()
+
+    for host in hosts:
+        host.serve(page.take(f"--listen {host.name}") + " --override broker.session.timeout.ms=60000")
+    wait_for(lambda: first.poll("ringlog cluster safe-to-stop 1 --ignore-unreplicated -b host1:9092").returncode == 0, every=0.3)
+    first.run(page.take("set-replication-factor"))
+    first.await_healthy("ringlog cluster safe-to-stop 1 -b host1:9092")
+    first.terminate()
+    wait_for(lambda: hosts[1].poll("ringlog consume orders --exit -b host2:9092").stdout == "book\n")
+
+
+@pytest.mark.full
+@follows(RECOVERY, "Replace a failed disk or broker", "Unclean leader election")
 def test_an_unclean_election_and_a_replaced_disk(network, page):
+    status, describe, elect = page.take("status"), page.take("kafka-metadata-quorum"), page.take("unclean")
     first, second, third = hosts = set_up_cluster(network)
     create_orders(hosts, [2, 3])
     first.run("ringlog configs set topic orders min.insync.replicas=1")
@@ -399,17 +470,16 @@ def test_an_unclean_election_and_a_replaced_disk(network, page):
     second.terminate()
     third.serve("ringlog server.properties")
     wait_for(lambda: [it["state"] for it in first.status().get("unhealthy_partitions", [])] == ["offline"])
-    first.run(page.take("unclean"))
+    first.run(elect)
     first.await_topic("orders", leader=3)
     first.await_records("orders", ["book"])
 
     second.serve("ringlog server.properties")
-    status = page.take("status")
     first.await_healthy(status)
     third.terminate()
     shutil.rmtree(third.log_dir())
     third.serve("ringlog server.properties")
-    await_vote(third, page.take("kafka-metadata-quorum"))
+    await_vote(third, describe)
     third.await_healthy(status)
 
     # Without node 2, this takes both the vote and the replica of the rebuilt node.
@@ -420,7 +490,7 @@ def test_an_unclean_election_and_a_replaced_disk(network, page):
 
 
 @pytest.mark.full
-@follows(CLUSTER, "If two of three disks are lost")
+@follows(RECOVERY, "If two of three disks are lost")
 def test_recovery_from_the_last_disk(network, page):
     *lost, survivor = hosts = set_up_cluster(network)
     create_orders(hosts, [1, 2, 3])
@@ -462,3 +532,57 @@ def test_a_rolling_restart_switches_to_quic(network, page):
     local.await_healthy()
     assert local.udp_received()
     assert cluster.interrupt() == 0
+
+
+def with_orders(network):
+    """A standalone broker on the package's log directory, with one record in `orders`."""
+    host = network("host1")
+    host.configure({"log.dirs": "/var/lib/ringlog", "group.initial.rebalance.delay.ms": 0})
+    host.serve("ringlog server.properties")
+    host.run("echo book | ringlog produce orders")
+    return host
+
+
+@follows(RECOVERY, "Backup and restore", "Full disk")
+def test_backup_and_restore(network, page):
+    host = with_orders(network)
+    consume = "ringlog consume orders --group billing --offset start --exit"
+    assert host.run(consume) == "book\n"
+    host.run("echo lamp | ringlog produce orders && ringlog topics create old")
+    host.terminate()
+    for fragment in ("mkdir", "cp -a", "verify"):
+        host.run(page.take(fragment))
+
+    host.serve("ringlog server.properties")
+    host.run("ringlog topics delete orders")
+    host.terminate()
+    host.run(page.take("mv"))
+    host.run(page.take("cp -a"))
+    host.serve("ringlog server.properties")
+    assert host.run(consume) == "lamp\n"
+
+    assert "var/lib/ringlog" in host.run(page.take("log-dirs"))
+    host.run(page.take("retention.ms"))
+    host.await_topic("orders", configs={"retention.ms": "86400000"})
+    host.run(page.take("topics delete"))
+    assert host.topic("old") == {}
+
+
+@follows(RECOVERY, "Corrupt or missing segments", "Read records from a stray directory")
+def test_a_missing_segment_and_a_stray_directory(network, page):
+    host = with_orders(network)
+    host.terminate()
+    stray = host.log_dir() / f"orders-0.{'0' * 32}-stray"
+    (host.log_dir() / "orders-0").rename(stray)
+    assert "accept-loss" in host.run(page.take("verify"), code=1)
+    host.run(page.take("accept-loss"))
+    host.serve("ringlog server.properties")
+    assert host.run("ringlog consume orders --exit") == ""
+
+    host.run(page.take("mkdir"))
+    host.run(page.take("cp "))
+    host.serve(page.take("--data-dir rescue"))
+    host.run(page.take("consume"))
+    host.run(page.take("produce"))
+    record = json.loads(host.run("ringlog consume orders --exit -o json"))
+    assert (record["offset"], record["value"]) == (1, "book")

@@ -23,7 +23,7 @@ pub(crate) fn short(root: &Path) -> Result<(), String> {
     crate::test::test(root, &["rigs", "rigs' controls"])
 }
 
-/// The figures of docs/durability.md: a thousand kills, five hundred cuts on each file system, on a release build.
+/// The figures of testing/README.md: a thousand kills, five hundred cuts on each file system, on a release build.
 pub(crate) fn long(root: &Path) -> Result<(), String> {
     run(root, "cargo", &["build", "--quiet", "--release", "-p", "node", "-p", "rigs"], &[])?;
     let [program, node] = ["rigs", "ringlog"].map(|name| root.join("target/release").join(name));

@@ -1,11 +1,11 @@
-//! Every API file says in its head whether it deviates from Kafka, and the manual lists exactly those that do.
+//! Every API file says in its head whether it deviates from Kafka, and the design notes list exactly those that do.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
 const API_FILES: &str = "kafka/broker/src/serve/api";
-const PAGE: &str = "docs/compatibility.md";
+const PAGE: &str = "kafka/broker/design/differences.md";
 const SECTION: &str = "### By API";
 
 /// Describes every head and row that disagree.
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn the_manual_lists_every_api_that_deviates() {
+    fn the_page_lists_every_api_that_deviates() {
         assert_eq!(check(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")), Ok(Vec::new()));
     }
 }

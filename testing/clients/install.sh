@@ -38,7 +38,7 @@ stamp() { checksum "${@:2}" >"$cache/$1.stamp"; }
 system_tools() {
   local pair missing=()
   for pair in kcat:kcat node:nodejs npm:npm mvn:maven javac:default-jdk-headless chromium:chromium openssl:openssl \
-    ip:iproute2 unshare:util-linux mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs; do
+    curl:curl ip:iproute2 unshare:util-linux mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs; do
     PATH=$PATH:/usr/sbin:/sbin has "${pair%:*}" || missing+=("$pair")
   done
   has_venv || missing+=("python3 (3.11 or later) with venv:python3-venv")

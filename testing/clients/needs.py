@@ -17,7 +17,7 @@ ARTIFACTS = pathlib.Path(os.environ.get("RINGLOG_ARTIFACTS", pathlib.Path(__file
 
 #: The Debian package of each program.
 PACKAGES = {
-    "chromium": "chromium", "ip": "iproute2", "java": "default-jdk-headless", "javac": "default-jdk-headless", "kcat": "kcat",
+    "chromium": "chromium", "curl": "curl", "ip": "iproute2", "java": "default-jdk-headless", "javac": "default-jdk-headless", "kcat": "kcat",
     "keytool": "default-jdk-headless", "mkfs.ext4": "e2fsprogs", "node": "nodejs", "nsenter": "util-linux", "openssl": "openssl",
     "unshare": "util-linux", "skopeo": "skopeo", "umoci": "umoci",
 }

@@ -1,0 +1,274 @@
+"""Runs the commands of the manual's pages on operations and migration, in the way that `test_manual.py` describes."""
+import json
+import re
+import shlex
+
+import needs
+import pytest
+import servers
+import test_manual
+from ours import wait_for
+from test_manual import FOLLOWED, commands_of, create_orders, follows, properties, set_up_cluster, with_orders
+
+pytestmark = pytest.mark.ours
+network = test_manual.network
+
+PRODUCTION, METRICS, TROUBLESHOOTING, COMPATIBILITY, CONFIGURATION, CONTAINERS, MIGRATION, UPGRADE = PAGES = (
+    "production.md", "metrics.md", "troubleshooting.md", "compatibility.md", "configuration.md", "deployment.md", "migration.md", "upgrade.md")
+#: Sections whose examples are not run: the reason.
+NOT_FOLLOWED = {
+    (PRODUCTION, "Install"): "packaging/debian/check installs the package",
+    (CONTAINERS, "Containers and Kubernetes"): "needs a container engine; test_artifacts.py runs the image",
+    (CONTAINERS, "Docker Compose"): "needs a container engine; test_containers.py runs the file's containers",
+    (CONTAINERS, "Helm"): "needs Kubernetes; test_helm.py runs the chart's pods",
+    (CONTAINERS, "TLS and SASL"): "needs Kubernetes; test_helm.py runs the chart's pods",
+    (MIGRATION, "Move controllers to new machines"): "needs six nodes; test_migrate.py runs it",
+    (MIGRATION, "If every `dataDir` is lost"): "a fragment of a broker's configuration",
+}
+
+
+def text_of(page):
+    return (servers.ROOT / "docs" / page).read_text()
+
+
+def level(host, feature):
+    described = host.run("ringlog kafka-features --bootstrap-server localhost:9092 describe")
+    found = re.search(rf"Feature: {feature}\s.*FinalizedVersionLevel: (\S+)", described)
+    return found and found[1]
+
+
+def test_every_section_with_commands_is_followed_or_has_a_reason():
+    sections = {found[:2] for name in PAGES for found in commands_of(name)}
+    assert sections == {it for it in FOLLOWED if it[0] in PAGES} | set(NOT_FOLLOWED)
+
+
+def test_the_container_commands_name_files_and_an_image_that_exist():
+    commands = "\n".join(found[2] for found in commands_of(CONTAINERS))
+    paths = re.findall(r"packaging/\S+", commands)
+    assert paths and all((servers.ROOT / path).exists() for path in paths)
+    [image] = set(re.findall(r"localhost/ringlog:\S+", commands))
+    assert image in (servers.ROOT / "packaging/compose.yaml").read_text()
+
+
+@follows(PRODUCTION, "Durability")
+def test_durability(network, page):
+    host = with_orders(network)
+    host.run("ringlog topics create clicks")
+    host.run(page.take("configs set"))
+    assert re.search(r"durability +interval", host.run(page.take("--all")))
+
+
+@pytest.mark.full
+@follows(PRODUCTION, "Multiple disks (JBOD)", "Journal on a second device")
+def test_a_disk_is_retired_and_the_journal_moves(network, page):
+    host = with_orders(network)
+    first = host.log_dir()
+
+    def restart(settings):
+        host.terminate()
+        host.configure(host.settings | settings)
+        host.serve("ringlog server.properties")
+
+    def move_orders(directory):
+        plan = {"version": 1, "partitions": [{"topic": "orders", "partition": 0, "replicas": [1], "log_dirs": [str(directory)]}]}
+        (host.home / "plan.json").write_text(json.dumps(plan))
+        reassign = "ringlog kafka-reassign-partitions --bootstrap-server localhost:9092 --reassignment-json-file plan.json"
+        host.run(f"{reassign} --execute")
+        wait_for(lambda: list(host.home.glob("var/lib/*/orders-0")) == [directory / "orders-0"])
+
+    second = first.with_name("ringlog-b")
+    restart({"log.dirs": f"{first},{second}"})
+    move_orders(second)
+    host.run(page.take("cordoned.log.dirs"))
+    move_orders(first)
+    assert str(second) in host.run(page.take("log-dirs"))
+    restart({"log.dirs": first})
+    host.run(page.take("unset"))
+
+    host.run(page.take("ringlog.version=2"))
+    journal = first.with_name("ringlog-journal")
+    journal.mkdir()
+    restart(properties(page.take("log.journal.dirs")))
+    small_commits = "ringlog kafka-e2e-latency --bootstrap-server localhost:9092 --topic perf --num-records 250 --record-size 100 --producer-acks all"
+    wait_for(lambda: host.run(small_commits) and list(journal.glob("*.rjnl")))
+    host.await_records("orders", ["book"])
+
+
+@follows(METRICS, "Monitoring and console", "Consumer lag", "Prometheus and Grafana", "Client metrics", "Logging")
+def test_monitoring(network, page):
+    needs.program("curl")
+    host = with_orders(network)
+    host.run("ringlog consume orders --group billing --offset start --exit")
+    host.run(page.take("cluster status"))
+    host.run(page.take("/readyz") + " --fail")
+    scrape = page.take("/metrics")
+    named = set(re.findall(r"`((?:ringlog|kafka)_\w+)`", text_of(METRICS))) - {"kafka_exporter", "ringlog_client_metric"}
+    wait_for(lambda: "ringlog_group_lag_records" in host.run(scrape), every=0.3)
+    assert named - set(re.findall(r"(?m)^# TYPE (\w+)", host.run(scrape))) == set()
+
+    assert "orders" in host.run(page.take("groups describe"))
+    assert "OK" in host.run(page.take("--check"))
+    assert json.loads(host.run(page.take("/v3/")))["status"]["group"] == "billing"
+
+    node, cluster = (host.run(f"{scrape}?families={it}") for it in re.findall(r'families: \["(.+)"\]', page.take("scrape_configs")))
+    assert "kafka_server_" in node and "kafka_consumergroup_" not in node
+    assert "kafka_server_" not in cluster and "kafka_consumergroup_" in cluster
+
+    host.run(page.take("client-metrics"))
+    assert "30000" in host.run("ringlog configs describe client-metrics lag")
+    host.run(page.take("broker-logger"))
+    wait_for(lambda: host.run("ringlog consume orders --exit") and any(" DEBUG " in line for line in host.started[-1].errors))
+
+
+@follows(TROUBLESHOOTING, "Troubleshooting")
+def test_the_first_steps_of_troubleshooting(network, page):
+    host = with_orders(network)
+    assert ":9092" in host.run(page.take("cluster status"))
+    assert "orders" in host.run(page.take("topics describe"))
+
+
+@follows(COMPATIBILITY, "Compatibility", "Feature levels")
+def test_api_versions_and_feature_levels(network, page):
+    host = with_orders(network)
+    assert "Produce(0)" in host.run(page.take("api-versions"))
+    assert "metadata.version" in host.run(page.take("describe"))
+
+    rows = re.findall(r"(?m)^\| (`.+?`) \| (\S+) \| (\S+) \|", text_of(COMPATIBILITY))
+    levels = {feature: (new, highest) for features, new, highest in rows for feature in re.findall(r"`(.+?)`", features)}
+    before = {feature: level(host, feature) for feature in levels}
+    host.run(page.take("--release-version"))
+    assert levels and levels == {feature: (before[feature], level(host, feature)) for feature in levels}
+
+
+@follows(CONFIGURATION, "Configuration", "Dynamic configuration", "Multiple listeners")
+def test_configuration(network, page):
+    needs.program("kcat")
+    host = network("broker.example")
+    host.configure({"num.partitions": 2})
+    host.serve(page.take("--override"))
+    host.run("echo book | ringlog produce orders")
+    assert len(host.topic("orders")["partitions"]) == 8
+
+    host.run(page.take("configs set"))
+    describe = page.take("--all")
+    assert re.search(r"log.retention.ms +259200000", host.run(describe))
+    host.run(page.take("configs unset"))
+    assert not re.search(r"log.retention.ms +259200000", host.run(describe))
+
+    host.terminate()
+    host.configure(properties(page.take("advertised.listeners")))
+    host.serve("ringlog server.properties")
+    assert "at broker.example:9092" in host.run("kcat -L -b localhost:9092")
+    assert "at host1:19092" in host.run("kcat -L -b localhost:19092")
+
+
+@follows(CONTAINERS, "Environment variables")
+def test_environment_variables(network, page):
+    host = network("host1")
+    host.serve("env " + page.take("KAFKA_CREATE_TOPICS"))
+    host.await_topic("users", configs={"cleanup.policy": "compact"})
+    host.run("echo hello | ringlog produce greetings")
+    wait_for(lambda: [len(host.topic(name).get("partitions", [])) for name in ("orders", "greetings")] == [3, 6])
+
+
+@pytest.mark.full
+@follows(UPGRADE, "Upgrading", "From 0.2 or earlier", "Finalize")
+def test_the_steps_of_an_upgrade(network, page):
+    """test_upgrade.py changes the binary too."""
+    first, second, _ = hosts = set_up_cluster(network)
+    create_orders(hosts, [1, 2, 3])
+    second.run(page.take("safe-to-stop"))
+    first.terminate()
+    first.serve("ringlog server.properties")
+    status = page.take("cluster status")
+    first.await_healthy(status)
+    assert first.run(page.take("--version")).split()[1] in first.run(status)
+
+    first.run("ringlog kafka-features --bootstrap-server host1:9092 disable --feature share.version --feature streams.version")
+    wait_for(lambda: level(first, "share.version") == "0")
+    first.run(page.take("share.version"))
+    first.run(page.take("ringlog.version"))
+    wait_for(lambda: [level(first, f"{name}.version") for name in ("share", "streams", "ringlog")] == ["1"] * 3)
+
+
+def install_script(host, name, body):
+    script = host.home.parent / "bin" / name
+    script.write_text(f"#!/bin/sh\n{body}\n")
+    script.chmod(0o755)
+
+
+@pytest.mark.full
+@pytest.mark.migration
+@follows(MIGRATION, "Replace a single broker", "Roll back to Kafka", "Rolling migration", "Clusters created before Kafka 4.1")
+def test_from_kafka_and_back(network, page):
+    """On one node, which needs `--accept-pause` and `--join`. test_migrate.py migrates three under load."""
+    host = network("host1")
+    kafka = shlex.join(servers.java_command("kafka.Kafka", "server.properties"))
+    install_script(host, "kafka-server-start.sh", f"{kafka} >> kafka.log 2>&1 & echo $! > kafka.pid")
+    install_script(host, "systemctl", 'case "$*" in *kafka) kill $(cat kafka.pid);; *ringlog) ringlog server.properties --join >> ringlog.log 2>&1 & ;; esac')
+    host.configure(servers.kafka_properties(9092, 9093, host.home / "kafka-logs"))
+    format_line = ["format", "-t", "Ringlog_client_suite_A", "-c", "server.properties", "--release-version", "4.0"]
+    host.run(shlex.join(servers.java_command("kafka.tools.StorageTool", *format_line)))
+    records = []
+
+    def append(value):
+        records.append(value)
+        host.await_healthy("ringlog topics list")
+        host.run(f"echo {value} | ringlog produce orders")
+        host.await_records("orders", records)
+
+    stopping = host.start(kafka)
+    append("kafka")
+    stopping.process.terminate()
+    stopping.wait()
+    host.serve(page.take("server.properties"))
+    append("ringlog")
+    host.terminate()
+    host.run(page.take("--dry-run"))
+    host.run(page.take("hand-back"))
+    host.run("kafka-server-start.sh")
+    append("handed-back")
+
+    assert "Nothing blocks" in host.run(page.take("plan"))
+    host.run(page.take("check") + " --accept-pause")
+    host.run(page.take("step") + " --accept-pause -- --join")
+    assert "ringlog" in host.run(page.take("status")).lower()
+    append("migrated")
+
+    undo = page.take("undo")
+    for fragment in ("min.insync.replicas", "--metadata", "eligible"):
+        host.run(page.take(fragment))
+    assert level(host, "eligible.leader.replicas.version") == "1"
+    host.run(undo + " --accept-pause")
+    assert not (host.home / "kafka-logs/.ringlog").exists()
+    host.await_records("orders", records)
+
+
+@pytest.mark.full
+@follows(MIGRATION, "Mirroring")
+def test_mirroring(network, page):
+    """test_mirror.py has Kafka as the source."""
+    source, target = with_orders(network), network("new1")
+    assert source.run("ringlog consume orders --group billing --offset start --exit") == "book\n"
+    source.run("echo lamp | ringlog produce orders")
+    target.serve("ringlog --listen 0.0.0.0:9092")
+    target.start(page.take("mirror start"))
+    target.await_records("orders", ["book", "lamp"])
+    assert "Lag: 0 records" in target.run(page.take("mirror status"))
+    assert target.poll("echo early | ringlog produce orders").returncode != 0
+
+    target.run(page.take("cutover"))
+    target.run("echo desk | ringlog produce orders")
+    assert target.run("ringlog consume orders --group billing --exit") == "lamp\ndesk\n"
+
+
+@follows(MIGRATION, "ZooKeeper mode")
+def test_zookeeper_mode(network, page):
+    host = network("host1")
+    (host.home / "config").mkdir()
+    (host.home / "config/zookeeper.properties").write_text(f"dataDir={host.home}/zookeeper\nclientPort=2181\n")
+    (host.home / "config/server.properties").write_text(f"broker.id=7\nlog.dirs={host.home}/kafka-logs\nzookeeper.connect=localhost:2181\n")
+    for fragment in ("install-links", "zookeeper-server-start", "kafka-server-start"):
+        host.run(page.take(fragment))
+    shell = page.take("zookeeper-shell")
+    wait_for(lambda: "[7]" in host.run(shell))

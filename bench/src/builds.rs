@@ -98,7 +98,7 @@ pub fn compare(context: &Context, earlier: &Path, name: &str, loads: &[Load], tu
     let mut table =
         format!("Commit {commit} beside {name}; {turns} turns each, both fsync before they acknowledge.\n\n");
     table.push_str("| a second | this build | the earlier one | ratio, with its 95 % interval |\n|---|---|---|---|\n");
-    machine::pin(context.load_cpu)?;
+    machine::pin(context.cpus.load.first())?;
     for load in loads {
         let brokers = [start(context, &context.tools.ringlog)?, start(context, earlier)?];
         brokers.iter().try_for_each(|broker| load.prepare(broker.address))?;

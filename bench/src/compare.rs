@@ -57,8 +57,8 @@ impl Plan {
             c.tools.io,
             machine::fingerprint(&c.tools.ringlog),
             c.tools.kafka,
-            c.broker_cpu,
-            c.load_cpu,
+            c.cpus.broker,
+            c.cpus.load,
             c.dir.display(),
         );
         format!("{:08x}", protocol::crc::crc32c(text.as_bytes()))
@@ -141,7 +141,8 @@ pub(crate) fn facts(context: &Context) -> Value {
     let at = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs());
     facts["at_unix"] = json!(at);
     facts["seconds"] = json!(context.timing.seconds);
-    facts["cluster_cpus"] = json!(context.both_cpus());
+    facts["cluster_cpus"] = json!(context.cpus.all().to_string());
+    facts["placement"] = context.cpus.to_json();
     facts["io"] = json!(context.tools.io);
     facts
 }
@@ -150,6 +151,7 @@ pub(crate) fn facts(context: &Context) -> Value {
 mod tests {
     use super::*;
     use crate::peers::Tools;
+    use crate::placement::{Placement, Topology};
     use crate::scenario::{Timing, table};
 
     fn plan(timing: Timing, scenarios: Vec<Scenario>, rounds: usize) -> Plan {
@@ -160,7 +162,8 @@ mod tests {
             kafka: Default::default(),
             nats: "nats-server".into(),
         };
-        let context = Context { tools, dir: ".".into(), broker_cpu: 0, load_cpu: 1, timing, busy_with: None };
+        let cpus = Placement::choose(&Topology { cores: vec![vec![0], vec![1]], busy_max: 2 }, None, None);
+        let context = Context { tools, dir: ".".into(), cpus, timing, busy_with: None };
         Plan { context, scenarios, rounds, peers: vec![Peer::Kafka], budget: None }
     }
 

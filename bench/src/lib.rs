@@ -1,4 +1,4 @@
-//! A load generator for any Kafka broker, and the comparison that runs ours, Kafka and others on the same core.
+//! A load generator for any Kafka broker, and the comparison that runs ours, Kafka and others on the same CPUs.
 //!
 //! The generator: [`frames`] encodes requests once, [`load`] drives connections from one thread, [`stats`] counts; [`append`]
 //! drives our engine without a broker, [`streams`] our QUIC transport,
@@ -7,7 +7,8 @@
 //! [`queues`] compares work queues.
 //! The comparison: [`scenario`] has workloads and their [`goal`]s as data, [`peers`]
 //! starts and measures processes, [`measure`] carries a scenario out, [`compare`] decides what runs when ([`drivers`], [`builds`]: between our own), [`results`] keeps
-//! it, [`estimate`] says how far it can be trusted, [`report`] tells it. [`machine`] and [`disk`] know the host.
+//! it, [`estimate`] says how far it can be trusted, [`report`] tells it. [`machine`] and [`disk`] know the host,
+//! and [`placement`] divides its CPUs.
 //! [`timing`] has the limits on elapsed time, which tests do not assert.
 
 pub mod frames;
@@ -31,6 +32,7 @@ pub mod peers;
 
 pub mod disk;
 pub mod machine;
+pub mod placement;
 
 pub mod estimate;
 pub mod goal;

@@ -71,7 +71,7 @@ impl Ticks {
     }
 }
 
-/// Keeps this thread on one processor.
+/// Keeps this thread on one CPU.
 pub fn pin(cpu: usize) -> nix::Result<()> {
     let mut set = nix::sched::CpuSet::new();
     set.set(cpu)?;

@@ -57,8 +57,8 @@ impl Compaction {
         let context = self.host.context(Timing::FULL);
         bench::measure::present(&context.tools.ringlog, "`cargo build --release -p node` first")?;
         bench::peers::process::sweep(&context.dir);
-        bench::machine::pin(context.load_cpu)
-            .map_err(|error| format!("pinning to CPU {}: {error}", context.load_cpu))?;
+        let load_cpu = context.cpus.load.first();
+        bench::machine::pin(load_cpu).map_err(|error| format!("pinning to CPU {load_cpu}: {error}"))?;
         let contenders: &[Contender] = if self.ours_only { &[RINGLOG] } else { &[RINGLOG, KAFKA] };
         println!("{HEAD}");
         for &codec in &self.codecs {
@@ -69,7 +69,7 @@ impl Compaction {
                 let mut order = contenders.to_vec();
                 order.rotate_left(round % contenders.len());
                 for contender in order {
-                    let figures = compaction::run(contender, &context.tools, context.broker_cpu, &context.dir, &plan);
+                    let figures = compaction::run(contender, &context.tools, &context.cpus.broker, &context.dir, &plan);
                     let figures = figures.map_err(|error| format!("{}: {error}", contender.name()))?;
                     println!("{}", row(contender, codec, &figures));
                     rounds.push((contender, figures));

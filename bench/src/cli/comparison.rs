@@ -5,6 +5,7 @@ use super::preflight;
 use bench::compare::{self, Outcome, Plan};
 use bench::measure;
 use bench::peers::Peer;
+use bench::placement::Topology;
 use bench::report::manual;
 use bench::results::Results;
 use bench::scenario::{Scenario, Timing, table};
@@ -177,7 +178,8 @@ impl Compare {
             power_cuts: self.power_cuts.unwrap_or(base.power_cuts),
             ..base
         };
-        let context = measure::Context { busy_with: self.busy_with.clone(), ..self.host.context(timing) };
+        let context = self.host.context_on(&Topology::detect(), timing);
+        let context = measure::Context { busy_with: self.busy_with.clone(), ..context };
         let minutes = self.minutes.or(self.quick.then_some(QUICK_MINUTES));
         Plan {
             context,
@@ -263,14 +265,17 @@ fn announce(plan: &Plan, results: &Results, session: &str) {
     let c = &plan.context;
     println!(
         "broker on core {}, load on core {}, runs of {} s, {} rounds, about {} minutes in all; session {session}",
-        c.broker_cpu,
-        c.load_cpu,
+        c.cpus.broker,
+        c.cpus.load,
         c.timing.seconds,
         plan.rounds,
         plan.expect_all().as_secs().div_ceil(60)
     );
-    if plan.scenarios.iter().any(Scenario::is_cluster) {
-        println!("the nodes of a cluster share cores {} with their load", c.both_cpus());
+    if c.cpus.broker.count() > 1 {
+        println!("Ringlog runs {} shards; goals that are not ratios were set for one", c.cpus.broker.count());
+    }
+    if plan.scenarios.iter().any(Scenario::is_cluster) && c.cpus.nodes_share_cpus() {
+        println!("the nodes of a cluster share cores {} with their load", c.cpus.all());
     }
     if !results.pairs.is_empty() {
         println!("goes on: {} pairs of this session are there (--fresh forgets them)", results.pairs.len());

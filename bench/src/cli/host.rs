@@ -3,6 +3,7 @@
 use bench::measure::Context;
 use bench::peers::Tools;
 use bench::peers::process::KafkaTuning;
+use bench::placement::{CpuList, Placement, Topology};
 use bench::scenario::Timing;
 use clap::Args;
 use std::path::PathBuf;
@@ -21,28 +22,33 @@ pub(super) struct Host {
     /// Kafka's heap in MiB.
     #[arg(long, default_value_t = KafkaTuning::default().heap_mib)]
     kafka_heap: u64,
-    /// Kafka's num.network.threads.
-    #[arg(long, default_value_t = KafkaTuning::default().network_threads)]
-    kafka_network_threads: u32,
-    /// Kafka's num.io.threads.
-    #[arg(long, default_value_t = KafkaTuning::default().io_threads)]
-    kafka_io_threads: u32,
+    /// Kafka's num.network.threads [default: one per CPU, at least 2].
+    #[arg(long)]
+    kafka_network_threads: Option<u32>,
+    /// Kafka's num.io.threads [default: one per CPU, at least 4].
+    #[arg(long)]
+    kafka_io_threads: Option<u32>,
     /// The nats-server binary, as installed by `cargo xtask install-peers`.
     #[arg(long, default_value = ".cache/bin/nats-server")]
     nats: PathBuf,
     /// Directory on the disk to measure.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// CPU to pin the broker to.
-    #[arg(long, default_value_t = 0)]
-    broker_cpu: usize,
-    /// CPU to pin the load generator to.
-    #[arg(long, default_value_t = 1)]
-    load_cpu: usize,
+    /// CPUs to pin the broker to, such as 0 or 0-3,8 [default: half of the host's in `compare`, otherwise one].
+    #[arg(long, value_name = "CPUS")]
+    broker_cpu: Option<CpuList>,
+    /// CPUs to pin the load generator to [default: the other half in `compare`, otherwise one].
+    #[arg(long, value_name = "CPUS")]
+    load_cpu: Option<CpuList>,
 }
 
 impl Host {
+    /// For benchmarks of one core: unless CPUs are named, each side gets one.
     pub(super) fn context(&self, timing: Timing) -> Context {
+        self.context_on(&Topology { busy_max: 2, ..Topology::detect() }, timing)
+    }
+
+    pub(super) fn context_on(&self, topology: &Topology, timing: Timing) -> Context {
         let kafka = KafkaTuning {
             heap_mib: self.kafka_heap,
             network_threads: self.kafka_network_threads,
@@ -55,13 +61,7 @@ impl Host {
             kafka,
             nats: self.nats.clone(),
         };
-        Context {
-            tools,
-            dir: self.dir.clone(),
-            broker_cpu: self.broker_cpu,
-            load_cpu: self.load_cpu,
-            busy_with: None,
-            timing,
-        }
+        let cpus = Placement::choose(topology, self.broker_cpu.clone(), self.load_cpu.clone());
+        Context { tools, dir: self.dir.clone(), cpus, busy_with: None, timing }
     }
 }

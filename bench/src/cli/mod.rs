@@ -19,7 +19,7 @@ use bench::report::manual;
 use clap::{Parser, Subcommand};
 use std::path::PathBuf;
 
-/// Drives any Kafka broker, and compares Ringlog with Kafka 4.3.1 and others on the same core.
+/// Drives any Kafka broker, and compares Ringlog with Kafka 4.3.1 and others on the same CPUs.
 #[derive(Parser)]
 pub(crate) struct Cli {
     #[command(subcommand)]

@@ -7,8 +7,8 @@ use std::process::Command;
 pub(super) fn check_host(context: &Context) -> Result<(), String> {
     check_directory(&context.dir)?;
     check_program("taskset", "--version", "util-linux")?;
-    check_cpu("--broker-cpu", context.broker_cpu)?;
-    check_cpu("--load-cpu", context.load_cpu)
+    context.cpus.broker.iter().try_for_each(|cpu| check_cpu("--broker-cpu", cpu))?;
+    context.cpus.load.iter().try_for_each(|cpu| check_cpu("--load-cpu", cpu))
 }
 
 pub(super) fn check_program(program: &str, option: &str, package: &str) -> Result<(), String> {

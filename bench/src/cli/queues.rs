@@ -43,7 +43,7 @@ impl Queues {
         let facts = machine::facts(&context.tools.ringlog);
         sweep(&context.dir);
         machine::raise_file_limit();
-        machine::pin(context.load_cpu).map_err(|error| format!("--load-cpu: {error}"))?;
+        machine::pin(context.cpus.load.first()).map_err(|error| format!("--load-cpu: {error}"))?;
 
         let (mut records, mut failures) = (Vec::new(), Vec::new());
         for &system in &self.systems {

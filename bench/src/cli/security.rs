@@ -34,7 +34,7 @@ impl Security {
         let mut facts = machine::facts(&context.tools.ringlog);
         facts["turns"] = self.turns.into();
         machine::raise_file_limit();
-        machine::pin(context.load_cpu)?;
+        machine::pin(context.cpus.load.first())?;
         let measure = |contender| {
             secured::measure(contender, &context, &self.ram, self.turns.into())
                 .inspect(|figures| eprintln!("{figures}"))

@@ -17,6 +17,7 @@ use crate::load::{self, Goes, LoadError, Pace, Plan as Load, Readers, Window, Wr
 use crate::measure::wait_for_leaders;
 use crate::peers::Contender;
 use crate::peers::process::{Broker, BrokerError, Setup, Tools};
+use crate::placement::CpuList;
 use crate::stats::Stats;
 use protocol::EncodeError;
 use protocol::compress::Codec;
@@ -168,13 +169,13 @@ pub enum Error {
     },
 }
 
-/// Starts a broker on `cpu` with a folder under `parent` and measures.
-pub fn run(contender: Contender, tools: &Tools, cpu: usize, parent: &Path, plan: &Plan) -> Result<Figures, Error> {
+/// Starts a broker on `cpus` with a folder under `parent` and measures.
+pub fn run(contender: Contender, tools: &Tools, cpus: &CpuList, parent: &Path, plan: &Plan) -> Result<Figures, Error> {
     let property = |key: &str, value: &str| (key.to_owned(), value.to_owned());
     // It is to find its work at once. All else is each broker's default: one thread, no bound on bytes a second.
     let properties = [property("log.cleaner.backoff.ms", "100")];
     let heap = tools.kafka.heap_mib;
-    let setup = Setup { contender, tools, cpu, parent, properties: &properties, group: None, kafka_heap_mib: heap };
+    let setup = Setup { contender, tools, cpus, parent, properties: &properties, group: None, kafka_heap_mib: heap };
     let broker = Broker::start(&setup)?;
     let configs = [
         property("cleanup.policy", "delete"),

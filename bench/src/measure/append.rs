@@ -12,7 +12,7 @@ pub(super) fn run(job: &Job<'_>, block: usize, depth: usize) -> Result<Value, Me
         Peer::Engine => engine(job, block, depth),
         Peer::Fio => {
             let fio = Fio { block, depth, files: 1, synced: false, ramp_s: warm, seconds };
-            let mb_per_s = fio.mb_per_s(&job.context.dir, job.context.broker_cpu);
+            let mb_per_s = fio.mb_per_s(&job.context.dir, job.context.cpus.broker.first());
             let missing = || MeasureError::Load { program: "fio".into(), reason: "not installed, or it failed".into() };
             Ok(json!({"mb_per_s": mb_per_s.ok_or_else(missing)?, "seconds": seconds}))
         }
@@ -23,7 +23,7 @@ pub(super) fn run(job: &Job<'_>, block: usize, depth: usize) -> Result<Value, Me
 fn engine(job: &Job<'_>, block: usize, depth: usize) -> Result<Value, MeasureError> {
     let failed = |reason: String| MeasureError::Load { program: "bench append".into(), reason };
     let me = std::env::current_exe().map_err(|e| failed(e.to_string()))?;
-    let output = pinned(job.context.broker_cpu, me)
+    let output = pinned(job.context.cpus.broker.first(), me)
         .args(["append", "--json", "--io", &job.context.tools.io])
         .args(["--block", &block.to_string(), "--depth", &depth.to_string()])
         .args(["--seconds", &job.timing().seconds.to_string(), "--warm-up", &job.timing().warm_s.to_string()])

@@ -30,7 +30,7 @@ pub(crate) struct Baseline {
 impl Baseline {
     pub(crate) fn measure(context: &Context, scenario: &Scenario) -> Baseline {
         let Some(fio) = fio_job(scenario, context.timing.fio_s) else { return Baseline::default() };
-        let Some(files) = FioFiles::new(&context.dir, context.broker_cpu) else { return Baseline::default() };
+        let Some(files) = FioFiles::new(&context.dir, context.cpus.broker.first()) else { return Baseline::default() };
         match scenario.work {
             Work::ColdRead => Baseline { mb_per_s: files.read_mb_per_s(&fio), ..Baseline::default() },
             Work::EndToEndLatency => Baseline { flush_us: files.write_mean_us(&fio), ..Baseline::default() },

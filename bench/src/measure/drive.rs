@@ -1,4 +1,4 @@
-//! The load generator as a process of its own on its core, and what the broker and the machine did while it measured.
+//! The load generator as a process of its own on its CPUs, and what the broker and the machine did while it measured.
 
 use super::{Job, MeasureError};
 use crate::machine::Ticks;
@@ -45,7 +45,8 @@ impl Job<'_> {
 
     /// The same with what several brokers used together.
     pub(super) fn drive_all(&self, brokers: &[Broker], line: &str) -> Result<Value, MeasureError> {
-        let mut generator = pinned(self.context.load_cpu, std::env::current_exe().map_err(|e| failed(e.to_string()))?);
+        let mut generator =
+            pinned(&self.context.cpus.load, std::env::current_exe().map_err(|e| failed(e.to_string()))?);
         generator.args(line.split_whitespace()).args(["--bootstrap", &brokers[0].address.to_string(), "--json"]);
         if let Some(tls) = &self.tls {
             generator.arg("--ca").arg(tls.ca_file());
@@ -68,9 +69,9 @@ impl Job<'_> {
         self.drive_all(brokers, &format!("{line} {window}")).map(drop)
     }
 
-    /// One of Kafka's Java tools on the load's core. The locale fixes the decimal point in its output.
+    /// One of Kafka's Java tools on the load's CPUs. The locale fixes the decimal point in its output.
     pub(super) fn kafka_tool(&self, class: &str, broker: &Broker) -> Command {
-        let mut command = pinned(self.context.load_cpu, "java");
+        let mut command = pinned(&self.context.cpus.load, "java");
         command
             .args(["-Xms512m", "-Xmx512m", "-XX:+UseG1GC", "-Duser.language=en", "-Duser.country=US", "-cp"])
             .arg(format!("{}/*", self.context.tools.kafka_libs.display()))

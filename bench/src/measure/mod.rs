@@ -28,6 +28,7 @@ use crate::frames::{self, AnswerError};
 use crate::load::{self, nats};
 use crate::peers::tls::Certificates;
 use crate::peers::{Broker, BrokerError, Contender, ControlGroup, Peer, Setup, Tools};
+use crate::placement::Placement;
 use crate::scenario::{Scenario, Sweep, Timing, Work};
 use crate::streams;
 use protocol::client::Incoming;
@@ -46,10 +47,8 @@ pub struct Context {
     pub tools: Tools,
     /// Folder on the disk to be measured.
     pub dir: std::path::PathBuf,
-    /// Processor of the broker.
-    pub broker_cpu: usize,
-    /// Processor of the load.
-    pub load_cpu: usize,
+    /// The CPUs of the broker and of the load.
+    pub cpus: Placement,
     /// How long.
     pub timing: Timing,
     /// A shell command that keeps the processors full in `cluster-busy`.
@@ -57,18 +56,13 @@ pub struct Context {
 }
 
 impl Context {
-    /// The processors that the nodes of a cluster share, as `taskset` takes them.
-    pub fn both_cpus(&self) -> String {
-        format!("{},{}", self.broker_cpu, self.load_cpu)
-    }
-
-    /// A broker on the broker's processor and the measured disk, with default settings and no control group.
+    /// A broker on the broker's CPUs and the measured disk, with default settings and no control group.
     pub(crate) fn setup(&self, contender: Contender) -> Setup<'_> {
         let (tools, kafka_heap_mib) = (&self.tools, self.tools.kafka.heap_mib);
         Setup {
             contender,
             tools,
-            cpu: self.broker_cpu,
+            cpus: &self.cpus.broker,
             parent: &self.dir,
             properties: &[],
             group: None,
@@ -164,8 +158,8 @@ pub(crate) fn run_against(
                 warm_up: Duration::from_secs(context.timing.warm_s),
                 duration: Duration::from_secs(context.timing.seconds),
                 io: &context.tools.io,
-                receiver_cpu: context.broker_cpu,
-                sender_cpu: context.load_cpu,
+                receiver_cpu: context.cpus.broker.first(),
+                sender_cpu: context.cpus.load.first(),
             };
             streams::run(&plan)
                 .map_err(|error| MeasureError::Load { program: "streams".into(), reason: error.to_string() })
@@ -248,7 +242,7 @@ impl Job<'_> {
         let mut broker = Broker::start(&setup)?;
         broker.protection = self.protection();
         if self.contender.peer == Peer::Gateway {
-            broker.start_gateway(&self.context.tools, self.context.load_cpu)?;
+            broker.start_gateway(&self.context.tools, &self.context.cpus.load)?;
         }
         Ok(broker)
     }

@@ -34,7 +34,7 @@ fn by_java(job: &Job<'_>, broker: &Broker, work: &[&str]) -> Result<Value, Measu
     std::fs::write(&source, include_str!("Transacting.java"))
         .map_err(|error| MeasureError::Load { program: source.display().to_string(), reason: error.to_string() })?;
     let libs = &job.context.tools.kafka_libs;
-    let mut java = pinned(job.context.load_cpu, "java");
+    let mut java = pinned(&job.context.cpus.load, "java");
     java.args(["-Xms2g", "-Xmx2g", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off", "-cp"])
         .arg(format!("{0}/*:{0}/../../ecosystem/libs/*", libs.display()))
         .arg(source)

@@ -3,6 +3,7 @@
 
 use super::process::{Broker, BrokerError, Tools, confined, fresh_folder, run_tool};
 use super::{Contender, Peer, kafka};
+use crate::placement::Placement;
 use rigs::disk::Disk;
 use std::fs;
 use std::io;
@@ -12,22 +13,11 @@ use std::path::{Path, PathBuf};
 /// Nodes of a cluster, and replicas of a partition. A node's id is its index.
 pub const NODES: usize = 3;
 
-/// Formats and starts the nodes, all on the processors `cpus`, and waits until they listen. Their data is on `disks`, if there are any.
-pub fn start(
+/// Formats and starts the nodes, and waits until they listen. Their data is on `disks`, if there are any.
+pub(crate) fn start(
     contender: Contender,
     tools: &Tools,
-    cpus: &str,
-    parent: &Path,
-    disks: &[Disk],
-) -> Result<Vec<Broker>, BrokerError> {
-    start_with(contender, tools, cpus, parent, disks, &[])
-}
-
-/// [`start`] with more broker settings.
-pub(crate) fn start_with(
-    contender: Contender,
-    tools: &Tools,
-    cpus: &str,
+    placement: &Placement,
     parent: &Path,
     disks: &[Disk],
     properties: &[(String, String)],
@@ -47,9 +37,10 @@ pub(crate) fn start_with(
             voters.join(","),
             disks.get(id).map_or(folder.path(), Disk::path).join("data").display(),
         );
+        let (cpus, shards) = placement.node(id);
         let program = match contender.peer {
-            Peer::Kafka => kafka_node(tools, &file, &text, kafka::CLUSTER_ID)?,
-            _ => our_node(tools, &file, &text, kafka::CLUSTER_ID)?,
+            Peer::Kafka => kafka_node(tools, &file, &text, kafka::CLUSTER_ID, shards)?,
+            _ => our_node(tools, &file, &text, kafka::CLUSTER_ID, shards)?,
         };
         nodes.push(Broker::launch(confined(program, cpus, None), contender.name(), *address, folder)?);
     }
@@ -65,15 +56,27 @@ pub fn fencing_words(contender: Contender, tools: &Tools) -> Option<&'static str
     }
 }
 
-pub(super) fn our_node(tools: &Tools, file: &Path, text: &str, cluster_id: &str) -> Result<Vec<String>, BrokerError> {
+pub(super) fn our_node(
+    tools: &Tools,
+    file: &Path,
+    text: &str,
+    cluster_id: &str,
+    shards: usize,
+) -> Result<Vec<String>, BrokerError> {
     fs::write(file, text).map_err(|e| BrokerError::file(file, e))?;
     let (program, file) = (tools.ringlog.display().to_string(), file.display().to_string());
     run_tool("ringlog format", &program, &["format", "--cluster-id", cluster_id, &file])?;
-    Ok([&program, "start", &file, "--io", &tools.io, "--shards", "1"].map(str::to_owned).into())
+    Ok([&program, "start", &file, "--io", &tools.io, "--shards", &shards.to_string()].map(str::to_owned).into())
 }
 
-pub(super) fn kafka_node(tools: &Tools, file: &Path, text: &str, cluster_id: &str) -> Result<Vec<String>, BrokerError> {
-    let text = format!("{}replica.socket.receive.buffer.bytes=1048576\n{text}", kafka::tuning(tools));
+pub(super) fn kafka_node(
+    tools: &Tools,
+    file: &Path,
+    text: &str,
+    cluster_id: &str,
+    cpus: usize,
+) -> Result<Vec<String>, BrokerError> {
+    let text = format!("{}replica.socket.receive.buffer.bytes=1048576\n{text}", kafka::tuning(&tools.kafka, cpus));
     fs::write(file, text).map_err(|e| BrokerError::file(file, e))?;
     let logger = kafka_logger(tools).map_or_else(String::new, |jar| format!(":{}", jar.display()));
     let jars = format!("{}/*", tools.kafka_libs.display());

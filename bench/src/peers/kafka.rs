@@ -1,7 +1,7 @@
 //! How Kafka 4.3.1 is started: KRaft in one process, G1 by name (on one core the JVM would quietly take the serial
-//! collector), buffers of a megabyte, threads for one core. The page cache stays the kernel's.
+//! collector), buffers of a megabyte, threads for its CPUs. The page cache stays the kernel's.
 
-use super::process::{BrokerError, Setup, Tools, free_address, run_tool};
+use super::process::{BrokerError, KafkaTuning, Setup, free_address, run_tool};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -35,11 +35,13 @@ pub(super) fn java(heap: u64, options: &[&str], classpath: String, config: &Path
     words
 }
 
-/// Threads and buffers, as lines of a configuration.
-pub(super) fn tuning(tools: &Tools) -> String {
+/// Threads and buffers for so many CPUs, as lines of a configuration.
+pub(super) fn tuning(tuning: &KafkaTuning, cpus: usize) -> String {
+    let network = tuning.network_threads.map_or(cpus.max(2), |threads| threads as usize);
+    let io = tuning.io_threads.map_or(cpus.max(4), |threads| threads as usize);
     format!(
-        "num.network.threads={}\nnum.io.threads={}\nsocket.send.buffer.bytes=1048576\nsocket.receive.buffer.bytes=1048576\n",
-        tools.kafka.network_threads, tools.kafka.io_threads,
+        "num.network.threads={network}\nnum.io.threads={io}\nnum.replica.fetchers={cpus}\n\
+         socket.send.buffer.bytes=1048576\nsocket.receive.buffer.bytes=1048576\n"
     )
 }
 
@@ -53,7 +55,7 @@ fn properties(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> Result<S
          offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n\
          transaction.state.log.min.isr=1\n{}",
         folder.join("data").display(),
-        tuning(setup.tools),
+        tuning(&setup.tools.kafka, setup.cpus.count()),
     );
     for (key, value) in setup.properties {
         text.push_str(&format!("{key}={value}\n"));
@@ -65,4 +67,17 @@ pub(super) fn format(classpath: &str, config: &Path, cluster_id: &str) -> Result
     let config = config.display().to_string();
     let tool = ["-XX:TieredStopAtLevel=1", "-cp", classpath, "kafka.tools.StorageTool"];
     run_tool("Kafka's storage tool", "java", &[&tool[..], &["format", "-t", cluster_id, "-c", &config]].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn threads_follow_the_cpus_unless_they_are_named() {
+        let default = KafkaTuning::default();
+        assert!(tuning(&default, 1).starts_with("num.network.threads=2\nnum.io.threads=4\nnum.replica.fetchers=1\n"));
+        assert!(tuning(&default, 16).starts_with("num.network.threads=16\nnum.io.threads=16\n"));
+        assert!(tuning(&KafkaTuning { io_threads: Some(3), ..default }, 16).contains("num.io.threads=3\n"));
+    }
 }

@@ -1,5 +1,5 @@
 //! Who is measured. [`contender`] names systems and what their acknowledgement means; [`ringlog`], [`kafka`] and [`nats`]
-//! say how each is started on one core; [`process`] starts, measures, kills and restarts them; [`group`] bounds their memory;
+//! say how each is started; [`process`] starts, measures, kills and restarts them; [`group`] bounds their memory;
 //! [`cluster`] starts three that belong together, [`regions`] those at the ends of a long line.
 
 pub mod cluster;

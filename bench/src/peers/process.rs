@@ -1,7 +1,8 @@
-//! Broker processes under measurement: started on one core with a fresh folder, asked for their CPU time and memory, killed by
+//! Broker processes under measurement: started on their CPUs with a fresh folder, asked for their CPU time and memory, killed by
 //! pid, started again on what they left.
 
 use super::{Contender, ControlGroup, Peer, kafka, nats, ringlog};
+use crate::placement::CpuList;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use protocol::client::Incoming;
@@ -38,20 +39,20 @@ pub struct Tools {
     pub nats: PathBuf,
 }
 
-/// What of Kafka is worth tuning on one core; `bench tune-kafka` tries others.
+/// Kafka's heap and threads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KafkaTuning {
     /// Heap in MiB.
     pub heap_mib: u64,
-    /// `num.network.threads`.
-    pub network_threads: u32,
-    /// `num.io.threads`.
-    pub io_threads: u32,
+    /// `num.network.threads`, if not chosen by the CPU count.
+    pub network_threads: Option<u32>,
+    /// `num.io.threads`, if not chosen by the CPU count.
+    pub io_threads: Option<u32>,
 }
 
 impl Default for KafkaTuning {
     fn default() -> KafkaTuning {
-        KafkaTuning { heap_mib: 2048, network_threads: 2, io_threads: 4 }
+        KafkaTuning { heap_mib: 2048, network_threads: None, io_threads: None }
     }
 }
 
@@ -62,8 +63,8 @@ pub struct Setup<'a> {
     pub contender: Contender,
     /// The programs.
     pub tools: &'a Tools,
-    /// The processor that it gets.
-    pub cpu: usize,
+    /// The CPUs that it gets.
+    pub cpus: &'a CpuList,
     /// Where its folder is made.
     pub parent: &'a Path,
     /// Broker settings under Kafka's names; JetStream has none of them.
@@ -165,7 +166,7 @@ impl Broker {
             Peer::Nats => nats::command(setup, folder.path(), address)?,
             _ => ringlog::command(setup, folder.path(), address),
         };
-        let words = confined(program, setup.cpu, setup.group);
+        let words = confined(program, setup.cpus, setup.group);
         let mut broker = Broker::launch(words, setup.contender.name(), address, folder)?;
         broker.wait_for_port()?;
         Ok(broker)
@@ -182,8 +183,8 @@ impl Broker {
         Ok(Broker { child, gateway: None, words, what, address, protection: Protection::default(), folder })
     }
 
-    /// Puts a gateway on `cpu` in front of it, whose address is the broker's from now on.
-    pub fn start_gateway(&mut self, tools: &Tools, cpu: usize) -> Result<(), BrokerError> {
+    /// Puts a gateway on `cpus` in front of it, whose address is the broker's from now on.
+    pub fn start_gateway(&mut self, tools: &Tools, cpus: &CpuList) -> Result<(), BrokerError> {
         let upstream = format!("quic://{}", self.address);
         self.address = free_address()?;
         let (program, listen) = (tools.ringlog.display().to_string(), self.address.to_string());
@@ -191,7 +192,7 @@ impl Broker {
         let words = [&program, "gateway", "--state-dir", &state, "--listen", &listen, "--upstream", &upstream]
             .map(str::to_owned);
         self.gateway =
-            Some(spawn(&confined(words.into(), cpu, None), &self.folder.path().join("gateway.log"), "the gateway")?);
+            Some(spawn(&confined(words.into(), cpus, None), &self.folder.path().join("gateway.log"), "the gateway")?);
         self.wait_for_port()
     }
 

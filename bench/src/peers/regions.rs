@@ -150,7 +150,7 @@ impl RemoteBroker {
         ];
         self.client_properties = format!("bootstrap.servers={address}\n");
         line.far.within(|| {
-            let gateway = Broker::launch(confined(program, context.both_cpus(), None), "the gateway", address, folder)?;
+            let gateway = Broker::launch(confined(program, context.cpus.all(), None), "the gateway", address, folder)?;
             Ok(self.gateway.insert(gateway).wait_for_port()?)
         })
     }
@@ -217,13 +217,13 @@ fn node(
         folder.path().join("data").display()
     );
     let program = match program {
-        Program::Kafka => kafka_node(&context.tools, &file, &text, cluster_id)?,
+        Program::Kafka => kafka_node(&context.tools, &file, &text, cluster_id, 1)?,
         Program::Ringlog(options) => {
-            let words = our_node(&context.tools, &file, &text, cluster_id)?;
+            let words = our_node(&context.tools, &file, &text, cluster_id, 1)?;
             words.into_iter().chain(options.iter().map(ToString::to_string)).collect()
         }
     };
-    site.within(|| Ok(Broker::launch(confined(program, context.both_cpus(), None), "a broker", address, folder)?))
+    site.within(|| Ok(Broker::launch(confined(program, context.cpus.all(), None), "a broker", address, folder)?))
 }
 
 fn make_topic(broker: &mut Broker, partitions: usize) -> Result<(), Failure> {
@@ -243,7 +243,7 @@ fn mirror_maker(context: &Context, text: &str, beside: SocketAddr) -> Result<Bro
     let words = ["java", "-Xms2g", "-Xmx2g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", &jars];
     let rest = ["org.apache.kafka.connect.mirror.MirrorMaker", &file.display().to_string(), "--clusters", "B"];
     let program = words.into_iter().chain(rest).map(str::to_owned).collect();
-    Ok(Broker::launch(confined(program, context.both_cpus(), None), "MirrorMaker 2", beside, folder)?)
+    Ok(Broker::launch(confined(program, context.cpus.all(), None), "MirrorMaker 2", beside, folder)?)
 }
 
 fn has_jar(folder: &Path, name: &str) -> bool {

@@ -1,4 +1,4 @@
-//! How Ringlog is started: one shard, on the core it is given.
+//! How Ringlog is started: a shard on each CPU that it is given.
 
 use super::Peer;
 use super::process::Setup;
@@ -8,7 +8,7 @@ use std::path::Path;
 /// Program and arguments.
 pub(super) fn command(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> Vec<String> {
     let mut words = vec![setup.tools.ringlog.display().to_string()];
-    words.extend(["start", "--io", &setup.tools.io, "--shards", "1"].map(str::to_owned));
+    words.extend(["start", "--io", &setup.tools.io, "--shards", &setup.cpus.count().to_string()].map(str::to_owned));
     // Not `--listen`, which would take the place of a listener's protocol, too.
     words.extend(["--override".to_owned(), format!("listeners=PLAINTEXT://{address}")]);
     words.extend(["--data-dir".to_owned(), folder.join("data").display().to_string()]);

@@ -111,9 +111,9 @@ impl System {
             System::Ringlog => (share::start(RINGLOG, context)?, None),
             System::Kafka => (share::start(KAFKA, context)?, None),
             System::Rabbitmq => {
-                peers::rabbitmq::start(&context.dir, context.broker_cpu).map(|(it, epmd)| (it, Some(epmd)))?
+                peers::rabbitmq::start(&context.dir, context.cpus.broker.first()).map(|(it, epmd)| (it, Some(epmd)))?
             }
-            System::Redis => (peers::redis::start(&context.dir, context.broker_cpu)?, None),
+            System::Redis => (peers::redis::start(&context.dir, context.cpus.broker.first())?, None),
         };
         let run = |(index, plan)| load::run(&*self.create(&broker, format!("jobs-{index}"), plan)?, &broker, plan);
         plans.iter().enumerate().map(run).collect()

@@ -30,7 +30,7 @@ svg text.title { font-weight: 600; } .grid { stroke: var(--edge); } .axis { stro
 .key { display: inline-block; width: .8em; height: .8em; border-radius: 2px; margin-right: .4em; } .key.c0 { background: var(--c0); }
 .key.c1 { background: var(--c1); } .key.c2 { background: var(--c2); }";
 
-const METHOD: &str = "The broker has one core, the load the other (three nodes share both); \
+const METHOD: &str = "The broker has about half of the CPUs and the load the rest (on a small host, three nodes share them all); \
     one thing runs at a time. A pair is every contender once, right \
     after each other on new topics; from round to round the order turns. Ratios are taken pair by pair; given are their median and the \
     95 % bootstrap interval. A goal is met when the whole interval meets it. JVMs are warmed up until their rate is flat, or are flagged. \
@@ -61,8 +61,10 @@ fn facts(rows: &[Row<'_>], session: &str) -> String {
     let newest = rows.iter().flat_map(|r| &r.pairs).map(|p| &p.facts).max_by_key(|f| f["at_unix"].as_u64());
     let Some(f) = newest else { return "Nothing was measured yet.".to_owned() };
     let text = |key: &str| f[key].as_str().unwrap_or("?").to_owned();
+    let cpus = f["placement"]["broker"].as_str().zip(f["placement"]["load"].as_str());
+    let cpus = cpus.map(|(broker, load)| format!("; broker on CPUs {broker}, load on {load}")).unwrap_or_default();
     format!(
-        "{} cores of {}, {} of memory, Linux {}, TCP {}; commit {}; {} s a run; session {session}.",
+        "{} cores of {}, {} of memory, Linux {}, TCP {}{cpus}; commit {}; {} s a run; session {session}.",
         f["cores"],
         text("cpu"),
         text("memory"),

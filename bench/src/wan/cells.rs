@@ -147,8 +147,8 @@ impl Cell {
                     warm_up: Duration::from_millis(100),
                     duration: Duration::from_millis(300),
                     io: &context.tools.io,
-                    receiver_cpu: context.broker_cpu,
-                    sender_cpu: context.load_cpu,
+                    receiver_cpu: context.cpus.broker.first(),
+                    sender_cpu: context.cpus.load.first(),
                 };
                 return streams::compare(&plan, time.as_secs());
             }

@@ -63,7 +63,7 @@ impl Client {
             ["Client.java", "client.properties", "client.log"].map(|name| remote.broker.folder().join(name));
         fs::write(&source, include_str!("Client.java"))?;
         fs::write(&settings, &remote.client_properties)?;
-        let mut command = pinned(context.both_cpus(), "java");
+        let mut command = pinned(context.cpus.all(), "java");
         command
             .args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"])
             .args([context.tools.kafka_libs.join("*"), source, self.role.name().into(), settings, TOPIC.into()])

@@ -124,7 +124,7 @@ fn busy(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureError> {
     let mut producer = Producer::start(job, cluster, None)?;
     let (begin, ticks) = (Instant::now(), Ticks::now());
     match &job.context.busy_with {
-        Some(command) => run_on_both(job, command)?,
+        Some(command) => run_on_all_cpus(job, command)?,
         None => spin(job),
     }
     let seconds = begin.elapsed().as_secs();
@@ -142,7 +142,7 @@ fn busy(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureError> {
 fn spin(job: &Job<'_>) {
     let (seconds, begin) = (job.timing().busy_s, Instant::now());
     thread::scope(|scope| {
-        for cpu in [job.context.broker_cpu, job.context.load_cpu].repeat(SPINNERS) {
+        for cpu in Vec::from_iter(job.context.cpus.all().iter()).repeat(SPINNERS) {
             scope.spawn(move || {
                 // A thread that cannot be pinned spins elsewhere; `machine_busy` tells.
                 let _ = machine::pin(cpu);
@@ -153,8 +153,8 @@ fn spin(job: &Job<'_>) {
 }
 
 /// How the command ends does not matter: one that ends early makes a shortened run.
-fn run_on_both(job: &Job<'_>, command: &str) -> Result<(), MeasureError> {
-    let ended = Command::new("taskset").args(["-c", &job.context.both_cpus(), "sh", "-c", command]).status();
+fn run_on_all_cpus(job: &Job<'_>, command: &str) -> Result<(), MeasureError> {
+    let ended = Command::new("taskset").args(["-c", &job.context.cpus.all().to_string(), "sh", "-c", command]).status();
     ended.map(drop).map_err(|error| MeasureError::Load { program: command.into(), reason: error.to_string() })
 }
 

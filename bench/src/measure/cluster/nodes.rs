@@ -28,8 +28,8 @@ pub(super) struct Cluster {
 impl Cluster {
     pub(super) fn start(job: &Job<'_>, disks: &[Disk]) -> Result<Cluster, MeasureError> {
         let (context, tools) = (job.context, &job.context.tools);
-        let (cpus, properties) = (context.both_cpus(), job.tls_properties());
-        let mut nodes = cluster::start_with(job.contender, tools, &cpus, &context.dir, disks, &properties)?;
+        let properties = job.tls_properties();
+        let mut nodes = cluster::start(job.contender, tools, &context.cpus, &context.dir, disks, &properties)?;
         nodes.iter_mut().for_each(|node| node.protection = job.protection());
         Ok(Cluster {
             nodes,

@@ -27,7 +27,8 @@ impl Producer {
         let source = cluster.nodes[0].folder().join("Counting.java");
         std::fs::write(&source, include_str!("Counting.java")).map_err(failed)?;
         let servers: Vec<String> = cluster.nodes.iter().map(|node| node.address.to_string()).collect();
-        let child = pinned(job.context.both_cpus(), "java")
+        let cpus = &job.context.cpus;
+        let child = pinned(if cpus.nodes_share_cpus() { cpus.all() } else { cpus.load.clone() }, "java")
             .args(["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"])
             .args([job.context.tools.kafka_libs.join("*"), source])
             .args([servers.join(","), TOPIC.to_owned(), PARTITIONS.to_string()])

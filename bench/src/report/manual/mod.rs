@@ -141,6 +141,9 @@ fn caption(records: &[&Value]) -> String {
 /// The hardware and version in [`machine::facts`](crate::machine::facts).
 fn setup(facts: &Value) -> String {
     let mut out = format!("{} cores of {}", facts["cores"], field(facts, "cpu"));
+    if let Some(shards @ 2..) = facts["placement"]["shards"].as_u64() {
+        out += &format!(" ({shards} for the broker)");
+    }
     if let Ok(kib) = field(facts, "memory").trim_end_matches(" kB").parse::<f64>() {
         out += &format!(", {:.0} GiB", kib / f64::from(1 << 20));
     }

@@ -1,6 +1,6 @@
 //! A load generator for any Kafka broker, and the comparison that runs ours, Kafka and others on the same CPUs.
 //!
-//! The generator: [`frames`] encodes requests once, [`load`] drives connections from one thread, [`stats`] counts; [`append`]
+//! The generator: [`frames`] encodes requests once, [`load`] drives connections, [`stats`] counts; [`append`]
 //! drives our engine without a broker, [`streams`] our QUIC transport,
 //! [`compaction`] watches a log get small, [`members`] are groups that join, leave and
 //! live, [`transactors`] commit transactions, [`wan`] copies over a long line, [`secured`] measures TLS, rules and quotas,

@@ -18,26 +18,31 @@ pub const WINDOW_S: u64 = 4;
 #[derive(Debug)]
 pub struct Latency {
     all: Histogram<u64>,
-    /// The current window.
-    window: Histogram<u64>,
-    /// The p99 of each earlier window; 0 if it had no response.
-    window_p99s: Vec<u64>,
+    /// Each window so far. They grow with their highest value, so a long run stays small.
+    windows: Vec<Histogram<u64>>,
 }
 
 impl Default for Latency {
     fn default() -> Self {
         #[expect(clippy::expect_used, reason = "constant bounds that hdrhistogram documents as valid")]
         let histogram = Histogram::new_with_bounds(1, LATENCY_MAX_US, 3).expect("valid bounds");
-        Latency { window: histogram.clone(), all: histogram, window_p99s: Vec::new() }
+        Latency { all: histogram, windows: vec![empty_window()] }
     }
+}
+
+#[expect(clippy::expect_used, reason = "a precision that hdrhistogram documents as valid")]
+fn empty_window() -> Histogram<u64> {
+    Histogram::new(3).expect("a valid precision")
 }
 
 impl Latency {
     /// Counts one.
     pub fn record(&mut self, latency: Duration) {
-        let us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
-        self.all.saturating_record(us.clamp(1, LATENCY_MAX_US));
-        self.window.saturating_record(us.clamp(1, LATENCY_MAX_US));
+        let us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX).clamp(1, LATENCY_MAX_US);
+        self.all += us;
+        if let Some(window) = self.windows.last_mut() {
+            *window += us;
+        }
     }
 
     /// The value below which `percent` of all lie, in microseconds.
@@ -47,16 +52,21 @@ impl Latency {
 
     /// Closes the windows that ended before `at`.
     fn advance(&mut self, at: Duration) {
-        while (self.window_p99s.len() as u64) < at.as_secs() / WINDOW_S {
-            self.window_p99s.push(self.window.value_at_quantile(0.99));
-            self.window.reset();
+        while self.windows.len() as u64 <= at.as_secs() / WINDOW_S {
+            self.windows.push(empty_window());
         }
     }
 
-    /// The p99 of each whole window of a run.
+    /// The p99 of each whole window of a run; 0 if it had no response.
     fn by_window(&self, elapsed: Duration) -> Vec<u64> {
-        let all = self.window_p99s.iter().copied().chain([self.window.value_at_quantile(0.99)]);
+        let all = self.windows.iter().map(|window| window.value_at_quantile(0.99));
         all.take((elapsed.as_secs() / WINDOW_S) as usize).collect()
+    }
+
+    fn merge(&mut self, other: &Latency) {
+        self.all += &other.all;
+        self.windows.resize_with(self.windows.len().max(other.windows.len()), empty_window);
+        self.windows.iter_mut().zip(&other.windows).for_each(|(window, other)| *window += other);
     }
 }
 
@@ -101,6 +111,19 @@ impl Side {
         slot.slowest_us = slot.slowest_us.max(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX));
     }
 
+    fn merge(&mut self, other: &Side) {
+        self.latency.merge(&other.latency);
+        self.requests += other.requests;
+        self.bytes += other.bytes;
+        self.records += other.records;
+
+        self.seconds.resize(self.seconds.len().max(other.seconds.len()), Second::default());
+        for (second, other) in self.seconds.iter_mut().zip(&other.seconds) {
+            second.bytes += other.bytes;
+            second.slowest_us = second.slowest_us.max(other.slowest_us);
+        }
+    }
+
     fn to_json(&self, elapsed: Duration) -> Value {
         let seconds = elapsed.as_secs_f64().max(1e-9);
         // The last second is a part of one.
@@ -133,11 +156,19 @@ pub struct Stats {
     pub delivered: Side,
     /// Length of the measured window.
     pub elapsed: Duration,
-    /// Share of the window in which the generator's own thread was working, 0 to 1: near 1 it is the bottleneck.
+    /// Share of the window in which the generator's busiest thread was working, 0 to 1: near 1 it is the bottleneck.
     pub generator_busy: f64,
 }
 
 impl Stats {
+    /// Adds what another thread counted in the same window.
+    pub(crate) fn merge(&mut self, other: &Stats) {
+        self.writes.merge(&other.writes);
+        self.reads.merge(&other.reads);
+        self.delivered.merge(&other.delivered);
+        self.generator_busy = self.generator_busy.max(other.generator_busy);
+    }
+
     /// All figures by name; latencies in microseconds. Sides without an answer are left out.
     pub fn to_json(&self) -> Value {
         let mut out = json!({"seconds": self.elapsed.as_secs_f64(), "generator_busy": self.generator_busy});
@@ -178,6 +209,20 @@ mod tests {
         }
         assert_eq!(side.latency.by_window(Duration::from_secs(13)), [900, 20, 0]);
         assert_eq!(side.latency.by_window(Duration::from_secs(16)), [900, 20, 0, 30]);
+    }
+
+    #[test]
+    fn merged_threads_give_the_figures_of_one() {
+        let [mut one, mut even, mut odd] =
+            [(); 3].map(|()| Stats { elapsed: Duration::from_secs(12), ..Stats::default() });
+        for n in 0..1_200 {
+            let thread = if n % 2 == 0 && n < 500 { &mut even } else { &mut odd };
+            for stats in [&mut one, thread] {
+                stats.writes.answered(Duration::from_micros(n * n), 100, 2, Duration::from_millis(10 * n));
+            }
+        }
+        even.merge(&odd);
+        assert_eq!(even.to_json(), one.to_json());
     }
 
     #[test]

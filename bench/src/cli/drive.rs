@@ -26,6 +26,9 @@ struct Target {
     /// Number of connections.
     #[arg(long, default_value_t = 1)]
     connections: usize,
+    /// Threads to divide the connections among. JetStream's load always has one.
+    #[arg(long, default_value_t = 1)]
+    threads: usize,
     /// Print one JSON object instead of text, and `begin` before it when the warm-up is over.
     #[arg(long)]
     json: bool,
@@ -315,6 +318,7 @@ fn drive(
         warm_until_flat: times.warm_up_until_flat,
         jvm_pids: times.jvm_pid.clone(),
         start_offsets: start_offsets.to_vec(),
+        threads: target.threads,
     };
     let plan = Plan { address: target.bootstrap, writers, readers, window: times.window() };
     tell(load::run_with(&plan, &options, || begun(target.json), || false), target.json)

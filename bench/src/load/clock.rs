@@ -1,6 +1,6 @@
 //! The times of a run: when open-loop requests are due, when the counted window begins and ends, how busy the generator is.
 
-use super::plan::{Pace, Plan, Window};
+use super::plan::Window;
 use crate::warm_up::WarmUp;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, ppoll};
@@ -9,54 +9,49 @@ use std::io;
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
-/// When open-loop requests are due, and on which connection.
+/// When the open-loop requests of one thread are due, and from which of its senders.
+///
+/// The senders of all threads take turns, so the threads together keep one even rate.
 pub(super) struct Schedule {
-    begin: Instant,
-    interval: Duration,
-    connections: usize,
-    count: u32,
+    interval_s: f64,
+    senders: usize,
+    /// The numbers of this thread's senders, in ascending order.
+    own: Vec<usize>,
+    count: usize,
 }
 
 impl Schedule {
-    pub(super) fn new(plan: &Plan, begin: Instant) -> Option<Schedule> {
-        let writers = plan.writers.as_ref()?;
-        let Pace::Open { per_s } = writers.pace else { return None };
-        // The default slack would wake this thread up to 50 µs late, which would count as latency.
-        let _ = nix::sys::prctl::set_timerslack(1);
-        Some(Schedule {
-            begin,
-            interval: Duration::from_secs_f64(1.0 / per_s),
-            connections: writers.connections,
-            count: 0,
-        })
+    /// `per_s` is the rate of all `senders` together.
+    pub(super) fn new(per_s: f64, senders: usize, own: Vec<usize>) -> Schedule {
+        Schedule { interval_s: 1.0 / per_s, senders, own, count: 0 }
     }
 
-    /// Sleeps until the next request is due, `poll` has an event, or `at_most` has passed. epoll's own timeout is in whole milliseconds.
-    ///
-    /// Spinning would use up a virtual machine's CPU quota, and the host would then freeze the broker and its disk too.
-    pub(super) fn sleep(&self, poll: &mio::Poll, at_most: Duration) -> io::Result<()> {
-        let left = (self.begin + self.interval * self.count).saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            return Ok(());
-        }
-        match ppoll(
-            &mut [PollFd::new(poll.registry().as_fd(), PollFlags::POLLIN)],
-            Some(left.min(at_most).into()),
-            None,
-        ) {
-            Ok(_) | Err(Errno::EINTR) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+    /// When the next request is due, from the start of the run. `None` for a thread without senders.
+    pub(super) fn peek(&self) -> Option<Duration> {
+        let round = self.count.checked_div(self.own.len())?;
+        let number = round * self.senders + self.own[self.count % self.own.len()];
+        Some(Duration::from_secs_f64(self.interval_s * number as f64))
     }
 
-    pub(super) fn next_due(&mut self, now: Instant) -> Option<(usize, Instant)> {
-        let due = self.begin + self.interval * self.count;
-        if due > now {
-            return None;
-        }
-        let conn = self.count as usize % self.connections;
+    /// Takes the next request if it is due: the index of its sender among this thread's, and its time.
+    pub(super) fn pop_due(&mut self, begin: Instant, now: Instant) -> Option<(usize, Instant)> {
+        let due = self.peek().map(|after| begin + after).filter(|due| *due <= now)?;
+        let sender = self.count % self.own.len();
         self.count += 1;
-        Some((conn, due))
+        Some((sender, due))
+    }
+}
+
+/// Sleeps until `poll` has an event or `duration` has passed. epoll's own timeout is in whole milliseconds.
+///
+/// Spinning would use up a virtual machine's CPU quota, and the host would then freeze the broker and its disk too.
+pub(super) fn sleep(poll: &mio::Poll, duration: Duration) -> io::Result<()> {
+    if duration.is_zero() {
+        return Ok(());
+    }
+    match ppoll(&mut [PollFd::new(poll.registry().as_fd(), PollFlags::POLLIN)], Some(duration.into()), None) {
+        Ok(_) | Err(Errno::EINTR) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -104,19 +99,23 @@ impl WindowClock {
     }
 }
 
-/// How busy the generator is. It sleeps when it has nothing to do, so its CPU time tells.
+/// How busy the calling thread is. It sleeps when it has nothing to do, so its CPU time tells.
 pub(super) struct Busy {
     cpu_from: Duration,
 }
 
 impl Busy {
     pub(super) fn new() -> Busy {
-        Busy { cpu_from: cpu_time() }
+        Busy { cpu_from: thread_cpu_time() }
     }
 
     pub(super) fn share(&self, elapsed: Duration) -> f64 {
-        cpu_time().saturating_sub(self.cpu_from).as_secs_f64() / elapsed.as_secs_f64().max(1e-9)
+        thread_cpu_time().saturating_sub(self.cpu_from).as_secs_f64() / elapsed.as_secs_f64().max(1e-9)
     }
+}
+
+fn thread_cpu_time() -> Duration {
+    clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map(Duration::from).unwrap_or_default()
 }
 
 /// CPU time of this process.
@@ -127,6 +126,19 @@ pub(crate) fn cpu_time() -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_schedules_of_several_threads_interleave_to_one_rate() {
+        let begin = Instant::now();
+        let due = |own: &[usize]| {
+            let mut schedule = Schedule::new(1.0, 3, own.to_vec());
+            let all = std::iter::from_fn(|| schedule.pop_due(begin, begin + Duration::from_secs(5)));
+            all.map(|(sender, due)| (sender, (due - begin).as_secs())).collect::<Vec<_>>()
+        };
+        assert_eq!(due(&[0, 2]), [(0, 0), (1, 2), (0, 3), (1, 5)]);
+        assert_eq!(due(&[1]), [(0, 1), (0, 4)]);
+        assert!(due(&[]).is_empty());
+    }
 
     #[test]
     fn a_rising_rate_extends_the_warm_up_to_its_limit() {

@@ -1,7 +1,9 @@
-//! The load generator: one thread, many connections, requests encoded beforehand.
+//! The load generator: few threads, many connections, requests encoded beforehand.
 //!
-//! [`plan`] says what to do, [`outbox`] sends, [`reader`] discards what a fetch brought, [`run`] is the loop, [`stats`](crate::stats)
-//! counts. Closed loop: each connection keeps `depth` requests outstanding. Open loop: requests are due at fixed times
+//! [`plan`] says what to do, [`outbox`] sends, [`reader`] discards what a fetch brought, [`run`] handles a thread's connections,
+//! [`threads`] has the event loop and the window, [`stats`](crate::stats) counts.
+//!
+//! Closed loop: each connection keeps `depth` requests outstanding. Open loop: requests are due at fixed times
 //! whatever the broker does, and latency counts from the time at which a request was due, so that a stall is seen by
 //! every request that it delayed. JetStream's protocol has a loop of its own, [`nats`].
 
@@ -11,6 +13,7 @@ mod plan;
 mod reader;
 mod run;
 mod socket;
+mod threads;
 
 pub mod nats;
 

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
-use std::rc::Rc;
+use std::sync::Arc;
 
 /// Requests from here on are sent from where they lie, in bytes.
 const LARGE: usize = 8 * 1024;
@@ -16,9 +16,9 @@ const PIECES_MAX: usize = 16;
 #[derive(Clone, Debug)]
 pub(super) struct Frame {
     /// Length, header, topic, partition.
-    pub head: Rc<[u8]>,
+    pub head: Arc<[u8]>,
     /// The record batch.
-    pub batch: Rc<[u8]>,
+    pub batch: Arc<[u8]>,
 }
 
 impl Frame {
@@ -146,10 +146,10 @@ mod tests {
     }
 
     fn check(batch_bytes: usize, count: u8) {
-        let batch: Rc<[u8]> = vec![0xbb; batch_bytes].into();
+        let batch: Arc<[u8]> = vec![0xbb; batch_bytes].into();
         let (mut outbox, mut expected) = (Outbox::default(), Vec::new());
         for n in 0..count {
-            let head: Rc<[u8]> = vec![n; 50].into();
+            let head: Arc<[u8]> = vec![n; 50].into();
             expected.extend_from_slice(&head);
             expected.extend_from_slice(&batch);
             outbox.push(&Frame { head, batch: batch.clone() });

@@ -30,6 +30,8 @@ pub struct Options {
     pub jvm_pids: Vec<u32>,
     /// Where readers start, by partition; 0 for the rest. With its end offsets, [`Goes::Follow`] needs no empty topic.
     pub start_offsets: Vec<i64>,
+    /// The most threads to divide the connections among; 0 means one.
+    pub threads: usize,
 }
 
 impl Options {

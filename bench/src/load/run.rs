@@ -1,23 +1,22 @@
-//! The loop: sockets that are ready, requests that are due, the window that is counted.
+//! The connections of a [`Plan`]: what each sends, and what it does with a response. The event loop is in [`threads`].
 
-use super::STALL_S;
-use super::clock::{Busy, Schedule, WindowClock};
+use super::clock::Schedule;
 use super::outbox::{Frame, Outbox};
 use super::plan::{Goes, LoadError, Options, Pace, Plan, Readers, Sends, Writers};
 use super::reader::{ReadError, Reader, Scratch};
 use super::socket::Socket;
+use super::threads::{self, Tally, Worker};
 use crate::frames::{self, FetchTemplate};
 use crate::stats::Stats;
 use mio::{Events, Poll, Token};
 use std::collections::VecDeque;
 use std::io::{self, Read};
+use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Room for answers to Produce, read at once.
 const ANSWERS_ROOM: usize = 64 * 1024;
-
-/// How late the end of a warm-up or a run may be noticed.
-const SLEEP_MAX: Duration = Duration::from_millis(20);
 
 /// What one connection does.
 enum Role {
@@ -38,6 +37,8 @@ enum Role {
 }
 
 struct Conn {
+    /// Its number among the writers or the readers of all threads.
+    number: usize,
     socket: Socket,
     writable: bool,
     outbox: Outbox,
@@ -52,20 +53,17 @@ struct Undelivered {
     below: i64,
 }
 
-/// A run in progress.
+/// One thread's part of a run.
 struct Run<'a> {
     writers: Option<&'a Writers>,
     readers: Option<&'a Readers>,
     conns: Vec<Conn>,
     writing: usize,
     readers_left: usize,
-    stats: Stats,
-    window_from: Instant,
+    schedule: Option<Schedule>,
+    tally: Tally,
     /// Records and bytes of the writers' batch.
     batch: (usize, usize),
-    answered: u64,
-    bytes: u64,
-    last_answer: Instant,
     undelivered: Vec<Undelivered>,
     answers: Box<[u8]>,
     scratch: Scratch,
@@ -85,100 +83,41 @@ pub fn run_until(plan: &Plan, on_begin: impl FnMut(), enough: impl Fn() -> bool)
 pub fn run_with(
     plan: &Plan,
     options: &Options,
-    mut on_begin: impl FnMut(),
+    on_begin: impl FnMut(),
     enough: impl Fn() -> bool,
 ) -> Result<Stats, LoadError> {
-    let mut poll = Poll::new()?;
-    let mut run = Run::start(plan, options, &poll)?;
-    let begin = Instant::now();
-    let mut schedule = Schedule::new(plan, begin);
-    run.first_requests(begin)?;
-    let mut clock = if options.warm_until_flat {
-        WindowClock::until_flat(plan.window, begin, &options.jvm_pids)
-    } else {
-        WindowClock::new(plan.window, begin)
+    let (writers, batch) = match &plan.writers {
+        Some(writers) if writers.sends == Sends::Commits => committer_roles(writers)?,
+        Some(writers) => writer_roles(writers)?,
+        None => (Vec::new(), (0, 0)),
     };
-    let mut busy = Busy::new();
-    let mut events = Events::with_capacity(1024);
-    loop {
-        let wait = match &schedule {
-            Some(schedule) => schedule.sleep(&poll, SLEEP_MAX).map(|()| Duration::ZERO)?,
-            None => SLEEP_MAX,
-        };
-        match poll.poll(&mut events, Some(wait)) {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            other => other?,
-        }
-        let now = Instant::now();
-        if clock.begins(now, run.answered, run.bytes) {
-            (run.stats, run.window_from, run.bytes) = (Stats::default(), now, 0);
-            busy = Busy::new();
-            on_begin();
-        }
-        for event in &events {
-            run.ready(event.token().0, event.is_writable())?;
-        }
-        while let Some((conn, due)) = schedule.as_mut().and_then(|s| s.next_due(now)) {
-            run.send_due(conn, due)?;
-        }
-        let after = Instant::now();
-        if clock.ends(after, run.bytes) || run.readers_are_done() || enough() {
-            run.stats.elapsed = after.saturating_duration_since(run.window_from);
-            run.stats.generator_busy = busy.share(run.stats.elapsed);
-            return Ok(run.stats);
-        }
-        if after.duration_since(run.last_answer) > Duration::from_secs(STALL_S) {
-            return Err(LoadError::Stalled(STALL_S));
-        }
+    let readers = plan.readers.as_ref().map(|readers| reader_roles(readers, options)).transpose()?.unwrap_or_default();
+
+    let lanes = lanes(plan);
+    let mut shares: Vec<Vec<(usize, Role)>> = (0..options.threads.clamp(1, lanes)).map(|_| Vec::new()).collect();
+    for (number, role) in writers.into_iter().enumerate().chain(readers.into_iter().enumerate()) {
+        let thread = number % lanes % shares.len();
+        shares[thread].push((number, role));
     }
+
+    let workers = shares.into_iter().map(|roles| Run::connect(plan, options, roles, batch));
+    threads::run(workers.collect::<Result<_, _>>()?, plan.window, options, on_begin, enough)
 }
 
-impl<'a> Run<'a> {
-    fn start(plan: &'a Plan, options: &Options, poll: &Poll) -> Result<Run<'a>, LoadError> {
-        let now = Instant::now();
-        let mut roles = Vec::new();
-        let mut batch = (0, 0);
-        if let Some(writers) = &plan.writers {
-            let (made, sizes) = match writers.sends {
-                Sends::Batches => writer_roles(writers)?,
-                Sends::Commits => committer_roles(writers)?,
-            };
-            batch = sizes;
-            roles.extend(made);
-        }
-        let writing = roles.len();
-        if let Some(readers) = &plan.readers {
-            roles.extend(reader_roles(readers, options, now)?);
-        }
-        let readers_left = roles.len() - writing;
-        let mut conns = Vec::with_capacity(roles.len());
-        for (conn, role) in roles.into_iter().enumerate() {
-            let socket =
-                connect(plan, options, conn, &role, poll).map_err(|error| LoadError::Socket { conn, error })?;
-            conns.push(Conn { socket, writable: true, outbox: Outbox::default(), role });
-        }
-        let partitions = plan.writers.as_ref().map_or(0, |w| usize::try_from(w.partitions).unwrap_or(0));
-        Ok(Run {
-            writers: plan.writers.as_ref(),
-            readers: plan.readers.as_ref(),
-            conns,
-            writing,
-            readers_left,
-            stats: Stats::default(),
-            window_from: now,
-            batch,
-            answered: 0,
-            bytes: 0,
-            last_answer: now,
-            undelivered: (0..partitions)
-                .map(|p| Undelivered { below: options.start_offset(p), ..Undelivered::default() })
-                .collect(),
-            answers: vec![0; ANSWERS_ROOM].into(),
-            scratch: Scratch::new(),
-        })
-    }
+/// Connections whose numbers are equal modulo this count must be on one thread. That puts a following reader with the
+/// writers of its partition, which know when each batch was due.
+fn lanes(plan: &Plan) -> usize {
+    let writers = plan.writers.as_ref().map_or(0, |writers| writers.connections);
+    let lanes = match &plan.readers {
+        Some(readers) if readers.goes == Goes::Follow => writers.min(readers.partitions as usize),
+        Some(readers) => writers.max(readers.connections),
+        None => writers,
+    };
+    lanes.max(1)
+}
 
-    fn first_requests(&mut self, now: Instant) -> Result<(), LoadError> {
+impl Worker for Run<'_> {
+    fn start(&mut self, now: Instant) -> Result<(), LoadError> {
         let depth = match self.writers.map(|w| w.pace) {
             Some(Pace::Closed { depth }) => depth,
             Some(Pace::Open { .. }) | None => 0,
@@ -193,8 +132,69 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn readers_are_done(&self) -> bool {
+    fn next_due(&self) -> Option<Duration> {
+        self.schedule.as_ref()?.peek()
+    }
+
+    fn turn(&mut self, events: &Events, begin: Instant, now: Instant) -> Result<(), LoadError> {
+        for event in events {
+            self.ready(event.token().0, event.is_writable())?;
+        }
+        while let Some((conn, due)) = self.schedule.as_mut().and_then(|s| s.pop_due(begin, now)) {
+            self.send_due(conn, due)?;
+        }
+        Ok(())
+    }
+
+    fn is_finished(&self) -> bool {
         self.readers.is_some_and(|r| r.goes == Goes::Once) && self.readers_left == 0
+    }
+
+    fn tally(&mut self) -> &mut Tally {
+        &mut self.tally
+    }
+}
+
+impl<'a> Run<'a> {
+    /// `roles` has the writers first, each with its number.
+    fn connect(
+        plan: &'a Plan,
+        options: &Options,
+        roles: Vec<(usize, Role)>,
+        batch: (usize, usize),
+    ) -> Result<(Poll, Run<'a>), LoadError> {
+        let poll = Poll::new()?;
+        let mut conns = Vec::with_capacity(roles.len());
+        for (conn, (number, role)) in roles.into_iter().enumerate() {
+            let failed = |error| LoadError::Socket { conn, error };
+            let socket = Socket::connect(address(plan, number, &role), &options.protection).map_err(failed)?;
+            socket.register(&poll, Token(conn)).map_err(failed)?;
+            conns.push(Conn { number, socket, writable: true, outbox: Outbox::default(), role });
+        }
+
+        let writing = conns.iter().filter(|conn| matches!(conn.role, Role::Writer { .. })).count();
+        let schedule = plan.writers.as_ref().and_then(|writers| {
+            let Pace::Open { per_s } = writers.pace else { return None };
+            Some(Schedule::new(per_s, writers.connections, conns[..writing].iter().map(|it| it.number).collect()))
+        });
+
+        let partitions = plan.writers.as_ref().map_or(0, |w| usize::try_from(w.partitions).unwrap_or(0));
+        let run = Run {
+            writers: plan.writers.as_ref(),
+            readers: plan.readers.as_ref(),
+            readers_left: conns.len() - writing,
+            conns,
+            writing,
+            schedule,
+            tally: Tally::new(),
+            batch,
+            undelivered: (0..partitions)
+                .map(|p| Undelivered { below: options.start_offset(p), ..Undelivered::default() })
+                .collect(),
+            answers: vec![0; ANSWERS_ROOM].into(),
+            scratch: Scratch::new(),
+        };
+        Ok((poll, run))
     }
 
     fn follows(&self) -> bool {
@@ -220,8 +220,9 @@ impl<'a> Run<'a> {
 
     /// The partition that a writer's next request is for.
     fn next_partition(&self, conn: usize) -> usize {
-        match &self.conns[conn].role {
-            Role::Writer { frames, next, .. } => conn % self.undelivered.len() + (next % frames.len()) * self.writing,
+        let (Conn { number, role, .. }, writers) = (&self.conns[conn], self.writers.map_or(0, |w| w.connections));
+        match role {
+            Role::Writer { frames, next, .. } => number % self.undelivered.len() + (next % frames.len()) * writers,
             Role::Reader { .. } => 0,
         }
     }
@@ -292,17 +293,11 @@ impl<'a> Run<'a> {
         let Role::Writer { due, .. } = &mut self.conns[conn].role else { return };
         let latency = now.saturating_duration_since(due.pop_front().unwrap_or(now));
         let (records, bytes) = self.batch;
-        self.stats.writes.answered(latency, bytes, records, now.saturating_duration_since(self.window_from));
-        self.counted(bytes, now);
+        self.tally.stats.writes.answered(latency, bytes, records, self.tally.in_window(now));
+        self.tally.progress(bytes);
         if matches!(self.writers.map(|w| w.pace), Some(Pace::Closed { .. })) {
             self.conns[conn].request(now);
         }
-    }
-
-    fn counted(&mut self, bytes: usize, now: Instant) {
-        self.answered += 1;
-        self.bytes += bytes as u64;
-        self.last_answer = now;
     }
 
     fn take_fetched(&mut self, conn: usize) -> Result<(), LoadError> {
@@ -320,12 +315,12 @@ impl<'a> Run<'a> {
             let at_end = got.next.is_none_or(|next| next >= got.high_watermark);
             let next = got.next.unwrap_or(reader.offset);
             reader.offset = if at_end && goes == Goes::Round { 0 } else { next };
-            self.counted(got.bytes, now);
+            self.tally.progress(got.bytes);
             if goes == Goes::Follow {
                 self.deliver(partition, next, now);
             } else {
-                let at = now.saturating_duration_since(self.window_from);
-                self.stats.reads.answered(now.saturating_duration_since(since), got.bytes, 0, at);
+                let at = self.tally.in_window(now);
+                self.tally.stats.reads.answered(now.saturating_duration_since(since), got.bytes, 0, at);
             }
             if at_end && goes == Goes::Once {
                 self.readers_left -= 1;
@@ -339,12 +334,12 @@ impl<'a> Run<'a> {
     /// A consumer has everything below `next`.
     fn deliver(&mut self, partition: usize, next: i64, now: Instant) {
         let (records, bytes) = self.batch;
-        let at = now.saturating_duration_since(self.window_from);
+        let at = self.tally.in_window(now);
         let log = &mut self.undelivered[partition];
         while log.below < next {
             log.below += records as i64;
             if let Some(due) = log.due.pop_front() {
-                self.stats.delivered.answered(now.saturating_duration_since(due), bytes, records, at);
+                self.tally.stats.delivered.answered(now.saturating_duration_since(due), bytes, records, at);
             }
         }
     }
@@ -370,7 +365,7 @@ impl Conn {
 /// The writing connections, with records and bytes of a batch.
 fn writer_roles(writers: &Writers) -> Result<(Vec<Role>, (usize, usize)), LoadError> {
     let (batch, records) = frames::batch(writers.batch_bytes, writers.record_bytes, client::time::now_ms());
-    let shared: std::rc::Rc<[u8]> = batch.as_slice().into();
+    let shared: Arc<[u8]> = batch.as_slice().into();
     let mut all = Vec::new();
     for partition in 0..writers.partitions {
         let head = frames::produce_head(&writers.topic, partition, writers.acks, &batch)?;
@@ -397,7 +392,7 @@ fn committer_roles(writers: &Writers) -> Result<(Vec<Role>, (usize, usize)), Loa
     Ok((roles, (1, 0)))
 }
 
-fn reader_roles(readers: &Readers, options: &Options, now: Instant) -> Result<Vec<Role>, LoadError> {
+fn reader_roles(readers: &Readers, options: &Options) -> Result<Vec<Role>, LoadError> {
     let partitions = usize::try_from(readers.partitions).unwrap_or(1).max(1);
     let role = |conn: usize| -> Result<Role, LoadError> {
         let partition = conn % partitions;
@@ -405,19 +400,17 @@ fn reader_roles(readers: &Readers, options: &Options, now: Instant) -> Result<Ve
         let template = FetchTemplate::new(&readers.topic, index, readers.max_bytes, 500)?;
         let mut reader = Box::new(Reader::new(template));
         reader.offset = options.start_offset(partition);
-        Ok(Role::Reader { reader, partition, since: now })
+        Ok(Role::Reader { reader, partition, since: Instant::now() })
     };
     (0..readers.connections).map(role).collect()
 }
 
-fn connect(plan: &Plan, options: &Options, token: usize, role: &Role, poll: &Poll) -> io::Result<Socket> {
+fn address(plan: &Plan, number: usize, role: &Role) -> SocketAddr {
     let leaders = plan.writers.as_ref().map_or(&[][..], |w| &w.leaders);
     let follows = plan.readers.as_ref().is_some_and(|r| r.goes == Goes::Follow);
     let leader = match role {
-        Role::Writer { .. } => leaders.get(token % leaders.len().max(1)),
+        Role::Writer { .. } => leaders.get(number % leaders.len().max(1)),
         Role::Reader { partition, .. } => leaders.get(*partition).filter(|_| follows),
     };
-    let socket = Socket::connect(*leader.unwrap_or(&plan.address), &options.protection)?;
-    socket.register(poll, Token(token))?;
-    Ok(socket)
+    *leader.unwrap_or(&plan.address)
 }

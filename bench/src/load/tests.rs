@@ -151,3 +151,51 @@ fn a_refusal_ends_the_run_with_its_code() {
     let error = drive(&fake, Some(writers(1, 1, Pace::Closed { depth: 1 }, 1)), None, window(u64::MAX)).unwrap_err();
     assert_eq!(error.to_string(), "connection 0: the broker answered error 2 (CORRUPT_MESSAGE)");
 }
+
+#[test]
+fn threads_read_everything_once_and_end_with_the_last_reader() {
+    let fake = Fake::start();
+    let (batch, _) = frames::batch(3_000, 100, 0);
+    (0..5).for_each(|p| fake.fill("t", p, &batch, 10 + 30 * p as usize));
+    let readers = Some(readers("t", 5, 5, Goes::Once));
+    let plan = Plan { address: fake.address, writers: None, readers, window: window(u64::MAX) };
+
+    let stats = run_with(&plan, &Options { threads: 3, ..Options::default() }, || (), || false).unwrap();
+    assert_eq!(stats.reads.bytes, 350 * batch.len() as u64);
+    assert!(stats.elapsed < HANG);
+}
+
+#[test]
+fn on_several_threads_each_reader_knows_when_its_batches_were_due() {
+    for (partitions, connections) in [(7, 3), (3, 7)] {
+        let fake = Fake::start();
+        let plan = Plan {
+            address: fake.address,
+            writers: Some(writers(partitions, connections, Pace::Open { per_s: 1_000.0 }, 1_000)),
+            readers: Some(readers("t", partitions, partitions as usize, Goes::Follow)),
+            window: window(u64::MAX),
+        };
+        let consumed = || Vec::from_iter(fake.logs.lock().unwrap().consumed.values().copied());
+        let enough = || consumed().iter().filter(|batches| **batches > 5).count() == partitions as usize;
+
+        let stats = run_with(&plan, &Options { threads: 2, ..Options::default() }, || (), enough).unwrap();
+        assert!(stats.delivered.requests as usize >= consumed().iter().sum(), "{connections} connections");
+    }
+}
+
+#[test]
+fn an_error_on_another_thread_ends_the_run() {
+    let (healthy, refusing) = (Fake::start(), Fake::start());
+    refusing.logs.lock().unwrap().refuse_after = Some(0);
+    let leaders = vec![healthy.address, refusing.address];
+    let writers = Some(Writers { leaders, ..writers(2, 2, Pace::Closed { depth: 1 }, 1) });
+    let plan = Plan {
+        address: healthy.address,
+        writers,
+        readers: None,
+        window: Window { duration: Duration::MAX, ..window(u64::MAX) },
+    };
+
+    let error = run_with(&plan, &Options { threads: 2, ..Options::default() }, || (), || false).unwrap_err();
+    assert!(error.to_string().ends_with("(CORRUPT_MESSAGE)"), "{error}");
+}

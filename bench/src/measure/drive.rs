@@ -16,6 +16,9 @@ pub const BEGIN: &str = "begin";
 
 const UNTIL_FLAT: &str = "--warm-up-until-flat";
 
+/// The generator's commands that take `--threads`.
+const THREADED: &[&str] = &["produce", "commit", "fetch", "end-to-end", "catch-up"];
+
 /// Broker and machine at one time.
 pub(super) struct Sample {
     /// Of the largest broker.
@@ -48,6 +51,9 @@ impl Job<'_> {
         let mut generator =
             pinned(&self.context.cpus.load, std::env::current_exe().map_err(|e| failed(e.to_string()))?);
         generator.args(line.split_whitespace()).args(["--bootstrap", &brokers[0].address.to_string(), "--json"]);
+        if THREADED.iter().any(|command| line.starts_with(command)) {
+            generator.arg(format!("--threads={}", self.context.cpus.load.count()));
+        }
         if let Some(tls) = &self.tls {
             generator.arg("--ca").arg(tls.ca_file());
         }

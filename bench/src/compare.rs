@@ -2,15 +2,18 @@
 //!
 //! A pair is ours and theirs (and others) one right after the other; from round to round their order turns (A B, B A, …), because
 //! a shared machine drifts. Rounds go over all scenarios before the next begins, so that an interrupted comparison has a
-//! little of everything. Never do two things run at once.
+//! little of everything. Never do two things run at once. A pair that fails, panics or hangs is reported, and the next one runs.
 
 use crate::measure::{self, Baseline, Context, WarmJvm};
 use crate::peers::{Contender, Peer};
 use crate::results::{Pair, Results};
 use crate::scenario::Scenario;
-use crate::{machine, report};
+use crate::{machine, report, watchdog};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// Added to every pair's time limit, for slow disks and startups.
+const GRACE: Duration = Duration::from_secs(600);
 
 /// What is compared.
 #[derive(Clone, Debug)]
@@ -40,6 +43,14 @@ impl Plan {
         let timing = &self.context.timing;
         let runs: Duration = self.contenders(scenario).iter().map(|c| timing.expect(&scenario.work, *c)).sum();
         runs + Duration::from_secs(Baseline::expect_s(scenario, timing.fio_s))
+    }
+
+    /// After how long a pair counts as hanging. A user's command may take any time.
+    fn limit(&self, scenario: &Scenario) -> Duration {
+        if self.context.busy_with.is_some() {
+            return Duration::MAX;
+        }
+        GRACE + 4 * (self.expect(scenario) + Duration::from_secs(self.context.timing.warm_jvm_max_s))
     }
 
     /// How long all of it will take.
@@ -91,7 +102,7 @@ pub fn run(plan: &Plan, results: &mut Results) -> std::io::Result<Outcome> {
                 continue;
             }
             println!("round {} of {}: {} ({})", round + 1, plan.rounds, scenario.title, scenario.name);
-            match pair(plan, scenario, &contenders, round, &warm_jvm) {
+            match watchdog::guard(plan.limit(scenario), || pair(plan, scenario, &contenders, round, &warm_jvm)) {
                 Ok(pair) => results.add(pair)?,
                 Err(reason) => {
                     println!("    {reason}");
@@ -168,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quick_run_fits_half_an_hour() {
+    fn a_quick_run_is_planned_for_half_an_hour() {
         let quick: Vec<Scenario> = table::all().into_iter().filter(|s| s.quick).collect();
         let expected = plan(Timing::QUICK, quick, 1).expect_all();
         assert!(expected <= Duration::from_secs(30 * 60), "{} s", expected.as_secs());

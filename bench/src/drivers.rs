@@ -59,13 +59,16 @@ fn with_io(context: &Context, io: &str) -> Context {
 }
 
 /// Measures what `results` does not have yet: every driver once a round, forwards and backwards in turn.
+///
+/// A run that fails is left out, and the others go on. Returns the reasons.
 pub fn run(
     context: &Context,
     scenarios: &[Scenario],
     drivers: &[String],
     rounds: usize,
     results: &mut Results,
-) -> Result<(), String> {
+) -> Result<Vec<String>, String> {
+    let mut failed = Vec::new();
     for round in 0..rounds {
         for scenario in scenarios {
             let ids: Vec<&str> = drivers.iter().map(String::as_str).collect();
@@ -79,16 +82,22 @@ pub fn run(
             }
             let mut runs = Vec::new();
             for io in order {
-                let figures =
-                    measure::run(&with_io(context, io), scenario, RINGLOG).map_err(|e| format!("{io}: {e}"))?;
-                println!("    {io:<12} {}", crate::report::line(RINGLOG, &figures));
-                runs.push((io.to_owned(), figures));
+                match measure::run(&with_io(context, io), scenario, RINGLOG) {
+                    Ok(figures) => {
+                        println!("    {io:<12} {}", crate::report::line(RINGLOG, &figures));
+                        runs.push((io.to_owned(), figures));
+                    }
+                    Err(error) => {
+                        println!("    {io:<12} {error}");
+                        failed.push(format!("{} round {}: {io}: {error}", scenario.name, round + 1));
+                    }
+                }
             }
             let pair = Pair { scenario: scenario.name.clone(), round, fio_mb_per_s: None, runs, facts: facts(context) };
             results.add(pair).map_err(|e| e.to_string())?;
         }
     }
-    Ok(())
+    Ok(failed)
 }
 
 /// Medians by scenario and driver, as a Markdown table.

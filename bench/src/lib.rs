@@ -45,5 +45,6 @@ pub mod results;
 pub mod builds;
 pub mod compare;
 pub mod drivers;
+mod watchdog;
 
 pub mod report;

@@ -14,9 +14,6 @@ use clap::{Args, ValueEnum};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A quick comparison's whole time, in minutes.
-const QUICK_MINUTES: u64 = 30;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Rival {
     /// Apache Kafka 4.3.1.
@@ -41,7 +38,7 @@ pub(crate) struct Compare {
     /// Only these rows of the table of goals.
     #[arg(long, value_delimiter = ',')]
     rows: Vec<u8>,
-    /// Finish within half an hour: fewer scenarios, short runs.
+    /// Fewer scenarios and short runs: half an hour, or longer where JVMs warm up slowly.
     #[arg(long)]
     quick: bool,
     /// Print the scenarios with their goals, and how long they will take; measure nothing.
@@ -83,7 +80,7 @@ pub(crate) struct Compare {
     /// Partitions of cluster-10k; fewer cannot meet its goal [default: 10000].
     #[arg(long, value_parser = clap::value_parser!(i32).range(3..))]
     cluster_partitions: Option<i32>,
-    /// Time limit in minutes; pairs that would exceed it are not started [default: none, quick: 30].
+    /// Time limit in minutes; pairs that would exceed it are not started.
     #[arg(long)]
     minutes: Option<u64>,
     /// Discard this session's earlier results.
@@ -180,13 +177,12 @@ impl Compare {
         };
         let context = self.host.context_on(&Topology::detect(), timing);
         let context = measure::Context { busy_with: self.busy_with.clone(), ..context };
-        let minutes = self.minutes.or(self.quick.then_some(QUICK_MINUTES));
         Plan {
             context,
             scenarios,
             rounds: self.rounds.unwrap_or(if self.quick { 1 } else { 5 }),
             peers: self.peers.iter().map(|p| p.peer()).collect(),
-            budget: minutes.map(|m| Duration::from_secs(m * 60)),
+            budget: self.minutes.map(|m| Duration::from_secs(m * 60)),
         }
     }
 
@@ -194,8 +190,9 @@ impl Compare {
         let tools = &plan.context.tools;
         measure::present(&tools.ringlog, "`cargo build --release -p node` first")?;
         preflight::check_host(&plan.context)?;
-        let needs_jars = plan.peers.contains(&Peer::Kafka) || plan.scenarios.iter().any(Scenario::needs_java_clients);
-        if needs_jars {
+        // If only some scenarios need Java, they fail by themselves and the others run.
+        let only_java = !plan.scenarios.is_empty() && plan.scenarios.iter().all(Scenario::needs_java_clients);
+        if plan.peers.contains(&Peer::Kafka) || only_java {
             measure::present(&tools.kafka_libs, "`cargo xtask install` fetches Kafka 4.3.1")?;
             preflight::check_program("java", "-version", "a JDK, version 17 or later")?;
         }
@@ -293,4 +290,23 @@ fn conclude(outcome: &Outcome) -> Result<(), String> {
         return Ok(());
     }
     Err(format!("{} pairs failed:\n  {}", outcome.failed.len(), outcome.failed.join("\n  ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        compare: Compare,
+    }
+
+    #[test]
+    fn a_quick_comparison_skips_no_pair_unless_a_time_limit_is_given() {
+        let budget = |line: &str| Line::parse_from(line.split(' ')).compare.plan(Vec::new()).budget;
+        assert_eq!(budget("compare --quick"), None);
+        assert_eq!(budget("compare --quick --minutes 2"), Some(Duration::from_secs(120)));
+    }
 }

@@ -51,10 +51,14 @@ impl Drivers {
         let session = format!("{binary}-{}-{}", self.seconds, self.warm);
         let mut results = Results::open(&self.results, &session, self.fresh)
             .map_err(|e| format!("{}: {e}", self.results.display()))?;
-        drivers::run(&context, &scenarios, &works, self.rounds, &mut results)?;
+        let failed = drivers::run(&context, &scenarios, &works, self.rounds, &mut results)?;
         println!("\n{}", drivers::table(&scenarios, &works, &results));
         refused.iter().for_each(|reason| println!("{reason}"));
-        Ok(())
+        if failed.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("{} runs failed:\n  {}", failed.len(), failed.join("\n  ")))
+        }
     }
 
     fn chosen(&self) -> Result<Vec<Scenario>, String> {

@@ -139,6 +139,11 @@ pub(crate) fn run_against(
     baseline: Baseline,
     warm_jvm: Option<&WarmJvm>,
 ) -> Result<Value, MeasureError> {
+    if scenario.needs_java_clients() {
+        present(&context.tools.kafka_libs, "`cargo xtask install` fetches Kafka 4.3.1")
+            .map_err(|reason| MeasureError::Load { program: "Kafka's Java clients".into(), reason })?;
+    }
+
     // What the run before left in the page cache is written first.
     disk::wait_until_idle(&context.dir);
     let tls = matches!(scenario.work, Work::Sweep(Sweep { tls: true, .. })).then(Certificates::issue).transpose();

@@ -40,7 +40,9 @@ impl Job<'_> {
         let Some(jvm) = self.warm_jvm.filter(|_| self.is_jvm() && self.tls.is_none()) else {
             return Ok(Lease { broker: Some(self.start()?), returns_to: None });
         };
-        let mut broker = match jvm.slot().take() {
+        // The watchdog or the OOM killer may have ended it since the last run.
+        let kept = jvm.slot().take().and_then(|mut broker| broker.runs().then_some(broker));
+        let mut broker = match kept {
             Some(broker) => broker,
             None => self.start_with(None, self.context.tools.kafka.heap_mib, &PROPERTIES)?,
         };

@@ -301,7 +301,7 @@ impl Timing {
         cluster_partitions: 10_000,
     };
 
-    /// For a look within half an hour.
+    /// For a look in about half an hour.
     pub const QUICK: Timing = Timing {
         seconds: 5,
         warm_s: 2,

@@ -69,6 +69,8 @@ pub const SETTLES: Metric = Metric { key: "settle_ms", title: "settled", unit: "
 
 /// Payload for the CPU time of all nodes.
 pub const MB_PER_CPU_S: Metric = Metric { key: "mb_per_cpu_s", title: "per CPU-second", unit: "MB" };
+/// Records for the CPU time of all brokers, without that of JIT compilers.
+pub const RECORDS_PER_CPU_S: Metric = Metric { key: "records_per_cpu_s", title: "records", unit: "per CPU-second" };
 /// The longest time between two acknowledgements of one partition.
 pub const GAP: Metric = Metric { key: "gap_ms", title: "gap", unit: "ms" };
 /// From a fault until the other nodes name new leaders.

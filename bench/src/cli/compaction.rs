@@ -47,7 +47,7 @@ pub(crate) struct Compaction {
     host: Host,
 }
 
-fn codec(word: &str) -> Result<Codec, String> {
+pub(super) fn codec(word: &str) -> Result<Codec, String> {
     let found = Codec::ALL.into_iter().find(|codec| codec.name() == word);
     found.ok_or_else(|| format!("unknown codec {word}; expected one of {}", Codec::ALL.map(Codec::name).join(", ")))
 }

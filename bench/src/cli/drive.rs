@@ -5,6 +5,7 @@ use bench::load::{self, Goes, LoadError, Options, Pace, Plan, Readers, Sends, Wi
 use bench::peers::tls;
 use bench::stats::Stats;
 use clap::{Args, ValueEnum};
+use protocol::compress::Codec;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -83,6 +84,9 @@ struct Records {
     /// Record value size in bytes.
     #[arg(long, default_value_t = 100)]
     record: usize,
+    /// Send JSON events of about 400 bytes, compressed with this codec. `--batch` is then the size before compression.
+    #[arg(long, value_parser = super::compaction::codec, conflicts_with = "record")]
+    codec: Option<Codec>,
     /// In-flight requests per connection, closed loop.
     #[arg(long, default_value_t = 1)]
     depth: usize,
@@ -101,6 +105,7 @@ impl Records {
             batch_bytes: self.batch,
             record_bytes: self.record,
             acks: self.acks,
+            sends: self.codec.map_or(Sends::Batches, Sends::Json),
             ..Writers::new(&target.topic, target.partitions, target.connections)
         }
     }
@@ -149,6 +154,9 @@ impl Produce {
             if self.target.ca.is_some() || !self.consume_from.is_empty() {
                 return Err("--ca and --consume-from need --protocol kafka".into());
             }
+            if self.records.codec.is_some() {
+                return Err("--codec needs --protocol kafka".into());
+            }
             let json = self.target.json;
             return tell(nats::run(self.target.bootstrap, &writers, self.times.window(), || begun(json)), json);
         }
@@ -173,6 +181,9 @@ impl Produce {
     fn drive(&self, writers: Writers, readers: Option<Readers>) -> Result<(), String> {
         if ![0, self.target.partitions as usize].contains(&self.consume_from.len()) {
             return Err("--consume-from needs one offset for each partition".into());
+        }
+        if readers.is_some() && self.records.codec.is_some() {
+            return Err("--codec cannot be used with consumers, which need batches of one size".into());
         }
         drive(&self.target, Some(writers), readers, &self.times, &self.consume_from)
     }

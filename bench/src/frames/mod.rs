@@ -7,6 +7,7 @@ mod admin;
 mod cluster;
 mod fetch;
 mod groups;
+mod json;
 mod produce;
 mod secured;
 
@@ -17,6 +18,7 @@ pub use admin::{altered, create_topic, created, leaders, metadata, set_topic_con
 pub use cluster::{Led, acknowledged, brokers, elect_preferred, led, produce_to_each};
 pub use fetch::{FetchHead, FetchTemplate, FirstBatch, fetch_head};
 pub use groups::{commit, committed, coordinator_found, find_coordinator, introduction};
+pub use json::json_batch;
 pub use produce::{batch, produce, produce_head, produced};
 pub use secured::{ample_quotas, rules};
 

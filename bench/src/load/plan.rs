@@ -1,6 +1,7 @@
 //! What a run of the load generator does, and why one may end without figures.
 
 use crate::frames::AnswerError;
+use protocol::compress::Codec;
 use security::client::Protection;
 use std::io;
 use std::net::SocketAddr;
@@ -87,6 +88,9 @@ pub enum Sends {
     /// Produce, with one batch for one partition.
     #[default]
     Batches,
+    /// The same with compressed JSON events. Each connection has its own batch, so that the broker's CPU cannot learn the
+    /// branches of one. `batch_bytes` is the size before compression, and `record_bytes` is not used.
+    Json(Codec),
     /// OffsetCommit, with one offset for one partition; connection `i` commits for group `bench-i`.
     Commits,
 }

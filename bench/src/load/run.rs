@@ -62,7 +62,7 @@ struct Run<'a> {
     readers_left: usize,
     schedule: Option<Schedule>,
     tally: Tally,
-    /// Records and bytes of the writers' batch.
+    /// Records and bytes of the first writer's batch. Only compressed batches differ, and only in bytes.
     batch: (usize, usize),
     undelivered: Vec<Undelivered>,
     answers: Box<[u8]>,
@@ -273,7 +273,7 @@ impl<'a> Run<'a> {
             let len = u32::from_be_bytes(*prefix) as usize;
             let Some(answer) = bytes.get(at + 4..at + 4 + len) else { break };
             let checked = match sends {
-                Sends::Batches => frames::produced(answer).map(|_| ()),
+                Sends::Batches | Sends::Json(_) => frames::produced(answer).map(|_| ()),
                 Sends::Commits => frames::committed(answer),
             };
             checked.map_err(|error| LoadError::Answer { conn, error })?;
@@ -290,9 +290,9 @@ impl<'a> Run<'a> {
     }
 
     fn produced(&mut self, conn: usize, now: Instant) {
-        let Role::Writer { due, .. } = &mut self.conns[conn].role else { return };
+        let Role::Writer { due, frames, .. } = &mut self.conns[conn].role else { return };
         let latency = now.saturating_duration_since(due.pop_front().unwrap_or(now));
-        let (records, bytes) = self.batch;
+        let (records, bytes) = (self.batch.0, frames[0].batch.len());
         self.tally.stats.writes.answered(latency, bytes, records, self.tally.in_window(now));
         self.tally.progress(bytes);
         if matches!(self.writers.map(|w| w.pace), Some(Pace::Closed { .. })) {
@@ -364,20 +364,27 @@ impl Conn {
 
 /// The writing connections, with records and bytes of a batch.
 fn writer_roles(writers: &Writers) -> Result<(Vec<Role>, (usize, usize)), LoadError> {
-    let (batch, records) = frames::batch(writers.batch_bytes, writers.record_bytes, client::time::now_ms());
-    let shared: Arc<[u8]> = batch.as_slice().into();
-    let mut all = Vec::new();
-    for partition in 0..writers.partitions {
-        let head = frames::produce_head(&writers.topic, partition, writers.acks, &batch)?;
-        all.push(Frame { head: head.into(), batch: shared.clone() });
-    }
-    let role = |conn: usize| Role::Writer {
-        frames: all.iter().skip(conn % all.len()).step_by(writers.connections).cloned().collect(),
-        next: 0,
-        due: VecDeque::new(),
-        rest: Vec::new(),
+    let now_ms = client::time::now_ms();
+    let batches = match writers.sends {
+        Sends::Json(codec) => {
+            let seeds = 0..writers.connections.max(1) as u64;
+            seeds.map(|seed| frames::json_batch(writers.batch_bytes, codec, seed, now_ms)).collect()
+        }
+        _ => vec![frames::batch(writers.batch_bytes, writers.record_bytes, now_ms)],
     };
-    Ok(((0..writers.connections).map(role).collect(), (records, batch.len())))
+    let sizes = (batches[0].1, batches[0].0.len());
+    let batches: Vec<Arc<[u8]>> = batches.into_iter().map(|(batch, _)| batch.into()).collect();
+
+    let role = |conn: usize| -> Result<Role, LoadError> {
+        let batch = &batches[conn % batches.len()];
+        let mut frames = Vec::new();
+        for partition in (0..writers.partitions).skip(conn % writers.partitions as usize).step_by(writers.connections) {
+            let head = frames::produce_head(&writers.topic, partition, writers.acks, batch)?;
+            frames.push(Frame { head: head.into(), batch: Arc::clone(batch) });
+        }
+        Ok(Role::Writer { frames, next: 0, due: VecDeque::new(), rest: Vec::new() })
+    };
+    Ok(((0..writers.connections).map(role).collect::<Result<_, _>>()?, sizes))
 }
 
 /// The committing connections; a commit counts as one record of no bytes.

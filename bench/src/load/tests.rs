@@ -4,6 +4,8 @@ use super::fake::Fake;
 use super::{Goes, LoadError, Options, Pace, Plan, Readers, Sends, Window, Writers, run, run_until, run_with};
 use crate::frames;
 use crate::stats::Stats;
+use protocol::batch::BatchView;
+use protocol::compress::Codec;
 use std::time::Duration;
 
 const HANG: Duration = Duration::from_secs(60);
@@ -198,4 +200,19 @@ fn an_error_on_another_thread_ends_the_run() {
 
     let error = run_with(&plan, &Options { threads: 2, ..Options::default() }, || (), || false).unwrap_err();
     assert!(error.to_string().ends_with("(CORRUPT_MESSAGE)"), "{error}");
+}
+
+#[test]
+fn each_connection_sends_its_own_compressed_batch_and_counts_its_size() {
+    let fake = Fake::start();
+    let writers = Writers { sends: Sends::Json(Codec::Lz4), ..writers(2, 2, Pace::Closed { depth: 1 }, 4_000) };
+    let stats = write_until(&fake, writers, || (0..2).all(|p| fake.count("t", p) > 2));
+
+    let logs = fake.logs.lock().unwrap();
+    let [first, second] = [0, 1].map(|partition| &logs.batches[&("t".to_owned(), partition)][0].0);
+    assert_ne!(first, second);
+    assert_eq!(BatchView::parse(first).unwrap().0.codec(), Codec::Lz4);
+    assert_eq!(stats.writes.records, 10 * stats.writes.requests);
+    let mean_bytes = (stats.writes.bytes / stats.writes.requests) as usize;
+    assert!((first.len().min(second.len())..=first.len().max(second.len())).contains(&mean_bytes));
 }

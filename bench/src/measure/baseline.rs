@@ -67,6 +67,7 @@ fn fio_job(scenario: &Scenario, seconds: u64) -> Option<Fio> {
     let load = match &scenario.work {
         Work::Produce(load) | Work::Cluster(ClusterWork::Produce(load)) => load,
         Work::Cluster(_) | Work::Replay { .. } | Work::Sweep(_) | Work::ProducerPerformance => return None,
+        Work::Json(_) => return None,
         Work::Steady(_) => return Some(Fio { synced: true, files: 4, ..any }),
         Work::EndToEndLatency => return Some(Fio { block: 4096, depth: 1, synced: true, ..any }),
         _ => return Some(any),

@@ -181,9 +181,14 @@ pub(super) fn with_usage(mut figures: Value, before: &Sample, after: &Sample) ->
 pub(super) fn of_side(mut figures: Value, side: &str) -> Value {
     let mut inner = figures[side].take();
     let cpu_s = figures["cpu_s"].as_f64().unwrap_or(f64::NAN);
+    let seconds = figures["seconds"].as_f64().unwrap_or(f64::NAN);
     let per = |key: &str, unit: f64| cpu_s / (inner[key].as_f64().unwrap_or(f64::NAN) / unit);
     figures["cpu_s_per_gb"] = json!(per("bytes", 1e9));
     figures["cpu_us_per_request"] = json!(per("requests", 1e6));
+    // A JVM that is still compiling is not charged for it.
+    let compiling_s = figures["jit_cpu_share"].as_f64().unwrap_or(0.0).max(0.0) * seconds;
+    let records = inner["records_per_s"].as_f64().map(|per_s| per_s * seconds).filter(|records| *records > 0.0);
+    figures["records_per_cpu_s"] = json!(records.map(|records| records / (cpu_s - compiling_s)));
     let gateway = figures["gateway_cpu_s"].as_f64().zip(inner["bytes"].as_f64());
     figures["gateway_cpu_s_per_gb"] = json!(gateway.map(|(cpu_s, bytes)| cpu_s / (bytes / 1e9)));
     let written = figures["disk_bytes"].as_f64().zip(inner["bytes"].as_f64());
@@ -208,5 +213,11 @@ mod tests {
         assert_eq!(figures["disk_bytes_per_byte"], 1.5);
         assert_eq!(figures["p99_us"], 7);
         assert!(figures.get("writes").is_none());
+    }
+
+    #[test]
+    fn records_per_cpu_second_leave_out_the_jit_compiler() {
+        let driven = json!({"cpu_s": 3.0, "jit_cpu_share": 0.25, "seconds": 4.0, "writes": {"records_per_s": 500}});
+        assert_eq!(of_side(driven, "writes")["records_per_cpu_s"], 1_000.0);
     }
 }

@@ -153,6 +153,7 @@ pub(crate) fn run_against(
 
     let mut figures = match &scenario.work {
         Work::Produce(work) => produce::produce(&job, work),
+        Work::Json(work) => produce::json(&job, *work),
         Work::Fetch { max_bytes, consumers } => produce::fetch(&job, *max_bytes, *consumers),
         Work::Commits { connections, depth } => commits::run(&job, *connections, *depth),
         Work::Settle { members, partitions, protocol } => groups::settle(&job, *members, *partitions, *protocol),
@@ -266,13 +267,13 @@ impl Job<'_> {
         self.topic_with(broker, name, partitions, &retention.unwrap_or_default())
     }
 
-    /// [`Job::topic`] with any numeric topic settings.
+    /// [`Job::topic`] with any topic settings.
     fn topic_with(
         &self,
         broker: &Broker,
         name: &str,
         partitions: i32,
-        settings: &[(&str, u64)],
+        settings: &[(&str, impl ToString)],
     ) -> Result<(), MeasureError> {
         let mut configs: Vec<(String, String)> =
             self.contender.topic_settings().map(|(k, v)| (k.to_owned(), v.to_owned())).into_iter().collect();

@@ -6,7 +6,7 @@ use super::{Job, MeasureError};
 use crate::disk;
 use crate::load::Pace;
 use crate::peers::{ControlGroup, Peer};
-use crate::scenario::Produce;
+use crate::scenario::{Json, Produce};
 use serde_json::Value;
 
 pub(super) const TOPIC: &str = "bench";
@@ -26,6 +26,21 @@ pub(super) fn produce(job: &Job<'_>, work: &Produce) -> Result<Value, MeasureErr
     let (warm_max, bytes_max) = if work.steady { (u64::MAX, u64::MAX) } else { (free / 6, free / 3) };
     let protocol = if job.contender.peer == Peer::Nats { "nats" } else { "kafka" };
     let line = format!("{} --protocol {protocol} {}", load_line(work), job.window(warm_max, bytes_max));
+    Ok(of_side(job.drive(&broker, &line)?, "writes"))
+}
+
+pub(super) fn json(job: &Job<'_>, work: Json) -> Result<Value, MeasureError> {
+    let Json { codec, is_validated } = work;
+    let broker = job.lease()?;
+    // Kafka has no such setting, and always decompresses.
+    let skip_validation =
+        (!is_validated && job.contender.peer == Peer::Ringlog).then_some(("compression.validate", false));
+    job.topic_with(&broker, TOPIC, Json::PARTITIONS, skip_validation.as_slice())?;
+
+    let free = disk::free_bytes(&job.context.dir);
+    let (partitions, connections, batch) = (Json::PARTITIONS, Json::CONNECTIONS, Json::PLAIN_BATCH_BYTES);
+    let load = format!("produce --topic {TOPIC} --partitions {partitions} --connections {connections} --batch {batch}");
+    let line = format!("{load} --codec {} {}", codec.name(), job.window(free / 6, free / 3));
     Ok(of_side(job.drive(&broker, &line)?, "writes"))
 }
 

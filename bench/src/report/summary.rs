@@ -55,6 +55,8 @@ type Column = (&'static str, &'static str);
 
 const RATE: Column = ("mb_per_s", "MB/s");
 const REQUESTS: Column = ("requests_per_s", "requests/s");
+const RECORDS: Column = ("records_per_s", "records/s");
+const RECORDS_PER_CPU_S: Column = ("records_per_cpu_s", "records per CPU-second");
 const CPU_PER_GB: Column = ("cpu_s_per_gb", "CPU s/GB");
 const CPU_SHARE: Column = ("cpu_share", "CPU, of a core");
 const P50: Column = ("p50_us", "p50 µs");
@@ -112,6 +114,7 @@ pub(super) fn columns(work: &Work) -> Vec<Column> {
             PEAK,
         ],
         Work::Produce(_) | Work::SlowDisk { .. } => produce.to_vec(),
+        Work::Json(_) => vec![RECORDS_PER_CPU_S, RECORDS, ("mb_per_s", "compressed MB/s"), CPU_SHARE, P99, BUSY],
         Work::Streams => vec![RATE, CPU_PER_GB, BUSY],
         Work::Commits { .. } => {
             produce.iter().copied().filter(|(k, _)| !matches!(*k, "mb_per_s" | "cpu_s_per_gb")).collect()
@@ -131,7 +134,7 @@ pub(super) fn columns(work: &Work) -> Vec<Column> {
             let mut all = match work {
                 TransactionWork::Producers(_) | TransactionWork::LightProducers(_) => vec![commits, P99],
                 TransactionWork::Seen => vec![P99, commits],
-                TransactionWork::Streams => vec![("records_per_s", "records/s")],
+                TransactionWork::Streams => vec![RECORDS],
             };
             all.extend([CPU_SHARE, BUSY]);
             all

@@ -31,6 +31,9 @@ pub fn line(contender: Contender, figures: &Value) -> String {
             let _ = write!(out, ", {} {unit}", number(v));
         }
     }
+    if let Some(records) = figures["records_per_cpu_s"].as_f64() {
+        let _ = write!(out, ", {} records per CPU-second", number(records));
+    }
     if let Some(busy) = figures["generator_busy"].as_f64() {
         let warning = if busy >= GENERATOR_BUSY_MAX { " (SATURATED)" } else { "" };
         let _ = write!(out, "; generator {:.0} % busy{warning}", busy * 100.0);

@@ -8,6 +8,7 @@ use crate::load::Pace;
 use crate::members::Protocol;
 use crate::peers::Contender;
 use crate::stats::WINDOW_S;
+use protocol::compress::Codec;
 use std::time::Duration;
 
 /// One scenario.
@@ -59,6 +60,8 @@ impl Scenario {
 pub enum Work {
     /// Produce.
     Produce(Produce),
+    /// Produce compressed JSON events.
+    Json(Json),
     /// Produce to a disk that takes few writes.
     SlowDisk {
         /// The load.
@@ -133,6 +136,22 @@ pub enum Work {
     EndToEndLatency,
     /// End-to-end latency at rising rates.
     Sweep(Sweep),
+}
+
+/// A closed loop of compressed JSON events, with one request in flight per connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Json {
+    /// The producers' codec, which the broker keeps.
+    pub codec: Codec,
+    /// Whether Ringlog decompresses each batch to validate it, as Kafka does: the topic's `compression.validate`.
+    pub is_validated: bool,
+}
+
+impl Json {
+    pub(crate) const PARTITIONS: i32 = 4;
+    pub(crate) const CONNECTIONS: usize = 64;
+    /// With lz4 this fills the Java producer's default `batch.size`, which counts compressed bytes.
+    pub(crate) const PLAIN_BATCH_BYTES: usize = 64_000;
 }
 
 /// The segment size under a steady load.
@@ -344,7 +363,7 @@ impl Timing {
         let (start, warm) = if jvm { (6, warm_jvm) } else { (1, self.warm_s) };
         let fill = |bytes: u64| bytes / if jvm { 250_000_000 } else { 600_000_000 };
         let seconds = match work {
-            Work::Produce(_) | Work::Fetch { .. } | Work::Commits { .. } => start + warm + self.seconds,
+            Work::Produce(_) | Work::Json(_) | Work::Fetch { .. } | Work::Commits { .. } => start + warm + self.seconds,
             Work::Cluster(work) => {
                 let seconds = match work {
                     ClusterWork::Produce(_) => warm + self.seconds,

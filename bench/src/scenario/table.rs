@@ -1,15 +1,16 @@
 //! Every scenario, in the order of the table of goals. Thresholds stand here and nowhere else.
 
-use super::{ClusterWork, Fault, Produce, Scenario, Segments, Sweep, TransactionWork, Work};
+use super::{ClusterWork, Fault, Json, Produce, Scenario, Segments, Sweep, TransactionWork, Work};
 use crate::goal::{
     Bound, CPU_PER_GB, CPU_PER_REQUEST, CPU_SHARE, CREATED, DISK_PER_BYTE, DOUBLED, ERRORS, FENCED, FIRST_RECORDS, GAP,
     GATEWAY_CPU_PER_GB, Goal, IDLE_PARTITION_FACTOR, LOST, MB_PER_CPU_S, MB_PER_S, MEAN_LESS_FLUSH, Metric, NEW_LEADER,
-    P50, P99, P99_OF_QUIET, P999, PEAK_RESIDENT, PER_CONNECTION, PER_PARTITION, READY, RECORDS_PER_S, REORDERED,
-    REQUESTS_PER_S, RESIDENT, SERVING, SETTLES, TRANSACTIONS_PER_S, WORST_WINDOW,
+    P50, P99, P99_OF_QUIET, P999, PEAK_RESIDENT, PER_CONNECTION, PER_PARTITION, READY, RECORDS_PER_CPU_S,
+    RECORDS_PER_S, REORDERED, REQUESTS_PER_S, RESIDENT, SERVING, SETTLES, TRANSACTIONS_PER_S, WORST_WINDOW,
 };
 use crate::load::Pace;
 use crate::members::Protocol;
 use crate::peers::contender::{ENGINE, FIO, GATEWAY, KAFKA, KAFKA_FSYNC, NATS, RINGLOG, RINGLOG_NONE, TRANSPORT};
+use protocol::compress::Codec;
 
 /// The part of fio's throughput that also meets a throughput goal.
 const OF_DISK: f64 = 0.9;
@@ -79,6 +80,7 @@ pub fn all() -> Vec<Scenario> {
     all.extend(cluster());
     all.extend(idle_partitions());
     all.extend(transactions());
+    all.extend(json());
     all
 }
 
@@ -463,6 +465,18 @@ fn transactions() -> Vec<Scenario> {
     ]
 }
 
+/// Row 20.
+fn json() -> [Scenario; 4] {
+    let cases =
+        [(Codec::Lz4, true, 3.0), (Codec::Lz4, false, 8.0), (Codec::Zstd, true, 2.0), (Codec::Zstd, false, 8.0)];
+    cases.map(|(codec, is_validated, ratio)| {
+        let (suffix, setting) = if is_validated { ("", "") } else { ("-unvalidated", ", compression.validate=false") };
+        let title = format!("produce JSON events with {}, 64 connections, 4 partitions{setting}", codec.name());
+        let goals = vec![goal(RECORDS_PER_CPU_S, Bound::RatioMin(ratio))];
+        scenario(20, format!("json-{}{suffix}", codec.name()), title, Work::Json(Json { codec, is_validated }), goals)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -472,7 +486,7 @@ mod tests {
     fn every_row_has_a_goal_and_every_name_is_one() {
         let all = all();
         let rows: BTreeSet<u8> = all.iter().filter(|s| !s.goals.is_empty()).map(|s| s.row).collect();
-        assert_eq!(rows, (1..=19).collect());
+        assert_eq!(rows, (1..=20).collect());
         let names: BTreeSet<&str> = all.iter().map(|s| s.name.as_str()).collect();
         assert_eq!(names.len(), all.len());
         assert!(names.iter().all(|n| n.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')));

@@ -75,7 +75,7 @@ fn section(row: &Row<'_>) -> &'static str {
         Work::Idle | Work::Connections(_) => STARTUP,
         Work::SlowDisk { .. } | Work::Append { .. } | Work::Streams => DISK,
         Work::Produce(_) if row.contenders.len() == 1 => DISK,
-        Work::Produce(_) | Work::Fetch { .. } | Work::Java | Work::Cold => BROKER,
+        Work::Produce(_) | Work::Json(_) | Work::Fetch { .. } | Work::Java | Work::Cold => BROKER,
         Work::Steady(_) | Work::Replay { .. } | Work::ColdRead | Work::Sweep(_) => BROKER,
         Work::ProducerPerformance | Work::EndToEndLatency => BROKER,
     }

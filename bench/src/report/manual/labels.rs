@@ -40,6 +40,8 @@ pub(super) const THROUGHPUT: Metric = higher("mb_per_s", "Throughput, MB/s");
 pub(super) const P99: Metric = lower("p99_us", "p99 latency, ms");
 pub(super) const PAUSE: Metric = lower("gap_ms", "Producer pause, ms");
 const REQUESTS: Metric = higher("requests_per_s", "Requests/s");
+const RECORDS: Metric = higher("records_per_s", "Records/s");
+const RECORDS_PER_CPU_S: Metric = higher("records_per_cpu_s", "Records per CPU second");
 const TRANSACTIONS: Metric = higher("transactions_per_s", "Transactions/s");
 const CPU_PER_GB: Metric = lower("cpu_s_per_gb", "CPU, s/GB");
 const CPU_PER_REQUEST: Metric = lower("cpu_us_per_request", "CPU, µs/request");
@@ -60,6 +62,7 @@ pub(super) fn metrics(work: &Work) -> Vec<Metric> {
             vec![THROUGHPUT, P99, CPU_PER_GB, GATEWAY_CPU, OF_FIO, AMPLIFICATION, MEMORY]
         }
         Work::Produce(_) | Work::SlowDisk { .. } | Work::Commits { .. } => vec![REQUESTS, P99, CPU_PER_REQUEST],
+        Work::Json(_) => vec![RECORDS_PER_CPU_S, RECORDS],
         Work::Fetch { max_bytes: ..=1_000, .. } => vec![REQUESTS, P99],
         Work::Fetch { .. } | Work::Streams | Work::Append { .. } => vec![THROUGHPUT, P99, CPU_PER_GB, GATEWAY_CPU],
         Work::Cold => vec![THROUGHPUT, lower("p99_us", "Produce p99 latency, ms"), CPU_PER_GB],
@@ -101,7 +104,7 @@ pub(super) fn metrics(work: &Work) -> Vec<Metric> {
         ],
         Work::Groups(_) => vec![CORES],
         Work::Transactions(TransactionWork::Seen) => vec![P99, TRANSACTIONS, CORES],
-        Work::Transactions(TransactionWork::Streams) => vec![higher("records_per_s", "Records/s"), CORES],
+        Work::Transactions(TransactionWork::Streams) => vec![RECORDS, CORES],
         Work::Transactions(_) => vec![TRANSACTIONS, P99, CORES],
         Work::RestartLogs => vec![READY, neutral("log_gb", "Log size, GB")],
         Work::RestartPartitions(_) => vec![READY, lower("resident_before_mb", "Memory, MB")],
@@ -153,6 +156,10 @@ pub(super) fn workload(scenario: &Scenario) -> String {
         Work::SlowDisk { load, writes_per_s } => format!("{}, disk limited to {writes_per_s} IOPS", produce(load)),
         Work::Fetch { max_bytes, consumers } => {
             format!("Fetch {} from cache, {}", size(*max_bytes as f64), count(*consumers as f64, "consumer"))
+        }
+        Work::Json(json) => {
+            let setting = if json.is_validated { "" } else { ", `compression.validate=false`" };
+            format!("Produce JSON with {}{setting}", json.codec.name())
         }
         Work::Cold => "Fetch from disk while producing".into(),
         Work::Steady(Segments::Scaled) => "Steady load, 16 KB, 4 partitions, small segments".into(),

@@ -80,6 +80,9 @@ pub(crate) struct Compare {
     /// Partitions of cluster-10k; fewer cannot meet its goal [default: 10000].
     #[arg(long, value_parser = clap::value_parser!(i32).range(3..))]
     cluster_partitions: Option<i32>,
+    /// Records per second of cluster-keyed, for each of the broker's CPUs [default: 5000].
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    keyed_rate: Option<u32>,
     /// Time limit in minutes; pairs that would exceed it are not started.
     #[arg(long)]
     minutes: Option<u64>,
@@ -172,6 +175,7 @@ impl Compare {
             busy_s: self.busy_seconds.unwrap_or(base.busy_s),
             kills_s: self.kills_seconds.unwrap_or(base.kills_s),
             cluster_partitions: self.cluster_partitions.unwrap_or(base.cluster_partitions),
+            keyed_rate: self.keyed_rate.unwrap_or(base.keyed_rate),
             power_cuts: self.power_cuts.unwrap_or(base.power_cuts),
             ..base
         };

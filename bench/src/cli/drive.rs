@@ -36,7 +36,7 @@ struct Target {
 }
 
 #[derive(Args)]
-struct Times {
+pub(super) struct Times {
     /// Measured seconds.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
@@ -64,7 +64,11 @@ struct Times {
 }
 
 impl Times {
-    fn window(&self) -> Window {
+    pub(super) fn options(&self) -> Options {
+        Options { warm_until_flat: self.warm_up_until_flat, jvm_pids: self.jvm_pid.clone(), ..Options::default() }
+    }
+
+    pub(super) fn window(&self) -> Window {
         Window {
             warm_up: Duration::from_secs(self.warm_up),
             warm_up_requests: self.warm_up_requests,
@@ -326,10 +330,9 @@ fn drive(
     let trusted = target.ca.as_ref().map(|ca| tls::trusting(ca).map_err(|e| format!("{}: {e}", ca.display())));
     let options = Options {
         protection: trusted.transpose()?.unwrap_or_default(),
-        warm_until_flat: times.warm_up_until_flat,
-        jvm_pids: times.jvm_pid.clone(),
         start_offsets: start_offsets.to_vec(),
         threads: target.threads,
+        ..times.options()
     };
     let plan = Plan { address: target.bootstrap, writers, readers, window: times.window() };
     tell(load::run_with(&plan, &options, || begun(target.json), || false), target.json)
@@ -342,7 +345,7 @@ pub(super) fn begun(json: bool) {
     }
 }
 
-fn tell(stats: Result<Stats, LoadError>, json: bool) -> Result<(), String> {
+pub(super) fn tell(stats: Result<Stats, LoadError>, json: bool) -> Result<(), String> {
     let stats = stats.map_err(|e| e.to_string())?;
     println!("{}", if json { stats.to_json().to_string() } else { stats.to_string() });
     Ok(())

@@ -8,6 +8,7 @@ mod drive;
 mod drivers;
 mod groups;
 mod host;
+mod keyed;
 mod preflight;
 mod queues;
 mod security;
@@ -30,6 +31,8 @@ pub(crate) struct Cli {
 enum Cmd {
     /// Produce as fast as the broker responds (closed loop), or at a fixed rate (open loop).
     Produce(drive::Produce),
+    /// Run keyed, idempotent producers with linger.ms=1 at a fixed rate, and measure end-to-end latency to their consumers.
+    Keyed(keyed::Keyed),
     /// Commit offsets, each connection for a group of its own.
     Commit(drive::Commit),
     /// Commit transactions of 10 records over 3 partitions, back to back.
@@ -76,6 +79,7 @@ impl Cli {
     pub(crate) fn run(self) -> Result<(), String> {
         match self.command {
             Cmd::Produce(args) => args.produce(),
+            Cmd::Keyed(args) => args.run(),
             Cmd::Commit(args) => args.run(),
             Cmd::Transact(args) => args.run(),
             Cmd::Settle(args) => args.settle(),

@@ -8,11 +8,13 @@ mod cluster;
 mod fetch;
 mod groups;
 mod json;
+mod keyed;
 mod produce;
 mod secured;
 
 pub(crate) use admin::{METADATA_VERSION, delete_topics};
 pub(crate) use fetch::FETCH_VERSION;
+pub(crate) use keyed::{all_produced, init_producer_id, list_end_offset, listed_offset, produce_batches, producer_id};
 
 pub use admin::{altered, create_topic, created, leaders, metadata, set_topic_config, versions};
 pub use cluster::{Led, acknowledged, brokers, elect_preferred, led, produce_to_each};
@@ -37,6 +39,12 @@ pub enum AnswerError {
     /// The answer cannot be decoded.
     #[error("an answer that is none: {0}")]
     Decode(#[from] protocol::DecodeError),
+    /// A fetched batch cannot be read.
+    #[error("a corrupt batch: {0}")]
+    Batch(#[from] protocol::batch::BatchError),
+    /// The response is well formed, but does not fit the request.
+    #[error("the broker returned {0}")]
+    Unexpected(&'static str),
     /// Records from elsewhere.
     #[error("records from offset {got} came where {wanted} was asked for")]
     Offset {
@@ -65,7 +73,7 @@ pub(crate) fn body(answer: &[u8]) -> Result<Reader<'_>, AnswerError> {
     answer.get(4..).map(Reader::new).ok_or(AnswerError::Short(answer.len()))
 }
 
-fn check_code(code: i16) -> Result<(), AnswerError> {
+pub(crate) fn check_code(code: i16) -> Result<(), AnswerError> {
     if code == 0 { Ok(()) } else { Err(AnswerError::Code(code)) }
 }
 

@@ -5,7 +5,7 @@
 //!
 //! Closed loop: each connection keeps `depth` requests outstanding. Open loop: requests are due at fixed times
 //! whatever the broker does, and latency counts from the time at which a request was due, so that a stall is seen by
-//! every request that it delayed. JetStream's protocol has a loop of its own, [`nats`].
+//! every request that it delayed. JetStream's protocol has a loop of its own, [`nats`]. [`keyed`] batches and fetches as real clients do.
 
 mod clock;
 mod outbox;
@@ -15,6 +15,7 @@ mod run;
 mod socket;
 mod threads;
 
+pub mod keyed;
 pub mod nats;
 
 #[cfg(test)]

@@ -193,6 +193,14 @@ pub enum LoadError {
         /// The cause.
         error: AnswerError,
     },
+    /// A request that precedes the load failed.
+    #[error("getting producer ids and end offsets from {broker}: {reason}")]
+    Setup {
+        /// Where it was sent.
+        broker: SocketAddr,
+        /// The cause.
+        reason: String,
+    },
     /// JetStream refused a message.
     #[error("connection {conn}: JetStream answered {answer}")]
     Refused {

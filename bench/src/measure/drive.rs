@@ -17,7 +17,7 @@ pub const BEGIN: &str = "begin";
 const UNTIL_FLAT: &str = "--warm-up-until-flat";
 
 /// The generator's commands that take `--threads`.
-const THREADED: &[&str] = &["produce", "commit", "fetch", "end-to-end", "catch-up"];
+const THREADED: &[&str] = &["produce", "keyed", "commit", "fetch", "end-to-end", "catch-up"];
 
 /// Broker and machine at one time.
 pub(super) struct Sample {

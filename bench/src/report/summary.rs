@@ -148,6 +148,16 @@ pub(super) fn columns(work: &Work) -> Vec<Column> {
             ("disk_bytes_per_byte", "disk bytes a byte"),
             BUSY,
         ],
+        Work::Cluster(ClusterWork::Keyed) => vec![
+            RECORDS_PER_CPU_S,
+            RECORDS,
+            ("p50_us", "end to end p50 µs"),
+            ("p99_us", "end to end p99 µs"),
+            ("produce_p99_us", "produce p99 µs"),
+            ("records_per_request", "records/request"),
+            CPU_SHARE,
+            BUSY,
+        ],
         Work::Cluster(ClusterWork::InTurn(_)) => {
             vec![("gap_ms", "ms gap"), ("new_leader_ms", "ms to new leaders"), ("errors", "errors")]
         }
@@ -259,9 +269,10 @@ fn off_rate(scenario: &Scenario, pairs: &[&Pair], contender: Contender) -> Optio
         Work::Produce(Produce { pace: Pace::Open { per_s }, .. }) => per_s,
         _ => estimate(pairs, contender.id(), "offered_per_s")?.median,
     };
-    let got = estimate(pairs, contender.id(), "requests_per_s")?.median;
+    let unit = if scenario.work == Work::Cluster(ClusterWork::Keyed) { "records" } else { "requests" };
+    let got = estimate(pairs, contender.id(), &format!("{unit}_per_s"))?.median;
     let off = (got / per_s - 1.0).abs() > RATE_TOLERANCE;
-    off.then(|| format!("{} did not hold the rate: {got:.0} of {per_s:.0} requests per second", contender.name()))
+    off.then(|| format!("{} did not hold the rate: {got:.0} of {per_s:.0} {unit} per second", contender.name()))
 }
 
 /// The engine alone is its own generator.

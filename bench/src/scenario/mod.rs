@@ -43,7 +43,7 @@ impl Scenario {
     /// Whether it runs Kafka's Java clients, even against Ringlog.
     pub fn needs_java_clients(&self) -> bool {
         match self.work {
-            Work::Cluster(ClusterWork::IdlePartitions(_)) => false,
+            Work::Cluster(ClusterWork::IdlePartitions(_) | ClusterWork::Keyed) => false,
             Work::Java | Work::ProducerPerformance | Work::EndToEndLatency | Work::Cluster(_) => true,
             _ => self.has_transactions(),
         }
@@ -217,6 +217,8 @@ pub enum TransactionWork {
 pub enum ClusterWork {
     /// Produce, to each partition's leader.
     Produce(Produce),
+    /// Keyed producers and their consumers at a fixed rate: 1 KB records over 100 partitions.
+    Keyed,
     /// A fault of each node in turn, under Kafka's Java producer.
     InTurn(Fault),
     /// No fault, but full processors.
@@ -300,6 +302,8 @@ pub struct Timing {
     pub power_cuts: u64,
     /// Partitions of the cluster that has many.
     pub cluster_partitions: i32,
+    /// Records per second of the keyed load, for each of the broker's CPUs.
+    pub keyed_rate: u32,
 }
 
 impl Timing {
@@ -318,6 +322,7 @@ impl Timing {
         kills_s: 600,
         power_cuts: 100,
         cluster_partitions: 10_000,
+        keyed_rate: 5_000,
     };
 
     /// For a look in about half an hour.
@@ -335,6 +340,7 @@ impl Timing {
         kills_s: 30,
         power_cuts: 5,
         cluster_partitions: 10_000,
+        keyed_rate: 5_000,
     };
 
     /// Seconds of a steady load: whole windows, and at least two.
@@ -366,7 +372,7 @@ impl Timing {
             Work::Produce(_) | Work::Json(_) | Work::Fetch { .. } | Work::Commits { .. } => start + warm + self.seconds,
             Work::Cluster(work) => {
                 let seconds = match work {
-                    ClusterWork::Produce(_) => warm + self.seconds,
+                    ClusterWork::Produce(_) | ClusterWork::Keyed => warm + self.seconds,
                     ClusterWork::InTurn(_) if jvm => 60,
                     ClusterWork::InTurn(_) => 15,
                     ClusterWork::Busy => 7 + self.busy_s,

@@ -354,7 +354,7 @@ fn quic() -> Vec<Scenario> {
 
 /// Row 18.
 fn cluster() -> Vec<Scenario> {
-    use ClusterWork::{Busy, Idle, InTurn, Partitions, PowerCuts, RandomKills};
+    use ClusterWork::{Busy, Idle, InTurn, Keyed, Partitions, PowerCuts, RandomKills};
     let one = |name: &str, title: &str, work, goals: &[Goal]| {
         scenario(18, format!("cluster-{name}"), title, Work::Cluster(work), goals.to_vec())
     };
@@ -368,6 +368,12 @@ fn cluster() -> Vec<Scenario> {
             "produce 16 KB to 3 replicas, acks=all, 64 connections, 6 partitions",
             ClusterWork::Produce(Produce { partitions: 6, ..CLOSED }),
             &[goal(MB_PER_CPU_S, Bound::RatioMin(3.0)), throughput],
+        ),
+        one(
+            "keyed",
+            "keyed producers and consumers at a fixed rate, 1 KB records, 100 partitions, 3 replicas, acks=all",
+            Keyed,
+            &[goal(RECORDS_PER_CPU_S, Bound::RatioMin(3.0)), goal(P99, Bound::RatioMax(1.0))],
         ),
         one("kill", "kill -9 of each node in turn", InTurn(Fault::Kill), &[at_most(GAP, 1_500.0)]),
         one(

@@ -1,6 +1,7 @@
 //! Three nodes under load and under faults. [`nodes`] looks at the cluster, [`producer`] is the client that suffers the faults.
 
 mod idle_partitions;
+mod keyed;
 mod nodes;
 mod producer;
 
@@ -42,6 +43,7 @@ pub(super) fn run(job: &Job<'_>, work: &ClusterWork) -> Result<Value, MeasureErr
     let cluster = &mut Cluster::start(job, &disks)?;
     let figures = match work {
         ClusterWork::Produce(load) => produce(job, cluster, load),
+        ClusterWork::Keyed => keyed::run(job, cluster),
         ClusterWork::InTurn(fault) => in_turn(job, cluster, *fault),
         ClusterWork::Busy => busy(job, cluster),
         ClusterWork::RandomKills => random_kills(job, cluster),

@@ -66,6 +66,7 @@ fn section(row: &Row<'_>) -> &'static str {
     match row.scenario.work {
         _ if labels::is_quic(row.scenario) => QUIC,
         Work::Cluster(ClusterWork::Produce(_) | ClusterWork::Idle | ClusterWork::IdlePartitions(_)) => CLUSTER,
+        Work::Cluster(ClusterWork::Keyed) => CLUSTER,
         Work::Sweep(sweep) if sweep.replicated => CLUSTER,
         Work::Cluster(ClusterWork::InTurn(_) | ClusterWork::Partitions) => FAILOVER,
         Work::Cluster(_) => FAULTS,

@@ -116,6 +116,13 @@ pub(super) fn metrics(work: &Work) -> Vec<Metric> {
         Work::Cluster(ClusterWork::Produce(_)) => {
             vec![THROUGHPUT, P99, higher("mb_per_cpu_s", "MB per CPU second"), OF_FIO]
         }
+        Work::Cluster(ClusterWork::Keyed) => vec![
+            RECORDS_PER_CPU_S,
+            lower("p99_us", "End-to-end p99 latency, ms"),
+            neutral("records_per_s", "Rate, records/s"),
+            neutral("records_per_request", "Records per request"),
+            CORES,
+        ],
         Work::Cluster(ClusterWork::InTurn(_)) => {
             vec![PAUSE, lower("new_leader_ms", "Leader election, ms"), lower("errors", "Producer errors")]
         }
@@ -172,6 +179,7 @@ pub(super) fn workload(scenario: &Scenario) -> String {
         Work::Cluster(ClusterWork::IdlePartitions(n)) => {
             format!("Single records beside {}", count(*n as f64, "idle partition"))
         }
+        Work::Cluster(ClusterWork::Keyed) => "Keyed producers and consumers, 1 KB records, 100 partitions".into(),
         Work::Java => "Java producer at 50 MB/s".into(),
         Work::Streams => "Transport only, 1 MB frames on one stream".into(),
         Work::Append { block, depth } => format!("Storage engine only, {} KiB, queue depth {depth}", block >> 10),

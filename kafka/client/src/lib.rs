@@ -3,6 +3,7 @@
 //! - [`Settings`] holds addresses, timeouts, TLS and SASL, and reads Kafka's client properties.
 //! - [`Client`] keeps the connections and sends any request of `protocol`, in the newest version that both sides support.
 //! - [`admin`] has the typed admin calls, and [`lag`] evaluates consumer lag.
+//! - [`input`] reads text files as people save them.
 //! - [`producer`] and [`consumer`] write and read records, and [`share`] reads them as a queue.
 //!
 //! A request fails with an [`Error`], which a caller can match on. An operation that a user started fails with a
@@ -35,6 +36,7 @@ pub mod failure;
 #[cfg(any(test, feature = "fake"))]
 pub mod fake;
 mod fetch;
+pub mod input;
 pub mod java;
 pub mod lag;
 mod leaders;

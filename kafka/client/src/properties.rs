@@ -5,6 +5,8 @@
 
 mod foreign;
 
+use crate::input;
+
 /// One setting of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -28,15 +30,17 @@ pub struct SyntaxError {
 
 const ESCAPE: &str = "\\u is followed by four hexadecimal digits; write \\\\u for a backslash and a u";
 
-/// Reads a whole file. Bytes that are not UTF-8 count as Latin-1, which is what Java takes them for.
+/// Reads a whole file. Bytes that are neither UTF-8 nor UTF-16 count as Latin-1, which is what Java takes them for.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Entry>, SyntaxError> {
-    if let Some(why) = foreign::refuse(bytes) {
-        return Err(SyntaxError { line: 1, why });
-    }
-    let text = match std::str::from_utf8(bytes) {
+    let bytes = input::try_decode(bytes).map_err(|why| SyntaxError { line: 1, why })?;
+    let text = match std::str::from_utf8(&bytes) {
         Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
         Err(_) => bytes.iter().map(|byte| char::from(*byte)).collect(),
     };
+    if let Some(why) = foreign::refuse(&text) {
+        return Err(SyntaxError { line: 1, why });
+    }
+
     let mut entries = Vec::new();
     for (line, logical) in logical_lines(&text) {
         let (key, value) = split(&logical);
@@ -53,7 +57,7 @@ fn is_space(c: char) -> bool {
 
 /// Lines with their continuations joined, comments and empty ones left out, and the number of the line they start on.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
-    let unix = text.replace("\r\n", "\n").replace('\r', "\n");
+    let unix = input::with_unix_line_endings(text);
     let mut lines = Vec::new();
     let mut open: Option<(usize, String)> = None;
     for (number, line) in (1..).zip(unix.split('\n')) {

@@ -8,7 +8,6 @@ use broker::config::value::words_of;
 use security::sasl::Mechanism;
 use security::sasl::scram::{Hash, ITERATIONS, Salted};
 use security::{Protocol, Secret};
-use std::fs;
 use std::path::{Path, PathBuf};
 
 const INITIAL_CONTROLLERS: &str = "KAFKA_INITIAL_CONTROLLERS";
@@ -72,7 +71,7 @@ impl Bitnami {
         for name in OWN.into_iter().chain(FROM_FILES) {
             let file = variables.remove_entry(&format!("{name}_FILE"));
             let Some((variable, path)) = file.filter(|(_, path)| !path.is_empty()) else { continue };
-            match fs::read_to_string(&path) {
+            match client::input::read(&path) {
                 Ok(text) if text.trim().is_empty() => own.unreadable.push((variable, path, "it is empty".to_owned())),
                 Ok(text) => _ = variables.insert(name.to_owned(), text.trim().to_owned()),
                 Err(error) => own.unreadable.push((variable, path, error.to_string())),
@@ -252,7 +251,7 @@ impl Bitnami {
         if is_pem {
             let read = |path: PathBuf| {
                 let hint = "KAFKA_TLS_TYPE=PEM needs kafka.keystore.pem and kafka.keystore.key".to_owned();
-                fs::read_to_string(&path).map_err(|error| ConfigError::Read { path, error, hint })
+                client::input::read(&path).map_err(|error| ConfigError::Read { path, error, hint })
             };
             fill(from, "ssl.keystore.key", &read(keystore.with_extension("key"))?, MOUNTED_CONF_DIR);
             fill(from, "ssl.keystore.certificate.chain", &read(keystore)?, MOUNTED_CONF_DIR);

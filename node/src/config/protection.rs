@@ -103,7 +103,9 @@ pub(super) fn plan(
         let read_jaas = |path: &Path| {
             let unreadable =
                 |error| ConfigError::Read { path: path.to_owned(), error, hint: "KAFKA_OPTS names it".to_owned() };
-            std::fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).map_err(unreadable)
+            let text =
+                |bytes: Vec<u8>| client::input::decode(&bytes).map(|it| String::from_utf8_lossy(&it).into_owned());
+            std::fs::read(path).and_then(text).map_err(unreadable)
         };
         let jaas = environment.jaas_file().filter(|_| protocol.has_sasl()).map(read_jaas).transpose()?;
         let mut read = || -> Result<(), SettingError> {

@@ -80,7 +80,10 @@ fn look_up(setting: &dyn Fn(&str) -> Option<String>, provider: &str, what: &str)
         }
         // Whoever writes a secret with `echo` leaves the end of a line behind it.
         Some("DirectoryConfigProvider") => {
-            Ok(String::from_utf8_lossy(&read(&Path::new(path).join(key))?).trim_end().to_owned())
+            // A generated secret may be any bytes.
+            let bytes = read(&Path::new(path).join(key))?;
+            let text = client::input::text(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+            Ok(text.trim_end().to_owned())
         }
         Some("EnvVarConfigProvider") => {
             let allowed =
@@ -109,7 +112,7 @@ pub(super) fn of_images(from: &mut Gathered) -> Result<(), ConfigError> {
         let key = format!("{store}.credentials");
         if let Some(path) = from.value(&key).map(|name| Path::new(SECRETS).join(name)) {
             let password =
-                fs::read_to_string(&path).map_err(|error| from.unfit(&key, format!("{}: {error}", path.display())))?;
+                client::input::read(&path).map_err(|error| from.unfit(&key, format!("{}: {error}", path.display())))?;
             from.set(format!("{store}.password"), password.trim_end(), from.place(&key));
             from.settings.remove(&key);
         }

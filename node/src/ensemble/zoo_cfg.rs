@@ -195,10 +195,9 @@ fn read_myid(path: &Path, servers: &[Server]) -> Result<i32, String> {
     let ids = cli::client::text::joined(servers.iter().map(|it| it.id), ", ");
     let wrong =
         |why: String| format!("{}: {why}. It must hold the N of this host's server.N line: {ids}", path.display());
-    let bytes = fs::read(path).map_err(|error| wrong(error.to_string()))?;
 
-    // On Windows, `echo "1" > myid` keeps the quotes, or writes UTF-16.
-    let text = String::from_utf8_lossy(&bytes).replace(['\0', '\u{feff}', '\u{fffd}', '"'], "");
+    // On Windows, `echo "1" > myid` keeps the quotes.
+    let text = client::input::read(path).map_err(|error| wrong(error.to_string()))?.replace('"', "");
     let line = text.trim().lines().next().unwrap_or_default().trim();
     let id = line.parse().ok().filter(|id| servers.iter().any(|it| it.id == *id));
     id.ok_or_else(|| wrong(format!("it holds `{}`", line.chars().take(40).collect::<String>())))

@@ -1,43 +1,8 @@
-//! Files that are no properties file although somebody names one: Java would read settings out of any of them, none of which
-//! counts. Each is told by its first bytes or its shape, with what to do.
+//! Text files in another format that a user names as a properties file. Java would read meaningless settings out of them.
 
-/// Why `bytes` are no properties file; `None` where they may be one.
-pub(super) fn refuse(bytes: &[u8]) -> Option<&'static str> {
-    by_magic(bytes).or_else(|| by_zeros(bytes)).or_else(|| by_shape(&String::from_utf8_lossy(bytes)))
-}
-
-fn by_magic(bytes: &[u8]) -> Option<&'static str> {
-    const ARCHIVE: &str = "this is a compressed file or an archive; unpack it and name the properties file in it";
-    const MAGIC: &[(&[u8], &str)] = &[
-        (b"\x1f\x8b", ARCHIVE),
-        (b"PK\x03\x04", ARCHIVE),
-        (b"BZh", ARCHIVE),
-        (b"\xfd7zXZ\x00", ARCHIVE),
-        (b"\x28\xb5\x2f\xfd", ARCHIVE),
-        (b"7z\xbc\xaf", ARCHIVE),
-        (b"%PDF-", "this is a PDF; name the properties file itself"),
-        (b"\xff\xfe", UTF_16),
-        (b"\xfe\xff", UTF_16),
-    ];
-    MAGIC.iter().find(|(magic, _)| bytes.starts_with(magic)).map(|(_, why)| *why)
-}
-
-const UTF_16: &str = "this is UTF-16, which Windows calls Unicode; save the file as UTF-8";
-
-/// Text has no zero bytes, but for UTF-16, where every other byte of ASCII text is one.
-fn by_zeros(bytes: &[u8]) -> Option<&'static str> {
-    let zeros = |from: usize| bytes.iter().skip(from).step_by(2).filter(|byte| **byte == 0).count();
-    let (even, odd) = (zeros(0), zeros(1));
-    match even + odd {
-        0 => None,
-        all if all * 3 > bytes.len() && even.min(odd) * 10 < all => Some(UTF_16),
-        _ => Some("this is not a text file; name the properties file itself"),
-    }
-}
-
-fn by_shape(text: &str) -> Option<&'static str> {
+/// Why `text` is not a properties file, and what to do; `None` if it may be one.
+pub(super) fn refuse(text: &str) -> Option<&'static str> {
     let significant = |line: &&str| !line.trim().is_empty() && !line.trim_start().starts_with(['#', '!']);
-    let text = text.trim_start_matches('\u{feff}');
     let first = text.lines().find(significant)?.trim();
     if first.starts_with('<') {
         return Some(
@@ -63,30 +28,18 @@ fn by_shape(text: &str) -> Option<&'static str> {
 mod tests {
     use super::*;
 
-    fn utf_16(text: &str, unit: impl Fn(u16) -> [u8; 2]) -> Vec<u8> {
-        text.encode_utf16().flat_map(unit).collect()
-    }
-
     #[test]
     fn what_people_save_by_mistake_is_named() {
-        let text = "broker.id=1\nlog.dirs=/data/für\n";
-        for (bytes, said) in [
-            (utf_16(&format!("\u{feff}{text}"), u16::to_le_bytes), "save the file as UTF-8"),
-            (utf_16(&format!("\u{feff}{text}"), u16::to_be_bytes), "save the file as UTF-8"),
-            (utf_16(text, u16::to_le_bytes), "save the file as UTF-8"),
-            (utf_16(text, u16::to_be_bytes), "save the file as UTF-8"),
-            (b"\x1f\x8b\x08\x00".to_vec(), "unpack it"),
-            (b"PK\x03\x04\x14\x00".to_vec(), "unpack it"),
-            (b"\x7fELF\x02\x01\x00\x00".to_vec(), "not a text file"),
-            (b"\n<!DOCTYPE html>\n<html>".to_vec(), "a web page"),
-            (b"{\n  \"broker.id\": 1,\n}".to_vec(), "JSON"),
-            (b"[{\"key\": \"broker.id\"}]".to_vec(), "JSON"),
-            (b"---\nbroker.id: 1\n".to_vec(), "YAML"),
-            (b"# compose\nservices:\n  kafka:\n    image: x\n".to_vec(), "YAML"),
-            (b"environment:\n- KAFKA_BROKER_ID=1\n".to_vec(), "YAML"),
+        for (text, said) in [
+            ("\n<!DOCTYPE html>\n<html>", "a web page"),
+            ("{\n  \"broker.id\": 1,\n}", "JSON"),
+            ("[{\"key\": \"broker.id\"}]", "JSON"),
+            ("---\nbroker.id: 1\n", "YAML"),
+            ("# compose\nservices:\n  kafka:\n    image: x\n", "YAML"),
+            ("environment:\n- KAFKA_BROKER_ID=1\n", "YAML"),
         ] {
-            let why = refuse(&bytes);
-            assert!(why.is_some_and(|why| why.contains(said)), "{:?}: {why:?}", String::from_utf8_lossy(&bytes));
+            let why = refuse(text);
+            assert!(why.is_some_and(|why| why.contains(said)), "{text:?}: {why:?}");
         }
     }
 
@@ -102,8 +55,7 @@ mod tests {
             "log.dirs=/data/f\u{fc}r\n",
             "listeners:\\\n  PLAINTEXT://:9092\n",
         ] {
-            assert_eq!(refuse(text.as_bytes()), None, "{text:?}");
+            assert_eq!(refuse(text), None, "{text:?}");
         }
-        assert_eq!(refuse(b"log.dirs=/data/f\xfcr\n"), None, "ISO-8859-1");
     }
 }

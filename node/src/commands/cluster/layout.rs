@@ -104,7 +104,7 @@ impl Layout {
         for node in layout.ids().map(|id| layout.node(id)) {
             let text = match is_new || !node.properties.exists() {
                 true => layout.properties(node.id),
-                false => fs::read_to_string(&node.properties).map_err(at(&node.properties))?,
+                false => client::input::read(&node.properties).map_err(at(&node.properties))?,
             };
             // The line is written anew because the folder may be a copy, which must not serve the original's data.
             let text = with(&text, "log.dirs", &node.data.to_string_lossy());

@@ -2,6 +2,7 @@
 
 use super::TopicPartition;
 use crate::failure::Failure;
+use client::input;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -9,9 +10,27 @@ use std::path::Path;
 
 /// Reads a file and gives its document to `parse`.
 pub(super) fn read<T>(path: &Path, parse: impl FnOnce(&Value) -> Result<T, String>) -> Result<T, Failure> {
-    let wrong = |why: String| Failure::failed(why).within(path);
-    let bytes = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
-    parse(&serde_json::from_slice(&bytes).map_err(|error| wrong(format!("invalid JSON: {error}")))?).map_err(wrong)
+    load(path).and_then(|document| parse(&document)).map_err(|why| Failure::failed(why).within(path))
+}
+
+/// The document in a file. The error does not name the file.
+pub(crate) fn load(path: &Path) -> Result<Value, String> {
+    document(&input::read(path).map_err(|error| error.to_string())?)
+}
+
+/// Parses the text of a file.
+pub(crate) fn document(text: &str) -> Result<Value, String> {
+    serde_json::from_str(&input::with_unix_line_endings(text)).map_err(|error| {
+        let start: String = text.trim_start().chars().take_while(|c| !c.is_control()).take(40).collect();
+        match start.chars().next() {
+            None => "invalid JSON: the file is empty".to_owned(),
+            Some('{') if text.contains(['“', '”']) => {
+                format!("invalid JSON: {error}; replace the typographic quotes “ and ” with \"")
+            }
+            Some('{') => format!("invalid JSON: {error}"),
+            Some(_) => format!("invalid JSON: the file starts with `{start}`; it must hold only one object, {{…}}"),
+        }
+    })
 }
 
 /// The rows of the array `name`, sorted by a key that no other row has.

@@ -5,15 +5,13 @@
 //! id;name            {"id":"7","name":"Ann"}
 //! 7;Ann
 //! ```
-//! Lines come from [`lines`](super::lines), whatever ends them; cells may go on in the next one. `csv_core` takes them apart.
+//! Lines come from [`lines`](super::lines), and [`Rows`] splits them into cells.
 
-use super::decoded::not_utf_8;
-use super::typing::Line;
+use super::typing::{Line, not_utf_8};
 use crate::failure::Failure;
+use client::input::Rows;
 use client::record::Typed;
-use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
 use std::borrow::Cow;
-use std::str::from_utf8;
 
 /// What the user says of a table.
 #[derive(Clone, Debug, Default)]
@@ -33,31 +31,10 @@ pub(super) struct Layout {
 /// A table as it is read.
 pub(super) struct Table<'l> {
     layout: &'l Layout,
-    /// More than this is no cell, but what stands behind a quote too many.
-    row_bytes_max: usize,
-    /// It and what separates cells, known from the first line on.
-    reader: Option<(Box<Reader>, u8)>,
-    /// Whether a blank stands behind each separator, which is then no part of the cell.
-    is_spaced: bool,
-    row: Row,
+    rows: Rows,
     header: Option<Header>,
     has_rows: bool,
     json: Vec<u8>,
-}
-
-/// The row that is read at present.
-#[derive(Debug, Default)]
-struct Row {
-    /// The line that it begins in; none between rows.
-    line: Option<u64>,
-    /// The cells without anything between them, with room behind them.
-    bytes: Vec<u8>,
-    size: usize,
-    /// Where each ends.
-    ends: Vec<usize>,
-    count: usize,
-    /// Whether the line before it ended within quotes.
-    is_quoted: bool,
 }
 
 /// What the first row says.
@@ -71,66 +48,28 @@ struct Header {
     value: Option<usize>,
 }
 
-/// What may stand between columns, and how people call it.
-const SEPARATORS: [(u8, &str); 4] = [(b',', ","), (b';', ";"), (b'\t', "\\t"), (b'|', "|")];
-
 /// What to do where the first row is none of names.
 const ABOVE: &str = "the first row must name the columns: remove the lines above it";
 
 impl<'l> Table<'l> {
     pub(super) fn new(layout: &'l Layout, row_bytes_max: usize) -> Self {
-        let (row, json) = (Row::default(), Vec::new());
-        Table { layout, row_bytes_max, reader: None, is_spaced: false, row, header: None, has_rows: false, json }
-    }
-
-    /// Takes a line without its end; a record if one ends here.
-    pub(super) fn take(&mut self, line: &[u8], number: u64) -> Result<Option<Line<'_>>, Failure> {
-        if self.row.line.is_none() && line.trim_ascii().is_empty() {
-            return Ok(None);
-        }
-        if self.reader.is_none() {
-            let said = said_separator(line);
-            let separator = self.layout.separator.or(said).map_or_else(|| find_separator(line, number), Ok)?;
-            self.reader = Some((Box::new(ReaderBuilder::new().delimiter(separator).build()), separator));
-            if said.is_some() {
-                return Ok(None);
-            }
-        }
-        let Some((reader, separator)) = &mut self.reader else { return Ok(None) };
-        if self.header.is_none() && self.row.line.is_none() {
-            self.is_spaced = is_spaced(line, *separator);
-        }
-        let begun = *self.row.line.get_or_insert(number);
-        let line = if self.is_spaced { &tight(line, *separator, &mut self.row.is_quoted) } else { line };
-        if !self.row.feed(reader, line) && !self.row.feed(reader, b"\n") {
-            return if self.row.size > self.row_bytes_max { Err(open_quote(begun)) } else { Ok(None) };
-        }
-        (self.row.line, self.row.is_quoted) = (None, false);
-        self.row_of(begun)
+        let rows = Rows::new(layout.separator, row_bytes_max);
+        Table { layout, rows, header: None, has_rows: false, json: Vec::new() }
     }
 
     /// What is wrong with the table's end, or worth a word.
     pub(super) fn end(&self) -> Result<Option<String>, Failure> {
-        match (&self.header, self.row.line) {
-            (_, Some(line)) => Err(open_quote(line)),
-            (Some(header), None) if !self.has_rows => {
-                let names = header.names.join(", ");
-                Ok(Some(format!("line {} is the only row, and names the columns: {names}", header.line)))
-            }
-            _ => Ok(None),
-        }
+        self.rows.end()?;
+        let header = self.header.as_ref().filter(|_| !self.has_rows);
+        Ok(header.map(|it| format!("line {} is the only row, and names the columns: {}", it.line, it.names.join(", "))))
     }
 
-    fn row_of(&mut self, line: u64) -> Result<Option<Line<'_>>, Failure> {
-        // Spreadsheets leave rows of separators behind.
-        if self.row.size == 0 {
-            self.row.clear();
-            return Ok(None);
-        }
-        let cells = self.row.cells().map_err(|column| not_utf_8(&place(line, column, self.header.as_ref())))?;
+    /// Takes a line without its end; a record if one ends here.
+    pub(super) fn take(&mut self, line: &[u8], number: u64) -> Result<Option<Line<'_>>, Failure> {
+        let Some(line) = self.rows.take(line, number)? else { return Ok(None) };
+        let cells = self.rows.cells().map_err(|column| not_utf_8(&place(line, column, self.header.as_ref())))?;
         let Some(header) = &self.header else {
             self.header = Some(Header::new(&cells, line, self.layout)?);
-            self.row.clear();
             return Ok(None);
         };
         header.check(&cells, line)?;
@@ -149,42 +88,8 @@ impl<'l> Table<'l> {
             None => header.object(cell, &mut self.json),
         }
         let value = (text != Some(None)).then_some(Cow::Borrowed(self.json.as_slice()));
-        self.row.clear();
         let typed = Typed { key, value, headers: like.headers.clone() };
         Ok(Some(Line { typed, timestamp_ms: None, left_out: None }))
-    }
-}
-
-impl Row {
-    /// Takes bytes, which are some; whether the row ends with them.
-    fn feed(&mut self, reader: &mut Reader, mut input: &[u8]) -> bool {
-        while !input.is_empty() {
-            if self.bytes.len() < self.size + input.len() {
-                self.bytes.resize(2 * (self.size + input.len()), 0);
-            }
-            if self.ends.len() == self.count {
-                self.ends.resize(2 * self.count + 16, 0);
-            }
-            let (result, read, written, ended) =
-                reader.read_record(input, &mut self.bytes[self.size..], &mut self.ends[self.count..]);
-            (self.size, self.count) = (self.size + written, self.count + ended);
-            input = &input[read..];
-            if result == ReadRecordResult::Record {
-                return true;
-            }
-        }
-        false
-    }
-
-    /// The cells, or the one that is no text.
-    fn cells(&self) -> Result<Vec<&str>, usize> {
-        let begins = std::iter::once(0).chain(self.ends.iter().copied());
-        let cells = begins.zip(&self.ends[..self.count]).enumerate();
-        cells.map(|(at, (begin, end))| from_utf8(&self.bytes[begin..*end]).map_err(|_| at)).collect()
-    }
-
-    fn clear(&mut self) {
-        (self.size, self.count) = (0, 0);
     }
 }
 
@@ -258,62 +163,6 @@ impl Header {
         }
         json.push(b'}');
     }
-}
-
-/// `sep=;`, which Excel reads and writes above a table.
-fn said_separator(line: &[u8]) -> Option<u8> {
-    match line.trim_ascii() {
-        [b's' | b'S', b'e' | b'E', b'p' | b'P', b'=', separator] => Some(*separator),
-        _ if line.eq_ignore_ascii_case(b"sep=\t") => Some(b'\t'),
-        _ => None,
-    }
-}
-
-/// What stands between the names of the columns, if that is clear.
-fn find_separator(line: &[u8], number: u64) -> Result<u8, Failure> {
-    let line = without_quoted(line);
-    let found: Vec<_> = SEPARATORS.iter().filter(|(separator, _)| line.contains(separator)).collect();
-    match found.as_slice() {
-        [] => Ok(b','),
-        [(separator, _)] => Ok(*separator),
-        [(_, one), .., (_, other)] => {
-            let text = format!("line {number}: both `{one}` and `{other}` could be the column separator");
-            Err(Failure::failed(text).hint(format!("--separator '{other}' selects one")))
-        }
-    }
-}
-
-/// Whether the first row has a blank behind each separator, as people write lists.
-fn is_spaced(line: &[u8], separator: u8) -> bool {
-    let line = without_quoted(line);
-    let mut behind = line.split(|byte| *byte == separator).skip(1).peekable();
-    separator != b' ' && behind.peek().is_some() && behind.all(|cell| cell.starts_with(b" "))
-}
-
-fn without_quoted(line: &[u8]) -> Vec<u8> {
-    let mut is_quoted = false;
-    let outside = |byte: &u8| {
-        is_quoted ^= *byte == b'"';
-        !is_quoted
-    };
-    line.iter().copied().filter(outside).collect()
-}
-
-/// The line without blanks behind its separators.
-fn tight(line: &[u8], separator: u8, is_quoted: &mut bool) -> Vec<u8> {
-    let mut is_behind = false;
-    let belongs = |byte: &u8| {
-        *is_quoted ^= *byte == b'"';
-        let belongs = *byte != b' ' || !is_behind;
-        is_behind = !*is_quoted && (*byte == separator || !belongs);
-        belongs
-    };
-    line.iter().copied().filter(belongs).collect()
-}
-
-fn open_quote(line: u64) -> Failure {
-    Failure::failed(format!("line {line}: a quoted cell is not closed"))
-        .hint("a quote within a cell in quotes is written twice: \"\"")
 }
 
 fn place(line: u64, column: usize, header: Option<&Header>) -> String {

@@ -3,7 +3,6 @@
 
 mod consumer_keys;
 mod csv;
-mod decoded;
 mod deserialize;
 mod format;
 mod formatter_args;

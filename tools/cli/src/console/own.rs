@@ -55,7 +55,7 @@ pub struct ProduceArgs {
     /// text for lines; json for what `ringlog consume --output json` prints: {"key":"k","value":"v"}; csv for CSV with a header row.
     #[arg(long, value_enum, default_value_t)]
     input: InputForm,
-    /// Input encoding, such as windows-1252 [default: UTF-8, or UTF-16 by byte order mark].
+    /// Input encoding, such as windows-1252 [default: UTF-8 or UTF-16, detected].
     #[arg(long, value_name = "NAME", conflicts_with = "whole")]
     encoding: Option<String>,
     /// Target partition; if omitted, chosen by key, or any partition without a key.
@@ -229,7 +229,7 @@ impl ProduceArgs {
 }
 
 fn encoding(name: &str) -> Result<&'static Encoding, Failure> {
-    Encoding::for_label(name.as_bytes()).ok_or_else(|| {
+    client::input::encoding(name).ok_or_else(|| {
         Failure::usage(format!("--encoding {name}: expected a name such as utf-8, utf-16le, windows-1252 or shift_jis"))
     })
 }

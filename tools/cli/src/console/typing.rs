@@ -1,7 +1,6 @@
 //! From an input to a topic: takes lines or files as they come, sends what has waited, says what was not written.
 
 use super::csv::{self, Table};
-use super::decoded::Decoded;
 use super::interrupt::Interrupt;
 use super::json;
 use super::lines::{self, Lines};
@@ -10,6 +9,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::io::Io;
 use crate::progress::{Progress, Signs, counted};
+use client::input::Decoded;
 use client::producer::{Producer, ProducerSettings};
 use client::record::Typed;
 use encoding_rs::Encoding;
@@ -230,7 +230,10 @@ impl Typing<'_> {
             self.check(open()?, form, encoding)?;
         }
         let mut lines = Lines::new(form.open(open()?, encoding), self.producer.record_bytes_max());
-        self.lines(&mut lines, form, prompts, io, &|error| wrong(&name, error))
+        self.lines(&mut lines, form, prompts, io, &|error| {
+            let failure = unreadable(error);
+            Failure { message: format!("{name}: {failure}"), ..failure }
+        })
     }
 
     fn file(
@@ -242,7 +245,7 @@ impl Typing<'_> {
     ) -> Result<(), Halt> {
         let file = File::open(path).map_err(|error| wrong(&path.display(), error))?;
         let mut lines = Lines::new(form.open(file, encoding), self.producer.record_bytes_max());
-        let read = self.lines(&mut lines, form, false, io, &|error| Failure::failed(error.to_string()));
+        let read = self.lines(&mut lines, form, false, io, &unreadable);
         read.map_err(|halt| match halt {
             Halt::Input(failure) => Halt::Input(failure.within(path)),
             topic @ Halt::Topic(_) => topic,
@@ -262,7 +265,7 @@ impl Typing<'_> {
         let mut lines = Lines::new(form.open(again, encoding), record_bytes_max);
         let (mut parser, mut number) = (form.parser(record_bytes_max), 0);
         while !self.interrupt.is_asked() && !lines.is_done() {
-            lines.read().map_err(failed)?;
+            lines.read().map_err(unreadable)?;
             while let Some(line) = lines.next() {
                 number += 1;
                 if let lines::Line::Whole(bytes) = line {
@@ -436,6 +439,21 @@ impl Typing<'_> {
 
 fn wrong(what: &dyn std::fmt::Display, error: std::io::Error) -> Failure {
     Failure::failed(format!("{what}: {error}"))
+}
+
+/// An input that cannot be read, or is not text.
+fn unreadable(error: std::io::Error) -> Failure {
+    let failure = Failure::failed(error.to_string());
+    if error.kind() != std::io::ErrorKind::InvalidData {
+        return failure;
+    }
+    failure.hint("--encoding NAME overrides the detected encoding, and --whole writes a file as one record")
+}
+
+/// The failure for text that was saved in another encoding.
+pub(super) fn not_utf_8(place: &str) -> Failure {
+    Failure::failed(format!("{place}: this is not UTF-8"))
+        .hint("--encoding windows-1252 reads what Excel and older programs save in Western Europe and America")
 }
 
 fn prompt(prompts: bool, io: &mut Io<'_>) -> Result<(), Failure> {

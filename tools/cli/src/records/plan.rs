@@ -12,12 +12,11 @@ use std::path::Path;
 
 /// Reads a file.
 pub(super) fn read(path: &Path) -> Result<Vec<Until>, String> {
-    parse(&std::fs::read(path).map_err(|cause| format!("{}: {cause}", path.display()))?)
+    file::load(path).and_then(|document| plan(&document)).map_err(|why| format!("{}: {why}", path.display()))
 }
 
-fn parse(bytes: &[u8]) -> Result<Vec<Until>, String> {
-    let document: Value = serde_json::from_slice(bytes).map_err(|error| format!("invalid JSON: {error}"))?;
-    let rows = file::array(&document, "partitions")?.iter().enumerate();
+fn plan(document: &Value) -> Result<Vec<Until>, String> {
+    let rows = file::array(document, "partitions")?.iter().enumerate();
     let plan = rows.map(|(at, row)| until(row).map_err(|why| format!("partitions[{at}].{why}")));
     let plan = plan.collect::<Result<Vec<_>, _>>()?;
     refuse_doubles(&plan)?;
@@ -44,18 +43,24 @@ fn refuse_doubles(plan: &[Until]) -> Result<(), String> {
 mod tests {
     use super::*;
 
+    fn parse(text: &str) -> Result<Vec<Until>, String> {
+        plan(&file::document(text)?)
+    }
+
     #[test]
     fn plans() {
         let row = |partition, offset| Until { topic: "a".into(), partition, offset };
-        let text = br#"{"version": 1, "partitions": [{"topic": "a", "partition": 0, "offset": 42}, {"topic": "a", "partition": 1, "offset": -1}]}"#;
+        let text = r#"{"version": 1, "partitions": [{"topic": "a", "partition": 0, "offset": 42}, {"topic": "a", "partition": 1, "offset": -1}]}"#;
         assert_eq!(parse(text).unwrap(), [row(0, 42), row(1, -1)]);
-        assert_eq!(parse(br#"{"partitions": []}"#).unwrap(), []);
+        assert_eq!(parse(r#"{"partitions": []}"#).unwrap(), []);
     }
 
     #[test]
     fn files_that_are_no_plans() {
         for (text, expect) in [
             ("{", "invalid JSON: "),
+            (" \n", "invalid JSON: the file is empty"),
+            ("Current assignment\n{}", "invalid JSON: the file starts with `Current assignment`"),
             ("{}", "partitions: expected an array"),
             (r#"{"version": 2, "partitions": []}"#, "version 2: only 1 is supported"),
             (r#"{"partitions": [{"partition": 0, "offset": 1}]}"#, "partitions[0].topic: expected a topic's name"),
@@ -72,7 +77,7 @@ mod tests {
                 "a partition is named twice: a-0",
             ),
         ] {
-            let error = parse(text.as_bytes()).expect_err(text).to_string();
+            let error = parse(text).expect_err(text).to_string();
             assert!(error.starts_with(expect), "{text}: {error}");
         }
     }

@@ -5,7 +5,10 @@ use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use ::zookeeper::client::{ClientError, Content};
 use clap::Args;
-use std::io::IsTerminal;
+use client::input::Decoded;
+use std::fs::File;
+use std::io::{BufRead, BufReader, IsTerminal};
+use std::os::fd::AsFd;
 
 const COMMANDS: &str = "Commands: ls [-s] [-R] PATH, get [-s] PATH, stat PATH, quit";
 const WRITES: [&str; 7] = ["create", "set", "delete", "deleteall", "rmr", "setAcl", "reconfig"];
@@ -61,6 +64,9 @@ pub fn run(args: &ShellArgs, io: &mut Io<'_>) -> Outcome {
     }
 
     let (stdin, mut outcome) = (std::io::stdin(), Ok(()));
+    let unreadable = |error: std::io::Error| Failure::failed(format!("standard input: {error}"));
+    let file = File::from(stdin.as_fd().try_clone_to_owned().map_err(unreadable)?);
+    let mut script = BufReader::new(Decoded::new(file, None));
     loop {
         if stdin.is_terminal() {
             write!(io.out, "[zk: {server}] ")?;
@@ -68,7 +74,7 @@ pub fn run(args: &ShellArgs, io: &mut Io<'_>) -> Outcome {
         io.out.flush()?;
 
         let mut line = String::new();
-        if stdin.read_line(&mut line)? == 0 || line.trim() == "quit" {
+        if script.read_line(&mut line).map_err(unreadable)? == 0 || line.trim() == "quit" {
             return outcome;
         }
         if !line.trim().is_empty() {

@@ -31,9 +31,14 @@ impl Payloads {
 
 /// Splits a text file at a regular expression. A delimiter at either end adds no payload.
 pub(super) fn read(path: &Path, delimiter: &str) -> Result<Vec<String>, Failure> {
+    // The default delimiter stands for any line ending.
+    let delimiter = if matches!(delimiter, "\n" | r"\n") { r"\r\n|\r|\n" } else { delimiter };
     let delimiter = Regex::new(delimiter).map_err(|error| Failure::usage(format!("--payload-delimiter: {error}")))?;
     let invalid = |why: String| Failure::usage(format!("--payload-file {}: {why}", path.display()));
-    let text = std::fs::read_to_string(path).map_err(|error| invalid(error.to_string()))?;
+    let bytes = std::fs::read(path).map_err(|error| invalid(error.to_string()))?;
+    // Unlike other text files, this one may contain NUL.
+    let text = client::input::text(&bytes).or_else(|error| String::from_utf8(bytes).map_err(|_| error));
+    let text = text.map_err(|error| invalid(error.to_string()))?;
 
     let mut payloads: Vec<String> = delimiter.split(&text).map(str::to_owned).collect();
     payloads.pop_if(|last| last.is_empty());

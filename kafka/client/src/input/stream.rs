@@ -1,21 +1,21 @@
-//! A text as UTF-8, whatever it was saved in. Windows calls UTF-16 "Unicode" and says so in the first bytes; what says nothing is
-//! taken as it is, unless the user names an encoding.
+//! A file or pipe as a stream of UTF-8. Bytes that are neither UTF-16 nor in a named encoding pass unchecked, since records may be binary.
 
-use crate::failure::Failure;
+use super::detect::detect;
+use super::invalid;
 use encoding_rs::{Decoder, Encoding, UTF_8};
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::os::fd::{AsFd, BorrowedFd};
 
-/// See the module. It reads into buffers of 16 bytes and more.
-pub(super) struct Decoded {
+/// A reader that converts to UTF-8. It needs buffers of 16 bytes or more.
+pub struct Decoded {
     file: File,
     state: State,
 }
 
 enum State {
-    /// The first bytes will say.
-    Begin,
+    /// Nothing was read yet. If the user named UTF-8, only a byte order mark overrides that.
+    Begin { is_named: bool },
     /// Bytes are handed on.
     AsIs,
     /// The decoder, and where it reads from.
@@ -28,21 +28,24 @@ const MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
 const GROWTH: usize = 4;
 
 impl Decoded {
-    /// A text in the encoding that its first bytes tell, or else in this one.
-    pub(super) fn new(file: File, encoding: Option<&'static Encoding>) -> Self {
-        let other = encoding.filter(|encoding| *encoding != UTF_8);
-        let state = other.map_or(State::Begin, |other| State::decoding(other.new_decoder()));
+    /// Text in the encoding that its byte order mark names, or else in `encoding`, or else in the one that is detected.
+    pub fn new(file: File, encoding: Option<&'static Encoding>) -> Self {
+        let state = match encoding {
+            Some(other) if other != UTF_8 => State::decoding(other.new_decoder()),
+            _ => State::Begin { is_named: encoding.is_some() },
+        };
         Decoded { file, state }
     }
 
     /// The bytes of a file.
-    pub(super) fn exact(file: File) -> Self {
+    pub fn exact(file: File) -> Self {
         Decoded { file, state: State::AsIs }
     }
 
-    /// Takes the mark off a text that has one.
-    fn begin(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let most = into.len() / GROWTH;
+    /// Detects the encoding from the first bytes, and removes a byte order mark.
+    fn begin(&mut self, into: &mut [u8], is_named: bool) -> io::Result<usize> {
+        // Even, so that UTF-16 without a mark is examined in whole code units.
+        let most = (into.len() / GROWTH) & !1;
         let mut read = read(&self.file, &mut into[..most])?;
         // Characters do not end within a mark, so that the rest is on its way.
         while MARKS.iter().any(|mark| read > 0 && read < mark.len() && mark.starts_with(&into[..read])) {
@@ -51,14 +54,13 @@ impl Decoded {
                 more => read += more,
             }
         }
-        let Some((encoding, mark)) = Encoding::for_bom(&into[..read]) else {
-            self.state = State::AsIs;
-            return Ok(read);
-        };
+        let head = &into[..read];
+        let (encoding, mark) =
+            if is_named { Encoding::for_bom(head).unwrap_or((UTF_8, 0)) } else { detect(head).map_err(invalid)? };
         if encoding == UTF_8 {
             self.state = State::AsIs;
             into.copy_within(mark..read, 0);
-            return if read > mark { Ok(read - mark) } else { self.read(into) };
+            return if read > mark || mark == 0 { Ok(read - mark) } else { self.read(into) };
         }
         let mut decoder = encoding.new_decoder_without_bom_handling();
         let raw = into[mark..read].to_vec();
@@ -77,7 +79,7 @@ impl State {
 impl Read for Decoded {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let (decoder, raw) = match &mut self.state {
-            State::Begin => return self.begin(into),
+            &mut State::Begin { is_named } => return self.begin(into, is_named),
             State::AsIs => return self.file.read(into),
             State::Decoding(decoder, raw) => (decoder, raw),
         };
@@ -117,21 +119,15 @@ fn decode(decoder: &mut Decoder, raw: &[u8], into: &mut [u8], is_last: bool) -> 
     let (_, read, written, is_wrong) = decoder.decode_to_utf8(raw, into, is_last);
     assert_eq!(read, raw.len(), "there is room for all of it");
     if is_wrong {
-        let text = format!("the text is not in {}, or was truncated", decoder.encoding().name());
-        return Err(io::Error::new(ErrorKind::InvalidData, text));
+        return Err(invalid(format!("the text is not in {}, or was truncated", decoder.encoding().name())));
     }
     Ok(written)
-}
-
-/// What to say of a text that was saved in another encoding.
-pub(super) fn not_utf_8(place: &str) -> Failure {
-    Failure::failed(format!("{place}: this is not UTF-8"))
-        .hint("--encoding windows-1252 reads what Excel and older programs save in Western Europe and America")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::input::utf_16;
     use encoding_rs::WINDOWS_1252;
     use std::io::Write;
 
@@ -152,10 +148,6 @@ mod tests {
         }
     }
 
-    fn utf_16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
-        text.encode_utf16().flat_map(bytes).collect()
-    }
-
     #[test]
     fn every_encoding_gives_the_same_text() {
         let text = "größe;€\r\n𝄞 is longer than one buffer may be\n";
@@ -165,6 +157,7 @@ mod tests {
             assert_eq!(decoded(&[saved], None).expect("marked"), text);
         }
         let without_mark = utf_16(text, u16::to_le_bytes);
+        assert_eq!(decoded(&[&without_mark], None).expect("detected"), text);
         assert_eq!(decoded(&[&without_mark], Some(encoding_rs::UTF_16LE)).expect("named"), text);
         assert_eq!(decoded(&[b"gr\xf6\xdfe \x80"], Some(WINDOWS_1252)).expect("named"), "größe €");
     }
@@ -175,6 +168,8 @@ mod tests {
         assert_eq!(decoded(&[b"\xef\xbb\xbf"], None).expect("a mark alone"), "");
         assert_eq!(decoded(&[b"\xff\xfe"], None).expect("a mark alone"), "");
         assert_eq!(decoded(&[b"x"], None).expect("a letter"), "x");
+        assert!(decoded(&[b"%PDF-1.7"], None).expect_err("not text").to_string().contains("a PDF"));
+        assert_eq!(decoded(&[b"%PDF-1.7"], Some(UTF_8)).expect("named"), "%PDF-1.7");
         let cut = decoded(&[b"\xff\xfea\0b"], None).expect_err("half a letter");
         assert_eq!(cut.to_string(), "the text is not in UTF-16LE, or was truncated");
     }

@@ -1,0 +1,82 @@
+"""Every file that a command reads is accepted as editors, shells and spreadsheets save it, or rejected with the cause."""
+import io
+import json
+import zipfile
+
+import pytest
+
+import servers
+from ours import command, ours, serving
+
+#: Encoding, byte order mark and line ending.
+FORMS = [("utf-8", "\ufeff", "\r\n"), ("utf-8", "", "\r"), ("utf-16-le", "\ufeff", "\r\n"), ("utf-16-le", "", "\n"), ("utf-16-be", "", "\n")]
+
+
+def save(path, text, form):
+    codec, mark, end = form
+    path.write_bytes((mark + text.replace("\n", end)).encode(codec))
+    return path
+
+
+def workbook():
+    data = io.BytesIO()
+    with zipfile.ZipFile(data, "w") as archive:
+        archive.writestr("xl/workbook.xml", "<workbook/>")
+    return data.getvalue()
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_each_kind_of_file_is_read_in_each_encoding(broker, small_topic, tmp_path, form):
+    def file(text):
+        return save(tmp_path / "file", text if isinstance(text, str) else json.dumps(text, indent=1), form)
+
+    def run(*line):
+        return ours(*line, "--bootstrap-server", broker.address).out.decode()
+
+    place = {"topic": small_topic, "partition": 0}
+    run("produce", small_topic, file("first\ngröße\n"))
+    assert run("delete-records", "--file", file({"partitions": [place | {"offset": 1}]})) == f"{small_topic}-0 begins at 1.\n"
+    run("kafka-producer-perf-test", "--topic", small_topic, "--num-records", 1, "--throughput", -1, "--payload-file", file("payload\n"))
+    assert run("consume", small_topic, "--exit") == "größe\npayload\n"
+
+    assert small_topic in ours("topics", "list", "--command-config", file(f"# test\nbootstrap.servers={broker.address}\n")).out.decode()
+    run("kafka-configs", "--alter", "--topic", small_topic, "--add-config-file", file("retention.ms=86400001\nsegment.ms=86400002\n"))
+    assert "86400001" in run("configs", "describe", "topic", small_topic)
+
+    node = json.loads(run("topics", "describe", small_topic, "-o", "json"))["topics"][0]["partitions"][0]["leader"]
+    topics = file({"topics": [{"topic": small_topic}]})
+    assert small_topic in run("kafka-reassign-partitions", "--generate", "--broker-list", node, "--topics-to-move-json-file", topics)
+    election = file({"partitions": [place]})
+    assert small_topic in run("kafka-leader-election", "--election-type", "preferred", "--path-to-json-file", election)
+
+
+def test_a_broker_reads_its_properties_and_secrets_in_utf_16(tmp_path):
+    address = f"127.0.0.1:{servers.free_port()}"
+    save(tmp_path / "rack", "east\n", FORMS[2])
+    properties = save(tmp_path / "server.properties", f"""listeners=PLAINTEXT://{address}
+log.dirs={tmp_path}/data
+config.providers=dir
+config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider
+broker.rack=${{dir:{tmp_path}:rack}}
+""", FORMS[2])
+    with serving(command("start", properties, *servers.HTTP_OVERRIDES)):
+        assert "east" in ours("kafka-cluster", "list-endpoints", "--bootstrap-server", address).out.decode().split()
+
+
+@pytest.mark.parametrize("line, code", [
+    ("produce t", 1),
+    ("produce t --input csv", 1),
+    ("delete-records --file", 2),
+    ("topics list --command-config", 2),
+    ("kafka-reassign-partitions --verify --reassignment-json-file", 1),
+])
+def test_a_workbook_is_named_as_the_cause(broker, tmp_path, line, code):
+    file = tmp_path / "plan.xlsx"
+    file.write_bytes(workbook())
+    err = ours(*line.split(), file, "--bootstrap-server", broker.address, code=code).err
+    assert "plan.xlsx" in err and "spreadsheet workbook" in err and "save the sheet as CSV" in err
+
+
+def test_an_encoding_is_named_as_windows_names_it(broker, small_topic):
+    ours("produce", small_topic, "--encoding", "cp949", "-b", broker.address, stdin="똠방\n".encode("cp949"))
+    assert ours("consume", small_topic, "--exit", "-b", broker.address).out.decode() == "똠방\n"

@@ -1,12 +1,13 @@
 """Every file that a command reads is accepted as editors, shells and spreadsheets save it, or rejected with the cause."""
 import io
 import json
+import re
 import zipfile
 
 import pytest
 
 import servers
-from ours import command, ours, serving
+from ours import command, described, ours, serving
 
 #: Encoding, byte order mark and line ending.
 FORMS = [("utf-8", "\ufeff", "\r\n"), ("utf-8", "", "\r"), ("utf-16-le", "\ufeff", "\r\n"), ("utf-16-le", "", "\n"), ("utf-16-be", "", "\n")]
@@ -68,6 +69,7 @@ broker.rack=${{dir:{tmp_path}:rack}}
     ("produce t --input csv", 1),
     ("delete-records --file", 2),
     ("topics list --command-config", 2),
+    ("kafka-consumer-groups --reset-offsets --group g --execute --from-file", 2),
     ("kafka-reassign-partitions --verify --reassignment-json-file", 1),
 ])
 def test_a_workbook_is_named_as_the_cause(broker, tmp_path, line, code):
@@ -80,3 +82,41 @@ def test_a_workbook_is_named_as_the_cause(broker, tmp_path, line, code):
 def test_an_encoding_is_named_as_windows_names_it(broker, small_topic):
     ours("produce", small_topic, "--encoding", "cp949", "-b", broker.address, stdin="똠방\n".encode("cp949"))
     assert ours("consume", small_topic, "--exit", "-b", broker.address).out.decode() == "똠방\n"
+
+
+def reset(broker, file, *groups):
+    """The notices, and the offsets that each group has afterwards."""
+    selected = [word for group in groups for word in ("--group", group)]
+    ran = ours("kafka-consumer-groups", "--bootstrap-server", broker.address, "--reset-offsets", *selected, "--from-file", file, "--execute")
+    return ran.err, [{it["partition"]: it["offset"] for it in described(broker, group)["offsets"]} for group in groups]
+
+
+def fill(broker, topic):
+    for partition in (0, 1):
+        ours("produce", topic, "-p", partition, "-b", broker.address, stdin=b"a\nb\nc\n")
+
+
+@pytest.mark.parametrize("form, text", list(zip(FORMS, [
+    "A,T,0,1\nA,T,1,2\nB,T,0,3\n",
+    "sep=;\nA;T;0;1;\n;;;;\n\nA;T;1;2;\nB;T;0;3;",
+    "offset\tpartition\ttopic\tgroup\n1\t0\tT\tA\n2\t1\tT\tA\n3\t0\tT\tB\n",
+    '"A", "T", "0", "1"\n A , T , 1, 2\nB, T, 0, 3\n',
+    "Group,Topic,Partition,New offset\nA,T,0,1\nA,T,1,2\nB,T,0,3\n",
+], strict=True)))
+def test_every_row_of_an_offsets_plan_is_applied(broker, topic, tmp_path, form, text):
+    fill(broker, topic)
+    names = {"A": f"{topic}-a", "B": f"{topic}-b", "T": topic}
+    plan = save(tmp_path / "plan.csv", re.sub(r"\b[ABT]\b", lambda it: names[it[0]], text), form)
+    assert reset(broker, plan, names["A"], names["B"]) == ("", [{0: 1, 1: 2}, {0: 3}])
+
+
+def test_rows_of_an_offsets_plan_that_are_not_used_are_named(broker, topic, tmp_path):
+    fill(broker, topic)
+    plan = tmp_path / "plan.csv"
+    rows = [f"{topic},{topic},0,1", f"other,{topic},0,1", f"other,{topic},1,1", f"{topic},{topic},0,2", f"other,{topic},2,0"]
+    plan.write_text("\n".join(["Gruppe,Thema,Teil,Stand", *rows]))
+    err, offsets = reset(broker, plan, topic)
+    assert offsets == [{0: 2}]
+    assert "line 1 is not used: it has no numbers" in err
+    assert "line 2 is not used: a later line sets the same partition" in err
+    assert "lines 3-4, 6 are not used: group `other` is not selected" in err

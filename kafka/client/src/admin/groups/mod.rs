@@ -4,6 +4,7 @@ pub mod any;
 pub mod change;
 pub mod lag;
 pub mod plan;
+pub mod plan_file;
 pub mod read;
 pub mod reset;
 pub mod share;

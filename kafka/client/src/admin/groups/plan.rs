@@ -1,5 +1,6 @@
 //! What a reset is about: which partitions, which offsets, and the CSV that carries both from one run to another.
 
+use super::plan_file::PlanFile;
 use crate::failure::Failure;
 
 /// A partition by the name of its topic.
@@ -39,43 +40,9 @@ pub struct Row {
     pub offset: i64,
 }
 
-/// Reads `topic,partition,offset` or `group,topic,partition,offset`, a line each.
+/// The rows of a [`PlanFile`], without their line numbers.
 pub fn parse_csv(text: &str) -> Result<Vec<Row>, Failure> {
-    let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
-    lines.map(|(at, line)| parse_row(line, at + 1)).collect()
-}
-
-fn parse_row(line: &str, number: usize) -> Result<Row, Failure> {
-    let wrong = |expected: &str| Failure::usage(format!("line {number} of the plan, '{line}': expected {expected}"));
-    let fields = fields(line).ok_or_else(|| wrong("quotes that are closed"))?;
-    let (group, rest) = match fields.len() {
-        3 => (None, &fields[..]),
-        4 => (Some(fields[0].clone()), &fields[1..]),
-        _ => return Err(wrong("topic,partition,offset or group,topic,partition,offset")),
-    };
-    let partition = rest[1].trim().parse().map_err(|_| wrong("a number for the partition"))?;
-    let offset = rest[2].trim().parse().map_err(|_| wrong("a number for the offset"))?;
-    Ok(Row { group, topic: rest[0].clone(), partition, offset })
-}
-
-/// The fields of a line; those in quotes may hold commas, and quotes when doubled.
-fn fields(line: &str) -> Option<Vec<String>> {
-    let mut fields = vec![String::new()];
-    let mut chars = line.chars().peekable();
-    let mut is_quoted = false;
-    while let Some(c) = chars.next() {
-        let last = fields.len() - 1;
-        match c {
-            '"' if is_quoted && chars.peek() == Some(&'"') => {
-                chars.next();
-                fields[last].push('"');
-            }
-            '"' => is_quoted = !is_quoted,
-            ',' if !is_quoted => fields.push(String::new()),
-            c => fields[last].push(c),
-        }
-    }
-    (!is_quoted).then_some(fields)
+    Ok(PlanFile::parse(text)?.rows.into_iter().map(|(_, row)| row).collect())
 }
 
 /// A field as it goes into a line. A topic's name never needs quotes, a group's may.
@@ -127,7 +94,7 @@ mod tests {
         for (text, expect) in [
             ("abc,0", "line 1 of the plan, 'abc,0': expected topic,partition,offset or group,topic,partition,offset"),
             ("a,0,1\nabc,x,1", "line 2 of the plan, 'abc,x,1': expected a number for the partition"),
-            ("\"abc,0,1", "line 1 of the plan, '\"abc,0,1': expected quotes that are closed"),
+            ("\"abc,0,1", "line 1: a quoted cell is not closed"),
         ] {
             assert_eq!(parse_csv(text).expect_err("wrong").to_string(), expect);
         }

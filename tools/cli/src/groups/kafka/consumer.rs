@@ -148,8 +148,9 @@ fn delete(args: &GroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(),
 }
 
 fn reset_offsets(args: &GroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {
-    let mut reset = Reset::new(Kind::Consumer, &args.common, &args.scenario)?;
-    for name in args.common.groups(client, Kind::Consumer)? {
+    let names = args.common.groups(client, Kind::Consumer)?;
+    let mut reset = Reset::new(Kind::Consumer, &args.common, &args.scenario, &names, io)?;
+    for name in names {
         let group = if_found(read::describe(client, &name))?;
         let Some(scenario) = reset.admit(&name, group.as_ref(), io)? else { continue };
         let places = if args.all_topics {

@@ -6,6 +6,7 @@
 pub mod all;
 mod common;
 mod consumer;
+mod from_file;
 mod offsets;
 mod options;
 pub mod share;

@@ -1,18 +1,18 @@
 //! `--reset-offsets` and `--delete-offsets`, as far as the group tools agree.
 
 use super::common::Stop;
+use super::from_file::{self, Plans};
 use super::options::{CommonArgs, ScenarioArgs};
 use crate::client::{Client, Error, Topics};
 use crate::failure::Failure;
 use crate::groups::print;
 use crate::io::Io;
 use crate::java;
-use client::admin::groups::plan::{self, Asked, Place};
+use client::admin::groups::plan::{Asked, Place};
 use client::admin::groups::read::{Group, Kind};
 use client::admin::groups::reset::{self, Prepared, Scenario};
 use client::admin::groups::{any, change};
 use std::collections::BTreeMap;
-use std::path::Path;
 
 /// A group and its new offsets.
 pub(super) type NewOffsets = (String, Vec<(Place, i64)>);
@@ -23,15 +23,22 @@ pub(super) struct Reset {
     execute: bool,
     /// None if each group has its own plan.
     scenario: Option<Scenario>,
-    plans: BTreeMap<String, BTreeMap<Place, i64>>,
+    plans: Plans,
     results: Vec<NewOffsets>,
     failure: Option<Failure>,
 }
 
 impl Reset {
-    pub(super) fn new(kind: Kind, args: &CommonArgs, to: &ScenarioArgs) -> Result<Reset, Failure> {
+    pub(super) fn new(
+        kind: Kind,
+        args: &CommonArgs,
+        to: &ScenarioArgs,
+        groups: &[String],
+        io: &mut Io<'_>,
+    ) -> Result<Reset, Failure> {
         let scenario = to.scenario()?;
-        let plans = to.from_file.as_ref().map(|path| read_plan(args, path)).transpose()?.unwrap_or_default();
+        let plans = to.from_file.as_ref().map(|path| from_file::read(path, args, groups, io));
+        let plans = plans.transpose()?.unwrap_or_default();
         Ok(Reset { kind, execute: args.execute, scenario, plans, results: Vec::new(), failure: None })
     }
 
@@ -131,19 +138,4 @@ fn in_order(places: &[Place], prepared: &Prepared, io: &mut Io<'_>) -> std::io::
         )?;
     }
     Ok(offsets)
-}
-
-/// The offsets of each group that a file names; lines without a group belong to the only one asked for.
-fn read_plan(args: &CommonArgs, path: &Path) -> Result<BTreeMap<String, BTreeMap<Place, i64>>, Failure> {
-    let invalid = |why: &str| Failure::usage(why).within(path);
-    let text = std::fs::read_to_string(path).map_err(|error| invalid(&error.to_string()))?;
-    let mut plans: BTreeMap<String, BTreeMap<Place, i64>> = BTreeMap::new();
-    for row in plan::parse_csv(&text).map_err(|failure| failure.within(path))? {
-        let only = (args.group.len() == 1).then(|| args.group[0].clone());
-        let group = row.group.or(only).ok_or_else(|| {
-            invalid("the plan's lines name no group, but several were specified: expected group,topic,partition,offset")
-        })?;
-        plans.entry(group).or_default().insert((row.topic, row.partition), row.offset);
-    }
-    Ok(plans)
 }

@@ -191,7 +191,7 @@ fn delete(args: &CommonArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(),
 
 fn reset_offsets(args: &ShareGroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {
     let name = &args.common.group[0];
-    let mut reset = Reset::new(Kind::Share, &args.common, &args.scenario())?;
+    let mut reset = Reset::new(Kind::Share, &args.common, &args.scenario(), &args.common.group, io)?;
 
     // Unlike the other group tools, Kafka's reports these failures on standard error.
     if if_found(share::describe(client, name)).map_err(Failure::from)?.is_some_and(|group| group.is_active()) {

@@ -136,9 +136,10 @@ fn delete(args: &StreamsGroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Res
 }
 
 fn reset_offsets(args: &StreamsGroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {
-    let mut reset = Reset::new(Kind::Streams, &args.common, &args.scenario)?;
+    let names = args.common.groups(client, Kind::Streams)?;
+    let mut reset = Reset::new(Kind::Streams, &args.common, &args.scenario, &names, io)?;
     let mut deletion_failure = None;
-    for name in args.common.groups(client, Kind::Streams)? {
+    for name in names {
         let group = if_found(streams::describe(client, &name))?;
         let Some(scenario) = reset.admit(&name, group.as_ref().map(|it| &it.group), io)? else { continue };
 

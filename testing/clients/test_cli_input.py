@@ -33,13 +33,22 @@ def test_a_line_of_json_without_a_value_is_no_record(broker, small_topic):
 
 def test_json_of_files_as_editors_leave_them(broker, small_topic, tmp_path):
     file = tmp_path / "records.jsonl"
-    file.write_bytes(b'\xef\xbb\xbf{"key":"k1","value":"v","user":7}\r\n  \r\n{"key":"k1","value":null}\r\n\r\n')
+    file.write_bytes(b'\xef\xbb\xbf{"key":"k1","value":"v"}\r\n  \r\n{"key":"k1","value":null}\r\n\r\n')
     listed = tmp_path / "list.json"
     listed.write_bytes(b'[\n {"value":"v"}\n]\n')
     assert "line 1: a list" in produce(broker, small_topic, "--input", "json", str(listed), code=1).err
-    ran = produce(broker, small_topic, "--input", "json", str(file))
-    assert "a record has no field `user`; it is left out" in ran.err
+    produce(broker, small_topic, "--input", "json", str(file))
     assert consumed(broker, small_topic) == [("k1", "v"), ("k1", None)]
+
+
+def test_a_document_with_a_value_field_is_not_taken_for_a_record(broker, small_topic):
+    for document, cause in [({"sensor": "boiler", "value": 21.5, "unit": "C"}, "no fields `sensor`, `unit`"),
+                            ({"timestamp": 1767225600, "value": 21.5}, "1767225600 looks like seconds")]:
+        ran = produce(broker, small_topic, "--input", "json", stdin=json.dumps(document).encode(), code=1)
+        assert cause in ran.err and "leave out --input json" in ran.err
+    printed = {"timestamp": 1767225600, "timestamp_type": "CreateTime", "value": "copied", "producer_id": 7, "outcome": "committed"}
+    produce(broker, small_topic, "--input", "json", stdin=json.dumps(printed).encode())
+    assert consumed(broker, small_topic) == [(None, "copied")]
 
 
 def test_a_run_that_fails_says_what_was_written(broker, small_topic, tmp_path):

@@ -89,7 +89,7 @@ impl<'l> Table<'l> {
         }
         let value = (text != Some(None)).then_some(Cow::Borrowed(self.json.as_slice()));
         let typed = Typed { key, value, headers: like.headers.clone() };
-        Ok(Some(Line { typed, timestamp_ms: None, left_out: None }))
+        Ok(Some(Line { typed, timestamp_ms: None }))
     }
 }
 

@@ -13,9 +13,11 @@ use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use base64::{Engine, alphabet};
 use client::record::Consumed;
 use client::record::Typed;
+use client::text::{joined, plural};
 use protocol::batch::BatchView;
 use serde_json::{Map, Value, json};
 use std::borrow::Cow;
+use std::ops::Range;
 
 /// The line, without its end.
 pub(super) fn line(record: &Consumed<'_>) -> String {
@@ -56,6 +58,15 @@ const FIELDS: [&str; 10] = [
     "headers",
 ];
 
+/// What `ringlog region` adds when it prints the records that a failover set aside.
+const TRANSACTION_FIELDS: [&str; 2] = ["producer_id", "outcome"];
+
+/// Unix times in seconds, from 2001 to 2286.
+const SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
+
+const WHOLE_LINES: &str =
+    "to write whole lines as they are, leave out --input json, or name the field that is their key: --key-column NAME";
+
 /// A record of a line; `topic`, `partition` and `offset` are passed over.
 ///
 /// Only a value that is there and null makes a tombstone. A line without one is an error: it is somebody's event, or has a
@@ -71,18 +82,33 @@ pub(super) fn parse(line: &[u8], number: u64) -> Parsed<'static> {
         Err(_) => not_utf_8(&format!("line {number}")),
     })?;
     let object = value.as_object().ok_or_else(|| wrong("expected an object such as {\"value\":\"…\"}".to_owned()))?;
-    let unknown = object.keys().find(|name| !FIELDS.contains(&name.as_str()));
+    let is_printed = object.contains_key("timestamp_type");
+    let is_known = |name: &str| FIELDS.contains(&name) || (is_printed && TRANSACTION_FIELDS.contains(&name));
+    let unknown = Vec::from_iter(object.keys().filter(|name| !is_known(name)));
     if !object.contains_key("value") && !object.contains_key("value_base64") {
-        let beside = unknown.map_or_else(String::new, |name| format!(", and a record has no field `{name}`"));
+        let beside = unknown.first().map_or_else(String::new, |name| format!(", and a record has no field `{name}`"));
         return Err(wrong(format!("there is no field `value`{beside}"))
-            .hint("\"value\":null writes a tombstone; to write whole lines as they are, leave out --input json, or name the field that is their key: --key-column NAME"));
+            .hint(format!("\"value\":null writes a tombstone; {WHOLE_LINES}")));
     }
+    if !unknown.is_empty() {
+        let names = joined(unknown.iter().map(|name| format!("`{name}`")), ", ");
+        let what = format!("a record has no field{} {names}, which would be lost", plural(unknown.len()));
+        return Err(wrong(what).hint(WHOLE_LINES));
+    }
+
     let timestamp = match object.get("timestamp") {
         None | Some(Value::Null) => None,
         Some(value) => {
             Some(value.as_i64().ok_or_else(|| wrong("timestamp: expected milliseconds since 1970".to_owned()))?)
         }
     };
+    // A record that Ringlog printed is copied whatever its timestamp is.
+    if let Some(seconds) = timestamp.filter(|it| SECONDS.contains(it) && !is_printed) {
+        return Err(wrong(format!("timestamp: {seconds} looks like seconds; as milliseconds it is in 1970"))
+            .hint(format!("write {seconds}000, or add \"timestamp_type\":\"CreateTime\" if 1970 is meant"))
+            .hint(WHOLE_LINES));
+    }
+
     let mut typed = Typed {
         key: take(object, "key").map_err(wrong)?,
         value: take(object, "value").map_err(wrong)?,
@@ -108,7 +134,7 @@ pub(super) fn parse(line: &[u8], number: u64) -> Parsed<'static> {
         };
         typed.headers.push((Cow::Owned(key.to_owned()), take(header, "value").map_err(wrong)?));
     }
-    Ok(Line { typed, timestamp_ms: timestamp, left_out: unknown.cloned() })
+    Ok(Line { typed, timestamp_ms: timestamp })
 }
 
 /// A record whose value is the line as it is, and whose key is the field `key` of that object.
@@ -128,7 +154,7 @@ pub(super) fn event<'a>(line: &'a [u8], number: u64, key: &str) -> Parsed<'a> {
         }
     };
     let (key, value) = (Some(Cow::Owned(text.into_bytes())), Some(Cow::Borrowed(line)));
-    Ok(Line { typed: Typed { key, value, headers: vec![] }, timestamp_ms: None, left_out: None })
+    Ok(Line { typed: Typed { key, value, headers: vec![] }, timestamp_ms: None })
 }
 
 /// Whether it has no fields but a header's: a mistyped `value` would become a null.
@@ -177,7 +203,7 @@ mod tests {
             let read = parse(line(&record).as_bytes(), 1).expect("its own line");
             assert_eq!(read.typed.headers, record.headers);
             assert_eq!((read.typed.key, read.typed.value), (record.key.clone(), record.value.clone()));
-            assert_eq!((read.timestamp_ms, read.left_out), (Some(99), None));
+            assert_eq!(read.timestamp_ms, Some(99));
         }
     }
 
@@ -225,7 +251,5 @@ mod tests {
             read.typed.headers,
             [(Cow::Borrowed("a"), Some(Cow::Borrowed(&b"b"[..]))), (Cow::Borrowed("n"), None)]
         );
-        let read = parse(b"{\"value\":1,\"user\":2}", 1).expect("a record, and more");
-        assert_eq!(read.left_out.as_deref(), Some("user"));
     }
 }

@@ -73,8 +73,7 @@ pub(super) fn run(
     // A prompt is on the same line, and a person who types knows how far he is.
     let is_watched = signs == Signs::Terminal && !matches!(input, Input::Lines { prompts: true, .. });
     let counter = is_watched.then(|| Progress::begin(signs, String::new()));
-    let mut typing =
-        Typing { producer, topic, signs, counter, interrupt, lost: Lost::default(), is_told_of_fields: false };
+    let mut typing = Typing { producer, topic, signs, counter, interrupt, lost: Lost::default() };
     typing.report(io);
     let read = typing.read(input, io);
     // An input that ends without a record leaves an empty topic, as one that was asked for.
@@ -121,8 +120,6 @@ struct Typing<'i> {
     counter: Option<Progress>,
     interrupt: &'i Interrupt,
     lost: Lost,
-    /// Whether the user knows that fields of lines are left out.
-    is_told_of_fields: bool,
 }
 
 fn records_were(count: u64) -> String {
@@ -135,8 +132,6 @@ pub(super) struct Line<'a> {
     pub(super) typed: Typed<'a>,
     /// The timestamp that the record shall have; now if there is none.
     pub(super) timestamp_ms: Option<i64>,
-    /// A field that records do not have.
-    pub(super) left_out: Option<String>,
 }
 
 /// A line, or why it is none.
@@ -180,9 +175,7 @@ impl Parser<'_> {
             Parser::Json => json::parse(line, number).map(Some),
             Parser::Events(key) => json::event(line, number, key).map(Some),
             Parser::Table(table) => table.take(line, number),
-            Parser::Text(reader) => {
-                Ok(Some(Line { typed: reader.parse(line, number)?, timestamp_ms: None, left_out: None }))
-            }
+            Parser::Text(reader) => Ok(Some(Line { typed: reader.parse(line, number)?, timestamp_ms: None })),
         }
     }
 
@@ -315,7 +308,7 @@ impl Typing<'_> {
                     },
                 };
                 if let Some(record) = record {
-                    self.take(record, number, io)?;
+                    self.take(record, number)?;
                     self.make_room(io);
                 }
                 if prompts {
@@ -337,11 +330,7 @@ impl Typing<'_> {
         Ok(())
     }
 
-    fn take(&mut self, line: Line<'_>, number: u64, io: &mut Io<'_>) -> Result<(), Halt> {
-        if let Some(field) = line.left_out.filter(|_| !self.is_told_of_fields) {
-            self.is_told_of_fields = true;
-            io.notice(format!("line {number}: a record has no field `{field}`; it is left out, here and below"));
-        }
+    fn take(&mut self, line: Line<'_>, number: u64) -> Result<(), Halt> {
         let bytes = line.typed.size_bytes();
         if bytes > self.producer.record_bytes_max() {
             self.producer.too_large(bytes as u64, Some(number));

@@ -61,7 +61,7 @@ def test_a_run_that_fails_says_what_was_written(broker, small_topic, tmp_path):
 
 
 def test_an_empty_last_line_is_no_mistake_and_one_in_the_middle_is(broker, small_topic):
-    produce(broker, small_topic, "-K", ":", stdin=b"a:1\n\n\n")
+    produce(broker, small_topic, "-K", ":", stdin=b"a:1\n\n  \n\t")
     assert consumed(broker, small_topic) == [("a", "1")]
     ran = produce(broker, small_topic, "-K", ":", stdin=b"b:2\n\nc:3\n", code=1)
     assert "line number 2: ''" in ran.err

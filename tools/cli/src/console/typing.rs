@@ -284,29 +284,27 @@ impl Typing<'_> {
     ) -> Result<(), Halt> {
         let mut number = 0;
         let mut parser = form.parser(self.producer.record_bytes_max());
-        // What is wrong with an empty line. At the end of a file editors leave them; before another line it is a mistake.
+        // What is wrong with a blank line. At the end of a file editors leave them; before another line it is a mistake.
         let mut blank = None;
         prompt(prompts, io)?;
         while !self.interrupt.is_asked() && !lines.is_done() {
             while let Some(line) = lines.next() {
                 number += 1;
-                let is_blank = !prompts && line == lines::Line::Whole(b"");
-                if let Some(failure) = blank.take_if(|_| !is_blank) {
-                    return Err(Halt::Input(failure));
-                }
                 let record = match line {
-                    lines::Line::TooLong(bytes) => {
-                        self.producer.too_large(bytes, Some(number));
+                    lines::Line::TooLong(_) => Ok(None),
+                    lines::Line::Whole(bytes) => parser.parse(bytes, number),
+                };
+                let is_blank = !prompts && matches!(line, lines::Line::Whole(bytes) if bytes.trim_ascii().is_empty());
+                let record = match record {
+                    Err(failure) if is_blank => {
+                        blank.get_or_insert(failure);
                         None
                     }
-                    lines::Line::Whole(bytes) => match parser.parse(bytes, number) {
-                        Err(failure) if is_blank => {
-                            blank.get_or_insert(failure);
-                            None
-                        }
-                        outcome => outcome?,
-                    },
+                    outcome => blank.take().map_or(outcome, Err)?,
                 };
+                if let lines::Line::TooLong(bytes) = line {
+                    self.producer.too_large(bytes, Some(number));
+                }
                 if let Some(record) = record {
                     self.take(record, number)?;
                     self.make_room(io);

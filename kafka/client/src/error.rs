@@ -2,6 +2,7 @@
 
 use super::address::Address;
 use crate::failure::Failure;
+use crate::text::escaped;
 use protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, VersionRange};
 use std::fmt;
 use std::io;
@@ -97,7 +98,7 @@ fn versions(ours: &VersionRange, theirs: &Option<VersionRange>) -> String {
 
 fn refusal(what: &str, code: ErrorCode, message: &Option<String>) -> String {
     let words = message.as_deref().map_or(code.message(), |message| message.trim_end_matches('.'));
-    if what.is_empty() { format!("{words} ({code})") } else { format!("{what}: {words} ({code})") }
+    escaped(if what.is_empty() { format!("{words} ({code})") } else { format!("{what}: {words} ({code})") })
 }
 
 impl Error {
@@ -129,7 +130,7 @@ impl Error {
     /// The cluster's own words for a refusal, which Kafka's tools print as they are.
     pub fn words(&self) -> String {
         match self {
-            Error::Refused { code, message, .. } => message.as_deref().unwrap_or(code.message()).to_owned(),
+            Error::Refused { code, message, .. } => escaped(message.as_deref().unwrap_or(code.message())),
             other => other.to_string(),
         }
     }

@@ -1,6 +1,7 @@
 //! Why a command ended badly, in the words that its user reads: what happened, Kafka's name for it, what to do.
 
 use crate::exit::Exit;
+use crate::text::{escaped, escaped_message};
 use crate::{Error, SettingsError, Unreachable};
 use protocol::ErrorCode;
 use std::io::{self, Write};
@@ -52,7 +53,7 @@ impl Failure {
     #[must_use]
     pub fn did_you_mean<'a>(self, got: &str, known: impl IntoIterator<Item = &'a str>) -> Self {
         match crate::suggest::nearest(got, known) {
-            Some(near) => self.hint(format!("did you mean `{near}`?")),
+            Some(near) => self.hint(format!("did you mean `{}`?", escaped(near))),
             None => self,
         }
     }
@@ -72,10 +73,10 @@ impl Failure {
     /// Writes it for the user.
     pub fn report(&self, err: &mut dyn Write) -> io::Result<()> {
         if !self.message.is_empty() {
-            writeln!(err, "error: {}", self.message)?;
+            writeln!(err, "error: {}", escaped_message(&self.message))?;
         }
         for hint in &self.hints {
-            writeln!(err, "hint: {hint}")?;
+            writeln!(err, "hint: {}", escaped_message(hint))?;
         }
         err.flush()
     }

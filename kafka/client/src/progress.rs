@@ -3,6 +3,7 @@
 
 pub use crate::text::counted;
 
+use crate::text::escaped_message;
 use nix::unistd::{getpgrp, tcgetpgrp};
 use std::io::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -126,7 +127,7 @@ impl Line {
                     0 => state.what.clone(),
                     records => format!("{} read", counted(records, "record")),
                 };
-                let text = format!("{what} … {} s", self.begun.elapsed().as_secs());
+                let text = format!("{} … {} s", escaped_message(what), self.begun.elapsed().as_secs());
                 // Standard error that is gone wants no signs.
                 let _ = if self.on_terminal { write!(err, "\r{text}\x1b[K") } else { writeln!(err, "{text}") };
                 let _ = err.flush();

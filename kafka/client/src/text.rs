@@ -1,4 +1,4 @@
-//! Lists and counts in messages.
+//! Lists, counts and untrusted names in messages.
 
 use std::fmt;
 
@@ -15,4 +15,46 @@ pub fn joined(items: impl IntoIterator<Item = impl fmt::Display>, between: &str)
 /// The ending of a noun for so many.
 pub fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
+}
+
+/// Text on one line that cannot control a terminal: control characters become `\n` or `\u{1b}`. For whatever a client may have chosen.
+pub fn escaped(text: impl fmt::Display) -> String {
+    let mut safe = String::new();
+    for c in text.to_string().chars() {
+        if is_control(c) { safe.extend(c.escape_default()) } else { safe.push(c) }
+    }
+    safe
+}
+
+/// As [`escaped`], but keeps the line breaks and tabs of a message. A name inside it must be escaped first to stay on its line.
+pub fn escaped_message(message: impl fmt::Display) -> String {
+    let line = |line: &str| joined(line.split('\t').map(escaped), "\t");
+    joined(message.to_string().split('\n').map(line), "\n")
+}
+
+/// The same JSON, with those control characters escaped that JSON allows inside strings.
+pub fn escaped_json(json: &str) -> String {
+    let mut safe = String::with_capacity(json.len());
+    for c in json.chars() {
+        if c > ' ' && is_control(c) { safe += &format!("\\u{:04x}", u32::from(c)) } else { safe.push(c) }
+    }
+    safe
+}
+
+/// Whether a terminal acts on a character instead of showing it: C0 and C1 controls, line separators and bidirectional overrides.
+pub fn is_control(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_control_characters_are_escaped() {
+        assert_eq!(escaped("a\x1b[2J\r\n\t\u{9b}\u{202e}"), r"a\u{1b}[2J\r\n\t\u{9b}\u{202e}");
+        assert_eq!(escaped(r#"größe \ "x" 'y'"#), r#"größe \ "x" 'y'"#);
+        assert_eq!(escaped_message("a\n\tb\x07\r"), "a\n\tb\\u{7}\\r");
+        assert_eq!(escaped_json("{\n  \"a\": \"\u{9b}ö\"\n}"), "{\n  \"a\": \"\\u009bö\"\n}");
+    }
 }

@@ -205,7 +205,10 @@ fn brief(text: Option<&clap::builder::StyledStr>) -> String {
 
 /// Asks the cluster that the line names, or the one that its command would ask.
 fn live(kind: Live, words: &[String]) -> Vec<String> {
-    ask(kind, words).unwrap_or_default()
+    // A shell would put a name with control characters on the command line as it is.
+    let mut names = ask(kind, words).unwrap_or_default();
+    names.retain(|name| !name.contains(client::text::is_control));
+    names
 }
 
 fn ask(kind: Live, words: &[String]) -> Option<Vec<String>> {

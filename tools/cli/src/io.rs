@@ -1,6 +1,7 @@
 //! Where commands write: standard output for what was asked, standard error for everything about it. Tests put buffers there.
 
 use crate::failure::Outcome;
+use client::text::escaped_message;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::fmt;
 use std::fs::File;
@@ -34,7 +35,7 @@ impl<'a> Io<'a> {
     /// Says something that the user should know and that is no error.
     pub fn notice(&mut self, text: impl fmt::Display) {
         // Who closes standard error does not want to know.
-        let _ = writeln!(self.err, "notice: {text}");
+        let _ = writeln!(self.err, "notice: {}", escaped_message(text));
     }
 }
 

@@ -7,6 +7,7 @@ use crate::progress::Signs;
 use crate::properties::Entry;
 use crate::zookeeper::ConnectString;
 use clap::{Args, ValueEnum};
+use client::text::escaped_json;
 use security::Protocol;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -79,7 +80,7 @@ pub fn signs(io: &Io<'_>) -> Signs {
 
 /// Prints one JSON document, a field a line.
 pub fn print_json(io: &mut Io<'_>, document: &serde_json::Value) -> Outcome {
-    Ok(writeln!(io.out, "{document:#}")?)
+    Ok(writeln!(io.out, "{}", escaped_json(&format!("{document:#}")))?)
 }
 
 impl ClusterArgs {

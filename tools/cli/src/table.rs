@@ -1,5 +1,6 @@
 //! Tables for people: upper-case heads, columns two blanks apart, numbers to the right.
 
+use client::text::escaped;
 use std::io::{self, Write};
 
 /// Rows under heads.
@@ -15,10 +16,10 @@ impl Table {
         Table { heads: heads.iter().map(|head| (*head).to_owned()).collect(), rows: Vec::new() }
     }
 
-    /// Adds a row; it has as many cells as there are heads.
+    /// Adds a row; it has as many cells as there are heads. Control characters in them are escaped.
     pub fn row(&mut self, cells: Vec<String>) {
         debug_assert_eq!(cells.len(), self.heads.len(), "a cell for every head");
-        self.rows.push(cells);
+        self.rows.push(cells.into_iter().map(escaped).collect());
     }
 
     /// Prints heads and rows.

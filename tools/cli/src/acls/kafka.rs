@@ -9,6 +9,7 @@ use crate::io::Io;
 use crate::options::ControllerArgs;
 use clap::{ArgGroup, Args};
 use client::admin::acls::{self, ALL};
+use client::text::escaped;
 use protocol::btree::CollectBTree;
 use security::acl::{Acl, CLUSTER, Filter, Operation, Pattern, Permission, Resource, WILDCARD};
 use std::collections::BTreeSet;
@@ -148,7 +149,7 @@ impl AclsArgs {
 }
 
 fn entries(rules: &[Acl]) -> String {
-    Vec::from_iter(rules.iter().map(|acl| format!("\t{}", acl.entry_text()))).join("\n")
+    Vec::from_iter(rules.iter().map(|acl| format!("\t{}", escaped(acl.entry_text())))).join("\n")
 }
 
 fn list(client: &mut Client, filters: &[Filter<'_>], principals: &[String], io: &mut Io<'_>) -> Outcome {
@@ -162,7 +163,12 @@ fn list(client: &mut Client, filters: &[Filter<'_>], principals: &[String], io: 
         }
         let own: Vec<Acl> = all.iter().filter(|acl| principal.is_none_or(|it| *it == acl.principal)).cloned().collect();
         for rules in own.chunk_by(|one, other| one.pattern_text() == other.pattern_text()) {
-            writeln!(io.out, "Current ACLs for resource `{}`:\n{}\n", rules[0].pattern_text(), entries(rules))?;
+            writeln!(
+                io.out,
+                "Current ACLs for resource `{}`:\n{}\n",
+                escaped(rules[0].pattern_text()),
+                entries(rules)
+            )?;
         }
     }
     Ok(())
@@ -172,10 +178,15 @@ fn add(client: &mut Client, about: Filter<'_>, wanted: Vec<Acl>, io: &mut Io<'_>
     let known = acls::list(client, about)?;
     let (old, new): (Vec<Acl>, Vec<Acl>) = wanted.into_iter().partition(|acl| known.contains(acl));
     old.iter().try_for_each(|acl| {
-        writeln!(io.out, "Acl (pattern={}, entry={}) already exists.", acl.pattern_text(), acl.entry_text())
+        writeln!(
+            io.out,
+            "Acl (pattern={}, entry={}) already exists.",
+            escaped(acl.pattern_text()),
+            escaped(acl.entry_text())
+        )
     })?;
     if let Some(first) = new.first() {
-        writeln!(io.out, "Adding ACLs for resource `{}`: \n {}\n", first.pattern_text(), entries(&new))?;
+        writeln!(io.out, "Adding ACLs for resource `{}`: \n {}\n", escaped(first.pattern_text()), entries(&new))?;
         acls::add(client, &new)?;
     }
     Ok(())

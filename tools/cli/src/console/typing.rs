@@ -12,6 +12,7 @@ use crate::progress::{Progress, Signs, counted};
 use client::input::Decoded;
 use client::producer::{Producer, ProducerSettings};
 use client::record::Typed;
+use client::text::escaped_message;
 use encoding_rs::Encoding;
 use std::borrow::Cow;
 use std::fs::{self, File};
@@ -410,7 +411,12 @@ impl Typing<'_> {
             self.tell_rest(io);
             let verb = if records == 1 { "was" } else { "were" };
             let what = counted(records, "record");
-            let _ = writeln!(io.err, "error: {what} for `{}` {verb} not written: {}", self.topic, failure.message);
+            let _ = writeln!(
+                io.err,
+                "error: {what} for `{}` {verb} not written: {}",
+                self.topic,
+                escaped_message(&failure)
+            );
             self.lost.last = Some(failure);
         }
     }

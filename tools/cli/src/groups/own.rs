@@ -13,6 +13,7 @@ use client::admin::groups::read::{Group, Kind, Member};
 use client::admin::groups::reset::{self, Preview, Scenario};
 use client::admin::groups::{any, change, explain, lag, plan, share};
 use client::admin::json;
+use client::text::escaped;
 use serde_json::json;
 
 /// `ringlog groups`.
@@ -173,10 +174,11 @@ fn print_group(group: &Group, rows: &[lag::Row], io: &mut Io<'_>) -> Outcome {
     let (members, at) = (counted(group.members.len() as u64, "member"), &group.coordinator);
     writeln!(
         io.out,
-        "group {}: {}, {:?}, {assignor}, {members}, coordinator {} ({}:{})",
-        group.id,
+        "group {}: {}, {:?}, {}, {members}, coordinator {} ({}:{})",
+        escaped(&group.id),
         group.state,
         group.kind,
+        escaped(assignor),
         at.id,
         at.address.shown().host,
         at.address.shown().port
@@ -187,10 +189,11 @@ fn print_group(group: &Group, rows: &[lag::Row], io: &mut Io<'_>) -> Outcome {
         table.print(io.out)?;
     }
     for Member { id, client, host, assigned, .. } in &group.members {
+        let member = escaped(format_args!("{id} ({client}, {host})"));
         if assigned.is_empty() {
-            writeln!(io.out, "{id} ({client}, {host}) has no partitions")?;
+            writeln!(io.out, "{member} has no partitions")?;
         } else if group.kind == Kind::Share {
-            writeln!(io.out, "{id} ({client}, {host}) reads {}", super::print::assignment(assigned))?;
+            writeln!(io.out, "{member} reads {}", super::print::assignment(assigned))?;
         }
     }
     Ok(writeln!(io.out)?)
@@ -224,7 +227,7 @@ fn delete(client: &mut Client, names: &[String], io: &mut Io<'_>) -> Outcome {
     let mut failure = None;
     for name in names {
         match change::delete(client, name) {
-            Ok(()) => writeln!(io.out, "deleted {name}")?,
+            Ok(()) => writeln!(io.out, "deleted {}", escaped(name))?,
             Err(error) => {
                 let failed = explain(client, name, error);
                 failed.report(io.err)?;

@@ -10,10 +10,10 @@ use crate::table::or_dash;
 use client::admin::groups::lag::Row;
 use client::admin::groups::plan::{self, Place};
 use client::admin::groups::read::{Group, Kind, Listed};
-use client::text::joined;
+use client::text::{escaped, joined};
 use protocol::ErrorCode;
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 
 /// An error as Java prints its exception.
 pub(crate) fn exception(code: ErrorCode, message: Option<&str>) -> String {
@@ -22,7 +22,7 @@ pub(crate) fn exception(code: ErrorCode, message: Option<&str>) -> String {
 
 /// The broker's words, or what Kafka's clients say by themselves.
 pub(crate) fn message(code: ErrorCode, message: Option<&str>) -> String {
-    message.map(str::to_owned).unwrap_or_else(|| match code {
+    message.map(escaped).unwrap_or_else(|| match code {
         ErrorCode::GroupIdNotFound => "The group id does not exist.".to_owned(),
         ErrorCode::NonEmptyGroup => "The group is not empty.".to_owned(),
         ErrorCode::InvalidGroupId => "The configured groupId is invalid.".to_owned(),
@@ -52,9 +52,9 @@ pub(crate) fn message_of(error: &Error) -> String {
 /// `--list`.
 pub(crate) fn list(groups: &[Listed], with_type: bool, with_state: bool, out: &mut dyn Write) -> io::Result<()> {
     if !with_type && !with_state {
-        return groups.iter().try_for_each(|group| writeln!(out, "{}", group.id));
+        return groups.iter().try_for_each(|group| writeln!(out, "{}", escaped(&group.id)));
     }
-    let width = groups.iter().map(|group| length(&group.id)).fold(15, usize::max) + 10;
+    let width = groups.iter().map(|group| length(&escaped(&group.id))).fold(15, usize::max) + 10;
     let columns =
         [("GROUP", Fixed(width)), ("TYPE", Fixed(20).shown_if(with_type)), ("STATE", Fixed(20).shown_if(with_state))];
     let rows = groups.iter().map(|group| vec![group.id.clone(), group.kind.clone(), group.state.clone()]);
@@ -65,9 +65,9 @@ pub(crate) fn list(groups: &[Listed], with_type: bool, with_state: bool, out: &m
 fn announce(group: &Group, io: &mut Io<'_>) -> io::Result<()> {
     io.out.flush()?;
     match group.state.as_str() {
-        "Empty" => writeln!(io.err, "\nConsumer group '{}' has no active members.", group.id),
+        "Empty" => writeln!(io.err, "\nConsumer group '{}' has no active members.", escaped(&group.id)),
         "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => {
-            writeln!(io.err, "\nWarning: Consumer group '{}' is rebalancing.", group.id)
+            writeln!(io.err, "\nWarning: Consumer group '{}' is rebalancing.", escaped(&group.id))
         }
         _ => Ok(()),
     }
@@ -196,17 +196,21 @@ pub(crate) fn state_row(group: &Group) -> Vec<String> {
 /// `--delete`.
 pub(crate) fn deleted(deleted: &[String], failed: &[(String, Error)], out: &mut dyn Write) -> io::Result<()> {
     if failed.is_empty() {
-        return writeln!(out, "Deletion of requested consumer groups ('{}') was successful.", deleted.join(", "));
+        return writeln!(
+            out,
+            "Deletion of requested consumer groups ('{}') was successful.",
+            escaped(deleted.join(", "))
+        );
     }
     writeln!(out, "\nError: Deletion of some consumer groups failed:")?;
     for (group, error) in failed {
-        let words = exception_of(error);
+        let (group, words) = (escaped(group), exception_of(error));
         writeln!(out, "* Group '{group}' could not be deleted due to: {words}")?;
     }
     if deleted.is_empty() {
         return Ok(());
     }
-    writeln!(out, "\nThese consumer groups were deleted successfully: '{}'", deleted.join("', '"))
+    writeln!(out, "\nThese consumer groups were deleted successfully: '{}'", escaped(deleted.join("', '")))
 }
 
 /// `--delete-offsets`; the failure that the command ends with, if anything failed.
@@ -235,7 +239,7 @@ pub(crate) fn deleted_offsets(
         }
     }
     match top {
-        None => writeln!(out, "Request succeeded for deleting offsets from group {group}.")?,
+        None => writeln!(out, "Request succeeded for deleting offsets from group {}.", escaped(group))?,
         Some(words) => writeln!(out, "\nError: {words}")?,
     }
     let columns = [("TOPIC", AtLeast(15)), ("PARTITION", Fixed(10)), ("STATUS", Fixed(15))];
@@ -260,7 +264,7 @@ pub(crate) fn reset(groups: &[(String, Vec<(Place, i64)>)], out: &mut dyn Write)
         return Ok(());
     }
     // Also of groups without a row.
-    let width = groups.iter().map(|(group, _)| length(group)).fold(15, usize::max);
+    let width = groups.iter().map(|(group, _)| length(&escaped(group))).fold(15, usize::max);
     let columns = [("GROUP", Fixed(width)), ("TOPIC", AtLeast(15)), ("PARTITION", Fixed(10)), ("NEW-OFFSET", Unpadded)];
     table::print(&columns, reset_rows(groups), out)
 }
@@ -273,9 +277,11 @@ pub(crate) fn reset_rows(groups: &[(String, Vec<(Place, i64)>)]) -> Vec<Vec<Stri
     groups.iter().flat_map(|(group, offsets)| offsets.iter().map(move |offset| row(group, offset))).collect()
 }
 
-/// A reset as lines that `--from-file` reads.
+/// A reset as lines that `--from-file` reads. Control characters are escaped only for a terminal, since a file must keep them.
 pub(crate) fn export(groups: &[(String, Vec<(Place, i64)>)], is_single: bool, out: &mut dyn Write) -> io::Result<()> {
+    let is_terminal = io::stdout().is_terminal();
     for (group, offsets) in groups {
+        let group = &if is_terminal { escaped(group) } else { group.clone() };
         for ((topic, partition), offset) in offsets {
             let group = if is_single { String::new() } else { format!("{},", plan::quote(group)) };
             writeln!(out, "{group}{},{partition},{offset}", plan::quote(topic))?;

@@ -14,6 +14,7 @@ use client::admin::groups::read::{self, Group, Kind};
 use client::lag::rules::{Status, Tolerance};
 use client::lag::verdict::{self, Span};
 use client::lag::{Commit, GroupVerdict, Partition, judge_group};
+use client::text::escaped;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -107,7 +108,9 @@ fn look(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<
             // It may go while all are looked at.
             Err(failure) if is_all && failure.exit == Exit::NotFound => {}
             // What is wrong with one group is no reason to say nothing of the others.
-            Err(failure) if is_all => failed.push(Failure { message: format!("group `{name}`: {failure}"), ..failure }),
+            Err(failure) if is_all => {
+                failed.push(Failure { message: format!("group `{}`: {failure}", escaped(name)), ..failure })
+            }
             Err(failure) => return Err(failure.did_you_mean(name, known.iter().map(String::as_str))),
             Ok(one) => judged.push(one),
         }
@@ -127,7 +130,7 @@ fn look(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<
     }
     for one in &judged {
         let Some((topic, partition)) = one.silent.first() else { continue };
-        let (group, count) = (&one.group.id, counted(one.silent.len() as u64, "partition"));
+        let (group, count) = (escaped(&one.group.id), counted(one.silent.len() as u64, "partition"));
         let text = format!(
             "group `{group}`: the status omits {count} whose log end offset is unavailable, such as {topic}-{partition}"
         );
@@ -163,7 +166,7 @@ fn table(judged: &Judged, io: &mut Io<'_>) -> Outcome {
     writeln!(
         io.out,
         "group {}: {} ({}, {partitions}, {} of the window known, lag {})",
-        judged.group.id,
+        escaped(&judged.group.id),
         verdict.status,
         judged.group.state,
         percent(verdict.complete),

@@ -1,7 +1,7 @@
 //! Columns as Kafka's `printf` lays them out: each as wide as its widest cell, at least as wide as the format says, one
 //! space between.
 
-use client::text::joined;
+use client::text::{escaped, joined};
 use std::io::{self, Write};
 
 /// How a column is padded.
@@ -24,6 +24,7 @@ impl Width {
 /// Prints titles and rows. A row has cells for hidden columns too.
 pub(crate) fn print(columns: &[(&str, Width)], rows: Vec<Vec<String>>, out: &mut dyn Write) -> io::Result<()> {
     assert!(rows.iter().all(|row| row.len() == columns.len()));
+    let rows = escaped_cells(rows);
     let widths = Vec::from_iter(columns.iter().enumerate().map(|(at, (_, width))| match *width {
         Width::Fixed(width) => Some(width),
         Width::AtLeast(width) => Some(rows.iter().map(|row| length(&row[at])).fold(width, usize::max)),
@@ -41,6 +42,7 @@ pub(crate) fn print(columns: &[(&str, Width)], rows: Vec<Vec<String>>, out: &mut
 
 /// The layout of the tools for transactions and the quorum: every cell, the last too, fills its column and ends with a tab.
 pub(crate) fn print_tabbed(titles: &[&str], rows: Vec<Vec<String>>, out: &mut dyn Write) -> io::Result<()> {
+    let rows = escaped_cells(rows);
     let width = |at: usize| rows.iter().map(|row| length(&row[at])).fold(length(titles[at]), usize::max);
     let widths = Vec::from_iter((0..titles.len()).map(width));
 
@@ -49,6 +51,11 @@ pub(crate) fn print_tabbed(titles: &[&str], rows: Vec<Vec<String>>, out: &mut dy
         writeln!(out, "{}\t", joined(row.iter().zip(&widths).map(|(cell, width)| padded(cell, *width)), "\t"))?;
     }
     Ok(())
+}
+
+/// Kafka's tools print control characters as they are, which lets any client forge rows.
+fn escaped_cells(rows: Vec<Vec<String>>) -> Vec<Vec<String>> {
+    rows.into_iter().map(|row| row.into_iter().map(escaped).collect()).collect()
 }
 
 /// `%-Ns`.

@@ -10,6 +10,7 @@ use crate::io::Io;
 use crate::options::signs;
 use crate::progress::{Progress, counted};
 use clap::Args;
+use client::text::escaped;
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -60,6 +61,7 @@ pub(super) fn run(args: &CutoverArgs, io: &mut Io<'_>) -> Outcome {
     copied
         .kept
         .iter()
+        .map(escaped)
         .try_for_each(|id| writeln!(io.out, "Group {id} keeps its own offsets: it has consumed at the target."))?;
     names.iter().try_for_each(|name| topics::release(&mut sides.target, name))?;
     writeln!(
@@ -153,7 +155,10 @@ fn hindrance(
             return Ok(Some(format!("a transaction is open in {topic}-{index} at the {side}")));
         }
     }
-    Ok(groups::copy(sides, ends, false)?.active.first().map(|id| format!("group {id} still has members at the source")))
+    Ok(groups::copy(sides, ends, false)?
+        .active
+        .first()
+        .map(|id| format!("group {} still has members at the source", escaped(id))))
 }
 
 fn force(args: &CutoverArgs, io: &mut Io<'_>) -> Outcome {

@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use client::admin::topics::change::{self, MorePartitions, NewTopic};
 use client::admin::topics::read::{self, Described};
 use client::admin::topics::{IfMissing, creation_failure, delete_existing, no_such_topic};
-use client::text::joined;
+use client::text::{escaped, joined};
 use protocol::ErrorCode;
 use serde_json::{Value, json};
 
@@ -178,7 +178,7 @@ fn describe(client: &mut Client, names: &[String], output: Output, io: &mut Io<'
 fn print_one(topic: &Described, io: &mut Io<'_>) -> Outcome {
     writeln!(io.out, "{}  {}", topic.topic.name, topic.topic.id)?;
     for setting in topic.overrides() {
-        writeln!(io.out, "  {}={}", setting.name, setting.value.as_deref().unwrap_or("(secret)"))?;
+        writeln!(io.out, "  {}={}", setting.name, escaped(setting.value.as_deref().unwrap_or("(secret)")))?;
     }
     let mut table = Table::new(&["PARTITION", "LEADER", "REPLICAS", "IN SYNC"]);
     for partition in &topic.topic.partitions {

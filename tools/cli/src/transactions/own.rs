@@ -10,6 +10,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use client::admin::transactions::coordinators::{self, OPEN_STATES, Transaction};
 use client::admin::transactions::hanging::{self, Scope};
 use client::admin::transactions::partitions::{self, Open, Replica};
+use client::text::escaped;
 use client::time;
 use client::time::now_ms;
 use protocol::ErrorCode;
@@ -321,6 +322,7 @@ fn abort_hanging(args: &AbortArgs, place: &TopicPartition, start_offset: i64, io
             return Err(Failure::not_found(format!("{which} has ended meanwhile; nothing was done")));
         };
         let by_id = if id.starts_with('-') { format!("-- {}", quoted(&id)) } else { quoted(&id) };
+        let (id, by_id) = (escaped(id), escaped(by_id));
         return Err(Failure::failed(format!(
             "{which} does not hang: broker {coordinator} knows it as `{id}` ({state})"
         ))

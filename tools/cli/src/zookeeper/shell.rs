@@ -6,6 +6,7 @@ use crate::io::Io;
 use ::zookeeper::client::{ClientError, Content};
 use clap::Args;
 use client::input::Decoded;
+use client::text::{escaped, escaped_json};
 use std::fs::File;
 use std::io::{BufRead, BufReader, IsTerminal};
 use std::os::fd::AsFd;
@@ -116,13 +117,15 @@ fn execute(target: &ConnectString, line: &str, io: &mut Io<'_>) -> Outcome {
                     other => other.map_err(failed)?,
                 };
                 let paths = names.iter().map(|name| format!("{}/{name}", parent.trim_end_matches('/')));
-                paths.clone().try_for_each(|child| writeln!(io.out, "{child}"))?;
+                paths.clone().try_for_each(|child| writeln!(io.out, "{}", escaped(child)))?;
                 pending.extend(paths.rev());
             }
         }
-        "ls" => writeln!(io.out, "[{}]", session.children(&target.absolute(path)).map_err(failed)?.join(", "))?,
+        "ls" => {
+            writeln!(io.out, "[{}]", escaped(session.children(&target.absolute(path)).map_err(failed)?.join(", ")))?
+        }
         "get" if content.data.is_empty() => writeln!(io.out, "null")?,
-        "get" => writeln!(io.out, "{}", String::from_utf8_lossy(&content.data))?,
+        "get" => writeln!(io.out, "{}", escaped_json(&String::from_utf8_lossy(&content.data)))?,
         _ => {}
     }
 

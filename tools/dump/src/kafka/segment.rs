@@ -165,7 +165,8 @@ impl<W: Write> Printer<'_, W> {
 /// What is known of a record but its key and value.
 fn metadata(batch: &BatchView<'_>, record: &Record<'_>) -> String {
     let size = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| i64::try_from(bytes.len()).unwrap_or(i64::MAX));
-    let keys: Vec<_> = record.headers().map(|header| super::text::as_in_java(header.key)).collect();
+    let keys: Vec<_> =
+        record.headers().map(|header| cli::client::text::escaped(super::text::as_in_java(header.key))).collect();
     let behind = i32::try_from(record.offset - batch.base_offset()).unwrap_or(0);
     let sequence = if batch.base_sequence() < 0 { -1 } else { batch.base_sequence().wrapping_add(behind) & i32::MAX };
     format!(

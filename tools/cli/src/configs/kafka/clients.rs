@@ -8,7 +8,7 @@ use crate::io::Io;
 use client::admin::configs::resource::Change;
 pub(super) use client::admin::quotas::Part;
 use client::admin::{quotas, users};
-use client::text::joined;
+use client::text::{escaped, joined};
 use security::sasl::Mechanism;
 use security::sasl::scram::{Hash, Salted};
 
@@ -82,7 +82,7 @@ fn describe(client: &mut Client, parts: &[Part], io: &mut Io<'_>) -> Outcome {
             name.as_ref().map_or_else(|| format!("the default {kind}"), |name| format!("{kind} '{name}'"))
         });
         let values = entry.values.iter().map(|(key, value)| format!("{key}={}", numbers::text(*value)));
-        writeln!(io.out, "Quota configs for {} are {}", joined(whose, ", "), joined(values, ", "))?;
+        writeln!(io.out, "Quota configs for {} are {}", escaped(joined(whose, ", ")), joined(values, ", "))?;
     }
     let name = match parts {
         [("user", name)] if name.as_deref() != Some("") => name.as_deref(),
@@ -90,7 +90,12 @@ fn describe(client: &mut Client, parts: &[Part], io: &mut Io<'_>) -> Outcome {
     };
     for user in users::list(client, name)? {
         let all = user.credentials.iter().map(|(mechanism, iterations)| format!("{mechanism}=iterations={iterations}"));
-        writeln!(io.out, "SCRAM credential configs for user-principal '{}' are {}", user.name, joined(all, ", "))?;
+        writeln!(
+            io.out,
+            "SCRAM credential configs for user-principal '{}' are {}",
+            escaped(&user.name),
+            joined(all, ", ")
+        )?;
     }
     Ok(())
 }

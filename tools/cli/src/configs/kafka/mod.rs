@@ -14,6 +14,7 @@ use crate::io::Io;
 use crate::java;
 use args::Entity;
 use client::admin::configs::resource::{self, Change, Entry, Kind, Resource, Strange};
+use client::text::escaped;
 
 /// Runs the tool.
 pub fn run(args: &ConfigsArgs, io: &mut Io<'_>) -> Outcome {
@@ -54,9 +55,9 @@ fn describe(client: &mut Client, entity: &Entity, all: bool, io: &mut Io<'_>) ->
     };
     for name in names {
         let resource = Resource::new(entity.kind, name);
-        writeln!(io.out, "{}", title(&resource, all))?;
+        writeln!(io.out, "{}", escaped(title(&resource, all)))?;
         for entry in resource.read(client, all)? {
-            writeln!(io.out, "{}", line(&entry))?;
+            writeln!(io.out, "{}", escaped(line(&entry)))?;
         }
     }
     Ok(())

@@ -7,6 +7,7 @@ use crate::java;
 use crate::options::KafkaArgs;
 use clap::Args;
 use client::admin::groups::read::{self, Listed};
+use client::text::escaped;
 
 /// The options of `kafka-groups`.
 #[derive(Clone, Debug, Default, Args)]
@@ -45,12 +46,12 @@ pub fn run(args: &AllGroupsArgs, io: &mut Io<'_>) -> Outcome {
 
     // All columns are as wide as the longest cell of any.
     let rows = Vec::from_iter(
-        groups.iter().map(|it| [&*it.id, if it.kind == "Unknown" { "" } else { &it.kind }, &it.protocol]),
+        groups.iter().map(|it| [&*it.id, if it.kind == "Unknown" { "" } else { &it.kind }, &it.protocol].map(escaped)),
     );
     let width = rows.iter().flatten().map(|cell| length(cell)).fold(20, usize::max);
     let line = |cells: [&str; 3]| cells.map(|cell| padded(cell, width)).join(" ");
     writeln!(io.out, "{}", line(["GROUP", "TYPE", "PROTOCOL"]))?;
-    Ok(rows.into_iter().try_for_each(|row| writeln!(io.out, "{} ", line(row)))?)
+    Ok(rows.iter().try_for_each(|row| writeln!(io.out, "{} ", line(row.each_ref().map(String::as_str))))?)
 }
 
 impl AllGroupsArgs {

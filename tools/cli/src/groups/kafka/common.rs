@@ -10,6 +10,7 @@ use crate::java;
 use client::admin::groups::read::{self, Kind, Listed};
 use client::admin::groups::reset::ResetError;
 use client::admin::groups::{change, explain};
+use client::text::escaped;
 use protocol::ErrorCode;
 use std::time::Duration;
 
@@ -69,7 +70,12 @@ impl Stop {
         match self {
             Stop::Other(failure) => Err(failure),
             Stop::Said(words, failure) => {
-                writeln!(io.out, "\nError: Executing {} group command failed due to {words}", type_name(kind))?;
+                writeln!(
+                    io.out,
+                    "\nError: Executing {} group command failed due to {}",
+                    type_name(kind),
+                    escaped(words)
+                )?;
                 Err(failure.already_said())
             }
         }
@@ -120,7 +126,7 @@ pub(super) fn list(
 ) -> Result<(), Stop> {
     let groups = listed(client, kind, &filter(args.state.as_deref(), "states", states)?)?;
     if args.state.is_none() {
-        return Ok(groups.iter().try_for_each(|group| writeln!(io.out, "{}", group.id))?);
+        return Ok(groups.iter().try_for_each(|group| writeln!(io.out, "{}", escaped(&group.id)))?);
     }
     let rows = groups.into_iter().map(|group| vec![group.id, group.state]).collect();
     Ok(table::print(&[("GROUP", Width::AtLeast(15)), ("STATE", Width::Unpadded)], rows, io.out)?)
@@ -162,15 +168,18 @@ pub(super) fn delete(
     java::hash_order(&mut failed, 16, |(name, ..)| java::string_hash(name));
     java::hash_order(&mut failed, capacity, |(name, ..)| java::string_hash(name));
 
-    let quoted =
-        if deleted.is_empty() && kind == Kind::Share { String::new() } else { format!("'{}'", deleted.join("', '")) };
+    let quoted = if deleted.is_empty() && kind == Kind::Share {
+        String::new()
+    } else {
+        format!("'{}'", escaped(deleted.join("', '")))
+    };
     if failed.is_empty() {
         writeln!(io.out, "Deletion of requested {type_name} groups ({quoted}) was successful.")?;
         return Ok((deleted, None));
     }
     writeln!(io.out, "\nError: Deletion of some {type_name} groups failed:")?;
     for (name, exception, _) in &failed {
-        writeln!(io.out, "* Group '{name}' could not be deleted due to: {exception}")?;
+        writeln!(io.out, "* Group '{}' could not be deleted due to: {exception}", escaped(name))?;
     }
     if !deleted.is_empty() {
         writeln!(io.out, "\nThese {type_name} groups were deleted successfully: {quoted}{full_stop}")?;

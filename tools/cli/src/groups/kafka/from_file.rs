@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::io::Io;
 use client::admin::groups::plan::Place;
 use client::admin::groups::plan_file::PlanFile;
-use client::text::joined;
+use client::text::{escaped, joined};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -28,7 +28,10 @@ pub(super) fn read(path: &Path, args: &CommonArgs, groups: &[String], io: &mut I
             invalid("the plan's lines name no group, but several were specified: expected group,topic,partition,offset")
         })?;
         let Some(group) = selected.get(written.as_str()).or_else(|| selected.get(written.trim())) else {
-            unused.entry(format!("group `{written}` is not selected; --group selects it")).or_default().push(line);
+            unused
+                .entry(format!("group `{}` is not selected; --group selects it", escaped(&written)))
+                .or_default()
+                .push(line);
             continue;
         };
 

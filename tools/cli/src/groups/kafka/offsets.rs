@@ -12,6 +12,7 @@ use client::admin::groups::plan::{Asked, Place};
 use client::admin::groups::read::{Group, Kind};
 use client::admin::groups::reset::{self, Prepared, Scenario};
 use client::admin::groups::{any, change};
+use client::text::escaped;
 use std::collections::BTreeMap;
 
 /// A group and its new offsets.
@@ -61,7 +62,7 @@ impl Reset {
     }
 
     pub(super) fn skip(&mut self, name: &str, failure: Failure, io: &mut Io<'_>) -> Result<(), Stop> {
-        writeln!(io.out, "\nError: {failure}")?;
+        writeln!(io.out, "\nError: {}", escaped(&failure))?;
         self.failure = Some(failure);
         self.results.push((name.to_owned(), Vec::new()));
         Ok(())

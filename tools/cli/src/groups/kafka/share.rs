@@ -13,6 +13,7 @@ use crate::table::or_dash;
 use clap::Args;
 use client::admin::groups::read::{Group, Kind};
 use client::admin::groups::{if_found, plan, reset, share};
+use client::text::escaped;
 use std::io;
 
 const STATES: [&str; 3] = ["Empty", "Stable", "Dead"];
@@ -98,7 +99,7 @@ fn describe(args: &CommonArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(
     for group in &names.iter().map(describe).collect::<Result<Vec<_>, _>>()? {
         if (args.members || args.state.is_some()) && group.state == "Empty" {
             io.out.flush()?;
-            writeln!(io.err, "\nShare group '{}' has no active members.", group.id)?;
+            writeln!(io.err, "\nShare group '{}' has no active members.", escaped(&group.id))?;
         }
         if args.members {
             print_members(group, args, io)?;
@@ -136,7 +137,7 @@ fn print_offsets(group: &str, offsets: &share::Offsets, args: &CommonArgs, io: &
 
     writeln!(io.out)?;
     if rows.is_empty() {
-        return writeln!(io.out, "Share group '{group}' has no offset information.");
+        return writeln!(io.out, "Share group '{}' has no offset information.", escaped(group));
     }
     table::print(&columns, rows, io.out)
 }

@@ -6,6 +6,7 @@ use crate::io::Io;
 use crate::java;
 use client::admin::configs::resource::Source;
 use client::admin::topics::read::Described;
+use client::text::escaped;
 
 pub(super) fn print_topic(
     args: &TopicsArgs,
@@ -42,7 +43,7 @@ fn head(topic: &Described) -> String {
         "Topic: {}{id}\tPartitionCount: {}\tReplicationFactor: {replicas}\tConfigs: {}",
         topic.topic.name,
         topic.topic.partitions.len(),
-        changed.join(",")
+        escaped(changed.join(","))
     )
 }
 

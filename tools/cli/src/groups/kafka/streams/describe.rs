@@ -11,6 +11,7 @@ use crate::table::or_dash;
 use client::admin::groups::lag;
 use client::admin::groups::read::{Group, Kind};
 use client::admin::groups::streams::{self, StreamsGroup, Tasks};
+use client::text::escaped;
 use std::collections::HashMap;
 use std::io;
 
@@ -21,6 +22,7 @@ pub(super) fn run(args: &CommonArgs, client: &mut Client, io: &mut Io<'_>) -> Re
             print_state(&described.group, args, io)?;
         } else if described.members.is_empty() {
             // Kafka's tool prints nothing.
+            let name = escaped(&name);
             io.notice(format!("streams group `{name}` has no members; `ringlog groups describe` shows its offsets"));
         } else if args.members {
             print_members(&described, args, io)?;
@@ -33,7 +35,7 @@ pub(super) fn run(args: &CommonArgs, client: &mut Client, io: &mut Io<'_>) -> Re
 
 fn print_state(group: &Group, args: &CommonArgs, io: &mut Io<'_>) -> io::Result<()> {
     if group.state == "Empty" {
-        writeln!(io.out, "\nError: Streams group '{}' has no active members.", group.id)?;
+        writeln!(io.out, "\nError: Streams group '{}' has no active members.", escaped(&group.id))?;
     }
     let columns = [
         ("GROUP", AtLeast(15)),

@@ -19,6 +19,7 @@ use client::admin::groups::read::{self, Kind};
 use client::admin::groups::streams::{self, StreamsGroup};
 use client::admin::groups::{if_found, reset};
 use client::admin::topics;
+use client::text::escaped;
 use protocol::ErrorCode;
 
 const STATES: [&str; 6] = ["Empty", "NotReady", "Assigning", "Reconciling", "Stable", "Dead"];
@@ -115,7 +116,9 @@ fn delete(args: &StreamsGroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Res
             continue;
         };
         let mut errors = delete_topics(client, topics)?;
-        errors.iter().try_for_each(|(topic, _)| writeln!(io.out, "Failed to delete internal topic: {topic}"))?;
+        errors
+            .iter()
+            .try_for_each(|(topic, _)| writeln!(io.out, "Failed to delete internal topic: {}", escaped(topic)))?;
         match errors.pop() {
             Some((_, error)) => failed.push((name, error)),
             None => cleaned.push(name.as_str()),
@@ -125,11 +128,11 @@ fn delete(args: &StreamsGroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Res
     if !failed.is_empty() {
         writeln!(io.out, "Deletion of some associated internal topics failed:")?;
     } else if !cleaned.is_empty() {
-        let names = cleaned.join("', '");
+        let names = escaped(cleaned.join("', '"));
         writeln!(io.out, "Deletion of associated internal topics of the streams groups ('{names}') was successful.")?;
     }
     for (name, error) in &failed {
-        let cause = print::exception_of(error);
+        let (name, cause) = (escaped(name), print::exception_of(error));
         writeln!(io.out, "* Internal topics of the streams group '{name}' could not be deleted due to: {cause}")?;
     }
     reported(failure.or(failed.pop().map(|(_, error)| error.into())))
@@ -190,7 +193,7 @@ fn delete_after_reset(
         Some(ErrorCode::UnknownTopicOrPartition) => "because the topics do not exist.".to_owned(),
         _ => format!("due to {}", print::exception_of(&error)),
     };
-    writeln!(io.out, "\nError: Deleting internal topics for group '{}' failed {cause}", group.group.id)?;
+    writeln!(io.out, "\nError: Deleting internal topics for group '{}' failed {cause}", escaped(&group.group.id))?;
     Ok(Some(error.into()))
 }
 
@@ -224,7 +227,8 @@ fn deletable_topics(group: &StreamsGroup, io: &mut Io<'_>) -> std::io::Result<Ve
     let id = &group.group.id;
     let (deletable, kept): (Vec<_>, Vec<_>) =
         group.internal_topics.iter().cloned().partition(|it| is_generated(it, id));
-    for topic in kept {
+    let id = escaped(id);
+    for topic in kept.iter().map(escaped) {
         writeln!(
             io.out,
             "\nError: The internal topic '{topic}' is not inferred as internal and thus will not be deleted with the group '{id}'."

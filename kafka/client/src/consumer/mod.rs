@@ -9,6 +9,7 @@ mod decode;
 mod fetch;
 mod group;
 mod heartbeat;
+mod listing;
 mod member;
 mod stalls;
 
@@ -20,6 +21,7 @@ pub use self::member::GroupSettings;
 use self::assign::Place;
 use self::decode::{Chunk, Flow};
 use self::fetch::Fetcher;
+use self::listing::Listing;
 use self::member::Member;
 use self::stalls::Stalls;
 use super::record::Consumed;
@@ -116,6 +118,29 @@ struct Position {
 
 /// Reads until the plan's end, a failure, or until `interrupt` is set.
 pub fn run(client: Client, plan: Plan, interrupt: &AtomicBool, sink: &mut dyn Sink) -> Result<(), Failure> {
+    run_with(client, plan, None, interrupt, sink)
+}
+
+/// As [`run`], for a plan without a group. The consumer is listed as a member of `group`, which neither assigns its partitions nor
+/// stores its offsets.
+pub fn run_listed(
+    client: Client,
+    plan: Plan,
+    group: GroupSettings,
+    interrupt: &AtomicBool,
+    sink: &mut dyn Sink,
+) -> Result<(), Failure> {
+    let listing = Listing::start(group, client.settings());
+    run_with(client, plan, Some(listing), interrupt, sink)
+}
+
+fn run_with(
+    client: Client,
+    plan: Plan,
+    listing: Option<Listing>,
+    interrupt: &AtomicBool,
+    sink: &mut dyn Sink,
+) -> Result<(), Failure> {
     let member = plan.group.clone().map(|settings| Member::start(settings, client.settings().clone()));
 
     let mut consumer = Consumer {
@@ -124,6 +149,7 @@ pub fn run(client: Client, plan: Plan, interrupt: &AtomicBool, sink: &mut dyn Si
         interrupt,
         sink,
         member,
+        listing,
         cluster: Cluster::default(),
         refreshed: None,
         subscribed: Vec::new(),
@@ -150,6 +176,7 @@ struct Consumer<'a> {
     interrupt: &'a AtomicBool,
     sink: &'a mut dyn Sink,
     member: Option<Member>,
+    listing: Option<Listing>,
     cluster: Cluster,
     /// When the picture of the cluster was taken; none if it is known to be wrong.
     refreshed: Option<Instant>,
@@ -182,9 +209,16 @@ const MISSING_TOPIC_AGE: Duration = Duration::from_secs(1);
 
 impl Consumer<'_> {
     fn consume(&mut self) -> Result<(), Failure> {
+        if self.listing.is_some() {
+            // The start offsets are fixed first, so that the join costs neither records nor time of the plan's timeout.
+            self.refresh_if_old()?;
+            self.await_listing();
+        }
+
         let mut last = Instant::now();
         while !self.interrupt.load(Ordering::Relaxed) && !self.is_done() {
             self.follow_group()?;
+            self.follow_listing();
             if !self.queue.is_empty() {
                 last = Instant::now();
                 if !self.hand_out()? {
@@ -266,16 +300,23 @@ impl Consumer<'_> {
             self.commit_and_wait()?;
         }
         let flushed = flushed.map(drop);
-        let Some(member) = self.member.take() else { return flushed };
-        let (id, settings) = (member.id(), self.plan.group.clone());
-        if member.leave(Duration::from_secs(1)) {
-            return flushed;
+        if let Some(Listing { member, settings, .. }) = self.listing.take() {
+            // A member that cannot leave expires with its session, and holds up no other.
+            _ = self.leave(member, &settings, STEP);
         }
-        // The thread waits for a rebalance that others hold up: leave in its stead.
-        if let Some(settings) = settings.filter(|s| !id.is_empty() && s.instance.is_none() && !s.is_modern) {
-            let coordinator = self.client.coordinator(CoordinatorKind::Group, &settings.group)?;
-            classic::leave(&mut self.client, coordinator, &settings.group, &id)?;
+        if let (Some(member), Some(settings)) = (self.member.take(), self.plan.group.clone()) {
+            self.leave(member, &settings, Duration::from_secs(1))?;
         }
         flushed
+    }
+
+    fn leave(&mut self, member: Member, settings: &GroupSettings, within: Duration) -> Result<(), Failure> {
+        let id = member.id();
+        if member.leave(within) || id.is_empty() || settings.instance.is_some() || settings.is_modern {
+            return Ok(());
+        }
+        // The thread waits for a rebalance that others hold up: leave in its stead.
+        let coordinator = self.client.coordinator(CoordinatorKind::Group, &settings.group)?;
+        Ok(classic::leave(&mut self.client, coordinator, &settings.group, &id)?)
     }
 }

@@ -1,6 +1,6 @@
 //! `kafka-console-consumer`: Kafka 4.3.1's options and output.
 //!
-//! Deviations: without `--group` it reads as nobody's member, so that no group is left behind and nobody waits for a rebalance;
+//! Deviations: without `--group` it does not wait for its generated group to rebalance, and also reads if it may not join it;
 //! notices about old options go to standard error, where Kafka's tool puts them into the output; a partition that does not
 //! exist, an output that cannot be decoded and the like end with another code than 0.
 
@@ -16,8 +16,9 @@ use crate::options::KafkaArgs;
 use crate::progress::Progress;
 use crate::topic_filter::TopicFilter;
 use clap::Args;
-use client::consumer::{self, Bound, Plan, Reset, Sink, Source};
+use client::consumer::{self, Bound, GroupSettings, Plan, Reset, Sink, Source};
 use client::record::Consumed;
+use std::hash::{BuildHasher, RandomState};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -92,7 +93,11 @@ pub fn run(args: &ConsumerArgs, io: &mut Io<'_>) -> Outcome {
     let client = Client::connect(settings)?;
     let mut printer =
         Printer { formatter, io, skips: args.skip_message_on_error, count: 0, is_closed: false, counter: None };
-    let outcome = consumer::run(client, plan, interrupt.flag(), &mut printer);
+    let outcome = if plan.group.is_none() && args.partition.is_none() {
+        consumer::run_listed(client, plan, generated_group()?, interrupt.flag(), &mut printer)
+    } else {
+        consumer::run(client, plan, interrupt.flag(), &mut printer)
+    };
     let count = printer.count;
     io.out.flush().or_else(|error| if error.kind() == ErrorKind::BrokenPipe { Ok(()) } else { Err(error) })?;
     let _ = writeln!(io.err, "Processed a total of {count} messages");
@@ -100,6 +105,12 @@ pub fn run(args: &ConsumerArgs, io: &mut Io<'_>) -> Outcome {
         writeln!(io.out, "shutdown_complete")?;
     }
     outcome
+}
+
+/// The group of a consumer that names none, in the form of Kafka's.
+fn generated_group() -> Result<GroupSettings, Failure> {
+    let number = RandomState::new().hash_one(std::process::id()) % 100_000;
+    keys::group(&Keys::default(), format!("console-consumer-{number}"))
 }
 
 impl ConsumerArgs {

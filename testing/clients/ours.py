@@ -17,7 +17,7 @@ def command(*args):
 
 def without_progress(stderr):
     """A command reports a response that takes over two seconds, which depends on the machine."""
-    return re.sub(r"(?m)^waiting for \S+ to (?:respond to|answer) \w+ … \d+ s\n", "", stderr)  # Released versions print "answer".
+    return re.sub(r"(?m)^waiting for (?:\S+ to (?:respond to|answer) \w+|a connection to \S+) … \d+ s\n", "", stderr)  # Released versions print "answer".
 
 
 def ours(*args, stdin=b"", timeout=60, code=0):

@@ -1,5 +1,9 @@
 """What a user who knows Kafka tries on the first evening, and what the commands tell them."""
+import os
+import pty
 import re
+import socket
+import subprocess
 
 import pytest
 
@@ -34,3 +38,32 @@ def test_a_console_consumer_waits_for_no_rebalance_and_needs_no_group_acl():
         ours("kafka-acls", "--add", "--allow-principal", "User:other", "--group", "*", *at)
         ran = wait_for(lambda: "reading without a group" in (ran := ours(*line)).err and ran)
         assert ran.out == b"hello\n" and "GROUP_AUTHORIZATION_FAILED" in ran.err
+
+
+@pytest.mark.parametrize("line, said", [
+    ("kafka-topics --list --zookeeper {}", "waiting for {} to open a ZooKeeper session"),
+    ("zookeeper-shell {} ls /", "waiting for {} to open a ZooKeeper session"),
+    ("topics list --connect-timeout 60000 -b {}", "waiting for a connection to {}"),
+])
+def test_a_wait_for_a_silent_port_is_explained(line, said):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        address = f"127.0.0.1:{silent.getsockname()[1]}"
+        with Running(command(*line.format(address).split())) as tool:
+            tool.await_error(said.format(address))
+
+
+@pytest.mark.parametrize("line, said", [
+    ("kafka-console-consumer --topic", b"waiting for new records"),
+    ("consume", b"waiting for new records"),
+    ("produce --input json", b"Ctrl-D ends the input"),
+])
+def test_a_terminal_is_told_what_a_command_waits_for(broker, small_topic, line, said):
+    screen, terminal = pty.openpty()
+    os.set_blocking(screen, False)
+    words = command(*line.split(), small_topic, "--bootstrap-server", broker.address)
+    shown = bytearray()
+    with open(screen, "rb", buffering=0) as screen, open(terminal), subprocess.Popen(words, stdin=terminal, stdout=terminal, stderr=terminal) as tool:
+        try:
+            wait_for(lambda: shown.extend(screen.read(4096) or b"") or said in shown)
+        finally:
+            tool.kill()

@@ -105,7 +105,9 @@ impl Client {
         if let Some(brokers) = &settings.quic {
             settings.bootstrap = vec![quic::local(brokers, &settings)?];
         }
+        let progress = connecting(&settings, &settings.bootstrap);
         let connection = connect::first(&settings.bootstrap, &settings.client_id, &way, settings.connect_timeout)?;
+        drop(progress);
         let home = connection.address().clone();
         let connections = HashMap::from([(home.clone(), connection)]);
         Ok(Client { settings, way, connections, home, brokers: BTreeMap::new(), endpoints: Endpoints::Brokers })
@@ -121,10 +123,12 @@ impl Client {
         for address in &settings.bootstrap {
             let (sender, mut single) = (sender.clone(), settings.clone());
             let all = std::mem::replace(&mut single.bootstrap, vec![address.clone()]);
+            // The caller may not wait for every address.
+            let signs = std::mem::take(&mut single.signs);
             std::thread::spawn(move || {
                 let mut outcome = Client::connect(single);
                 if let Ok(client) = &mut outcome {
-                    client.settings.bootstrap = all;
+                    (client.settings.bootstrap, client.settings.signs) = (all, signs);
                 }
                 _ = sender.send(outcome);
             });
@@ -193,6 +197,7 @@ impl Client {
             if self.has_several_brokers() {
                 addresses.extend(self.brokers.values().filter(|known| !bootstrap.contains(known)).cloned());
             }
+            let _progress = connecting(&self.settings, &addresses);
             let connection = connect::first(&addresses, client_id, &self.way, *connect_timeout)?;
             self.home = connection.address().clone();
             self.connections.insert(self.home.clone(), connection);
@@ -268,7 +273,15 @@ impl Client {
 
     /// A new connection to an address that the cluster named.
     fn dial(&self, address: &Address) -> Result<Connection, Error> {
+        let _progress = connecting(&self.settings, std::slice::from_ref(address));
         let made = connect::one(address, &self.settings.client_id, &self.way, self.settings.connect_timeout);
         made.map_err(|cause| Unreachable { attempts: vec![(address.clone(), cause)], named_by_cluster: true }.into())
     }
+}
+
+/// Reports a connection attempt whose timeout was raised. With the default, the error comes soon enough.
+fn connecting(settings: &Settings, addresses: &[Address]) -> Option<Progress> {
+    (settings.connect_timeout > Settings::default().connect_timeout).then(|| {
+        Progress::begin(settings.signs, format!("waiting for a connection to {}", text::joined(addresses, ",")))
+    })
 }

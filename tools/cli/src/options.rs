@@ -160,7 +160,8 @@ impl KafkaArgs {
         if let (Some(connect), None) = (&self.zookeeper, &self.bootstrap_server) {
             let (mut settings, rest) = self.as_ours().settings(io, also_known)?;
             let brokers = connect.parse::<ConnectString>().map_err(Failure::usage);
-            let brokers = brokers.and_then(|it| it.brokers(settings.protocol.unwrap_or(Protocol::Plaintext)));
+            let brokers =
+                brokers.and_then(|it| it.brokers(settings.protocol.unwrap_or(Protocol::Plaintext), signs(io)));
             let brokers = brokers.map_err(|failure| {
                 Failure { hints: failure.hints, ..Failure::usage(format!("--zookeeper: {}", failure.message)) }
                     .hint("or use --bootstrap-server HOST:PORT with the address of a broker")

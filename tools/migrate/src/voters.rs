@@ -66,7 +66,7 @@ pub fn hand_over(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> O
     let mut surveyor = args.whose.surveyor(args.whose.local(load)?.as_ref(), io)?;
     let mut survey = args.await_whole(&mut surveyor, io)?;
     failure::all(judge::blockers(&survey, &surveyor.inventory(&survey)?, to))?;
-    let mut changed_at = Instant::now();
+    let (mut changed_at, mut has_said_why) = (Instant::now(), false);
     while let Some(change) = next(&survey, to, args.accept_pause)? {
         let (Change::Add(id) | Change::Remove(id), is_added) = (change, matches!(change, Change::Add(_)));
         let node = &survey.nodes[&id];
@@ -76,13 +76,18 @@ pub fn hand_over(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> O
             error.is_retriable() || matches!(error.code(), Some(ErrorCode::DuplicateVoter | ErrorCode::VoterNotFound))
         };
         match changed {
-            Err(error) if may_pass(&error) && changed_at.elapsed() < PATIENCE => std::thread::sleep(5 * PAUSE),
+            Err(error) if may_pass(&error) && changed_at.elapsed() < PATIENCE => {
+                if !std::mem::replace(&mut has_said_why, true) {
+                    io.notice(format!("waiting for the quorum to accept the change of controller {id}: {error}"));
+                }
+                std::thread::sleep(5 * PAUSE);
+            }
             Err(error) => {
                 return Err(Failure::from(error)
                     .hint("the active controller must reach each new one at its advertised address"));
             }
             Ok(()) => {
-                changed_at = Instant::now();
+                (changed_at, has_said_why) = (Instant::now(), false);
                 say(io, format_args!("controller {id}: {}", if is_added { "votes" } else { "votes no more" }));
             }
         }

@@ -16,6 +16,7 @@ pub mod survey;
 
 use crate::client::{Client, Error};
 use crate::failure::{Failure, Outcome};
+use crate::progress::Progress;
 use client::admin::health::Picture;
 use client::text::{joined, plural};
 use client::{TopicPartition, grouped};
@@ -28,10 +29,14 @@ const OUTAGE_MAX: Duration = Duration::from_secs(120);
 
 /// Repeats a call across failovers and restarts.
 fn patiently<T>(client: &mut Client, mut call: impl FnMut(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
-    let start = Instant::now();
+    let (start, mut progress) = (Instant::now(), None);
     loop {
         match call(client) {
-            Err(error) if error.is_transient() && start.elapsed() < OUTAGE_MAX => std::thread::sleep(POLL),
+            Err(error) if error.is_transient() && start.elapsed() < OUTAGE_MAX => {
+                let progress = progress.get_or_insert_with(|| Progress::begin(client.settings().signs, ""));
+                progress.say(format!("waiting for the cluster: {}", error.to_string().replace("\n ", "")));
+                std::thread::sleep(POLL);
+            }
             result => return result,
         }
     }

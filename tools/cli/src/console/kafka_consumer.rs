@@ -21,7 +21,10 @@ use client::record::Consumed;
 use std::hash::{BuildHasher, RandomState};
 use std::io::ErrorKind;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+/// How long a terminal stays empty before the consumer says that it waits.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// The options of `kafka-console-consumer`.
 #[derive(Clone, Debug, Default, Args)]
@@ -91,8 +94,16 @@ pub fn run(args: &ConsumerArgs, io: &mut Io<'_>) -> Outcome {
     let plan = args.plan(&keys)?;
     let formatter = args.format.formatter()?;
     let client = Client::connect(settings)?;
-    let mut printer =
-        Printer { formatter, io, skips: args.skip_message_on_error, count: 0, is_closed: false, counter: None };
+    let silent_since = io.watched.then(Instant::now);
+    let mut printer = Printer {
+        formatter,
+        io,
+        skips: args.skip_message_on_error,
+        count: 0,
+        is_closed: false,
+        counter: None,
+        silent_since,
+    };
     let outcome = if plan.group.is_none() && args.partition.is_none() {
         consumer::run_listed(client, plan, generated_group()?, interrupt.flag(), &mut printer)
     } else {
@@ -216,6 +227,8 @@ pub(super) struct Printer<'p, 'io> {
     pub(super) is_closed: bool,
     /// Tells a person how far it is whose records go into a file.
     pub(super) counter: Option<Progress>,
+    /// When it started, until a person at the terminal has seen a record or a notice.
+    pub(super) silent_since: Option<Instant>,
 }
 
 impl Printer<'_, '_> {
@@ -249,6 +262,9 @@ impl Sink for Printer<'_, '_> {
     }
 
     fn flush(&mut self) -> Result<bool, Failure> {
+        if self.count == 0 && self.silent_since.take_if(|since| since.elapsed() > SILENCE_MAX).is_some() {
+            self.io.notice("waiting for new records; Ctrl-C stops");
+        }
         match self.io.out.flush() {
             Err(error) if error.kind() == ErrorKind::BrokenPipe => {
                 self.is_left();
@@ -263,6 +279,7 @@ impl Sink for Printer<'_, '_> {
     }
 
     fn notice(&mut self, text: String) {
+        self.silent_since = None;
         self.io.notice(text);
     }
 }

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// `ringlog produce`.
 #[derive(Clone, Debug, Args)]
@@ -116,6 +116,9 @@ pub fn produce(args: &ProduceArgs, io: &mut Io<'_>) -> Outcome {
     let (client, _) = args.cluster.settings(io, &[])?;
     let settings = args.settings(client.request_timeout)?;
     let input = args.input()?;
+    if matches!(input, Input::Lines { prompts: false, .. }) && std::io::stdin().is_terminal() {
+        io.notice("reading records from the terminal; Ctrl-D ends the input");
+    }
     let written = typing::run(Client::connect(client)?, settings, &input, &interrupt, io)?;
     interrupt.end_line(io);
     let _ = writeln!(io.err, "{} written to {}", counted(written, "record"), args.topic);
@@ -300,8 +303,9 @@ pub fn consume(args: &ConsumeArgs, io: &mut Io<'_>) -> Outcome {
     let formatter = args.formatter()?;
     let client = Client::connect(settings)?;
     let counter = (io.watched && crate::io::fills_a_file()).then(|| Progress::begin(Signs::Terminal, "0 records read"));
+    let silent_since = (io.watched && counter.is_none()).then(Instant::now);
     // Who pipes into `head` knows that it closes early.
-    let mut printer = Printer { formatter, io, skips: false, count: 0, is_closed: true, counter };
+    let mut printer = Printer { formatter, io, skips: false, count: 0, is_closed: true, counter, silent_since };
     let outcome = consumer::run(client, plan, interrupt.flag(), &mut printer);
     drop(printer);
     interrupt.end_line(io);

@@ -14,6 +14,7 @@ use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
+use crate::progress::Progress;
 use clap::{Args, Subcommand};
 use cut::IfStuck;
 use primary::{HOW_TO_REACH, Primary, PrimaryArgs};
@@ -218,6 +219,7 @@ fn alive(primary: Primary) -> Result<Box<Client>, Failure> {
 /// Looks at the region until it `is_there`; the last look, and whether it was.
 fn watch(client: &mut Client, mut is_there: impl FnMut(&State) -> bool) -> Result<(State, bool), Failure> {
     let end = Instant::now() + PATIENCE;
+    let _progress = Progress::begin(client.settings().signs, "waiting for the region's controller to apply the change");
     loop {
         let state = State::of(client)?;
         let is_there = is_there(&state);

@@ -17,6 +17,7 @@ use crate::exit::Exit;
 use crate::failure::{self, Failure, Outcome};
 use crate::io::Io;
 use crate::java;
+use crate::progress::Progress;
 use client::admin::log_dirs;
 use client::admin::reassignments::{self, Factor, Refused};
 use moves::Whereabouts;
@@ -204,6 +205,7 @@ fn cancel(args: &ReassignArgs, plan: &Plan, client: &mut Client, io: &mut Io<'_>
 
 fn move_to_folders(client: &mut Client, mut waiting: Folders, within: Duration, io: &mut Io<'_>) -> Outcome {
     let begun = Instant::now();
+    let _progress = Progress::begin(client.settings().signs, "waiting for the brokers to create the replicas to move");
     loop {
         for (replica, folder) in std::mem::take(&mut waiting) {
             if log_dirs::move_replica(client, replica.broker, &replica.partition, &folder)? {

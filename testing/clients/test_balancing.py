@@ -68,8 +68,9 @@ def test_every_command_works_under_load(tmp_path):
     with Cluster([Node(tmp_path, id) for id in (1, 2, 3)], SETTINGS) as cluster:
         cluster.start().create("t", 3, -1, replica_assignment=[[1]] * 3)
         with Load(cluster, "t") as load:
-            assert "t-0 has replication factor 1" in run(cluster, "cluster safe-to-stop 1", 1).out.decode()
             run(cluster, "cluster safe-to-stop 1 --ignore-unreplicated --wait 60")
+            in_vain = run(cluster, "cluster safe-to-stop 1 --wait 3600", 1)
+            assert "t-0 has replication factor 1" in in_vain.out.decode() and "--ignore-unreplicated" in in_vain.err
             assert report(cluster, "cluster rebalance --dry-run")["copies"] == 2
             assert report(cluster, "cluster rebalance")["copies"] == 2
             wait_for(lambda: loads(cluster, "t") == ({1: 1, 2: 1, 3: 1},) * 2)
@@ -100,7 +101,7 @@ def test_every_command_works_under_load(tmp_path):
 
             run(cluster, "topics set-replication-factor t 2")
             await_factor(cluster, "t", 2)
-            assert "min.insync.replicas is 2" in run(cluster, "cluster safe-to-stop 1", 1).out.decode()
+            assert "min.insync.replicas is 2" in run(cluster, "cluster safe-to-stop 1 --wait 3600", 1).out.decode()
 
             # The active controller removes its own vote.
             leaving = controller(cluster)

@@ -9,6 +9,7 @@ import pytest
 
 import servers
 from admin_calls import make_topic
+from clusters import Cluster, Node
 from ours import Running, command, described, ours, wait_for
 
 pytestmark = pytest.mark.ours
@@ -67,3 +68,11 @@ def test_a_terminal_is_told_what_a_command_waits_for(broker, small_topic, line, 
             wait_for(lambda: shown.extend(screen.read(4096) or b"") or said in shown)
         finally:
             tool.kill()
+
+
+def test_safe_to_stop_does_not_wait_for_a_majority_that_cannot_exist(tmp_path):
+    with Cluster([Node(tmp_path, 1), Node(tmp_path, 2)]) as cluster:
+        cluster.start()
+        ran = ours("cluster", "safe-to-stop", 1, "--wait", 3600, "-b", cluster[1].address, code=1)
+        assert "waiting cannot make this safe" in ran.err and "fewer than three voters" in ran.err
+        assert ran.out.startswith(b"node 1 is not safe to stop:\n")

@@ -6,8 +6,10 @@ use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json, signs};
 use crate::progress::Progress;
 use clap::Args;
+use client::admin::balancing;
 use client::admin::health::{self, Risk};
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// Reasons that the table lists. JSON has all.
@@ -24,7 +26,7 @@ pub struct SafeToStopArgs {
     /// The node's id.
     #[arg(value_name = "NODE_ID")]
     node: i32,
-    /// Wait up to this long for it to become safe.
+    /// Wait up to this long for it to become safe, unless waiting cannot help.
     #[arg(long, value_name = "SECONDS", default_value_t = 0)]
     wait: u64,
     /// Accept that partitions with replication factor 1 go offline.
@@ -56,6 +58,7 @@ impl SafeToStopArgs {
     fn risks(&self, io: &mut Io<'_>) -> Result<Vec<Risk>, Failure> {
         let mut client = self.cluster.connect(io)?;
         let (start, progress) = (Instant::now(), Progress::begin(signs(io), "checking the cluster"));
+        let mut has_warned = false;
         loop {
             let is_last = start.elapsed() >= Duration::from_secs(self.wait);
             let described =
@@ -70,13 +73,39 @@ impl SafeToStopArgs {
                     }
                     risks.extend(picture.risks_of_stopping(self.node));
                     risks.retain(|risk| !(self.ignore_unreplicated && matches!(risk, Risk::Unreplicated { .. })));
-                    match risks.first() {
-                        Some(risk) if !is_last => progress.say(format!("waiting: {risk}")),
-                        _ => return Ok(risks),
+                    if is_last {
+                        return Ok(risks);
+                    }
+
+                    // A running job may still move replicas or a vote away.
+                    let mut permanent = picture.permanent(&risks);
+                    if !permanent.is_empty() && balancing::status(&mut client).is_ok_and(|it| it.job.is_some()) {
+                        permanent.clear();
+                    }
+                    if let Some(risk) = permanent.first().filter(|_| !has_warned) {
+                        has_warned = true;
+                        io.notice(format!("waiting cannot make this safe: {risk}; {}", remedy(risk)));
+                    }
+
+                    // A caller that stops the node regardless, like a preStop hook, still gains from replicas that catch up.
+                    let permanent = BTreeSet::from_iter(permanent.into_iter().map(Risk::to_string));
+                    match risks.iter().find(|risk| !permanent.contains(&risk.to_string())) {
+                        Some(risk) => progress.say(format!("waiting: {risk}")),
+                        None => return Ok(risks),
                     }
                 }
             }
             std::thread::sleep(POLL);
         }
+    }
+}
+
+/// What to do about a permanent risk.
+fn remedy(risk: &Risk) -> &'static str {
+    match risk {
+        Risk::Majority { .. } => "with fewer than three voters, stopping one pauses the cluster",
+        Risk::Unreplicated { .. } => "raise its replication factor, or accept that with --ignore-unreplicated",
+        Risk::Hidden { .. } => "run this as a user who may describe all topics",
+        _ => "raise its replication factor above min.insync.replicas",
     }
 }

@@ -59,6 +59,26 @@ impl Picture {
         risks
     }
 
+    /// Those of `risks` that remain even when every node is healthy and caught up.
+    pub fn permanent<'r>(&self, risks: &'r [Risk]) -> Vec<&'r Risk> {
+        // The replicas include those that a reassignment is adding.
+        let topics = self.topics.iter().map(|it| &it.topic);
+        let partitions = topics.flat_map(|topic| topic.partitions.iter().map(move |row| (topic, row)));
+        let replica_counts =
+            partitions.map(|(topic, row)| (format!("{}-{}", topic.name, row.index), row.replicas.len())).collect_map();
+        let has_no_spare =
+            |partition: &String, needed| replica_counts.get(partition).is_some_and(|count| *count <= needed);
+
+        let is_permanent = |risk: &&Risk| match risk {
+            Risk::Majority { needed, .. } => self.voters().count() <= *needed,
+            Risk::MinIsr { partition, needed, .. } => has_no_spare(partition, *needed),
+            Risk::Unreplicated { partition } => has_no_spare(partition, 1),
+            Risk::Hidden { .. } => true,
+            Risk::NoController | Risk::Repair { .. } => false,
+        };
+        risks.iter().filter(is_permanent).collect()
+    }
+
     /// The topics on a running broker that this user may not describe. Metadata omits them, so they would pass unchecked.
     pub fn hidden_risks(&self, client: &mut Client, id: i32) -> Result<Vec<Risk>, Error> {
         if !self.nodes.get(&id).is_some_and(|node| node.is_broker && node.silence.is_none() && !node.is_fenced) {

@@ -76,3 +76,13 @@ def test_safe_to_stop_does_not_wait_for_a_majority_that_cannot_exist(tmp_path):
         ran = ours("cluster", "safe-to-stop", 1, "--wait", 3600, "-b", cluster[1].address, code=1)
         assert "waiting cannot make this safe" in ran.err and "fewer than three voters" in ran.err
         assert ran.out.startswith(b"node 1 is not safe to stop:\n")
+
+
+def test_a_topic_is_purged_without_naming_its_partitions(broker, topic):
+    at = ("-b", broker.address)
+    for partition in range(3):
+        ours("produce", topic, "-p", partition, *at, stdin=b"a\nb\n")
+    ours("delete-records", f"{topic}:all:end", f"{topic}:1:1", *at)
+    assert ours("consume", topic, "--exit", *at).out == b"b\n"
+    assert ours("delete-records", f"{topic}:all:end", *at).out.decode() == "".join(f"{topic}-{n} begins at 2.\n" for n in range(3))
+    ours("delete-records", f"{topic}-missing:all:end", *at, code=5)

@@ -1,6 +1,7 @@
 //! `ringlog delete-records`: `TOPIC:PARTITION:OFFSET` on the command line, or Kafka's file.
 
 use super::plan;
+use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::ClusterArgs;
@@ -14,7 +15,7 @@ use std::path::PathBuf;
 pub struct DeleteRecordsArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Partitions with their new log start offset; `end` empties the partition.
+    /// Partitions with their new log start offset; `end` empties the partition, and `orders:all:end` the whole topic.
     #[arg(value_name = "TOPIC:PARTITION:OFFSET", required_unless_present = "file", value_parser = until)]
     partitions: Vec<Until>,
     /// Read them from a JSON file in the format of kafka-delete-records.
@@ -22,11 +23,22 @@ pub struct DeleteRecordsArgs {
     file: Option<PathBuf>,
 }
 
+/// Stands for every partition of a topic.
+const ALL: i32 = -1;
+
 fn until(text: &str) -> Result<Until, String> {
     let parts: Vec<&str> = text.rsplitn(3, ':').collect();
-    let [offset, partition, topic] = parts[..] else { return Err("expected TOPIC:PARTITION:OFFSET".to_owned()) };
-    let partition =
-        partition.parse().ok().filter(|number| *number >= 0).ok_or("the partition must be a non-negative integer")?;
+    let [offset, partition, topic] = parts[..] else {
+        return Err("expected TOPIC:PARTITION:OFFSET; TOPIC:all:end empties a topic".to_owned());
+    };
+    let partition = match partition {
+        "all" => ALL,
+        digits => digits
+            .parse()
+            .ok()
+            .filter(|number| *number >= 0)
+            .ok_or("the partition must be a non-negative integer, or `all`")?,
+    };
     let offset = match offset {
         "end" => -1,
         digits => digits
@@ -45,6 +57,7 @@ pub fn run(args: &DeleteRecordsArgs, io: &mut Io<'_>) -> Outcome {
         None => args.partitions.clone(),
     };
     let mut client = args.cluster.connect(io)?;
+    let plan = expand(&mut client, plan)?;
     let mut failures = Vec::new();
     for row in purge(&mut client, &plan)? {
         match row.result {
@@ -53,6 +66,20 @@ pub fn run(args: &DeleteRecordsArgs, io: &mut Io<'_>) -> Outcome {
         }
     }
     crate::failure::all(failures)
+}
+
+/// Replaces `all` with the partitions of its topic, except those that are named themselves.
+fn expand(client: &mut Client, plan: Vec<Until>) -> Result<Vec<Until>, Failure> {
+    let (whole, mut named): (Vec<Until>, Vec<Until>) = plan.into_iter().partition(|it| it.partition == ALL);
+    for until in whole {
+        let cluster = client.metadata(Topics::Named(&[&until.topic]))?;
+        for partition in cluster.require(&until.topic)?.partitions.iter().map(|it| it.index) {
+            if !named.iter().any(|it| it.partition == partition && it.topic == until.topic) {
+                named.push(Until { partition, ..until.clone() });
+            }
+        }
+    }
+    Ok(named)
 }
 
 #[cfg(test)]

@@ -86,3 +86,8 @@ def test_a_topic_is_purged_without_naming_its_partitions(broker, topic):
     assert ours("consume", topic, "--exit", *at).out == b"b\n"
     assert ours("delete-records", f"{topic}:all:end", *at).out.decode() == "".join(f"{topic}-{n} begins at 2.\n" for n in range(3))
     ours("delete-records", f"{topic}-missing:all:end", *at, code=5)
+
+
+def test_all_settings_include_the_default_durability(broker, small_topic):
+    out = ours("configs", "describe", "topic", small_topic, "--all", "-b", broker.address).out.decode()
+    assert re.findall(r"(?m)^durability +(\S+)", out) == ["fsync"]

@@ -141,7 +141,7 @@ fn set(text: &str) -> Result<Change, Failure> {
 
 fn describe(client: &mut Client, resource: &Resource, all: bool, output: Output, io: &mut Io<'_>) -> Outcome {
     configs::require(client, resource)?;
-    let entries = resource.read(client, all)?;
+    let entries = read(client, resource, all)?;
     if all && resource.kind == Kind::Topics {
         durability_notice(client, resource, &entries).into_iter().for_each(|notice| io.notice(notice));
     }
@@ -156,6 +156,19 @@ fn describe(client: &mut Client, resource: &Resource, all: bool, output: Output,
         table.row(vec![entry.name.clone(), shown(entry), entry.source.name().to_owned()]);
     }
     Ok(table.print(io.out)?)
+}
+
+/// With `all`, includes `durability`. A broker lists it only if it is not the default, so that its list matches Kafka's.
+fn read(client: &mut Client, resource: &Resource, all: bool) -> Result<Vec<Entry>, Failure> {
+    let mut entries = resource.read(client, all)?;
+    let has_durability = matches!(resource.kind, Kind::Topics | Kind::Brokers) && !resource.name.is_empty();
+    if all
+        && has_durability
+        && let Err(at) = entries.binary_search_by(|entry| entry.name.as_str().cmp("durability"))
+    {
+        entries.splice(at..at, resource.entry(client, "durability")?);
+    }
+    Ok(entries)
 }
 
 /// Lists each replica's durability if one differs from what is `shown`. A broker knows only its own configuration file.
@@ -183,7 +196,7 @@ fn describe_each(client: &mut Client, kind: KindArg, all: bool, output: Output, 
     let mut documents = Vec::new();
     let mut table = Table::new(&["ENTITY", "NAME", "VALUE", "SOURCE"]);
     for name in resource::list(client, kind)? {
-        let entries = Resource::new(kind, name.clone()).read(client, all)?;
+        let entries = read(client, &Resource::new(kind, name.clone()), all)?;
         let configs: Vec<Value> = entries.iter().map(json::config).collect();
         if !entries.is_empty() {
             documents.push(json!({ "type": kind.singular(), "name": name, "configs": configs }));

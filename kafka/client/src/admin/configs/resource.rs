@@ -179,6 +179,15 @@ impl Resource {
         Ok(entries)
     }
 
+    /// One setting, requested by name; none if the broker does not have it.
+    pub fn entry(&self, client: &mut Client, key: &str) -> Result<Option<Entry>, Error> {
+        let mut request = describe_request(self.kind.code(), [&*self.name]);
+        request.resources[0].configuration_keys = Some(vec![key.into()]);
+        let answer = self.ask(client, &request)?;
+        let response = answer.read();
+        Ok(response.results.first().and_then(|result| result.configs.iter().find(|it| it.name == key)).map(Entry::new))
+    }
+
     /// The value of `key` on one broker, without retries; none if that broker does not report it.
     pub fn value_on(&self, client: &mut Client, broker: i32, key: &str, timeout: Duration) -> Option<String> {
         let mut request = describe_request(self.kind.code(), [&*self.name]);

@@ -226,7 +226,7 @@ impl Cli {
         if names.contains(&word) || cli::applet::tool(&program, word.as_ref()).is_some() {
             return None;
         }
-        cli::suggest::nearest(word, names).map(str::to_owned)
+        cli::usage::command_for(word).or_else(|| cli::suggest::nearest(word, names)).map(str::to_owned)
     }
 
     /// What a whole command line, with the program's name in front, asks for.

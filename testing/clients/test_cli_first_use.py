@@ -91,3 +91,25 @@ def test_a_topic_is_purged_without_naming_its_partitions(broker, topic):
 def test_all_settings_include_the_default_durability(broker, small_topic):
     out = ours("configs", "describe", "topic", small_topic, "--all", "-b", broker.address).out.decode()
     assert re.findall(r"(?m)^durability +(\S+)", out) == ["fsync"]
+
+
+def test_a_time_in_m_is_stated_in_minutes(broker, topic_name):
+    for line in (["topics", "create", topic_name, "-c"], ["configs", "set", "topic", topic_name]):
+        assert "retention.ms=6m means 6 minutes (360000 ms)" in ours(*line, "retention.ms=6m", "-b", broker.address).err
+    assert ours(*line, "retention.ms=6min", "-b", broker.address).err == ""
+
+
+def test_a_read_only_setting_names_its_dynamic_form(broker):
+    err = ours("configs", "set", "broker", "default", "log.retention.hours=1", "-b", broker.address, code=1).err
+    assert "hint: set log.retention.ms instead" in err
+
+
+@pytest.mark.parametrize("word, meant", [("status", "cluster status"), ("serve", "start")])
+def test_a_command_of_other_programs_suggests_ours(word, meant):
+    assert f"did you mean `{meant}`?" in ours(word, code=2).err
+
+
+def test_an_offset_beyond_the_end_says_where_the_partition_ends(broker, small_topic):
+    ours("produce", small_topic, "-b", broker.address, stdin=b"a\nb\n")
+    ran = ours("consume", small_topic, "-p", 0, "--offset", 99, "--exit", "-b", broker.address)
+    assert ran.out == b"" and f"{small_topic}-0 ends at offset 2" in ran.err

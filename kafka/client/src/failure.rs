@@ -102,6 +102,14 @@ pub fn all(failures: Vec<Failure>) -> Outcome {
     Err(first)
 }
 
+/// Read-only broker settings, each with the dynamic setting that overrides it.
+const DYNAMIC_FORMS: [(&str, &str); 4] = [
+    ("log.retention.hours", "log.retention.ms"),
+    ("log.retention.minutes", "log.retention.ms"),
+    ("log.roll.hours", "log.roll.ms"),
+    ("log.roll.jitter.hours", "log.roll.jitter.ms"),
+];
+
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let exit = match &error {
@@ -148,7 +156,10 @@ impl From<Error> for Failure {
             ),
             // Kafka has no error code of its own for a read-only setting.
             Error::Refused { message: Some(message), .. } if message.contains("Cannot update these configs dynamically") => {
-                failure.hint("set it in server.properties or with --override, and restart each broker")
+                failure.hint(match DYNAMIC_FORMS.iter().find(|(fixed, _)| message.contains(fixed)) {
+                    Some((fixed, dynamic)) => format!("set {dynamic} instead: it overrides {fixed}, and needs no restart"),
+                    None => "set it in server.properties or with --override, and restart each broker".to_owned(),
+                })
             }
             _ => failure,
         }

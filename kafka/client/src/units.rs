@@ -32,6 +32,13 @@ pub fn plain(setting: &str, value: &str) -> String {
     number.map_or_else(|| value.to_owned(), |number| number.to_string())
 }
 
+/// What to tell a user who gave a time in `m`, which could be taken for months.
+pub fn minutes_notice(setting: &str, value: &str) -> Option<String> {
+    let minutes: u64 = value.strip_suffix('m')?.trim_end().parse().ok()?;
+    let (ms, minutes) = (plain(setting, value), crate::text::counted(minutes, "minute"));
+    (ms != value).then(|| format!("{setting}={value} means {minutes} ({ms} ms); write months as days, as in 180d"))
+}
+
 /// The same failure with the units, if a broker refused a value as no number.
 pub fn explain(failure: Failure) -> Failure {
     if !failure.message.contains("Not a number") {

@@ -61,6 +61,17 @@ const ADVICE: &[Advice] = &[
     ("groups", "--describe", "ringlog groups describe GROUP; kafka-consumer-groups takes --describe"),
 ];
 
+/// The command that other programs call `word`.
+pub fn command_for(word: &str) -> Option<&'static str> {
+    match word {
+        "status" | "health" => Some("cluster status"),
+        "serve" | "server" | "run" => Some("start"),
+        "stop" => Some("kafka-server-stop"),
+        "lag" => Some("groups status"),
+        _ => None,
+    }
+}
+
 /// What is wrong with a line, in clap's words.
 const WRONG: [ContextKind; 3] = [ContextKind::InvalidArg, ContextKind::InvalidSubcommand, ContextKind::InvalidValue];
 

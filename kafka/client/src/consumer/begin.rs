@@ -53,8 +53,13 @@ impl Consumer<'_> {
             Some(bound) => self.offsets(places, bound)?,
             None => BTreeMap::new(),
         };
+        let stops_at_end = self.plan.until == Some(Bound::At(At::Latest));
         for (place, offset) in starts {
             let until = untils.get(&place).copied();
+            if let Some(end) = until.filter(|end| stops_at_end && offset > *end && without.contains(&place)) {
+                self.sink
+                    .notice(format!("{}-{} ends at offset {end}, so there is no offset {offset}", place.0, place.1));
+            }
             if self.plan.group.is_some() && !without.contains(&place) {
                 self.committed.insert(place.clone(), offset);
             }

@@ -124,7 +124,7 @@ pub fn run(args: &ConfigsArgs, io: &mut Io<'_>) -> Outcome {
             describe_each(&mut cluster.connect(io)?, *kind, *all, *output, io)
         }
         Action::Set { cluster, entity, settings, dry_run } => {
-            let changes = settings.iter().map(|text| set(text)).collect::<Result<Vec<_>, _>>()?;
+            let changes = settings.iter().map(|text| set(text, io)).collect::<Result<Vec<_>, _>>()?;
             apply(cluster, &Resource::parse(entity.kind.into(), &entity.name)?, &changes, *dry_run, io)
         }
         Action::Unset { cluster, entity, settings, dry_run } => {
@@ -134,8 +134,9 @@ pub fn run(args: &ConfigsArgs, io: &mut Io<'_>) -> Outcome {
     }
 }
 
-fn set(text: &str) -> Result<Change, Failure> {
+fn set(text: &str, io: &mut Io<'_>) -> Result<Change, Failure> {
     let (name, value) = text.split_once('=').ok_or_else(|| Failure::usage(format!("{text}: expected NAME=VALUE")))?;
+    client::units::minutes_notice(name.trim(), value.trim()).into_iter().for_each(|notice| io.notice(notice));
     Ok(Change::parse(name, value))
 }
 

@@ -104,7 +104,7 @@ pub fn run(args: &TopicsArgs, io: &mut Io<'_>) -> Outcome {
         }
         Action::Describe { cluster, topics, output } => describe(&mut cluster.connect(io)?, topics, *output, io),
         Action::Create { cluster, topic, partitions, replication_factor, config, if_not_exists, dry_run } => {
-            let configs = config.iter().map(|text| setting(text)).collect::<Result<_, _>>()?;
+            let configs = config.iter().map(|text| setting(text, io)).collect::<Result<_, _>>()?;
             let (partitions, replication_factor) = (*partitions, *replication_factor);
             let topic =
                 NewTopic { name: topic.clone(), partitions, replication_factor, assignment: Vec::new(), configs };
@@ -116,10 +116,11 @@ pub fn run(args: &TopicsArgs, io: &mut Io<'_>) -> Outcome {
     }
 }
 
-fn setting(text: &str) -> Result<(String, String), Failure> {
+fn setting(text: &str, io: &mut Io<'_>) -> Result<(String, String), Failure> {
     let (name, value) =
         text.split_once('=').ok_or_else(|| Failure::usage(format!("--config {text}: expected NAME=VALUE")))?;
     let (name, value) = (name.trim(), value.trim());
+    client::units::minutes_notice(name, value).into_iter().for_each(|notice| io.notice(notice));
     Ok((name.to_owned(), client::units::plain(name, value)))
 }
 

@@ -16,6 +16,8 @@ pub struct PlanFile {
     pub rows: Vec<(u64, Row)>,
     /// The line of a first row that has no numbers and unknown titles, and was taken for a header.
     pub unknown_header: Option<u64>,
+    /// The titles of columns that are not used.
+    pub ignored_columns: Vec<String>,
 }
 
 /// The index of each column.
@@ -50,6 +52,9 @@ impl PlanFile {
                 continue;
             }
             if let Some(titled) = Columns::titled(&cells) {
+                let used = [titled.group, Some(titled.topic), Some(titled.partition), Some(titled.offset)];
+                let ignored = cells.iter().enumerate().filter(|(at, _)| !used.contains(&Some(*at)));
+                file.ignored_columns = ignored.map(|(_, title)| title.trim().to_owned()).collect();
                 header = Some(titled);
                 continue;
             }
@@ -148,6 +153,12 @@ mod tests {
         ] {
             assert_eq!(rows(text), ["g/t-0@1", "g/t-1@2"], "{text:?}");
         }
+    }
+
+    #[test]
+    fn other_columns_are_reported() {
+        let file = PlanFile::parse("topic,partition,offset,app\nt,0,1,g\n").unwrap();
+        assert_eq!(file.ignored_columns, ["app"]);
     }
 
     #[test]

@@ -28,10 +28,8 @@ pub(super) fn read(path: &Path, args: &CommonArgs, groups: &[String], io: &mut I
             invalid("the plan's lines name no group, but several were specified: expected group,topic,partition,offset")
         })?;
         let Some(group) = selected.get(written.as_str()).or_else(|| selected.get(written.trim())) else {
-            unused
-                .entry(format!("group `{}` is not selected; --group selects it", escaped(&written)))
-                .or_default()
-                .push(line);
+            let why = format!("group `{}` is not selected; --group selects it", escaped(&written));
+            unused.entry(why).or_default().push(line);
             continue;
         };
 
@@ -49,6 +47,9 @@ pub(super) fn read(path: &Path, args: &CommonArgs, groups: &[String], io: &mut I
         lines.reverse();
         let (noun, verb) = if lines.len() == 1 { ("line", "is") } else { ("lines", "are") };
         io.notice(format!("{}: {noun} {} {verb} not used: {why}", path.display(), ranges(&lines)));
+    }
+    for title in file.ignored_columns {
+        io.notice(format!("{}: column `{title}` is not used", path.display()));
     }
     Ok(plans)
 }

@@ -43,7 +43,7 @@ pub(crate) fn ours(views: &Views<'_>, out: &mut Exposition<'_>) {
         ("ringlog_group_lag_records", "Consumer lag in records.", |rows| {
             rows.iter().map(|it| it.lag).sum::<u64>() as f64
         }),
-        ("ringlog_group_lag_seconds", "Consumer lag in seconds (a lower bound).", |rows| {
+        ("ringlog_group_lag_seconds", "Age of the oldest unread record, in seconds.", |rows| {
             rows.iter().map(|it| it.lag_ms).max().unwrap_or(0) as f64 / 1e3
         }),
     ];

@@ -1,4 +1,4 @@
-//! Where a log has ended at moments, from which follows how long a record has waited. No record is read for that.
+//! A log's end offset over time, which gives a lower bound for how long a record has waited.
 
 /// Points that are kept of one log.
 const POINTS_MAX: usize = 32;
@@ -24,6 +24,11 @@ impl Ends {
     /// At that moment, or at the first that is known.
     pub(super) fn at(&self, ms: i64) -> Option<i64> {
         self.0.iter().rfind(|(at_ms, _)| *at_ms <= ms).or(self.0.first()).map(|(_, end)| *end)
+    }
+
+    /// Whether the log was seen before it had the record at `offset`.
+    pub(super) fn has_seen_arrive(&self, offset: i64) -> bool {
+        self.0.first().is_some_and(|(_, end)| *end <= offset)
     }
 
     /// By when the record at `offset` was there; `None` if it is not yet.

@@ -4,6 +4,7 @@
 mod ends;
 mod round;
 mod shares;
+mod time_lag;
 mod webhook;
 
 use crate::{Node, Settings, lock};

@@ -2,6 +2,7 @@
 
 use super::ends::Ends;
 use super::shares::{self, Samples};
+use super::time_lag::TimeLags;
 use super::{Group, Judging, Row, View};
 use crate::now_ms;
 use client::admin::groups::any;
@@ -29,7 +30,7 @@ pub(super) const GROUPS_AT_ONCE: usize = 200;
 
 pub(super) type Place = (Arc<str>, i32);
 /// By topic: its id, and start and ends of each partition.
-type Logs = HashMap<String, (Uuid, Vec<(i64, Ends)>)>;
+pub(super) type Logs = HashMap<String, (Uuid, Vec<(i64, Ends)>)>;
 
 /// What is carried from round to round.
 pub(super) struct Watcher {
@@ -42,6 +43,7 @@ pub(super) struct Watcher {
     windows: BTreeMap<String, BTreeMap<Place, Arc<Window>>>,
     shares: HashMap<String, Samples>,
     logs: Logs,
+    time_lags: TimeLags,
 }
 
 #[derive(Default)]
@@ -59,8 +61,8 @@ impl Members {
 
 impl Watcher {
     pub(super) fn new(judging: Judging) -> Watcher {
-        let (commits, windows, shares, logs) = Default::default();
-        Watcher { judging, client: None, commits, looked_ms: None, windows, shares, logs }
+        let (commits, windows, shares, logs, time_lags) = Default::default();
+        Watcher { judging, client: None, commits, looked_ms: None, windows, shares, logs, time_lags }
     }
 
     pub(super) fn forget(&mut self, all: Vec<(String, Option<String>)>) {
@@ -84,8 +86,14 @@ impl Watcher {
         self.give_lags(&mut client, &cluster);
         let (members, share_groups) = members(&mut client, &cluster)?;
         shares::sample(&mut self.shares, &mut client, &share_groups, self.judging.intervals);
+
+        let mut view = self.view(cluster, members);
+        self.time_lags.measure(&mut view.groups, &self.logs, view.seen_ms, |from, limits| {
+            let leader = view.cluster.leader(from.topic, from.partition).ok()?;
+            client.fetch(leader, &[from], limits).ok()?.pop()
+        });
         self.client = Some(client);
-        Ok(self.view(cluster, members))
+        Ok(view)
     }
 
     fn read_commits(&mut self, client: &mut Client, cluster: &Cluster) -> Result<(), Failure> {
@@ -233,9 +241,8 @@ impl Watcher {
                     now_ms,
                     tolerance,
                 );
-                let lag_ms = ends.arrival_ms(last.offset).map_or(0, |ms| (now_ms - ms).max(0));
                 let (topic, owner) = (Arc::clone(&place.0), own.owners.get(place).filter(|_| share.is_none()).cloned());
-                Some(Row { topic, partition: place.1, window: Arc::clone(window), lag, lag_ms, verdict, owner })
+                Some(Row { topic, partition: place.1, window: Arc::clone(window), lag, lag_ms: 0, verdict, owner })
             };
             let rows = Vec::from_iter(windows.iter().filter_map(row));
             let status = rows.iter().map(|row| row.verdict.status).max().unwrap_or(Status::Ok).min(Status::Err);

@@ -1,0 +1,65 @@
+"""Time lag is the age of the first unread record. If this breaks, an operator who looks because of an incident sees about zero."""
+import time
+
+import pytest
+from admin_calls import delete_records
+from ours import wait_for
+from transactors import begin, initialized
+from watched import Watched, commit, create, produce, series
+
+pytestmark = pytest.mark.ours
+HOUR_MS = 3_600_000
+
+
+def hours_old(*ages):
+    return [{"value": b"v", "partition": 0, "timestamp": int(time.time() * 1000 - age * HOUR_MS)} for age in ages]
+
+
+def seconds(broker, group):
+    return wait_for(lambda: series(broker.scrape("groups"), "ringlog_group_lag_seconds", group=group))[0]
+
+
+def fetches(broker, topic):
+    return sum(series(broker.scrape("jmx"), "kafka_server_brokertopicmetrics_totalfetchrequests_total", topic=topic))
+
+
+def rounds(broker, count):
+    """Waits for that many evaluations."""
+    seen = set()
+    wait_for(lambda: seen.update(series(broker.scrape("groups"), "ringlog_cluster_seen_timestamp_seconds")) or len(seen) > count, seconds=120)
+
+
+def test_the_first_scrape_has_the_age_of_the_first_unread_record():
+    with Watched() as broker:
+        create(broker.address, ["plain", "purged", "future", "marker"])
+        for topic in ("plain", "purged"):
+            produce(broker.address, topic, hours_old(5, 4, 3))
+        delete_records(broker.client, "purged", 0, 2)
+        produce(broker.address, "future", hours_old(-0.5))
+        begin(initialized(broker.client, "t"), "marker", b"read", partition=0).commit_transaction(60)
+        for topic, offset in {"plain": 1, "purged": 0, "future": 0, "marker": 1}.items():
+            commit(broker.address, topic, topic, {0: offset})
+
+        assert [round(seconds(broker, group) / 3600) for group in ("plain", "purged")] == [4, 3]
+        wait_for(lambda: 0 < seconds(broker, "future") < 600)
+        wait_for(lambda: series(broker.scrape("groups"), "ringlog_group_lag_records", group="marker") == [1] and seconds(broker, "marker") == 0)
+
+        assert fetches(broker, "plain") == 1, "a timestamp is kept while the offset stays"
+        for offset, hours in [(2, 3), (3, 0)]:
+            commit(broker.address, "plain", "plain", {0: offset})
+            wait_for(lambda hours=hours: round(seconds(broker, "plain") / 3600) == hours)
+
+
+def test_many_lagging_partitions_are_read_in_turn():
+    with Watched({"durability": "none"}) as broker:
+        create(broker.address, ["wide"], 100)
+        produce(broker.address, "wide", [record | {"partition": partition} for partition in range(100) for record in hours_old(2)])
+        for group in "abc":
+            commit(broker.address, group, "wide", dict.fromkeys(range(100), 0))
+
+        counts = set()
+        seconds(broker, "a")
+        wait_for(lambda: counts.add(fetches(broker, "wide")) or max(counts) >= 300, seconds=120)
+        assert min(counts) <= 256 and max(counts) == 300
+        rounds(broker, 1)
+        assert [round(seconds(broker, group) / 3600) for group in "abc"] == [2] * 3

@@ -6,8 +6,11 @@
 use crate::output;
 use broker::loggers::{Level, Loggers, ROOT};
 use std::collections::BTreeMap;
+use std::fmt::Write;
 use std::io::IsTerminal;
 use std::sync::{Mutex, OnceLock, PoisonError};
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
@@ -29,6 +32,28 @@ struct Started {
     others: Vec<String>,
 }
 
+/// Formats an event's message and fields on one line. Clients choose names that appear there, and must not be able to forge a line
+/// or control a terminal.
+struct EscapedFields;
+
+impl<'writer> FormatFields<'writer> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, writer: Writer<'writer>, fields: R) -> std::fmt::Result {
+        DefaultFields::new().format_fields(Writer::new(&mut Escaping(writer)), fields)
+    }
+}
+
+struct Escaping<'a>(Writer<'a>);
+
+impl Write for Escaping<'_> {
+    fn write_str(&mut self, text: &str) -> std::fmt::Result {
+        // Beside control characters: Unicode's line and paragraph separators, and those that reorder text.
+        let is_unsafe = |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        text.chars().try_for_each(|c| {
+            if is_unsafe(c) { write!(self.0, "{}", c.escape_default()) } else { self.0.write_char(c) }
+        })
+    }
+}
+
 /// Sends events to standard error, filtered by RUST_LOG.
 pub fn init() {
     let (filter, said, error) = match std::env::var("RUST_LOG") {
@@ -43,7 +68,7 @@ pub fn init() {
     };
     let (filter, handle) = reload::Layer::new(filter);
     let shown = fmt::layer().with_writer(output::err).with_ansi(std::io::stderr().is_terminal()).with_target(false);
-    tracing_subscriber::registry().with(filter).with(shown).init();
+    tracing_subscriber::registry().with(filter).with(shown.fmt_fields(EscapedFields)).init();
     // Whoever calls twice keeps the first filter, as `init` does.
     let _ = FILTER.set((handle, started(&said)));
     if let Some(error) = error {

@@ -16,6 +16,7 @@ mod reassign;
 mod region;
 mod reports;
 pub(crate) mod single_node;
+mod summary;
 mod takeover;
 mod upgrade;
 

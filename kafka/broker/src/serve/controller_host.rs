@@ -2,6 +2,7 @@
 //!
 //! Shard 0 has the controller while the node leads the quorum. Clients reach it through `cluster::forward`.
 
+use super::admin_log::{Requester, Uncommitted};
 use super::{local_configs, stores};
 use crate::access::Access;
 use crate::api::answer::{Answer, Change, Planner, Planning};
@@ -39,6 +40,7 @@ pub(crate) struct ControllerHost<C> {
     pub(super) failure: Option<String>,
     /// By order of arrival.
     waiting: Vec<Waiting>,
+    uncommitted: Uncommitted,
     /// Requests that came before the first image did.
     early: Vec<Request<C>>,
     /// Requests that wait until their key or trust stores have been tried, by ticket.
@@ -56,6 +58,7 @@ impl<C: Chunk> ControllerHost<C> {
             envelopes: FxHashMap::default(),
             failure: None,
             waiting: Vec::new(),
+            uncommitted: Uncommitted::default(),
             early: Vec::new(),
             trials: FxHashMap::default(),
             refusals_told: Vec::new(),
@@ -232,9 +235,13 @@ impl<S: Store> Broker<S> {
             }
             _ => false,
         };
+        let changes = Uncommitted::summary(plan.as_ref(), &newest);
         let mut ticket = plan.and_then(|plan| controller.stage(plan));
         if ticket.is_none() && needs_commit {
             ticket = controller.confirm_leadership();
+        }
+        if let Some(ticket) = ticket.filter(|_| !changes.is_empty()) {
+            self.controller_host.uncommitted.insert(ticket, Requester::new(&request.client, &request.header), changes);
         }
         self.controller_host.set_loggers(loggers, &mut self.effects);
 
@@ -283,6 +290,7 @@ impl<S: Store> Broker<S> {
     /// This node is not the active controller any more. Whether its changes count, the next one decides.
     pub(super) fn resign_controller(&mut self) {
         self.controller_host.controller = None;
+        self.controller_host.uncommitted.handle_resignation();
         for waiter in self.controller_host.take(|_| true) {
             self.resolve(waiter, Err(ErrorCode::NotController));
         }
@@ -298,6 +306,7 @@ impl<S: Store> Broker<S> {
                 // The shards get what the quorum commits, as those of every other node do.
                 ControllerOutput::Publish(image) => controller.applied(CONTROLLER, image.version()),
                 ControllerOutput::Done { ticket, result } => {
+                    self.controller_host.uncommitted.handle_done(ticket, result);
                     for waiter in self.controller_host.take(|waiting| waiting.ticket == ticket) {
                         self.resolve(waiter, result);
                     }

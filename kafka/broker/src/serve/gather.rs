@@ -1,6 +1,7 @@
 //! The parts of one request while they are out at the shards that own their partitions: split, gathered, answered.
 //! Produce requests wait in `pending_produces` instead.
 
+use super::admin_log::Requester;
 use super::deadlines::Deadlines;
 use super::pending_produces::Part;
 use crate::connections::sessions::{Place, Told, Want};
@@ -40,7 +41,7 @@ pub(crate) struct AskedTopic {
 pub(crate) enum GatherKind {
     Fetch(api::k01_fetch::FetchWait),
     ListOffsets,
-    DeleteRecords,
+    DeleteRecords(Box<Requester>),
     EpochEnd,
     Producers,
     Moves,
@@ -377,7 +378,7 @@ impl<S: Store> Broker<S> {
                 api::k01_fetch::finish(self, &gather, wait);
             }
             GatherKind::ListOffsets => api::k02_list_offsets::finish(self, &gather),
-            GatherKind::DeleteRecords => api::k21_delete_records::finish(self, &gather),
+            GatherKind::DeleteRecords(_) => api::k21_delete_records::finish(self, &gather),
             GatherKind::EpochEnd => api::k23_offset_for_leader_epoch::finish(self, &gather),
             GatherKind::Producers => api::k61_describe_producers::finish(self, &gather),
             GatherKind::Markers(markers) => api::k27_write_txn_markers::finish(self, &gather, markers),

@@ -8,6 +8,7 @@
 //! `partitions` drives the partitions, [`controller_host`] the controller; `coordinators` hosts what [`groups`] and
 //! `transactions` drive. `follow_image` does what newer metadata says. [`cluster`] drives all that speaks to other nodes.
 
+pub(crate) mod admin_log;
 pub mod api;
 pub(crate) mod broker;
 pub(crate) mod cluster;

@@ -180,6 +180,11 @@ impl Acls {
         self.by_id.contains_key(&id)
     }
 
+    /// The ACL with this id.
+    pub fn get(&self, id: Uuid) -> Option<&Acl> {
+        self.by_id.get(&id).map(|acl| &**acl)
+    }
+
     /// Adds one.
     pub fn insert(&mut self, id: Uuid, acl: Acl) {
         self.remove(id);

@@ -9,6 +9,7 @@
 use crate::metadata::TopicImage;
 use crate::partition::ask::{Ask, Tell};
 use crate::request::{Disconnect, Request};
+use crate::serve::admin_log::Requester;
 use crate::serve::gather::{Gather, GatherKind, Parts};
 use crate::{Broker, Store};
 use protocol::messages::delete_records::{
@@ -34,7 +35,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     }
     let deadline_ms =
         broker.image.has_peers().then(|| broker.now.mono_ms + u64::from(body.timeout_ms.max(0).unsigned_abs()));
-    broker.gather(request.origin, &request.header, deadline_ms, parts, GatherKind::DeleteRecords);
+    let kind = GatherKind::DeleteRecords(Box::new(Requester::new(&request.client, &request.header)));
+    broker.gather(request.origin, &request.header, deadline_ms, parts, kind);
     Ok(())
 }
 
@@ -56,7 +58,26 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
     let topics =
         gather.results(encode).map(|(name, partitions)| DeleteRecordsTopicResult { name: name.into(), partitions });
     let response = DeleteRecordsResponse { topics: topics.collect(), ..DeleteRecordsResponse::default() };
+    if let GatherKind::DeleteRecords(requester) = &gather.kind {
+        response.topics.iter().for_each(|topic| log(requester, topic));
+    }
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
+}
+
+fn log(requester: &Requester, topic: &DeleteRecordsTopicResult<'_>) {
+    for DeleteRecordsPartitionResult { partition_index, low_watermark, error_code } in &topic.partitions {
+        let partition = format!("{}-{partition_index}", topic.name);
+        match ErrorCode::try_from(*error_code) {
+            Ok(ErrorCode::None) => {
+                requester.log(format_args!("Deleted the records of {partition} before offset {low_watermark}"))
+            }
+            // The leader has deleted them, and waits for its followers.
+            Ok(code @ ErrorCode::RequestTimedOut) => {
+                requester.log(format_args!("Unconfirmed ({code}): Deleted records of {partition}"))
+            }
+            _ => {}
+        }
+    }
 }
 
 fn encode<C>(partition_index: i32, slot: &Option<Tell<C>>) -> DeleteRecordsPartitionResult {

@@ -6,6 +6,7 @@
 use crate::group::ask::{GroupAnswer, GroupQuestion};
 use crate::group::ids::GroupId;
 use crate::request::{Disconnect, Request};
+use crate::serve::admin_log::Requester;
 use crate::serve::group_gather::GroupGather;
 use crate::{Broker, Store};
 use protocol::messages::delete_groups_v3::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
@@ -31,5 +32,10 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tel
         _ => None,
     });
     let response = DeleteGroupsResponse { results: results.collect(), ..DeleteGroupsResponse::default() };
+
+    let requester = Requester::new(&gather.client, &gather.header);
+    for deleted in response.results.iter().filter(|result| result.error_code == 0) {
+        requester.log(format_args!("Deleted group {}", security::printable(&deleted.group_id)));
+    }
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
 }

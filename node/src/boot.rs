@@ -24,6 +24,7 @@ use crate::sys::{self, Signals};
 use crate::transports::{self, PrepareError, Prepared};
 use crate::zookeeper::{ZooKeeper, ZooKeeperError};
 use broker::BrokerSettings;
+use broker::config::broker::HOST_DEFAULT_PREFIX;
 use broker::config::resource::ResourceType;
 use broker::config::{Layers, TopicSettings, Values};
 use broker::metadata::features::BOOTSTRAP_PREFIX;
@@ -400,6 +401,7 @@ fn settings(
     broker.cluster_id = Some(identity.cluster_id.clone());
     broker.incarnation = u64::from_ne_bytes(security::random());
     let (live, none) = (live(config)?, Values::new());
+    broker.statics.extend(host_defaults(config, &live, shown.join(",")));
     for bound in sockets {
         live.admission.add_listener(bound.name.clone(), bound.addresses().collect());
     }
@@ -438,6 +440,18 @@ fn settings(
         pushes: None,
         broker: Arc::new(broker),
     })
+}
+
+/// The defaults that depend on this host, for DescribeConfigs.
+fn host_defaults(config: &Config, live: &Live, log_dirs: String) -> impl Iterator<Item = (String, String)> {
+    let connections = ConnectionBudget::share(live.descriptors, usize::MAX, None).max.min(i32::MAX as usize);
+    let mut defaults = vec![("log.dirs", log_dirs), ("max.connections", connections.to_string())];
+
+    let backlog = std::fs::read_to_string("/proc/sys/net/core/somaxconn").ok();
+    defaults.extend(backlog.map(|text| ("socket.listen.backlog.size", text.trim().to_owned())));
+    let ports = config.console.metrics.iter().chain(&config.console.admin);
+    defaults.extend(ports.filter(|port| port.is_default).map(|port| (port.key, port.bind.to_string())));
+    defaults.into_iter().map(|(key, value)| (format!("{HOST_DEFAULT_PREFIX}{key}"), value))
 }
 
 /// The requests that a connection serves one at a time. Fetch is one because its response can be very large.

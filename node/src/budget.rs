@@ -2,6 +2,7 @@
 //! logs, and how many connections leave enough for files.
 
 use broker::config::CleanerSettings;
+use broker::config::broker::dynamic::per_ip_default;
 use engine::io::DiskThreads;
 use engine::log::{CompactionPace, LogLimits};
 use std::path::PathBuf;
@@ -114,9 +115,6 @@ impl TaskLimit {
 /// records, which no crowd of connections may bring about.
 const FILES_DIVISOR: usize = 4;
 
-/// Part of the connections that one address leaves for others, where nobody chose a limit.
-const OTHERS_DIVISOR: usize = 10;
-
 /// Part of the descriptors that the inter-broker listener may take from those of files, when clients have all others.
 const BROKERS_DIVISOR: usize = 16;
 
@@ -133,7 +131,7 @@ impl ConnectionBudget {
     /// What the operator chose, as far as the process may have so many `descriptors`.
     pub fn share(descriptors: usize, chosen_max: usize, chosen_per_ip: Option<usize>) -> ConnectionBudget {
         let max = chosen_max.min(descriptors - descriptors / FILES_DIVISOR);
-        ConnectionBudget { max, per_ip_max: chosen_per_ip.unwrap_or(max - max / OTHERS_DIVISOR) }
+        ConnectionBudget { max, per_ip_max: chosen_per_ip.unwrap_or(per_ip_default(max)) }
     }
 
     /// The same on the inter-broker listener, which `max.connections` does not bound: clients must not lock followers out.

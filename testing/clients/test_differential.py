@@ -26,6 +26,9 @@ DELIBERATE = [
     (r"config of (the broker group\.|an unknown group )streams\..*(recovery\.lag|assignor|warmup|rack\.aware|task\.offset|topology).*",
      "settings of Kafka 4.4"),
     (r"versions of (API_VERSIONS|TXN_OFFSET_COMMIT|DELETE_GROUPS|STREAMS_GROUP_.*)", "versions of Kafka 4.4"),
+    (r"config of the broker (broker\.(session\.timeout|heartbeat\.interval)\.ms|controller\.quorum\.((election|fetch)\.timeout\.ms|auto\.join\.enable)"
+     r"|metadata\.log\.max\.record\.bytes\.between\.snapshots|max\.connections(\.per\.ip)?|socket\.listen\.backlog\.size|log\.dirs|process\.roles"
+     r"|share\.coordinator\.state\.topic\.replication\.factor)", "the defaults in force here"),
     (r"config of the broker log\.dir", "where the data is; Kafka shows a default that does not count"),
     (r"config of topic (flush\.ms|retention\.ms|segment\.jitter\.ms|segment\.ms)|value of (retention|flush)\.ms of TOPIC 't''*",
      "set for the broker in another unit or under another name: that is told, while Kafka shows the value and calls it a default"),

@@ -16,7 +16,6 @@ use crate::config::value::boolean;
 use crate::log_dirs::LogDir;
 use crate::loggers::Loggers;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::LazyLock;
 
 /// One listener that clients can reach.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -169,8 +168,7 @@ impl BrokerSettings {
 
     /// The settings of the quorum and of replication, or their defaults.
     pub fn cluster(&self) -> &ClusterSettings {
-        static DEFAULTS: LazyLock<ClusterSettings> = LazyLock::new(|| ClusterSettings::new(&Values::new()));
-        self.cluster.as_ref().unwrap_or_else(|| &DEFAULTS)
+        self.cluster.as_ref().unwrap_or_else(|| ClusterSettings::defaults())
     }
 
     /// The name of the listener that other brokers connect to.

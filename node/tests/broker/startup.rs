@@ -25,6 +25,9 @@ fn clients_are_told_where_the_data_is() {
         let line = told.lines().find(|line| line.starts_with(key)).unwrap_or_default();
         assert!(line.contains(&data.display().to_string()), "{key}: {line:?}");
     }
+    let backlog = std::fs::read_to_string("/proc/sys/net/core/somaxconn").expect("Linux has it");
+    let line = told.lines().find(|line| line.starts_with("socket.listen.backlog.size ")).unwrap_or_default();
+    assert_eq!(line.split_whitespace().nth(1), Some(backlog.trim()));
     broker.stop();
 }
 

@@ -6,6 +6,7 @@ use protocol::Uuid;
 use raft::{Address, Timeouts};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::LazyLock;
 
 /// Silence after which a broker of ours is fenced, unless `broker.session.timeout.ms` is set.
 const SESSION_MS: u64 = 1_500;
@@ -92,6 +93,12 @@ pub struct ClusterSettings {
 }
 
 impl ClusterSettings {
+    /// With nothing set.
+    pub(crate) fn defaults() -> &'static ClusterSettings {
+        static DEFAULTS: LazyLock<ClusterSettings> = LazyLock::new(|| ClusterSettings::new(&Values::new()));
+        &DEFAULTS
+    }
+
     /// Whether the node has a controller listener, or the address of one. Otherwise it can only be its own quorum.
     pub fn has_quorum_address(&self) -> bool {
         self.controller.is_some() || !self.voters.is_empty() || !self.bootstrap_servers.is_empty()
@@ -151,7 +158,12 @@ impl ClusterSettings {
 
     /// Among how many fetchers a shard divides the partitions of one leader.
     pub(crate) fn fetchers_from(&self, layers: Layers<'_>, is_ringlog: bool) -> u8 {
-        self.fetchers_or(layers, if self.has_quic_links && is_ringlog { FETCHERS_OVER_QUIC } else { 1 })
+        self.fetchers_or(layers, if is_ringlog { self.default_fetchers() } else { 1 })
+    }
+
+    /// The same for a leader that is Ringlog, unless `num.replica.fetchers` is set.
+    pub(crate) fn default_fetchers(&self) -> u8 {
+        if self.has_quic_links { FETCHERS_OVER_QUIC } else { 1 }
     }
 
     /// The same for the busy partitions of a leader in another region.

@@ -618,9 +618,14 @@ fn brokers_are_unregistered_when_they_are_gone() {
 #[test]
 fn the_default_durability_is_described_on_request() {
     let mut cluster = Cluster::with_topic(1, &[]);
-    assert!(cluster.described(TOPIC, "t").iter().all(|config| config.name != "durability"));
+    for (kind, name) in [(BROKER, "1"), (TOPIC, "t")] {
+        assert_eq!(cluster.value(kind, name, "durability"), ("fsync".to_owned(), 5), "with synonyms");
+    }
 
     let mut request = DescribeConfigsRequest { include_synonyms: false, ..requests::describe_configs(TOPIC, "t") };
+    let configs = cluster.world.call(cluster.conn, 4, &request).results.remove(0).configs;
+    assert!(configs.iter().all(|config| config.name != "durability"));
+
     request.resources[0].configuration_keys = Some(vec!["durability".into()]);
     let configs = cluster.world.call(cluster.conn, 4, &request).results.remove(0).configs;
     assert_eq!(Vec::from_iter(configs.iter().map(|config| config.value.as_deref())), [Some("fsync")]);
@@ -652,4 +657,26 @@ fn the_durability_in_force_is_described() {
     assert_eq!(cluster.alter(TOPIC, "t", &[("flush.ms", SET, Some("50"))]), expect(OK));
     assert_eq!(cluster.value(TOPIC, "t", "durability").0, "interval");
     assert_eq!(cluster.overrides("t"), pairs([("flush.ms", "50")]), "tools must not copy it as an override");
+}
+
+#[test]
+fn the_values_in_force_are_described_and_not_kafkas_defaults() {
+    let host = ("internal.host.default.max.connections", "700");
+    for (statics, key, value, source) in [
+        (&[][..], "broker.session.timeout.ms", "1500", 5),
+        (&[], "broker.heartbeat.interval.ms", "250", 5),
+        (&[], "controller.quorum.election.timeout.ms", "250", 5),
+        (&[], "controller.quorum.fetch.timeout.ms", "1000", 5),
+        (&[], "metadata.log.max.record.bytes.between.snapshots", "1048576", 5),
+        (&[("broker.session.timeout.ms", "7000")], "broker.session.timeout.ms", "7000", 4),
+        (&[("broker.heartbeat.interval.ms", "2000")], "broker.heartbeat.interval.ms", "250", 4),
+        (&[("offsets.topic.replication.factor", "2")], "share.coordinator.state.topic.replication.factor", "2", 5),
+        (&[host], "max.connections", "700", 5),
+        (&[host, ("max.connections", "5000")], "max.connections", "700", 4),
+        (&[host, ("max.connections", "100")], "max.connections.per.ip", "90", 5),
+    ] {
+        let mut cluster = Cluster::started(1, statics);
+        assert_eq!(cluster.value(BROKER, "1", key), (value.to_owned(), source), "{key} with {statics:?}");
+        assert!(cluster.described(BROKER, "1").iter().all(|config| config.name != host.0));
+    }
 }

@@ -120,7 +120,7 @@ fn with_effect(key: &BrokerKey) -> Vec<String> {
     vec![code(key.name), effective_default(key), change.to_owned(), sentence(about)]
 }
 
-/// DescribeConfigs reports Kafka's default. A description that ends in "250 unless set." has the one in effect.
+/// The table has Kafka's default. A description that ends in "250 unless set." has the one in effect.
 fn effective_default(key: &BrokerKey) -> String {
     let kafka = code(key.default.unwrap_or_default());
     let last_clause =

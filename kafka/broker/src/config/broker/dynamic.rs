@@ -18,6 +18,11 @@ pub enum Whose {
     All,
 }
 
+/// The default of `max.connections.per.ip`: one address leaves a tenth of the connections to others.
+pub fn per_ip_default(connections_max: usize) -> usize {
+    connections_max - connections_max / 10
+}
+
 /// Keys that Kafka changes at run time and that are read once here.
 pub const AT_START: &[&str] = &["config.providers", "listeners", "listener.security.protocol.map"];
 

@@ -15,6 +15,9 @@ mod tests;
 use super::value::{InvalidValue, Kind, Rule, check};
 use std::str::FromStr;
 
+/// Followed by a key, among the static settings: its default, where that depends on the host. Only DescribeConfigs reads these.
+pub const HOST_DEFAULT_PREFIX: &str = "internal.host.default.";
+
 /// Whether and for whom a key can be changed at run time, as Kafka has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {

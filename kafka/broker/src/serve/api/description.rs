@@ -1,9 +1,11 @@
 //! The entries of a described configuration, by kind of resource: value, source, synonyms, type, documentation.
 //!
 //! `durability` has the value in force on this broker, which flush settings can change; other brokers' files are unknown here. It is
-//! shown only where it is set, is not `fsync` or is requested by name, because tools show every key they are told.
+//! listed for clients that request synonyms, as the tools that display settings do. Others, which may copy every key to a Kafka
+//! cluster, get it only if it is set, is not `fsync` or is requested by name.
 
-use crate::config::broker::{self, BrokerKey, Scope};
+use super::in_force;
+use crate::config::broker::{self, BrokerKey, HOST_DEFAULT_PREFIX, Scope};
 use crate::config::client_metrics::{self, ClientMetricsKey};
 use crate::config::group::{self, GroupKey};
 use crate::config::layers::{Source, Values};
@@ -73,11 +75,11 @@ impl Describe<'_> {
         let said = self.image.layers().said(names.iter().copied());
         let mut synonyms: Vec<Synonym> =
             said.map(|(name, value, source)| synonym(name, &shown(kind, value), source)).collect();
-        let defaults = names.iter().filter_map(|name| Some((broker::find(name)?.name, broker::find(name)?.default?)));
-        let defaults: Vec<(&str, &str)> = defaults.collect();
+        let defaults = names.iter().filter_map(|name| Some((*name, in_force::default(self.image, name)?)));
+        let defaults: Vec<(&str, String)> = defaults.collect();
         let first = names.first().copied().unwrap_or_default();
         if synonyms.iter().any(|known| known.name == first) || defaults.iter().any(|(name, _)| *name == first) {
-            synonyms.extend(defaults.into_iter().map(|(name, value)| synonym(name, value, Source::Default)));
+            synonyms.extend(defaults.into_iter().map(|(name, value)| synonym(name, &value, Source::Default)));
         }
         synonyms
     }
@@ -113,8 +115,9 @@ impl Describe<'_> {
     fn others(&self, layers: &[(&Values, Source)]) -> Vec<Entry> {
         let names: BTreeSet<&str> =
             layers.iter().flat_map(|(values, _)| values.keys()).map(String::as_str).collect_set();
-        let others =
-            names.into_iter().filter(|name| broker::find(name).is_none() && !name.starts_with(BOOTSTRAP_PREFIX));
+        let is_internal =
+            |name: &str| [BOOTSTRAP_PREFIX, HOST_DEFAULT_PREFIX].iter().any(|prefix| name.starts_with(prefix));
+        let others = names.into_iter().filter(|name| broker::find(name).is_none() && !is_internal(name));
         others.filter_map(|name| self.other(name, layers)).collect()
     }
 
@@ -149,8 +152,12 @@ impl Describe<'_> {
             (DURABILITY, Some((_, source))) => {
                 (Some(DurabilityClass::word_of(TopicSettings::default_durability(layers)).to_owned()), source)
             }
-            (_, None) => (None, Source::Default),
-            (_, Some((value, source))) => (Some(shown(key.kind, &value)), source),
+            (_, None | Some((_, Source::Default))) => {
+                (in_force::default(self.image, key.name).map(|value| shown(key.kind, &value)), Source::Default)
+            }
+            (_, Some((value, source))) => {
+                (in_force::capped(self.image, key.name).or_else(|| Some(shown(key.kind, &value))), source)
+            }
         };
         let secret = key.kind == Kind::Password;
         let mut synonyms = Vec::new();
@@ -268,7 +275,7 @@ impl Describe<'_> {
 pub(crate) fn is_wanted(entry: &Entry, keys: Option<&[Str<'_>]>) -> bool {
     match keys.filter(|keys| !keys.is_empty()) {
         Some(keys) => keys.contains(&entry.name) && (entry.name == DURABILITY || is_shown(entry)),
-        None => is_shown(entry),
+        None => is_shown(entry) || (entry.name == DURABILITY && !entry.synonyms.is_empty()),
     }
 }
 

@@ -7,7 +7,7 @@
 //!
 //! KIPs: 133, 226 (sources, synonyms), 569 (types and documentation from version 3 on), 412, 714, 848. Deviations: the synonyms
 //! of a topic's key name every broker key that somebody set, also one of another unit (`log.retention.hours`), and the source is
-//! that key's; Kafka shows the value and calls it a default. Our own keys are listed too, and [`region`] adds a private resource type.
+//! that key's; Kafka shows the value and calls it a default. Our own keys and defaults are listed too, and [`region`] adds a private resource type.
 
 use super::alteration::own_number;
 use super::answer::invalid;

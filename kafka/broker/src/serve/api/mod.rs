@@ -88,6 +88,7 @@ pub(crate) mod alteration;
 pub(crate) mod answer;
 mod denied;
 pub(crate) mod description;
+mod in_force;
 mod mutations;
 mod observer_fetch;
 pub(crate) mod region;

@@ -11,8 +11,10 @@ const KAFKAS: &str = "/tmp/kafka-logs";
 
 /// The folders, in order; at least one.
 pub(super) fn data_dirs(from: &Gathered, notices: &mut Vec<Notice>) -> Result<Vec<PathBuf>, ConfigError> {
+    check_literal(from, "metadata.log.dir", metadata_dir(from).as_slice(), notices)?;
     if from.place("log.dirs") == Place::Flag {
-        return Ok(from.value("log.dirs").map(PathBuf::from).into_iter().collect());
+        let dirs = Vec::from_iter(from.value("log.dirs").map(PathBuf::from));
+        return check_literal(from, "log.dirs", &dirs, notices).map(|()| dirs);
     }
     let Some(key) = ["log.dirs", "log.dir"].into_iter().find(|key| from.is_set(key)) else {
         return Ok(vec![unnamed(from, Path::new(KAFKAS), Path::new(DEFAULT), notices)]);
@@ -23,7 +25,44 @@ pub(super) fn data_dirs(from: &Gathered, notices: &mut Vec<Notice>) -> Result<Ve
     if dirs.is_empty() || twice {
         return Err(from.unexpected(key, "a list of directories, each once"));
     }
+    check_literal(from, key, &dirs, notices)?;
     Ok(dirs)
+}
+
+/// Rejects a path that was meant for a shell: the node would create a directory of that name, and an empty cluster in it. One that
+/// exists was made on purpose or by an earlier start, and is used.
+fn check_literal(from: &Gathered, key: &str, dirs: &[PathBuf], notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
+    for (part, why) in dirs.iter().filter_map(|dir| shell_syntax(dir)) {
+        let name = part.display();
+        if !part.is_dir() {
+            return Err(from.unfit(key, format!("{why}. If a directory named `{name}` is meant, create it first")));
+        }
+        notices.push(from.warning(key, format!("using the existing directory that is literally named `{name}`")));
+    }
+    Ok(())
+}
+
+/// The path up to its first component that looks like a comment, quotes, `~` or a variable, and what to do instead.
+pub(crate) fn shell_syntax(path: &Path) -> Option<(PathBuf, &'static str)> {
+    let is_variable = |rest: &str| rest.starts_with(|c: char| c.is_ascii_alphabetic() || "_{(".contains(c));
+    let mut part = PathBuf::new();
+    for (index, component) in path.iter().enumerate() {
+        part.push(component);
+        let name = component.to_string_lossy();
+        let why = if name.contains(" #") || name.contains("\t#") || (index == 0 && name.starts_with('#')) {
+            "a comment must have a line of its own"
+        } else if name.starts_with(['"', '\'']) {
+            "quotes would be part of the name, so remove them"
+        } else if index == 0 && name.starts_with('~') {
+            "`~` is not expanded, so write the full path"
+        } else if name.split('$').skip(1).any(is_variable) {
+            "variables are not expanded, so write the full path"
+        } else {
+            continue;
+        };
+        return Some((part, why));
+    }
+    None
 }
 
 /// That of `metadata.log.dir`. `--data-dir` takes its place too.

@@ -21,6 +21,7 @@ pub use crate::transports::quic_tls as tls;
 pub use cli::properties;
 pub use environment::Environment;
 pub use folders::read_by_kafka;
+pub(crate) use folders::shell_syntax;
 pub use notice::{Level, Notice, Place};
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Reads `zoo.cfg` or `zookeeper.properties`, and `myid`, as ZooKeeper's `QuorumPeerConfig` does. Changes nothing.
 
 use super::{MYID_MAX, is_wildcard};
+use crate::config::shell_syntax;
 use cli::client::Address;
 use cli::properties::{self, Entry};
 use std::fs;
@@ -62,6 +63,9 @@ impl ZooCfg {
         let data_dir = file.find("dataDir").ok_or_else(|| missing("dataDir=/var/lib/zookeeper"))?;
         if data_dir.value.contains(" #") || data_dir.value.contains(',') || data_dir.value.starts_with(['"', '\'']) {
             return Err(file.error(data_dir, "expected one directory, without quotes, commas or comments"));
+        }
+        if let Some((_, why)) = shell_syntax(Path::new(&data_dir.value)).filter(|(part, _)| !part.is_dir()) {
+            return Err(file.error(data_dir, why));
         }
         let data_dir = PathBuf::from(&data_dir.value);
 

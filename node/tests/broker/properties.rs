@@ -40,6 +40,33 @@ fn every_kind_of_refusal_names_file_line_key_value_and_what_is_expected() {
 }
 
 #[test]
+fn a_path_with_shell_syntax_is_refused_unless_its_directory_exists() {
+    let parent = folder();
+    let file = parent.path().join("server.properties");
+    let command = |line: &str| {
+        fs::write(&file, format!("listeners=PLAINTEXT://127.0.0.1:0\n{line}\n")).expect("writable");
+        let mut command = with_file(&file, &["--shards", "1"]);
+        command.current_dir(parent.path());
+        command
+    };
+    for (line, why) in [
+        ("log.dirs=data # big, on /dev/sdb", "a line of its own"),
+        ("log.dirs=\"a,b\"", "quotes"),
+        ("log.dir=~/data", "`~` is not expanded"),
+        ("log.dirs=a,b/$HOSTNAME/c", "variables are not expanded"),
+        ("metadata.log.dir=${HOME}/metadata", "variables are not expanded"),
+    ] {
+        assert_contains(&refused(command(line)), &["server.properties:2", line, why]);
+        assert_eq!(fs::read_dir(parent.path()).expect("ours").count(), 1, "{line} created a directory");
+    }
+
+    fs::create_dir(parent.path().join("disk #2")).expect("new");
+    let broker = Broker::spawn(command("log.dirs=disk #2/data"));
+    assert_contains(&broker.configuration_warnings().concat(), &["log.dirs", "literally named `disk #2`"]);
+    broker.stop();
+}
+
+#[test]
 fn an_override_and_a_missing_file_are_refused_alike() {
     let parent = folder();
     let data = parent.path().join("data");

@@ -29,6 +29,7 @@ const PIECE: usize = 4096;
 
 static OUT: OnceLock<Output> = OnceLock::new();
 static ERR: OnceLock<Output> = OnceLock::new();
+static COPY: OnceLock<Output> = OnceLock::new();
 
 /// Standard output.
 pub fn out() -> &'static Output {
@@ -40,9 +41,14 @@ pub fn err() -> &'static Output {
     ERR.get_or_init(|| Output::to(Ok(io::stderr()), "stderr"))
 }
 
+/// From now on, both streams are also written to `file`.
+pub(crate) fn copy_to(file: File) {
+    COPY.get_or_init(|| Output::to(Ok(file), "log file"));
+}
+
 /// Waits until everything was written, or nobody has read for a moment. To be called before the process ends.
 pub fn flush() {
-    [&OUT, &ERR].into_iter().filter_map(OnceLock::get).for_each(Output::flush);
+    [&OUT, &ERR, &COPY].into_iter().filter_map(OnceLock::get).for_each(Output::flush);
 }
 
 /// One stream.
@@ -82,6 +88,13 @@ impl Output {
 
     /// Says whole lines, without waiting.
     pub fn say(&self, lines: &[u8]) {
+        self.enqueue(lines);
+        if let Some(copy) = COPY.get() {
+            copy.enqueue(for_file(&String::from_utf8_lossy(lines)).as_bytes());
+        }
+    }
+
+    fn enqueue(&self, lines: &[u8]) {
         let mut waiting = self.0.lock();
         waiting.recent.extend(lines);
         let old = waiting.recent.len().saturating_sub(RECENT_MAX);
@@ -99,8 +112,7 @@ impl Output {
         let bytes = Vec::from(self.0.lock().recent.clone());
         let text = String::from_utf8_lossy(&bytes);
         let text = if bytes.len() < RECENT_MAX { &text } else { text.split_once('\n').unwrap_or_default().1 };
-        let mut pieces = text.split("\x1b[");
-        pieces.next().into_iter().chain(pieces.map(|it| it.split_once('m').map_or(it, |(_, rest)| rest))).collect()
+        without_colours(text)
     }
 
     /// Waits until everything was written, or nobody has read for a moment.
@@ -161,6 +173,20 @@ impl Shared {
         waiting.is_writing = true;
         (std::mem::take(&mut waiting.text), std::mem::take(&mut waiting.dropped))
     }
+}
+
+fn without_colours(text: &str) -> String {
+    let mut pieces = text.split("\x1b[");
+    pieces.next().into_iter().chain(pieces.map(|it| it.split_once('m').map_or(it, |(_, rest)| rest))).collect()
+}
+
+/// Without what is meant only for a terminal: colours, and the token in the console's address, since others may read the file.
+fn for_file(text: &str) -> String {
+    let without_token = |line: &str| match line.split_once("#token=") {
+        Some((address, _)) if line.starts_with("  console ") => format!("{address}\n"),
+        _ => line.to_owned(),
+    };
+    without_colours(text).split_inclusive('\n').map(without_token).collect()
 }
 
 fn count_lines(text: &[u8]) -> usize {

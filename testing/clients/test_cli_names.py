@@ -1,6 +1,7 @@
 """The names that a Kafka user types first: starting and stopping a broker, formatting, looking into a file, and one sentence for the rest.
 Each works as `ringlog NAME`, as `ringlog NAME.sh`, and by a link of `install-links`."""
 import os
+import pty
 import re
 import shutil
 import subprocess
@@ -11,7 +12,7 @@ import pytest
 import needs
 import servers
 from installation import Installation
-from ours import ours
+from ours import ours, wait_for
 
 pytestmark = pytest.mark.ours
 
@@ -60,12 +61,28 @@ def test_the_first_evening_of_a_kafka_user(bin_folder, tmp_path):
     other, _ = settings(tmp_path, "other", node=7)
     said = run(tmp_path / "ringlog", "kafka-server-start", "-daemon", other, cwd=tmp_path, env={"LOG_DIR": str(tmp_path / "l")}).stdout
     second = int(re.search(r"process (\d+), log ", said)[1])
+    assert [log.read_text().count("ready: ") for log in (tmp_path / "l").iterdir()] == [1]
     assert run(tmp_path / "ringlog", "kafka-server-stop.sh", "--node-id=5", code=1).stdout == "No kafka server to stop\n"
     run(bin_folder / "kafka-server-stop.sh", "--node-id=7", "--process-role=broker")
     assert not alive(second) and alive(pid)
     run(bin_folder / "kafka-server-stop.sh")
     assert not alive(pid)
     assert run(bin_folder / "kafka-server-stop.sh", code=1).stdout == "No kafka server to stop\n"
+
+
+def test_a_broker_in_the_foreground_also_writes_server_log(bin_folder, tmp_path):
+    (screen, terminal), log = pty.openpty(), tmp_path / "logs" / "server.log"
+    with subprocess.Popen([bin_folder / "kafka-server-start.sh", settings(tmp_path)[0]], stdout=terminal, stderr=terminal, cwd="/") as broker:
+        try:
+            wait_for(lambda: log.exists() and "ready: " in log.read_text())
+            shown = os.read(screen, 65536)
+        finally:
+            broker.terminate()
+    os.close(screen), os.close(terminal)
+
+    assert b"#token=" in shown and b"\x1b[" in shown
+    written = log.read_text()
+    assert "  console " in written and "stopped cleanly" in written and "#token=" not in written and "\x1b" not in written
 
 
 def test_root_stops_the_brokers_of_other_users(bin_folder):

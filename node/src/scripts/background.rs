@@ -1,10 +1,10 @@
 //! `-daemon`: runs a node in a session of its own, with its output in a file. The command returns when the node serves, has failed, or
-//! depends on other nodes, which the calling script may be about to start.
+//! depends on other nodes, which the calling script may be about to start. A broker in the foreground writes the same file.
 
 use crate::args::StartArgs;
 use crate::config::Config;
 use crate::ensemble::LOG_PREFIX;
-use crate::sys;
+use crate::{output, sys};
 use cli::client::Address;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
@@ -14,6 +14,7 @@ use cli::progress::Progress;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -53,6 +54,30 @@ pub(super) fn start(args: &StartArgs, io: &mut Io<'_>) -> Outcome {
     let line = foreground(std::env::args_os());
     let report = Daemon { role: "broker", line, log_dir: None, log_name: FILE.to_owned(), args }.start(io)?;
     Ok(writeln!(io.out, "{report}")?)
+}
+
+/// Copies this process's output to `server.log`, as Kafka does in the foreground. A script in a system directory has no place for it.
+pub(super) fn copy_output() {
+    let Some(folder) = variable(FOLDER).or_else(|| beside(&script()?)) else { return };
+    if is_redirected_to(&folder) {
+        return;
+    }
+    match open(&folder, FILE) {
+        (_, Ok(log)) => output::copy_to(log),
+        (path, Err(error)) => {
+            tracing::warn!("{} is not written: {error}. Name a writable directory with {FOLDER}=DIR", path.display())
+        }
+    }
+}
+
+/// Whether standard error is a broker's log in `folder` already, as with `-daemon`.
+fn is_redirected_to(folder: &Path) -> bool {
+    let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+    let Some(own) = identity(Path::new("/proc/self/fd/2")) else { return false };
+    let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.any(|entry| {
+        entry.file_name().as_encoded_bytes().starts_with(b"server") && identity(&entry.path()) == Some(own)
+    })
 }
 
 impl Daemon<'_> {

@@ -40,5 +40,6 @@ pub(super) fn run(mut args: ServerStartArgs) -> Todo {
     if args.daemon {
         return Todo::Ended(cli::io::on_process(|io| background::start(&args.start, io)));
     }
+    background::copy_output();
     Todo::Start(Box::new(args.start))
 }

@@ -2,8 +2,10 @@
 
 A test leaves all three nodes running and in sync."""
 import contextlib
+import itertools
 import json
 import os
+import pty
 import re
 import signal
 import socket
@@ -14,7 +16,8 @@ import pytest
 import raw
 import servers
 from clusters import LONG_TIMEOUTS
-from ours import Running, command, ours, wait_for
+from ours import Running, command, ours, serving, wait_for
+from watched import http
 
 pytestmark = pytest.mark.ours
 
@@ -240,6 +243,34 @@ def test_no_majority_then_a_second_run(cluster):
     cluster.start()
     assert cluster.status()["cluster_id"] == before["cluster_id"]
     wait_for(lambda: ours("consume", "kept", "--exit", "-b", cluster.all).out == b"record\n")
+
+
+def at_a_terminal(*args):
+    """What `cluster start` prints until it is ready, and the status of each console's response to a change with the printed token."""
+    screen, terminal = pty.openpty()
+    with subprocess.Popen(command("cluster", "start", *args), stdin=subprocess.DEVNULL, stdout=terminal) as process, open(screen) as lines:
+        os.close(terminal)
+        try:
+            said = "".join(itertools.takewhile(lambda line: not line.startswith("ready: "), lines))
+            consoles = re.findall(r"console of \d: (\S+)/#token=(\S+)", said)
+            return said, [http(f"{url}/api/delete-topic", "POST", {"name": "none"}, authorization=f"Bearer {token}").status for url, token in consoles]
+        finally:
+            process.terminate()
+
+
+def test_each_node_keeps_its_console_and_metrics_ports(tmp_path):
+    def ports(said, name):
+        return [int(port) for port in re.findall(rf"{name} of \d: http://127.0.0.1:(\d+)", said)]
+
+    first, statuses = at_a_terminal("--data-dir", tmp_path, "--nodes", 2, "--listen", "127.0.0.1:0")
+    assert statuses == [404, 404], "the tokens are accepted"
+    shift = int(re.search(r"node 1: 127.0.0.1:(\d+)", first)[1]) - 9092
+    assert [ports(first, "console"), ports(first, "metrics")] == [[9644 + shift, 9645 + shift], [9404 + shift, 9405 + shift]]
+
+    with serving(command("cluster", "start", "--data-dir", tmp_path)) as again:
+        second = "\n".join(again.lines)
+    assert all(ports(second, name) == ports(first, name) for name in ("console", "metrics"))
+    assert "#token=" not in second + (tmp_path / "node-1/server.log").read_text()
 
 
 def test_a_refused_start_leaves_nothing(tmp_path):

@@ -195,7 +195,7 @@ impl Environment {
     }
 
     /// In the container image, the variables count although a file is named.
-    pub(super) fn is_container(&self) -> bool {
+    pub(crate) fn is_container(&self) -> bool {
         self.is_container
     }
 

@@ -31,6 +31,8 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
+/// Where the console puts its token, in the first log directory.
+pub(crate) const TOKEN_FILE: &str = ".ringlog/console-token";
 /// The console's threads give way to shards that share their cores, and still get a tenth.
 const NICENESS: i32 = 10;
 /// Pushes of clients that wait to be decoded; further ones are lost.
@@ -168,7 +170,7 @@ impl Started {
         stages: Arc<Stages>,
     ) {
         let (probes, broker): (_, &BrokerSettings) = (Arc::new(Probes(probes, supplements)), &settings.broker);
-        let ways = ways::of(config, broker, &probes, settings.data_dirs[0].join(".ringlog/console-token"));
+        let ways = ways::of(config, broker, &probes, settings.data_dirs[0].join(TOKEN_FILE));
         let budgets = [settings.limits.budget_bytes, settings.log_limits.tail_cache_bytes, settings.cold_bytes];
         let connections_max = settings.live.admission.limits_of(std::net::Ipv4Addr::UNSPECIFIED.into()).0;
         let _ = self.observed.running.set(Running { probes, stages, ways, budgets, connections_max });

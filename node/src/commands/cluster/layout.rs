@@ -5,6 +5,7 @@
 //! DIR/nodes.pem            key and certificate of all nodes, for links over QUIC that were given none
 //! DIR/node-N/              server.properties, server.log, pid, data/
 //! ports                    PORT … for the brokers, then one for each voter
+//!                          9644 … for the consoles and 9404 … for metrics, moved by as much as PORT is from 9092
 //! ```
 //!
 //! Once `cluster.properties` is there nothing is formatted again: a voter that lost its data must not pass for a founder.
@@ -12,8 +13,9 @@
 use super::{ClusterStartArgs, at, secure};
 use crate::args::StartArgs;
 use crate::commands::failed;
-use crate::config::Config;
+use crate::config::console::TOKEN;
 use crate::config::tls::LINKS;
+use crate::config::{Config, Environment};
 use crate::{data_dir, first_users, identity, scripts};
 use cli::client::address::DEFAULT_PORT;
 use cli::client::{Address, read_file};
@@ -33,6 +35,10 @@ const NODES_DEFAULT: u16 = 3;
 const LOOPBACK: &str = "127.0.0.1";
 /// Where port 0 looks: below the ports that the kernel gives to clients, so that a node finds its own free when it comes back.
 const FREE_PORTS: Range<u16> = 10_000..32_000;
+/// The distance between the first ports that port 0 tries. Clusters of a few nodes then do not meet at their HTTP ports either.
+const FREE_PORTS_STEP: usize = 100;
+/// The HTTP listeners, with the first node's port if its broker has the default one.
+const HTTP_PORTS: [(&str, u16); 2] = [("admin.listener", 9644), ("metrics.listener", 9404)];
 const RECORD: &str = "cluster.properties";
 const NODES_PEM: &str = "nodes.pem";
 /// What differs from node to node, or holds them together.
@@ -97,7 +103,7 @@ impl Layout {
         let is_new = !record.exists();
         let layout = if is_new { Layout::new(dir, args)? } else { Layout::stored(dir, args)? };
         let (mut files, pem) = (Vec::new(), layout.dir.join(NODES_PEM));
-        let mut needs_pem = false;
+        let (mut needs_pem, mut http_ports) = (false, Vec::new());
         if args.secure && !is_new && !layout.dir.join(secure::AUTHORITY).exists() {
             return Err(at(&layout.dir)("this cluster was created without --secure").hint("choose another --data-dir"));
         }
@@ -109,6 +115,7 @@ impl Layout {
             // The line is written anew because the folder may be a copy, which must not serve the original's data.
             let text = with(&text, "log.dirs", &node.data.to_string_lossy());
             let mut text = args.overrides.iter().fold(text, |text, (key, value)| with(&text, key, value));
+            text = layout.with_http_ports(text, node.id, &mut http_ports);
             let has_no_key =
                 text.lines().any(|line| line == format!("{LINKS}=quic")) && !text.contains("ssl.keystore.");
             // Its key is made only when all files are good.
@@ -188,7 +195,7 @@ impl Layout {
         let mut layout = Layout { dir, node_count: args.nodes.unwrap_or(NODES_DEFAULT), first };
         if layout.first.port == 0 {
             // Each process begins elsewhere, so that two at a time seldom want the same.
-            let blocks = FREE_PORTS.step_by(usize::from(NODES_MAX + VOTERS_MAX));
+            let blocks = FREE_PORTS.step_by(FREE_PORTS_STEP);
             let count = blocks.len();
             for port in blocks.cycle().skip(std::process::id() as usize % count).take(count) {
                 layout.first.port = port;
@@ -236,6 +243,28 @@ impl Layout {
 
     fn controller(&self, id: u16) -> Address {
         Address::new(LOOPBACK, self.first.port + self.node_count + (id - 1))
+    }
+
+    /// Gives a node the HTTP listeners that its file lacks, so that they are the same at every start. A port that is in use or
+    /// `chosen` for another node is replaced by the next free one.
+    fn with_http_ports(&self, mut text: String, id: u16, chosen: &mut Vec<u16>) -> String {
+        let entries = cli::properties::parse(text.as_bytes()).unwrap_or_default();
+        let is_set = |key: &str| entries.iter().any(|entry| entry.key == key);
+        let own = self.first.port..=self.last_port().unwrap_or(u16::MAX);
+
+        for (key, default) in HTTP_PORTS.into_iter().filter(|(key, _)| !is_set(key)) {
+            let wanted = self.broker(id).port.checked_add(default - DEFAULT_PORT);
+            let is_free = |port: &u16| {
+                !own.contains(port) && !chosen.contains(port) && TcpListener::bind((LOOPBACK, *port)).is_ok()
+            };
+            let port = wanted.and_then(|wanted| (wanted..=u16::MAX).find(is_free)).unwrap_or(0);
+            chosen.push(port);
+
+            // As for the defaults: a published port does not reach a container's loopback.
+            let is_open = Environment::of_process().is_container() && (key != "admin.listener" || is_set(TOKEN));
+            text = with(&text, key, &format!("{}:{port}", if is_open { "" } else { LOOPBACK }));
+        }
+        text
     }
 
     fn check_ports(&self) -> Outcome {

@@ -18,6 +18,7 @@ use cli::progress::counted;
 use layout::{Layout, NODES_MAX, VOTERS_MAX};
 use process::Process;
 pub use recover::RecoverArgs;
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::mpsc::{self, Receiver};
@@ -156,8 +157,14 @@ fn announce(layout: &Layout, nodes: &[Process], io: &mut Io<'_>) -> Outcome {
         let (id, pid) = (node.files.id, node.pid().unwrap_or_default());
         writeln!(io.out, "node {id}: {}, process {pid}, log {}", layout.reached_at(id), node.files.log.display())?;
     }
-    for (id, url) in nodes.iter().filter_map(|node| Some((node.files.id, node.console()?))) {
-        writeln!(io.out, "console of {id}: {url}")?;
+    for (node, url) in nodes.iter().filter_map(|node| Some((node, node.url("console")?))) {
+        // As for a single broker: a terminal is a person's, and a file may be anybody's.
+        let token = std::io::stdout().is_terminal().then(|| node.console_token()).flatten();
+        let fragment = token.map(|token| format!("#token={token}")).unwrap_or_default();
+        writeln!(io.out, "console of {}: {url}{fragment}", node.files.id)?;
+    }
+    for (id, url) in nodes.iter().filter_map(|node| Some((node.files.id, node.url("metrics")?))) {
+        writeln!(io.out, "metrics of {id}: {url}")?;
     }
     let all = layout.ids().map(|id| layout.reached_at(id).to_string()).collect::<Vec<_>>().join(",");
     let mut login = String::new();

@@ -6,16 +6,22 @@
 use super::at;
 use super::layout::NodeFiles;
 use crate::args::Cli;
+use crate::metrics::TOKEN_FILE;
 use crate::scripts::{READY, command_line, program, said_since};
 use crate::sys;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use cli::process;
 use std::fs::{self, File, OpenOptions};
+use std::io::Write;
+use std::net::TcpStream;
 use std::process::Child;
+use std::time::Duration;
 
 /// Lines of a log that are shown when a node has trouble.
 const LAST_LINES: usize = 5;
+/// How long a node's console may take to respond.
+const CONSOLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `start`, `is_ready` until it is, `poll_news` while it serves; then `terminate`, `runs` for a while, and `finish`.
 pub(super) struct Process {
@@ -136,9 +142,24 @@ impl Process {
         last.fold(format!("its log is {}", self.files.log.display()), |text, line| text + "\n  " + line)
     }
 
-    /// Where its console is, as its last start has said.
-    pub(super) fn console(&self) -> Option<String> {
-        Some(self.said().lines().filter_map(|line| line.strip_prefix("  console ")).next_back()?.trim().to_owned())
+    /// The URL of `console` or `metrics`, as its last start has printed it.
+    pub(super) fn url(&self, name: &str) -> Option<String> {
+        let prefix = format!("  {name} ");
+        Some(self.said().lines().filter_map(|line| line.strip_prefix(&prefix)).next_back()?.trim().to_owned())
+    }
+
+    /// The token that allows changes in its console, unless that has logins or `admin.token`. A node keeps the token out of its log,
+    /// and writes it to a file on request.
+    pub(super) fn console_token(&self) -> Option<String> {
+        let url = self.url("console")?;
+        let address = url.strip_prefix("http://")?.trim_end_matches('/');
+        let mut stream = TcpStream::connect(address).ok()?;
+        stream.set_read_timeout(Some(CONSOLE_TIMEOUT)).ok()?;
+        stream.write_all(format!("GET /api/token-file HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes()).ok()?;
+
+        let response = std::io::read_to_string(stream).ok()?;
+        response.split(' ').nth(1).filter(|status| *status == "200")?;
+        Some(fs::read_to_string(self.files.data.join(TOKEN_FILE)).ok()?.trim().to_owned())
     }
 
     fn said(&self) -> String {

@@ -3,10 +3,11 @@ import json
 import shutil
 
 import pytest
-from admin_calls import delete_records
+from admin_calls import delete_records, delete_topic
 from clusters import LONG_TIMEOUTS, Cluster, Node
 from ours import ours, wait_for
 from test_sick_hosts import SickNode
+from watched import Watched, create, produce
 
 pytestmark = pytest.mark.ours
 CORRUPT_MESSAGE = 2
@@ -38,6 +39,28 @@ def test_an_unrepaired_replica_is_reported_until_its_records_are_given_up(tmp_pa
 
             delete_records(cluster.client, "t", partition, 1, seconds=60)
             wait_for(lambda: status(broker) == (0, {}))
+
+
+@pytest.mark.parametrize("finder", ["a read", "recovery"])
+def test_a_standalone_broker_reports_a_corrupt_segment(finder):
+    with Watched() as broker:
+        create(broker.address, ["t"])
+        for value in (b"doomed", b"intact"):
+            produce(broker.address, "t", [value])
+        assert status(broker) == (0, {}) and broker.terminate() == 0
+
+        segment = broker.folder / "t-0" / f"{0:020}.log"
+        segment.write_bytes(segment.read_bytes().replace(b"doomed", b"?oomed"))
+        if finder == "recovery":
+            for index in broker.folder.glob("t-0/*.ridx"):
+                index.unlink()
+        broker.start()
+        if finder == "a read":
+            wait_for(lambda: Node.fetch(broker, "t", 0, 0).error == CORRUPT_MESSAGE)
+        wait_for(lambda: status(broker) == (1, {1: ["replica_damaged"]}), seconds=30)
+
+        delete_topic(broker.client, "t")
+        wait_for(lambda: status(broker) == (0, {}))
 
 
 def test_a_controller_only_node_names_its_cause(sick_host, tmp_path):

@@ -214,7 +214,7 @@ impl<S: Store> Broker<S> {
         self.drive_repairs(timer);
         self.review(cluster, timer);
 
-        let is_damaged = self.partitions.has_repairs();
+        let is_damaged = self.partitions.has_repairs() || self.cluster.ailments.has_corrupt_log;
         if self.cluster.ailments.note_damage(self.me, is_damaged) {
             self.broadcast(|| Message::Damaged(is_damaged));
         }

@@ -18,6 +18,7 @@ impl<S: Store> Broker<S> {
 
         self.partitions.commit_all();
         self.partitions.note_suspects();
+        self.cluster.ailments.review_logs(&self.image, &self.partitions);
         if self.image.health().dirs.iter().any(|dir| *dir != DirHealth::Healthy) {
             // Replicas may have been created in that directory, or moved away from it.
             self.partitions.follow_health(&self.image);

@@ -169,6 +169,7 @@ def test_a_standalone_broker_refuses_producers_before_its_disk_is_full(standalon
 
     (tmp_path / "full").write_text("on")
     wait_for(lambda: http(f"{standalone.metrics}/readyz")[:2] == (200, f"ok\nwarning: {FULL}\n"))
+    assert http(f"{standalone.metrics}/readyz/writable")[:2] == (503, f"{FULL}\n")
     create(standalone.address, ["new"])
     for topic in ("t", "new"):
         errors = send({**standalone.client, "retries": 0}, topic, [{"value": b"refused"}])
@@ -183,6 +184,7 @@ def test_a_standalone_broker_refuses_producers_before_its_disk_is_full(standalon
 
     (tmp_path / "full").unlink()
     wait_for(lambda: http(f"{standalone.metrics}/readyz")[:2] == (200, "ok\n"))
+    assert http(f"{standalone.metrics}/readyz/writable")[:2] == (200, "ok\n")
     produce(standalone.address, "t", [b"after"])
 
 

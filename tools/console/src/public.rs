@@ -22,11 +22,13 @@ pub(crate) fn answer(console: &Arc<Console>, request: &Request) -> Response {
 pub(crate) fn read(console: &Arc<Console>, request: &Request) -> Response {
     let text = |is_well, text: &str| Response::new(if is_well { 200 } else { 503 }, TEXT, text.to_owned());
     match request.path.as_str() {
-        "/livez" | "/readyz" | "/readyz/in-sync" => match console.node.health() {
+        "/livez" | "/readyz" | "/readyz/in-sync" | "/readyz/writable" => match console.node.health() {
             Health::Ready if request.path == "/readyz/in-sync" && !console.node.has_caught_up() => {
                 text(false, "catching up: a replica has not joined its ISR yet\n")
             }
             Health::Ready => match console.node.warning().filter(|_| request.path != "/livez") {
+                // `/readyz` must pass, or Kubernetes would cut off the consumers, and the operator who has to free space.
+                Some(warning) if request.path == "/readyz/writable" => text(false, &format!("{warning}\n")),
                 Some(warning) => text(true, &format!("ok\nwarning: {warning}\n")),
                 None => text(true, "ok\n"),
             },

@@ -4,6 +4,7 @@
 use crate::args::StartArgs;
 use crate::budget::{CleanerShare, ConnectionBudget, ShardBudget, TaskLimit};
 use crate::cluster::{join, standalone};
+use crate::config::listeners::Listener;
 use crate::config::{Config, ConfigError, Environment, notice};
 use crate::data_dir::{self, NOT_BY_FIRST};
 use crate::driver::{self, Choice, OpenError};
@@ -301,7 +302,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
             if config.is_in_kafkas_place {
                 print(&format!("{}\n", report.in_kafkas_words()));
             }
-            print(&format!("{}\n", report.ready(contents)));
+            print(&format!("{}\n", report.ready_advertising(&advertised(&config, &sockets), contents)));
             service::tell(State::Ready);
             sys::release_free_memory();
             data_dir::keep_reserves(settings.data_dirs.clone()).map_err(system("start a thread"))?;
@@ -312,6 +313,15 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     shards.wait()?;
     drop(places);
     Ok(())
+}
+
+/// What clients are told of each listener. One that advertises nothing is named by where it listens.
+fn advertised(config: &Config, sockets: &[Bound]) -> Vec<String> {
+    let of = |(listener, bound): (&Listener, &Bound)| match listener.advertised {
+        Some(_) => vec![listener.reached_at(bound.address())],
+        None => bound.addresses().map(|address| address.to_string()).collect(),
+    };
+    config.listeners.iter().zip(sockets).flat_map(of).collect()
 }
 
 /// The `directory.id` of each folder of `log.dirs`; zero for one that cannot be used.

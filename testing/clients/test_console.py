@@ -21,7 +21,7 @@ from secured import issue, jaas
 from test_regions import VALUES, Region
 from traffic import subscribed
 from transactors import begin, initialized
-from watched import Watched, address_in, check_types, commit, create, http, produce, series
+from watched import Watched, address_in, check_types, commit, create, http, join_idle, produce, series
 
 pytestmark = pytest.mark.ours
 expect.set_options(timeout=60_000)
@@ -45,13 +45,14 @@ def browser(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def shop():
-    """Ten topics. `orders` has 300 records of JSON, a second apart, in two partitions in turn; `billing` is stuck at 100 of the first."""
+    """Ten topics. `orders` has 300 records of JSON, a second apart, in two partitions in turn; `billing` has a member, and is stuck at 100 of the first."""
     with Watched({"burrow.min.distance.ms": 0}) as broker:
         create(broker.address, ["orders", "odd", *(f"topic-{n}" for n in range(8))], 2)
         produce(broker.address, "orders", [{"key": f"key-{n}", "value": json.dumps({"n": n, "user": {"name": f"user{n % 7}"}}), "partition": n % 2,
                                             "headers": {"trace": f"t{n}."}, "timestamp": BEGIN_MS + n * 1000} for n in range(300)])
         for group in ("billing", "billing", HOSTILE):
             commit(broker.address, group, "orders", {0: 100, 1: 150})
+        join_idle(broker.address, "billing")
         yield broker
 
 
@@ -320,13 +321,42 @@ def test_a_group_has_a_verdict_with_its_reason_and_lag_over_time(console):
     expect(console.page.get_by_role("img", name="Lag in records: now 50")).to_be_visible()
 
 
+def test_a_group_that_is_not_running_is_inactive_and_needs_no_attention(console):
+    with Watched({"burrow.min.distance.ms": 0}) as broker:
+        create(broker.address, ["t"]), produce(broker.address, "t", [b"a", b"b", b"c"])
+        for offset in (1, 2):
+            commit(broker.address, "left", "t", {0: offset})
+        expect(console.open("groups", broker).column("Groups", 2).locator(".faint")).to_have_text(["inactive"])
+        expect(console.column("Groups", 8)).to_have_text([re.compile(r"t-0: no commit for [\d.]+ \w+; (the )?lag (is )?1$")])
+        expect(console.open("topic?name=t&tab=Consumers").column("Consumers", 2)).to_have_text(["inactive"])
+        console.open("").is_healthy()
+        assert broker.burrow("local/consumer/left/status")["status"]["status"] == "ERR"
+
+
+def test_an_edited_setting_stays_in_view_and_is_confirmed(console):
+    names = console.open("topic?name=topic-7&tab=Settings", token=True).says("segment.ms").column("Settings", 1)
+    before = names.all_inner_texts()
+    console.press("Edit segment.ms").set(Value="2d").press("Save")
+    expect(console.main.get_by_text("Saved: segment.ms is 172800000.")).to_be_in_viewport()
+    assert names.all_inner_texts() == before and console.page.evaluate("scrollY") > 0
+    expect(console.page.get_by_role("link", name="Overview")).to_be_in_viewport()
+
+
+def test_times_name_their_zone(browser, shop):
+    with browser.new_context(timezone_id="Asia/Kolkata") as context:
+        console = Console(context.new_page(), shop).open("topic?name=orders")
+        newest = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(BEGIN_MS / 1000 + 299 + 5.5 * 3600))
+        expect(console.column("Messages", 1).first).to_have_text(f"{newest}.000 GMT+5:30")
+        console.says("Time (Asia/")
+
+
 def test_a_reset_is_shown_first_and_done_on_confirmation(console):
     def committed():
         return [it["offset"] for it in json.loads(ours("groups", "describe", "reset", "-b", console.broker.address, "-o", "json").out)["groups"][0]["offsets"]]
 
     commit(console.broker.address, "reset", "orders", {0: 10, 1: 20})
     console.open("group?name=reset", token=True).set(Reset_to="Shift by", Number=-15).press("Preview the reset")
-    expect(console.column("Planned offsets", 5)).to_have_text(["10 are read again", "15 are read again"])
+    expect(console.column("Planned offsets", 5)).to_have_text(["rereads 10 records", "rereads 15 records"])
     assert committed() == [10, 20]
     expect(console.set(Reset_to="A time").page.get_by_role("button", name="Set these offsets")).to_have_count(0)
     console.set(Time=time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(BEGIN_MS / 1000 + 100)).removesuffix(":00"))
@@ -347,6 +377,7 @@ def test_a_group_with_members_is_not_reset(console):
         expect(console.open("group?name=busy", token=True).column("Members", 1)).to_have_text([HOSTILE])
         expect(console.column("Members", 5)).to_have_text(["topic-4: 0, 1"])
         expect(console.column("Offsets", 8)).to_have_text([f"{HOSTILE} at 127.0.0.1"] * 2)
+        console.says("2 assigned partitions without a committed offset")
         console.press("Preview the reset").says("stop its consumers first").open("topic?name=topic-4&tab=Consumers")
         expect(console.column("Consumers", 1)).to_have_text(["busy"]), expect(console.column("Consumers", 3)).to_have_text(["2"])
     finally:
@@ -507,9 +538,10 @@ def test_a_cluster_shows_its_disks_and_reassignments_and_is_not_green_without_a_
         check_types(first.console, ["reassignments", "disks", "cluster"], tmp_path)
         nodes[0].reassign("moving", [1, 3], "--additional", "--throttle", 10**9), console.says("No partition is being reassigned")
 
+        commit(nodes[0].address, "g", "orders", {0: 0})
         nodes[1].kill()
-        console.open("").says("broker 2 is down").screenshot("cluster-degraded").page.get_by_role("link", name="under-replicated partitions").click()
-        expect(console.column("Unhealthy partitions", 1)).to_have_text(["orders"] * 3)
+        console.open("").says("2 of 3brokers").screenshot("cluster-degraded").page.get_by_role("link", name="under-replicated partitions").click()
+        expect(console.column("Unhealthy partitions", 1)).to_have_text(["orders"] * 3 + ["__consumer_offsets"] * 3)
         console.open("").page.get_by_role("link", name="broker 2 is down").click()
         console.says("node 2 is down").says("No data from broker 2").screenshot("cluster-broker-down")
         check_types(first.console, ["overview", "disks", "cluster"], tmp_path)

@@ -348,11 +348,13 @@ def test_every_node_of_a_cluster_knows_all_lag_and_sees_a_death(tmp_path):
         killed = time.time()
         wait_for(lambda: each("ringlog_fenced_brokers") == [[1]] * 2 and min(each("ringlog_under_min_isr_partitions")) >= [3], seconds=60)
         wait_for(lambda: min(each("ringlog_cluster_seen_timestamp_seconds")) > [killed], seconds=60)
-        problems = json.loads(http(f"{address_in(nodes[0].said(), 'console')}/api/overview").text)["problems"]
+        overview = json.loads(http(f"{address_in(nodes[0].said(), 'console')}/api/overview").text)
+        problems = overview["problems"]
+        assert (overview["brokers"], overview["registered_brokers"]) == (2, 3)
         assert {"harm": False, "text": "broker 3 is down, or cut off from the controller"} in problems and any(it["harm"] for it in problems)
         assert "omits 1 partition" in ours("groups", "status", "h", "--check", "-b", nodes[0].address, code=3).err
         searched = http(f"{address_in(nodes[0].said(), 'console')}/api/messages?topic=single").text
-        assert "without a leader are left out: 1" in searched and '"end":true' in searched
+        assert "skips 1 partition without a leader" in searched and '"end":true' in searched
         nodes[1].kill(), urls.pop()
         wait_for(lambda: each("ringlog_controller_known") == [[0]], seconds=60)
 

@@ -71,6 +71,17 @@ def commit(address, group, topic, offsets):
     wait_for(is_taken)
 
 
+def join_idle(address: str, group: str) -> None:
+    """Gives a group on a single broker a member without partitions, which stays for half an hour."""
+    subscription, assignment = (struct.pack(">i", 10) + struct.pack(">hii", 0, 0, -1),) * 2
+    protocols = raw.string("consumer") + raw.array([raw.string("range") + subscription])
+    joined = raw.ask(address, 11, 2, raw.string(group) + struct.pack(">ii", 1_800_000, 60_000) + raw.string("") + protocols)
+    _, code, generation, _, _, member = joined.take("i"), joined.take("h"), joined.take("i"), joined.string(), joined.string(), joined.string()
+    assert code == 0
+    body = raw.string(group) + struct.pack(">i", generation) + raw.string(member) + raw.array([raw.string(member) + assignment])
+    assert raw.ask(address, 14, 0, body).take("h") == 0
+
+
 def produce(address, topic, records):
     """Each is the keywords of librdkafka's `produce`, or a value for partition 0."""
     keywords = [record if isinstance(record, dict) else {"value": record, "partition": 0} for record in records]

@@ -219,6 +219,10 @@ impl Node for Observed {
         self.read(true).map(|(running, readings)| summary::of(&readings, running, &self.certificates()))
     }
 
+    fn registered_brokers(&self) -> Option<usize> {
+        Some(self.read(false)?.1.image().brokers().len())
+    }
+
     fn staleness(&self) -> Option<&'static str> {
         let Some((_, readings)) = self.read(false) else { return Some("A shard of this node is not responding.") };
         let is_cut_off = !readings.controller().0 || readings.image().health().has_lost_controller;

@@ -1,5 +1,5 @@
 // One line over time, with its numbers in words beside it.
-import { h, moment } from "./parts.js";
+import { h, moment, zone } from "./parts.js";
 
 /** @param {string} tag @param {Record<string, string>} attributes */
 function shape(tag, attributes) {
@@ -26,5 +26,5 @@ export function chart(title, points, text) {
     now.textContent = `${time(at)}: ${text(value)}`;
   });
   picture.addEventListener("pointerleave", () => { now.textContent = text(last[1]); });
-  return h("figure", {}, caption, picture, h("small", {}, [time(first[0]), `max ${text(top)}`, time(last[0])].map((it) => h("span", {}, it))));
+  return h("figure", {}, caption, picture, h("small", {}, [time(first[0]), `max ${text(top)}`, `${time(last[0])} ${zone(last[0] * 1000)}`].map((it) => h("span", {}, it))));
 }

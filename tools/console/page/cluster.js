@@ -23,8 +23,10 @@ export function overview(/** @type {AbortSignal} */ signal) {
     const all = await get("overview", { seconds: span.value }, signal);
     const counts = /** @type {const} */ ([["brokers", "brokers"], ["topics", "topics"], ["partitions", "map"], ["groups", "groups"]]);
     // Only the controller knows which brokers are active.
-    const count = (/** @type {typeof counts[number][0]} */ name) => (name === "brokers" ? claim(number(all[name]), "?") : number(all[name]));
-    const cards = counts.map(([name, page]) => h("a", { class: "card", href: `#/${page}` }, h("b", {}, count(name)), all[name] === 1 ? name.slice(0, -1) : name));
+    const brokers = claim(all.brokers < all.registered_brokers ? `${all.brokers} of ${all.registered_brokers}` : number(all.brokers), "?");
+    const count = (/** @type {typeof counts[number][0]} */ name) => (name === "brokers" ? brokers : number(all[name]));
+    const totals = { ...all, brokers: all.registered_brokers };
+    const cards = counts.map(([name, page]) => h("a", { class: "card", href: `#/${page}` }, h("b", {}, count(name)), totals[name] === 1 ? name.slice(0, -1) : name));
     const problems = all.problems.map((it, index) => ({ ...it, href: all.problem_links[index] }));
     refresh(state, verdict(problems, "Every partition has a leader and its replicas in sync, and this node's disks have free space."), h("div", { class: "grid counts" }, cards));
 
@@ -47,7 +49,14 @@ export const nodeOf = (/** @type {string} */ problem) => /^node (\d+) /.exec(pro
 /** A node's version and commit, if it reports them. */
 export const buildOf = (/** @type {ClusterNode} */ node) => node.version && `${node.version} (${node.commit})`;
 
-export const unhealthyTable = (/** @type {UnhealthyPartition[]} */ rows) => table("Unhealthy partitions", rows, [
+/** The worst first. In each state, the many partitions of internal topics come after the user's. */
+function worstFirst(/** @type {UnhealthyPartition[]} */ rows) {
+  const states = [...new Set(rows.map((it) => it.state))];
+  const rank = (/** @type {UnhealthyPartition} */ it) => 2 * states.indexOf(it.state) + Number(it.topic.startsWith("__"));
+  return [...rows].sort((a, b) => rank(a) - rank(b));
+}
+
+export const unhealthyTable = (/** @type {UnhealthyPartition[]} */ rows) => table("Unhealthy partitions", worstFirst(rows), [
   { title: "Topic", key: (it) => it.topic, cell: (it) => h("a", { href: address("topic", { name: it.topic, tab: "Partitions" }) }, it.topic) },
   numeric("Partition", (it) => it.partition, String),
   status("State", (it) => it.state),

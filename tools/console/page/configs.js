@@ -1,6 +1,6 @@
 // Settings of a topic or a broker, with what they would be by default.
 import { get, poll, post, session } from "./api.js";
-import { ask, field, h } from "./parts.js";
+import { ask, field, fill, h } from "./parts.js";
 import { searchable, table, textual } from "./table.js";
 
 const DEFAULT = "DEFAULT_CONFIG";
@@ -9,6 +9,9 @@ const DEFAULT = "DEFAULT_CONFIG";
 export function configs(signal, kind, name) {
   /** @type {Setting[]} */
   let all = [];
+  /** The settings that were not at their default when the page opened. They stay first, so that an edited row does not move. @type {Set<string> | undefined} */
+  let first;
+  const confirmation = h("p", { class: "good confirmation", role: "status" });
   const differing = h("input", { type: "checkbox", change: () => show() });
   const text = (/** @type {Setting} */ it, /** @type {SettingValue | undefined} */ of) => (it.sensitive ? "(secret)" : of?.value ?? "–");
   const differs = (/** @type {Setting} */ it) => it.source !== DEFAULT;
@@ -16,7 +19,10 @@ export function configs(signal, kind, name) {
     const value = h("input", { value: it.value ?? "", type: it.sensitive && "password" });
     const back = h("input", { type: "checkbox", change: () => { value.disabled = back.checked; } });
     const save = () => post("configure", { kind, name, setting: it.name, value: back.checked ? null : value.value });
-    if (await ask(it.name, "Save", [field("Value", value), field("Reset to default", back)], save)) await load();
+    fill(confirmation);
+    if (!(await ask(it.name, "Save", [field("Value", value), field("Reset to default", back)], save))) return;
+    await load();
+    fill(confirmation, `Saved: ${it.name} is ${text(it, all.find((other) => other.name === it.name))}.`);
   }
   const editButton = (/** @type {Setting} */ it) => h("button", { type: "button", "aria-label": `Edit ${it.name}`, click: () => edit(it) }, "Edit");
   const list = searchable("settings", (/** @type {Setting} */ it) => it.name, (rows) => table("Settings", rows, [
@@ -26,14 +32,18 @@ export function configs(signal, kind, name) {
     textual("Source", (it) => it.source.replace("_CONFIG", "").replaceAll("_", " ").toLowerCase()),
     { title: "Change", cell: (it) => (it.read_only ? h("span", { class: "faint" }, "requires a restart") : editButton(it)) },
   ]));
-  const show = () => list.set([...all.filter(differs), ...all.filter((it) => !differing.checked && !differs(it))]);
+  function show() {
+    const shown = all.filter((it) => !differing.checked || differs(it));
+    list.set([...shown.filter((it) => first?.has(it.name)), ...shown.filter((it) => !first?.has(it.name))]);
+  }
   async function load() {
     all = (await get("configs", { kind, name }, signal)).configs;
+    first ??= new Set(all.filter(differs).map((it) => it.name));
     show();
   }
   const bar = h("div", { class: "bar" }, list.box, field("Only non-default values", differing));
   poll(signal, bar, 30, load);
-  return [bar, list.body];
+  return [bar, list.body, confirmation];
 }
 
 /** @param {AbortSignal} signal @param {URLSearchParams} parameters */

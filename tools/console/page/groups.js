@@ -1,21 +1,22 @@
 // Consumer, share and streams groups: lag, members and offset resets.
 import { get, poll, post } from "./api.js";
 import { chart } from "./chart.js";
-import { ask, badge, duration, field, fill, form, h, moment, number, refresh, select } from "./parts.js";
+import { ask, badge, counted, duration, field, fill, form, groupStatus, h, moment, number, refresh, select, TIME_LABEL } from "./parts.js";
 import { linked, numeric, searchable, status, table, textual } from "./table.js";
 
 export function groups(/** @type {AbortSignal} */ signal) {
+  const word = (/** @type {ListedGroup} */ it) => groupStatus(it.verdict?.status, it.verdict);
   // The overview links to `is:lagging`.
-  const text = (/** @type {ListedGroup} */ it) => `${it.group} ${it.verdict?.status ?? ""} ${it.verdict && it.verdict.status !== "OK" ? "is:lagging" : ""}`;
+  const text = (/** @type {ListedGroup} */ it) => `${it.group} ${word(it) ?? ""} ${["WARN", "ERR"].includes(word(it) ?? "") ? "is:lagging" : ""}`;
   const list = searchable("groups", text, (rows) => table("Groups", rows, [
     linked("Group", "group", (it) => it.group),
-    status("Status", (it) => it.verdict?.status),
+    status("Status", word),
     textual("Type", (it) => it.type),
     textual("State", (it) => it.state),
     numeric("Members", (it) => it.verdict?.members),
     numeric("Lag", (it) => it.verdict?.lag),
     numeric("Time lag", (it) => it.verdict?.lag_ms, duration),
-    textual("Reason", (it) => reasonOf(it.verdict)),
+    textual("Reason", (it) => it.verdict && summary(it.verdict)),
   ], { empty: "There is no group yet. One appears when a consumer joins or commits." }));
   const bar = h("div", { class: "bar" }, list.box);
   poll(signal, bar, 3, async () => list.set((await get("groups", {}, signal)).groups));
@@ -44,14 +45,14 @@ export function group(signal, parameters) {
     const isShare = it.type === "Share";
     const assigned = isShare ? it.members.map((member) => new Set(member.assigned.map(place))) : [];
     refresh(region,
-      h("p", {}, it.verdict && [badge(it.verdict.status), ` ${reasonOf(it.verdict)}. `], `${it.state}; ${it.type.toLowerCase()} protocol; coordinator ${it.coordinator}.`),
+      h("p", {}, it.verdict && [badge(groupStatus(it.verdict.status, it.verdict)), ` ${summary(it.verdict)}. `], `${it.state}; ${it.type.toLowerCase()} protocol; coordinator ${it.coordinator}.`),
       chart("Lag in records", it.lags, number), h("h2", {}, "Offsets"), table("Offsets", it.offsets, [
         linked("Topic", "topic", (row) => row.topic),
         numeric("Partition", (row) => row.partition, String),
         numeric(isShare ? "Start offset" : "Committed offset", (row) => row.offset),
         numeric("End offset", (row) => row.end),
         numeric("Lag", (row) => row.lag),
-        status("Status", (row) => judged.get(place(row))?.status),
+        status("Status", (row) => groupStatus(judged.get(place(row))?.status, it.verdict)),
         textual("Reason", (row) => reasonOf(judged.get(place(row)))),
         isShare
           ? numeric("Members", (row) => assigned.filter((own) => own.has(place(row))).length)
@@ -82,14 +83,14 @@ function reset(name, topic) {
   const where = select({ earliest: "Earliest", latest: "Latest", time: "A time", offset: "An offset", shift: "Shift by" }, { change: () => choose() });
   const amount = h("input", { type: "number", value: 0 });
   const time = h("input", { type: "datetime-local", step: 1, value: moment(Date.now() - 3_600_000).slice(0, 19).replace(" ", "T") });
-  const [ofAmount, ofTime, plan] = [field("Number", amount), field("Time", time), h("div")];
+  const [ofAmount, ofTime, plan] = [field("Number", amount), field(TIME_LABEL, time), h("div")];
   const choose = () => { [ofAmount.hidden, ofTime.hidden] = [!["offset", "shift"].includes(where.value), where.value !== "time"]; };
   function target() {
     if (where.value === "time") return `@${new Date(time.value).toISOString()}`;
     if (where.value === "offset" && Number(amount.value) < 0) throw new Error("An offset must be 0 or more.");
     return where.value === "offset" ? amount.value : where.value === "shift" ? `${Number(amount.value) < 0 ? "" : "+"}${amount.value}` : where.value;
   }
-  const effect = (/** @type {number} */ step) => (step < 0 ? `${number(-step)} are read again` : step > 0 ? `${number(step)} are skipped` : "none");
+  const effect = (/** @type {number} */ step) => (step < 0 ? `rereads ${counted(-step, "record")}` : step > 0 ? `skips ${counted(step, "record")}` : "none");
   const shown = (/** @type {string} */ title, /** @type {PlannedOffset[]} */ rows) => table(title, rows, [
     textual("Topic", (it) => it.topic),
     numeric("Partition", (it) => it.partition, String),
@@ -116,5 +117,11 @@ function reset(name, topic) {
 
 /** The API keeps its released wording for scripts. @param {{ reason: string } | null} [verdict] */
 function reasonOf(verdict) {
-  return verdict?.reason.replace(/(\S+) records? waits?$/, "the lag is $1").replace("too young to judge", "too recent to evaluate");
+  return verdict?.reason.replace(/, longer than .* spans, while/, ";").replace(/(\S+) records? waits?$/, "the lag is $1").replace("too young to judge", "too recent to evaluate");
+}
+
+/** A group's reason, and what its status does not cover. */
+function summary(/** @type {LagStatus} */ verdict) {
+  const unknown = `${counted(verdict.uncommitted, "assigned partition")} without a committed offset, and so of unknown lag`;
+  return [reasonOf(verdict), verdict.uncommitted && unknown].filter(Boolean).join("; ");
 }

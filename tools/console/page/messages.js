@@ -1,6 +1,6 @@
 // Reading a topic's records, and writing one.
 import { call, parse, post } from "./api.js";
-import { bytes, field, fill, form, h, moment, number, problem, select } from "./parts.js";
+import { bytes, field, fill, form, h, moment, number, problem, select, TIME_LABEL, zone } from "./parts.js";
 import { expanded, FORMATS, preview } from "./payload.js";
 import { numeric, table } from "./table.js";
 
@@ -31,7 +31,7 @@ export function messages(signal, topic) {
   const from = select({ newest: "Newest", oldest: "Oldest", offset: "An offset", time: "A time", live: "Live" }, { change: () => choose() });
   const [offset, partition] = ["0", "all"].map((placeholder) => h("input", { type: "number", min: 0, placeholder }));
   const time = h("input", { type: "datetime-local", step: 1, value: moment(Date.now() - 3_600_000).slice(0, 19).replace(" ", "T") });
-  const [ofOffset, ofTime] = [field("Offset", offset), field("Time", time)];
+  const [ofOffset, ofTime] = [field("Offset", offset), field(TIME_LABEL, time)];
   const limit = select({ 50: "50", 200: "200", 500: "500" });
   const [key, value, header, path] = ["", "", "name=value", "$.user.id=7"].map((placeholder) => h("input", { placeholder }));
   const [said, list, bar, scanned] = [h("span", { role: "status" }), h("div"), h("progress", { "aria-label": "Scanned" }), h("span", { class: "faint" })];
@@ -44,7 +44,7 @@ export function messages(signal, topic) {
   let found = [];
   const format = select(FORMATS, { change: reformat });
   const draw = (/** @type {string} */ empty) => fill(list, table("Messages", found, [
-    numeric("Time", (it) => Number(it.timestamp), moment),
+    numeric("Time", (it) => Number(it.timestamp), (ms) => [moment(ms), ms >= 0 && h("span", { class: "faint" }, ` ${zone(ms)}`)]),
     numeric("Partition", (it) => it.partition, String),
     numeric("Offset", (it) => it.offset, String),
     { title: "Key", cell: (it) => h("code", {}, preview(it.key, format.value, KEY_LENGTH)), key: (it) => preview(it.key, format.value, KEY_LENGTH) },

@@ -1,6 +1,8 @@
 // What pages are made of. Text becomes text nodes and nothing else, whoever has written it.
 import { claim, setStale } from "./stale.js";
 
+const ZONE_FORMAT = new Intl.DateTimeFormat("en", { timeZoneName: "shortOffset" });
+
 /**
  * An element. Attributes that are functions listen to the event of their name; `false` and `null` are left out.
  * @template {keyof HTMLElementTagNameMap} Tag
@@ -117,7 +119,13 @@ export function ask(title, button, fields, submit) {
 
 export const problem = (/** @type {unknown} */ error) => h("span", { class: "bad" }, error instanceof Error ? error.message : String(error));
 
-export const severity = (/** @type {string} */ word) => (["OK", "up"].includes(word) ? "good" : ["WARN", "under-replicated"].includes(word) ? "warn" : "bad");
+export const severity = (/** @type {string} */ word) => (["OK", "up"].includes(word) ? "good" : ["WARN", "under-replicated"].includes(word) ? "warn" : word === "inactive" ? "faint" : "bad");
+
+/** A group's status, or that of a part of it, as the console shows it. @param {string | null | undefined} word @param {{ inactive: boolean } | null} group */
+export const groupStatus = (word, group) => (group?.inactive && word && word !== "OK" ? "inactive" : word);
+
+/** As `1 record` or `2 records`. */
+export const counted = (/** @type {number} */ count, /** @type {string} */ noun) => `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
 
 /** A status in its colour. */
 export function badge(/** @type {string | null | undefined} */ word) {
@@ -146,3 +154,12 @@ export function moment(/** @type {number} */ ms) {
   const date = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
   return ms < 0 || Number.isNaN(date.getTime()) ? "–" : date.toISOString().replace("T", " ").replace("Z", "");
 }
+
+/** The browser's zone at that time, as `GMT+2`. */
+export function zone(/** @type {number} */ ms) {
+  const parts = Number.isNaN(new Date(ms).getTime()) ? [] : ZONE_FORMAT.formatToParts(ms);
+  return parts.find((it) => it.type === "timeZoneName")?.value ?? "";
+}
+
+/** The label of a field that takes a time. */
+export const TIME_LABEL = `Time (${ZONE_FORMAT.resolvedOptions().timeZone})`;

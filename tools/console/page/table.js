@@ -31,7 +31,7 @@ export function numeric(title, value, format = number) {
 }
 
 /** Sorts the worst first. @template Row @param {string} title @param {(row: Row) => string | null | undefined} word @returns {Column<Row>} */
-export const status = (title, word) => ({ title, cell: (row) => badge(word(row)), key: (row) => word(row) && ["bad", "warn", "good"].indexOf(severity(word(row) ?? "")) });
+export const status = (title, word) => ({ title, cell: (row) => badge(word(row)), key: (row) => word(row) && ["bad", "warn", "faint", "good"].indexOf(severity(word(row) ?? "")) });
 
 /** @template Row @param {string} title @param {"topic" | "group" | "broker"} page @param {(row: Row) => string | number | null} key @returns {Column<Row>} */
 export const linked = (title, page, key) => ({ title, key, cell: (row) => (key(row) == null ? "–" : link(page, String(key(row)))) });

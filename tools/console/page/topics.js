@@ -2,7 +2,7 @@
 import { get, poll, post } from "./api.js";
 import { configs } from "./configs.js";
 import { messages, produce } from "./messages.js";
-import { address, ask, bytes, duration, field, h, refresh, select, tabs } from "./parts.js";
+import { address, ask, bytes, duration, field, groupStatus, h, refresh, select, tabs } from "./parts.js";
 import { isStale } from "./stale.js";
 import { linked, numeric, searchable, status, table, textual } from "./table.js";
 
@@ -90,7 +90,7 @@ function consumers(signal, name) {
   const region = h("div");
   poll(signal, region, 3, async () => refresh(region, table("Consumers", (await get("consumers", { name }, signal)).groups, [
     linked("Group", "group", (it) => it.group),
-    status("Status", (it) => it.status),
+    status("Status", (it) => groupStatus(it.status, it)),
     numeric("Assigned partitions", (it) => it.assigned),
     numeric("Lag", (it) => it.lag),
     numeric("Time lag", (it) => it.lag_ms, duration),

@@ -54,7 +54,9 @@ interface Overview {
   problems: { harm: boolean; text: string }[];
   /** The page about each problem's subject. */
   problem_links: string[];
+  /** The active ones. */
   brokers: number;
+  registered_brokers: number;
   topics: number;
   partitions: number;
   groups: number | null;
@@ -99,7 +101,7 @@ type Placement = [leader: number | null, replicas: number[], isr: number[]];
 interface Topic { name: string; internal: boolean; records: Int64 | null; partitions: Placement[] }
 /** The bytes of each partition's largest replica, and of all replicas together; null if unknown. */
 interface TopicSize { name: string; partitions: (number | null)[]; disk_bytes: number | null }
-interface TopicConsumer { group: string; assigned: number; status: string | null; lag: Int64 | null; lag_ms: number | null }
+interface TopicConsumer { group: string; assigned: number; inactive: boolean; status: string | null; lag: Int64 | null; lag_ms: number | null }
 
 interface LogDir { broker: number; path: string; online: boolean; total: number | null; free: number | null; replicas: number; bytes: number }
 interface Reassignment extends TopicPartition { replicas: number[]; adding: number[]; removing: number[]; copied_bytes: number; total_bytes: number | null }
@@ -113,6 +115,10 @@ interface LagStatus {
   lag: Int64;
   lag_ms: number | null;
   members: number;
+  /** It has no members, and its only fault is that it has stopped committing. */
+  inactive: boolean;
+  /** Assigned partitions without a committed offset. */
+  uncommitted: number;
   partitions: (TopicPartition & { offset: Int64; status: string; reason: string })[];
 }
 

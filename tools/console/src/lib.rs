@@ -52,6 +52,10 @@ pub trait Node: Send + Sync {
         let subjects = vec![Subject::Log; summary.problems.len()];
         Some((summary, subjects))
     }
+    /// How many brokers the cluster has, including those that are down.
+    fn registered_brokers(&self) -> Option<usize> {
+        None
+    }
     /// Why its metadata may be out of date.
     fn staleness(&self) -> Option<&'static str> {
         None

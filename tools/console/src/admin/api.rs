@@ -123,6 +123,7 @@ fn verdict(group: &Group, topics: &BTreeSet<String>, with_rows: bool) -> Value {
     });
     json!({
         "status": group.status.to_string(), "reason": group.reason(), "lag": group.lag(), "members": group.members,
+        "inactive": group.is_inactive(), "uncommitted": group.uncommitted,
         "lag_ms": group.rows.iter().map(|row| row.lag_ms).max(), "partitions": Value::from_iter(rows),
     })
 }
@@ -140,7 +141,7 @@ fn consumers(console: &Console, person: &Person, topic: &str) -> Result<Value, F
         let assigned = group.assigned.iter().find(|(own, _)| **own == *topic).map_or(0, |(_, count)| *count);
         (assigned > 0 || !rows.is_empty()).then(|| {
             json!({
-                "group": name, "assigned": assigned, "status": rows.iter().map(|row| row.verdict.status).max().map(|it| it.to_string()),
+                "group": name, "assigned": assigned, "inactive": group.is_inactive(), "status": rows.iter().map(|row| row.verdict.status).max().map(|it| it.to_string()),
                 "lag": rows.iter().map(|row| row.lag).reduce(u64::saturating_add), "lag_ms": rows.iter().map(|row| row.lag_ms).max(),
             })
         })
@@ -168,7 +169,11 @@ fn overview(console: &Console, person: &Person, seconds: i64) -> Result<Value, F
         .summary_with_subjects()
         .ok_or_else(|| Failure::new(Exit::Unreachable, "a shard is not responding"))?;
     let (watch, view) = (&console.watches[0], console.watches[0].view());
-    let behind = view.iter().flat_map(|view| view.groups.values()).filter(|it| it.status != Status::Ok).count();
+    let behind = view
+        .iter()
+        .flat_map(|view| view.groups.values())
+        .filter(|it| it.status != Status::Ok && !it.is_inactive())
+        .count();
     let lagging =
         (behind > 0).then(|| (format!("lagging consumer groups: {behind}; see Groups"), Subject::LaggingGroups));
     let failure = watch.failure().or_else(|| view.is_none().then(|| "their offsets are still being read".to_owned()));
@@ -192,6 +197,7 @@ fn overview(console: &Console, person: &Person, seconds: i64) -> Result<Value, F
     Ok(json!({
         "problems": Value::from_iter(summary.problems.iter().map(|(is_harm, text)| json!({ "harm": is_harm, "text": text }))),
         "problem_links": Value::from_iter(subjects.iter().map(link)),
+        "registered_brokers": console.node.registered_brokers().unwrap_or(summary.brokers),
         "brokers": summary.brokers, "topics": summary.topics, "partitions": summary.partitions, "groups": view.map(|it| it.groups.len()),
         "shards": Value::from_iter(shards), "folders": Value::from_iter(folders), "history": history.document(now_ms(), seconds),
     }))

@@ -150,7 +150,8 @@ impl Scan {
         let held: i64 = written.values().zip(stable.values()).map(|(written, stable)| (written - stable).max(0)).sum();
         let mut note = |text: String| writeln!(out, "{}", json!({ "note": text }));
         if let Some(first) = offline.first() {
-            note(format!("Partitions without a leader are left out: {}, such as {first}.", offline.len()))?;
+            let count = client::text::counted(offline.len() as u64, "partition");
+            note(format!("The search skips {count} without a leader, starting with partition {first}."))?;
         }
         if held > 0 {
             note(format!("Offsets behind an open transaction are left out: {held}."))?;

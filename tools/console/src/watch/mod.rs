@@ -49,6 +49,8 @@ pub(crate) struct Group {
     pub(crate) members: usize,
     /// How many partitions of each topic its members own.
     pub(crate) assigned: Vec<(Arc<str>, usize)>,
+    /// How many of those have no committed offset, and so no known lag.
+    pub(crate) uncommitted: usize,
     /// In the order of topics and partitions.
     pub(crate) rows: Vec<Row>,
 }
@@ -107,6 +109,12 @@ impl View {
 impl Group {
     pub(crate) fn lag(&self) -> u64 {
         self.rows.iter().map(|row| row.lag).sum()
+    }
+
+    /// Whether its only fault is that it is not running. Burrow calls that ERR, and the console does not.
+    pub(crate) fn is_inactive(&self) -> bool {
+        let mut faults = self.rows.iter().map(|row| row.verdict.status).filter(|status| *status != Status::Ok);
+        self.members == 0 && self.status != Status::Ok && faults.all(|status| status == Status::Stop)
     }
 
     /// None of them is empty.

@@ -246,11 +246,24 @@ impl Watcher {
             };
             let rows = Vec::from_iter(windows.iter().filter_map(row));
             let status = rows.iter().map(|row| row.verdict.status).max().unwrap_or(Status::Ok).min(Status::Err);
-            groups.insert(name.clone(), Group { status, members: own.count, assigned: own.assigned(), rows });
+            let uncommitted = own.owners.keys().filter(|place| !windows.contains_key(*place)).count();
+            groups.insert(
+                name.clone(),
+                Group { status, members: own.count, assigned: own.assigned(), uncommitted, rows },
+            );
         }
         let uncommitted = members.into_iter().filter(|(_, it)| it.count > 0);
         groups.extend(uncommitted.map(|(name, it)| {
-            (name, Group { status: Status::Ok, members: it.count, assigned: it.assigned(), rows: Vec::new() })
+            (
+                name,
+                Group {
+                    status: Status::Ok,
+                    members: it.count,
+                    assigned: it.assigned(),
+                    uncommitted: it.owners.len(),
+                    rows: Vec::new(),
+                },
+            )
         }));
         let offsets = |(_, logs): &(Uuid, Vec<(i64, Ends)>)| {
             logs.iter().map(|(start, ends)| Some((*start, ends.now()?))).collect()

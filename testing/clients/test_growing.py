@@ -14,8 +14,9 @@ pytestmark = pytest.mark.ours
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 MAP = "--override=listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:"
 INTERNAL = ["__consumer_offsets", "__transaction_state"]
+# Replicas move however full this machine's disk is.
 ANY_DISK = {"balancer.disk.low.percent": 100, "balancer.disk.high.percent": 100}
-SETTINGS = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3, **servers.HTTP_PORTS}
+SETTINGS = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3, **ANY_DISK, **servers.HTTP_PORTS}
 
 
 class FlagNode(Node):
@@ -112,7 +113,6 @@ def test_internal_topics_are_replicated_after_a_rebalance_between_two_nodes(tmp_
         first.stop()
 
         grow(first, second)
-        ours("configs", "set", "broker", "default", "balancer.disk.low.percent=100", "balancer.disk.high.percent=100", "-b", first.address)
         ours("cluster", "rebalance", "-b", first.address)
         wait_for(lambda: {it.leader for it in cluster.partitions("__consumer_offsets")} == {1, 2})
         third.start_with("--node-id", 3, "--join", first.controller)

@@ -154,8 +154,10 @@ pub const SINCE_4_4: &[TopicKey] = &[
         .about("With tiered storage, the age at which a segment is copied."),
 ];
 
+pub(crate) const COMPRESSION_VALIDATE: &str = "compression.validate";
+
 /// Keys that Kafka does not have.
-pub const OWN: &[&str] = &["durability", "mirror.source"];
+pub const OWN: &[&str] = &[COMPRESSION_VALIDATE, "durability", "mirror.source"];
 
 /// All keys, sorted by name: Kafka 4.3.1's `LogConfig` and [`OWN`].
 pub const KEYS: &[TopicKey] = &[
@@ -174,6 +176,11 @@ pub const KEYS: &[TopicKey] = &[
     key("compression.type", Kind::String, Rule::OneOf(COMPRESSION_TYPES), "producer")
         .inherits(&[same("compression.type")])
         .about("Compression codec of stored batches. \"producer\" keeps the producer's codec."),
+    key(COMPRESSION_VALIDATE, Kind::Boolean, Rule::Any, "true").about(
+        "Whether Produce decompresses a batch to validate its records. With false, only its header and checksum are checked, so a \
+         faulty producer can store records that stop consumers, lookups by time and later compaction. \
+         Compacted or recompressed topics always validate. Specific to Ringlog.",
+    ),
     key("compression.zstd.level", Kind::Int, Rule::Range(-131_072, 22), "3")
         .inherits(&[same("compression.zstd.level")])
         .about("Compression level of zstd where the broker compresses."),

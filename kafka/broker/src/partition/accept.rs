@@ -118,12 +118,24 @@ pub fn accept<'a>(
     producers: &Producers,
     now_ms: i64,
 ) -> Result<Verdict<'a>, Failure> {
+    accept_to_depth(records, Depth::Deep, zstd_allowed, rules, producers, now_ms)
+}
+
+#[inline]
+pub(super) fn accept_to_depth<'a>(
+    records: &'a [u8],
+    depth: Depth,
+    zstd_allowed: bool,
+    rules: &AppendRules,
+    producers: &Producers,
+    now_ms: i64,
+) -> Result<Verdict<'a>, Failure> {
     let window = TimestampWindow::around(now_ms, rules.before_max_ms, rules.after_max_ms);
     let checks = ProduceRules {
         timestamp_window: (!rules.log_append_time).then_some(window),
         keys_required: rules.keys_required,
         zstd_allowed,
-        ..ProduceRules::new(rules.batch_bytes_max, Depth::Deep)
+        ..ProduceRules::new(rules.batch_bytes_max, depth)
     };
     let valid = validate_produce(records, &checks).map_err(|error| located(records, &error, &checks))?;
     let batch = valid.batch;

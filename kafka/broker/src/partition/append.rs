@@ -1,12 +1,12 @@
 //! Appending: from a record set to storage, and from what became durable to who waited for it.
 
-use super::accept::{Accepted, Verdict, accept, failure, misplaced};
+use super::accept::{Accepted, Verdict, accept_to_depth, failure, misplaced};
 use super::append_then::CallBack;
 use super::ask::{Acks, Enlisting, Failure, PartTicket, ProduceAsk, Produced, Tell};
 use super::convert::{UpConverted, up_convert};
 use super::producers::{SequenceError, Sequenced};
 use super::state::{Health, Parked, Partition, PendingAppend, Role, Waiter, wait};
-use super::{PartitionKey, Partitions, record_size, snapshot};
+use super::{PartitionKey, Partitions, compressed, snapshot};
 use crate::io::Now;
 use crate::limits::{
     PENDING_APPENDS_MAX, SNAPSHOT_BYTES_MAX, SNAPSHOT_INTERVAL_BYTES, SNAPSHOT_SHARE, SPARSE_BYTES_MAX,
@@ -162,12 +162,13 @@ impl<S: Store> Partitions<S> {
             }
             ask.message_set = false;
         }
-        if let Some(bytes_max) = partition.record_bytes_max {
-            record_size::check(&ask.records, bytes_max, &partition.rules)
+        if let Some(bytes_max) = partition.compressed.record_bytes_max {
+            compressed::check_sizes(&ask.records, bytes_max, &partition.rules)
                 .map_err(|failure| partition.reject(&ask.records, failure))?;
         }
-        let now_ms = now.wall_ms;
-        let verdict = accept(&ask.records, ask.zstd_allowed, &partition.rules, &partition.producers, now_ms);
+        let (now_ms, depth) = (now.wall_ms, partition.compressed.depth(&ask.records, &partition.rules));
+        let verdict =
+            accept_to_depth(&ask.records, depth, ask.zstd_allowed, &partition.rules, &partition.producers, now_ms);
         let (end, produced) = match verdict {
             Err(failure) => return Err(partition.reject(&ask.records, failure)),
             Ok(Verdict::Repeated(earlier)) => {

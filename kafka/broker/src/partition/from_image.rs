@@ -1,7 +1,8 @@
 //! Applies the metadata image to open partitions and to storage. `serve::follow_image` decides which partitions are opened.
 
 use super::accept::AppendRules;
-use super::{PartitionKey, Partitions, record_size};
+use super::compressed::CompressedRules;
+use super::{PartitionKey, Partitions};
 use crate::config::topic::MAX_DECOMPRESSED_MESSAGE_BYTES;
 use crate::config::{CleanerSettings, cordon};
 use crate::log_dirs::DirId;
@@ -36,7 +37,7 @@ impl<S: Store> Partitions<S> {
         if image.layers().dynamic(limit) != old.layers().dynamic(limit) {
             for key in Vec::from_iter(self.keys().copied()) {
                 if let (Some(partition), Some(topic)) = (self.by_key.get_mut(&key), image.topic_by_id(key.topic)) {
-                    partition.record_bytes_max = record_size::limit(image, topic);
+                    partition.compressed = CompressedRules::of(image, topic);
                 }
             }
         }

@@ -266,10 +266,11 @@ fn look_into<C: Chunk>(partition: &Partition<C>, ask: &ListAsk, pieces: &[C]) ->
     let bytes = joined(pieces);
     let damaged = |_| ErrorCode::CorruptMessage;
     let (batch, _) = BatchView::parse(&bytes).map_err(damaged)?;
+    let offsets = batch.base_offset().max(partition.offsets.start)..batch.next_offset();
     let (mut best, end) = (None::<Listed>, partition.readable_end(ask.read_committed));
     batch
         .each_timestamp(&Limits::default(), |offset, timestamp| {
-            if offset < partition.offsets.start || offset >= end {
+            if !offsets.contains(&offset) || offset >= end {
                 return;
             }
             let is_better = match ask.timestamp {

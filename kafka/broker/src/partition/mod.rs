@@ -17,6 +17,7 @@ pub mod accept;
 #[doc(hidden)]
 pub mod append;
 pub mod append_then;
+pub(crate) mod compressed;
 pub(crate) mod convert;
 mod disk;
 mod early_batches;
@@ -36,7 +37,6 @@ mod observe;
 mod peer_compaction;
 pub mod producers;
 mod read;
-pub(crate) mod record_size;
 pub(crate) mod repair;
 pub mod replay;
 mod replicas;

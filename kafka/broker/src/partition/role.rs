@@ -2,6 +2,7 @@
 
 use super::accept::failure;
 use super::ask::{Fetched, Tell};
+use super::compressed::CompressedRules;
 use super::follow::Follower;
 use super::repair::isr_can_spare;
 use super::state::{Health, Role, Waiter};
@@ -52,10 +53,10 @@ impl<S: Store> Partitions<S> {
         })
     }
 
-    /// Gives an open partition its role and its record size limit.
-    pub(crate) fn follow_topic(&mut self, key: PartitionKey, topic: &TopicImage, record_bytes_max: Option<u32>) {
+    /// Gives an open partition its role and its rules for compressed batches.
+    pub(crate) fn follow_topic(&mut self, key: PartitionKey, topic: &TopicImage, compressed: CompressedRules) {
         let (Some(partition), Some(state)) = (self.by_key.get_mut(&key), topic.partition(key.index)) else { return };
-        partition.record_bytes_max = record_bytes_max;
+        partition.compressed = compressed;
         let is_new_epoch = std::mem::replace(&mut partition.leader_epoch, state.leader_epoch) != state.leader_epoch;
         partition.partition_epoch = state.partition_epoch;
         partition.is_replicated = state.replicas.len() > 1;

@@ -3,6 +3,7 @@
 use super::accept::AppendRules;
 use super::append_then::CallBack;
 use super::ask::{Enlisting, FetchAsk, ListAsk, MarkAsk, PartTicket, ProduceAsk, Produced};
+use super::compressed::CompressedRules;
 use super::follow::Follower;
 use super::holdback::Holdback;
 use super::observe::Observer;
@@ -80,8 +81,7 @@ pub(crate) struct Partition<C> {
     pub(crate) name: Arc<str>,
     pub(crate) log: LogId,
     pub(crate) rules: AppendRules,
-    /// `max.decompressed.message.bytes`, where it can reject a batch.
-    pub(super) record_bytes_max: Option<u32>,
+    pub(super) compressed: CompressedRules,
     pub(crate) leader_epoch: i32,
     /// The last leader epoch in which it was in sync, or found no difference between its log and its leader's.
     pub(crate) agreed_epoch: i32,
@@ -186,7 +186,7 @@ impl<C> Partition<C> {
             name,
             log,
             rules,
-            record_bytes_max: None,
+            compressed: CompressedRules::default(),
             leader_epoch,
             is_offline: false,
             refused_by_disk: false,

@@ -5,9 +5,10 @@ use crate::controller::elect::is_dispensable;
 use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, diff_of_shard};
 use crate::metadata::shadow::is_shadow_name;
 use crate::metadata::{Change, MetadataImage, PartitionChange, ShardMap, TopicImage};
+use crate::partition::PartitionKey;
 use crate::partition::accept::AppendRules;
+use crate::partition::compressed::CompressedRules;
 use crate::partition::from_image::log_settings;
-use crate::partition::{PartitionKey, record_size};
 use crate::serve::effects::Effect;
 use crate::store::{Home, LogSpec, Store};
 use crate::{Broker, Message};
@@ -18,14 +19,14 @@ use std::sync::Arc;
 struct Template {
     spec: LogSpec,
     rules: AppendRules,
-    record_bytes_max: Option<u32>,
+    compressed: CompressedRules,
 }
 
 impl Template {
     fn of(image: &MetadataImage, topic: &TopicImage) -> Template {
         let (name, settings) = (String::from(&*topic.name), log_settings(image, topic));
         let spec = LogSpec { topic: name, topic_id: topic.id.0, partition: 0, settings, home: Home::Any };
-        Template { spec, rules: AppendRules::of(&topic.settings), record_bytes_max: record_size::limit(image, topic) }
+        Template { spec, rules: AppendRules::of(&topic.settings), compressed: CompressedRules::of(image, topic) }
     }
 }
 
@@ -73,7 +74,7 @@ impl<S: Store> Broker<S> {
                 (true, false) => self.create_partition(key, &topic, template),
                 (true, true) => {
                     self.partitions.follow_settings(&self.image, key, &topic);
-                    self.partitions.follow_topic(key, &topic, template.record_bytes_max);
+                    self.partitions.follow_topic(key, &topic, template.compressed);
                 }
                 (false, _) => self.partitions.follow_removal(&self.image, key),
             }
@@ -158,7 +159,7 @@ impl<S: Store> Broker<S> {
         }
         let epoch = topic.partition(key.index).map_or(0, |partition| partition.leader_epoch);
         self.partitions.open(key, Arc::clone(&topic.name), spec, template.rules, epoch);
-        self.partitions.follow_topic(key, topic, template.record_bytes_max);
+        self.partitions.follow_topic(key, topic, template.compressed);
         self.hanging.suspect(&self.partitions, topic, key);
         // The review's passes would each load it from memory again. With peers, they have to see it once.
         if self.has_image && !self.partitions.has_peers {

@@ -149,6 +149,38 @@ fn a_topic_limits_each_decompressed_record() {
     assert_eq!(produce_sized(&mut node, Codec::None, 1001), 0);
 }
 
+#[test]
+fn a_topic_that_trusts_its_producers_does_not_decompress() {
+    let mut node = Node::start(&[]);
+    // Only decompression shows that the second record's timestamp is out of range.
+    let is_stored = |node: &mut Node, codec, is_timestamp_set: bool| {
+        let (mut builder, now_ms) = (BatchBuilder::new().compression(codec, None), node.world.now.wall_ms);
+        [now_ms, now_ms + 86_400_000].into_iter().for_each(|ms| _ = builder.append(ms, Some(b"k"), Some(b"v"), &[]));
+        let mut batch = builder.build();
+        protocol::batch::set_max_timestamp(&mut batch, if is_timestamp_set { now_ms } else { -1 });
+        produce(&mut node.world, node.conn, &[("t", 0, &batch)])[0].code.code() == 0
+    };
+    assert!(!is_stored(&mut node, Codec::Lz4, true));
+
+    assert!(node.set(ResourceType::Topic, "t", "compression.validate", "false"));
+    assert!(is_stored(&mut node, Codec::Lz4, true) && is_stored(&mut node, Codec::Zstd, true));
+    assert!(!is_stored(&mut node, Codec::None, true) && !is_stored(&mut node, Codec::Lz4, false));
+
+    let mut builder = BatchBuilder::new().compression(Codec::Lz4, None);
+    builder.append(node.world.now.wall_ms, None, Some(b"v"), &[]);
+    let mut boastful = builder.build();
+    // The last offset delta, and the record count.
+    boastful[23..27].copy_from_slice(&(i32::MAX - 1).to_be_bytes());
+    boastful[57..61].copy_from_slice(&i32::MAX.to_be_bytes());
+    protocol::batch::seal(&mut boastful);
+    assert_ne!(produce(&mut node.world, node.conn, &[("t", 0, &boastful)])[0].code.code(), 0);
+
+    assert!(node.set(ResourceType::Topic, "t", "compression.type", "zstd"));
+    assert!(!is_stored(&mut node, Codec::Lz4, true) && is_stored(&mut node, Codec::Zstd, true));
+    assert!(node.set(ResourceType::Topic, "t", "cleanup.policy", "compact"));
+    assert!(!is_stored(&mut node, Codec::Zstd, true));
+}
+
 /// The effects of the topic keys themselves are observed in `test_topic_configs.py`.
 #[test]
 fn each_default_for_topics_acts_like_the_topic_key() {

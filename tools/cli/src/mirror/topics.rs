@@ -16,7 +16,8 @@ const SOURCE: &str = "mirror.source";
 const ALWAYS: [&str; 5] =
     ["cleanup.policy", "max.message.bytes", "message.timestamp.type", "retention.bytes", "retention.ms"];
 /// Settings about the source's machines, by their beginning.
-const NEVER: [&str; 7] = ["durability", "flush.", "follower.", "leader.", "local.", "mirror.", "remote."];
+const NEVER: [&str; 8] =
+    ["compression.validate", "durability", "flush.", "follower.", "leader.", "local.", "mirror.", "remote."];
 
 /// A topic of the source, and what the target has of it.
 pub(super) struct Pair {

@@ -1,6 +1,7 @@
 //! What a newer image changes for the partitions.
 
 use super::{MetadataImage, TopicImage};
+use crate::config::topic::{COMPRESSION_VALIDATE, MAX_DECOMPRESSED_MESSAGE_BYTES};
 use crate::io::ShardId;
 use protocol::Uuid;
 use std::sync::Arc;
@@ -67,9 +68,9 @@ pub(super) fn changed_topics<'a>(
     })
 }
 
-/// The one override that partitions act on and `TopicSettings`, whose fields are released, lacks.
-fn record_limit(topic: &TopicImage) -> Option<&String> {
-    topic.overrides.get(crate::config::topic::MAX_DECOMPRESSED_MESSAGE_BYTES.name)
+/// The overrides that are not among a topic's typed settings.
+fn untyped_overrides(topic: &TopicImage) -> [Option<&String>; 2] {
+    [MAX_DECOMPRESSED_MESSAGE_BYTES.name, COMPRESSION_VALIDATE].map(|key| topic.overrides.get(key))
 }
 
 /// `is_wanted` gets an image that has the partition.
@@ -86,8 +87,9 @@ fn diff_where(
     }
 
     for (before, topic) in changed_topics(old, new) {
-        let settings_differ = before
-            .is_some_and(|before| before.settings != topic.settings || record_limit(before) != record_limit(topic));
+        let settings_differ = before.is_some_and(|before| {
+            before.settings != topic.settings || untyped_overrides(before) != untyped_overrides(topic)
+        });
         for (partition, state) in (0..).zip(&topic.partitions).filter(|(index, _)| is_wanted(new, topic.id, *index)) {
             let what = match before.and_then(|before| before.partition(partition)) {
                 None => Change::Created,

@@ -6,6 +6,7 @@ pub const TOPIC: &[&str] = &[
     "compression.gzip.level",
     "compression.lz4.level",
     "compression.type",
+    "compression.validate",
     "compression.zstd.level",
     "delete.retention.ms",
     "durability",

@@ -2,14 +2,24 @@
 //! engine's mailboxes.
 
 use crate::store::Mem;
-use broker::{Message, MovedState, ShardId};
+use broker::{Message, MovedState, ProduceBundle, ShardId};
 use engine::io::{Loose, Op, ShardId as EngineShard};
 use engine::mailbox::{self, Endpoint, Parking};
 use engine::shard::Io;
+use std::collections::VecDeque;
 use transport::{Moving, Stray};
 
 /// Messages without room in a mailbox beyond which a shard reads no new requests: they come from there.
 const PENDING_MAX: usize = 1024;
+
+/// A bundle leaves with this many entries, so that its receiver can work while the sender's turn goes on.
+const BUNDLE_MAX: usize = 64;
+
+/// What is in a mailbox.
+pub(crate) enum Parcel {
+    Mail(Mail),
+    Bundle(ProduceBundle<Mem>),
+}
 
 /// What travels between shards.
 pub enum Mail {
@@ -33,7 +43,13 @@ pub struct Arrival {
 
 /// One shard's end of all its links.
 pub struct Links {
-    ends: Endpoint<Mail>,
+    ends: Endpoint<Parcel>,
+    /// By receiver.
+    bundles: Vec<ProduceBundle<Mem>>,
+    /// The receivers whose bundles were begun in this turn.
+    bundled: Vec<ShardId>,
+    /// The rest of a bundle that [`Links::receive`] has opened.
+    unbundled: VecDeque<(ShardId, Mail)>,
     /// Messages sent, ever.
     sent: u64,
     /// Batches of datagrams sent, ever.
@@ -44,22 +60,55 @@ pub struct Links {
 
 /// The links of `shards` shards, by their number.
 pub fn mesh(shards: usize) -> Vec<Links> {
-    mailbox::mesh(shards).into_iter().map(|ends| Links { ends, sent: 0, strays: 0, wakeups: 0 }).collect()
+    let links = |ends| Links {
+        ends,
+        bundles: (0..shards).map(|_| ProduceBundle::default()).collect(),
+        bundled: Vec::new(),
+        unbundled: VecDeque::new(),
+        sent: 0,
+        strays: 0,
+        wakeups: 0,
+    };
+    mailbox::mesh(shards).into_iter().map(links).collect()
 }
 
 impl Links {
     /// Sends a message; in order for each receiver.
     pub fn send(&mut self, to: ShardId, msg: Message<Mem>) {
+        self.send_bundle(to);
+        self.send_parcel(to, Parcel::Mail(Mail::Message(msg)));
+    }
+
+    /// As [`Links::send`], but appends and their acknowledgements may wait for others until [`Links::flush`].
+    pub(crate) fn send_bundled(&mut self, to: ShardId, msg: Message<Mem>) {
+        let bundle = &mut self.bundles[usize::from(to.0)];
+        let was_empty = bundle.is_empty();
+        match bundle.absorb(msg) {
+            Some(msg) => self.send(to, msg),
+            None if bundle.len() >= BUNDLE_MAX => self.send_bundle(to),
+            None => self.bundled.extend(was_empty.then_some(to)),
+        }
+    }
+
+    fn send_bundle(&mut self, to: ShardId) {
+        let bundle = std::mem::take(&mut self.bundles[usize::from(to.0)]);
+        if !bundle.is_empty() {
+            self.send_parcel(to, Parcel::Bundle(bundle));
+        }
+    }
+
+    fn send_parcel(&mut self, to: ShardId, parcel: Parcel) {
         // A shard that has ended gets no mail: nobody has a connection any more that could wait for the answer.
         self.sent += 1;
-        let _ = self.ends.send(EngineShard(to.0), Mail::Message(msg));
+        let _ = self.ends.send(EngineShard(to.0), parcel);
     }
 
     /// Sends a connection; it comes back when that shard has ended.
     pub fn send_connection(&mut self, to: ShardId, arrival: Box<Arrival>) -> Result<(), Box<Arrival>> {
-        match self.ends.send(EngineShard(to.0), Mail::Connection(arrival)) {
-            Err(Mail::Connection(arrival)) => Err(arrival),
-            Ok(()) | Err(Mail::Message(_) | Mail::Datagrams(_)) => Ok(()),
+        self.send_bundle(to);
+        match self.ends.send(EngineShard(to.0), Parcel::Mail(Mail::Connection(arrival))) {
+            Err(Parcel::Mail(Mail::Connection(arrival))) => Err(arrival),
+            Ok(()) | Err(_) => Ok(()),
         }
     }
 
@@ -67,7 +116,7 @@ impl Links {
     pub fn send_stray(&mut self, to: ShardId, stray: Stray) {
         if self.ends.pending_total() == 0 {
             self.strays += 1;
-            let _ = self.ends.send(EngineShard(to.0), Mail::Datagrams(Box::new(stray)));
+            let _ = self.ends.send(EngineShard(to.0), Parcel::Mail(Mail::Datagrams(Box::new(stray))));
         }
     }
 
@@ -81,18 +130,34 @@ impl Links {
         ShardId(self.ends.me().0)
     }
 
-    /// Messages sent, ever; connections do not count.
+    /// Messages sent, ever. A bundle counts once, and connections do not count.
     pub fn sent(&self) -> u64 {
         self.sent
     }
 
     /// The next piece of mail.
     pub fn receive(&mut self) -> Option<(ShardId, Mail)> {
-        self.ends.recv().map(|(from, mail)| (ShardId(from.0), mail))
+        while self.unbundled.is_empty() {
+            match self.receive_parcel()? {
+                (from, Parcel::Mail(mail)) => return Some((from, mail)),
+                (from, Parcel::Bundle(bundle)) => {
+                    self.unbundled.extend(bundle.into_messages().map(|msg| (from, Mail::Message(msg))));
+                }
+            }
+        }
+        self.unbundled.pop_front()
+    }
+
+    /// As [`Links::receive`], without opening bundles.
+    pub(crate) fn receive_parcel(&mut self) -> Option<(ShardId, Parcel)> {
+        self.ends.recv().map(|(from, parcel)| (ShardId(from.0), parcel))
     }
 
     /// Ends a turn: wakes everybody who sleeps on what it did.
     pub fn flush(&mut self, io: &Io) {
+        while let Some(to) = self.bundled.pop() {
+            self.send_bundle(to);
+        }
         self.ends.flush(|shard| {
             self.wakeups += 1;
             io.detach(Op::Wake(shard));
@@ -112,5 +177,31 @@ impl Links {
     /// Permission to sleep, to be held meanwhile; `None` when there is mail.
     pub fn park(&mut self) -> Option<Parking> {
         self.ends.park()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use broker::partition::ask::{PartTicket, Produced, Tell};
+
+    fn acknowledgement(gather: u64) -> Message<Mem> {
+        let produced = Produced { base_offset: 0, append_time_ms: -1, log_start: 0 };
+        Message::Tell { parts: vec![(PartTicket { shard: ShardId(1), gather, slot: 0 }, Tell::Produced(Ok(produced)))] }
+    }
+
+    #[test]
+    fn acknowledgements_share_a_message_and_nothing_overtakes_them() {
+        let mut links = mesh(2);
+        (0..100).for_each(|gather| links[0].send_bundled(ShardId(1), acknowledgement(gather)));
+        links[0].send_bundled(ShardId(1), Message::Unwatch { gather: 100 });
+        assert_eq!(links[0].sent(), 3);
+
+        let gathers = std::iter::from_fn(|| links[1].receive()).map(|(_, mail)| match mail {
+            Mail::Message(Message::Tell { parts }) => parts[0].0.gather,
+            Mail::Message(Message::Unwatch { gather }) => gather,
+            _ => panic!("no such mail was sent"),
+        });
+        assert!(gathers.eq(0..=100));
     }
 }

@@ -22,7 +22,7 @@ pub use crate::transports::ControllerQuic;
 use crate::cluster::dial::Dialer;
 use crate::cold::{ColdRead, ColdReads, LOOK_AGAIN_MS, WAIT_MS, Wait};
 use crate::counts::Counts;
-use crate::links::{Arrival, Links, Mail};
+use crate::links::{Arrival, Links, Mail, Parcel};
 use crate::live::Outside;
 use crate::peer_log::PeerLog;
 use crate::place;
@@ -337,11 +337,12 @@ impl Shard {
     /// Everything that happened outside, to the broker.
     fn inputs(&mut self, mono: Mono) {
         let now = self.clock(mono);
-        while let Some((from, mail)) = self.links.receive() {
-            match mail {
-                Mail::Message(msg) => self.broker.handle(Input::Peer { from, msg }, now),
-                Mail::Connection(arrival) => self.early.push(*arrival),
-                Mail::Datagrams(stray) => self.take_stray(*stray, mono),
+        while let Some((from, parcel)) = self.links.receive_parcel() {
+            match parcel {
+                Parcel::Bundle(bundle) => self.broker.handle_bundle(from, bundle, now),
+                Parcel::Mail(Mail::Message(msg)) => self.broker.handle(Input::Peer { from, msg }, now),
+                Parcel::Mail(Mail::Connection(arrival)) => self.early.push(*arrival),
+                Parcel::Mail(Mail::Datagrams(stray)) => self.take_stray(*stray, mono),
             }
         }
         if self.is_loaded() {
@@ -433,7 +434,7 @@ impl Shard {
             Effect::Close { conn, seq, reason } => self.answer(conn, seq, Answer::Close(reason)),
             Effect::Control { conn, control } => self.control(conn, control),
             Effect::Move { conn, to } => self.move_connection(conn, to),
-            Effect::Send { to, msg } => self.links.send(to, msg),
+            Effect::Send { to, msg } => self.links.send_bundled(to, msg),
             Effect::ReadDisk { ticket, log, range, may_be_empty } => {
                 let wait = if may_be_empty { Wait::Until(self.io.now().plus_millis(WAIT_MS)) } else { Wait::Endless };
                 self.queue_read(ColdRead { ticket, log, range, wait, cost_bytes: 0 });

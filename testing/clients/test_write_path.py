@@ -62,8 +62,8 @@ def test_operations_per_request_are_bounded_on_any_number_of_shards(shards, io, 
         cost = {name: done[name] / done["requests"] for name in COSTS}
         print(shards, io, done["requests"], cost)
 
-        # A message to the partition's shard, and its response. Timers add a few.
-        assert 0.5 <= cost["cross_shard_messages"] <= 2.5
+        # A message to the partition's shard, and its response, unless requests share them. Timers add a few.
+        assert 0 < cost["cross_shard_messages"] <= 2.5
         assert cost["cross_shard_wakeups"] <= cost["cross_shard_messages"]
         # Without a shared journal, each request would cost a write and a flush.
         assert 0 < cost["journal_writes"] and cost["disk_writes"] + cost["disk_flushes"] <= 0.5

@@ -49,6 +49,7 @@ pub use partition::lifecycle::RecoveredLog;
 pub use request::{Disconnect, Header, Request};
 pub use serve::api;
 pub use serve::broker::Broker;
+pub use serve::bundle::ProduceBundle;
 pub use serve::effects::{Control, Effect, Input};
 pub use serve::message::Message;
 pub use serve::response_buffer::Responses;

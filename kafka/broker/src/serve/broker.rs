@@ -286,7 +286,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// Ends a turn: calls back our own askers and sends what is to be told.
-    fn settle(&mut self) {
+    pub(super) fn settle(&mut self) {
         self.call_back();
         self.settle_admin();
         while self.drive_transactions() || (self.shares.is_some() && self.drive_shares()) {

@@ -11,6 +11,7 @@
 pub(crate) mod admin_log;
 pub mod api;
 pub(crate) mod broker;
+pub(crate) mod bundle;
 pub(crate) mod cluster;
 mod connections;
 pub(crate) mod controller_host;

@@ -1,8 +1,8 @@
-//! `log.journal.dirs`: the journals of the log directories on other devices.
+//! What the settings and the feature level decide of the journals: their place (`log.journal.dirs`) and their format.
 
 use broker::config::Values;
 use broker::metadata::MetadataImage;
-use broker::metadata::features::{EXTERNAL_JOURNALS_SINCE, RINGLOG_VERSION};
+use broker::metadata::features::{EXTERNAL_JOURNALS_SINCE, JOURNALED_CREATION_SINCE, RINGLOG_VERSION};
 use engine::log::LogSet;
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use std::collections::BTreeSet;
@@ -51,11 +51,14 @@ pub(crate) fn check(statics: &Values, log_dirs: &[PathBuf]) -> io::Result<BTreeS
     Ok(dirs)
 }
 
-/// Tells the logs of all shards where journals go from now on. Returns false if the setting waits for its feature level.
+/// Tells the logs of all shards how journals are created from now on. Returns false if the setting waits for its feature level.
 pub(crate) fn apply(image: &MetadataImage, log_dirs: &[&Path], logs: &LogSet) -> bool {
     let settings = image.settings();
     let dirs = parse(&settings.statics, log_dirs.len()).unwrap_or_default();
-    let is_allowed = image.features().get(RINGLOG_VERSION).is_some_and(|level| *level >= EXTERNAL_JOURNALS_SINCE);
+    let level = image.features().get(RINGLOG_VERSION).copied().unwrap_or(0);
+    logs.allow_journaled_creation(level >= JOURNALED_CREATION_SINCE);
+
+    let is_allowed = level >= EXTERNAL_JOURNALS_SINCE;
     for (log_dir, dir) in log_dirs.iter().zip(&dirs) {
         // Several nodes, each with several log directories, may share one directory.
         let cluster = settings.cluster_id.as_deref().unwrap_or_default();

@@ -120,6 +120,40 @@ def test_release_0_3_refuses_a_journal_on_another_device(crashed):
     assert len(list(read_topic(broker.client, "t", 16))) == records
 
 
+@pytest.mark.parametrize("is_finalized", [False, True])
+def test_the_creation_of_logs_is_journaled_from_its_level_on(is_finalized, tmp_path):
+    with Watched(data=tmp_path / "data") as broker:
+        if is_finalized:
+            features(broker, "upgrade", "--feature", "ringlog.version=2")
+        create(broker.address, ["t"], PARTITIONS)
+        rounds = write_until_journaled(broker, 16)
+        write_rounds(broker, 10, 16)
+
+        before = total(broker, "ringlog_commit_plans_total", plan="direct")
+        write_rounds(broker, 1)
+        direct = total(broker, "ringlog_commit_plans_total", plan="direct") - before
+        assert direct == 0 if is_finalized else direct >= PARTITIONS - 16
+
+        broker.kill()
+        broker.start()
+        assert len(list(read_topic(broker.client, "t", PARTITIONS))) == 16 * (rounds + 10) + PARTITIONS
+
+
+@pytest.mark.full
+def test_release_0_3_refuses_a_journal_with_the_creation_of_logs(tmp_path):
+    with Watched(data=tmp_path / "data") as broker:
+        features(broker, "upgrade", "--feature", "ringlog.version=2")
+        create(broker.address, ["t"], 16)
+        rounds = write_until_journaled(broker, 16)
+        # The level does not keep the older release out, so the journal has to.
+        features(broker, "downgrade", "--feature", "ringlog.version=1")
+        broker.kill()
+
+        assert "journal-0.rjnl" in refusal(broker, needs.installed("released/884f4a16/ringlog"))
+        broker.start()
+        assert len(list(read_topic(broker.client, "t", 16))) == 16 * rounds
+
+
 @pytest.mark.parametrize("value, message", [("relative", "not an absolute path"), ("/no/such/volume", "Mount its volume")])
 def test_an_unusable_journal_directory_stops_the_start(tmp_path, value, message):
     options = [*servers.HTTP_OVERRIDES, *servers.overrides({"log.journal.dirs": value})]

@@ -73,6 +73,10 @@ pub(super) const MISSING_MS_MAX: u64 = 1024;
 pub(super) const BEGIN_AT_ONCE: usize = 32;
 pub(super) const BEGIN_AT_ONCE_MIN: usize = 2;
 
+/// New logs that are flushed side by side after the journal has taken their first batches, over all shards, while nothing waits for that.
+/// Commits queue behind them.
+pub(super) const NAME_AT_ONCE: usize = 8;
+
 /// Bytes of one zero-write that prepares a journal.
 pub(super) const ZERO_BYTES: usize = 1 << 20;
 
@@ -81,6 +85,9 @@ pub(super) const JOURNAL_REGIONS: usize = 8;
 
 /// A journal's size is a multiple of this, in bytes.
 pub(super) const JOURNAL_UNIT: u64 = JOURNAL_REGIONS as u64 * BLOCK_BYTES;
+
+/// A journal that may hold creation records is this much longer than its regions, so that releases up to 0.3 refuse it.
+pub(super) const JOURNAL_TRAILER_BYTES: u64 = BLOCK_BYTES;
 
 /// A journal smaller than this is not worth having, in bytes.
 pub(super) const JOURNAL_BYTES_MIN: u64 = 128 << 10;

@@ -48,6 +48,7 @@ mod writer;
 
 mod files;
 mod index_cache;
+mod new_segment;
 mod place;
 mod read_ahead;
 mod read_cache;

@@ -68,7 +68,7 @@ pub(super) struct Load {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum JournalAccess {
     Open,
-    /// Once their segment has its file and the space for them.
+    /// Once their segment has the space for them.
     AfterAllocation,
     /// Once its window has room.
     AfterBacklog,
@@ -93,7 +93,7 @@ pub(super) enum Wait {
     Commit,
     /// For the producer's next batches, until this time.
     Batches(Mono),
-    /// For the segment's file or space.
+    /// For the segment's space.
     Allocation,
     /// For room in the journal's window.
     Journal,

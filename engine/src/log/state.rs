@@ -9,6 +9,7 @@ use super::index::SegmentIndex;
 use super::kafka_indexes::KafkaIndexes;
 use super::limits::CHUNK_MIN;
 use super::names;
+use super::new_segment::NewSegment;
 use super::policy::{Regroup, Stagger};
 use super::rate::Rate;
 use super::read_ahead::ReadHistory;
@@ -16,7 +17,7 @@ use super::recovery::RecoverHints;
 use super::scan::Damage;
 use super::set::{LogJournal, LogWriteBack, Relocation, RepairPass};
 use super::shortage::Shortage;
-use super::writer::{Mark, Writer, WriterFile};
+use super::writer::{Writer, WriterFile};
 use crate::time::{Mono, Wall};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -50,6 +51,8 @@ pub(super) struct Log {
     /// Bytes of its next chunk.
     pub(super) chunk_len: usize,
     pub(super) epochs: Epochs,
+    /// The file of its oldest unnamed segment, between the tasks that allocate and name it.
+    pub(super) new_segment: Option<Box<NewSegment>>,
     /// A file made ahead for the next segment.
     pub(super) prepared: Option<Prepared>,
     /// Files of ours that retention took out of service, to be written again.
@@ -96,6 +99,8 @@ pub(super) struct Log {
     pub(super) told_of_future: Option<i64>,
     /// Where its folder goes when the log leaves.
     pub(super) leaves: Leaves,
+    /// From the end of that rename until the log has left: whether it succeeded.
+    pub(super) was_renamed: Option<bool>,
     /// A move to another data folder ended so that both may have a folder with its name; a start finds out.
     pub(super) may_lie_twice: bool,
     pub(super) snapshot: Option<(i64, Vec<u8>)>,
@@ -392,9 +397,7 @@ impl Log {
         }
         let index = Rc::new(SegmentIndex::new(base));
         self.segments.push_back(Segment { ours: true, ..Segment::new(&self.name.dir, index, wall) });
-        let mut writer = Writer::new(base, Mark { position: 0, offset: base, header_crc: 0 });
-        writer.unnamed = true;
-        self.writers.push_back(writer);
+        self.writers.push_back(Writer::without_file(base));
     }
 
     /// Begins a new segment. The active one takes no more batches and is sealed once it is flushed.

@@ -18,7 +18,7 @@ pub struct CommitStats {
     pub commit_waits: u64,
     /// Waits for a producer's next batches.
     pub batch_waits: u64,
-    /// Waits for a segment's file or space.
+    /// Waits for a segment's space.
     pub allocation_waits: u64,
     /// Waits for room in the journal's window.
     pub journal_waits: u64,

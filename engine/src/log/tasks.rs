@@ -78,7 +78,7 @@ pub(super) async fn rename(io: &Io, from: &Path, to: &Path) -> io::Result<()> {
 
 /// Gives a segment its name. There may be one of that name: somebody put it back while the log was in use.
 /// Returns whether the file has a hard link or is open.
-async fn rename_new(io: &Io, from: &Path, to: &Path) -> io::Result<bool> {
+pub(super) async fn rename_new(io: &Io, from: &Path, to: &Path) -> io::Result<bool> {
     let result = io.call(Op::RenameNew { from: from.to_owned(), to: to.to_owned() }).await.result;
     result.map(|shared| shared > 0).map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => io::Error::new(
@@ -203,61 +203,17 @@ pub async fn read_through(
     }
 }
 
-/// A log that was made by [`make_log`]: its first segment, and whether that has only its length and no space of its own.
-pub(super) type FirstSegment = (Rc<OpenFile>, bool);
-
 /// Makes the folder of a log with its `partition.metadata` and the mark that it is ours, durably. What is there under its name is
 /// never written to.
 pub async fn make_folder(io: &Io, dir: &Path, uid: &[u8; 16], partition: i32) -> io::Result<()> {
     own_folder(io, dir, uid, partition).await?;
-    let begun = begin_folder(io, dir, uid, partition).await?;
-    flush(io, dir, [&begun.0, &begun.1]).await?;
-    name_all(io, dir, [&begun.0, &begun.1]).await
-}
-
-/// The same with the first segment, of `reserved` bytes at `path`. Everything is flushed side by side, and once more after it got
-/// its names: thousands of logs are begun at a time. Leaves no segment behind when it fails.
-pub(super) async fn make_log(
-    io: &Io,
-    (dir, path): (&Path, &Path),
-    uid: &[u8; 16],
-    partition: i32,
-    reserved: u64,
-) -> io::Result<FirstSegment> {
-    own_folder(io, dir, uid, partition).await?;
-    let temporary = names::temporary(path);
-    let made = async {
-        let begun = begin_folder(io, dir, uid, partition).await?;
-        unlink(io, &temporary).await?;
-        let file = OpenFile::open(io, &temporary, create_mode(io)).await?;
-        let hollow = allocate(io, &file, reserved).await?;
-        let segment = Begun { file: Rc::clone(&file), named: None };
-        flush(io, dir, [&begun.0, &begun.1, &segment]).await?;
-        rename_new(io, &temporary, path).await?;
-        let named = name_all(io, dir, [&begun.0, &begun.1]).await;
-        if named.is_err() {
-            // It is ours and empty, and would be in the way next time.
-            let _ = unlink(io, path).await;
-        }
-        named.map(|()| (file, hollow))
-    };
-    let made = made.await;
-    if made.is_err() {
-        // The first error is the one to report; a leftover is found at the next start.
-        let _ = unlink(io, &temporary).await;
-        let _ = unlink(io, &names::temporary(&dir.join(names::PARTITION_METADATA))).await;
-    }
-    made
-}
-
-/// A file that is written and not flushed, and the name that it is to get in place of the one it has.
-struct Begun {
-    file: Rc<OpenFile>,
-    named: Option<(PathBuf, PathBuf)>,
+    flush_identity(io, dir, uid, partition, None).await?;
+    name_identity(io, dir).await?;
+    sync_dir(io, dir).await
 }
 
 /// Makes a log's folder, or finds the one that is there.
-async fn own_folder(io: &Io, dir: &Path, uid: &[u8; 16], partition: i32) -> io::Result<()> {
+pub(super) async fn own_folder(io: &Io, dir: &Path, uid: &[u8; 16], partition: i32) -> io::Result<()> {
     place::clear(io, dir, uid, partition).await?;
     match make_dir(io, dir).await {
         // A link that leads nowhere.
@@ -269,37 +225,49 @@ async fn own_folder(io: &Io, dir: &Path, uid: &[u8; 16], partition: i32) -> io::
     }
 }
 
-/// Writes down whose folder it is.
-async fn begin_folder(io: &Io, dir: &Path, uid: &[u8; 16], partition: i32) -> io::Result<(Begun, Begun)> {
-    // Not by renaming: a torn one is written again by recovery.
+/// Writes a log's identity files, without a flush. `partition.metadata` has a temporary name, and recovery rewrites a torn origin.
+pub(super) async fn write_identity(
+    io: &Io,
+    dir: &Path,
+    uid: &[u8; 16],
+    partition: i32,
+) -> io::Result<[Rc<OpenFile>; 2]> {
     let origin = write_new(io, &dir.join(names::ORIGIN), TopicSeal::of(*uid, partition).to_file()).await?;
-    let metadata = dir.join(names::PARTITION_METADATA);
-    let temporary = names::temporary(&metadata);
     let text = super::kafka_files::partition_metadata(uid).into_bytes();
-    let said = write_new(io, &temporary, text).await?;
-    Ok((Begun { file: origin, named: None }, Begun { file: said, named: Some((temporary, metadata)) }))
+    Ok([origin, write_new(io, &temporary_metadata(dir), text).await?])
 }
 
-/// Flushes what was begun in a folder, side by side.
-async fn flush<const N: usize>(io: &Io, dir: &Path, begun: [&Begun; N]) -> io::Result<()> {
-    let files = begun.iter().map(|begun| io.call(Op::SyncData { file: begun.file.id }));
-    let folders = [dir, names::parent(dir)];
-    let flushes: Vec<_> = files.chain(folders.iter().filter_map(|dir| start_sync_dir(io, dir))).collect();
+/// Writes those files, and flushes them concurrently with their directory, its parent and the log's first `segment`. An earlier write
+/// does not count, because Linux may forget a write-back error once a file is closed.
+pub(super) async fn flush_identity(
+    io: &Io,
+    dir: &Path,
+    uid: &[u8; 16],
+    partition: i32,
+    segment: Option<Rc<OpenFile>>,
+) -> io::Result<()> {
+    let files = Vec::from_iter(write_identity(io, dir, uid, partition).await?.into_iter().chain(segment));
+    let dirs = [dir, names::parent(dir)].into_iter().filter_map(|dir| start_sync_dir(io, dir));
+    let flushes = Vec::from_iter(files.iter().map(|file| io.call(Op::SyncData { file: file.id })).chain(dirs));
     all(flushes).await
 }
 
-/// Gives what was flushed its names, durably.
-async fn name_all<const N: usize>(io: &Io, dir: &Path, begun: [&Begun; N]) -> io::Result<()> {
-    for (from, to) in begun.iter().filter_map(|begun| begun.named.as_ref()) {
-        rename(io, from, to).await?;
-    }
-    sync_dir(io, dir).await
+/// Gives the flushed `partition.metadata` its name, without a flush.
+pub(super) async fn name_identity(io: &Io, dir: &Path) -> io::Result<()> {
+    rename(io, &temporary_metadata(dir), &dir.join(names::PARTITION_METADATA)).await
+}
+
+pub(super) fn temporary_metadata(dir: &Path) -> PathBuf {
+    names::temporary(&dir.join(names::PARTITION_METADATA))
 }
 
 /// Writes a small file from its beginning, without a flush.
 pub(super) async fn write_new(io: &Io, path: &Path, bytes: Vec<u8>) -> io::Result<Rc<OpenFile>> {
     let file = OpenFile::open(io, path, OpenMode::Write).await?;
-    set_len(io, &file, 0).await?;
+    // After a truncation, ext4 starts writing a file back when it is closed.
+    if file.len > bytes.len() as u64 {
+        set_len(io, &file, 0).await?;
+    }
     io.call(Op::WriteV { file: file.id, at: 0, bufs: vec![Slice::from(bytes)] }).await.result?;
     Ok(file)
 }
@@ -308,17 +276,12 @@ pub(super) fn create_mode(io: &Io) -> OpenMode {
     if io.caps().direct { OpenMode::CreateDirect } else { OpenMode::Write }
 }
 
-/// Makes a new segment file of `reserved` bytes at `path`, durably, and says whether they are only its length, as [`allocate`] does.
-/// Leaves nothing behind when it fails.
-pub(super) async fn create(io: &Io, path: &Path, reserved: u64) -> io::Result<(Rc<OpenFile>, bool)> {
+/// Creates a file of `reserved` bytes without a flush, and says whether they are only its length, as [`allocate`] does. Leaves nothing
+/// behind when it fails.
+pub(super) async fn create_allocated(io: &Io, path: &Path, reserved: u64) -> io::Result<(Rc<OpenFile>, bool)> {
     let file = OpenFile::open(io, path, create_mode(io)).await?;
-    let made = async {
-        let hollow = allocate(io, &file, reserved).await?;
-        sync_data(io, &file).await?;
-        sync_dir(io, names::parent(path)).await.map(|()| hollow)
-    };
-    match made.await {
-        Ok(hollow) => Ok((file, hollow)),
+    match allocate(io, &file, reserved).await {
+        Ok(is_hollow) => Ok((file, is_hollow)),
         Err(error) => {
             drop(file);
             // The first error is the one to report; a leftover is found at the next start.
@@ -399,12 +362,6 @@ impl SharedCheckpoint {
             None => Err(io::Error::other("the checkpoint before it was not written")),
         }
     }
-}
-
-/// Gives a ready-made file its name in a log's folder, durably.
-pub(super) async fn name(io: &Io, from: PathBuf, to: PathBuf) -> io::Result<()> {
-    rename_new(io, &from, &to).await?;
-    sync_parents(io, &from, &to).await
 }
 
 /// Moves a deleted segment to the spare files, durably. False if it was removed instead, because a backup may still use its contents.

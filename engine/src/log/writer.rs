@@ -24,8 +24,7 @@ pub(super) struct Writer {
     /// Base offset of the segment.
     pub(super) base: i64,
     pub(super) file: WriterFile,
-    /// True while the file's name in the log's folder is not yet durable; nothing of it is then.
-    pub(super) unnamed: bool,
+    pub(super) naming: Naming,
     /// Space that writes may use, in bytes.
     pub(super) reserved: u64,
     pub(super) resizing: Resizing,
@@ -86,6 +85,26 @@ struct Cover {
     from: u64,
     durable: u64,
     submitted: u64,
+}
+
+/// How far a segment's file has been created. `set/create.rs` takes the steps.
+///
+/// ```text
+///   Absent ─▶ Allocated ──────────────────────────▶ Done
+///                 └─▶ Journaled ─▶ Unconfirmed ─────┘
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Naming {
+    Absent,
+    /// It has its space, and its name is not durable. It is not written yet.
+    Allocated,
+    /// The same, and the journal was given its creation record with its first batches.
+    Journaled,
+    /// Its name is durable, so it is written. Only the journal acknowledges its batches while that record is in force.
+    Unconfirmed,
+    Done,
+    /// Its log went out of service on the way.
+    Abandoned,
 }
 
 /// What is happening to the file's length.
@@ -158,7 +177,7 @@ impl Writer {
         Writer {
             base,
             file: WriterFile::Closed,
-            unnamed: false,
+            naming: Naming::Done,
             reserved: 0,
             resizing: Resizing::No,
             no_ahead: false,
@@ -189,6 +208,15 @@ impl Writer {
             closed: false,
             unwritten_from: at,
         }
+    }
+
+    /// The write side of an empty segment without a file.
+    pub(super) fn without_file(base: i64) -> Writer {
+        Writer { naming: Naming::Absent, ..Writer::new(base, Mark { position: 0, offset: base, header_crc: 0 }) }
+    }
+
+    pub(super) fn is_named(&self) -> bool {
+        self.naming == Naming::Done
     }
 
     /// A batch was appended that ends at `offset`, and its header joined the chained checksum.
@@ -222,7 +250,8 @@ impl Writer {
     pub(super) fn is_quiet(&self) -> bool {
         let is_over = self.flights.iter().all(|flight| flight.state != FlightState::UnderWay);
         let is_resizing = !matches!(self.resizing, Resizing::No | Resizing::AwaitsTrim);
-        is_over && !self.syncing && !is_resizing && !matches!(self.file, WriterFile::Opening)
+        let is_naming = !matches!(self.naming, Naming::Absent | Naming::Done | Naming::Abandoned);
+        is_over && !self.syncing && !is_resizing && !is_naming && !matches!(self.file, WriterFile::Opening)
     }
 
     pub(super) fn has_unsubmitted(&self) -> bool {
@@ -234,7 +263,7 @@ impl Writer {
     }
 
     pub(super) fn is_synced(&self) -> bool {
-        self.synced == self.appended && !self.unnamed
+        self.synced == self.appended && self.is_named()
     }
 
     pub(super) fn needs_sync(&self) -> bool {
@@ -329,7 +358,7 @@ impl Writer {
 
     /// Whether what was appended has no certain place in a file yet.
     pub(super) fn needs_allocation(&self) -> bool {
-        self.unnamed || self.appended > self.reserved
+        self.appended > self.reserved
     }
 
     pub(super) fn is_trimming(&self) -> bool {
@@ -370,10 +399,19 @@ impl Writer {
         self.submitted < self.direct_upto.max(self.write_back_upto)
     }
 
+    /// Whether it has batches, and no file is being allocated for them.
+    pub(super) fn wants_file(&self) -> bool {
+        self.naming == Naming::Absent && self.appended > 0 && self.is_closed()
+    }
+
     /// Whether its file is closed, and is needed for a write, a flush or an allocation.
     pub(super) fn wants_open(&self) -> bool {
         let is_needed = || self.wants_write() || (self.unrouted() > 0 && self.needs_allocation()) || self.needs_sync();
-        matches!(self.file, WriterFile::Closed) && self.resizing == Resizing::No && is_needed()
+        self.is_closed() && matches!(self.naming, Naming::Unconfirmed | Naming::Done) && is_needed()
+    }
+
+    fn is_closed(&self) -> bool {
+        matches!(self.file, WriterFile::Closed) && self.resizing == Resizing::No
     }
 
     /// An acknowledgement waits for this file, not only for the journal.
@@ -472,14 +510,18 @@ impl Writer {
 
     /// Where durability stands now; the offset moved if it differs from the last answer.
     pub(super) fn advance_durable(&mut self, needs_flush: bool) -> i64 {
-        let upto = self.reached(needs_flush);
-        let upto = if marks::planted!("engine: acknowledge before the write") { self.appended } else { upto };
-        if !self.unnamed {
-            self.durable = self.last_mark(upto).unwrap_or(self.durable);
-            let settled = self.durable.position.min(self.written);
-            while let Some(mark) = self.marks.pop_front_if(|mark| mark.position <= settled) {
-                (self.settled_from, self.settled, self.is_unchecked) = (Some(self.settled), mark, true);
-            }
+        let upto = match self.naming {
+            Naming::Done if marks::planted!("engine: acknowledge before the write") => self.appended,
+            Naming::Done => self.reached(needs_flush),
+            _ if self.cover.from == 0 => self.cover.durable,
+            _ => 0,
+        };
+        self.durable =
+            self.last_mark(upto).filter(|mark| mark.position > self.durable.position).unwrap_or(self.durable);
+
+        let settled = self.durable.position.min(self.written);
+        while let Some(mark) = self.marks.pop_front_if(|mark| mark.position <= settled) {
+            (self.settled_from, self.settled, self.is_unchecked) = (Some(self.settled), mark, true);
         }
         self.durable.offset
     }
@@ -489,11 +531,6 @@ impl Writer {
         let newly = self.written.saturating_sub(self.unwritten_from);
         self.unwritten_from = self.unwritten_from.max(self.written);
         newly
-    }
-
-    /// What survives when the rest has to be dropped: nothing of a file that has not got its name, however much was written to it.
-    pub(super) fn surviving_end(&self) -> i64 {
-        if self.unnamed { self.settled.offset } else { self.last_written_mark().offset }
     }
 
     /// The last batch end that is on the device.
@@ -531,172 +568,4 @@ impl Writer {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const SHAPE: WriteShape = WriteShape { direct: true, bytes_max: 1 << 20, in_flight_max: 3, synced: false };
-
-    fn writer(appends: &[u64]) -> Writer {
-        let mut writer = Writer::new(0, Mark { position: 0, offset: 0, header_crc: 0 });
-        writer.reserved = 64 << 20;
-        for (n, &len) in appends.iter().enumerate() {
-            writer.appended(len, n as i64 + 1, 0);
-        }
-        writer
-    }
-
-    fn start(writer: &mut Writer) -> Option<Range<u64>> {
-        start_with(writer, &SHAPE)
-    }
-
-    fn start_with(writer: &mut Writer, shape: &WriteShape) -> Option<Range<u64>> {
-        writer.take_directly();
-        let plan = writer.next_write(shape)?;
-        writer.submitted(&plan, plan.range.end);
-        Some(plan.range)
-    }
-
-    #[test]
-    fn a_begun_block_is_rewritten_only_after_its_write() {
-        let mut writer = writer(&[5000]);
-        assert_eq!(start(&mut writer), Some(0..5000));
-        writer.appended(3_000_000, 2, 0);
-        assert_eq!(start(&mut writer), None);
-        writer.completed(&(0..5000));
-        assert_eq!(start(&mut writer), Some(4096..4096 + (1 << 20)));
-        assert_eq!(start(&mut writer), Some(4096 + (1 << 20)..4096 + (2 << 20)), "whole blocks go side by side");
-    }
-
-    #[test]
-    fn only_what_is_contiguous_counts_as_written() {
-        let mut writer = writer(&[1 << 20, 1 << 20, 100]);
-        let (a, b) = (start(&mut writer).unwrap(), start(&mut writer).unwrap());
-        writer.completed(&b);
-        assert_eq!((writer.written(), writer.advance_durable(false)), (0, 0));
-        writer.completed(&a);
-        assert_eq!((writer.written(), writer.advance_durable(false)), (2 << 20, 2));
-        assert_eq!(writer.advance_durable(true), 2, "durability does not go back");
-    }
-
-    #[test]
-    fn nothing_behind_a_failed_write_counts() {
-        for fails_first in [true, false] {
-            let mut writer = writer(&[1 << 20, 1 << 20]);
-            let (a, b) = (start(&mut writer).unwrap(), start(&mut writer).unwrap());
-            if fails_first {
-                writer.failed(&a);
-                assert!(!writer.is_quiet());
-                writer.completed(&b);
-            } else {
-                writer.completed(&b);
-                writer.failed(&a);
-            }
-            assert!(writer.is_quiet());
-            assert_eq!((writer.written(), writer.advance_durable(false), writer.last_written_mark().offset), (0, 0, 0));
-        }
-    }
-
-    #[test]
-    fn nothing_is_durable_before_its_flush_and_its_name() {
-        let mut writer = writer(&[100]);
-        writer.unnamed = true;
-        let range = start(&mut writer).unwrap();
-        writer.completed(&range);
-        assert_eq!(writer.advance_durable(true), 0);
-        let upto = writer.begin_sync();
-        writer.end_sync(Some(upto));
-        assert_eq!(writer.advance_durable(true), 0);
-        writer.unnamed = false;
-        assert_eq!(writer.advance_durable(true), 1);
-    }
-
-    #[test]
-    fn writes_stop_at_the_last_batch_that_fits_the_space() {
-        let mut writer = writer(&[3000, 3000]);
-        writer.reserved = 4096;
-        assert_eq!(start(&mut writer), Some(0..3000));
-        writer.completed(&(0..3000));
-        assert_eq!(start(&mut writer), None);
-        assert_eq!(writer.last_written_mark(), Mark { position: 3000, offset: 1, header_crc: 0 });
-        assert_eq!((writer.take_newly_written(), writer.forget_unwritten()), (3000, 3000));
-    }
-
-    #[test]
-    fn old_bytes_never_follow_the_end_of_a_recycled_file() {
-        for (len, stopper) in [(4096, true), (4096 - 60, true), (4096 - 61, false), (100, false)] {
-            let mut writer = writer(&[len]);
-            writer.stale = true;
-            writer.take_directly();
-            assert_eq!(writer.next_write(&SHAPE).unwrap().stopper, stopper, "{len} bytes");
-            writer.reserved = 4096;
-            assert!(!writer.next_write(&SHAPE).unwrap().stopper, "nothing follows the end of the file");
-        }
-    }
-
-    #[test]
-    fn a_synced_write_needs_no_flush_unless_something_before_it_has_none() {
-        let synced = WriteShape { synced: true, ..SHAPE };
-        let mut writer = writer(&[5000]);
-        let range = start_with(&mut writer, &synced).unwrap();
-        writer.completed(&range);
-        assert_eq!((writer.advance_durable(true), writer.needs_sync()), (1, false));
-        writer.appended(300_000, 2, 0);
-        writer.journaled(5000..305_000);
-        writer.journal_landed(305_000);
-        writer.write_back();
-        let plan = writer.next_write(&synced).unwrap();
-        assert!(!plan.synced, "nobody waits for what the journal has");
-        writer.submitted(&plan, plan.range.end);
-        writer.completed(&plan.range);
-        assert!(!writer.needs_sync());
-        writer.appended(100, 3, 0);
-        let range = start_with(&mut writer, &synced).unwrap();
-        writer.completed(&range);
-        assert_eq!((writer.advance_durable(true), writer.needs_sync()), (2, true));
-    }
-
-    #[test]
-    fn the_journal_makes_durable_what_continues_what_is_flushed() {
-        let mut writer = writer(&[100, 100, 100]);
-        writer.journaled(0..100);
-        assert_eq!(writer.unrouted(), 200);
-        writer.journal_landed(100);
-        assert_eq!((writer.advance_durable(true), writer.wants_write()), (1, false));
-        writer.direct_upto = 200;
-        assert_eq!(writer.unrouted(), 100);
-        writer.journaled(200..300);
-        writer.journal_landed(300);
-        assert_eq!(writer.advance_durable(true), 1, "the second batch is on neither side");
-        writer.fill();
-        let range = writer.next_write(&SHAPE).unwrap().range;
-        writer.submitted(&WritePlan { range: range.clone(), stopper: false, synced: false }, range.end);
-        writer.completed(&range);
-        assert_eq!(writer.last_written_mark().offset, 3, "what is written is told from what is durable");
-        let upto = writer.begin_sync();
-        writer.end_sync(Some(upto));
-        assert_eq!(writer.advance_durable(true), 3);
-    }
-
-    #[test]
-    fn what_the_journal_refuses_is_written_directly_even_if_it_takes_what_follows() {
-        let mut writer = writer(&[100, 100, 100]);
-        [0..100, 100..200, 200..300].into_iter().for_each(|range| writer.journaled(range));
-        writer.journal_landed(100);
-        writer.journal_lost();
-        writer.journal_landed(300);
-        assert_eq!((writer.unrouted(), writer.advance_durable(true)), (0, 1));
-        assert!(writer.is_behind_journal() && writer.wants_write());
-    }
-
-    #[test]
-    fn the_journal_also_serves_a_log_that_needs_no_flush() {
-        let mut writer = writer(&[100, 100]);
-        let range = start(&mut writer).unwrap();
-        writer.appended(100, 3, 0);
-        writer.journaled(200..300);
-        writer.journal_landed(300);
-        assert_eq!(writer.advance_durable(false), 0, "what comes before it is not written yet");
-        writer.completed(&range);
-        assert_eq!((writer.advance_durable(false), writer.deferred()), (3, 200..300));
-    }
-}
+mod tests;

@@ -3,7 +3,7 @@
 use crate::recorder::quiet;
 use crate::rig::{DATA, Rig, has_journal, world};
 use engine::io::sim::{OpKind, SimWorld};
-use engine::log::{CommitPolicy, Devices, Durability, LogConfig, LogEvent, LogId, LogLimits};
+use engine::log::{CommitPolicy, Devices, Durability, LogConfig, LogEvent, LogId, LogLimits, LogName};
 use std::path::Path;
 
 fn config() -> LogConfig {
@@ -258,6 +258,28 @@ fn without_durability_batches_go_to_the_page_cache_and_are_flushed_in_large_piec
     assert!(!has_journal(&process.world));
 }
 
+#[test]
+fn a_new_log_survives_a_crash_while_another_shard_deletes_the_old_one_of_its_name() {
+    for turns in 0..20 {
+        let mut process = Process::warmed_up(2, 2);
+        (0..turns).for_each(|_| process.write_all(100));
+        // The flush of the old directory's rename has to wait for a descriptor.
+        process.world.faults(|faults| faults.fail_nth(OpKind::SyncDir, 1, libc::EMFILE));
+        let deleted = process.logs[0];
+        process.shards[0].set().delete(deleted);
+        process.until("the rename", |process| process.world.read_file("/data/t-0/ringlog.origin").is_err());
+
+        let (name, uid) = (LogName { dir: Path::new(DATA).join("t-0") }, *b"another-topic-id");
+        process.logs[1] = process.shards[1].set().create(name, uid, 0, config(), 0);
+        process.write(1, 300);
+        process.world.crash();
+        drop(process.shards);
+
+        let (mut rig, id) = Rig::simulated(&process.world, &config(), limits()).with_log("t-0");
+        assert_eq!((rig.uids["t-0"], rig.set().offsets(id).end), (uid, 1), "after {turns} more writes");
+    }
+}
+
 /// A process whose journal is in `/journals`, after a power cut.
 fn crashed_with_an_external_journal() -> SimWorld {
     let mut process = Process::new(2, 4, &config(), &limits());
@@ -278,7 +300,7 @@ fn crashed_with_an_external_journal() -> SimWorld {
 fn a_journal_on_another_device_is_replayed_and_is_needed_for_a_start() {
     let world = crashed_with_an_external_journal();
     let journals = Vec::from_iter(world.fs_list().into_iter().filter(|(path, _)| path.starts_with("/journals")));
-    let [(other, _), (ours, 8_388_608)] = &journals[..] else { panic!("{journals:?}") };
+    let [(other, _), (ours, 8_392_704)] = &journals[..] else { panic!("{journals:?}") };
     assert!(other.ends_with("another-node.rjnl"));
 
     let contents = world.read_file(ours).unwrap();

@@ -8,6 +8,7 @@ mod backups;
 mod catch_up;
 mod compaction;
 mod crash;
+mod creation;
 mod devices;
 mod embedded;
 mod ends;

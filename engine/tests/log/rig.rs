@@ -143,6 +143,7 @@ impl Rig {
     }
 
     fn empty(io: Io, set: LogSet, data: &Path, config: &LogConfig, limits: LogLimits) -> Rig {
+        set.allow_journaled_creation(true);
         Rig {
             io,
             set: Some(set),

@@ -40,6 +40,7 @@ const BUGS: &[(&str, &[Feature])] = {
         ("engine: write the journal over what is needed", &[]),
         ("engine: take a block of the journal for durable before those in front of it", &[]),
         ("engine: forget what made the journal void", &[]),
+        ("engine: forget the creations in the journal", &[]),
         ("engine: remove the journal before its segments are flushed", &[]),
         ("engine: retention takes one segment more", &[]),
         ("engine: leave a moved log unflushed in its new folder", &[Folders, PowerCut]),

@@ -8,6 +8,7 @@ pub const MARKS: &[&str] = &[
     "region: a committed transaction was revoked",
     "engine: the journal went round",
     "engine: the journal was put into its segments",
+    "engine: a segment was created from the journal",
     "engine: records of the journal were made void",
     "engine: segments behind a hole were dropped",
     "engine: rot made a log read-only",

@@ -43,6 +43,13 @@ struct Shared {
     key_memory: Arc<KeyMemory>,
     scrubbing: Arc<Pacer>,
     moving: Arc<Pacer>,
+    /// Each [`Vacating`] holds a clone.
+    vacating: Arc<()>,
+}
+
+/// Lives while a log's directory is being renamed away, until that is durable.
+pub(super) struct Vacating {
+    _count: Arc<()>,
 }
 
 impl Devices {
@@ -57,8 +64,17 @@ impl Devices {
     }
 
     fn numbered(number: u16, shards: usize, policy: CommitPolicy) -> Devices {
-        let (by_dir, key_memory, scrubbing, moving) = Default::default();
-        Devices(Arc::new(Shared { policy, shards: shards.max(1), number, by_dir, key_memory, scrubbing, moving }))
+        let (by_dir, key_memory, scrubbing, moving, vacating) = Default::default();
+        Devices(Arc::new(Shared {
+            policy,
+            shards: shards.max(1),
+            number,
+            by_dir,
+            key_memory,
+            scrubbing,
+            moving,
+            vacating,
+        }))
     }
 
     pub(super) fn policy(&self) -> CommitPolicy {
@@ -83,6 +99,15 @@ impl Devices {
 
     pub(super) fn moving(&self) -> Arc<Pacer> {
         Arc::clone(&self.0.moving)
+    }
+
+    pub(super) fn vacate_name(&self) -> Vacating {
+        Vacating { _count: Arc::clone(&self.0.vacating) }
+    }
+
+    /// Whether a name that is free may not be so durably.
+    pub(super) fn is_vacating_a_name(&self) -> bool {
+        Arc::strong_count(&self.0.vacating) > 1
     }
 
     /// Adds a shard to the device of the log directory `data`.

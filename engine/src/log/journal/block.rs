@@ -12,7 +12,7 @@ use crate::mem::{Buf, Slice};
 use records::crc::crc32c;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const VERSION: u16 = 1;
 const LINK_VERSION: u16 = 2;
@@ -37,9 +37,31 @@ pub(in crate::log) struct Block {
     pub(in crate::log) durable: u64,
 }
 
-/// Where the batches of a record belong. No bytes: every earlier record of that log is void.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::log) enum Kind {
+    Batches,
+    /// Every earlier record of its log is void. It has no bytes.
+    Void,
+    /// A [`Creation`], and the first batches of that segment.
+    Creation,
+    /// The creation of its segment is not to be replayed: its name is durable, or its log is gone. It has no bytes.
+    Confirmation,
+}
+
+/// What startup needs to create a segment whose name may not have become durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::log) struct Creation<'a> {
+    /// The name of the log's directory.
+    pub(in crate::log) dir: &'a OsStr,
+    /// That directory is new as well.
+    pub(in crate::log) is_with_log: bool,
+    pub(in crate::log) has_marker: bool,
+}
+
+/// The header of a record: what it is, and where its batches belong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::log) struct Place {
+    pub(in crate::log) kind: Kind,
     pub(in crate::log) uid: [u8; 16],
     pub(in crate::log) partition: i32,
     /// Base offset of the segment.
@@ -155,7 +177,12 @@ impl Place {
         let len = u32::try_from(len).unwrap_or_else(|_| unreachable!("a record fits a block"));
         place[20..24].copy_from_slice(&len.to_le_bytes());
         place[24..32].copy_from_slice(&self.base.to_le_bytes());
-        place[32..40].copy_from_slice(&self.position.to_le_bytes());
+        place[32..39].copy_from_slice(&self.position.to_le_bytes()[..7]);
+        place[39] = match self.kind {
+            Kind::Batches | Kind::Void => 0,
+            Kind::Creation => 1,
+            Kind::Confirmation => 2,
+        };
         place
     }
 
@@ -165,13 +192,39 @@ impl Place {
         let mut uid = [0; 16];
         uid.copy_from_slice(&place[..16]);
         let (bytes, rest) = records[PLACE_LEN..].split_at_checked(u32_at(place, 20) as usize)?;
+        let kind = match place[39] {
+            0 if bytes.is_empty() => Kind::Void,
+            0 => Kind::Batches,
+            1 => Kind::Creation,
+            2 => Kind::Confirmation,
+            _ => return None,
+        };
         let place = Place {
+            kind,
             uid,
             partition: u32_at(place, 16) as i32,
             base: u64_at(place, 24) as i64,
-            position: u64_at(place, 32),
+            position: u64_at(place, 32) & (u64::MAX >> 8),
         };
         Some(((place, bytes), rest))
+    }
+}
+
+impl<'a> Creation<'a> {
+    pub(in crate::log) fn encode(&self) -> Slice {
+        let flags = u8::from(self.is_with_log) | u8::from(self.has_marker) << 1;
+        let len = u8::try_from(self.dir.len()).unwrap_or_else(|_| unreachable!("the directory exists"));
+        Slice::from([&[flags, len][..], self.dir.as_bytes()].concat())
+    }
+
+    /// The creation that a record starts with, and the batches behind it.
+    pub(in crate::log) fn decode(record: &'a [u8]) -> Option<(Creation<'a>, &'a [u8])> {
+        let (&[flags, len], rest) = record.split_first_chunk()?;
+        let (dir, batches) = rest.split_at_checked(usize::from(len))?;
+        let dir = OsStr::from_bytes(dir);
+        let creation = Creation { dir, is_with_log: flags & 1 != 0, has_marker: flags & 2 != 0 };
+        // The name is joined to the log directory's path, and must not lead out of it.
+        (Path::new(dir).file_name() == Some(dir)).then_some((creation, batches))
     }
 }
 
@@ -194,7 +247,8 @@ mod tests {
     const BLOCK: Block = Block { sequence: 7, nonce: 0xfeed, needed: 3, durable: 5 };
 
     fn place(n: u8) -> Place {
-        Place { uid: [n; 16], partition: -1, base: i64::MAX, position: u64::from(n) << 40 }
+        let kind = if n == 1 { Kind::Batches } else { Kind::Void };
+        Place { kind, uid: [n; 16], partition: -1, base: i64::MAX, position: u64::from(n) << 40 }
     }
 
     fn sealed() -> Slice {
@@ -222,6 +276,15 @@ mod tests {
         let (second, rest) = Place::next(rest).unwrap();
         assert_eq!((second, rest.len()), ((place(2), &b""[..]), 0));
         assert_eq!(Place::next(rest), None);
+    }
+
+    #[test]
+    fn a_creation_names_only_a_directory_of_its_log_directory() {
+        for (dir, is_valid) in [("t-0", true), ("", false), ("..", false), ("../t-0", false), ("/t-0", false)] {
+            let creation = Creation { dir: OsStr::new(dir), is_with_log: false, has_marker: true };
+            let record = [&creation.encode()[..], b"batches"].concat();
+            assert_eq!(Creation::decode(&record), is_valid.then_some((creation, &b"batches"[..])), "{dir}");
+        }
     }
 
     #[test]

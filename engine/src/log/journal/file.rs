@@ -3,7 +3,9 @@
 use super::block::Link;
 use crate::io::{Op, OpenMode};
 use crate::log::files::{OpenFile, write_mode};
-use crate::log::limits::{BLOCK_BYTES, JOURNAL_BYTES_MIN, JOURNAL_REGIONS, JOURNAL_UNIT, ZERO_BYTES};
+use crate::log::limits::{
+    BLOCK_BYTES, JOURNAL_BYTES_MIN, JOURNAL_REGIONS, JOURNAL_TRAILER_BYTES, JOURNAL_UNIT, ZERO_BYTES,
+};
 use crate::log::scheduler::{Background, DiskScheduler};
 use crate::log::{names, tasks};
 use crate::mem::Buf;
@@ -28,6 +30,7 @@ pub(in crate::log) struct Location {
 pub(in crate::log) struct Created {
     pub(in crate::log) location: Location,
     pub(in crate::log) nonce: u64,
+    pub(in crate::log) takes_creations: bool,
     pub(in crate::log) file_bytes: u64,
     pub(in crate::log) bytes: u64,
 }
@@ -38,6 +41,7 @@ pub(in crate::log) struct Order {
     pub(in crate::log) entry: PathBuf,
     /// The start of its path on another device. Files whose paths start the same are earlier journals of this log directory.
     pub(in crate::log) external_prefix: Option<PathBuf>,
+    pub(in crate::log) takes_creations: bool,
     pub(in crate::log) file_bytes: u64,
     pub(in crate::log) bytes: u64,
 }
@@ -97,7 +101,7 @@ pub(in crate::log) async fn create(
     let prepare = async {
         tasks::unlink(io, &temporary).await?;
         let file = OpenFile::open(io, &temporary, write_mode(io)).await?;
-        tasks::set_len(io, &file, file_bytes).await?;
+        tasks::set_len(io, &file, file_bytes + if order.takes_creations { JOURNAL_TRAILER_BYTES } else { 0 }).await?;
         grow(io, scheduler, &file, file_bytes, 0..bytes, closing).await?;
         tasks::rename(io, &temporary, location.file()).await
     };
@@ -112,7 +116,7 @@ pub(in crate::log) async fn create(
     if let Some(external) = &location.external {
         tasks::replace(io, &location.entry, Link { target: external.clone() }.encode()).await?;
     }
-    Ok(Created { location, nonce, file_bytes, bytes })
+    Ok(Created { location, nonce, takes_creations: order.takes_creations, file_bytes, bytes })
 }
 
 /// Zeroes the part of each region that a ring of `sizes.end` bytes has beyond one of `sizes.start`, durably. Commits then overwrite

@@ -2,7 +2,9 @@
 
 use super::block::Link;
 use crate::log::files::{OpenFile, read_mode};
-use crate::log::limits::{BLOCK_BYTES, JOURNAL_BYTES_MAX, JOURNAL_REGIONS, JOURNAL_UNIT, READ_BYTES};
+use crate::log::limits::{
+    BLOCK_BYTES, JOURNAL_BYTES_MAX, JOURNAL_REGIONS, JOURNAL_TRAILER_BYTES, JOURNAL_UNIT, READ_BYTES,
+};
 use crate::log::tasks;
 use crate::mem::Buf;
 use crate::shard::{Io, side_by_side};
@@ -12,6 +14,7 @@ use std::path::Path;
 /// The contents of a journal.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::log) struct Image {
+    /// Without a trailer.
     pub(super) file_bytes: u64,
     /// Trailing zeros may be missing. A file of a length that no journal has is one region.
     pub(super) regions: Vec<Vec<u8>>,
@@ -19,7 +22,8 @@ pub(in crate::log) struct Image {
 
 impl Image {
     pub(in crate::log) fn of(file: &[u8]) -> Image {
-        let file_bytes = file.len() as u64;
+        let file_bytes = without_trailer(file.len() as u64);
+        let file = &file[..file_bytes as usize];
         let region_bytes = if is_journal_length(file_bytes) { file.len() / JOURNAL_REGIONS } else { file.len() };
         Image { file_bytes, regions: file.chunks(region_bytes.max(1)).map(<[u8]>::to_vec).collect() }
     }
@@ -48,19 +52,25 @@ impl Image {
 
     async fn read(io: &Io, path: &Path) -> io::Result<Image> {
         let file = OpenFile::open(io, path, read_mode(io)).await?;
-        if !is_journal_length(file.len) || file.len > JOURNAL_BYTES_MAX {
+        let file_bytes = without_trailer(file.len);
+        if !is_journal_length(file_bytes) || file_bytes > JOURNAL_BYTES_MAX {
             return tasks::read_whole(io, path, JOURNAL_BYTES_MAX).await.map(|file| Image::of(&file));
         }
 
-        let stride = file.len / JOURNAL_REGIONS as u64;
+        let stride = file_bytes / JOURNAL_REGIONS as u64;
         let regions = (0..JOURNAL_REGIONS as u64).map(|number| read_region(&file, number * stride, stride as usize));
         let regions = side_by_side(JOURNAL_REGIONS / 2, regions).await.into_iter().collect::<io::Result<_>>()?;
-        Ok(Image { file_bytes: file.len, regions })
+        Ok(Image { file_bytes, regions })
     }
 }
 
 fn is_journal_length(bytes: u64) -> bool {
     bytes.is_multiple_of(JOURNAL_UNIT)
+}
+
+fn without_trailer(bytes: u64) -> u64 {
+    let has_trailer = bytes > JOURNAL_UNIT && bytes % JOURNAL_UNIT == JOURNAL_TRAILER_BYTES;
+    if has_trailer { bytes - JOURNAL_TRAILER_BYTES } else { bytes }
 }
 
 async fn read_region(file: &OpenFile, offset: u64, len: usize) -> io::Result<Vec<u8>> {

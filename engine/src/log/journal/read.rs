@@ -1,15 +1,18 @@
 //! Reading a journal whole: which records it holds that still count, in order, and whether a part of it was lost that
 //! should be there.
 
-use super::block::{Block, Place};
+use super::block::{Block, Creation, Kind, Place};
 use super::image::Image;
 use crate::log::limits::{BLOCK_BYTES, JOURNAL_REGIONS};
+use std::collections::HashSet;
 
 /// A record that counts: where its batches belong.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::log) struct Journaled<'a> {
     pub(in crate::log) place: Place,
     pub(in crate::log) bytes: &'a [u8],
+    /// Present while the creation of its segment is not confirmed.
+    pub(in crate::log) creation: Option<Creation<'a>>,
 }
 
 /// A block is missing that was durable once.
@@ -75,7 +78,8 @@ pub(in crate::log) fn read_journal(file: &Image) -> Result<Vec<Journaled<'_>>, J
 
 /// The records from block `needed` on, if no block is missing up to `durable`.
 fn chained<'a>(runs: &[Vec<Found<'a>>], needed: u64, durable: u64) -> Result<Vec<Journaled<'a>>, JournalDamage> {
-    let mut live: Vec<Journaled<'a>> = Vec::new();
+    let (mut live, mut unconfirmed) = (Vec::<Journaled<'a>>::new(), HashSet::new());
+    let segment_of = |place: Place| (place.uid, place.partition, place.base);
     let (mut next, mut position) = (needed, 0);
     for found in runs.iter().flatten().filter(|found| found.block.sequence >= needed) {
         if found.block.sequence != next {
@@ -85,13 +89,26 @@ fn chained<'a>(runs: &[Vec<Found<'a>>], needed: u64, durable: u64) -> Result<Vec
         let mut records = found.records;
         while let Some(((place, bytes), rest)) = Place::next(records) {
             records = rest;
-            if bytes.is_empty() && !marks::planted!("engine: forget what made the journal void") {
-                marks::reached!("engine: records of the journal were made void");
-                live.retain(|known| (known.place.uid, known.place.partition) != (place.uid, place.partition));
-            } else {
-                live.push(Journaled { place, bytes });
+            match place.kind {
+                Kind::Batches => live.push(Journaled { place, bytes, creation: None }),
+                Kind::Void if marks::planted!("engine: forget what made the journal void") => {}
+                Kind::Void => {
+                    marks::reached!("engine: records of the journal were made void");
+                    live.retain(|known| (known.place.uid, known.place.partition) != (place.uid, place.partition));
+                }
+                Kind::Creation => {
+                    let damage = JournalDamage { position: found.end, sequence: found.block.sequence };
+                    let (creation, bytes) = Creation::decode(bytes).ok_or(damage)?;
+                    live.push(Journaled { place, bytes, creation: Some(creation) });
+                    unconfirmed.insert(segment_of(place));
+                }
+                Kind::Confirmation => _ = unconfirmed.remove(&segment_of(place)),
             }
         }
+    }
+
+    for record in &mut live {
+        record.creation.take_if(|_| !unconfirmed.contains(&segment_of(record.place)));
     }
     if next <= durable { Err(JournalDamage { position, sequence: next }) } else { Ok(live) }
 }
@@ -127,7 +144,7 @@ mod tests {
     const REGION: usize = 4 * BLOCK_BYTES as usize;
 
     fn place(uid: u8, position: u64) -> Place {
-        Place { uid: [uid; 16], partition: 0, base: 0, position }
+        Place { kind: Kind::Batches, uid: [uid; 16], partition: 0, base: 0, position }
     }
 
     struct File {

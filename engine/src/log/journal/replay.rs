@@ -31,7 +31,7 @@ pub(in crate::log) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, Ima
 }
 
 /// Fails for a damaged journal: something that was acknowledged may have been in the part that is lost.
-fn live_records<'a>(path: &Path, file: &'a Image) -> Result<Vec<Journaled<'a>>, DataDirError> {
+pub(super) fn live_records<'a>(path: &Path, file: &'a Image) -> Result<Vec<Journaled<'a>>, DataDirError> {
     let damaged =
         |JournalDamage { position, sequence }| DataDirError::Journal { path: path.to_owned(), position, sequence };
     read_journal(file).map_err(damaged)
@@ -76,7 +76,7 @@ fn by_log<'a>(
     logs: &'a HashMap<([u8; 16], i32), PathBuf>,
 ) -> BTreeMap<&'a PathBuf, Segments<'a>> {
     let mut found: BTreeMap<&PathBuf, Segments<'_>> = BTreeMap::new();
-    for Journaled { place, bytes } in live {
+    for Journaled { place, bytes, .. } in live {
         if let Some(dir) = logs.get(&(place.uid, place.partition)) {
             let segments = found.entry(dir).or_default();
             segments.entry(place.base).or_default().push((place.position, *bytes));

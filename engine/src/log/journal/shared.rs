@@ -8,16 +8,14 @@
 //!     ▲──────────┴─────────────────────────▶ Off
 //! ```
 
-use super::block::{Block, PLACE_LEN, Place};
+use super::block::Block;
 use super::file::{Created, Location};
+use super::queue::{Batch, Queue, Ticket};
 use super::ring::{Ring, Room};
-use crate::log::config::LogId;
 use crate::log::device::Member;
 use crate::log::limits::{JOURNAL_BLOCK_MAX, JOURNAL_FULL_MS, JOURNAL_IN_FLIGHT, JOURNAL_RETRY_MS};
 use crate::log::policy::{CommitPolicy, Spacing};
-use crate::mem::Slice;
 use crate::time::Mono;
-use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -30,6 +28,8 @@ pub(in crate::log) struct Journal {
     shares: Vec<Share>,
     /// The start of the next journal's path, if that is to be on another device.
     pub(in crate::log) external_prefix: Option<PathBuf>,
+    /// Whether the next journal is to take creation records.
+    pub(in crate::log) allows_creations: bool,
     /// The members that have a receipt to collect, a flush that is due, or a new [`Status`].
     pub(in crate::log) notified: Vec<Member>,
 }
@@ -64,6 +64,7 @@ enum Removal {
 struct Open {
     location: Location,
     nonce: u64,
+    takes_creations: bool,
     ring: Ring<InFlight>,
     spacing: Spacing,
     /// When the last block began.
@@ -88,44 +89,12 @@ struct InFlight {
 }
 
 #[derive(Default)]
-struct Queue {
-    records: VecDeque<(Member, Record)>,
-    /// Their batches, in the same order.
-    slices: VecDeque<Slice>,
-    /// What they take in a block.
-    bytes: usize,
-}
-
-#[derive(Default)]
 struct Share {
     receipts: Vec<Receipt>,
     /// Of its records without a receipt.
     outstanding_bytes: u64,
     needs: Needs,
     has_left: bool,
-}
-
-/// Records on their way from a shard into the queue, or from there into a block.
-#[derive(Default)]
-pub(in crate::log) struct Batch {
-    records: Vec<Record>,
-    slices: Vec<Slice>,
-}
-
-struct Record {
-    id: LogId,
-    place: Place,
-    len: usize,
-    slice_count: usize,
-}
-
-/// What a record is to its log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::log) enum Ticket {
-    /// The `len` bytes below the position `upto` of the segment `base`.
-    Batches { id: LogId, base: i64, upto: u64, len: u64 },
-    /// It invalidates the log's earlier records.
-    Void(LogId),
 }
 
 /// What became of a record.
@@ -153,6 +122,7 @@ pub(in crate::log) struct Status {
     pub(in crate::log) phase: Phase,
     /// The longest record that it takes, 0 if it takes none.
     pub(in crate::log) record_bytes_max: u64,
+    pub(in crate::log) takes_creations: bool,
     /// How much more of the [window](CommitPolicy::window_bytes) the shard may take.
     pub(in crate::log) room_bytes: u64,
     pub(in crate::log) position: u64,
@@ -184,7 +154,7 @@ pub(in crate::log) enum Step {
     Remove(Location),
     /// Call [`Journal::advance`] again at this time.
     RetryAt(Mono),
-    /// Call [`Journal::fail`]: a void would wait for ever.
+    /// Call [`Journal::fail`]: a void or a confirmation would wait for ever.
     GiveUp,
 }
 
@@ -200,43 +170,6 @@ impl Status {
     }
 }
 
-impl Batch {
-    /// Adds a record whose batches `collect` appends. One without any is a void.
-    pub(in crate::log) fn push(&mut self, id: LogId, place: Place, collect: impl FnOnce(&mut Vec<Slice>)) {
-        let first = self.slices.len();
-        collect(&mut self.slices);
-        let len = self.slices[first..].iter().map(|slice| slice.len()).sum();
-        self.records.push(Record { id, place, len, slice_count: self.slices.len() - first });
-    }
-
-    pub(in crate::log) fn is_empty(&self) -> bool {
-        self.records.is_empty()
-    }
-
-    /// The block as it is written.
-    pub(in crate::log) fn seal(&self, block: Block) -> Slice {
-        let records = self.records.iter().scan(0, |next, record| {
-            *next += record.slice_count;
-            Some((record.place, &self.slices[*next - record.slice_count..*next]))
-        });
-        block.seal(records)
-    }
-}
-
-impl Record {
-    fn ticket(&self) -> Ticket {
-        match self.len {
-            0 => Ticket::Void(self.id),
-            len => Ticket::Batches {
-                id: self.id,
-                base: self.place.base,
-                upto: self.place.position + len as u64,
-                len: len as u64,
-            },
-        }
-    }
-}
-
 impl Journal {
     /// A journal that is created after `commits_min` small commits, and grows to at most `file_bytes`.
     pub(in crate::log) fn new(file_bytes: Option<u64>, commits_min: u32, policy: CommitPolicy) -> Journal {
@@ -248,6 +181,7 @@ impl Journal {
             queue: Queue::default(),
             shares: Vec::new(),
             external_prefix: None,
+            allows_creations: false,
             notified: Vec::new(),
         }
     }
@@ -270,7 +204,16 @@ impl Journal {
                 let record_bytes_max = if accepts { open.ring.block_max().min(JOURNAL_BLOCK_MAX) / 2 } else { 0 };
                 let (position, bytes) = (open.ring.position(), open.ring.bytes());
                 let blocked_below = open.full_since.map_or(0, |_| open.ring.next_region_end());
-                Status { phase: Phase::Open, record_bytes_max, room_bytes: 0, position, bytes, blocked_below }
+                let takes_creations = open.takes_creations;
+                Status {
+                    phase: Phase::Open,
+                    record_bytes_max,
+                    takes_creations,
+                    room_bytes: 0,
+                    position,
+                    bytes,
+                    blocked_below,
+                }
             }
         }
     }
@@ -301,12 +244,13 @@ impl Journal {
         Some(file_bytes)
     }
 
-    pub(in crate::log) fn created(&mut self, Created { location, nonce, file_bytes, bytes }: Created) {
+    pub(in crate::log) fn created(&mut self, Created { location, nonce, takes_creations, file_bytes, bytes }: Created) {
         assert!(matches!(self.state, State::Creating { .. }), "one shard creates the journal, once");
         let ring = Ring::new(file_bytes, bytes);
         let open = Open {
             location,
             nonce,
+            takes_creations,
             ring,
             spacing: Spacing::default(),
             began: Mono(0),
@@ -355,11 +299,7 @@ impl Journal {
         if batch.is_empty() {
             return;
         }
-        let bytes: usize = batch.records.iter().map(|record| record.len).sum();
-        self.shares[me.0].outstanding_bytes += bytes as u64;
-        self.queue.bytes += bytes + PLACE_LEN * batch.records.len();
-        self.queue.records.extend(batch.records.drain(..).map(|record| (me, record)));
-        self.queue.slices.extend(batch.slices.drain(..));
+        self.shares[me.0].outstanding_bytes += self.queue.append(me, batch);
         if self.status().record_bytes_max == 0 {
             self.refuse_queue();
         }
@@ -439,7 +379,7 @@ impl Journal {
     /// The member has ended. Unless it has [left](Journal::leave), its pins stay, and its writes will never be reported.
     pub(in crate::log) fn abandon(&mut self, me: Member) {
         let is_writing = |open: &Open| open.ring.flights().any(|block| block.writer == Some(me));
-        let is_waiting = self.queue.records.iter().any(|(owner, _)| *owner == me);
+        let is_waiting = self.queue.owners().any(|owner| owner == me);
         if is_waiting || matches!(&self.state, State::Open(open) if is_writing(open)) {
             self.fail();
         }
@@ -453,7 +393,7 @@ impl Journal {
         if let State::Open(open) = &mut self.state {
             open.timekeeper.take_if(|timekeeper| *timekeeper == me);
         }
-        self.notified.extend(self.queue.records.front().map(|(owner, _)| *owner).filter(|owner| *owner != me));
+        self.notified.extend(self.queue.owners().next().filter(|owner| *owner != me));
     }
 
     fn is_stuck(&self) -> bool {
@@ -462,15 +402,15 @@ impl Journal {
 
     fn next_block(&mut self, me: Member, now: Mono) -> Option<Step> {
         let State::Open(open) = &mut self.state else { return None };
-        let (flights, is_large) = (open.ring.flights().len(), self.queue.bytes as u64 >= self.policy.overlap_bytes);
+        let (flights, is_large) = (open.ring.flights().len(), self.queue.bytes() >= self.policy.overlap_bytes);
         let earliest = open.began + open.spacing.interval();
-        open.timekeeper.take_if(|_| self.queue.records.is_empty());
-        let first_len = match self.queue.records.front() {
+        open.timekeeper.take_if(|_| self.queue.is_empty());
+        let first_len = match self.queue.first_block_len() {
             _ if flights >= if is_large { JOURNAL_IN_FLIGHT } else { 1 } => return None,
             Some(_) if !is_large && now < earliest => {
                 return (*open.timekeeper.get_or_insert(me) == me).then_some(Step::RetryAt(earliest));
             }
-            Some((_, first)) => Block::len_with(PLACE_LEN + first.len),
+            Some(len) => len,
             None if open.is_bypassed => open.ring.block_max(),
             None => return None,
         };
@@ -506,7 +446,7 @@ impl Journal {
         if open.ring.flights().len() > 0 {
             return None;
         }
-        if is_stuck && !self.queue.records.is_empty() {
+        if is_stuck && !self.queue.is_empty() {
             return Some(Step::GiveUp);
         }
 
@@ -546,16 +486,10 @@ impl Journal {
         })
     }
 
-    /// Refuses the queued batches. Voids stay as long as the journal is open: they have no other way.
+    /// Refuses the queued batches. Voids and confirmations stay as long as the journal is open: they have no other way.
     fn refuse_queue(&mut self) {
-        let is_open = matches!(self.state, State::Open(_));
-        for (owner, record) in std::mem::take(&mut self.queue).records {
-            if is_open && record.len == 0 {
-                self.queue.bytes += PLACE_LEN;
-                self.queue.records.push_back((owner, record));
-            } else {
-                self.issue(owner, record.ticket(), None);
-            }
+        for (owner, ticket) in self.queue.refuse(matches!(self.state, State::Open(_))) {
+            self.issue(owner, ticket, None);
         }
     }
 
@@ -582,21 +516,5 @@ impl Share {
     fn oldest(&self) -> Option<u64> {
         let uncollected = self.receipts.iter().find_map(|receipt| receipt.position);
         self.needs.oldest.into_iter().chain(uncollected).min()
-    }
-}
-
-impl Queue {
-    /// Takes the records that fit a block of `len_max` bytes, and returns them with the block's length.
-    fn take(&mut self, len_max: u64) -> (Batch, Vec<(Member, Ticket)>, u64) {
-        let (mut batch, mut tickets, mut bytes) = (Batch::default(), Vec::new(), 0);
-        let fits = |bytes: usize, record: &Record| Block::len_with(bytes + PLACE_LEN + record.len) <= len_max;
-        while let Some((owner, record)) = self.records.pop_front_if(|(_, record)| fits(bytes, record)) {
-            bytes += PLACE_LEN + record.len;
-            tickets.push((owner, record.ticket()));
-            batch.slices.extend(self.slices.drain(..record.slice_count));
-            batch.records.push(record);
-        }
-        self.bytes -= bytes;
-        (batch, tickets, Block::len_with(bytes))
     }
 }

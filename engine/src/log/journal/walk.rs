@@ -1,7 +1,7 @@
 //! Ring and reader against each other: whatever was durable and is not in its segment yet is found in the file after a
 //! crash at any moment, and a crash is never taken for damage.
 
-use super::block::{Block, PLACE_LEN, Place};
+use super::block::{Block, Kind, PLACE_LEN, Place};
 use super::image::Image;
 use super::read::read_journal;
 use super::ring::{Ring, Room};
@@ -53,7 +53,7 @@ impl Walk {
         for (n, log) in self.logs.iter_mut().enumerate() {
             let len = self.rng.below(3000);
             if self.rng.coin() && len > 0 {
-                let place = Place { uid: [n as u8; 16], partition: 0, base: 0, position: log.0 };
+                let place = Place { kind: Kind::Batches, uid: [n as u8; 16], partition: 0, base: 0, position: log.0 };
                 records.push((place, vec![Slice::from(vec![n as u8; len as usize])]));
                 log.0 += len;
                 stretches.push((n, log.0));

@@ -5,7 +5,7 @@ use crate::io::{DirEntry, Op};
 use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::config::LogName;
 use crate::log::copies::TopicSeal;
-use crate::log::journal::{Image, load, replay};
+use crate::log::journal::{Image, load, recreate, replay};
 use crate::log::limits::STATE_BYTES_MAX;
 use crate::log::{check_version, kafka_files, names, set, tasks};
 use crate::shard::{Io, side_by_side};
@@ -125,7 +125,7 @@ pub enum DataDirError {
 /// Lists a data folder, removes what was abandoned, and takes the clean mark: a crash from here on is one.
 pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError> {
     let failed = |error| DataDirError::Io { path: path.to_owned(), error };
-    let entries = tasks::list(io, path).await.map_err(failed)?;
+    let mut entries = tasks::list(io, path).await.map_err(failed)?;
     let journals = journals(io, path).await?;
     tasks::make_dir(io, &names::private(path)).await.map_err(failed)?;
     tasks::make_dir(io, &names::spares(path)).await.map_err(failed)?;
@@ -141,6 +141,9 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
     }
     for spare in tasks::list(io, &names::spares(path)).await.map_err(failed)? {
         tasks::unlink(io, &names::spares(path).join(spare.name)).await.map_err(failed)?;
+    }
+    if !marks::planted!("engine: forget the creations in the journal") && recreate(io, path, &journals).await? {
+        entries = tasks::list(io, path).await.map_err(failed)?;
     }
     let starts = kafka_offsets(io, &path.join(names::KAFKA_STARTS)).await;
     let cleaned = kafka_offsets(io, &path.join(names::KAFKA_CLEANED)).await;

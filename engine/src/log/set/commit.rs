@@ -4,7 +4,7 @@ use super::LogSet;
 use crate::log::config::LogId;
 use crate::log::policy::{JournalAccess, Load, Plan, Regroup, Wait};
 use crate::log::state::{Health, Log};
-use crate::log::writer::Writer;
+use crate::log::writer::{Naming, Writer};
 use std::time::Duration;
 
 impl LogSet {
@@ -18,6 +18,8 @@ impl LogSet {
         }
         match writer.unrouted() {
             0 => return,
+            // Only its file shows whether a segment can use the journal.
+            _ if writer.naming == Naming::Absent => return,
             // Earlier batches wait for a direct write, which can take these along.
             bytes if bytes < writer.waiting_bytes() => return writer.take_directly(),
             _ => {}
@@ -37,12 +39,7 @@ impl LogSet {
         }
 
         let with_journal = Load { journal: JournalAccess::Open, ..load };
-        // Only a log's first file shows whether its file system can preallocate.
-        if plan == Plan::Direct
-            && log.has_folder
-            && log.may_journal()
-            && self.policy.plan(&with_journal) == Plan::Journal
-        {
+        if plan == Plan::Direct && log.may_journal() && self.policy.plan(&with_journal) == Plan::Journal {
             self.count_small_commit(log.dir);
         }
     }
@@ -52,6 +49,12 @@ impl LogSet {
         let (dir, waiting_bytes) = (&self.dirs[log.dir], writer.waiting_bytes());
         let journal = match log.may_journal() && dir.journal.takes(waiting_bytes) {
             false => JournalAccess::Closed,
+            // A file grows only once it has its name.
+            true if writer.naming == Naming::Allocated
+                && (writer.needs_allocation() || !dir.journal.status.takes_creations) =>
+            {
+                JournalAccess::Closed
+            }
             true if writer.needs_allocation() => JournalAccess::AfterAllocation,
             true if dir.journal.status.room_bytes == 0 => JournalAccess::AfterBacklog,
             true => JournalAccess::Open,

@@ -1,28 +1,24 @@
 //! One log's share of a turn: plan, open, reserve, write, flush, say what became durable, seal.
 
-use super::outcome::{Opened, Result};
+use super::outcome::Result;
 use super::retain::Checkpoints;
-use super::{LogOp, LogSet, health::Trouble, markers};
+use super::{LogOp, LogSet, health::Trouble};
 use crate::io::{Op, OpenMode};
 use crate::log::chunk::chunk_len;
 use crate::log::config::{Durability, LogId};
 use crate::log::event::LogEvent;
 use crate::log::files::{OpenFile, write_mode};
-use crate::log::limits::{BLOCK_BYTES, GROW_FREE_SHARE, OPEN_PATIENCE_MS, OPEN_PAUSE_MS};
+use crate::log::limits::{BLOCK_BYTES, OPEN_PAUSE_MS};
 use crate::log::recovery::cut;
 use crate::log::scheduler::InFlight;
 use crate::log::shortage::Shortage;
-use crate::log::state::{Cut, Health, Log, Prepared};
+use crate::log::state::{Cut, Health, Log};
 use crate::log::writer::{WritePlan, WriteShape, Writer, WriterFile};
-use crate::log::{gaps, lost_file, names, tasks};
+use crate::log::{gaps, lost_file, names};
 use crate::mem::{Buf, Slice};
-use crate::shard::Io;
 use std::io;
 use std::ops::Range;
-use std::path::PathBuf;
-
-/// A log slower than this gets its next segment made when it needs it, in bytes a second.
-const PREPARE_RATE_MIN: u64 = 64 << 10;
+use std::rc::Rc;
 
 impl LogSet {
     /// Moves one log as far as it goes without waiting.
@@ -53,9 +49,11 @@ impl LogSet {
             Health::Cutting { started: false, .. } => self.settle_journaled(id, &mut log),
             Health::Cutting { .. } | Health::Deleting { .. } | Health::Switching { .. } => {}
         }
+        self.drive_naming(id, &mut log);
         match log.health {
             Health::Cutting { started: false, .. } if log.may_cut() => self.cut(id, &mut log),
             Health::Deleting { started: false } if log.is_quiet() => self.start_delete(id, &mut log),
+            Health::Deleting { started: true } => self.finish_leaving(id, &mut log),
             _ => {}
         }
         self.drive_relocation(id, &mut log);
@@ -84,6 +82,7 @@ impl LogSet {
             log.rate.update(self.now);
             log.chunk_len = chunk_len(log.rate.bytes_per_s, log.chunk_len, self.limits.tail_cache_bytes);
         }
+        self.allocate_segment(id, log);
         self.route(id, log);
         for at in 0..log.writers.len() {
             self.close_if_miscached(log, at);
@@ -141,96 +140,42 @@ impl LogSet {
         }
         // An error in writing back the page cache has to reach the descriptor that wrote.
         let is_flushed = !writer.is_cached || writer.synced() == writer.written();
-        if writer.is_quiet() && is_flushed && !writer.unnamed && !writer.has_lost_file {
+        if writer.is_quiet() && is_flushed && !writer.has_lost_file {
             writer.file = WriterFile::Closed;
         }
     }
 
-    /// Gets the writer a file: the prepared one, a recycled one, or a new one.
+    /// Opens the existing file of a segment for writing.
     fn open_writer(&mut self, id: LogId, log: &mut Log, at: usize) {
-        // Segments get their names in order, so that a power cut leaves no hole before the first; the oldest one makes the
-        // folder. None while an older log is leaving that name.
-        if self.leaving.contains(&log.name.dir) || (at > 0 && log.writers[at - 1].unnamed) {
+        // An older log is still leaving that name.
+        if self.leaving.contains(&log.name.dir) {
             return;
         }
-        let base = log.writers[at].base;
-        let path = names::segment(&log.name.dir, base);
-        let has_gap = log.writers[at].has_unannounced_gap;
-        if !log.writers[at].unnamed {
-            log.writers[at].file = WriterFile::Opening;
-            let (written, is_rough) = (log.writers[at].written(), log.writers[at].rough);
-            let (io, dir, is_replicated) = (self.io.clone(), log.name.dir.clone(), log.is_replicated());
-            let is_cached = self.wants_cache(log, at);
-            log.writers[at].is_cached = is_cached;
-            let mode = if is_cached { OpenMode::Write } else { write_mode(&io) };
-            let task = async move {
-                if has_gap {
-                    gaps::announce(&io, &dir).await?;
-                }
-                let opened = reopen(&io, path.clone(), mode).await?;
-                // Opening a deleted file for writing creates an empty one in its place, which only other replicas can fill.
-                if opened.file.len < written {
-                    return if is_replicated { Ok(opened) } else { Err(lost_file::error()) };
-                }
-                if is_rough { reopen_at(&io, path, mode, opened, written).await } else { Ok(opened) }
-            };
-            self.start_on(id, log, async move { Result::Opened { base, result: task.await } });
-            return;
-        }
-        // A start would take the lost end of the segment before for a gap, and the follower would never ask for it again.
-        let believes_any_gap = log.is_adopted && log.has_followed;
-        if believes_any_gap && at > 0 && !log.writers[at - 1].is_synced() {
-            return;
-        }
-        let needs_zeros = (has_gap || believes_any_gap) && !marks::planted!("engine: put gaps into a recycled file");
-        let marker = self.new_marker(id, log, base);
-        if let Some(Prepared { path: from, file, reserved, stale, hollow }) =
-            log.prepared.take_if(|_| !has_gap && !needs_zeros)
-        {
-            log.hollow |= hollow;
-            let writer = &mut log.writers[at];
-            (writer.file, writer.reserved, writer.stale) = (WriterFile::Open(file), reserved, stale);
-            let io = self.io.clone();
-            self.start_on(id, log, async move {
-                let result = tasks::name(&io, from.clone(), path).await;
-                if result.is_err() {
-                    // Nothing of it counts yet. A start removes it otherwise.
-                    let _ = tasks::unlink(&io, &from).await;
-                } else {
-                    markers::create(&io, marker).await;
-                }
-                Result::Named { base, result }
-            });
-            return;
-        }
-        log.writers[at].file = WriterFile::Opening;
-        let ready_made = if needs_zeros { None } else { take_recycled(log) };
-        let reserved =
-            self.growth(log, at).next_length(0, log.writers[at].appended, &log.config).unwrap_or(BLOCK_BYTES);
-        self.measure_free_space(log.dir);
-        let (io, uid, partition) = (self.io.clone(), log.uid, log.partition);
-        let (dir, has_folder, beginning) = (log.name.dir.clone(), log.has_folder, self.beginning.clone());
-        let task = async move {
-            let _turn = if has_folder { None } else { Some(beginning.acquire().await) };
-            if !has_folder && (has_gap || ready_made.is_some()) {
-                tasks::make_folder(&io, &dir, &uid, partition).await?;
-            }
+        let (io, dir, is_replicated) = (self.io.clone(), log.name.dir.clone(), log.is_replicated());
+        let is_cached = self.wants_cache(log, at);
+        let writer = &mut log.writers[at];
+        (writer.file, writer.is_cached) = (WriterFile::Opening, is_cached);
+
+        let (base, written, is_rough, has_gap) =
+            (writer.base, writer.written(), writer.rough, writer.has_unannounced_gap);
+        let (path, mode) = (names::segment(&dir, base), if is_cached { OpenMode::Write } else { write_mode(&io) });
+        let open = async move {
             if has_gap {
                 gaps::announce(&io, &dir).await?;
             }
-            if let Some(from) = ready_made {
-                let opened = take_over(&io, from, path).await?;
-                markers::create(&io, marker).await;
-                return Ok(Opened { stale: true, ..opened });
+            let file = OpenFile::open(&io, &path, mode).await?;
+            // Opening a deleted file for writing creates an empty one in its place, which only other replicas can fill.
+            if file.len < written {
+                return if is_replicated { Ok(file) } else { Err(lost_file::error()) };
             }
-            let (file, hollow) = match has_folder || has_gap {
-                true => tasks::create(&io, &path, reserved).await?,
-                false => tasks::make_log(&io, (&dir, &path), &uid, partition, reserved).await?,
-            };
-            markers::create(&io, marker).await;
-            Ok(Opened { file, reserved, stale: false, hollow })
+            if !is_rough {
+                return Ok(file);
+            }
+            drop(file);
+            cut(&io, &path, written).await?;
+            OpenFile::open(&io, &path, mode).await
         };
-        self.start_on(id, log, async move { Result::Opened { base, result: task.await } });
+        self.start_on(id, log, async move { Result::Opened { base, result: open.await } });
     }
 
     fn write(&mut self, id: LogId, log: &mut Log, at: usize, file: crate::io::FileId) {
@@ -305,8 +250,8 @@ impl LogSet {
         let mut upto = log.durable;
         for writer in &mut log.writers {
             upto = upto.max(writer.advance_durable(flushes));
-            let durable_whole = writer.closed && if flushes { writer.is_synced() } else { writer.is_written() };
-            if !durable_whole || writer.unnamed {
+            // A rolled segment need not be flushed for the next one to count, if the journal has the rest of it.
+            if !(writer.closed && writer.is_named() && writer.outstanding_bytes(flushes) == 0) {
                 break;
             }
         }
@@ -315,48 +260,6 @@ impl LogSet {
             self.events.push_back(LogEvent::Durable { id, upto });
             self.note_checkpoint_of(log);
         }
-    }
-
-    /// Makes the next segment's file before it is needed.
-    fn prepare_next(&mut self, id: LogId, log: &mut Log) {
-        let Some(active) = log.segments.back() else { return };
-        let near = active.bytes >= log.config.segment_bytes / 4 * 3;
-        let worth_it =
-            log.rate.bytes_per_s >= PREPARE_RATE_MIN && !self.closing.get() && self.now >= log.prepare_retry_at;
-        if log.prepared.is_some()
-            || log.preparing
-            || !near
-            || !worth_it
-            || !log.has_folder
-            || log.is_linked
-            || log.writers.is_empty()
-        {
-            return;
-        }
-        log.preparing = true;
-        let ready_made = take_recycled(log);
-        let fresh = self.private_path(log, "next");
-        // Its first quarter of a second needs no allocation.
-        let (growth, early_bytes) = (self.growth(log, log.writers.len() - 1), log.rate.bytes_per_s / 4);
-        let early_bytes = early_bytes.min(growth.free_bytes / GROW_FREE_SHARE).min(log.config.segment_bytes);
-        let reserved = growth.next_length(0, early_bytes, &log.config).unwrap_or(BLOCK_BYTES);
-        let (io, data) = (self.io.clone(), log.name.data_dir().to_owned());
-        self.start_on(id, log, async move {
-            let made = async {
-                tasks::make_private(&io, &data).await?;
-                prepare(&io, ready_made, fresh, reserved).await
-            };
-            Result::Prepared(made.await)
-        });
-    }
-
-    /// A new name in the spare folder for a file of `log`.
-    pub(super) fn private_path(&mut self, log: &Log, suffix: &str) -> PathBuf {
-        let data = log.name.data_dir().to_owned();
-        let incarnation = self.dirs[log.dir].incarnation;
-        let (uid, partition, shard) = (names::hex(&log.uid), log.partition, self.shard);
-        let serial = self.next_serial();
-        names::spares(&data).join(format!("{uid}-{partition}-{incarnation}-{shard}-{serial}.{suffix}"))
     }
 
     pub(super) fn write_done(&mut self, id: LogId, base: i64, range: &Range<u64>, result: io::Result<u32>) {
@@ -408,24 +311,31 @@ impl LogSet {
         }
     }
 
-    /// A segment has its file, or cannot have it now.
-    pub(super) fn opened(&mut self, id: LogId, base: i64, result: io::Result<Opened>) {
-        let error = match result {
-            Ok(opened) => return self.take_opened(id, base, opened),
-            Err(error) => error,
+    pub(super) fn opened(&mut self, id: LogId, base: i64, result: io::Result<Rc<OpenFile>>) {
+        let file = match result {
+            Ok(file) => file,
+            Err(error) => return self.not_opened(id, base, error),
         };
+        let Some(log) = self.any_log_mut(id) else { return };
+        log.unopened = None;
+
+        let Some(writer) = log.writer_mut(base) else { return };
+        writer.has_lost_file |= file.len < writer.written();
+        (writer.reserved, writer.has_awaited_release) = (file.len - file.len % BLOCK_BYTES, false);
+        (writer.file, writer.rough, writer.has_unannounced_gap) = (WriterFile::Open(file), false, false);
+    }
+
+    /// A segment's file could not be opened or created.
+    pub(super) fn not_opened(&mut self, id: LogId, base: i64, error: io::Error) {
         if self.awaits_release(id, base, &error) {
             return self.open_again(id, base);
         }
-        let (now, shortage) = (self.now, Shortage::of(&error));
-        // Descriptors are a cache: those of logs that have nothing to write are as good as free.
-        let frees = shortage == Some(Shortage::Files) && self.give_back_files();
-        let Some(log) = self.any_log_mut(id) else { return };
-        let since = *log.unopened.get_or_insert(now);
-        let waits = frees && now.since(since).as_millis() < u128::from(OPEN_PATIENCE_MS);
-        let Some(writer) = log.writer_mut(base) else { return };
+        let is_shortage = Shortage::of(&error).is_some();
+        let waits = self.wait_for_descriptor(id, Trouble::at_segment("open", base, error));
+
+        let Some(writer) = self.any_log_mut(id).and_then(|log| log.writer_mut(base)) else { return };
         // What the journal has made durable is not given up: it goes into its segment as soon as that can be opened.
-        let again = waits || (shortage.is_some() && writer.is_behind_journal());
+        let again = waits || (is_shortage && writer.is_behind_journal());
         writer.file = if again { WriterFile::Opening } else { WriterFile::Closed };
         if again {
             let io = self.io.clone();
@@ -434,88 +344,12 @@ impl LogSet {
                 Result::OpenAgain { base }
             });
         }
-        if !waits {
-            self.trouble(id, Trouble::at_segment("open", base, error));
-        }
-    }
-
-    fn take_opened(&mut self, id: LogId, base: i64, opened: Opened) {
-        let Some(log) = self.any_log_mut(id) else { return };
-        log.has_folder = true;
-        log.unopened = None;
-        log.hollow |= opened.hollow;
-        let Some(writer) = log.writer_mut(base) else { return };
-        writer.has_lost_file |= opened.file.len < writer.written();
-        writer.file = WriterFile::Open(opened.file);
-        (writer.reserved, writer.has_awaited_release) = (opened.reserved, false);
-        // A recycled file that was closed while it was idle is one still.
-        writer.stale |= opened.stale;
-        writer.unnamed = false;
-        writer.rough = false;
-        writer.has_unannounced_gap = false;
     }
 
     /// The pause is over after which a segment's file is to be opened again.
     pub(super) fn open_again(&mut self, id: LogId, base: i64) {
         if let Some(writer) = self.any_log_mut(id).and_then(|log| log.writer_mut(base)) {
             writer.file = WriterFile::Closed;
-        }
-    }
-}
-
-/// One of the log's own deleted segments, whose stale batches end below any new base offset.
-fn take_recycled(log: &mut Log) -> Option<PathBuf> {
-    let path = log.recycled.pop()?;
-    marks::reached!("engine: a file was recycled");
-    Some(path)
-}
-
-/// Cuts a file that ends at `end`, as a start found it, and opens it again.
-async fn reopen_at(io: &Io, path: PathBuf, mode: OpenMode, opened: Opened, end: u64) -> io::Result<Opened> {
-    drop(opened);
-    cut(io, &path, end).await?;
-    reopen(io, path, mode).await
-}
-
-async fn reopen(io: &Io, path: PathBuf, mode: OpenMode) -> io::Result<Opened> {
-    let file = OpenFile::open(io, &path, mode).await?;
-    let reserved = file.len - file.len % BLOCK_BYTES;
-    Ok(Opened { file, reserved, stale: false, hollow: false })
-}
-
-/// Gives a ready-made file its name in the log and opens it. Leaves nothing behind when it fails.
-async fn take_over(io: &Io, from: PathBuf, path: PathBuf) -> io::Result<Opened> {
-    let taken = async {
-        tasks::name(io, from.clone(), path.clone()).await?;
-        reopen(io, path.clone(), write_mode(io)).await
-    };
-    let opened = taken.await;
-    if let Err(error) = &opened {
-        // It is the first error that counts; a start removes what stays.
-        let _ = tasks::unlink(io, &from).await;
-        if error.kind() != io::ErrorKind::AlreadyExists {
-            let _ = tasks::unlink(io, &path).await;
-        }
-    }
-    opened
-}
-
-async fn prepare(io: &Io, ready: Option<PathBuf>, fresh: PathBuf, reserved: u64) -> io::Result<Prepared> {
-    match ready {
-        Some(path) => {
-            let file = match OpenFile::open(io, &path, OpenMode::WriteDirect).await {
-                Ok(file) => file,
-                Err(error) => {
-                    // Nobody would find it again before the next start.
-                    let _ = tasks::unlink(io, &path).await;
-                    return Err(error);
-                }
-            };
-            Ok(Prepared { reserved: file.len - file.len % BLOCK_BYTES, path, file, stale: true, hollow: false })
-        }
-        None => {
-            let (file, hollow) = tasks::create(io, &fresh, reserved).await?;
-            Ok(Prepared { path: fresh, file, reserved, stale: false, hollow })
         }
     }
 }

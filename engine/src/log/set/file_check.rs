@@ -116,6 +116,6 @@ impl Log {
     /// That of the active segment, if it has records in a file.
     fn writer_to_check(&mut self) -> Option<&mut Writer> {
         let is_writable = matches!(self.health, Health::Good);
-        self.writers.back_mut().filter(|it| is_writable && !it.closed && !it.unnamed && it.appended > 0)
+        self.writers.back_mut().filter(|it| is_writable && !it.closed && it.is_named() && it.appended > 0)
     }
 }

@@ -11,7 +11,7 @@ use crate::io::OpenMode;
 use crate::log::config::LogId;
 use crate::log::event::LogEvent;
 use crate::log::files::OpenFile;
-use crate::log::limits::{FULL_RESERVE_BYTES, SHORT_RETRY_MS};
+use crate::log::limits::{FULL_RESERVE_BYTES, OPEN_PATIENCE_MS, SHORT_RETRY_MS};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Cut, Health, Lack, Log};
 use crate::log::writer::Writer;
@@ -70,6 +70,20 @@ impl LogSet {
         }
     }
 
+    /// A file that must be opened could not be. If others can be closed for it, appends are refused only once that has not helped.
+    /// Returns whether they still go on.
+    pub(super) fn wait_for_descriptor(&mut self, id: LogId, trouble: Trouble) -> bool {
+        // Descriptors are a cache: those of logs that have nothing to write are as good as free.
+        let (now, frees) = (self.now, Shortage::of(&trouble.error) == Some(Shortage::Files) && self.give_back_files());
+        let Some(log) = self.any_log_mut(id) else { return false };
+        let since = *log.unopened.get_or_insert(now);
+        let waits = frees && now.since(since).as_millis() < u128::from(OPEN_PATIENCE_MS);
+        if !waits {
+            self.trouble(id, trouble);
+        }
+        waits
+    }
+
     /// The log refuses from now on. The operator is told once, however many others meet the same.
     fn tell_short(&mut self, id: LogId, dir: &Path, shortage: Shortage, error: &io::Error) {
         let is_first = self.short.is_empty();
@@ -120,8 +134,8 @@ impl LogSet {
 
     /// Everything in flight has finished: what is not on the device is dropped.
     pub(super) fn drop_unwritten(&mut self, id: LogId, log: &mut Log, lack: Lack) {
-        let unfinished = log.writers.iter().find(|writer| !writer.is_written() || writer.unnamed);
-        let to = unfinished.map_or(log.end, Writer::surviving_end);
+        let unfinished = log.writers.iter().find(|writer| !writer.is_written() || !writer.is_named());
+        let to = unfinished.map_or(log.end, |writer| writer.last_written_mark().offset);
         if let Some(writer) = unfinished.filter(|_| to < log.durable) {
             // The journal has it, and its place in the segment was reserved: a disk that refuses it does not keep its word.
             let error = io::ErrorKind::StorageFull.into();

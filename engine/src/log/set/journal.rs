@@ -8,12 +8,14 @@ use crate::io::Op;
 use crate::log::config::LogId;
 use crate::log::files::OpenFile;
 use crate::log::journal::file::{self, Created, Order};
-use crate::log::journal::{Batch, LogPins, Needs, Phase, Pin, Pins, Place, Receipt, Status, Step, Ticket};
+use crate::log::journal::{
+    Batch, Creation, Kind, LogPins, Needs, Phase, Pin, Pins, Place, Receipt, Status, Step, Ticket,
+};
 use crate::log::limits::SHORT_RETRY_MS;
 use crate::log::names;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log};
-use crate::log::writer::Writer;
+use crate::log::writer::{Naming, Writer};
 use crate::time::Mono;
 use std::collections::VecDeque;
 use std::io;
@@ -32,8 +34,8 @@ pub(super) struct ShardJournal {
     outbox: Batch,
     /// Logs that wait for room in the window, oldest first.
     waiting: VecDeque<LogId>,
-    /// Logs whose truncation waits for a failed journal to be removed.
-    cutting: Vec<LogId>,
+    /// Logs whose truncation or new segment waits for a failed journal to be removed.
+    awaiting_removal: Vec<LogId>,
     /// Records without a receipt.
     outstanding: usize,
     /// Empty between pumps, and kept for its capacity.
@@ -60,12 +62,25 @@ impl Default for File {
 /// Where a log stands with the journal.
 #[derive(Default)]
 pub(in crate::log) struct LogJournal {
-    /// Its records without a receipt.
+    /// Its records without a receipt, except a confirmation.
     pub(in crate::log) in_flight: u32,
     pins: LogPins,
     is_waiting: bool,
     /// The journal may hold records of it, needed or not.
     pub(super) holds: bool,
+    /// The segment whose creation record may be in force.
+    unconfirmed: Option<i64>,
+    is_confirming: bool,
+}
+
+/// Whether a log's creation record is cancelled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Confirmation {
+    Done,
+    /// The log is driven again when that changes.
+    Pending,
+    /// The journal has failed, and stays.
+    Impossible,
 }
 
 /// The end of a task on the journal's file.
@@ -87,7 +102,15 @@ impl ShardJournal {
         let (base, range) = (writer.base, writer.appended - writer.unrouted()..writer.appended);
         writer.journaled(range.clone());
         self.status.room_bytes = self.status.room_bytes.saturating_sub(range.end - range.start);
-        self.outbox.push(id, log.place_in_journal(base, range.start), |slices| {
+        let is_creation = writer.naming == Naming::Allocated;
+        if is_creation {
+            assert_eq!(range.start, 0, "a creation record has the first batches of its segment");
+            (writer.naming, log.journal.unconfirmed) = (Naming::Journaled, Some(base));
+        }
+
+        let kind = if is_creation { Kind::Creation } else { Kind::Batches };
+        let prefix = is_creation.then(|| log.creation().encode());
+        self.outbox.push(id, log.place_in_journal(kind, base, range.start), prefix, |slices| {
             let mut at = range.start;
             while at < range.end {
                 at = log.tail.push_slices(base, at..range.end, false, slices);
@@ -95,6 +118,13 @@ impl ShardJournal {
         });
         log.journal.holds = true;
         self.expect_receipt(log);
+    }
+
+    /// The log is driven again when the failed journal is gone, or turns out to stay.
+    fn await_removal(&mut self, id: LogId) {
+        if !self.awaiting_removal.contains(&id) {
+            self.awaiting_removal.push(id);
+        }
     }
 
     /// The log is driven again when the window has room. A receipt of this shard comes before that, and wakes it.
@@ -144,6 +174,12 @@ impl LogSet {
         dir.seat.with(|state, _| state.journal.external_prefix = prefix);
     }
 
+    /// Whether journals that are created from now on also take the creation of logs and segments. It applies to all shards.
+    /// Releases up to 0.3 refuse such a journal, which a clean shutdown removes.
+    pub fn allow_journaled_creation(&self, is_allowed: bool) {
+        self.dirs.iter().for_each(|dir| dir.seat.with(|state, _| state.journal.allows_creations = is_allowed));
+    }
+
     /// What [`LogSet::place_journal`] was last given for the log directory `data`, unless its journal is disabled.
     pub fn journal_prefix(&self, data: &Path) -> Option<PathBuf> {
         let dir = self.dirs.find(data).filter(|dir| dir.journal.status.phase != Phase::Off)?;
@@ -161,6 +197,7 @@ impl LogSet {
         let order = Order {
             entry: names::journal(&dir.path, self.devices.number()),
             external_prefix: dir.seat.with(|state, _| state.journal.external_prefix.clone()),
+            takes_creations: dir.seat.with(|state, _| state.journal.allows_creations),
             file_bytes,
             bytes: self.policy.journal_initial_bytes,
         };
@@ -248,7 +285,7 @@ impl LogSet {
         let journal = &mut self.dirs[index].journal;
         let before = std::mem::replace(&mut journal.status, status);
         if status.phase != Phase::Failing {
-            std::mem::take(&mut journal.cutting).into_iter().for_each(|id| self.mark_dirty(id));
+            std::mem::take(&mut journal.awaiting_removal).into_iter().for_each(|id| self.mark_dirty(id));
         }
 
         let journal = &mut self.dirs[index].journal;
@@ -352,9 +389,9 @@ impl LogSet {
         let mut receipts = std::mem::take(&mut self.dirs[index].journal.receipts);
         self.dirs[index].journal.outstanding -= receipts.len();
         for Receipt { ticket, position } in receipts.drain(..) {
-            let (Ticket::Batches { id, .. } | Ticket::Void(id)) = ticket;
+            let (Ticket::Batches { id, .. } | Ticket::Void(id) | Ticket::Confirmation(id)) = ticket;
             let Some(log) = self.any_log_mut(id) else { unreachable!("a log waits for its receipts before it goes") };
-            log.journal.in_flight -= 1;
+            log.journal.in_flight -= u32::from(!matches!(ticket, Ticket::Confirmation(_)));
             match (ticket, position) {
                 (Ticket::Batches { base, upto, .. }, Some(position)) => {
                     self.journaled(id, Pin { position, base, upto })
@@ -365,6 +402,10 @@ impl LogSet {
                 }
                 (Ticket::Void(_), Some(_)) => log.journal.holds = false,
                 (Ticket::Void(_), None) => {}
+                (Ticket::Confirmation(_), _) => {
+                    log.journal.is_confirming = false;
+                    log.journal.unconfirmed.take_if(|_| position.is_some());
+                }
             }
             self.mark_dirty(id);
         }
@@ -409,6 +450,30 @@ impl LogSet {
         }
     }
 
+    /// Cancels the log's creation record, if it has one.
+    pub(super) fn confirm_creation(&mut self, id: LogId, log: &mut Log) -> Confirmation {
+        let Some(base) = log.journal.unconfirmed else { return Confirmation::Done };
+        if log.journal.is_confirming {
+            return Confirmation::Pending;
+        }
+
+        let dir = &mut self.dirs[log.dir];
+        match dir.seat.with(|state, _| state.journal.status().phase) {
+            Phase::Open => {
+                dir.journal.outbox.push(id, log.place_in_journal(Kind::Confirmation, base, 0), None, |_| {});
+                (log.journal.is_confirming, dir.journal.is_changed) = (true, true);
+                dir.journal.outstanding += 1;
+            }
+            Phase::Failing => dir.journal.await_removal(id),
+            Phase::Failed => return Confirmation::Impossible,
+            Phase::Absent | Phase::Off => {
+                log.journal.unconfirmed = None;
+                return Confirmation::Done;
+            }
+        }
+        Confirmation::Pending
+    }
+
     /// Whether no record of the journal can bring back what is about to be removed from the log, which is quiet. If there may be one,
     /// what stays is flushed first, and then the log's records are invalidated.
     pub(super) fn is_void_in_journal(&mut self, id: LogId, log: &mut Log) -> bool {
@@ -421,14 +486,12 @@ impl LogSet {
         match dir.seat.with(|state, _| state.journal.status().phase) {
             Phase::Absent | Phase::Off => return true,
             Phase::Open if log.journal.pins.is_empty() => {
-                dir.journal.outbox.push(id, log.place_in_journal(0, 0), |_| {});
+                dir.journal.outbox.push(id, log.place_in_journal(Kind::Void, 0, 0), None, |_| {});
                 dir.journal.expect_receipt(log);
             }
             Phase::Open => self.settle_journaled(id, log),
             Phase::Failing => {
-                if !dir.journal.cutting.contains(&id) {
-                    dir.journal.cutting.push(id);
-                }
+                dir.journal.await_removal(id);
                 self.settle_journaled(id, log);
             }
             Phase::Failed => {
@@ -443,7 +506,13 @@ impl LogSet {
 }
 
 impl Log {
-    fn place_in_journal(&self, base: i64, position: u64) -> Place {
-        Place { uid: self.uid, partition: self.partition, base, position }
+    fn place_in_journal(&self, kind: Kind, base: i64, position: u64) -> Place {
+        Place { kind, uid: self.uid, partition: self.partition, base, position }
+    }
+
+    fn creation(&self) -> Creation<'_> {
+        let Some(segment) = &self.new_segment else { unreachable!("a segment is planned before it is named") };
+        let dir = self.name.dir.file_name().unwrap_or_default();
+        Creation { dir, is_with_log: segment.is_with_log(), has_marker: segment.marker.is_some() }
     }
 }

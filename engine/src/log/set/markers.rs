@@ -1,8 +1,8 @@
 //! Markers for the segments of replicated logs that no checkpoint covers yet.
 //!
 //! Recovery notices a lost segment by the checkpoint, which is seconds old. A log that has lost a newer one looks complete, and as
-//! the leader it would make the other replicas truncate. So an empty file names each new segment before its first record counts as
-//! durable. The file is outside the log's directory, which may be lost as a whole, and is removed once a checkpoint covers the segment.
+//! the leader it would make the other replicas truncate. So an empty file names each new segment before anything but the journal
+//! acknowledges its records. The file is outside the log's directory, which may be lost as a whole, and is removed once a checkpoint covers the segment.
 
 use super::LogSet;
 use crate::io::{Op, OpenMode};
@@ -79,14 +79,11 @@ impl LogSet {
         }
     }
 
-    /// The marker that the new segment at `base` needs, if any. A log that does not flush promises nothing after a crash.
-    pub(super) fn new_marker(&mut self, id: LogId, log: &Log, base: i64) -> Option<PathBuf> {
-        let is_replicated = log.is_replicated();
-        let dir = self.dirs.find_mut(log.name.data_dir()).filter(|_| is_replicated && log.flushes())?;
-        let name = format!("{PREFIX}{}-{}-{base}", names::hex(&log.uid), log.partition);
-        let path = names::private(log.name.data_dir()).join(name);
-        dir.markers.push(Marker { id, base, path: path.clone() });
-        Some(path)
+    /// The segment at `base` has got the marker at `path`.
+    pub(super) fn add_marker(&mut self, id: LogId, base: i64, path: PathBuf) {
+        let Some(dir) = self.any_log_mut(id).map(|log| log.dir) else { return };
+        self.dirs[dir].markers.push(Marker { id, base, path });
+        self.note_checkpoint(id);
     }
 
     /// The markers that a checkpoint taken now makes obsolete, and those of segments that were truncated or deleted.
@@ -102,11 +99,22 @@ impl LogSet {
     }
 }
 
+impl Log {
+    /// The marker that a new segment at `base` needs, if any. A log that does not flush promises nothing after a crash.
+    pub(super) fn marker_path(&self, base: i64) -> Option<PathBuf> {
+        (self.is_replicated() && self.flushes()).then(|| path(self.name.data_dir(), self.uid, self.partition, base))
+    }
+}
+
+pub(in crate::log) fn path(data: &Path, uid: [u8; 16], partition: i32, base: i64) -> PathBuf {
+    names::private(data).join(format!("{PREFIX}{}-{partition}-{base}", names::hex(&uid)))
+}
+
 /// Creates a marker durably. The segment is safe without it, so a failure does not fail the append.
-pub(super) async fn create(io: &Io, marker: Option<PathBuf>) {
+pub(in crate::log) async fn create(io: &Io, marker: Option<&Path>) {
     let Some(path) = marker else { return };
-    let created = match OpenFile::open(io, &path, OpenMode::Write).await.map(drop) {
-        Ok(()) => tasks::sync_dir(io, names::parent(&path)).await,
+    let created = match OpenFile::open(io, path, OpenMode::Write).await.map(drop) {
+        Ok(()) => tasks::sync_dir(io, names::parent(path)).await,
         failed => failed,
     };
     if let Err(error) = created {

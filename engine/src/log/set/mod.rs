@@ -8,13 +8,14 @@ mod append;
 mod checkpoint;
 mod commit;
 mod compact;
+mod create;
 mod dirs;
 mod drive;
 mod empty;
 mod file_check;
 mod health;
 mod journal;
-mod markers;
+pub(super) mod markers;
 mod outcome;
 mod read;
 mod readback;
@@ -48,7 +49,7 @@ use super::epochs::Epochs;
 use super::event::{LogEvent, LogOffsets};
 use super::files::{OpenFile, ReadFiles};
 use super::index_cache::IndexCache;
-use super::limits::{BEGIN_AT_ONCE, BEGIN_AT_ONCE_MIN, READ_CACHE_BYTES_MAX};
+use super::limits::{BEGIN_AT_ONCE, BEGIN_AT_ONCE_MIN, NAME_AT_ONCE, READ_CACHE_BYTES_MAX};
 use super::policy::CommitPolicy;
 use super::read_cache::ReadCache;
 use super::recovery::RecoveredLog;
@@ -112,6 +113,7 @@ pub struct LogSet {
     catch_up: Class,
     /// Logs that make their folders.
     beginning: Class,
+    namings: create::Namings,
     files: Rc<RefCell<ReadFiles>>,
     indexes: Rc<RefCell<IndexCache>>,
     read_cache: Rc<RefCell<ReadCache>>,
@@ -207,7 +209,9 @@ impl LogSet {
     pub fn sharing(devices: &Devices, io: Io, limits: LogLimits, shard: u16, dirs: Vec<ShardDir>) -> LogSet {
         let background = Class::new(&io, limits.background_ops);
         let catch_up = Class::new(&io, limits.catch_up_ops);
-        let beginning = Class::new(&io, (BEGIN_AT_ONCE / devices.shards()).max(BEGIN_AT_ONCE_MIN));
+        let begin_at_once = (BEGIN_AT_ONCE / devices.shards()).max(BEGIN_AT_ONCE_MIN);
+        let beginning = Class::new(&io, begin_at_once);
+        let namings = create::Namings::new((NAME_AT_ONCE / devices.shards()).max(1), begin_at_once);
         let files = Rc::new(RefCell::new(ReadFiles::new(limits.read_files_max)));
         let read_cache = ReadCache::new((limits.tail_cache_bytes / 4).min(READ_CACHE_BYTES_MAX), limits.idle_ms / 2);
         let (now, wall) = (io.now(), io.wall());
@@ -236,6 +240,7 @@ impl LogSet {
             background,
             catch_up,
             beginning,
+            namings,
             files,
             indexes: Rc::default(),
             read_cache: Rc::new(RefCell::new(read_cache)),
@@ -561,6 +566,7 @@ impl LogSet {
                 self.drive(id);
             }
         }
+        self.pump_namings();
         for dir in 0..self.dirs.len() {
             self.pump_journal(dir);
             self.pump_release(dir);

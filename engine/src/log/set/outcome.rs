@@ -1,13 +1,14 @@
 //! What tasks hand back to the set, and what the set makes of it.
 
 use super::{
-    LogSet, compact::Step, empty, health::Trouble, journal::FileEvent, relocate, repair, reserve::SpaceEvent,
-    retain::Removed, truncate::CutJob,
+    LogSet, compact::Step, empty, journal::FileEvent, relocate, repair, reserve::SpaceEvent, retain::Removed,
+    truncate::CutJob,
 };
 use crate::log::config::LogId;
 use crate::log::files::OpenFile;
 use crate::log::index::SegmentIndex;
 use crate::log::limits::SHORT_RETRY_MS;
+use crate::log::new_segment::NewSegment;
 use crate::log::state::Prepared;
 use std::io;
 use std::path::PathBuf;
@@ -21,13 +22,15 @@ pub(super) struct Outcome {
 
 pub(super) enum Result {
     /// The writer's file is open.
-    Opened { base: i64, result: io::Result<Opened> },
+    Opened { base: i64, result: io::Result<Rc<OpenFile>> },
     /// It is time to try again to open it.
     OpenAgain { base: i64 },
     /// A file for the next segment is ready under a private name.
     Prepared(io::Result<Prepared>),
-    /// A prepared file has its real name, durably.
-    Named { base: i64, result: io::Result<()> },
+    /// A new segment has its space.
+    Allocated { base: i64, result: io::Result<Box<NewSegment>> },
+    /// Its name is durable.
+    Named { base: i64, segment: Box<NewSegment>, result: io::Result<()> },
     /// A segment is flushed, cut and indexed.
     Sealed { base: i64, result: io::Result<super::seal::SealedFile> },
     /// It is known whether an active segment still has its file.
@@ -64,17 +67,6 @@ pub(super) enum Result {
     Repairing(repair::Progress),
     /// A step of putting a repaired segment into service is done.
     Repair(repair::Step),
-}
-
-/// An open segment, ready to be written.
-pub(super) struct Opened {
-    pub(super) file: Rc<OpenFile>,
-    /// Space that writes may use, in bytes.
-    pub(super) reserved: u64,
-    /// See [`Writer::stale`](crate::log::writer::Writer).
-    pub(super) stale: bool,
-    /// The space is not reserved, only the length is there.
-    pub(super) hollow: bool,
 }
 
 /// The files of a suffix that is removed.
@@ -121,10 +113,8 @@ impl LogSet {
             Result::Opened { base, result } => self.opened(id, base, result),
             Result::OpenAgain { base } => self.open_again(id, base),
             Result::Prepared(result) => self.prepared(id, result),
-            Result::Named { base, result } => match result {
-                Ok(()) => self.named(id, base),
-                Err(error) => self.trouble(id, Trouble::at_segment("name", base, error)),
-            },
+            Result::Allocated { base, result } => self.allocated(id, base, result),
+            Result::Named { base, segment, result } => self.named(id, base, segment, result),
             Result::Sealed { base, result } => self.sealed(id, base, result),
             Result::FileChecked { base, is_lost } => self.file_checked(id, base, is_lost),
             Result::Measured { cut, result } => self.measured(id, cut, result),
@@ -163,12 +153,6 @@ impl LogSet {
                 log.prepare_retry_at = retry_at;
                 tracing::debug!(log = %log.name.dir.display(), %error, "the next segment was not preallocated");
             }
-        }
-    }
-
-    fn named(&mut self, id: LogId, base: i64) {
-        if let Some(writer) = self.any_log_mut(id).and_then(|log| log.writer_mut(base)) {
-            writer.unnamed = false;
         }
     }
 }

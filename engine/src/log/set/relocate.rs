@@ -297,8 +297,8 @@ impl LogSet {
     /// The log stands still and everything is copied: changes the folders' names, once no record of the journal could bring
     /// anything back into the old one.
     fn switch(&mut self, id: LogId, log: &mut Log) {
-        let is_written = log.writers.len() <= 1 && log.writers.iter().all(|w| w.is_written() && !w.unnamed);
-        let never_written = log.writers.iter().all(|writer| writer.unnamed && writer.appended == 0);
+        let is_written = log.writers.len() <= 1 && log.writers.iter().all(|w| w.is_written() && w.is_named());
+        let never_written = log.writers.iter().all(|writer| !writer.is_named() && writer.appended == 0);
         if !log.is_quiet() || !(is_written || never_written) || log.snapshot_writing {
             return;
         }
@@ -337,8 +337,11 @@ impl LogSet {
         let Some(checkpoint) = self.checkpoint_job(&to, None, false) else { return };
         let to = to.join(from.file_name().unwrap_or_default());
         let job = SwitchJob { checkpoint, deleted: names::deleted_folder(&from, &uid), from, future, to, spares };
-        let io = self.io.clone();
-        self.step(id, async move { Step::Switched(job.run(&io).await) });
+        let (io, vacating) = (self.io.clone(), self.devices.vacate_name());
+        self.step(id, async move {
+            let _vacating = vacating;
+            Step::Switched(job.run(&io).await)
+        });
     }
 
     /// Starts a step, which hands back one outcome. It is none of the log's own tasks.
@@ -520,7 +523,7 @@ impl Log {
         let segment = self.segments.iter().find(|segment| segment.base == base)?;
         let writer = self.writers.iter().find(|writer| writer.base == base);
         match writer {
-            Some(writer) if writer.unnamed => None,
+            Some(writer) if !writer.is_named() => None,
             Some(writer) => Some(writer.last_written_mark()).map(|mark| (mark.position, mark.offset)),
             None => Some((segment.bytes, segment.end)),
         }
@@ -597,11 +600,10 @@ impl Log {
             // Its file was padded and cut.
             segment.ours = false;
         }
-        for writer in self.writers.iter_mut().filter(|writer| !writer.unnamed) {
+        for writer in self.writers.iter_mut().filter(|writer| writer.is_named()) {
             let end = writer.last_written_mark();
-            *writer = Writer::new(writer.base, end);
-            // An empty segment was not copied: its file is to be made here, and its name to be made durable.
-            writer.unnamed = end.position == 0;
+            // An empty segment was not copied, so its file is to be created here.
+            *writer = if end.position == 0 { Writer::without_file(writer.base) } else { Writer::new(writer.base, end) };
         }
         old
     }

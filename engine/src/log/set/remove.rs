@@ -1,6 +1,7 @@
 //! Deleting a whole log: its folder gets Kafka's `-delete` name at once and goes after the delay.
 
 use super::LogSet;
+use super::journal::Confirmation;
 use super::outcome::Result;
 use crate::io::Op;
 use crate::log::config::LogId;
@@ -94,6 +95,7 @@ impl LogSet {
             Leaves::Deleted => names::deleted_folder(&from, &uid),
             Leaves::Aside => names::stray_folder(&from, &place::random_id(&io)),
         };
+        let vacating = self.devices.vacate_name();
         self.start_on(id, log, async move {
             if let Some(copy) = copy {
                 // What stays of it goes at the next start.
@@ -104,26 +106,43 @@ impl LogSet {
                 let _ = tasks::unlink(&io, &spare).await;
             }
             // Until then its name is not free, and nobody else's.
-            Result::FolderRenamed(rename_folder(&io, (&from, &to), &uid, partition).await)
+            let renamed = rename_folder(&io, (&from, &to), &uid, partition).await;
+            if renamed.is_err() {
+                // The name may be free and never become so durably.
+                std::mem::forget(vacating);
+            }
+            Result::FolderRenamed(renamed)
         });
     }
 
     pub(super) fn folder_renamed(&mut self, id: LogId, result: io::Result<()>) {
         let Some(log) = self.any_log_mut(id) else { return };
+        if let Err(error) = &result {
+            tracing::error!(folder = %log.name.dir.display(), %error, "cannot rename a removed log's directory: the next start retries");
+        }
+        log.was_renamed = Some(result.is_ok());
+        // A confirmation may need the room that the log's own records take.
+        self.forget_in_journal(id);
+    }
+
+    /// Once its directory is renamed and no replay can create it again, the log has left.
+    pub(super) fn finish_leaving(&mut self, id: LogId, log: &mut Log) {
+        let Some(was_renamed) = log.was_renamed else { return };
+        let confirmation = self.confirm_creation(id, log);
+        if confirmation == Confirmation::Pending {
+            return;
+        }
+        log.was_renamed = None;
+        if was_renamed && confirmation == Confirmation::Done && !log.may_lie_twice {
+            self.events.push_back(LogEvent::Left { id });
+        }
+
         let (dir, delay_ms) = (log.name.dir.clone(), log.config.file_delete_delay_ms);
         let folder = Some(names::deleted_folder(&dir, &log.uid)).filter(|_| log.leaves == Leaves::Deleted);
-        let Log { may_lie_twice, uid, partition, .. } = *log;
-        match result {
-            Ok(()) if !may_lie_twice => self.events.push_back(LogEvent::Left { id }),
-            Ok(()) => {}
-            Err(error) => {
-                tracing::error!(folder = %dir.display(), %error, "cannot rename a removed log's directory: the next start retries");
-            }
-        }
+        let Log { uid, partition, .. } = *log;
         self.leaving.folders.remove(&(dir.clone(), id));
         self.leaving.partitions.remove(&(uid, partition, id));
-        self.forget_in_journal(id);
-        self.checkpoint_now(id);
+        self.dirs[log.dir].checkpoint_at = Some(self.now);
         let waiting = |log: &&Log| {
             (log.name.dir == dir || (log.uid, log.partition) == (uid, partition))
                 && !matches!(log.health, Health::Deleting { .. })
@@ -131,7 +150,7 @@ impl LogSet {
         let successor = self.logs.iter().position(|log| log.as_deref().as_ref().is_some_and(waiting));
         successor.into_iter().for_each(|at| self.mark_dirty(LogId(at as u32)));
         let io = self.io.clone();
-        self.start(id, async move {
+        self.start_on(id, log, async move {
             let Some(folder) = folder else { return Result::Deleted };
             io.sleep_until(io.now().plus_millis(delay_ms)).await;
             let removed = tasks::persist(&io, SHORT_RETRY_MS, async || remove_folder(&io, &folder).await);

@@ -235,7 +235,7 @@ impl Writer {
 
     /// False if the file is not there yet, is about to be sealed, or is being resized already.
     fn order_trim(&mut self) -> bool {
-        let may_trim = self.resizing == Resizing::No && self.appended > 0 && !self.unnamed && !self.closed;
+        let may_trim = self.resizing == Resizing::No && self.appended > 0 && self.is_named() && !self.closed;
         if may_trim {
             self.resizing = Resizing::AwaitsTrim;
         }

@@ -156,7 +156,7 @@ impl LogSet {
         }
         let oldest = log.segments.front().map(|segment| segment.base);
         let job = RemoveJob {
-            leaves_no_file: log.writers.iter().any(|writer| Some(writer.base) == oldest && writer.unnamed),
+            leaves_no_file: log.writers.iter().any(|writer| Some(writer.base) == oldest && !writer.is_named()),
             checkpoint: checkpoints.get(data).cloned(),
             dir: log.name.dir.clone(),
             segments: std::mem::take(&mut log.obsolete.segments),

@@ -178,7 +178,7 @@ impl LogSet {
                 log.is_quiet() && log.writers.iter().all(|w| !w.has_unsubmitted() && (w.is_synced() || w.appended == 0))
             }
             Health::Short { .. } | Health::Fenced => log.writers.iter().all(|w| w.is_quiet()),
-            Health::Deleting { started } => started,
+            Health::Deleting { started } => started && log.was_renamed.is_none(),
             Health::Draining { .. } | Health::Cutting { .. } | Health::Switching { .. } => false,
         };
         self.logs.iter().filter_map(Option::as_deref).filter(move |log| !settled(log) || log.is_copied())
@@ -196,7 +196,7 @@ impl LogSet {
             self.logs.iter_mut().flatten().filter(|log| matches!(log.health, Health::Good | Health::Short { .. }))
         {
             obsolete.extend(log.take_spares());
-            let is_written = |writer: &Writer| writer.reserved > 0 && !writer.unnamed;
+            let is_written = |writer: &Writer| writer.reserved > 0 && writer.is_named();
             let (written, idle): (VecDeque<_>, _) = log.writers.drain(..).partition(is_written);
             let written = written.into_iter().map(|writer| (writer.base, Some(writer)));
             // A segment that was idle since a crash gets no index, so the checkpoint must keep the checksum of its headers for

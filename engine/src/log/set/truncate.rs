@@ -100,7 +100,7 @@ impl LogSet {
         alive.set(false);
         obsolete.push(names::index(&log.name.dir, base));
         self.forget_cached(id);
-        let unnamed = log.writers.iter().find(|writer| writer.base == base).is_some_and(|writer| writer.unnamed);
+        let unnamed = log.writers.iter().find(|writer| writer.base == base).is_some_and(|writer| !writer.is_named());
         // Those of older segments may have a flush and a seal before them.
         log.writers.retain(|writer| writer.base < base);
         log.unsealed.1.retain(|unsealed| *unsealed < base);
@@ -192,9 +192,7 @@ impl LogSet {
         let verified = Segment::new(&log.name.dir, Rc::new(cut.index), segment.created);
         let (read_history, unsettled) = (Rc::clone(&segment.read_history), segment.unsettled.take());
         *segment = Segment { read_history, unsettled, ..verified };
-        let mut writer = Writer::new(base, end);
-        writer.unnamed = !cut.exists;
-        log.writers.push_back(writer);
+        log.writers.push_back(if cut.exists { Writer::new(base, end) } else { Writer::without_file(base) });
         log.tail.reset(cut.carry);
         log.epochs.truncate_suffix(end.offset);
         self.after_cut(id, why, end.offset);

@@ -10,6 +10,7 @@ use crate::log::versions::check_journal_version;
 use crate::log::{RecoverHints, check_version, names, tasks};
 use crate::shard::Io;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::Path;
 
@@ -19,6 +20,8 @@ pub(in crate::log) struct Promises {
     entries: BTreeMap<([u8; 16], i32), (u64, CheckpointEntry)>,
     /// Logs of which a journal has more than their segments: what is promised of these is found by the next start only.
     in_journal: BTreeSet<([u8; 16], i32)>,
+    /// Directories that the next start creates from a journal, whatever a crash has left of them.
+    uncreated: BTreeSet<OsString>,
 }
 
 impl Promises {
@@ -83,7 +86,7 @@ pub(super) async fn verify(io: &Io, data: &Path, verified: &mut Verified) -> io:
         }
     }
     let mut claimed = BTreeSet::new();
-    for entry in entries.iter().filter(|entry| entry.is_dir) {
+    for entry in entries.iter().filter(|entry| entry.is_dir && !promises.uncreated.contains(OsStr::new(&entry.name))) {
         if let Some((_, partition)) = names::topic_partition(&entry.name) {
             let dir = data.join(&entry.name);
             match log_folder::verify(io, &dir, partition, &promises, verified).await {
@@ -129,7 +132,11 @@ async fn journal(io: &Io, path: &Path, promises: &mut Promises, verified: &mut V
         return verified.note(path, error.to_string(), Advice::RestoreFile);
     }
     match read_journal(&file) {
-        Ok(live) => promises.in_journal.extend(live.iter().map(|one| (one.place.uid, one.place.partition))),
+        Ok(live) => {
+            promises.in_journal.extend(live.iter().map(|one| (one.place.uid, one.place.partition)));
+            let new_logs = live.iter().filter_map(|one| one.creation).filter(|creation| creation.is_with_log);
+            promises.uncreated.extend(new_logs.map(|creation| creation.dir.to_owned()));
+        }
         Err(JournalDamage { position, sequence }) => {
             let what = format!("block {sequence} of the journal is missing");
             verified.note_at(path, position, what, Advice::RestoreFile);

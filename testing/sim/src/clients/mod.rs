@@ -5,6 +5,7 @@ pub(crate) mod balancing;
 pub(crate) mod configs;
 pub(crate) mod consumer;
 pub(crate) mod describe;
+pub(crate) mod finalize;
 pub(crate) mod guest;
 pub(crate) mod ledger;
 pub(crate) mod legacy;
@@ -45,6 +46,7 @@ pub(crate) fn spawn(me: &mut Actor) {
 
     Actor::spawn(scene, "the administrator", admin::administer);
     Actor::spawn(scene, "the operator", operator::operate);
+    Actor::spawn(scene, "the upgrader", finalize::raise_ringlog_version);
     if plan.has(Feature::Balancer) {
         Actor::spawn(scene, "the capacity planner", balancing::operate);
     }

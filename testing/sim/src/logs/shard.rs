@@ -44,8 +44,11 @@ impl Shard {
             return Ok(None);
         };
         let (dirs, logs) = opened.map_err(Violation::Boot)?;
-        let set = Some(LogSet::sharing(&Devices::new(1, policy), io.clone(), limits, 0, dirs));
-        Ok(Some((Shard { io, set }, logs.into_iter().map(Found::new).collect())))
+        // Every fourth start writes the journal format of older releases.
+        let journals_creations = dirs.iter().any(|dir| dir.incarnation % 4 != 3);
+        let set = LogSet::sharing(&Devices::new(1, policy), io.clone(), limits, 0, dirs);
+        set.allow_journaled_creation(journals_creations);
+        Ok(Some((Shard { io, set: Some(set) }, logs.into_iter().map(Found::new).collect())))
     }
 
     /// As [`Shard::boot`], for a start that is not cut off.

@@ -1,0 +1,68 @@
+//! At startup, creates the directories and segments whose creation a journal has, so that its batches can be replayed into them.
+
+use super::block::{Creation, Place};
+use super::image::Image;
+use super::replay::live_records;
+use crate::io::OpenMode;
+use crate::log::files::OpenFile;
+use crate::log::recovery::topic_file;
+use crate::log::set::markers;
+use crate::log::{DataDirError, names, tasks};
+use crate::shard::{Io, side_by_side};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Logs that are created concurrently, so that their flushes can be merged.
+const CREATED_AT_ONCE: usize = 32;
+
+/// Creates what is missing in the log directory `data`, durably, and removes nothing that has a name. Returns whether the journals had
+/// any creation record.
+pub(in crate::log) async fn recreate(
+    io: &Io,
+    data: &Path,
+    journals: &[(PathBuf, Image)],
+) -> Result<bool, DataDirError> {
+    // A later log with the same name replaces one that was deleted.
+    let mut by_dir = BTreeMap::new();
+    for (path, file) in journals {
+        for record in live_records(path, file)? {
+            by_dir.extend(record.creation.map(|creation| (data.join(creation.dir), (record.place, creation))));
+        }
+    }
+
+    let create = async |(dir, (place, creation)): (&PathBuf, &(Place, Creation<'_>))| {
+        let created = create(io, dir, place, creation).await;
+        created.map_err(|error| DataDirError::Io { path: dir.clone(), error })
+    };
+    side_by_side(CREATED_AT_ONCE, by_dir.iter().map(create)).await.into_iter().collect::<Result<(), _>>()?;
+    Ok(!by_dir.is_empty())
+}
+
+async fn create(io: &Io, dir: &Path, place: &Place, creation: &Creation<'_>) -> io::Result<()> {
+    let segment = names::segment(dir, place.base);
+    let exists = tasks::if_exists(OpenFile::open(io, &segment, OpenMode::Read).await)?.is_some();
+    // A first segment gets its name only after its log's identity files are durable.
+    let needs_dir = creation.is_with_log && !exists;
+    match topic_file::look(io, dir, place.partition).await?.0 {
+        Some(uid) if uid != place.uid => return Ok(()),
+        // The log was deleted, or the replay reports a directory without an identity.
+        None if !needs_dir => return Ok(()),
+        Some(_) | None => {}
+    }
+
+    if needs_dir {
+        tasks::unlink(io, &names::temporary(&segment)).await?;
+        tasks::make_folder(io, dir, &place.uid, place.partition).await?;
+    }
+    if !exists {
+        marks::reached!("engine: a segment was created from the journal");
+        drop(OpenFile::open(io, &segment, OpenMode::Write).await?);
+    }
+    // Also for one that exists: a killed process may not have flushed its name.
+    tasks::sync_dir(io, dir).await?;
+
+    let marker = creation.has_marker.then(|| markers::path(names::parent(dir), place.uid, place.partition, place.base));
+    markers::create(io, marker.as_deref()).await;
+    Ok(())
+}

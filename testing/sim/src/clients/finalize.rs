@@ -1,0 +1,30 @@
+//! Raises `ringlog.version` in most runs, so that both formats of the journal meet the faults.
+
+use crate::actor::Actor;
+use crate::checks::Checked;
+use broker::metadata::features::{JOURNALED_CREATION_SINCE, RINGLOG_VERSION};
+use protocol::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
+
+const UPGRADE: i8 = 1;
+
+pub(crate) async fn raise_ringlog_version(mut me: Actor) -> Checked {
+    if me.rng.below(4) == 0 {
+        return Ok(());
+    }
+
+    let update = FeatureUpdateKey {
+        feature: RINGLOG_VERSION.into(),
+        max_version_level: JOURNALED_CREATION_SINCE,
+        upgrade_type: UPGRADE,
+        ..Default::default()
+    };
+    let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
+    while !me.scene.is_ending.get() {
+        let to = me.any_node();
+        if me.ask(to, 2, &request).await?.is_some_and(|answer| answer.read().error_code == 0) {
+            break;
+        }
+        me.sleep(200).await;
+    }
+    Ok(())
+}

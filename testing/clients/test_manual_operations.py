@@ -54,8 +54,10 @@ def test_the_container_commands_name_files_and_an_image_that_exist():
 def test_durability(network, page):
     host = with_orders(network)
     host.run("ringlog topics create clicks")
-    host.run(page.take("configs set"))
-    assert re.search(r"durability +interval", host.run(page.take("--all")))
+    change, describe = page.take("configs set"), page.take("--all")
+    assert re.search(r"durability +fsync", host.run(describe))
+    host.run(change)
+    assert re.search(r"durability +interval", host.run(describe))
 
 
 @pytest.mark.full

@@ -155,7 +155,7 @@ fn a_topic_that_trusts_its_producers_does_not_decompress() {
     // Only decompression shows that the second record's timestamp is out of range.
     let is_stored = |node: &mut Node, codec, is_timestamp_set: bool| {
         let (mut builder, now_ms) = (BatchBuilder::new().compression(codec, None), node.world.now.wall_ms);
-        [now_ms, now_ms + 86_400_000].into_iter().for_each(|ms| _ = builder.append(ms, Some(b"k"), Some(b"v"), &[]));
+        [now_ms, now_ms + 86_400_000].into_iter().for_each(|ms| builder.append(ms, Some(b"k"), Some(b"v"), &[]));
         let mut batch = builder.build();
         protocol::batch::set_max_timestamp(&mut batch, if is_timestamp_set { now_ms } else { -1 });
         produce(&mut node.world, node.conn, &[("t", 0, &batch)])[0].code.code() == 0

@@ -10,8 +10,8 @@ import time
 BATCH = 16 << 10
 
 
-def serve(connection: socket.socket, path: pathlib.Path, batches: int) -> None:
-    os.sched_setaffinity(0, {0})
+def serve(connection: socket.socket, path: pathlib.Path, batches: int, core: int) -> None:
+    os.sched_setaffinity(0, {core})
     file = os.open(path, os.O_CREAT | os.O_WRONLY | os.O_DIRECT | os.O_DSYNC)
     os.posix_fallocate(file, 0, batches * BATCH)
     buffer = memoryview(mmap.mmap(-1, 256 * BATCH))
@@ -28,17 +28,17 @@ def serve(connection: socket.socket, path: pathlib.Path, batches: int) -> None:
         batches -= size // BATCH
 
 
-def latencies_ms(home: pathlib.Path, bytes_per_s: int, seconds: int) -> list[float]:
-    """Sorted, and counted from each batch's scheduled time. The server has core 0, and this client core 1."""
+def latencies_ms(home: pathlib.Path, bytes_per_s: int, seconds: int, cores: list[int]) -> list[float]:
+    """Sorted, and counted from each batch's scheduled time. `cores` are the server's and this client's."""
     interval, batches, batch = BATCH / bytes_per_s, bytes_per_s * seconds // BATCH, os.urandom(BATCH)
     latencies: list[float] = []
     client, connection = socket.socketpair()
-    server = multiprocessing.get_context("fork").Process(target=serve, args=(connection, home / "minimal", batches), daemon=True)
+    server = multiprocessing.get_context("fork").Process(target=serve, args=(connection, home / "minimal", batches, cores[0]), daemon=True)
     server.start()
     connection.close()
 
-    cores = os.sched_getaffinity(0)
-    os.sched_setaffinity(0, {1})
+    allowed = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {cores[1]})
     with client:
         client.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 << 20)
         client.recv(1)
@@ -54,7 +54,7 @@ def latencies_ms(home: pathlib.Path, bytes_per_s: int, seconds: int) -> list[flo
                 client.sendall(batch)
                 sent += 1
 
-    os.sched_setaffinity(0, cores)
+    os.sched_setaffinity(0, allowed)
     server.join()
     (home / "minimal").unlink()
     return sorted(latencies)

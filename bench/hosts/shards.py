@@ -14,6 +14,7 @@ import rig
 
 # With an even number of connections, either all of their partitions or none would be on their own shard.
 PARTITIONS, CONNECTIONS, DEPTH = 252, 63, 16
+WARM_UP_SECONDS = 8
 CPU_RATIO_MAX, THREADS_MAX = 1.3, 100
 
 
@@ -34,7 +35,8 @@ def measure(shards: int, driver: str, seconds: int) -> dict[str, float]:
         broker.create_topic(PARTITIONS)
 
         load = {"partitions": PARTITIONS, "connections": CONNECTIONS, "depth": DEPTH, "batch": 1, "record": 100}
-        with broker.producing(["taskset", "-c", "1"], **load, warm_up=2, seconds=seconds + 2) as result:
+        # The warm-up lasts until the logs reuse their memory: fresh pages cost more than crossing shards does.
+        with broker.producing(["taskset", "-c", "1"], **load, warm_up=WARM_UP_SECONDS, seconds=seconds + 2) as result:
             began, cpu_before, writes_before, threads = time.monotonic(), broker.cpu_seconds(), device_writes(home), 0
             for _ in range(10 * seconds):
                 threads = max(threads, broker.status("Threads"))

@@ -4,7 +4,8 @@ usage: python3 bench/hosts/steady.py EARLIER-BINARY [--rounds 3]
 
 It needs root, fio, loop devices and `cargo build --release -p node -p bench`. The load is an open loop into growing logs. fio writes
 128 KiB synchronously to fresh blocks at the same rate; it is a closed loop, so it understates stalls, and its maximum shows those of the
-host. It exits 1 unless the median p99 is at most half the earlier binary's.
+host. Server and load share a core by default, because a host that caps a virtual machine's CPU pauses it while two are awake
+under this load. It exits 1 unless the median p99 is at most half the earlier binary's.
 """
 import argparse
 import json
@@ -25,15 +26,15 @@ def fio_ms(home: pathlib.Path, seconds: int) -> tuple[float, float]:
     return latency["percentile"]["99.000000"] / 1e6, latency["max"] / 1e6
 
 
-def minimal_ms(home: pathlib.Path, seconds: int) -> tuple[float, float]:
-    latencies = minimal.latencies_ms(home, BYTES_PER_S, seconds)
+def minimal_ms(home: pathlib.Path, seconds: int, cores: list[int]) -> tuple[float, float]:
+    latencies = minimal.latencies_ms(home, BYTES_PER_S, seconds, cores)
     return latencies[len(latencies) * 99 // 100], latencies[-1]
 
 
-def broker_ms(binary: pathlib.Path, parent: pathlib.Path, partitions: int, seconds: int) -> tuple[float, float]:
-    with rig.directory(parent) as home, rig.broker(home / "data", "--shards", 1, binary=binary, prefix=["taskset", "-c", "0"]) as broker:
+def broker_ms(binary: pathlib.Path, parent: pathlib.Path, partitions: int, seconds: int, cores: list[int]) -> tuple[float, float]:
+    with rig.directory(parent) as home, rig.broker(home / "data", "--shards", 1, binary=binary, prefix=["taskset", "-c", str(cores[0])]) as broker:
         broker.create_topic(partitions)
-        result = broker.produce(["taskset", "-c", "1"], partitions=partitions, connections=64, batch=BATCH, rate=BYTES_PER_S / BATCH,
+        result = broker.produce(["taskset", "-c", str(cores[1])], partitions=partitions, connections=64, batch=BATCH, rate=BYTES_PER_S / BATCH,
                                 warm_up=3, seconds=seconds)
         return result["p99_us"] / 1e3, result["max_us"] / 1e3
 
@@ -45,6 +46,7 @@ def main() -> int:
     parser.add_argument("--seconds", type=int, default=8)
     parser.add_argument("--partitions", type=int, default=100)
     parser.add_argument("--file-systems", default="ext4,xfs")
+    parser.add_argument("--cores", type=int, nargs=2, default=[0, 0], metavar=("SERVER", "LOAD"))
     args = parser.parse_args()
 
     is_missed = False
@@ -53,9 +55,9 @@ def main() -> int:
         with rig.file_system(kind, 8) as home:
             rounds: dict[str, list[tuple[float, float]]] = {"fio": [fio_ms(home, args.seconds)], "minimal": [], "earlier": [], "this build": []}
             for number in range(args.rounds):
-                rounds["minimal"].append(minimal_ms(home, args.seconds))
+                rounds["minimal"].append(minimal_ms(home, args.seconds, args.cores))
                 for name, binary in [("earlier", args.earlier), ("this build", rig.RINGLOG)][::-1 if number % 2 else 1]:
-                    rounds[name].append(broker_ms(binary, home, args.partitions, args.seconds))
+                    rounds[name].append(broker_ms(binary, home, args.partitions, args.seconds, args.cores))
 
         for name, results in rounds.items():
             print(f"| {kind} | {name} | {', '.join(f'{p99:.1f}' for p99, _ in results)} | {max(most for _, most in results):.0f} |", flush=True)

@@ -5,8 +5,8 @@
 use super::files::OpenFile;
 use super::limits::BLOCK_BYTES;
 use super::state::Prepared;
-use super::{names, tasks};
-use crate::io::OpenMode;
+use super::{names, place, tasks};
+use crate::io::{Op, OpenMode};
 use crate::shard::{Io, Permit};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -64,8 +64,12 @@ impl NewSegment {
                 Ok(NewSegment { is_hollow, ..NewSegment::new(path, Some(temporary), source, file, reserved) })
             }
             Err(error) => {
-                // The first error is the one to report, and startup removes what stays.
+                // No record was ever here. A directory without an identity would outlive its topic.
                 let _ = tasks::unlink(io, &tasks::temporary_metadata(dir)).await;
+                if !place::is_own(io, dir, &uid, partition).await.unwrap_or(true) {
+                    let _ = tasks::unlink(io, &dir.join(names::ORIGIN)).await;
+                    let _ = io.call(Op::RemoveDir { path: dir.to_owned() }).await;
+                }
                 Err(error)
             }
         }

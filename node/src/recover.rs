@@ -422,8 +422,7 @@ fn folders(settings: &ShardSettings) -> Vec<Folder> {
 type Opened = (FoundLog, Result<log::RecoveredLog, log::RecoverError>);
 
 async fn open_logs(io: &Io, logs: Vec<FoundLog>) -> Vec<Opened> {
-    let opened = side_by_side(OPENING_AT_ONCE, logs.iter().map(|log| log::recover(io, log.name.clone(), log.hints)));
-    let recovered = opened.await;
+    let recovered = log::recover_each(io, OPENING_AT_ONCE, &logs).await;
     logs.into_iter().zip(recovered).collect()
 }
 

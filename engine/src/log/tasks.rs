@@ -4,12 +4,12 @@
 use super::copies::TopicSeal;
 use super::files::OpenFile;
 use super::index::SegmentIndex;
-use super::limits::{INDEX_BYTES_MAX, OPEN_PAUSE_MS};
+use super::limits::{INDEX_BYTES_MAX, OPEN_PAUSE_MS, STARTUP_PATIENCE_MS};
 use super::shortage::Shortage;
 use super::{names, place};
 use crate::io::{DirEntry, Op, OpenMode};
 use crate::mem::{Buf, Slice};
-use crate::shard::{Class, Io, OpFuture};
+use crate::shard::{Class, Io, OpFuture, side_by_side};
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -54,6 +54,31 @@ pub(super) async fn persist<T>(io: &Io, pause_ms: u64, mut step: impl AsyncFnMut
             ended => return ended,
         }
     }
+}
+
+/// Runs `step` for all `items`, `at_once` at a time. Those that found no descriptor are then repeated one by one, for a while: other
+/// shards may be doing the same. `cause` finds the system's error in a step's.
+pub(super) async fn for_each_file<I, T, E>(
+    io: &Io,
+    at_once: usize,
+    items: &[I],
+    step: impl AsyncFn(&I) -> Result<T, E>,
+    cause: impl Fn(&E) -> Option<&io::Error>,
+) -> Vec<Result<T, E>> {
+    let lacks_descriptor = |error: &E| cause(error).and_then(Shortage::of) == Some(Shortage::Files);
+    let mut results = side_by_side(at_once, items.iter().map(|item| step(item))).await;
+
+    let mut pauses_left = STARTUP_PATIENCE_MS / OPEN_PAUSE_MS;
+    for (item, result) in items.iter().zip(&mut results) {
+        while pauses_left > 0 && result.as_ref().is_err_and(lacks_descriptor) {
+            *result = Box::pin(step(item)).await;
+            if result.as_ref().is_err_and(lacks_descriptor) {
+                pauses_left -= 1;
+                io.sleep_until(io.now().plus_millis(OPEN_PAUSE_MS)).await;
+            }
+        }
+    }
+    results
 }
 
 /// What a folder holds.

@@ -4,7 +4,8 @@
 use crate::recorder::quiet;
 use crate::rig::{DATA, Rig, block_on, has_journal, recover_all, small, world};
 use engine::io::sim::{OpKind, SimWorld};
-use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits};
+use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, recover_each, scan_data_dir};
+use std::path::Path;
 
 const JOURNAL: &str = "/data/.ringlog/journal-0.rjnl";
 
@@ -74,6 +75,35 @@ fn a_crash_during_the_replay_loses_no_new_log() {
 
     let mut rig = Rig::simulated(&world, &small(), limits());
     (1..=100).for_each(|partition| assert_recovered(&mut rig, &format!("t-{partition}"), 1));
+}
+
+#[test]
+fn a_start_repeats_what_found_no_descriptor() {
+    // The first few files are opened one at a time.
+    for nth in (20..1500).step_by(97) {
+        let (world, rig) = after_first_writes(1);
+        world.crash();
+        drop(rig);
+
+        let io = engine::shard::Io::new(Box::new(world.restart()));
+        world.faults(|faults| faults.fail_nth(OpKind::Open, nth, libc::EMFILE));
+        let start = |io: engine::shard::Io| async move {
+            let found = scan_data_dir(&io, Path::new(DATA)).await.map_err(|error| error.to_string())?;
+            let logs = recover_each(&io, 32, &found.logs).await;
+            Ok(found.logs.iter().zip(logs).filter(|(found, log)| found.uid.is_some() && log.is_ok()).count())
+        };
+        assert_eq!(block_on(&io, 200_000, start(io.clone())), Ok(101), "open {nth}");
+    }
+}
+
+#[test]
+fn a_log_that_cannot_write_its_identity_leaves_no_directory() {
+    let (world, mut rig, _) = warmed_up(1);
+    world.faults(|faults| (1..=2).for_each(|nth| faults.fail_nth(OpKind::WriteV, nth, libc::ENOSPC)));
+    let id = rig.find_or_create(1, &small());
+    rig.append(id, 1, 300).unwrap();
+    rig.until_event("the refusal", |event| matches!(event, LogEvent::Rejected { .. }));
+    assert!(!world.fs_list().iter().any(|(path, _)| path.starts_with("/data/t-1")));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use crate::log::files::OpenFile;
 use crate::log::recovery::topic_file;
 use crate::log::set::markers;
 use crate::log::{DataDirError, names, tasks};
-use crate::shard::{Io, side_by_side};
+use crate::shard::Io;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,12 +31,13 @@ pub(in crate::log) async fn recreate(
         }
     }
 
-    let create = async |(dir, (place, creation)): (&PathBuf, &(Place, Creation<'_>))| {
+    let create = async |(dir, (place, creation)): &(PathBuf, (Place, Creation<'_>))| {
         let created = create(io, dir, place, creation).await;
         created.map_err(|error| DataDirError::Io { path: dir.clone(), error })
     };
-    side_by_side(CREATED_AT_ONCE, by_dir.iter().map(create)).await.into_iter().collect::<Result<(), _>>()?;
-    Ok(!by_dir.is_empty())
+    let creations = Vec::from_iter(by_dir);
+    let created = tasks::for_each_file(io, CREATED_AT_ONCE, &creations, create, DataDirError::cause).await;
+    created.into_iter().collect::<Result<(), _>>().map(|()| !creations.is_empty())
 }
 
 async fn create(io: &Io, dir: &Path, place: &Place, creation: &Creation<'_>) -> io::Result<()> {

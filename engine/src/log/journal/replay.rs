@@ -10,7 +10,7 @@ use crate::log::limits::ZERO_BYTES;
 use crate::log::versions::check_journal_version;
 use crate::log::{DataDirError, names, tasks};
 use crate::mem::Slice;
-use crate::shard::{Io, side_by_side};
+use crate::shard::Io;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -52,8 +52,9 @@ pub(in crate::log) async fn replay(
             return Err(DataDirError::Unplaced { dir: dir.clone(), journal: path.clone() });
         }
         let (records, mut placed) = (live.len(), 0);
-        let logs = by_log(&live, logs).into_iter().map(|(dir, segments)| fill_log(io, dir, segments));
-        for filled in side_by_side(FILLED_AT_ONCE, logs).await {
+        let logs = Vec::from_iter(by_log(&live, logs));
+        let fill = async |(dir, segments): &(&PathBuf, Segments<'_>)| fill_log(io, dir, segments).await;
+        for filled in tasks::for_each_file(io, FILLED_AT_ONCE, &logs, fill, DataDirError::cause).await {
             placed += filled?;
         }
         if placed > 0 {
@@ -86,12 +87,12 @@ fn by_log<'a>(
 }
 
 /// Puts the records of one log into its segments; says how many.
-async fn fill_log(io: &Io, dir: &Path, segments: Segments<'_>) -> Result<usize, DataDirError> {
+async fn fill_log(io: &Io, dir: &Path, segments: &Segments<'_>) -> Result<usize, DataDirError> {
     let compacted = compacted_below(io, dir).await;
     let compacted = compacted.map_err(|error| DataDirError::Io { path: dir.join(names::COMPACTED), error })?;
     let mut placed = 0;
-    for (base, mut records) in segments {
-        records.retain(|(_, bytes)| !is_below(bytes, compacted));
+    for (&base, records) in segments {
+        let records = Vec::from_iter(records.iter().copied().filter(|(_, bytes)| !is_below(bytes, compacted)));
         let segment = names::segment(dir, base);
         let filled = fill(io, dir, base, &segment, &records).await;
         placed += filled.map_err(|error| DataDirError::Io { path: segment, error })?;

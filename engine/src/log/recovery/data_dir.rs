@@ -8,7 +8,7 @@ use crate::log::copies::TopicSeal;
 use crate::log::journal::{Image, load, recreate, replay};
 use crate::log::limits::STATE_BYTES_MAX;
 use crate::log::{check_version, kafka_files, names, set, tasks};
-use crate::shard::{Io, side_by_side};
+use crate::shard::Io;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::io;
@@ -122,6 +122,12 @@ pub enum DataDirError {
     },
 }
 
+impl DataDirError {
+    pub(in crate::log) fn cause(&self) -> Option<&io::Error> {
+        if let DataDirError::Io { error, .. } = self { Some(error) } else { None }
+    }
+}
+
 /// Lists a data folder, removes what was abandoned, and takes the clean mark: a crash from here on is one.
 pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError> {
     let failed = |error| DataDirError::Io { path: path.to_owned(), error };
@@ -219,7 +225,8 @@ type Looked = io::Result<(Option<[u8; 16]>, Option<TopicSeal>)>;
 
 /// Whose each log is, many asked side by side: a disk answers them in the time of one.
 async fn look_at_all(io: &Io, logs: &[FoundLog]) -> Vec<Looked> {
-    side_by_side(LOOKS_AT_ONCE, logs.iter().map(|log| topic_file::look(io, &log.name.dir, log.partition))).await
+    let look = async |log: &FoundLog| topic_file::look(io, &log.name.dir, log.partition).await;
+    tasks::for_each_file(io, LOOKS_AT_ONCE, logs, look, |error| Some(error)).await
 }
 
 /// The directory's journal, or those that an earlier release wrote here, one per shard.

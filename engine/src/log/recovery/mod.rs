@@ -178,6 +178,14 @@ pub enum RecoverError {
     Name(PathBuf),
 }
 
+/// [Recovers](recover) `logs`, `at_once` at a time, or one by one where that takes too many descriptors.
+pub async fn recover_each(io: &Io, at_once: usize, logs: &[FoundLog]) -> Vec<Result<RecoveredLog, RecoverError>> {
+    fn cause(error: &RecoverError) -> Option<&io::Error> {
+        if let RecoverError::Io { error, .. } = error { Some(error) } else { None }
+    }
+    tasks::for_each_file(io, at_once, logs, async |log| recover(io, log.name.clone(), log.hints).await, cause).await
+}
+
 /// Opens the log in `name`. Repairs what a crash leaves; reports what only rot explains and touches nothing of it.
 pub async fn recover(io: &Io, name: LogName, hints: RecoverHints) -> Result<RecoveredLog, RecoverError> {
     let folder = name.dir.file_name().map(|folder| folder.to_string_lossy().into_owned()).unwrap_or_default();

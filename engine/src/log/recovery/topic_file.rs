@@ -4,6 +4,7 @@
 use super::Repair;
 use crate::log::copies::TopicSeal;
 use crate::log::limits::STATE_BYTES_MAX;
+use crate::log::shortage::Shortage;
 use crate::log::{kafka_files, names, tasks};
 use crate::shard::Io;
 use std::io;
@@ -17,7 +18,10 @@ pub(in crate::log) async fn look(
     partition: i32,
 ) -> io::Result<(Option<[u8; 16]>, Option<TopicSeal>)> {
     for name in [names::ORIGIN, names::ADOPTED] {
-        let sealed = read(io, &dir.join(name)).await.ok().flatten();
+        let sealed = match read(io, &dir.join(name)).await {
+            Err(error) if Shortage::of(&error).is_some() => return Err(error),
+            read => read.ok().flatten(),
+        };
         if let Some(Ok(Some(seal))) = sealed.map(|file| TopicSeal::from_file(&file))
             && seal.partition == partition
         {
@@ -61,7 +65,9 @@ pub(super) async fn settle(
     match (sealed, said) {
         (Some(seal), _) if metadata.as_deref().is_some_and(|text| seal.matches(text)) => Ok(Some(seal.uid)),
         (Some(seal), _) => {
-            let reason = format!("corrupt: replaced by the topic id in {}", sealed_path.display());
+            // A crash while the log was created leaves it missing.
+            let state = if metadata.is_some() { "corrupt" } else { "missing" };
+            let reason = format!("{state}: replaced by the topic id in {}", sealed_path.display());
             report.push(Repair::rebuild(metadata_path.clone(), reason));
             let text = kafka_files::partition_metadata(&seal.uid).into_bytes();
             put(io, &sealed_path, TopicSeal::of(seal.uid, partition).to_file()).await;

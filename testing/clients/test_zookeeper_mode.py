@@ -166,17 +166,6 @@ def test_servers_without_server_lines_are_not_taken_for_an_ensemble(kafka):
     assert "belong to different clusters" in kafka.refusal(1, connect)
 
 
-def test_a_server_that_cannot_start_fails_the_script(kafka):
-    port = kafka.zookeeper("zookeeper.properties").split(":")[1]
-    for _ in ("starts", "is running already"):
-        kafka.run("zookeeper-server-start.sh", "-daemon", "zookeeper.properties")
-
-    for settings, why in [({"clientPort": port}, "did not start"), ({"dataDir": "~/zookeeper"}, "`~` is not expanded")]:
-        kafka.zookeeper("other.properties", {"dataDir": "other"} | settings)
-        said = kafka.run("zookeeper-server-start.sh", "-daemon", "other.properties", code=1).stderr
-        assert why in said and "needs no ZooKeeper" in said
-
-
 def test_a_server_that_is_typed_at_a_terminal_stays_in_the_foreground(kafka):
     kafka.zookeeper("zookeeper.properties")
     terminal = pty.openpty()

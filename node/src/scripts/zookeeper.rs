@@ -39,8 +39,8 @@ enum Action {
 
 /// `zookeeper-server-start [-daemon] FILE`.
 ///
-/// In earlier releases it did nothing and succeeded, and scripts for a single broker rely on that. So it does not block a script, and
-/// succeeds without the file, which Kafka 4 no longer ships, or if the single server is running already.
+/// In earlier releases it did nothing and succeeded, and scripts for a single broker rely on that. So it fails only for an ensemble,
+/// and does not block a script.
 pub(super) fn server_start(args: &Ignored) -> Todo {
     const GO_ON: &str = "a single broker needs no ZooKeeper, so continue with kafka-server-start";
     let is_daemon = |word: &OsString| word == "-daemon" || word == "--daemon";
@@ -49,15 +49,13 @@ pub(super) fn server_start(args: &Ignored) -> Todo {
         return in_foreground(file);
     }
 
-    let is_running = || ZooCfg::read(file).is_ok_and(|cfg| running(&cfg).is_some());
     Todo::Ended(on_process(|io| match in_background(file, io) {
-        Err(failure) if !file.exists() || (ZooCfg::is_standalone(file) && is_running()) => {
+        Err(failure) if !file.exists() || ZooCfg::is_standalone(file) => {
             let why = if file.as_os_str().is_empty() { "no file was given" } else { &failure.message };
             io.notice(format!("no controller was started: {why}"));
             io.notice(GO_ON);
             Ok(())
         }
-        Err(failure) if ZooCfg::is_standalone(file) => Err(failure.hint(GO_ON)),
         Ok(()) if !args.rest.iter().any(is_daemon) => {
             io.notice(
                 "it runs in the background; a service that needs the foreground uses `zkServer start-foreground FILE`",

@@ -302,7 +302,8 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
             if config.is_in_kafkas_place {
                 print(&format!("{}\n", report.in_kafkas_words()));
             }
-            print(&format!("{}\n", report.ready_advertising(&advertised(&config, &sockets), contents)));
+            report.advertising(&advertised(&config, &sockets)).into_iter().for_each(|line| print(&format!("{line}\n")));
+            print(&format!("{}\n", report.ready(contents)));
             service::tell(State::Ready);
             sys::release_free_memory();
             data_dir::keep_reserves(settings.data_dirs.clone()).map_err(system("start a thread"))?;

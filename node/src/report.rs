@@ -89,16 +89,16 @@ impl Report<'_> {
         }
         let way = if self.transports.tcp { "" } else { " through `ringlog gateway`" };
         let addresses = self.listeners.iter().map(|(_, at)| transports::client_address(self.transports, *at));
-        format!("ready: Kafka clients can connect{way} to {} ({})", joined(addresses, ", "), counts(contents))
+        let topics = counted(contents.topics as u64, "topic");
+        let partitions = counted(contents.partitions as u64, "partition");
+        format!("ready: Kafka clients can connect{way} to {} ({topics}, {partitions})", joined(addresses, ", "))
     }
 
-    /// The last line, with the addresses that clients are told where those are not the ones that are bound.
-    pub(crate) fn ready_advertising(&self, advertised: &[String], contents: Contents) -> String {
+    /// The line before it, if clients are told other addresses than those that are bound. Programs parse the last line.
+    pub(crate) fn advertising(&self, advertised: &[String]) -> Option<String> {
         let (bound, advertised) = (joined(self.listeners.iter().map(|(_, at)| at), ", "), advertised.join(", "));
-        if !self.transports.tcp || advertised == bound {
-            return self.ready(contents);
-        }
-        format!("ready: Kafka clients can connect to {advertised} ({}), listening on {bound}", counts(contents))
+        (self.transports.tcp && advertised != bound)
+            .then(|| format!("advertised: clients must be able to reach {advertised}"))
     }
 
     /// What Kafka logs once it serves, for those who wait for it: Testcontainers looks for one of these in a container's output.
@@ -128,10 +128,6 @@ impl Report<'_> {
         };
         format!("{count}, {place}; sized for {} MiB of memory", self.memory_bytes >> 20)
     }
-}
-
-fn counts(contents: Contents) -> String {
-    format!("{}, {}", counted(contents.topics as u64, "topic"), counted(contents.partitions as u64, "partition"))
 }
 
 #[cfg(test)]

@@ -15,15 +15,17 @@ fn the_start_lines_say_what_an_operator_asks() {
 }
 
 #[test]
-fn the_ready_line_has_the_advertised_address() {
+fn the_advertised_address_comes_before_the_ready_line() {
     let data = folder();
     let mut command = program(&["--shards", "1", "--override", "listeners=PLAINTEXT://127.0.0.1:0", "--override"]);
     command.args(["advertised.listeners=PLAINTEXT://localhost:0", "--data-dir"]).arg(data.path());
     let broker = Broker::spawn(command);
     let (bound, port) = (broker.address, broker.address.port());
-    let expect =
-        format!("ready: Kafka clients can connect to localhost:{port} (0 topics, 0 partitions), listening on {bound}");
-    assert_eq!(broker.started.last(), Some(&expect));
+    let expect = [
+        format!("advertised: clients must be able to reach localhost:{port}"),
+        format!("ready: Kafka clients can connect to {bound} (0 topics, 0 partitions)"),
+    ];
+    assert!(broker.started.ends_with(&expect), "{:?}", broker.started);
 }
 
 #[test]

@@ -347,9 +347,8 @@ pub fn wait(child: &mut Child) -> ExitStatus {
     panic!("the process did not end");
 }
 
-/// The bound address in a line like `Kafka clients can connect to 127.0.0.1:9092`.
+/// The address in a line like `Kafka clients can connect to 127.0.0.1:9092`.
 fn address_in(line: &str) -> SocketAddr {
-    let line = line.split_once("listening on ").map_or(line, |(_, bound)| bound);
     line.split(|c: char| c.is_whitespace() || c == ',')
         .find_map(|word| word.trim_start_matches("quic://").parse().ok())
         .unwrap_or_else(|| panic!("no address in {line:?}"))

@@ -61,7 +61,7 @@ def test_kafka_configs_for_topics(broker, topic):
             "DEFAULT_CONFIG:log.cleanup.policy=delete}") in out
     assert "  retention.ms=60000 sensitive=false synonyms={DYNAMIC_TOPIC_CONFIG:retention.ms=60000}" in out
     out = configs(broker, *entity, "--describe", "--all")
-    assert len(re.findall(r"^  (?!durability=)\S+=.* sensitive=false synonyms=\{.*\}$", out, re.M)) == 33, out
+    assert len(re.findall(r"^  \S+=.* sensitive=false synonyms=\{.*\}$", out, re.M)) == 33, out
     assert "  segment.ms=604800000 sensitive=false synonyms={}" in out
     out = configs(broker, *entity, "--alter", "--delete-config", "cleanup.policy")
     assert f"Completed updating config for topic {topic}." in out

@@ -122,7 +122,7 @@ def batches(own, *topics):
 def test_the_table_is_whole_and_each_test_is_there(own, topic_name):
     made(own, topic_name)
     described = wait_for(lambda: raw.describe(own.address, [(TOPIC, topic_name, None)])[0][4])
-    assert set(described) - {"durability"} == set(TABLE) and len(TABLE) == 33
+    assert set(described) == set(TABLE) and len(TABLE) == 33
     for key, (file, name) in TABLE.items():
         text = (ROOT / file).read_text()
         assert re.search(rf"\b(def|fn) {name}\b", text), f"{key}: {file} has no {name}"

@@ -261,7 +261,7 @@ fn configurations_say_where_they_come_from() {
     assert_eq!(world.call(conn, 7, &configured).topics[0].error_code, OK);
     for version in 1..=4 {
         let topic = described(&mut world, conn, version, 2, "t");
-        assert_eq!((topic.error_code, topic.configs.len()), (OK, 34), "Kafka's keys, and durability");
+        assert_eq!((topic.error_code, topic.configs.len()), (OK, 33), "durability is shown only where set");
         let of = |name: &str| topic.configs.iter().find(|config| config.name == name).unwrap();
         let seen = |name: &str| (of(name).value.as_deref().unwrap().to_owned(), of(name).config_source);
         assert_eq!(seen("cleanup.policy"), ("compact".to_owned(), 1));

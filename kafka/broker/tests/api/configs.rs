@@ -618,9 +618,7 @@ fn brokers_are_unregistered_when_they_are_gone() {
 #[test]
 fn the_default_durability_is_described_on_request() {
     let mut cluster = Cluster::with_topic(1, &[]);
-    for (kind, name) in [(BROKER, "1"), (TOPIC, "t")] {
-        assert_eq!(cluster.value(kind, name, "durability"), ("fsync".to_owned(), 5), "with synonyms");
-    }
+    assert!(cluster.described(TOPIC, "t").iter().all(|config| config.name != "durability"));
 
     let mut request = DescribeConfigsRequest { include_synonyms: false, ..requests::describe_configs(TOPIC, "t") };
     let configs = cluster.world.call(cluster.conn, 4, &request).results.remove(0).configs;

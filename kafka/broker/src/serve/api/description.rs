@@ -1,8 +1,7 @@
 //! The entries of a described configuration, by kind of resource: value, source, synonyms, type, documentation.
 //!
 //! `durability` has the value in force on this broker, which flush settings can change; other brokers' files are unknown here. It is
-//! listed for clients that request synonyms, as the tools that display settings do. Others, which may copy every key to a Kafka
-//! cluster, get it only if it is set, is not `fsync` or is requested by name.
+//! shown only where it is set, is not `fsync` or is requested by name, because tools copy every key they are told to Kafka clusters.
 
 use super::in_force;
 use crate::config::broker::{self, BrokerKey, HOST_DEFAULT_PREFIX, Scope};
@@ -275,7 +274,7 @@ impl Describe<'_> {
 pub(crate) fn is_wanted(entry: &Entry, keys: Option<&[Str<'_>]>) -> bool {
     match keys.filter(|keys| !keys.is_empty()) {
         Some(keys) => keys.contains(&entry.name) && (entry.name == DURABILITY || is_shown(entry)),
-        None => is_shown(entry) || (entry.name == DURABILITY && !entry.synonyms.is_empty()),
+        None => is_shown(entry),
     }
 }
 

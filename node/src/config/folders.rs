@@ -55,7 +55,7 @@ pub(crate) fn shell_syntax(path: &Path) -> Option<(PathBuf, &'static str)> {
             "quotes would be part of the name, so remove them"
         } else if index == 0 && name.starts_with('~') {
             "`~` is not expanded, so write the full path"
-        } else if name.split('$').skip(1).any(is_variable) {
+        } else if name.strip_prefix('$').is_some_and(is_variable) || name.contains("${") || name.contains("$(") {
             "variables are not expanded, so write the full path"
         } else {
             continue;

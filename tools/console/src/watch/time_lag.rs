@@ -21,6 +21,8 @@ const RETRY_MS: i64 = 60_000;
 const FETCHES_MAX: usize = 256;
 const BYTES_MAX: usize = 8 << 20;
 const DURATION_MAX: Duration = Duration::from_millis(500);
+/// The most that one batch is decompressed to.
+const DECOMPRESSED_BYTES_MAX: usize = 4 << 20;
 /// Fetches for one committed offset. It takes several where markers or compacted batches come before the record.
 const STEPS_MAX: usize = 4;
 
@@ -132,7 +134,10 @@ impl Lagging<'_> {
             let Some(fetched) = fetch(FetchFrom { topic, partition, offset: sample.offset }, &limits) else { break };
             budget.bytes += fetched.records.len();
             let Some(Ok(batch)) = iter_batches(&fetched.records).next() else { break };
-            let Ok(records) = batch.records(&Limits::default()) else { break };
+            // The newest timestamp of a batch that is too large to open still bounds the lag from below.
+            let Ok(records) = batch.records(&Limits { decompressed_bytes_max: DECOMPRESSED_BYTES_MAX }) else {
+                return Sample { timestamp_ms: Some(batch.max_timestamp()), ..sample };
+            };
 
             let first = (&records).into_iter().map_while(Result::ok).find(|it| it.offset >= sample.offset);
             if let Some(record) = first.filter(|_| !batch.is_control()) {

@@ -152,10 +152,7 @@ impl<S: Store> Broker<S> {
 
     /// Takes one input, as of `now`.
     pub fn handle(&mut self, input: Input<S::Chunk>, now: Now) {
-        (self.now, self.partitions.now_ms) = (now, now.mono_ms);
-        if let Some(image) = self.cluster.first_image.take() {
-            self.apply_first_image(image);
-        }
+        self.begin_input(now);
         match input {
             Input::Opened { conn, client } => {
                 let quorum_epoch = self.quorum().map(|quorum| quorum.leader().epoch);
@@ -205,6 +202,13 @@ impl<S: Store> Broker<S> {
             Input::Tick => self.tick(),
         }
         self.settle();
+    }
+
+    pub(super) fn begin_input(&mut self, now: Now) {
+        (self.now, self.partitions.now_ms) = (now, now.mono_ms);
+        if let Some(image) = self.cluster.first_image.take() {
+            self.apply_first_image(image);
+        }
     }
 
     /// Equivalent to [`Broker::handle`] with an [`Input::Frame`], the most frequent input, without moving that large enum.

@@ -4,8 +4,9 @@
 
 use super::files::OpenFile;
 use super::limits::BLOCK_BYTES;
+use super::recovery::topic_file;
 use super::state::Prepared;
-use super::{names, place, tasks};
+use super::{names, tasks};
 use crate::io::{Op, OpenMode};
 use crate::shard::{Io, Permit};
 use std::io;
@@ -66,10 +67,10 @@ impl NewSegment {
             Err(error) => {
                 // No record was ever here. A directory without an identity would outlive its topic.
                 let _ = tasks::unlink(io, &tasks::temporary_metadata(dir)).await;
-                if !place::is_own(io, dir, &uid, partition).await.unwrap_or(true) {
+                if matches!(topic_file::look(io, dir, partition).await, Ok((None, _))) {
                     let _ = tasks::unlink(io, &dir.join(names::ORIGIN)).await;
-                    let _ = io.call(Op::RemoveDir { path: dir.to_owned() }).await;
                 }
+                let _ = io.call(Op::RemoveDir { path: dir.to_owned() }).await;
                 Err(error)
             }
         }

@@ -2,9 +2,9 @@
 //! loses a new log, or brings back one that was removed.
 
 use crate::recorder::quiet;
-use crate::rig::{DATA, Rig, block_on, has_journal, recover_all, small, world};
+use crate::rig::{DATA, Rig, block_on, has_journal, new_log, recover_all, small, world};
 use engine::io::sim::{OpKind, SimWorld};
-use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, recover_each, scan_data_dir};
+use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits, ShutdownError, recover_each, scan_data_dir};
 use std::path::Path;
 
 const JOURNAL: &str = "/data/.ringlog/journal-0.rjnl";
@@ -94,6 +94,39 @@ fn a_start_repeats_what_found_no_descriptor() {
         };
         assert_eq!(block_on(&io, 200_000, start(io.clone())), Ok(101), "open {nth}");
     }
+}
+
+#[test]
+fn a_repeated_recovery_still_reports_that_it_truncated_the_log() {
+    for (kind, nth) in [OpKind::Open, OpKind::SyncDir].into_iter().flat_map(|kind| (1..8).map(move |nth| (kind, nth))) {
+        let (world, mut rig, id) = new_log(1, small(), quiet());
+        rig.write_many(id, 2, 1, 300);
+        world.crash();
+        drop(rig);
+        let segment = "/data/t-0/00000000000000000000.log";
+        let mut bytes = world.read_file(segment).unwrap();
+        bytes[500] ^= 1;
+        world.write_file(segment, &bytes).unwrap();
+
+        let io = engine::shard::Io::new(Box::new(world.restart()));
+        let scan = |io: engine::shard::Io| async move { Ok(scan_data_dir(&io, Path::new(DATA)).await.unwrap()) };
+        let found = block_on(&io, 10_000, scan(io.clone())).unwrap();
+        world.faults(|faults| faults.fail_nth(kind, nth, libc::EMFILE));
+        let open =
+            |io: engine::shard::Io| async move { Ok(recover_each(&io, 1, &found.logs).await.remove(0).unwrap()) };
+        assert!(block_on(&io, 10_000, open(io.clone())).unwrap().was_truncated(), "{kind:?} {nth}");
+    }
+}
+
+#[test]
+fn a_shutdown_does_not_wait_for_space_to_name_a_log() {
+    let (world, mut rig) = after_first_writes(1);
+    world.faults(|faults| faults.fail_nth(OpKind::Rename, 1, libc::ENOSPC));
+    let deadline = rig.io.now().plus_millis(10_000);
+    assert!(matches!(rig.set.take().unwrap().shutdown(deadline, |_| {}), Err(ShutdownError::Fenced)));
+
+    let mut rig = rig.restart_after(SimWorld::crash, &world);
+    (1..=100).for_each(|partition| assert_recovered(&mut rig, &format!("t-{partition}"), 1));
 }
 
 #[test]

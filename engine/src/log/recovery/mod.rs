@@ -32,7 +32,7 @@ use crate::time::Wall;
 use records::batch::ProducerBatch;
 use records::btree::CollectBTree;
 use segments::Found;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::{Range, RangeInclusive};
@@ -183,18 +183,38 @@ pub async fn recover_each(io: &Io, at_once: usize, logs: &[FoundLog]) -> Vec<Res
     fn cause(error: &RecoverError) -> Option<&io::Error> {
         if let RecoverError::Io { error, .. } = error { Some(error) } else { None }
     }
-    tasks::for_each_file(io, at_once, logs, async |log| recover(io, log.name.clone(), log.hints).await, cause).await
+    let logs = Vec::from_iter(logs.iter().map(|log| (log, Cell::default())));
+    let attempt =
+        async |(log, repairs): &(&FoundLog, _)| attempt_recovery(io, log.name.clone(), log.hints, repairs).await;
+    tasks::for_each_file(io, at_once, &logs, attempt, cause).await
 }
 
 /// Opens the log in `name`. Repairs what a crash leaves; reports what only rot explains and touches nothing of it.
 pub async fn recover(io: &Io, name: LogName, hints: RecoverHints) -> Result<RecoveredLog, RecoverError> {
+    attempt_recovery(io, name, hints, &Cell::default()).await
+}
+
+/// `repairs` carries those of the segments from one attempt to the next, which would not see that the log was truncated.
+async fn attempt_recovery(
+    io: &Io,
+    name: LogName,
+    hints: RecoverHints,
+    repairs: &Cell<Vec<Repair>>,
+) -> Result<RecoveredLog, RecoverError> {
     let folder = name.dir.file_name().map(|folder| folder.to_string_lossy().into_owned()).unwrap_or_default();
     let Some((_, partition)) = names::topic_partition(&folder) else { return Err(RecoverError::Name(name.dir)) };
     let failed = |error| RecoverError::Io { file: name.dir.clone(), error };
     let mut listing = Listing::read(io, &name, partition, hints.origin).await.map_err(failed)?;
     // Those of an older release know nothing of another broker's transactions, and none knows what it has compacted since.
     let outdated = if listing.wants_check(&hints) { std::mem::take(&mut listing.snapshots) } else { Vec::new() };
-    let mut opened = segments::open_all(io, &name, &listing, &hints).await?;
+
+    let mut opened = segments::Opened::default();
+    let result = segments::open_all(io, &name, &listing, &hints, &mut opened).await;
+    let earlier = Vec::from_iter(repairs.take().into_iter().filter(|repair| !opened.report.contains(repair)));
+    opened.report.splice(..0, earlier);
+    repairs.set(opened.report.clone());
+    result?;
+
     let end = opened.found.last().map_or(hints.start.unwrap_or(0), |last| last.index.end_offset);
     let first = opened.found.first().map_or(end, |first| first.index.base_offset);
     let start = hints.start.unwrap_or(first).clamp(first, end);

@@ -60,8 +60,9 @@ pub(super) async fn open_all(
     name: &LogName,
     listing: &Listing,
     hints: &RecoverHints,
-) -> Result<Opened, RecoverError> {
-    let (mut opened, wants_check) = (Opened::default(), listing.wants_check(hints));
+    opened: &mut Opened,
+) -> Result<(), RecoverError> {
+    let wants_check = listing.wants_check(hints);
     let obsolete = remove_obsolete(io, name, listing, hints).await?;
     let mut rest = listing.segments.iter().enumerate().skip(obsolete);
     while let Some((at, &(base, len))) = rest.next() {
@@ -70,7 +71,7 @@ pub(super) async fn open_all(
         let failed = |error| RecoverError::Io { file: path.clone(), error };
         let has_index = listing.indexes.contains(&base);
         let mut walk = Walk { io, name, listing, hints, base, len, next, has_index };
-        let action = walk.run(&mut opened, wants_check).await.map_err(failed)?;
+        let action = walk.run(opened, wants_check).await.map_err(failed)?;
         if action == Action::CutAndDropLater {
             for (_, &(later, _)) in rest.by_ref() {
                 let doomed = names::segment(&name.dir, later);
@@ -84,7 +85,7 @@ pub(super) async fn open_all(
         None => opened.note_missing(name, hints),
         Some(end) => opened.leave_behind(io, name, hints, end).await?,
     }
-    Ok(opened)
+    Ok(())
 }
 
 /// Removes our own segments below the start: a removal was under way. Returns how many.

@@ -13,6 +13,7 @@ use super::{LogSet, markers};
 use crate::log::config::LogId;
 use crate::log::limits::{BLOCK_BYTES, GROW_FREE_SHARE, OPEN_PAUSE_MS};
 use crate::log::new_segment::{NewSegment, create_spare, open_recycled};
+use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log};
 use crate::log::writer::{Naming, WriterFile};
 use crate::log::{gaps, names, tasks};
@@ -198,6 +199,10 @@ impl LogSet {
             // What the journal has acknowledged is not given up: a shortage is waited out, and any other error fences the log.
             Err(error) => {
                 log.new_segment = Some(segment);
+                // A shutdown does not wait for space. The journal then stays for the next start.
+                if self.closing.get() && Shortage::of(&error) == Some(Shortage::Room) {
+                    return self.fence(id, &Trouble::at_segment("name", base, error));
+                }
                 self.wait_for_descriptor(id, Trouble::at_segment("name", base, error));
             }
         }

@@ -143,8 +143,8 @@ pub(super) const RENAME_BACKOFF_MS: [u64; 4] = [10, 100, 1000, 10_000];
 pub(super) const OPEN_PATIENCE_MS: u64 = 1000;
 pub(super) const OPEN_PAUSE_MS: u64 = 20;
 
-/// How long a step of the startup waits for a descriptor in all, in milliseconds.
-pub(super) const STARTUP_PATIENCE_MS: u64 = 10_000;
+/// How long a step of the startup or the shutdown waits for a descriptor in all, in milliseconds.
+pub(super) const DESCRIPTOR_PATIENCE_MS: u64 = 10_000;
 
 /// Free bytes that end a log's "disk full", beyond what its next step needs.
 pub(super) const FULL_RESERVE_BYTES: u64 = 1 << 20;

@@ -4,7 +4,7 @@
 use super::copies::TopicSeal;
 use super::files::OpenFile;
 use super::index::SegmentIndex;
-use super::limits::{INDEX_BYTES_MAX, OPEN_PAUSE_MS, STARTUP_PATIENCE_MS};
+use super::limits::{DESCRIPTOR_PATIENCE_MS, INDEX_BYTES_MAX, OPEN_PAUSE_MS};
 use super::shortage::Shortage;
 use super::{names, place};
 use crate::io::{DirEntry, Op, OpenMode};
@@ -68,7 +68,7 @@ pub(super) async fn for_each_file<I, T, E>(
     let lacks_descriptor = |error: &E| cause(error).and_then(Shortage::of) == Some(Shortage::Files);
     let mut results = side_by_side(at_once, items.iter().map(|item| step(item))).await;
 
-    let mut pauses_left = STARTUP_PATIENCE_MS / OPEN_PAUSE_MS;
+    let mut pauses_left = DESCRIPTOR_PATIENCE_MS / OPEN_PAUSE_MS;
     for (item, result) in items.iter().zip(&mut results) {
         while pauses_left > 0 && result.as_ref().is_err_and(lacks_descriptor) {
             *result = Box::pin(step(item)).await;

@@ -119,6 +119,19 @@ fn a_repeated_recovery_still_reports_that_it_truncated_the_log() {
 }
 
 #[test]
+fn a_shutdown_repeats_what_found_no_descriptor() {
+    for nth in 1..10 {
+        let (world, mut rig, _) = new_log(1, small(), quiet());
+        for partition in 1..=5 {
+            let id = rig.find_or_create(partition, &small());
+            rig.write(id, 1, 300);
+        }
+        world.faults(|faults| faults.fail_nth(OpKind::Open, nth, libc::EMFILE));
+        rig.shutdown();
+    }
+}
+
+#[test]
 fn a_shutdown_does_not_wait_for_space_to_name_a_log() {
     let (world, mut rig) = after_first_writes(1);
     world.faults(|faults| faults.fail_nth(OpKind::Rename, 1, libc::ENOSPC));

@@ -10,7 +10,7 @@ use crate::log::state::{Health, SegmentIndexState};
 use crate::log::tasks::CheckpointJob;
 use crate::log::writer::Writer;
 use crate::log::{lost_file, names, tasks};
-use crate::shard::{Io, side_by_side};
+use crate::shard::Io;
 use crate::time::{Mono, Wall};
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -241,12 +241,24 @@ struct ClosingJob {
 impl ClosingJob {
     /// `note_closed` hears of each segment.
     async fn run(self, note_closed: impl Fn()) -> io::Result<()> {
-        let closings = self.segments.into_iter().map(async |(segment, index_file, index, writer)| {
-            let closed = complete(&self.io, writer, &segment, &index, &index_file).await;
-            note_closed();
-            if matches!(closed?, SealedFile::Lost) { Err(lost_file::error()) } else { Ok(()) }
-        });
-        if let Some(error) = side_by_side(CLOSING_AT_ONCE, closings).await.into_iter().find_map(Result::err) {
+        // An attempt closes its writer's descriptor, so those that found none make room for the next.
+        let segments = Vec::from_iter(
+            self.segments
+                .into_iter()
+                .map(|(segment, index_file, index, writer)| (segment, index_file, index, Cell::new(Some(writer)))),
+        );
+        let close =
+            async |(segment, index_file, index, writer): &(PathBuf, PathBuf, Rc<SegmentIndex>, Cell<Option<_>>)| {
+                let first_attempt = writer.take();
+                let is_first = first_attempt.is_some();
+                let closed = complete(&self.io, first_attempt.flatten(), segment, index, index_file).await;
+                if is_first {
+                    note_closed();
+                }
+                if matches!(closed?, SealedFile::Lost) { Err(lost_file::error()) } else { Ok(()) }
+            };
+        let closed = tasks::for_each_file(&self.io, CLOSING_AT_ONCE, &segments, close, |error| Some(error)).await;
+        if let Some(error) = closed.into_iter().find_map(Result::err) {
             for checkpoint in self.unclean {
                 checkpoint.run(&self.io).await?;
             }

@@ -1,6 +1,7 @@
 //! What the operator is told of settings at the start, and where each was made.
 
 use super::environment;
+use crate::output;
 use std::fmt;
 use std::path::PathBuf;
 
@@ -82,11 +83,20 @@ pub fn tell(notices: &[Notice]) {
     for notice in notices {
         match notice.level {
             Level::WithoutEffect => tracing::debug!("{notice}"),
-            Level::Warning => tracing::warn!("{notice}"),
+            Level::Warning => warn(&notice.to_string()),
         }
     }
     if let Some(line) = without_effect(notices) {
         tracing::info!("{line}");
+    }
+}
+
+/// Lines after the first are settings to paste into a file, so they bypass the log's escaping of line breaks. No client chooses them.
+fn warn(text: &str) {
+    let (first, settings) = text.split_once('\n').unwrap_or((text, ""));
+    tracing::warn!("{first}");
+    if !settings.is_empty() && tracing::enabled!(tracing::Level::WARN) {
+        output::err().say(format!("{settings}\n").as_bytes());
     }
 }
 

@@ -109,10 +109,14 @@ fn the_snapshot_of_a_clean_stop_and_the_log_replace_each_other() {
 
 #[test]
 fn any_snapshots_may_be_corrupt_while_the_log_reaches_back_to_an_intact_one() {
-    for corrupt in [0..2, 1..3] {
+    for keeps_newest in [true, false] {
         let node = Node::served();
         node.assert_serves("t");
-        let snapshots = &node.metadata_files("checkpoint")[corrupt];
+
+        // There are two or three: a stop need not wait for the deletion of the oldest.
+        let mut snapshots = node.metadata_files("checkpoint");
+        snapshots.remove(if keeps_newest { snapshots.len() - 1 } else { 0 });
+        assert!(!snapshots.is_empty());
         snapshots.iter().for_each(|file| common::flip(file, 70, 1));
 
         let (_, report, _) = common::verify(&node.data);

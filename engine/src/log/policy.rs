@@ -3,8 +3,8 @@
 //! A commit in the journal shares its flush with every log in the directory, but its bytes are written twice. A direct commit writes
 //! them once, and pays for a flush of its own. So small commits go to the journal and large ones to their segment.
 //!
-//! A log gathers batches while its previous commit is in flight, and while the journal's window is full. A saturated disk therefore
-//! makes commits larger, which moves them out of the journal and frees bandwidth.
+//! A log gathers batches while the journal's window is full. A saturated disk therefore makes commits larger, which moves them out of
+//! the journal and frees bandwidth.
 
 use super::config::Durability;
 use super::limits::BLOCK_BYTES;
@@ -22,8 +22,6 @@ pub struct CommitPolicy {
     pub direct_bytes: u64,
     /// A log that is appended to this fast is written directly, whatever the size of its commits.
     pub hot_bytes_per_s: u64,
-    /// A log with this many bytes that are not durable yet has one commit in flight at a time.
-    pub gather_bytes: u64,
     /// A journal block of this size waits neither for the block in flight nor for its [spacing](Spacing).
     pub overlap_bytes: u64,
     /// The most bytes that are on their way into the journal. A shard that has none there may always add one commit.
@@ -39,7 +37,6 @@ impl Default for CommitPolicy {
         CommitPolicy {
             direct_bytes: 64 << 10,
             hot_bytes_per_s: 16 << 20,
-            gather_bytes: 32 << 10,
             overlap_bytes: 256 << 10,
             window_bytes: (1 << 20) + (256 << 10),
             write_back_bytes: 256 << 10,
@@ -54,8 +51,8 @@ pub(super) struct Load {
     pub(super) durability: Durability,
     /// Appended, and in no commit yet.
     pub(super) waiting_bytes: u64,
-    /// In a commit that has not completed.
-    pub(super) in_flight_bytes: u64,
+    /// An earlier commit has not completed.
+    pub(super) is_committing: bool,
     pub(super) bytes_per_s: u64,
     pub(super) journal: JournalAccess,
     /// The page cache holds more of the directory's records than the disk keeps up with.
@@ -105,10 +102,9 @@ impl CommitPolicy {
     pub(super) fn plan(&self, load: &Load) -> Plan {
         debug_assert!(load.waiting_bytes > 0, "there is nothing to plan");
         let is_large = load.waiting_bytes >= self.direct_bytes.saturating_mul(2);
-        let is_busy = load.in_flight_bytes > 0;
 
         if load.durability == Durability::None {
-            return match (load.is_cache_full, is_busy && !is_large) {
+            return match (load.is_cache_full, load.is_committing && !is_large) {
                 (true, _) => Plan::Wait(Wait::WriteBack),
                 (false, true) => Plan::Wait(Wait::Commit),
                 (false, false) => Plan::Cache,
@@ -118,10 +114,9 @@ impl CommitPolicy {
         let is_direct = load.waiting_bytes >= self.direct_bytes
             || load.bytes_per_s >= self.hot_bytes_per_s
             || load.journal == JournalAccess::Closed;
-        let gathers = is_direct || load.in_flight_bytes + load.waiting_bytes >= self.gather_bytes;
         match load.regroups_until {
             _ if is_large => Plan::Direct,
-            _ if is_busy && gathers => Plan::Wait(Wait::Commit),
+            _ if load.is_committing && is_direct => Plan::Wait(Wait::Commit),
             Some(until) => Plan::Wait(Wait::Batches(until)),
             None if is_direct => Plan::Direct,
             None if load.journal == JournalAccess::AfterAllocation => Plan::Wait(Wait::Allocation),
@@ -220,7 +215,7 @@ mod tests {
     const SMALL: Load = Load {
         durability: Durability::Fsync,
         waiting_bytes: KIB,
-        in_flight_bytes: 0,
+        is_committing: false,
         bytes_per_s: 0,
         journal: JournalAccess::Open,
         is_cache_full: false,
@@ -234,7 +229,7 @@ mod tests {
         for (load, plan) in [
             (SMALL, Plan::Journal),
             (Load { durability: Durability::Interval { ms: 1000 }, ..SMALL }, Plan::Journal),
-            (Load { in_flight_bytes: KIB, ..SMALL }, Plan::Journal),
+            (Load { is_committing: true, ..SMALL }, Plan::Journal),
             (Load { is_cache_full: true, ..SMALL }, Plan::Journal),
             (Load { waiting_bytes: 64 * KIB, ..SMALL }, Plan::Direct),
             (Load { bytes_per_s: 40 << 20, ..SMALL }, Plan::Direct),
@@ -243,13 +238,13 @@ mod tests {
             (Load { journal: allocating, waiting_bytes: 64 * KIB, ..SMALL }, Plan::Direct),
             (Load { journal: JournalAccess::AfterBacklog, ..SMALL }, Plan::Wait(Wait::Journal)),
             (Load { journal: JournalAccess::AfterBacklog, waiting_bytes: 64 * KIB, ..SMALL }, Plan::Direct),
-            (Load { in_flight_bytes: 32 * KIB, ..SMALL }, Plan::Wait(Wait::Commit)),
-            (Load { in_flight_bytes: KIB, journal: closed, ..SMALL }, Plan::Wait(Wait::Commit)),
-            (Load { in_flight_bytes: KIB, waiting_bytes: 128 * KIB, ..SMALL }, Plan::Direct),
+            (Load { is_committing: true, waiting_bytes: 64 * KIB, ..SMALL }, Plan::Wait(Wait::Commit)),
+            (Load { is_committing: true, journal: closed, ..SMALL }, Plan::Wait(Wait::Commit)),
+            (Load { is_committing: true, waiting_bytes: 128 * KIB, ..SMALL }, Plan::Direct),
             (Load { regroups_until: Some(soon), waiting_bytes: 64 * KIB, ..SMALL }, Plan::Wait(Wait::Batches(soon))),
             (Load { regroups_until: Some(soon), waiting_bytes: 128 * KIB, ..SMALL }, Plan::Direct),
             (unflushed, Plan::Cache),
-            (Load { in_flight_bytes: KIB, ..unflushed }, Plan::Wait(Wait::Commit)),
+            (Load { is_committing: true, ..unflushed }, Plan::Wait(Wait::Commit)),
             (Load { is_cache_full: true, waiting_bytes: 128 * KIB, ..unflushed }, Plan::Wait(Wait::WriteBack)),
         ] {
             assert_eq!(CommitPolicy::default().plan(&load), plan, "{load:?}");

@@ -23,9 +23,19 @@ struct Process {
 
 impl Process {
     fn new(shards: usize, partitions: usize, config: &LogConfig, limits: &LogLimits) -> Process {
-        let (world, mut policy) = (world(1), CommitPolicy::default());
+        let mut policy = CommitPolicy::default();
         policy.journal_initial_bytes = 1 << 20;
-        let devices = Devices::new(shards, policy);
+        Process::with_policy(policy, shards, partitions, config, limits)
+    }
+
+    fn with_policy(
+        policy: CommitPolicy,
+        shards: usize,
+        partitions: usize,
+        config: &LogConfig,
+        limits: &LogLimits,
+    ) -> Process {
+        let (world, devices) = (world(1), Devices::new(shards, policy));
         let mut shards = Rig::sharing(&world, &devices, shards, config, limits);
         let count = shards.len();
         let logs = (0..partitions).map(|n| shards[n % count].find_or_create(n as i32, config)).collect();
@@ -136,6 +146,39 @@ fn logs_that_wait_for_the_window_gather_direct_commits() {
     process.write_all(40_000);
     assert!(process.sum(|rig| rig.set().commit_stats().direct) >= before + 50);
     process.check_after_crash();
+}
+
+#[test]
+fn large_journal_blocks_overlap_on_a_slow_disk() {
+    let time_with = |overlap_bytes| {
+        let mut policy = CommitPolicy::default();
+        (policy.overlap_bytes, policy.journal_initial_bytes) = (overlap_bytes, 64 << 20);
+        let config = LogConfig { segment_bytes: 1 << 20, preallocate: true, ..config() };
+        let mut process =
+            Process::with_policy(policy, 1, 40, &config, &LogLimits { journal_bytes: 64 << 20, ..limits() });
+        while process.sum(|rig| rig.set().commit_stats().journaled) < 80 {
+            process.write_all(100);
+        }
+        process.world.faults(|faults| faults.disk_latency_ns = 2_000_000..2_000_001);
+
+        // Two groups of producers wait for their acknowledgements, and the second starts while the first one's block is in flight.
+        let began = process.shards[0].io.now();
+        (0..20).for_each(|partition| process.append(partition, 16_000));
+        process.shards[0].pass(1);
+        let mut batches = 0;
+        process.until("400 batches", |process| {
+            for partition in 0..40 {
+                if process.is_durable(partition) {
+                    process.append(partition, 16_000);
+                    batches += 1;
+                }
+            }
+            batches >= 400
+        });
+        process.shards[0].io.now().since(began)
+    };
+    let (overlapping, serial) = (time_with(CommitPolicy::default().overlap_bytes), time_with(u64::MAX));
+    assert!(overlapping * 3 < serial * 2, "{overlapping:?} against {serial:?}");
 }
 
 #[test]

@@ -62,7 +62,7 @@ impl LogSet {
         Load {
             durability: log.config.durability,
             waiting_bytes,
-            in_flight_bytes: writer.outstanding_bytes(log.flushes()) - waiting_bytes,
+            is_committing: writer.outstanding_bytes(log.flushes()) > waiting_bytes,
             bytes_per_s: log.rate.momentary_bytes_per_s(self.now),
             journal,
             is_cache_full: log.is_cached() && dir.is_cache_full(),

@@ -181,7 +181,6 @@ pub(crate) fn commit_policy(seed: u64) -> CommitPolicy {
     let (rng, mut policy) = (&mut stream(seed, "commit policy"), CommitPolicy::default());
     policy.direct_bytes = pick(rng, &[2 << 10, 16 << 10, policy.direct_bytes, u64::MAX]);
     policy.hot_bytes_per_s = pick(rng, &[200 << 10, policy.hot_bytes_per_s, u64::MAX]);
-    policy.gather_bytes = pick(rng, &[0, 1 << 10, policy.gather_bytes]);
     policy.overlap_bytes = pick(rng, &[0, 0, policy.overlap_bytes]);
     policy.write_back_bytes = pick(rng, &[4 << 10, 32 << 10, policy.write_back_bytes]);
     policy.journal_initial_bytes = pick(rng, &[0, policy.journal_initial_bytes]);

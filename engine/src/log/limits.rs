@@ -18,9 +18,12 @@ pub(super) const CHUNK_MAX: usize = 4 << 20;
 /// Sizes of chunks, in bytes.
 pub(super) const CHUNK_SIZES: [usize; 5] = [CHUNK_MIN, 64 << 10, 256 << 10, 1 << 20, CHUNK_MAX];
 
-/// What a shard's tails hold where more is allowed, and what each log adds. They serve consumers and followers that keep up; read-ahead
-/// serves the others.
+/// A shard's tails hold [`TAIL_SECONDS`] of its writes, but at most this many bytes and at least its equal share of them. They serve
+/// consumers and followers that keep up; read-ahead serves the others.
 pub(super) const TAIL_BYTES_BASE: usize = 48 << 20;
+pub(super) const TAIL_SECONDS: u64 = 2;
+
+/// What each log adds to that.
 pub(super) const TAIL_BYTES_PER_LOG: usize = 2 * CHUNK_MIN;
 
 /// Appends after a revoked lease before the log lends again: with two producers in turn, every lease would be revoked and

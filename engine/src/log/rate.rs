@@ -1,4 +1,4 @@
-//! How fast a log is appended to.
+//! How fast a log or a shard is appended to.
 
 use crate::time::Mono;
 

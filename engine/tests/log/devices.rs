@@ -5,6 +5,7 @@ use crate::rig::{DATA, Rig, has_journal, world};
 use engine::io::sim::{OpKind, SimWorld};
 use engine::log::{CommitPolicy, Devices, Durability, LogConfig, LogEvent, LogId, LogLimits, LogName};
 use std::path::Path;
+use std::time::Duration;
 
 fn config() -> LogConfig {
     LogConfig { retention_ms: -1, ..LogConfig::default() }
@@ -49,6 +50,16 @@ impl Process {
             process.write_all(100);
         }
         process
+    }
+
+    /// Without this, a turn that leaves nothing to do sleeps for up to a second.
+    fn wake_every(&self, interval: Duration) {
+        let io = self.shards[0].io.clone();
+        self.shards[0].io.spawn(async move {
+            loop {
+                io.sleep_until(io.now() + interval).await;
+            }
+        });
     }
 
     fn shard_of(&mut self, partition: usize) -> &mut Rig {
@@ -160,6 +171,7 @@ fn large_journal_blocks_overlap_on_a_slow_disk() {
             process.write_all(100);
         }
         process.world.faults(|faults| faults.disk_latency_ns = 2_000_000..2_000_001);
+        process.wake_every(Duration::from_micros(50));
 
         // Two groups of producers wait for their acknowledgements, and the second starts while the first one's block is in flight.
         let began = process.shards[0].io.now();
@@ -244,7 +256,7 @@ fn the_journal_goes_with_the_last_shard_that_stops_cleanly() {
             if let Some(result) = shutdown.poll(rig.io.now(), rig.io.wall()) {
                 return result.unwrap();
             }
-            process.world.advance(std::time::Duration::from_micros(200));
+            process.world.advance(Duration::from_micros(200));
         }
     };
     stop(&mut process);
@@ -276,6 +288,21 @@ fn an_idle_log_gives_back_what_it_has_preallocated() {
     assert!(process.world.used_bytes() < 18_100_000, "{} bytes", process.world.used_bytes());
     process.write(0, 100);
     process.check_after_crash();
+}
+
+#[test]
+fn one_of_many_shards_keeps_a_tail_in_proportion_to_its_writes() {
+    let mut process = Process::new(32, 1, &config(), &LogLimits { tail_cache_bytes: 256 << 20, ..limits() });
+    process.wake_every(Duration::from_millis(1));
+    let mut held_after = |pause_ms| {
+        for _ in 0..200 {
+            process.write(0, 100_000);
+            process.shards[0].pass(pause_ms);
+        }
+        process.shards[0].set().held_bytes()
+    };
+    let (slow, fast) = (held_after(100), held_after(5));
+    assert!((1 << 20..4 << 20).contains(&slow) && fast > 16 << 20, "{slow} and {fast} bytes");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use crate::log::chunk::Appended;
 use crate::log::config::{LogId, LogLimits};
 use crate::log::event::{Append, AppendError, AppendInfo, Body, Facts, LeasedAppend};
 use crate::log::index::Indexed;
-use crate::log::limits::{BLOCK_BYTES, TAIL_BYTES_BASE, TAIL_BYTES_PER_LOG};
+use crate::log::limits::{BLOCK_BYTES, TAIL_BYTES_BASE, TAIL_BYTES_PER_LOG, TAIL_SECONDS};
 use crate::log::space::{RollQuestion, should_roll};
 use crate::log::state::{Cut, Health, Log, Segment, SegmentIndexState};
 use crate::mem::Lease;
@@ -84,6 +84,7 @@ impl LogSet {
         log.last_used = now;
         let appended = log.remember(batch, body, &info, log.chunk_len);
         log.rate.add(batch.len as u64);
+        self.rate.add(batch.len as u64);
         self.unwritten += batch.len as u64;
         self.copied += appended.copied as u64;
         self.account_chunk(id, appended.grown, info.position);
@@ -98,16 +99,20 @@ impl LogSet {
         }
         self.edges += position % BLOCK_BYTES;
         self.held += grown;
+        self.rate.update(self.now);
         self.evict.push_back(id);
         self.evict_over_budget();
         self.idle_at.get_or_insert(self.now.plus_millis(self.limits.idle_ms));
     }
 
     fn tail_budget(&self) -> usize {
+        let recent = usize::try_from(self.rate.bytes_per_s.saturating_mul(TAIL_SECONDS)).unwrap_or(usize::MAX);
+        let wanted = recent.clamp(TAIL_BYTES_BASE / self.devices.shards(), TAIL_BYTES_BASE);
+
         // The read cache takes its memory from the tails' oldest chunks, whose buffers it then reuses.
-        let beside_reads = TAIL_BYTES_BASE.saturating_sub(self.read_cache.borrow().held_bytes());
+        let beside_reads = wanted.saturating_sub(self.read_cache.borrow().held_bytes());
         // Unwritten chunks, which may be half empty, must not push out what consumers are about to fetch.
-        let base = beside_reads.max(TAIL_BYTES_BASE / 2 + 2 * self.unwritten as usize);
+        let base = beside_reads.max(wanted / 2 + 2 * self.unwritten as usize);
         self.limits.tail_cache_bytes.min(base + self.log_count * TAIL_BYTES_PER_LOG)
     }
 

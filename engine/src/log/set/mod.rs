@@ -51,6 +51,7 @@ use super::files::{OpenFile, ReadFiles};
 use super::index_cache::IndexCache;
 use super::limits::{BEGIN_AT_ONCE, BEGIN_AT_ONCE_MIN, NAME_AT_ONCE, READ_CACHE_BYTES_MAX};
 use super::policy::CommitPolicy;
+use super::rate::Rate;
 use super::read_cache::ReadCache;
 use super::recovery::RecoveredLog;
 use super::repair::{Suspects, exchange};
@@ -127,6 +128,8 @@ pub struct LogSet {
     leaving: remove::Leaving,
     /// Memory of all tails, in bytes.
     held: usize,
+    /// Of all logs together.
+    rate: Rate,
     /// Logs in the order in which their chunks were made.
     evict: VecDeque<LogId>,
     /// Appended and not yet written, in bytes.
@@ -250,6 +253,7 @@ impl LogSet {
             events: VecDeque::new(),
             leaving: remove::Leaving::default(),
             held: 0,
+            rate: Rate::default(),
             evict: VecDeque::new(),
             unwritten: 0,
             copied: 0,

@@ -1,11 +1,12 @@
 """p99 produce latency at a steady 97 MB/s over 100 partitions, on ext4 and XFS with their journals, beside fio, a minimal server and an earlier binary.
 
-usage: python3 bench/hosts/steady.py EARLIER-BINARY [--rounds 3]
+usage: python3 bench/hosts/steady.py EARLIER-BINARY [--rounds 3] [--images /dev/shm]
 
 It needs root, fio, loop devices and `cargo build --release -p node -p bench`. The load is an open loop into growing logs. fio writes
 128 KiB synchronously to fresh blocks at the same rate; it is a closed loop, so it understates stalls, and its maximum shows those of the
 host. Server and load share a core by default, because a host that caps a virtual machine's CPU pauses it while two are awake
-under this load. It exits 1 unless the median p99 is at most half the earlier binary's.
+under this load. The last column shows such pauses beside the minimal server; with `--images` in memory, the host has no disk work
+that could cause them. It exits 1 unless the median p99 is at most half the earlier binary's.
 """
 import argparse
 import json
@@ -14,6 +15,7 @@ import statistics
 import sys
 
 import minimal
+import pauses
 import rig
 
 BYTES_PER_S, BATCH = 97_000_000, 16_000
@@ -46,21 +48,26 @@ def main() -> int:
     parser.add_argument("--seconds", type=int, default=8)
     parser.add_argument("--partitions", type=int, default=100)
     parser.add_argument("--file-systems", default="ext4,xfs")
+    parser.add_argument("--images", type=pathlib.Path, help="the directory for the file systems' images [default: $TMPDIR]")
     parser.add_argument("--cores", type=int, nargs=2, default=[0, 0], metavar=("SERVER", "LOAD"))
     args = parser.parse_args()
 
     is_missed = False
-    print("| File system | Writer | p99 in ms, by round | Maximum in ms |\n|---|---|--:|--:|")
+    print("| File system | Writer | p99 in ms, by round | Maximum in ms | p99 of the host's pauses in ms |\n|---|---|--:|--:|--:|")
     for kind in args.file_systems.split(","):
-        with rig.file_system(kind, 8) as home:
+        paused = []
+        with rig.file_system(kind, 4, args.images) as home:
             rounds: dict[str, list[tuple[float, float]]] = {"fio": [fio_ms(home, args.seconds)], "minimal": [], "earlier": [], "this build": []}
             for number in range(args.rounds):
-                rounds["minimal"].append(minimal_ms(home, args.seconds, args.cores))
+                with pauses.delays_ms(args.cores[0]) as delays:
+                    rounds["minimal"].append(minimal_ms(home, args.seconds, args.cores))
+                paused.append(delays[len(delays) * 99 // 100])
                 for name, binary in [("earlier", args.earlier), ("this build", rig.RINGLOG)][::-1 if number % 2 else 1]:
                     rounds[name].append(broker_ms(binary, home, args.partitions, args.seconds, args.cores))
 
         for name, results in rounds.items():
-            print(f"| {kind} | {name} | {', '.join(f'{p99:.1f}' for p99, _ in results)} | {max(most for _, most in results):.0f} |", flush=True)
+            p99s, host = (", ".join(f"{ms:.1f}" for ms in it) for it in ([p99 for p99, _ in results], paused if name == "minimal" else []))
+            print(f"| {kind} | {name} | {p99s} | {max(most for _, most in results):.0f} | {host} |", flush=True)
         earlier, ours = (statistics.median(p99 for p99, _ in rounds[name]) for name in ("earlier", "this build"))
         is_missed |= ours > earlier / 2
     return int(is_missed)

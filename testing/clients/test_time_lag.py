@@ -29,7 +29,7 @@ def rounds(broker, count):
     wait_for(lambda: seen.update(series(broker.scrape("groups"), "ringlog_cluster_seen_timestamp_seconds")) or len(seen) > count, seconds=120)
 
 
-def test_the_first_scrape_has_the_age_of_the_first_unread_record():
+def test_records_from_before_the_first_scrape_have_their_real_age():
     with Watched() as broker:
         create(broker.address, ["plain", "purged", "future", "marker"])
         for topic in ("plain", "purged"):
@@ -40,7 +40,8 @@ def test_the_first_scrape_has_the_age_of_the_first_unread_record():
         for topic, offset in {"plain": 1, "purged": 0, "future": 0, "marker": 1}.items():
             commit(broker.address, topic, topic, {0: offset})
 
-        assert [round(seconds(broker, group) / 3600) for group in ("plain", "purged")] == [4, 3]
+        # An evaluation that runs out of time leaves the other partitions to the next.
+        wait_for(lambda: [round(seconds(broker, group) / 3600) for group in ("plain", "purged")] == [4, 3])
         wait_for(lambda: 0 < seconds(broker, "future") < 600)
         wait_for(lambda: series(broker.scrape("groups"), "ringlog_group_lag_records", group="marker") == [1] and seconds(broker, "marker") == 0)
 
@@ -57,9 +58,12 @@ def test_many_lagging_partitions_are_read_in_turn():
         for group in "abc":
             commit(broker.address, group, "wide", dict.fromkeys(range(100), 0))
 
-        counts = set()
+        # The first scrape starts the evaluations. Each fetches at most 256 batches, and they are at least a second apart.
+        begun = time.monotonic()
         seconds(broker, "a")
-        wait_for(lambda: counts.add(fetches(broker, "wide")) or max(counts) >= 300, seconds=120)
-        assert min(counts) <= 256 and max(counts) == 300
+        wait_for(lambda: fetches(broker, "wide") >= 300, seconds=300)
+        assert time.monotonic() - begun >= 1, "one evaluation fetched everything"
+
         rounds(broker, 1)
+        assert fetches(broker, "wide") == 300
         assert [round(seconds(broker, group) / 3600) for group in "abc"] == [2] * 3

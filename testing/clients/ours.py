@@ -16,8 +16,9 @@ def command(*args):
 
 
 def without_progress(stderr):
-    """A command reports a response that takes over two seconds, which depends on the machine."""
-    return re.sub(r"(?m)^waiting for (?:\S+ to (?:respond to|answer) \w+|a connection to \S+) … \d+ s\n", "", stderr)  # Released versions print "answer".
+    """A command reports a response, a connection or retries that take over two seconds, which depends on the machine."""
+    waits = r"waiting for \S+ to (?:respond to|answer) \w+|waiting for a connection to \S+|.*; trying again"  # Released versions print "answer".
+    return re.sub(rf"(?m)^(?:{waits}) … \d+ s\n", "", stderr)
 
 
 def ours(*args, stdin=b"", timeout=60, code=0):

@@ -72,15 +72,16 @@ def test_the_first_evening_of_a_kafka_user(bin_folder, tmp_path):
 
 def test_a_broker_in_the_foreground_also_writes_server_log(bin_folder, tmp_path):
     (screen, terminal), log = pty.openpty(), tmp_path / "logs" / "server.log"
-    with subprocess.Popen([bin_folder / "kafka-server-start.sh", settings(tmp_path)[0]], stdout=terminal, stderr=terminal, cwd="/") as broker:
+    os.set_blocking(screen, False)
+    line, shown = [bin_folder / "kafka-server-start.sh", settings(tmp_path)[0]], bytearray()
+    with open(screen, "rb", buffering=0) as screen, open(terminal), subprocess.Popen(line, stdout=terminal, stderr=terminal, cwd="/") as broker:
         try:
             wait_for(lambda: log.exists() and "ready: " in log.read_text())
-            shown = os.read(screen, 65536)
+            # Standard output, standard error and the file each have a thread of their own.
+            wait_for(lambda: shown.extend(screen.read(4096) or b"") or (b"#token=" in shown and b"\x1b[" in shown))
         finally:
             broker.terminate()
-    os.close(screen), os.close(terminal)
 
-    assert b"#token=" in shown and b"\x1b[" in shown
     written = log.read_text()
     assert "  console " in written and "stopped cleanly" in written and "#token=" not in written and "\x1b" not in written
 

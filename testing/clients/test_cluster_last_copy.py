@@ -128,4 +128,5 @@ def test_a_consumer_that_retries_a_corrupt_batch_does_not_flood_the_log(cluster)
         file.write(b"?")
     wait_for(lambda: cluster[1].fetch("t", 0, 0).error == 2)
     assert all(cluster[1].fetch("t", 0, 0).error == 2 for _ in range(50))
-    assert "stored records are damaged" in cluster[1].said() and cluster[1].said().count("ERROR") < 10
+    cluster[1].says("stored records are damaged")
+    assert cluster[1].said().count("ERROR") < 10

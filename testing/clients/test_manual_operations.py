@@ -105,7 +105,7 @@ def test_monitoring(network, page):
     host.run(page.take("/readyz") + " --fail")
     scrape = page.take("/metrics")
     named = set(re.findall(r"`((?:ringlog|kafka)_\w+)`", text_of(METRICS))) - {"kafka_exporter", "ringlog_client_metric"}
-    wait_for(lambda: "ringlog_group_lag_records" in host.run(scrape), every=0.3)
+    wait_for(lambda: "ringlog_group_lag_records{" in host.run(scrape), every=0.3)
     assert named - set(re.findall(r"(?m)^# TYPE (\w+)", host.run(scrape))) == set()
 
     assert "orders" in host.run(page.take("groups describe"))
@@ -273,4 +273,4 @@ def test_zookeeper_mode(network, page):
     for fragment in ("install-links", "zookeeper-server-start", "kafka-server-start"):
         host.run(page.take(fragment))
     shell = page.take("zookeeper-shell")
-    wait_for(lambda: "[7]" in host.run(shell))
+    wait_for(lambda: "[7]" in host.poll(shell).stdout)

@@ -1,5 +1,6 @@
 """What a request costs on many shards, in operations, and a journal on another device. If this breaks, more cores make a broker slower
 on a capped disk, or a release that does not know such a journal starts without its records."""
+import os
 import subprocess
 
 import needs
@@ -68,7 +69,7 @@ def test_operations_per_request_are_bounded_on_any_number_of_shards(shards, io, 
         # Without a shared journal, each request would cost a write and a flush.
         assert 0 < cost["journal_writes"] and cost["disk_writes"] + cost["disk_flushes"] <= 0.5
         assert total(broker, "ringlog_commit_duration_seconds_count") > 0 < total(broker, "ringlog_event_loop_duration_seconds_count")
-        assert int(subprocess.check_output(["ps", "-o", "nlwp=", "-p", str(broker.process.pid)])) <= max(100, 5 * shards)
+        assert len(os.listdir(f"/proc/{broker.process.pid}/task")) <= max(100, 5 * shards)
 
 
 def features(broker, *words):

@@ -13,7 +13,7 @@ fn failures_are_reported_and_later_scenarios_still_run() {
 
     // `steady` lacks fio, the broker of `sweep-3n` exits at once, and `e2e-latency` lacks Kafka's jars. `quic-streams` needs none of them.
     let line =
-        "compare steady sweep-3n e2e-latency quic-streams --quick --seconds 1 --warm 0 --ringlog /bin/false --peers";
+        "compare steady sweep-3n e2e-latency quic-streams --quick --seconds 5 --warm 0 --ringlog /bin/false --peers";
     let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
     let output = command.args(line.split(' ')).current_dir(&dir).env("PATH", path).output().unwrap();
 

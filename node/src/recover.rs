@@ -157,9 +157,11 @@ async fn scan_dirs(
     let stage = share::Stage::of(io, data).await?;
     let stays_private = !settings.broker.cluster().has_quorum_address() && !stage.is_shared();
     make_home(io, data, &data.join(if stays_private { released::HOME } else { ".ringlog" })).await?;
+    // No shard has a tail yet, so the replay can use their memory.
+    let window_bytes = settings.log_limits.tail_cache_bytes.saturating_mul(settings.shards);
     let mut dirs = Vec::new();
     for path in data_dirs {
-        let mut dir = log::scan_data_dir(io, path).await?;
+        let mut dir = log::scan_data_dir_within(io, path, window_bytes).await?;
         node_storage::unfinished::remove_all(io, &mut dir).await;
         dirs.push(dir);
     }

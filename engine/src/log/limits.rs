@@ -98,6 +98,9 @@ pub(super) const JOURNAL_BYTES_MIN: u64 = 128 << 10;
 /// The largest journal that every release can replay.
 pub(super) const JOURNAL_BYTES_MAX: u64 = 256 << 20;
 
+/// How much of a journal a replay holds at a time, unless it is given a budget.
+pub(super) const REPLAY_WINDOW_BYTES: usize = 16 << 20;
+
 /// Most bytes of one block of a journal.
 pub(super) const JOURNAL_BLOCK_MAX: u64 = 1 << 20;
 

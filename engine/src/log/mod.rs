@@ -95,7 +95,7 @@ pub use policy::CommitPolicy;
 pub use reader::{Read, ReadPlan, TimeHit};
 pub use recovery::{
     Action, DataDir, DataDirError, FoundLog, Promised, RecoverError, RecoverHints, RecoveredLog, Repair, recover,
-    recover_each, scan_data_dir, settle_moves,
+    recover_each, scan_data_dir, scan_data_dir_within, settle_moves,
 };
 pub use repair::lost_markers::KnownTransactions;
 pub use repair::{RepairError, RepairEvent, RepairPolicy};

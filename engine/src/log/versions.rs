@@ -13,7 +13,7 @@ use std::path::Path;
 pub fn check_version(path: &Path, file: &[u8]) -> io::Result<()> {
     if path.as_os_str().as_encoded_bytes().ends_with(names::JOURNAL.as_bytes()) {
         let is_link = journal::Link::decode(file).is_some();
-        return if is_link { Ok(()) } else { check_journal_version(path, &journal::Image::of(file)) };
+        return if is_link { Ok(()) } else { check_journal_version(path, &journal::Outline::of(file)) };
     }
 
     // Some files have a second copy at a block boundary.
@@ -21,7 +21,7 @@ pub fn check_version(path: &Path, file: &[u8]) -> io::Result<()> {
     refuse(path, copies.find_map(|at| envelope::newer_version(&file[at..])), "Start that release instead")
 }
 
-pub(super) fn check_journal_version(path: &Path, file: &journal::Image) -> io::Result<()> {
+pub(super) fn check_journal_version(path: &Path, file: &journal::Outline) -> io::Result<()> {
     let remedy = "It may hold acknowledged records: start that release and stop it cleanly, which empties the journal. \
                   If no newer release has run here, the file is corrupt";
     refuse(path, journal::unknown_version(file), remedy)

@@ -7,6 +7,7 @@
 #![allow(dead_code, reason = "the rig of the log tests has more doors than are opened here")]
 
 mod counting;
+mod replay;
 #[path = "../log/rig.rs"]
 mod rig;
 
@@ -91,9 +92,7 @@ fn retention_of_all_at_once() {
     assert!(peak / MANY < 32 << 10, "{} bytes a log at a time", peak / MANY);
 }
 
-#[test]
-fn an_idle_log_holds_little_more_than_its_begun_block_and_retention_of_all_little_more() {
-    retention_of_all_at_once();
+fn an_idle_log_holds_little_more_than_its_begun_block() {
     for batches in [1, 10] {
         let (few, many) = (held(FEW, batches), held(MANY, batches));
         let [written, found] = [0, 1].map(|at| (many[at] - few[at]) / (MANY - FEW));
@@ -104,4 +103,11 @@ fn an_idle_log_holds_little_more_than_its_begun_block_and_retention_of_all_littl
             "{written} and {found} bytes a log of {batches} batches, at most {max}"
         );
     }
+}
+
+#[test]
+fn memory_is_bounded_for_retention_idle_logs_and_a_replay() {
+    retention_of_all_at_once();
+    an_idle_log_holds_little_more_than_its_begun_block();
+    replay::a_replay_holds_a_small_part_of_its_journal();
 }

@@ -19,10 +19,12 @@ const LINK_VERSION: u16 = 2;
 const KIND: u16 = 4;
 
 /// Bytes before the records.
-const HEADER_LEN: usize = 64;
+pub(super) const HEADER_LEN: usize = 64;
 const CRC_LEN: usize = 4;
 /// Bytes of a record before its batches.
 pub(in crate::log) const PLACE_LEN: usize = 40;
+/// Bytes of the longest [`Creation`].
+pub(super) const CREATION_LEN_MAX: usize = 2 + u8::MAX as usize;
 
 /// What a block says besides its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,6 +138,12 @@ impl Block {
         Some((block, &body[HEADER_LEN..], Block::len_with(end - HEADER_LEN)))
     }
 
+    /// The whole length of the block that begins here, according to its unverified header.
+    pub(super) fn claimed_len(bytes: &[u8]) -> Option<u64> {
+        let (_, header) = header_of(bytes).filter(|(version, _)| *version == VERSION)?;
+        Some(Block::len_with(u32_at(header, 12) as usize))
+    }
+
     /// Version and nonce, if a block of an unknown version begins here. Its checksum is not verified: it may be anywhere.
     pub(in crate::log) fn of_unknown_version(bytes: &[u8]) -> Option<(u16, u64)> {
         let (version, header) = header_of(bytes).filter(|(version, _)| *version != VERSION)?;
@@ -186,8 +194,17 @@ impl Place {
         place
     }
 
+    /// The records of a block.
+    pub(super) fn records(mut rest: &[u8]) -> impl Iterator<Item = Record<'_>> {
+        std::iter::from_fn(move || {
+            let record;
+            (record, rest) = Place::next(rest)?;
+            Some(record)
+        })
+    }
+
     /// The first record of `records` and what follows it; `None` where there is no whole one.
-    pub(in crate::log) fn next(records: &[u8]) -> Option<(Record<'_>, &[u8])> {
+    fn next(records: &[u8]) -> Option<(Record<'_>, &[u8])> {
         let place: &[u8; PLACE_LEN] = records.first_chunk()?;
         let mut uid = [0; 16];
         uid.copy_from_slice(&place[..16]);

@@ -2,12 +2,12 @@
 //! their segments later. `FORMAT.md` specifies the file.
 //!
 //! `block` is the layout, and `ring` places blocks in the file. `queue` holds records until their block, `shared` is the state machine that all shards drive, and `pins` is what
-//! one shard still needs of the journal. `file` creates, grows and removes it. `image`, `read`, `recreate` and `replay`
+//! one shard still needs of the journal. `file` creates, grows and removes it. `outline`, `read`, `recreate` and `replay`
 //! recover it.
 
 mod block;
 pub(super) mod file;
-mod image;
+mod outline;
 mod pins;
 mod queue;
 mod read;
@@ -19,7 +19,7 @@ mod shared;
 mod walk;
 
 pub(super) use block::{Creation, Kind, Link, Place};
-pub(super) use image::Image;
+pub(super) use outline::Outline;
 pub(super) use pins::{LogPins, Pin, Pins};
 pub(super) use queue::{Batch, Ticket};
 pub(super) use read::{JournalDamage, read_journal, unknown_version};

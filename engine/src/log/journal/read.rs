@@ -1,18 +1,39 @@
-//! Reading a journal whole: which records it holds that still count, in order, and whether a part of it was lost that
-//! should be there.
+//! Which records of a journal still count, in order, and whether a part of it was lost that should be there. The records are read
+//! a window of blocks at a time.
 
-use super::block::{Block, Creation, Kind, Place};
-use super::image::Image;
-use crate::log::limits::{BLOCK_BYTES, JOURNAL_REGIONS};
-use std::collections::HashSet;
+use super::block::{Block, Creation, HEADER_LEN, Kind, Place};
+use super::outline::{Found, Outline, read_pieces};
+use crate::log::files::{OpenFile, read_mode};
+use crate::log::limits::REPLAY_WINDOW_BYTES;
+use crate::shard::Io;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::io;
+use std::ops::Range;
+use std::path::Path;
 
-/// A record that counts: where its batches belong.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::log) struct Journaled<'a> {
-    pub(in crate::log) place: Place,
-    pub(in crate::log) bytes: &'a [u8],
-    /// Present while the creation of its segment is not confirmed.
-    pub(in crate::log) creation: Option<Creation<'a>>,
+/// Topic id and partition.
+type LogKey = ([u8; 16], i32);
+
+/// The order of records: their block's sequence, and their index in it.
+type Ordinal = (u64, usize);
+
+/// What counts of a journal.
+#[derive(Debug)]
+pub(in crate::log) struct Live<'a> {
+    path: &'a Path,
+    /// Oldest first.
+    blocks: Vec<&'a Found>,
+    /// The last void of each log.
+    voids: HashMap<LogKey, Ordinal>,
+    /// Those that are not confirmed, oldest first.
+    pub(in crate::log) creations: Vec<(Place, Creation<'a>)>,
+}
+
+/// Consecutive live blocks, in memory and verified.
+pub(super) struct Window {
+    bytes: Vec<u8>,
+    /// The sequence of each, and where its records are in `bytes`.
+    blocks: Vec<(u64, Range<usize>)>,
 }
 
 /// A block is missing that was durable once.
@@ -24,121 +45,167 @@ pub(in crate::log) struct JournalDamage {
     pub(in crate::log) sequence: u64,
 }
 
-/// A whole block and where it begins.
-struct Found<'a> {
-    block: Block,
-    records: &'a [u8],
-    /// Position behind it.
-    end: u64,
-}
-
 /// The version of a block that [`read_journal`] would take for the end, although it was written in a format unknown to it.
-pub(in crate::log) fn unknown_version(file: &Image) -> Option<u16> {
-    let first_blocks = file.regions.iter().filter_map(|region| Block::open(region));
-    let nonces = Vec::from_iter(first_blocks.map(|(block, _, _)| block.nonce));
+pub(in crate::log) fn unknown_version(file: &Outline) -> Option<u16> {
+    let first_blocks = file.regions.iter().filter_map(|region| region.run.first());
+    let nonces = Vec::from_iter(first_blocks.map(|found| found.block.nonce));
 
-    file.regions.iter().find_map(|region| {
-        (0..region.len()).step_by(BLOCK_BYTES as usize).find_map(|at| {
-            let (version, nonce) = Block::of_unknown_version(&region[at..])?;
-            // Inside a region, this could be a producer's bytes, which must not be able to prevent a start.
-            (at == 0 || nonces.contains(&nonce)).then_some(version)
-        })
-    })
+    // Inside a region, this could be a producer's bytes, which must not be able to prevent a start.
+    let mut unknown = file.regions.iter().flat_map(|region| &region.unknown);
+    unknown.find(|block| block.starts_region || nonces.contains(&block.nonce)).map(|block| block.version)
 }
 
-/// What `file` holds, oldest first. The walk ends at the first block that is missing; that is damage if a later one says
-/// that it was durable.
-pub(in crate::log) fn read_journal(file: &Image) -> Result<Vec<Journaled<'_>>, JournalDamage> {
+/// What counts of `file`. The walk ends at the first block that is missing; that is damage if a later one says that it was durable.
+pub(in crate::log) fn read_journal(file: &Outline) -> Result<Live<'_>, JournalDamage> {
     if !file.has_journal_length() {
         return Err(JournalDamage { position: file.file_bytes, sequence: 0 });
     }
-    let region_bytes = file.file_bytes as usize / JOURNAL_REGIONS;
-    let mut runs: Vec<Vec<Found<'_>>> = Vec::new();
-    let mut strays: Vec<Block> = Vec::new();
-    for (number, region) in file.regions.iter().enumerate() {
-        let at = number * region_bytes;
-        let run = run_of(region, at as u64);
-        let walked = run.last().map_or(0, |last| (last.end as usize) - at);
-        strays.extend(later_blocks(&region[walked..]));
-        runs.extend((!run.is_empty()).then_some(run));
-    }
-    let Some(nonce) = runs.iter().flatten().map(|found| found.block).max_by_key(|block| block.sequence) else {
-        return Ok(Vec::new());
+    let mut runs = Vec::from_iter(file.regions.iter().map(|region| &region.run[..]).filter(|run| !run.is_empty()));
+    let Some(newest) = runs.iter().copied().flatten().map(|found| found.block).max_by_key(|block| block.sequence)
+    else {
+        return Live::of(&file.path, Vec::new());
     };
-    let nonce = nonce.nonce;
-    runs.retain(|run| run[0].block.nonce == nonce);
-    strays.retain(|block| block.nonce == nonce);
+    runs.retain(|run| run[0].block.nonce == newest.nonce);
     runs.sort_by_key(|run| run[0].block.sequence);
-    let newest = runs.last().and_then(|run| run.last()).map_or(0, |found| found.block.needed);
-    let needed = strays.iter().map(|block| block.needed).fold(newest, u64::max);
-    let durable = runs.iter().flatten().map(|found| found.block).chain(strays).map(|block| block.durable).max();
-    let durable = durable.unwrap_or(0);
-    chained(&runs, needed, durable)
-}
+    let strays = file.regions.iter().flat_map(|region| &region.strays).filter(|block| block.nonce == newest.nonce);
 
-/// The records from block `needed` on, if no block is missing up to `durable`.
-fn chained<'a>(runs: &[Vec<Found<'a>>], needed: u64, durable: u64) -> Result<Vec<Journaled<'a>>, JournalDamage> {
-    let (mut live, mut unconfirmed) = (Vec::<Journaled<'a>>::new(), HashSet::new());
-    let segment_of = |place: Place| (place.uid, place.partition, place.base);
-    let (mut next, mut position) = (needed, 0);
-    for found in runs.iter().flatten().filter(|found| found.block.sequence >= needed) {
+    let needed = runs.last().and_then(|run| run.last()).map_or(0, |found| found.block.needed);
+    let needed = strays.clone().map(|block| block.needed).fold(needed, u64::max);
+    let in_runs = runs.iter().copied().flatten();
+    let durable = in_runs.clone().map(|found| &found.block).chain(strays).map(|block| block.durable).max();
+
+    let (mut blocks, mut next) = (Vec::new(), needed);
+    for found in in_runs.filter(|found| found.block.sequence >= needed) {
         if found.block.sequence != next {
             break;
         }
-        (next, position) = (next + 1, found.end);
-        let mut records = found.records;
-        while let Some(((place, bytes), rest)) = Place::next(records) {
-            records = rest;
-            match place.kind {
-                Kind::Batches => live.push(Journaled { place, bytes, creation: None }),
-                Kind::Void if marks::planted!("engine: forget what made the journal void") => {}
-                Kind::Void => {
-                    marks::reached!("engine: records of the journal were made void");
-                    live.retain(|known| (known.place.uid, known.place.partition) != (place.uid, place.partition));
+        blocks.push(found);
+        next += 1;
+    }
+    if next <= durable.unwrap_or(0) {
+        return Err(JournalDamage { position: blocks.last().map_or(0, |last| last.range.end), sequence: next });
+    }
+    Live::of(&file.path, blocks)
+}
+
+impl<'a> Live<'a> {
+    fn of(path: &'a Path, blocks: Vec<&'a Found>) -> Result<Live<'a>, JournalDamage> {
+        let (mut voids, mut creations, mut unconfirmed) = (HashMap::new(), Vec::new(), HashSet::new());
+        let segment_of = |place: &Place| (place.uid, place.partition, place.base);
+        for &found in &blocks {
+            for control in &found.controls {
+                let (place, ordinal) = (control.place, (found.block.sequence, control.index));
+                match place.kind {
+                    Kind::Batches => {}
+                    Kind::Void if marks::planted!("engine: forget what made the journal void") => {}
+                    Kind::Void => {
+                        marks::reached!("engine: records of the journal were made void");
+                        voids.insert((place.uid, place.partition), ordinal);
+                    }
+                    Kind::Creation => {
+                        let damage = JournalDamage { position: found.range.end, sequence: found.block.sequence };
+                        let (creation, _) = Creation::decode(&control.front).ok_or(damage)?;
+                        creations.push((ordinal, place, creation));
+                        unconfirmed.insert(segment_of(&place));
+                    }
+                    Kind::Confirmation => _ = unconfirmed.remove(&segment_of(&place)),
                 }
-                Kind::Creation => {
-                    let damage = JournalDamage { position: found.end, sequence: found.block.sequence };
-                    let (creation, bytes) = Creation::decode(bytes).ok_or(damage)?;
-                    live.push(Journaled { place, bytes, creation: Some(creation) });
-                    unconfirmed.insert(segment_of(place));
-                }
-                Kind::Confirmation => _ = unconfirmed.remove(&segment_of(place)),
             }
         }
+
+        let live = Live { path, blocks, voids, creations: Vec::new() };
+        creations
+            .retain(|(ordinal, place, _)| unconfirmed.contains(&segment_of(place)) && !live.is_void(place, *ordinal));
+        Ok(Live { creations: creations.into_iter().map(|(_, place, creation)| (place, creation)).collect(), ..live })
     }
 
-    for record in &mut live {
-        record.creation.take_if(|_| !unconfirmed.contains(&segment_of(record.place)));
-    }
-    if next <= durable { Err(JournalDamage { position, sequence: next }) } else { Ok(live) }
-}
-
-/// The blocks that follow each other from the beginning of a region.
-fn run_of(region: &[u8], region_at: u64) -> Vec<Found<'_>> {
-    let mut run: Vec<Found<'_>> = Vec::new();
-    let mut at = 0;
-    while let Some((block, records, len)) = region.get(at..).and_then(Block::open) {
-        let joins = run.last().is_none_or(|last| {
-            last.block.nonce == block.nonce && last.block.sequence.checked_add(1) == Some(block.sequence)
-        });
-        if !joins || at as u64 + len > region.len() as u64 {
-            break;
+    /// The logs that it has batches of.
+    pub(in crate::log) async fn logs(&self, io: &Io) -> io::Result<BTreeSet<LogKey>> {
+        let mut logs = BTreeSet::new();
+        for blocks in self.windows(REPLAY_WINDOW_BYTES) {
+            let window = self.read(io, blocks).await?;
+            logs.extend(self.records(&window).map(|(place, _)| (place.uid, place.partition)));
         }
-        at += len as usize;
-        run.push(Found { block, records, end: region_at + at as u64 });
+        Ok(logs)
     }
-    run
+
+    /// The blocks in groups of at most `bytes_max`, or of one block if that is larger.
+    pub(super) fn windows(&self, bytes_max: usize) -> Vec<&[&'a Found]> {
+        let (mut windows, mut rest) = (Vec::new(), &self.blocks[..]);
+        while !rest.is_empty() {
+            let mut bytes = 0;
+            let fitting = rest.iter().take_while(|found| {
+                bytes += found.bytes();
+                bytes <= bytes_max as u64
+            });
+            let (window, later) = rest.split_at(fitting.count().max(1));
+            windows.push(window);
+            rest = later;
+        }
+        windows
+    }
+
+    pub(super) async fn read(&self, io: &Io, blocks: &[&Found]) -> io::Result<Window> {
+        let file = OpenFile::open(io, self.path, read_mode(io)).await?;
+        let mut bytes = Vec::with_capacity(blocks.iter().map(|found| found.bytes() as usize).sum());
+        for adjacent in blocks.chunk_by(|first, second| first.range.end == second.range.start) {
+            let range = adjacent[0].range.start..adjacent[adjacent.len() - 1].range.end;
+            read_pieces(&file, range, |piece| bytes.extend_from_slice(piece)).await?;
+        }
+        Window::verified(blocks, bytes)
+    }
+
+    /// The batches in `window` that count, and where they belong.
+    pub(super) fn records<'w>(&self, window: &'w Window) -> impl Iterator<Item = (Place, &'w [u8])> {
+        window.blocks.iter().flat_map(move |(sequence, records)| {
+            Place::records(&window.bytes[records.clone()]).enumerate().filter_map(move |(index, (place, bytes))| {
+                let batches = match place.kind {
+                    Kind::Batches => bytes,
+                    Kind::Creation => Creation::decode(bytes)?.1,
+                    Kind::Void | Kind::Confirmation => return None,
+                };
+                (!self.is_void(&place, (*sequence, index))).then_some((place, batches))
+            })
+        })
+    }
+
+    fn is_void(&self, place: &Place, ordinal: Ordinal) -> bool {
+        self.voids.get(&(place.uid, place.partition)).is_some_and(|void| ordinal < *void)
+    }
 }
 
-/// Blocks behind a place where the chain of a region ended: left from an earlier round, or cut off by damage.
-fn later_blocks(rest: &[u8]) -> Vec<Block> {
-    let begins = (0..rest.len()).step_by(BLOCK_BYTES as usize);
-    begins.filter_map(|at| Block::open(&rest[at..]).map(|(block, _, _)| block)).collect()
+impl Window {
+    /// `bytes` are those of `blocks`, back to back.
+    fn verified(blocks: &[&Found], bytes: Vec<u8>) -> io::Result<Window> {
+        let (mut verified, mut at) = (Vec::with_capacity(blocks.len()), 0);
+        for found in blocks {
+            let sequence = found.block.sequence;
+            let Some((_, records, _)) = Block::open(&bytes[at..]).filter(|(block, _, _)| *block == found.block) else {
+                let message = format!("block {sequence} of the journal has changed since it was first read");
+                return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+            };
+            verified.push((sequence, at + HEADER_LEN..at + HEADER_LEN + records.len()));
+            at += found.bytes() as usize;
+        }
+        Ok(Window { bytes, blocks: verified })
+    }
+}
+
+/// The records that count of a journal in memory.
+#[cfg(test)]
+pub(super) fn records_of(file: &[u8]) -> Result<Vec<(Place, Vec<u8>)>, JournalDamage> {
+    let outline = Outline::of(file);
+    let live = read_journal(&outline)?;
+    let blocks = Vec::from_iter(live.blocks.iter().map(|it| &file[it.range.start as usize..it.range.end as usize]));
+    let window = Window::verified(&live.blocks, blocks.concat()).unwrap();
+    let records = Vec::from_iter(live.records(&window).map(|(place, bytes)| (place, bytes.to_vec())));
+    Ok(records)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log::limits::{BLOCK_BYTES, JOURNAL_REGIONS};
     use crate::mem::Slice;
 
     const REGION: usize = 4 * BLOCK_BYTES as usize;
@@ -166,8 +233,7 @@ mod tests {
         }
 
         fn texts(&self) -> Result<String, JournalDamage> {
-            read_journal(&Image::of(&self.bytes))
-                .map(|live| live.iter().map(|one| str::from_utf8(one.bytes).unwrap()).collect())
+            records_of(&self.bytes).map(|live| live.iter().map(|(_, bytes)| str::from_utf8(bytes).unwrap()).collect())
         }
     }
 
@@ -229,14 +295,14 @@ mod tests {
         for (region, n) in [(0, 0), (0, 1), (1, 0)] {
             let mut file = File::new();
             file.put(0, 0, 1, 1, b"a").put(0, 1, 2, 1, b"b").put(1, 0, 3, 1, b"c");
-            assert_eq!(unknown_version(&Image::of(&file.bytes)), None);
+            assert_eq!(unknown_version(&Outline::of(&file.bytes)), None);
 
             file.bytes[region * REGION + n * BLOCK_BYTES as usize + 8] = 2;
-            assert_eq!(unknown_version(&Image::of(&file.bytes)), Some(2), "region {region}, block {n}");
+            assert_eq!(unknown_version(&Outline::of(&file.bytes)), Some(2), "region {region}, block {n}");
         }
 
         let other_layout = [&b"RINGLOG\0\x07\0\x04\0"[..], &[0xff; 100]].concat();
-        assert_eq!(unknown_version(&Image::of(&other_layout)), Some(7));
+        assert_eq!(unknown_version(&Outline::of(&other_layout)), Some(7));
     }
 
     #[test]
@@ -246,7 +312,7 @@ mod tests {
             file.put(0, 0, 1, 1, b"a").put(1, 0, 2, 1, &[b'b'; 100]);
             file.bytes[REGION + written..].fill(0);
             assert_eq!(
-                (unknown_version(&Image::of(&file.bytes)), file.texts().as_deref()),
+                (unknown_version(&Outline::of(&file.bytes)), file.texts().as_deref()),
                 (None, Ok("a")),
                 "{written} bytes"
             );
@@ -258,14 +324,14 @@ mod tests {
         let mut file = File::new();
         file.put(0, 0, 1, 1, b"a");
         file.bytes[BLOCK_BYTES as usize..][..12].copy_from_slice(b"RINGLOG\0\x02\0\x04\0");
-        assert_eq!(unknown_version(&Image::of(&file.bytes)), None);
+        assert_eq!(unknown_version(&Outline::of(&file.bytes)), None);
     }
 
     #[test]
     fn any_bytes_are_read_without_harm() {
         for len in [0, REGION * JOURNAL_REGIONS] {
-            assert_eq!(read_journal(&Image::of(&vec![0xff; len])), Ok(Vec::new()));
+            assert_eq!(records_of(&vec![0xff; len]), Ok(Vec::new()));
         }
-        assert!(read_journal(&Image::of(b"records")).is_err(), "no journal of ours has that length");
+        assert!(records_of(b"records").is_err(), "no journal of ours has that length");
     }
 }

@@ -1,7 +1,7 @@
 //! At startup, creates the directories and segments whose creation a journal has, so that its batches can be replayed into them.
 
 use super::block::{Creation, Place};
-use super::image::Image;
+use super::outline::Outline;
 use super::replay::live_records;
 use crate::io::OpenMode;
 use crate::log::files::OpenFile;
@@ -21,14 +21,13 @@ const CREATED_AT_ONCE: usize = 32;
 pub(in crate::log) async fn recreate(
     io: &Io,
     data: &Path,
-    journals: &[(PathBuf, Image)],
+    journals: &[(PathBuf, Outline)],
 ) -> Result<bool, DataDirError> {
     // A later log with the same name replaces one that was deleted.
     let mut by_dir = BTreeMap::new();
     for (path, file) in journals {
-        for record in live_records(path, file)? {
-            by_dir.extend(record.creation.map(|creation| (data.join(creation.dir), (record.place, creation))));
-        }
+        let creations = live_records(path, file)?.creations.into_iter();
+        by_dir.extend(creations.map(|(place, creation)| (data.join(creation.dir), (place, creation))));
     }
 
     let create = async |(dir, (place, creation)): &(PathBuf, (Place, Creation<'_>))| {

@@ -1,8 +1,8 @@
 //! At a start: puts what the journals hold into its segments, before anybody looks at these. Doing it twice does no harm: a
 //! record says which bytes lie where, and within the life of a log (see `Place`) no other bytes ever lie there.
 
-use super::image::Image;
-use super::read::{JournalDamage, Journaled, read_journal};
+use super::outline::Outline;
+use super::read::{JournalDamage, Live, read_journal};
 use crate::io::{Op, OpenMode};
 use crate::log::compact::mark;
 use crate::log::files::OpenFile;
@@ -21,9 +21,9 @@ const FILLED_AT_ONCE: usize = 64;
 /// Records of one segment, ascending in position unless a log was written anew from further down.
 type Segments<'a> = BTreeMap<i64, Vec<(u64, &'a [u8])>>;
 
-/// A journal's whole file, which can be put in place; nothing is changed yet.
-pub(in crate::log) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, Image), DataDirError> {
-    let file = Image::load(io, &path).await;
+/// Finds the blocks of a journal that can be replayed; nothing is changed yet.
+pub(in crate::log) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, Outline), DataDirError> {
+    let file = Outline::load(io, &path).await;
     let file = file.and_then(|file| check_journal_version(&path, &file).map(|()| file));
     let file = file.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
     live_records(&path, &file)?;
@@ -31,7 +31,7 @@ pub(in crate::log) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, Ima
 }
 
 /// Fails for a damaged journal: something that was acknowledged may have been in the part that is lost.
-pub(super) fn live_records<'a>(path: &Path, file: &'a Image) -> Result<Vec<Journaled<'a>>, DataDirError> {
+pub(super) fn live_records<'a>(path: &Path, file: &'a Outline) -> Result<Live<'a>, DataDirError> {
     let damaged =
         |JournalDamage { position, sequence }| DataDirError::Journal { path: path.to_owned(), position, sequence };
     read_journal(file).map_err(damaged)
@@ -39,23 +39,35 @@ pub(super) fn live_records<'a>(path: &Path, file: &'a Image) -> Result<Vec<Journ
 
 /// Fills the segments of `logs`, by topic id and partition, from `journals`, and removes these once that is durable. Records of
 /// logs that are not there any more say nothing, unless one of the `unknown` folders, by partition, may be theirs.
+///
+/// It holds `window_bytes` of a journal at a time. Each window costs a flush of the segments that it has records for.
 pub(in crate::log) async fn replay(
     io: &Io,
-    journals: Vec<(PathBuf, Image)>,
+    journals: Vec<(PathBuf, Outline)>,
     logs: &HashMap<([u8; 16], i32), PathBuf>,
     unknown: &HashMap<i32, PathBuf>,
+    window_bytes: usize,
 ) -> Result<(), DataDirError> {
     for (path, file) in &journals {
         let live = live_records(path, file)?;
-        let mut homeless = live.iter().filter(|it| !logs.contains_key(&(it.place.uid, it.place.partition)));
-        if let Some(dir) = homeless.find_map(|it| unknown.get(&it.place.partition)) {
-            return Err(DataDirError::Unplaced { dir: dir.clone(), journal: path.clone() });
-        }
-        let (records, mut placed) = (live.len(), 0);
-        let logs = Vec::from_iter(by_log(&live, logs));
-        let fill = async |(dir, segments): &(&PathBuf, Segments<'_>)| fill_log(io, dir, segments).await;
-        for filled in tasks::for_each_file(io, FILLED_AT_ONCE, &logs, fill, DataDirError::cause).await {
-            placed += filled?;
+        let (mut records, mut placed) = (0_usize, 0);
+        for blocks in live.windows(window_bytes) {
+            let window = live.read(io, blocks).await.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
+            let mut by_log: BTreeMap<&PathBuf, Segments<'_>> = BTreeMap::new();
+            for (place, bytes) in live.records(&window) {
+                records += 1;
+                if let Some(dir) = logs.get(&(place.uid, place.partition)) {
+                    by_log.entry(dir).or_default().entry(place.base).or_default().push((place.position, bytes));
+                } else if let Some(dir) = unknown.get(&place.partition) {
+                    return Err(DataDirError::Unplaced { dir: dir.clone(), journal: path.clone() });
+                }
+            }
+
+            let by_log = Vec::from_iter(by_log);
+            let fill = async |(dir, segments): &(&PathBuf, Segments<'_>)| fill_log(io, dir, segments).await;
+            for filled in tasks::for_each_file(io, FILLED_AT_ONCE, &by_log, fill, DataDirError::cause).await {
+                placed += filled?;
+            }
         }
         if placed > 0 {
             marks::reached!("engine: the journal was put into its segments");
@@ -70,20 +82,6 @@ pub(in crate::log) async fn replay(
         removed.await.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
     }
     Ok(())
-}
-
-fn by_log<'a>(
-    live: &[Journaled<'a>],
-    logs: &'a HashMap<([u8; 16], i32), PathBuf>,
-) -> BTreeMap<&'a PathBuf, Segments<'a>> {
-    let mut found: BTreeMap<&PathBuf, Segments<'_>> = BTreeMap::new();
-    for Journaled { place, bytes, .. } in live {
-        if let Some(dir) = logs.get(&(place.uid, place.partition)) {
-            let segments = found.entry(dir).or_default();
-            segments.entry(place.base).or_default().push((place.position, *bytes));
-        }
-    }
-    found
 }
 
 /// Puts the records of one log into its segments; says how many.

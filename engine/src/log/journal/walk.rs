@@ -2,8 +2,7 @@
 //! crash at any moment, and a crash is never taken for damage.
 
 use super::block::{Block, Kind, PLACE_LEN, Place};
-use super::image::Image;
-use super::read::read_journal;
+use super::read::records_of;
 use super::ring::{Ring, Room};
 use crate::io::sim::Rng;
 use crate::log::limits::{BLOCK_BYTES, JOURNAL_REGIONS};
@@ -117,12 +116,11 @@ impl Walk {
                 }
             }
         }
-        let left = Image::of(&left);
-        let live = read_journal(&left).unwrap_or_else(|damage| panic!("{damage:?} after a crash"));
+        let live = records_of(&left).unwrap_or_else(|damage| panic!("{damage:?} after a crash"));
         let mut found: BTreeMap<u8, u64> = BTreeMap::new();
-        for record in live {
-            let upto = record.place.position + record.bytes.len() as u64;
-            let known = found.entry(record.place.uid[0]).or_default();
+        for (place, bytes) in live {
+            let upto = place.position + bytes.len() as u64;
+            let known = found.entry(place.uid[0]).or_default();
             *known = upto.max(*known);
         }
         for (n, &(_, durable, flushed)) in self.logs.iter().enumerate() {

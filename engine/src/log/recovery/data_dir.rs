@@ -5,8 +5,8 @@ use crate::io::{DirEntry, Op};
 use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::config::LogName;
 use crate::log::copies::TopicSeal;
-use crate::log::journal::{Image, load, recreate, replay};
-use crate::log::limits::STATE_BYTES_MAX;
+use crate::log::journal::{Outline, load, recreate, replay};
+use crate::log::limits::{REPLAY_WINDOW_BYTES, STATE_BYTES_MAX};
 use crate::log::{check_version, kafka_files, names, set, tasks};
 use crate::shard::Io;
 use std::cmp::Reverse;
@@ -130,6 +130,12 @@ impl DataDirError {
 
 /// Lists a data folder, removes what was abandoned, and takes the clean mark: a crash from here on is one.
 pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError> {
+    scan_data_dir_within(io, path, REPLAY_WINDOW_BYTES).await
+}
+
+/// As [`scan_data_dir`], holding `window_bytes` of a journal at a time. The replay needs up to three times that much memory, and
+/// flushes less with more.
+pub async fn scan_data_dir_within(io: &Io, path: &Path, window_bytes: usize) -> Result<DataDir, DataDirError> {
     let failed = |error| DataDirError::Io { path: path.to_owned(), error };
     let mut entries = tasks::list(io, path).await.map_err(failed)?;
     let journals = journals(io, path).await?;
@@ -215,7 +221,7 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
             unknown.insert(log.partition, log.name.dir.clone());
         }
     }
-    replay(io, journals, &logs, &unknown).await?;
+    replay(io, journals, &logs, &unknown, window_bytes).await?;
     unfinished_journals(io, path).await.map_err(failed)?;
     Ok(found)
 }
@@ -230,7 +236,7 @@ async fn look_at_all(io: &Io, logs: &[FoundLog]) -> Vec<Looked> {
 }
 
 /// The directory's journal, or those that an earlier release wrote here, one per shard.
-async fn journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, Image)>, DataDirError> {
+async fn journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, Outline)>, DataDirError> {
     let private = names::private(data);
     let mut journals = Vec::new();
     let entries = match tasks::list(io, &private).await {

@@ -3,7 +3,7 @@
 use super::{Advice, Verified, log_folder};
 use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::copies::{first_difference, open_copy};
-use crate::log::journal::{Image, JournalDamage, read_journal};
+use crate::log::journal::{JournalDamage, Outline, read_journal};
 use crate::log::limits::STATE_BYTES_MAX;
 use crate::log::recovery::Promised;
 use crate::log::versions::check_journal_version;
@@ -123,7 +123,7 @@ async fn checkpoint(io: &Io, path: &Path, promises: &mut Promises, verified: &mu
 
 /// A killed broker leaves one; the next start puts what it holds into the segments.
 async fn journal(io: &Io, path: &Path, promises: &mut Promises, verified: &mut Verified) {
-    let file = match Image::load(io, path).await {
+    let file = match Outline::load(io, path).await {
         Ok(file) => file,
         Err(error) => return verified.note_unreadable(path, &error),
     };
@@ -133,8 +133,11 @@ async fn journal(io: &Io, path: &Path, promises: &mut Promises, verified: &mut V
     }
     match read_journal(&file) {
         Ok(live) => {
-            promises.in_journal.extend(live.iter().map(|one| (one.place.uid, one.place.partition)));
-            let new_logs = live.iter().filter_map(|one| one.creation).filter(|creation| creation.is_with_log);
+            match live.logs(io).await {
+                Ok(logs) => promises.in_journal.extend(logs),
+                Err(error) => verified.note_unreadable(path, &error),
+            }
+            let new_logs = live.creations.iter().map(|(_, creation)| creation).filter(|creation| creation.is_with_log);
             promises.uncreated.extend(new_logs.map(|creation| creation.dir.to_owned()));
         }
         Err(JournalDamage { position, sequence }) => {

@@ -69,7 +69,7 @@ pub enum Command {
     /// Run it on a stopped broker, for partitions reported by `verify` or at startup. The missing offsets are not reused, and consumers
     /// skip them; the remaining records are kept. Exits with 0 on success, 2 on failure.
     AcceptLoss {
-        /// Partition directories, as in LOG-DIR/TOPIC-PARTITION.
+        /// Partition directories, as in LOG-DIR/TOPIC-PARTITION; or a lost or corrupt journal, as in LOG-DIR/.ringlog/journal-0.rjnl.
         #[arg(required = true, value_name = "DIR")]
         folders: Vec<PathBuf>,
     },

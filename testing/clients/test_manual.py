@@ -30,6 +30,8 @@ GETTING_STARTED, CLUSTER, RECOVERY = PAGES = "getting-started.md", "cluster.md",
 NOT_RUN = {
     (RECOVERY, "If every metadata log is damaged", "ringlog cluster recover server.properties --merge from-node2,from-node3"):
         "test_cluster_faults.py damages the logs and runs it",
+    (RECOVERY, "Lost journal device", "ringlog accept-loss /var/lib/ringlog/.ringlog/journal-0.rjnl"):
+        "test_write_path.py removes the journal and runs it",
 }
 #: The (page, section) pairs that have a test.
 FOLLOWED = set()

@@ -1,14 +1,16 @@
 """What a request costs on many shards, in operations, and a journal on another device. If this breaks, more cores make a broker slower
 on a capped disk, or a release that does not know such a journal starts without its records."""
 import os
+import shutil
 import subprocess
 
 import needs
 import pytest
 import servers
-from confluent_kafka import Producer
+from admin_calls import commit_for_group, committed_offset
+from confluent_kafka import Producer, TopicPartition
 from ours import ours
-from traffic import read_topic
+from traffic import read_to_ends, read_topic
 from watched import Watched, create, series
 
 pytestmark = pytest.mark.ours
@@ -111,6 +113,32 @@ def test_a_journal_on_another_device_waits_for_its_level_and_is_needed_after_a_c
     (tmp_path / "unmounted").rename(journal)
     broker.start()
     assert len(list(read_topic(broker.client, "t", 16))) == records
+
+
+def test_a_lost_journal_is_given_up_without_reusing_an_offset(crashed):
+    broker, journal, records = crashed
+    broker.start()
+    create(broker.address, ["new"], 1)
+    commit_for_group(broker.client, "g", [TopicPartition("t", 0, 1)])
+    position = records // 16 + write_until_journaled(broker, 16)
+    broker.kill()
+    link = broker.folder / ".ringlog/journal-0.rjnl"
+    assert "intact" in ours("accept-loss", link, code=2).err
+
+    shutil.rmtree(journal.parent)
+    journal.parent.mkdir()
+    assert "Lost journal device" in refusal(broker, servers.BINARY)
+    assert b"new-0: the records from offset 0 to 999999999 are given up" in ours("accept-loss", link).out
+    broker.start()
+    write_rounds(broker, 1, 16)
+
+    # A consumer that had read everything gets the new records.
+    new = list(read_to_ends(broker.client, "t", dict.fromkeys(range(16), 10**9), start=position))
+    assert sorted(message.partition() for message in new) == list(range(16))
+    commit_for_group(broker.client, "g", [TopicPartition("t", 0, 10**9)])
+    assert committed_offset(broker.client, "g", "t") == 10**9
+    assert broker.terminate() == 0
+    ours("verify", broker.folder)
 
 
 @pytest.mark.full

@@ -33,7 +33,7 @@ pub async fn accept_loss(io: &Io, dir: &Path, uid: [u8; 16], partition: i32) -> 
     Mark { gaps_below: known.gaps_below.max(end), first_dirty }.write(io, dir).await?;
     for offsets in &missing {
         tasks::unlink(io, &names::index(dir, offsets.start)).await?;
-        tasks::replace(io, &names::segment(dir, offsets.start), without_records(offsets, epoch)).await?;
+        tasks::replace(io, &names::segment(dir, offsets.start), filler(io, offsets, epoch)).await?;
     }
     Ok(missing)
 }
@@ -79,13 +79,26 @@ async fn walk(io: &Io, dir: &Path, base: i64, hints: &RecoverHints) -> io::Resul
     )))
 }
 
+/// A segment that stands for these offsets. It has the current time, because retention never gets past a segment without one.
+pub(super) fn filler(io: &Io, offsets: &Range<i64>, leader_epoch: i32) -> Vec<u8> {
+    let now_ms = io.wall().0;
+    batches_for(
+        offsets,
+        BatchHeader { leader_epoch, base_timestamp: now_ms, max_timestamp: now_ms, ..BatchHeader::EMPTY },
+    )
+}
+
 /// Batches that stand for these offsets and hold nothing.
 pub(super) fn without_records(offsets: &Range<i64>, leader_epoch: i32) -> Vec<u8> {
+    batches_for(offsets, BatchHeader { leader_epoch, ..BatchHeader::EMPTY })
+}
+
+fn batches_for(offsets: &Range<i64>, template: BatchHeader) -> Vec<u8> {
     let (mut bytes, mut base_offset) = (Vec::new(), offsets.start);
     while base_offset < offsets.end {
         let last_offset_delta = i32::try_from(offsets.end - base_offset - 1).unwrap_or(i32::MAX - 1);
         let batch_length = (HEADER_LEN - LENGTH_PREFIX_LEN) as i32;
-        let header = BatchHeader { base_offset, batch_length, leader_epoch, last_offset_delta, ..BatchHeader::EMPTY };
+        let header = BatchHeader { base_offset, batch_length, last_offset_delta, ..template };
         let mut batch = header.encode();
         seal(&mut batch);
         bytes.extend_from_slice(&batch);

@@ -98,6 +98,12 @@ pub(super) const JOURNAL_BYTES_MIN: u64 = 128 << 10;
 /// The largest journal that every release can replay.
 pub(super) const JOURNAL_BYTES_MAX: u64 = 256 << 20;
 
+/// The offsets that each log skips when a journal is given up. An uncompressed record takes seven bytes at least, and this allows for
+/// more than three records per byte. Twice as many still fit into one segment.
+pub(super) const LOST_JOURNAL_OFFSETS: i64 = 1_000_000_000;
+const _: () =
+    assert!(LOST_JOURNAL_OFFSETS as u64 > 3 * JOURNAL_BYTES_MAX && LOST_JOURNAL_OFFSETS < i32::MAX as i64 / 2);
+
 /// How much of a journal a replay holds at a time, unless it is given a budget.
 pub(super) const REPLAY_WINDOW_BYTES: usize = 16 << 20;
 

@@ -70,6 +70,7 @@ mod recovery;
 mod accept;
 mod at_rest;
 mod hand_back;
+mod lost_journal;
 
 mod dump;
 mod verify;
@@ -90,6 +91,7 @@ pub use event::{Append, AppendError, AppendInfo, LeasedAppend, LogEvent, LogOffs
 pub use hand_back::{remove_at_once, remove_our_files, remove_private_folder};
 pub use index::{IndexEntry, SegmentIndex};
 pub use kafka_files::{base64_url, offsets as offsets_of_text, offsets_text, topic_id as topic_id_of_text};
+pub use lost_journal::accept_journal_loss;
 pub use names::{CATALOG, COPY, is_log_folder, log_of_folder, stray_folder};
 pub use policy::CommitPolicy;
 pub use reader::{Read, ReadPlan, TimeHit};

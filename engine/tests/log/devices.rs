@@ -1,9 +1,12 @@
 //! Several shards on one disk. If these break, more cores mean more disk operations, or one shard's trouble costs another's records.
 
 use crate::recorder::quiet;
-use crate::rig::{DATA, Rig, has_journal, world};
+use crate::rig::{DATA, Rig, UID, block_on, has_journal, world};
 use engine::io::sim::{OpKind, SimWorld};
-use engine::log::{CommitPolicy, Devices, Durability, LogConfig, LogEvent, LogId, LogLimits, LogName};
+use engine::log::{
+    CommitPolicy, Devices, Durability, LogConfig, LogEvent, LogId, LogLimits, LogName, accept_journal_loss,
+};
+use engine::shard::Io;
 use std::path::Path;
 use std::time::Duration;
 
@@ -386,4 +389,65 @@ fn a_journal_on_another_device_is_replayed_and_is_needed_for_a_start() {
         rig.check_whole(id);
     }
     assert!(rig.logs.len() == 4 && !has_journal(&world));
+}
+
+/// Gives up the journal for the four partitions, and for a fifth that has no directory.
+fn give_up_journal(world: &SimWorld, turns: usize) -> Result<(), String> {
+    let io = Io::new(Box::new(world.restart()));
+    let task_io = io.clone();
+    let result = block_on(&io, turns, async move {
+        let logs = Vec::from_iter((0..5).map(|partition| (format!("/data/t-{partition}").into(), UID, partition)));
+        let given_up = accept_journal_loss(&task_io, Path::new("/data/.ringlog/journal-0.rjnl"), &logs).await;
+        given_up.map(drop).map_err(|error| error.to_string())
+    });
+    world.crash();
+    io.abandon_tasks();
+    result
+}
+
+#[test]
+fn no_offset_is_reused_after_a_lost_journal_is_given_up_even_at_a_second_attempt() {
+    for turns in (0..120).step_by(17) {
+        let world = crashed_with_an_external_journal();
+        assert!(give_up_journal(&world, 100_000).is_err_and(|error| error.contains("intact")));
+
+        let is_ours = |path: &Path| path.to_string_lossy().starts_with("/journals/ours-");
+        let (journal, _) = world.fs_list().into_iter().find(|(path, _)| is_ours(path)).unwrap();
+        world.remove_file(journal).unwrap();
+        let _ = give_up_journal(&world, turns);
+        if has_journal(&world) {
+            give_up_journal(&world, 100_000).unwrap();
+        }
+
+        let mut rig = Rig::simulated(&world, &config(), limits());
+        for partition in 0..5 {
+            let id = rig.logs[&format!("t-{partition}")];
+            assert!(rig.set().offsets(id).end >= 1_000_000_000, "{:?}", rig.reports);
+            rig.write(id, 1, 100);
+            let batches = rig.map_batches(id, |batch| (batch.base_offset(), batch.next_offset()));
+            assert!(batches[0].0 == 0 && batches.windows(2).all(|pair| pair[0].1 == pair[1].0), "{batches:?}");
+        }
+    }
+}
+
+#[test]
+fn a_journal_that_is_given_up_neither_destroys_other_batches_nor_stops_retention() {
+    let world = crashed_with_an_external_journal();
+    let is_ours = |path: &Path| path.to_string_lossy().starts_with("/journals/ours-");
+    world.remove_file(world.fs_list().into_iter().find(|(path, _)| is_ours(path)).unwrap().0).unwrap();
+    let segment = "/data/t-0/00000000000000000000.log";
+    let mut bytes = world.read_file(segment).unwrap();
+    bytes[80] ^= 1;
+    world.write_file(segment, &bytes).unwrap();
+    give_up_journal(&world, 100_000).unwrap();
+
+    let is_kept = |path: &Path| path.to_string_lossy().starts_with("/data/t-0.") && path.ends_with(&segment[10..]);
+    let (kept, _) = world.fs_list().into_iter().find(|(path, _)| is_kept(path)).unwrap();
+    assert_eq!(world.read_file(kept).unwrap()[..200], bytes[..200]);
+
+    let limits = LogLimits { retention_check_ms: 50, ..limits() };
+    let (mut rig, id) = Rig::simulated(&world, &LogConfig { retention_ms: 1, ..config() }, limits).with_log("t-0");
+    rig.write(id, 1, 100);
+    rig.pass(1_000);
+    assert!(rig.set().offsets(id).start > 1_000_000_000);
 }

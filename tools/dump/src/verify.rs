@@ -4,15 +4,16 @@
 
 use crate::Outcome;
 use cli::progress::{Progress, Signs};
-use engine::log::{Advice, Finding, TopicSeal, Verified, accept_loss, log_of_folder, verify};
-use node_storage::data_dir;
+use engine::log::{Advice, Finding, TopicSeal, Verified, accept_journal_loss, accept_loss, log_of_folder, verify};
 use node_storage::member::is_member;
 use node_storage::metadata_log;
 use node_storage::quorum_log::FLUSHED;
 use node_storage::stopped::{self, missing_folders, node_of};
 use node_storage::sys;
+use node_storage::{data_dir, log_dirs};
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -85,9 +86,54 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
     })
 }
 
-/// Gives up what is missing of these partitions, by their folders, and says what that was.
+/// Gives up what is missing of these partitions, by their folders, or these lost journals, and says what that was.
 pub fn accept_all(folders: &[PathBuf]) -> Outcome {
-    worst_of(folders, |folder| accept_one(folder).map(|()| Outcome::Sound))
+    worst_of(folders, |path| {
+        let is_journal = path.extension().is_some_and(|extension| extension == "rjnl");
+        let accepted = if is_journal { accept_journal(path) } else { accept_one(path) };
+        accepted.map(|()| Outcome::Sound)
+    })
+}
+
+fn accept_journal(journal: &Path) -> Result<(), String> {
+    let journal = journal.canonicalize().map_err(|error| error.to_string())?;
+    let data = journal.parent().filter(|private| private.ends_with(".ringlog")).and_then(Path::parent);
+    let data = data.ok_or("not the journal of a log directory; expected LOG-DIR/.ringlog/journal-0.rjnl")?;
+    let lock = |dir: &Path| hold(dir)?.ok_or_else(|| format!("{} has no {LOCK}: is its disk mounted?", dir.display()));
+    let _held = lock(data)?;
+
+    let (node_id, image) = node_of(data).ok_or("the metadata cannot be read, so the partitions are unknown")?;
+    if !image.is_cluster_of(node_id) {
+        let why =
+            "other brokers or another region may have these records. Rebuild this node from an empty log directory";
+        return Err(why.to_owned());
+    }
+
+    let others = log_dirs::remembered(data);
+    let _others_held = others.iter().map(|other| lock(other)).collect::<Result<Vec<_>, _>>()?;
+    for other in &others {
+        // Its journal may have the creation of a partition. One that is lost too is given up in its turn.
+        let _ = stopped::replay_journals(other);
+    }
+
+    let mut logs = Vec::new();
+    for topic in image.topics() {
+        for (partition, _) in (0..).zip(&topic.partitions) {
+            let name = format!("{}-{partition}", topic.name);
+            if data.join(&name).exists() || !others.iter().any(|other| other.join(&name).exists()) {
+                logs.push((data.join(name), topic.id.0, partition));
+            }
+        }
+    }
+
+    let (path, task_logs) = (journal.clone(), logs.clone());
+    let given_up = stopped::run(async move |io| accept_journal_loss(io, &path, &task_logs).await);
+    for ((folder, _, _), offsets) in logs.iter().zip(given_up.map_err(|error| error.to_string())?) {
+        print_given_up(folder, offsets);
+    }
+    // A reader that has seen enough is no failure.
+    let _ = writeln!(io::stdout(), "{}: the journal is given up, and the broker can start", journal.display());
+    Ok(())
 }
 
 fn accept_one(folder: &Path) -> Result<(), String> {
@@ -107,20 +153,23 @@ fn accept_one(folder: &Path) -> Result<(), String> {
     let path = folder.clone();
     let given_up = stopped::run(async move |io| accept_loss(io, &path, uid, partition).await);
     let given_up = given_up.map_err(|error| error.to_string())?;
-    let mut out = io::stdout().lock();
     if given_up.is_empty() {
         // A reader that has seen enough is no failure.
-        let _ = writeln!(out, "{}: no segment is missing, nothing was changed", folder.display());
+        let _ = writeln!(io::stdout(), "{}: no segment is missing, nothing was changed", folder.display());
     }
+    print_given_up(&folder, given_up);
+    Ok(())
+}
+
+fn print_given_up(folder: &Path, given_up: Vec<Range<i64>>) {
     for offsets in given_up {
         let (first, last) = (offsets.start, offsets.end - 1);
         let _ = writeln!(
-            out,
+            io::stdout(),
             "{}: the records from offset {first} to {last} are given up; consumers pass over them",
             folder.display()
         );
     }
-    Ok(())
 }
 
 /// The topic id for a partition whose directory is gone. Its records are not lost if another broker has a replica.

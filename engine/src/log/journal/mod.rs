@@ -24,5 +24,5 @@ pub(super) use pins::{LogPins, Pin, Pins};
 pub(super) use queue::{Batch, Ticket};
 pub(super) use read::{JournalDamage, read_journal, unknown_version};
 pub(super) use recreate::recreate;
-pub(super) use replay::{load, replay};
+pub(super) use replay::{is_lost, load, replay};
 pub(super) use shared::{Journal, Needs, Phase, Receipt, Status, Step};

@@ -101,7 +101,7 @@ impl Outline {
         is_journal_length(self.file_bytes)
     }
 
-    async fn read(io: &Io, path: &Path) -> io::Result<Outline> {
+    pub(super) async fn read(io: &Io, path: &Path) -> io::Result<Outline> {
         let file = OpenFile::open(io, path, read_mode(io)).await?;
         let file_bytes = without_trailer(file.len);
         if file_bytes > JOURNAL_BYTES_MAX {

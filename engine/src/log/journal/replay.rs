@@ -1,14 +1,14 @@
 //! At a start: puts what the journals hold into its segments, before anybody looks at these. Doing it twice does no harm: a
 //! record says which bytes lie where, and within the life of a log (see `Place`) no other bytes ever lie there.
 
-use super::outline::Outline;
+use super::outline::{Outline, link};
 use super::read::{JournalDamage, Live, read_journal};
 use crate::io::{Op, OpenMode};
 use crate::log::compact::mark;
 use crate::log::files::OpenFile;
 use crate::log::limits::ZERO_BYTES;
 use crate::log::versions::check_journal_version;
-use crate::log::{DataDirError, names, tasks};
+use crate::log::{DataDirError, Shortage, names, tasks};
 use crate::mem::Slice;
 use crate::shard::Io;
 use std::collections::{BTreeMap, HashMap};
@@ -28,6 +28,18 @@ pub(in crate::log) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, Out
     let file = file.map_err(|error| DataDirError::Io { path: path.clone(), error })?;
     live_records(&path, &file)?;
     Ok((path, file))
+}
+
+/// Whether the journal at `path` is corrupt, or is a link to one that is missing or on a failed device.
+pub(in crate::log) async fn is_lost(io: &Io, path: &Path) -> io::Result<bool> {
+    let target = link(io, path).await?.map(|link| link.target);
+    // Another user, or a later attempt, may be able to read it.
+    let may_pass = |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied || Shortage::of(error).is_some();
+    match (Outline::read(io, target.as_deref().unwrap_or(path)).await, &target) {
+        (Ok(file), _) => check_journal_version(path, &file).map(|()| read_journal(&file).is_err()),
+        (Err(error), Some(_)) if !may_pass(&error) => Ok(true),
+        (Err(error), _) => Err(error),
+    }
 }
 
 /// Fails for a damaged journal: something that was acknowledged may have been in the part that is lost.

@@ -98,7 +98,8 @@ pub enum DataDirError {
     /// A part of a journal is not what was written.
     #[error(
         "{path}: block {sequence} of the journal, at byte {position}, is corrupt; acknowledged records may exist \
-         nowhere else. Restore the file, or move it out of the directory to start without what it holds"
+         nowhere else. Restore the file, or give it up. A broker has `ringlog accept-loss` for that: see \"Lost journal \
+         device\" in docs/recovery.md. An embedded engine opens once the file is moved away, and may then reuse offsets"
     )]
     Journal {
         /// The journal.

@@ -51,6 +51,20 @@ impl Promises {
         }
     }
 
+    /// Those of its checkpoints alone. As at a start, a corrupt one promises nothing.
+    pub(in crate::log) async fn of_checkpoints(io: &Io, data: &Path) -> io::Result<Promises> {
+        let (mut promises, private) = (Promises::default(), names::private(data));
+        for entry in tasks::list(io, &private).await?.iter().filter(|entry| entry.name.ends_with(names::CHECKPOINT)) {
+            let path = private.join(&entry.name);
+            let file = tasks::read_whole(io, &path, STATE_BYTES_MAX).await?;
+            check_version(&path, &file)?;
+            if let Ok((file, _)) = CheckpointFile::from_file(&file) {
+                promises.add(&file);
+            }
+        }
+        Ok(promises)
+    }
+
     /// A journal has more of the log than its segments.
     pub(in crate::log) fn is_in_journal(&self, uid: [u8; 16], partition: i32) -> bool {
         self.in_journal.contains(&(uid, partition))

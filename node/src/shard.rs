@@ -390,6 +390,10 @@ impl Shard {
                     quiet = false;
                 }
             }
+            while let Some(id) = self.broker.store_mut().logs.poll_checkpointed_start() {
+                self.broker.handle_checkpointed_start(store::broker_id(id), now);
+                quiet = false;
+            }
             if quiet {
                 return;
             }

@@ -424,6 +424,10 @@ impl Store for EngineStore {
         self.logs.advance_start(engine_id(log), to);
     }
 
+    fn previous_start(&self, log: LogId) -> Option<i64> {
+        self.logs.previous_start(engine_id(log))
+    }
+
     fn end_of_epoch(&self, log: LogId, epoch: i32) -> Option<(i32, i64)> {
         self.logs.end_offset_for_epoch(engine_id(log), epoch)
     }

@@ -4,6 +4,7 @@ use crate::rig::{
     Rig, UID, limits, new_log, on_a_log_with, on_a_new_log, on_every_driver, small, stored_batch, verify, world,
     write_topic_id,
 };
+use engine::io::sim::SimWorld;
 use engine::log::{Durability, LogConfig, LogEvent, LogLimits, LogSet, Read, ShardDir};
 use std::path::Path;
 
@@ -173,6 +174,24 @@ fn delete_records_moves_the_start_and_frees_whole_segments() {
         assert_eq!(rig.set().offsets(id).start, 150, "the start survives");
         rig.check_whole(id);
     });
+}
+
+#[test]
+fn a_start_survives_a_power_cut_once_there_is_no_previous_one() {
+    for seed in 0..10 {
+        let (world, mut rig, id) = new_log(seed, small(), limits());
+        rig.write_many(id, 10, 1, 100);
+        rig.set().advance_start(id, 4);
+        // The second move comes while the first one's checkpoint is being written.
+        rig.turns(1 + seed);
+        rig.set().advance_start(id, 7);
+        assert!(rig.set().previous_start(id).is_some_and(|start| start <= 4));
+
+        rig.until("the checkpoint", |rig| rig.set().previous_start(id).is_none());
+        assert_eq!(rig.set().poll_checkpointed_start(), Some(id));
+        let (mut rig, id) = rig.restart_after(SimWorld::crash, &world).with_log("t-0");
+        assert_eq!(rig.set().offsets(id).start, 7, "seed {seed}");
+    }
 }
 
 #[test]

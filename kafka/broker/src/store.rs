@@ -372,6 +372,11 @@ pub trait Store {
     fn offsets(&self, log: LogId) -> LogOffsets;
     /// Raises the first readable offset (DeleteRecords). Never lowers it.
     fn advance_start(&mut self, log: LogId, to: i64);
+    /// The start offset that a crash would bring back, until the current one is durable. The host calls
+    /// [`Broker::handle_checkpointed_start`](crate::Broker::handle_checkpointed_start) when it rises or ends.
+    fn previous_start(&self, _log: LogId) -> Option<i64> {
+        None
+    }
     /// The largest epoch not above `epoch`, and the first offset past it. `None` when nothing that old is known.
     fn end_of_epoch(&self, log: LogId, epoch: i32) -> Option<(i32, i64)>;
     /// The largest timestamp in the log and the offset of the batch that holds it.

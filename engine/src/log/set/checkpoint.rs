@@ -4,6 +4,7 @@ use super::LogSet;
 use super::dirs::DirState;
 use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::config::LogId;
+use crate::log::limits::SHORT_RETRY_MS;
 use crate::log::names;
 use crate::log::state::{Health, Log};
 use crate::log::tasks::{self, CheckpointJob, SharedCheckpoint};
@@ -20,7 +21,10 @@ impl LogSet {
     pub fn set_missing_start(&mut self, id: LogId, start: Option<i64>) {
         let Some(log) = self.log_mut(id) else { return };
         assert!(start.is_none_or(|start| start < log.start), "{start:?} is not below the log's start {}", log.start);
-        log.missing_start = start;
+        if start.unwrap_or(log.start) > log.intended_start() {
+            self.note_rising_start(id);
+        }
+        self.log_mut(id).into_iter().for_each(|log| log.missing_start = start);
         self.note_checkpoint(id);
     }
 
@@ -43,13 +47,15 @@ impl LogSet {
 
     /// Starts every checkpoint that is due.
     pub(super) fn write_checkpoints(&mut self) {
+        self.take_written_starts();
         if self.closing.get() {
             // The clean stop writes the last one; two that replace the same file would tear it.
             self.dirs.iter_mut().for_each(|dir| dir.checkpoint_at = None);
             return;
         }
+        let retry_ms = self.limits.checkpoint_ms.min(if self.starts.are_pending() { SHORT_RETRY_MS } else { u64::MAX });
         for dir in self.dirs.iter_mut().filter(|dir| dir.checkpoint_failed.get() && !dir.checkpointing.get()) {
-            dir.checkpoint_at.get_or_insert(self.now.plus_millis(self.limits.checkpoint_ms));
+            dir.checkpoint_at.get_or_insert(self.now.plus_millis(retry_ms));
         }
         let due = |dir: &&DirState| dir.checkpoint_at.is_some_and(|at| at <= self.now) && !dir.checkpointing.get();
         let due: Vec<_> = self.dirs.iter().filter(due).map(|dir| dir.path.clone()).collect();
@@ -65,9 +71,13 @@ impl LogSet {
         dir.checkpoint_at = None;
         dir.checkpointing.set(true);
         let (flag, failed) = (Rc::clone(&dir.checkpointing), Rc::clone(&dir.checkpoint_failed));
+        let (starts, written_starts) = (self.pending_starts(&data), Rc::clone(&self.starts.written));
         let io = self.io.clone();
         self.io.spawn(async move {
             let written = job.run(&io).await;
+            if written.is_ok() {
+                written_starts.borrow_mut().extend(starts);
+            }
             for marker in markers.iter().filter(|_| written.is_ok()) {
                 // One that stays is removed after the next start.
                 let _ = tasks::unlink(&io, marker).await;

@@ -28,6 +28,7 @@ mod scrub;
 mod seal;
 mod shutdown;
 mod snapshot;
+mod start;
 mod truncate;
 mod verbatim;
 mod write_back;
@@ -152,6 +153,7 @@ pub struct LogSet {
     file_check: file_check::FileCheck,
     relocations: relocate::Pace,
     compacting: compact::Compacting,
+    starts: start::Starts,
     suspects: Suspects,
     repair_events: exchange::Events,
     /// Logs that refuse appends because the system is short of something.
@@ -269,6 +271,7 @@ impl LogSet {
             readbacks: readback::Readbacks::default(),
             relocations,
             compacting,
+            starts: start::Starts::default(),
             suspects: Suspects::default(),
             repair_events: Rc::default(),
             short: BTreeSet::new(),

@@ -200,18 +200,18 @@ impl LogSet {
     }
 
     /// Raises the first readable offset (DeleteRecords); never lowers it, never past what is durable or into a suffix
-    /// that is being removed. Whole segments below are removed.
+    /// that is being removed. Whole segments below are removed. It is durable once there is no [`LogSet::previous_start`].
     pub fn advance_start(&mut self, id: LogId, new_start: i64) {
         let Some(log) = self.log_mut(id) else { return };
         let to = new_start.min(log.start_max());
         if to > log.start {
             self.move_start(id, to);
             self.remove_below_start(id);
-            self.checkpoint_now(id);
         }
     }
 
     pub(super) fn move_start(&mut self, id: LogId, start: i64) {
+        self.note_rising_start(id);
         let Some(log) = self.any_log_mut(id) else { return };
         (log.start, log.missing_start) = (start, None);
         log.epochs.truncate_prefix(start);

@@ -88,7 +88,7 @@ impl<S: Store> Partitions<S> {
             fetch_offset: partition.offsets.end.max(follower.first_offset),
             flushed_offset: partition.offsets.durable.max(follower.first_offset),
             last_fetched_epoch,
-            log_start_offset: partition.offsets.start,
+            log_start_offset: partition.offsets.start.min(self.store.previous_start(partition.log).unwrap_or(i64::MAX)),
             high_watermark: follower.told,
             ..FetchPartition::default()
         })

@@ -19,7 +19,8 @@ impl<S: Store> Partitions<S> {
         let Some(partition) = self.by_key.get_mut(&key).filter(|partition| partition.is_serving()) else { return };
         let committed = match &partition.role {
             Role::Leader(leader) => {
-                let start = leader.lowest_start(partition.intended_start());
+                let previous = self.store.previous_start(partition.log).unwrap_or(i64::MAX);
+                let start = leader.lowest_start(partition.intended_start().min(previous));
                 let deleted = partition.deleting.extract_if(.., |(_, offset)| *offset <= start);
                 self.outputs
                     .extend(deleted.map(|(ticket, _)| super::PartitionOutput::Tell(ticket, Tell::Deleted(Ok(start)))));

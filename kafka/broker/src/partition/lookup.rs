@@ -4,7 +4,7 @@ use super::ask::{Fetcher, ListAsk, Listed, PartTicket, Tell};
 use super::disk::DiskWait;
 use super::read::{end_of_epoch, fault_code};
 use super::replay::joined;
-use super::state::{Partition, Waiter, wait};
+use super::state::{Partition, Role, Waiter, wait};
 use super::{PartitionKey, Partitions};
 use crate::io::ReadFault;
 use crate::limits::LOOKUP_BYTES;
@@ -111,7 +111,7 @@ impl<S: Store> Partitions<S> {
         self.tell(ticket, Tell::Segments(listed));
     }
 
-    /// Raises the log's start; the ticket is told when all replicas in sync have.
+    /// Raises the log's start; the ticket is told when all replicas in sync have, durably.
     pub(super) fn delete_records(&mut self, ticket: PartTicket, key: PartitionKey, offset: i64) {
         let Some(partition) = self.by_key.get_mut(&key) else {
             return self.tell(ticket, Tell::Deleted(Err(self.absent())));
@@ -151,6 +151,14 @@ impl<S: Store> Partitions<S> {
         self.raise_missing_start(key, to);
         self.commit(key);
         self.wake(key);
+    }
+
+    /// A higher start is durable now, which DeleteRecords may be waiting for, here or at the leader.
+    pub(crate) fn start_checkpointed(&mut self, key: PartitionKey) {
+        if self.by_key.get_mut(&key).is_some_and(|partition| matches!(partition.role, Role::Follower(_))) {
+            self.progressed.insert(key);
+        }
+        self.commit(key);
     }
 
     /// Finds where an epoch ended.

@@ -218,6 +218,16 @@ impl<S: Store> Broker<S> {
         self.settle();
     }
 
+    /// The log's [`Store::previous_start`] has risen or ended.
+    pub fn handle_checkpointed_start(&mut self, log: crate::store::LogId, now: Now) {
+        self.begin_input(now);
+        if let Some(key) = self.partitions.key_of(log) {
+            self.partitions.start_checkpointed(key);
+            self.drain_partitions();
+        }
+        self.settle();
+    }
+
     /// A connection goes to another shard. None of its requests is under way; later answers to it would be lost.
     pub fn depart(&mut self, conn: ConnId) -> Option<MovedState> {
         let known = self.connections.remove(conn)?;

@@ -98,8 +98,14 @@ async fn delete_records(me: &mut Actor, leader: i32, key: PartitionKey) -> Check
     tracing::info!("{name}-{} is to start at {offset}", key.index);
 
     let request = DeleteRecordsRequest { timeout_ms: TIMEOUT_MS, ..requests::delete_records(&name, key.index, offset) };
+    let asked_at = me.now();
     let Some(answer) = me.ask(leader, 2, &request).await? else { return Ok(()) };
     let result = &answer.read().topics[0].partitions[0];
+    // A checkpoint that a fault has failed is retried only a while after that has ended.
+    let was_troubled = me.scene.calm_since.get().is_none_or(|since| since > asked_at);
+    if result.error_code == ErrorCode::RequestTimedOut.code() && was_troubled {
+        return Ok(());
+    }
     // A new leader's high watermark may be behind, and a restart may have lost the records.
     if result.error_code != ErrorCode::OffsetOutOfRange.code() && me.succeeded_for(key, result.error_code)? {
         me.scene.log(key).starts_at(result.low_watermark, &known)?;

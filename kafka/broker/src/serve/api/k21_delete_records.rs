@@ -4,7 +4,7 @@
 //! as it is then. An offset above the high watermark or below -1 is OFFSET_OUT_OF_RANGE, an internal topic
 //! INVALID_TOPIC_EXCEPTION, a topic that is compacted and not deleted, or in a follower region, POLICY_VIOLATION.
 //!
-//! KIPs: 107. Deviations: the answer waits for the replicas in sync; in Kafka, for all that run.
+//! KIPs: 107. Deviations: the answer waits until the start is durable on the replicas in sync. Kafka waits for all that run, and for no flush.
 
 use crate::metadata::TopicImage;
 use crate::partition::ask::{Ask, Tell};
@@ -18,23 +18,28 @@ use protocol::messages::delete_records::{
 use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 
+/// The least timeout for partitions with one replica. Kafka responds for those without waiting, so clients may send none.
+const FLUSH_MS: i32 = 30_000;
+
 /// Raises the starts of the partitions that one request names.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DeleteRecordsRequest::decode)?;
-    let mut parts = Parts::new();
+    let (mut parts, mut is_replicated) = (Parts::new(), false);
     for asked in &body.topics {
         parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
         let topic = broker.access(request).topic_ref(&asked.name).and_then(deletable);
         for partition in &asked.partitions {
             let place = topic.and_then(|topic| broker.locate(topic, partition.partition_index));
+            let state = topic.ok().and_then(|topic| topic.partition(partition.partition_index));
+            is_replicated |= state.is_some_and(|state| state.replicas.len() > 1);
             match place {
                 Err(code) => parts.told(partition.partition_index, Tell::Deleted(Err(code))),
                 Ok((owner, key)) => parts.ask(owner, key, Ask::DeleteRecords { offset: partition.offset }),
             }
         }
     }
-    let deadline_ms =
-        broker.image.has_peers().then(|| broker.now.mono_ms + u64::from(body.timeout_ms.max(0).unsigned_abs()));
+    let timeout_ms = body.timeout_ms.max(if is_replicated { 0 } else { FLUSH_MS });
+    let deadline_ms = Some(broker.now.mono_ms + u64::from(timeout_ms.unsigned_abs()));
     let kind = GatherKind::DeleteRecords(Box::new(Requester::new(&request.client, &request.header)));
     broker.gather(request.origin, &request.header, deadline_ms, parts, kind);
     Ok(())

@@ -433,6 +433,7 @@ fn settings(
             clean_backoff_ms: Some(config.clean_backoff_ms),
             clean_keys_bytes: cleaner.keys_bytes(config.clean_keys_bytes),
             clean_bytes_per_s: cleaner.bytes_per_s(config.clean_bytes_per_s),
+            read_files_max: crate::budget::read_files_max(live.descriptors, shards),
             ..budget.log_limits(config.retention_check_ms)
         },
         cold_bytes: budget.cold_bytes,

@@ -118,6 +118,14 @@ const FILES_DIVISOR: usize = 4;
 /// Part of the descriptors that the inter-broker listener may take from those of files, when clients have all others.
 const BROKERS_DIVISOR: usize = 16;
 
+/// Part of the descriptors that keep segments open between reads. As many may be in use by reads, which leaves half of the files' part.
+const READS_DIVISOR: usize = 4 * FILES_DIVISOR;
+
+/// How many segments each of `shards` keeps open for reading.
+pub(crate) fn read_files_max(descriptors: usize, shards: usize) -> usize {
+    (descriptors / READS_DIVISOR / shards).clamp(1, LogLimits::default().read_files_max)
+}
+
 /// How many connections a process takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionBudget {

@@ -150,7 +150,7 @@ pub(super) const SHORT_RETRY_MS: u64 = 1000;
 /// Pauses between attempts to rename a removed log's directory after an I/O error. After the last, its name is taken until a restart.
 pub(super) const RENAME_BACKOFF_MS: [u64; 4] = [10, 100, 1000, 10_000];
 
-/// How long records wait for a file that cannot be opened while others are closed for it, in milliseconds, before they are refused,
+/// How long appends and reads wait for a file that cannot be opened while others are closed for it, in milliseconds, before they fail,
 /// and the pause between two tries.
 pub(super) const OPEN_PATIENCE_MS: u64 = 1000;
 pub(super) const OPEN_PAUSE_MS: u64 = 20;

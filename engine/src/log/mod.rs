@@ -46,6 +46,7 @@ mod space;
 mod stats;
 mod writer;
 
+mod descriptors;
 mod files;
 mod index_cache;
 mod new_segment;

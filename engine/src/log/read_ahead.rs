@@ -125,6 +125,7 @@ impl Reader {
             load.end = load.end.min(cached_from.max(batch.position + load.batch_bytes as u64) + HEADER_LEN as u64);
         }
 
+        let _reading = self.reading.acquire().await;
         let is_replay = segment.read_history.was_read(batch.position) && self.is_sound(batch.log, segment);
         // The shard itself copies from the page cache, so that goes in short steps.
         let len = load.len(if is_replay { load.wanted_bytes.min(READ_BYTES) } else { load.wanted_bytes });

@@ -2,6 +2,7 @@
 //! shard's state and carried out without it; what it reads is believed only if the segment is still in service.
 
 use super::config::LogId;
+use super::descriptors::Descriptors;
 use super::event::ReadError;
 use super::files::{OpenFile, ReadFiles, Route, read_mode};
 use super::index::{HeaderRule, SegmentIndex, Start, epoch_at};
@@ -18,12 +19,14 @@ use super::tasks::read_whole;
 use crate::io::OpenMode;
 use crate::mem::{Gauge, Slice};
 use crate::shard::{Class, Io};
+use crate::time::Mono;
 use records::batch::BatchView;
 use records::batch::layout::HEADER_LEN;
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// The answer to a read.
 #[derive(Debug)]
@@ -97,6 +100,11 @@ pub(super) struct Reader {
     pub(super) io: Io,
     /// Few of these reads are in flight at a time.
     pub(super) class: Class,
+    /// Bounds the files that are open for them besides `files`. It is acquired before `class`.
+    pub(super) reading: Class,
+    pub(super) descriptors: Arc<Descriptors>,
+    /// Until then this read waits for a descriptor.
+    pub(super) patient_until: Mono,
     pub(super) scheduler: DiskScheduler,
     pub(super) cache: Rc<RefCell<ReadCache>>,
     pub(super) files: Rc<RefCell<ReadFiles>>,
@@ -285,19 +293,29 @@ impl Reader {
         let mode = if route == Route::Direct { read_mode(&self.io) } else { OpenMode::Read };
         let mut pause_ms = 1;
         loop {
-            match OpenFile::open(&self.io, &segment.path, mode).await {
+            match self.with_descriptor(async || OpenFile::open(&self.io, &segment.path, mode).await).await {
                 Err(error)
                     if error.kind() == io::ErrorKind::NotFound && segment.alive.get() && pause_ms < MISSING_MS_MAX =>
                 {
                     self.io.sleep_until(self.io.now().plus_millis(pause_ms)).await;
                     pause_ms *= 2;
                 }
-                // Files that were kept open for later reads are as good as free descriptors.
-                Err(error) if Shortage::of(&error) == Some(Shortage::Files) && self.files.borrow_mut().clear() => {
-                    self.io.sleep_until(self.io.now().plus_millis(OPEN_PAUSE_MS)).await;
-                }
                 opened => return opened,
             }
+        }
+    }
+
+    /// Repeats `open` while it finds no descriptor and the shards close their idle files.
+    async fn with_descriptor<T>(&self, open: impl AsyncFn() -> io::Result<T>) -> io::Result<T> {
+        let mut is_first = true;
+        loop {
+            let opened = open().await;
+            let is_patient = std::mem::take(&mut is_first) || self.io.now() < self.patient_until;
+            if !is_patient || opened.as_ref().err().and_then(Shortage::of) != Some(Shortage::Files) {
+                return opened;
+            }
+            self.descriptors.request();
+            self.io.sleep_until(self.io.now().plus_millis(OPEN_PAUSE_MS)).await;
         }
     }
 
@@ -316,7 +334,8 @@ impl Reader {
         }
         let dir = names::parent(&segment.path);
         let path = names::index(dir, segment.base);
-        let file = read_whole(&self.io, &path, INDEX_BYTES_MAX).await;
+        let _reading = self.reading.acquire().await;
+        let file = self.with_descriptor(async || read_whole(&self.io, &path, INDEX_BYTES_MAX).await).await;
         let index = file.map_err(|error| error.to_string()).and_then(|file| {
             let index = SegmentIndex::from_file(&file).map_err(|error| error.to_string())?;
             (index.base_offset == segment.base).then_some(index).ok_or("it belongs to another segment".to_owned())

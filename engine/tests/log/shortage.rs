@@ -1,9 +1,9 @@
 //! Errors that pass: no descriptors, inodes, room or memory for the moment. Whatever meets them refuses, no other log hears of it, and
 //! everything takes records again once they end, without a restart. A failed flush never passes, whatever its reason.
 
-use crate::rig::{DATA, Rig, has_journal, new_log, small, unscrubbed, world};
+use crate::rig::{DATA, Rig, has_journal, new_log, small, unscrubbed, verify, world};
 use engine::io::sim::{OpKind, SimFaults, SimWorld};
-use engine::log::{AppendError, Durability, LogConfig, LogEvent, LogId, LogLimits, Shortage};
+use engine::log::{AppendError, Durability, LogConfig, LogEvent, LogId, LogLimits, Read, Shortage};
 use libc::{EDQUOT, EMFILE, ENFILE, ENOMEM, ENOSPC};
 
 const PASSING: [i32; 5] = [ENOMEM, ENFILE, EMFILE, ENOSPC, EDQUOT];
@@ -268,4 +268,24 @@ fn retention_makes_room_on_a_full_disk() {
     rig.until_event("healing", |event| *event == LogEvent::Healed { id: new });
     everything_works(&mut rig, &[new], "after retention");
     survives_a_crash(&world, rig, &["old-1", "new-2"], "full disk");
+}
+
+#[test]
+fn a_cold_read_waits_for_a_descriptor() {
+    let (world, mut rig, id) = new_log(1, small(), unscrubbed());
+    rig.write_many(id, 100, 1, 1000);
+    rig.pass(1_000);
+    let (mut rig, id) = rig.restart_after(SimWorld::kill, &world).with_log("t-0");
+
+    world.faults(|faults| faults.short_of = EMFILE);
+    let Read::Disk(plan) = rig.set().read(id, 0, 1000, i64::MAX, true) else { panic!("nothing is in memory") };
+    let read = rig.set().read_disk(plan);
+    let result = rig.io.spawn_for_result(read);
+    rig.pass(500);
+    world.faults(SimFaults::end_all);
+    rig.until("the read", |_| result.borrow().is_some());
+    assert_eq!(verify(&result.take().unwrap().unwrap()), [(0, 0)]);
+
+    world.faults(|faults| faults.short_of = EMFILE);
+    assert!(rig.fetch(id, 99, 1000).is_err(), "it does not wait for ever");
 }

@@ -16,6 +16,7 @@ mod write_backs;
 pub(super) use allowances::{KeyMemory, KeyMemoryTicket, Pacer};
 
 use super::config::LogLimits;
+use super::descriptors::Descriptors;
 use super::journal::Journal;
 use super::policy::CommitPolicy;
 use super::scheduler::DiskScheduler;
@@ -45,6 +46,7 @@ struct Shared {
     moving: Arc<Pacer>,
     /// Each [`Vacating`] holds a clone.
     vacating: Arc<()>,
+    descriptors: Arc<Descriptors>,
 }
 
 /// Lives while a log's directory is being renamed away, until that is durable.
@@ -74,6 +76,7 @@ impl Devices {
             scrubbing,
             moving,
             vacating,
+            descriptors: Arc::default(),
         }))
     }
 
@@ -99,6 +102,10 @@ impl Devices {
 
     pub(super) fn moving(&self) -> Arc<Pacer> {
         Arc::clone(&self.0.moving)
+    }
+
+    pub(super) fn descriptors(&self) -> &Arc<Descriptors> {
+        &self.0.descriptors
     }
 
     pub(super) fn vacate_name(&self) -> Vacating {

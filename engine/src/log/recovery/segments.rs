@@ -9,6 +9,7 @@ use crate::log::index::SegmentIndex;
 use crate::log::limits::INDEX_BYTES_MAX;
 use crate::log::old_messages;
 use crate::log::scan::{Damage, ScanLimits, Scanned, Stop, read_begun, scan_segment};
+use crate::log::shortage::Shortage;
 use crate::log::{names, tasks};
 use crate::shard::Io;
 use records::batch::{BatchView, ProducerBatch};
@@ -281,6 +282,7 @@ impl Walk<'_> {
                 Ok(index) => format!("index of the segment at {}: rebuilt", index.base_offset),
                 Err(error) => format!("index, {error}: rebuilt"),
             },
+            Err(error) if Shortage::of(&error) == Some(Shortage::Files) => return Err(error),
             Err(error) => format!("index, {error}: rebuilt"),
         };
         opened.report.push(Repair::rebuild(path, reason));

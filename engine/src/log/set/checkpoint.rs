@@ -6,10 +6,12 @@ use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::config::LogId;
 use crate::log::limits::SHORT_RETRY_MS;
 use crate::log::names;
+use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log};
 use crate::log::tasks::{self, CheckpointJob, SharedCheckpoint};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 
 impl LogSet {
     /// What [`LogSet::set_missing_start`] was last given, until the log's start moves.
@@ -72,11 +74,13 @@ impl LogSet {
         dir.checkpointing.set(true);
         let (flag, failed) = (Rc::clone(&dir.checkpointing), Rc::clone(&dir.checkpoint_failed));
         let (starts, written_starts) = (self.pending_starts(&data), Rc::clone(&self.starts.written));
-        let io = self.io.clone();
+        let (io, descriptors) = (self.io.clone(), Arc::clone(self.devices.descriptors()));
         self.io.spawn(async move {
             let written = job.run(&io).await;
-            if written.is_ok() {
-                written_starts.borrow_mut().extend(starts);
+            match &written {
+                Ok(()) => written_starts.borrow_mut().extend(starts),
+                Err(error) if Shortage::of(error) == Some(Shortage::Files) => descriptors.request(),
+                Err(_) => {}
             }
             for marker in markers.iter().filter(|_| written.is_ok()) {
                 // One that stays is removed after the next start.

@@ -43,6 +43,7 @@ impl LogSet {
     pub(super) fn trouble(&mut self, id: LogId, trouble: Trouble) {
         let Some(shortage) = trouble.shortage() else { return self.fence(id, &trouble) };
         if shortage == Shortage::Files {
+            self.devices.descriptors().request();
             self.give_back_files();
         }
         let Some(log) = self.any_log_mut(id) else { return };
@@ -82,6 +83,15 @@ impl LogSet {
             self.trouble(id, trouble);
         }
         waits
+    }
+
+    /// Closes idle files if any shard has found no descriptor.
+    pub(super) fn serve_descriptor_requests(&mut self) {
+        let requests = self.devices.descriptors().requests();
+        // A shutdown restores a lost file from its descriptor.
+        if std::mem::replace(&mut self.descriptor_requests, requests) != requests && !self.closing.get() {
+            self.give_back_files();
+        }
     }
 
     /// The log refuses from now on. The operator is told once, however many others meet the same.

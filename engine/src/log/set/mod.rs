@@ -113,6 +113,10 @@ pub struct LogSet {
     outcomes: Rc<RefCell<VecDeque<Outcome>>>,
     background: Class,
     catch_up: Class,
+    /// Cold reads that use a descriptor.
+    reading: Class,
+    /// The [requests](super::descriptors::Descriptors::requests) for descriptors that it has served.
+    descriptor_requests: u64,
     /// Logs that make their folders.
     beginning: Class,
     namings: create::Namings,
@@ -214,6 +218,8 @@ impl LogSet {
     pub fn sharing(devices: &Devices, io: Io, limits: LogLimits, shard: u16, dirs: Vec<ShardDir>) -> LogSet {
         let background = Class::new(&io, limits.background_ops);
         let catch_up = Class::new(&io, limits.catch_up_ops);
+        let reading = Class::new(&io, limits.read_files_max.max(1));
+        devices.descriptors().join(io.with_driver(|driver| driver.waker()));
         let begin_at_once = (BEGIN_AT_ONCE / devices.shards()).max(BEGIN_AT_ONCE_MIN);
         let beginning = Class::new(&io, begin_at_once);
         let namings = create::Namings::new((NAME_AT_ONCE / devices.shards()).max(1), begin_at_once);
@@ -244,6 +250,8 @@ impl LogSet {
             outcomes: Rc::default(),
             background,
             catch_up,
+            reading,
+            descriptor_requests: devices.descriptors().requests(),
             beginning,
             namings,
             files,
@@ -553,6 +561,7 @@ impl LogSet {
         self.now = now;
         self.wall = wall;
         self.take_outcomes();
+        self.serve_descriptor_requests();
         for dir in 0..self.dirs.len() {
             self.take_news(dir);
             self.pump_write_backs(dir);

@@ -5,12 +5,13 @@ use crate::log::chunk::Found;
 use crate::log::config::LogId;
 use crate::log::event::ReadError;
 use crate::log::index::{SegmentIndex, Start};
-use crate::log::limits::{PLAN_SEGMENTS_MAX, SHORT_RETRY_MS};
+use crate::log::limits::{OPEN_PATIENCE_MS, PLAN_SEGMENTS_MAX, SHORT_RETRY_MS};
 use crate::log::reader::{PlanSegment, Read, ReadPlan, Reader, TimeHit};
 use crate::log::state::{Health, Log, Segment, SegmentIndexState};
 use crate::log::writer::Writer;
 use crate::mem::Slice;
 use std::rc::Rc;
+use std::sync::Arc;
 
 impl LogSet {
     /// Whole batches from the one that contains `from`, none that reaches `upto` (exclusive), at most `max_bytes` unless
@@ -86,6 +87,9 @@ impl LogSet {
         Reader {
             io: self.io.clone(),
             class: self.catch_up.clone(),
+            reading: self.reading.clone(),
+            descriptors: Arc::clone(self.devices.descriptors()),
+            patient_until: self.io.now().plus_millis(OPEN_PATIENCE_MS),
             scheduler: self.scheduler_of(id),
             cache: Rc::clone(&self.read_cache),
             files,

@@ -1,7 +1,7 @@
 //! Data folders before any log in them is touched: made, proven writable, and taken for this process alone.
 
 use crate::checkpoints::PRIVATE;
-use crate::sys;
+use crate::{inode_reserve, sys};
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
@@ -176,6 +176,9 @@ impl DataDir {
             return Err(DataDirError::InUse { path, holder: "another start".to_owned() });
         }
         let attempt = is_new.then(|| Attempt { path: path.clone(), made, is_kept: AtomicBool::new(false) });
+        if let Err(error) = inode_reserve::release(&path) {
+            tracing::debug!(folder = %path.display(), %error, "no reserved inodes were released");
+        }
         let is_ours = path.join(PRIVATE).exists();
         fs::create_dir_all(path.join(PRIVATE)).map_err(|error| unusable("create its .ringlog directory", error))?;
         if !is_ours {
@@ -206,8 +209,9 @@ impl DataDir {
         self.is_adopted.then(|| self.path.join(PRIVATE))
     }
 
-    /// Keeps what was made in a new folder.
+    /// The start is not refused: keeps what was made in a new folder, and reserves inodes for the next start.
     pub fn keep(&self) {
+        reserve_inodes(&self.path);
         if let Some(attempt) = &self.attempt {
             attempt.is_kept.store(true, Ordering::Relaxed);
         }
@@ -326,8 +330,15 @@ pub fn keep_reserves(data: Vec<PathBuf>) -> io::Result<()> {
     thread::Builder::new().name("reserve".to_owned()).spawn(look).map(drop)
 }
 
+fn reserve_inodes(data: &Path) {
+    if let Err(error) = inode_reserve::fill(data) {
+        tracing::debug!(folder = %data.display(), %error, "no inodes are reserved for the next start");
+    }
+}
+
 /// An earlier start may have used the room up, and the disk has some again.
 fn reserve_again(data: &Path) {
+    reserve_inodes(data);
     let private = data.join(PRIVATE);
     if let Err(error) = sys::free_bytes(&private).and_then(|free| keep_reserve(&private, free)) {
         tracing::debug!(folder = %data.display(), %error, "no space is reserved for starting on a full disk");
@@ -361,7 +372,7 @@ fn hint(error: &io::Error) -> &'static str {
             "A file is in the way; remove it, or choose another directory with --data-dir"
         }
         io::ErrorKind::StorageFull => {
-            "The file system is full; free some space, or choose another directory with --data-dir"
+            "The file system is full; free some space or inodes (df, df -i), or choose another directory with --data-dir"
         }
         _ if error.raw_os_error() == Some(libc::EMFILE) => "Raise the limit on open files (ulimit -n)",
         _ => "Choose another directory with --data-dir",

@@ -7,6 +7,7 @@ pub mod checkpoints;
 pub mod data_dir;
 mod error;
 pub mod identity;
+mod inode_reserve;
 pub mod kafka_folder;
 pub mod log_dirs;
 pub mod lost_quorum;

@@ -12,6 +12,12 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
     Ok(stat.blocks_available().saturating_mul(stat.fragment_size()))
 }
 
+/// Likewise for inodes. `None` for a file system that does not count them.
+pub(crate) fn free_inodes(path: &Path) -> io::Result<Option<u64>> {
+    let stat = nix::sys::statvfs::statvfs(path)?;
+    Ok((stat.files() > 0).then(|| stat.files_available()))
+}
+
 /// Who holds a lock that we wanted.
 #[derive(Debug)]
 pub struct HeldBy {

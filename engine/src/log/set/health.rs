@@ -102,7 +102,7 @@ impl LogSet {
             return tracing::debug!(log = %dir.display(), %error, "{shortage}: appends are refused here, too");
         }
         let (what, until) = match shortage {
-            Shortage::Room => ("disk full", "space is available"),
+            Shortage::Room => ("disk full", "space and inodes are available"),
             Shortage::Files => (
                 "no file can be opened",
                 "files can be opened again; raise the open file limit (ulimit -n, LimitNOFILE)",

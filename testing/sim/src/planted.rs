@@ -177,6 +177,7 @@ type Script = fn() -> Checked;
 const SCRIPTS: &[(Script, &[&str])] = &[
     (scripts::power_cut_after_the_journal_wraps, &["engine: write the journal over what is needed"]),
     (scripts::power_cut_after_truncating_journaled_batches, &["engine: forget what made the journal void"]),
+    (scripts::power_cuts_before_a_new_segment_has_its_name, &["engine: forget the creations in the journal"]),
     (scripts::kill_when_a_snapshot_is_ahead_of_its_log, &["engine: keep a snapshot above the end"]),
     (
         scripts::power_cuts_in_recycled_files,

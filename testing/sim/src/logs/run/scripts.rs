@@ -28,6 +28,26 @@ pub(crate) fn power_cut_after_truncating_journaled_batches() -> Checked {
     Ok(())
 }
 
+pub(crate) fn power_cuts_before_a_new_segment_has_its_name() -> Checked {
+    let limits = LogLimits { journal_bytes: 128 << 10, journal_flushes_min: 1, spares_max: 0, ..LogLimits::default() };
+    let mut run = start(1, limits, LogConfig { segment_bytes: 4 << 10, ..LogConfig::default() })?;
+    for _ in 0..8 {
+        // These bring a journal about.
+        append_slowly(&mut run, 10)?;
+
+        let id = run.ids[NAME];
+        let segments = run.shard().set().segments(id).len();
+        while run.shard().set().segments(id).len() == segments {
+            run.take(NAME, id, |next, _| next.of_decoys(0, 0, 0))?;
+            while run.logs[NAME].durable < run.logs[NAME].end {
+                run.turn()?;
+            }
+        }
+        run.crash(true)?;
+    }
+    Ok(())
+}
+
 pub(crate) fn kill_when_a_snapshot_is_ahead_of_its_log() -> Checked {
     // The batches then take many more disk operations than the snapshot.
     let limits =

@@ -25,6 +25,7 @@ pub mod large_produce;
 pub mod limits;
 pub mod messages;
 pub mod metadata_record;
+pub mod re2;
 pub mod reader;
 pub mod region;
 pub mod shape;

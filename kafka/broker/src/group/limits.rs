@@ -71,14 +71,20 @@ pub(crate) const SHARE_INITIALIZE_BACKOFF_MS: u64 = 5_000;
 /// Attempts of one share offset reset. Each catches up with one rewind of the state; a repeated request continues from there.
 pub(crate) const SHARE_RESET_ATTEMPTS_MAX: u32 = 64;
 
-/// Bytes of a subscription's regular expression.
-pub(crate) const PATTERN_BYTES_MAX: usize = 4_096;
+/// Bytes of a regular expression. As in Kafka, it is part of a record's key.
+pub(crate) const PATTERN_BYTES_MAX: usize = RECORD_TEXT_BYTES_MAX;
 
-/// Bytes of the program that a regular expression over ASCII compiles to. With it the time for a topic's name is bounded too.
-pub(crate) const PATTERN_PROGRAM_BYTES_MAX: usize = 64 << 10;
+/// Bytes of a regular expression with Unicode classes, each of which may take milliseconds to compile.
+pub(crate) const PATTERN_UNICODE_BYTES_MAX: usize = 4_096;
 
-/// The same, for a regular expression that names classes of Unicode.
-pub(crate) const PATTERN_UNICODE_PROGRAM_BYTES_MAX: usize = 256 << 10;
+/// Bytes of the program that any regular expression may compile to. The program's size bounds the time of a match.
+pub(crate) const PATTERN_PROGRAM_BYTES: usize = 256 << 10;
+
+/// Further program bytes for each byte of the expression, so that a long list of names fits.
+pub(crate) const PATTERN_PROGRAM_BYTES_PER_BYTE: usize = 64;
+
+/// Depth of a regular expression's syntax tree. The compiler is recursive.
+pub(crate) const PATTERN_NESTING_MAX: u32 = 100;
 
 /// Different regular expressions in one group; each is matched against all topics.
 pub(crate) const PATTERNS_MAX: usize = 100;
@@ -124,4 +130,3 @@ pub(crate) const TASK_PARTITION_BYTES: usize = 32;
 
 // The current assignment of a member that has every task, in four lists, fits a batch of the default size.
 const _: () = assert!(STREAMS_TASKS_MAX * 12 + 4 * SUBTOPOLOGIES_MAX * (SUBTOPOLOGY_ID_BYTES_MAX + 16) < 1 << 20);
-const _: () = assert!(PATTERN_BYTES_MAX < SUBSCRIPTION_BYTES_MAX);

@@ -1,9 +1,13 @@
-//! Subscriptions by regular expression, with the semantics of RE2: no backreferences, no lookaround, time linear in the text
-//! whatever the pattern. A topic must match as a whole.
+//! Regular expressions with the syntax and semantics of RE2: no backreferences, no lookaround, time linear in the text whatever the
+//! pattern. A topic name or transactional id must match as a whole.
 //!
-//! Deviation: what Rust's `regex` accepts beyond RE2 (such as `[a&&b]`) is accepted.
+//! Deviation: some of what Rust's `regex` accepts beyond RE2, such as `(?x)`, is accepted.
 
-use crate::group::limits::{PATTERN_BYTES_MAX, PATTERN_PROGRAM_BYTES_MAX, PATTERN_UNICODE_PROGRAM_BYTES_MAX};
+use crate::group::limits::{
+    PATTERN_BYTES_MAX, PATTERN_NESTING_MAX, PATTERN_PROGRAM_BYTES, PATTERN_PROGRAM_BYTES_PER_BYTE,
+    PATTERN_UNICODE_BYTES_MAX,
+};
+use protocol::re2::{self, Alphabet};
 use regex::bytes::{Regex, RegexBuilder};
 
 /// Why a pattern is refused.
@@ -15,17 +19,15 @@ pub(crate) enum BadPattern {
         /// Its length.
         got: usize,
     },
-    /// It is not a regular expression of RE2.
-    #[error("the regular expression is not valid RE2: {why}")]
+    /// It is malformed, is nested too deeply, or is too long for its Unicode classes.
+    #[error("the regular expression cannot be parsed: {why}")]
     Syntax {
         /// What is wrong.
         why: String,
     },
     /// Its repetitions multiply to too much.
-    #[error(
-        "the regular expression needs a program of more than {PATTERN_UNICODE_PROGRAM_BYTES_MAX} bytes; make its repetitions shorter"
-    )]
-    Large,
+    #[error("the regular expression compiles to more than {bytes_max} bytes; lower its repetition counts")]
+    Large { bytes_max: usize },
 }
 
 /// A checked pattern.
@@ -33,13 +35,20 @@ pub(crate) enum BadPattern {
 pub(crate) struct Pattern(Regex);
 
 impl Pattern {
-    /// Checks and compiles a pattern.
+    /// Compiles a pattern for topic names.
     pub(crate) fn new(text: &str) -> Result<Pattern, BadPattern> {
+        Pattern::over(Alphabet::Ascii, text)
+    }
+
+    pub(crate) fn over(alphabet: Alphabet, text: &str) -> Result<Pattern, BadPattern> {
         if text.len() > PATTERN_BYTES_MAX {
             return Err(BadPattern::Long { got: text.len() });
         }
+        let compile = |translated: &str| compile(translated, text.len());
+        let text = re2::translate(text, alphabet);
+
         // By itself first: within the brackets below, `a)(b` would be balanced.
-        compile(text)?;
+        compile(&text)?;
         // With `(?x)` a comment may run up to the end, and would take the bracket along.
         let whole = compile(&format!(r"\A(?:{text})\z")).or_else(|_| compile(&format!("\\A(?:{text}\n)\\z")))?;
         Ok(Pattern(whole))
@@ -51,18 +60,21 @@ impl Pattern {
     }
 }
 
-/// Names of topics are ASCII, and so are RE2's `\w` and `\d`; only patterns that name Unicode's classes need its tables.
-fn compile(text: &str) -> Result<Regex, BadPattern> {
-    build(text, false, PATTERN_PROGRAM_BYTES_MAX)
-        .or_else(|_| build(text, true, PATTERN_UNICODE_PROGRAM_BYTES_MAX))
-        .map_err(|error| match error {
-            regex::Error::CompiledTooBig(_) => BadPattern::Large,
-            other => BadPattern::Syntax { why: last_line(&other.to_string()) },
-        })
-}
-
-fn build(text: &str, unicode: bool, size_max: usize) -> Result<Regex, regex::Error> {
-    RegexBuilder::new(text).unicode(unicode).size_limit(size_max).dfa_size_limit(size_max).nest_limit(64).build()
+/// Only patterns with Unicode classes need Unicode mode, which is slower to compile.
+fn compile(translated: &str, pattern_bytes: usize) -> Result<Regex, BadPattern> {
+    let bytes_max = PATTERN_PROGRAM_BYTES + PATTERN_PROGRAM_BYTES_PER_BYTE * pattern_bytes;
+    let build = |unicode| {
+        let mut builder = RegexBuilder::new(translated);
+        builder.unicode(unicode).size_limit(bytes_max).dfa_size_limit(bytes_max).nest_limit(PATTERN_NESTING_MAX).build()
+    };
+    let built = match build(false) {
+        Err(regex::Error::Syntax(_)) if pattern_bytes <= PATTERN_UNICODE_BYTES_MAX => build(true),
+        other => other,
+    };
+    built.map_err(|error| match error {
+        regex::Error::CompiledTooBig(_) => BadPattern::Large { bytes_max },
+        other => BadPattern::Syntax { why: last_line(&other.to_string()) },
+    })
 }
 
 /// The reason, behind the picture of the pattern that the error begins with.
@@ -99,8 +111,8 @@ mod tests {
         for bad in ["(", "a)(b", "[", "*a", r"(a)\1", "(?=a)b", "(?<!a)b", "a{2,1}", r"\8"] {
             assert!(matches!(Pattern::new(bad), Err(BadPattern::Syntax { .. })), "{bad}");
         }
-        assert!(matches!(Pattern::new(&"a".repeat(5_000)), Err(BadPattern::Long { got: 5_000 })));
-        assert!(matches!(Pattern::new("((a{100}){100}){100}"), Err(BadPattern::Large)));
+        assert!(matches!(Pattern::new(&"a".repeat(50_000)), Err(BadPattern::Long { got: 50_000 })));
+        assert!(matches!(Pattern::new("((a{100}){100}){100}"), Err(BadPattern::Large { .. })));
         assert!(Pattern::new(&"(".repeat(2_000)).is_err());
     }
 

@@ -12,14 +12,14 @@ use crate::txn::state::State;
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::list_transactions::{ListTransactionsRequest, ListTransactionsResponse, TransactionState};
+use protocol::re2::Alphabet;
 use std::sync::Arc;
 
 /// Asks every shard.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ListTransactionsRequest::decode)?;
-    let Ok(pattern) =
-        body.transactional_id_pattern.as_deref().filter(|text| !text.is_empty()).map(Pattern::new).transpose()
-    else {
+    let text = body.transactional_id_pattern.as_deref().filter(|text| !text.is_empty());
+    let Ok(pattern) = text.map(|text| Pattern::over(Alphabet::Unicode, text)).transpose() else {
         return answer(broker, request, &[Err(ErrorCode::InvalidRegularExpression)]);
     };
     let is_wanted = |state: &State| body.state_filters.contains(&state.name().into());

@@ -95,7 +95,7 @@ impl GroupsArgs {
 }
 
 fn validate_regex(pattern: &str, io: &mut Io<'_>) -> Outcome {
-    match regex::Regex::new(pattern) {
+    match regex::Regex::new(&protocol::re2::translate(pattern, protocol::re2::Alphabet::Ascii)) {
         Ok(_) => Ok(writeln!(io.out, "The regular expression `{pattern}` is valid.")?),
         Err(error) => {
             writeln!(io.out, "The regular expression `{pattern}` is invalid: {}.", regex_cause(&error))?;

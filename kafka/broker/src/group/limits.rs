@@ -49,10 +49,6 @@ pub(crate) const HOLD_MS_MIN: u64 = 50;
 /// before it knows its id. Kafka's `classicGroupNewMemberJoinTimeoutMs`.
 pub(crate) const NEW_MEMBER_JOIN_TIMEOUT_MS: u64 = 5 * 60 * 1000;
 
-/// Bytes of a consumer group member's subscription and of everything else that its record tells. One record must fit into a batch of
-/// `__consumer_offsets` with room to spare.
-pub(crate) const SUBSCRIPTION_BYTES_MAX: usize = 256 << 10;
-
 /// Characters of a share group member's id, as in Kafka.
 pub(crate) const SHARE_MEMBER_ID_CHARS_MAX: usize = 36;
 

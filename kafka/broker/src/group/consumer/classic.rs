@@ -6,6 +6,7 @@ use super::member::{Classic, ConsumerMember, Facts, sorted_names};
 use super::membership::Place;
 use super::migrate;
 use super::partitions::PartitionSet;
+use super::records;
 use super::state::ConsumerGroup;
 use crate::group::classic::heartbeat::HeartbeatRequest;
 use crate::group::classic::join::{JoinReply, JoinRequest, MEMBER_ID_REQUIRED_SINCE};
@@ -15,8 +16,7 @@ use crate::group::classic::sync::{SyncReply, SyncRequest};
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply, timeout_ms};
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
-use crate::group::limits::SUBSCRIPTION_BYTES_MAX;
-use crate::group::modern::{Held, Progress, Turn, newer};
+use crate::group::modern::{Held, Progress, Turn, check_id_lengths, check_member_record, newer};
 use crate::group::state::{CONSUMER, Group};
 use crate::group::timers::Timer;
 use protocol::ErrorCode;
@@ -70,7 +70,7 @@ impl ConsumerGroup {
         if &*request.protocol_type != CONSUMER || !self.supports(&request.member, &request.protocols) {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        if bytes_of(&request.protocols) > SUBSCRIPTION_BYTES_MAX {
+        if bytes_of(&request.protocols) > fx.settings.batch_bytes_max {
             return Err(ErrorCode::InvalidRequest);
         }
         if is_unnamed && request.instance.is_none() && request.version >= MEMBER_ID_REQUIRED_SINCE {
@@ -93,7 +93,10 @@ impl ConsumerGroup {
         let before = self.member_for(&id, request.instance.as_ref());
         let (facts, _) = classic_facts(fx, before.map(|member| &member.facts), request);
         let charge = before.map(|member| &member.charge);
-        fx.check_memory(&request.group, facts.bytes(&id), charge).map_err(|refused| refused.error)?;
+        check_id_lengths(facts.names.iter().map(|name| &**name))
+            .and_then(|()| check_member_record(fx, &records::member(&request.group, &id, &facts)))
+            .and_then(|()| fx.check_memory(&request.group, facts.bytes(&id), charge))
+            .map_err(|refused| refused.error)?;
         Ok((id, place))
     }
 

@@ -6,7 +6,7 @@ use super::member::{Facts, sorted_names};
 use super::membership::Place;
 use super::partitions::PartitionSet;
 use super::pattern::Pattern;
-use super::records::{assignment_epoch, group_epoch};
+use super::records::{self, assignment_epoch, group_epoch};
 use super::state::ConsumerGroup;
 use crate::Now;
 use crate::client::HeartbeatWait;
@@ -102,7 +102,7 @@ impl ConsumerHeartbeat {
         }
         modern::check_not_blank(&[("InstanceId", instance), ("RackId", rack)])?;
         modern::check_id_lengths([group, member, &*self.client_id].into_iter().chain(instance).chain(rack))?;
-        modern::check_subscription(self.names.as_deref().unwrap_or_default())
+        modern::check_id_lengths(self.names.iter().flatten().map(|name| &**name))
     }
 
     fn check_join(&self) -> Result<(), Refused> {
@@ -202,8 +202,9 @@ impl Coordinator {
         if request.epoch < JOINS || (request.epoch > JOINS && !may_grow()) {
             return Ok(());
         }
-        let bytes = request.facts(before.map(|member| &member.facts)).bytes(id);
-        self.fx.check_memory(&request.group, bytes, group.and_then(|group| group.charge_of(id, instance)))
+        let facts = request.facts(before.map(|member| &member.facts));
+        modern::check_member_record(&self.fx, &records::member(&request.group, id, &facts))?;
+        self.fx.check_memory(&request.group, facts.bytes(id), group.and_then(|group| group.charge_of(id, instance)))
     }
 
     fn consumer_beat(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {

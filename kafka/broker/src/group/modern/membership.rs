@@ -3,9 +3,11 @@
 use crate::group::commit::{CommitRequest, CommitTopic};
 use crate::group::effects::Effects;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
-use crate::group::limits::{RECORD_TEXT_BYTES_MAX, SUBSCRIPTION_BYTES_MAX};
+use crate::group::limits::RECORD_TEXT_BYTES_MAX;
+use crate::group::records::GroupRecord;
 use crate::group::timers::Timer;
 use protocol::ErrorCode;
+use protocol::batch::HEADER_LEN;
 use protocol::types::Str;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -178,7 +180,7 @@ pub(crate) fn check_size(group_type: &str, members: usize, members_max: usize) -
     Err(Refused::new(ErrorCode::GroupMaxSizeReached, message))
 }
 
-/// Refuses ids that do not fit a record.
+/// Refuses ids and topic names that Kafka could not load from a record.
 pub(crate) fn check_id_lengths<'a>(ids: impl IntoIterator<Item = &'a str>) -> Result<(), Refused> {
     let Some(long) = ids.into_iter().map(str::len).find(|len| *len > RECORD_TEXT_BYTES_MAX) else { return Ok(()) };
     Err(Refused::invalid(format!("an id has {long} bytes; at most {RECORD_TEXT_BYTES_MAX} are allowed")))
@@ -192,17 +194,15 @@ pub(crate) fn check_not_blank(fields: &[(&str, Option<&str>)]) -> Result<(), Ref
     }
 }
 
-/// Refuses topic names that do not fit a member's record.
-pub(crate) fn check_subscription(names: &[Arc<str>]) -> Result<(), Refused> {
-    let bytes: usize = names.iter().map(|name| name.len() + 4).sum();
-    if bytes > SUBSCRIPTION_BYTES_MAX {
-        return Err(Refused::invalid(format!(
-            "the subscription has {bytes} bytes of topic names; at most {SUBSCRIPTION_BYTES_MAX} are allowed"
-        )));
+/// Refuses a member whose metadata record, which holds its subscription, would not fit a batch.
+pub(crate) fn check_member_record(fx: &Effects, record: &GroupRecord) -> Result<(), Refused> {
+    let (bytes, bytes_max) = (HEADER_LEN + record.size_bytes_max(), fx.settings.batch_bytes_max);
+    if bytes <= bytes_max {
+        return Ok(());
     }
-
-    // Kafka could not load a record with a longer topic name.
-    check_id_lengths(names.iter().map(|name| &**name))
+    Err(Refused::invalid(format!(
+        "the subscription takes {bytes} bytes; max.message.bytes of __consumer_offsets allows {bytes_max}"
+    )))
 }
 
 /// Ends whatever is being waited for of a member.

@@ -12,7 +12,7 @@ mod turn;
 
 pub(crate) use membership::{
     INITIAL_EPOCH, JOINS, LEAVES, LEFT_FOR_NOW, Progress, Refused, cancel_timers, check_commit_epoch, check_epoch,
-    check_id_lengths, check_not_blank, check_size, check_subscription, find_member, newer, unreleased_instance,
+    check_id_lengths, check_member_record, check_not_blank, check_size, find_member, newer, unreleased_instance,
 };
 pub(crate) use store::{Held, Journal};
 pub(crate) use turn::{NO_TOPICS_HASH, Turn, hash_topics, partition_count};

@@ -11,8 +11,8 @@ use crate::group::effects::Reply;
 use crate::group::ids::{GroupId, MemberId, RequestTicket};
 use crate::group::limits::SHARE_MEMBER_ID_CHARS_MAX;
 use crate::group::modern::{
-    Held, JOINS, LEAVES, ModernGroup, Refused, Turn, check_epoch, check_id_lengths, check_not_blank, check_size,
-    check_subscription, newer,
+    Held, JOINS, LEAVES, ModernGroup, Refused, Turn, check_epoch, check_id_lengths, check_member_record,
+    check_not_blank, check_size, newer,
 };
 use crate::group::state::GroupKind;
 use crate::io::PartitionKey;
@@ -46,7 +46,7 @@ impl ShareHeartbeat {
         } else if self.epoch == JOINS && topics.is_empty() {
             return Err(Refused::invalid("SubscribedTopicNames must be set in first request."));
         }
-        check_subscription(topics)?;
+        check_id_lengths(topics.iter().map(|name| &**name))?;
         check_id_lengths([group, &*self.client_id].into_iter().chain(rack))
     }
 
@@ -112,6 +112,9 @@ impl Coordinator {
 
         let metadata = request.metadata(member.map_or(&MemberMetadata::default(), |member| &member.metadata));
         if *epoch != LEAVES {
+            if member.is_none_or(|member| member.metadata != metadata) {
+                check_member_record(&self.fx, &records::member(group, id, &metadata))?;
+            }
             self.fx.check_memory(group, metadata.bytes(), member.map(|member| &member.charge))?;
             if member.is_none_or(|member| member.metadata.topics != metadata.topics) {
                 // A topic that the group already reads must not lock out its members by growing.

@@ -125,7 +125,7 @@ fn invalid_heartbeats_create_no_group() {
             ShareGroupHeartbeatRequest { rack_id: Some("".into()), ..join() },
             ShareGroupHeartbeatRequest { subscribed_topic_names: Some(vec![]), ..join() },
             ShareGroupHeartbeatRequest {
-                subscribed_topic_names: Some((0..9).map(|n| long[n..].into()).collect()),
+                subscribed_topic_names: Some((0..40).map(|n| long[n..].into()).collect()),
                 ..join()
             },
         ] {

@@ -11,7 +11,9 @@ use crate::group::effects::timeout_ms;
 use crate::group::ids::{InstanceId, MemberId};
 use crate::group::modern::{Progress, Turn, partition_count};
 use crate::group::timers::Timer;
+use protocol::Uuid;
 use protocol::btree::CollectBTree;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -98,12 +100,26 @@ impl ConsumerGroup {
     pub(super) fn reconcile(&mut self, turn: &mut Turn<'_>, id: &MemberId, owned: Option<&PartitionSet>) -> bool {
         let Some(member) = self.members.get(id) else { return false };
         let nothing = PartitionSet::new();
-        let target = self.targets.get(id).map_or(&nothing, |target| target);
+        let mut target = Cow::Borrowed(self.targets.get(id).map_or(&nothing, |target| &**target));
+
+        // While the next assignment is deferred, the target may be older than the subscription.
+        let is_unsubscribed = |topic: &Uuid| {
+            turn.fx.image.topic_by_id(*topic).is_some_and(|topic| !self.subscribes(&member.facts, &topic.name))
+        };
+        let is_stale = self.epoch > self.assignment_epoch;
+        if is_stale && target.keys().any(is_unsubscribed) {
+            target.to_mut().retain(|topic, _| !is_unsubscribed(topic));
+        }
+
         let is_free = |topic, partition| {
             !self.owners.contains_key(&(topic, partition))
                 || marks::planted!("broker: assign a partition that another member holds")
         };
-        let Some(next) = reconcile::next(member, self.assignment_epoch, target, owned, is_free) else { return false };
+        let next = reconcile::next(member, self.assignment_epoch, &target, owned, is_free);
+        let may_have_unsubscribed = is_stale || member.progress == Progress::Unrevoked;
+        let next =
+            next.or_else(|| may_have_unsubscribed.then(|| reconcile::unsubscribe(member, owned, is_unsubscribed))?);
+        let Some(next) = next else { return false };
         if next.progress == Progress::Unreleased {
             marks::reached!("broker: a member waited for another to give partitions up");
         }

@@ -31,9 +31,10 @@ pub(crate) fn next(
     let epoch = match member.progress {
         Progress::Stable if member.epoch == target_epoch => return None,
         Progress::Unrevoked if still_uses(owned, &member.revoking) => return None,
-        // It gave up what it was asked to, which is a step of its own even if more is asked of it next.
-        Progress::Unrevoked => member.epoch.saturating_add(1),
-        Progress::Stable | Progress::Unreleased => member.epoch,
+        // It gave up what it was asked to, which is a step of its own even if more is asked of it next. After `unsubscribe` it may
+        // have the target's epoch already.
+        Progress::Unrevoked if member.epoch < target_epoch => member.epoch + 1,
+        Progress::Unrevoked | Progress::Stable | Progress::Unreleased => member.epoch,
     };
     let next = towards(member, epoch, target_epoch, target, owned, is_free);
     let is_same = next.epoch == member.epoch
@@ -41,6 +42,27 @@ pub(crate) fn next(
         && next.assigned == member.assigned
         && next.revoking == member.revoking;
     (!is_same).then_some(next)
+}
+
+/// Revokes the topics that a member no longer subscribes to, within its epoch. For a member to which [`next`] has nothing to say.
+pub(crate) fn unsubscribe(
+    member: &ConsumerMember,
+    owned: Option<&PartitionSet>,
+    is_unsubscribed: impl Fn(&Uuid) -> bool,
+) -> Option<Next> {
+    let topics = Vec::from_iter(member.assigned.keys().filter(|topic| is_unsubscribed(topic)));
+    if topics.is_empty() {
+        return None;
+    }
+
+    let (mut assigned, mut revoking) = (member.assigned.clone(), member.revoking.clone());
+    for topic in topics {
+        revoking.entry(*topic).or_default().extend(assigned.remove(topic).unwrap_or_default());
+    }
+    Some(match still_uses(owned, &revoking) {
+        true => Next { epoch: member.epoch, progress: Progress::Unrevoked, assigned, revoking },
+        false => Next { epoch: member.epoch, progress: member.progress, assigned, revoking: PartitionSet::new() },
+    })
 }
 
 fn towards(

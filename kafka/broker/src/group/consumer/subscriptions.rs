@@ -1,7 +1,7 @@
 //! What members subscribe to, turned into topics that exist: patterns are matched again when topics change or time passes, and a
 //! hash tells whether any topic that the group reads came, went or grew.
 
-use super::member::ConsumerMember;
+use super::member::{ConsumerMember, Facts};
 use super::pattern::Pattern;
 use super::records;
 use super::state::ConsumerGroup;
@@ -99,6 +99,13 @@ impl ConsumerGroup {
             self.patterns.insert(text.clone(), Resolved::default());
             self.match_one(turn, &text);
         }
+    }
+
+    /// Whether a member subscribes to the topic, by name or by pattern.
+    pub(super) fn subscribes(&self, facts: &Facts, topic: &str) -> bool {
+        let matched = facts.pattern().and_then(|text| self.patterns.get(text));
+        facts.names.binary_search_by(|name| (**name).cmp(topic)).is_ok()
+            || matched.is_some_and(|resolved| resolved.topics.contains(topic))
     }
 
     /// Names of all topics that somebody reads.

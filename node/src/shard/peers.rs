@@ -10,7 +10,8 @@ use engine::time::Mono;
 use std::net::SocketAddr;
 use transport::{CloseReason, Event, Leaving, Stray, Transport};
 
-/// Of Produce requests up to so many bytes, the time of one in [`ALIKE`] is measured for `request_percentage`.
+/// Of Produce requests up to so many bytes, the time of one in [`ALIKE`] is measured for `request_percentage`. A connection's
+/// first ones are all measured, since it may send no more.
 const ALIKE_BYTES: usize = 2 << 10;
 const ALIKE: u64 = 31;
 
@@ -95,7 +96,7 @@ impl Shard {
             }
             Event::Frame { conn, seq, frame } => {
                 // Two looks at the clock would be a large share of a small Produce. These are alike, so one stands for several.
-                let is_sampled = frame.len() <= ALIKE_BYTES && crate::boot::is_brief(&frame);
+                let is_sampled = seq >= ALIKE && frame.len() <= ALIKE_BYTES && crate::boot::is_brief(&frame);
                 let weight = if is_sampled { ALIKE * u64::from(seq % ALIKE == 0) } else { 1 };
                 let conn = broker::ConnId(conn.0);
                 return self.timed(conn, weight, |broker| broker.handle_frame(conn, seq, Mem::Slice(frame), now));

@@ -23,9 +23,12 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// Whether the time for this connection's requests is counted, so that its host should tell of it by [`Broker::spent`].
+    /// Whether the time for this connection's next request may count, so that its host should tell of it by [`Broker::spent`].
     pub fn counts_time(&self, conn: ConnId) -> bool {
-        self.connections.throttle_of(&self.image, conn).is_some_and(|it| it.request.is_some())
+        // The request itself looks the quotas up, if it is the connection's first or if they have changed.
+        let quotas = &self.image.clients().quotas;
+        let may_count = |it: &Throttle| it.request.is_some() || !Arc::ptr_eq(&it.quotas, quotas);
+        !quotas.is_empty() && self.connections.throttle_of(&self.image, conn).is_none_or(may_count)
     }
 
     /// The connection's last request has taken so many nanoseconds of this shard.

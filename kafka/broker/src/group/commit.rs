@@ -107,7 +107,7 @@ impl Coordinator {
         if written.is_empty() {
             return self.fx.reply(to, Reply::Commit(reply));
         }
-        match self.check_commit(request) {
+        match self.check_commit(request).and_then(|()| self.check_size(request, &written)) {
             Ok(()) => {
                 let mut group = self.take_or_new(&request.group);
                 group.commit(&mut self.fx, to, request, reply, written);
@@ -133,6 +133,12 @@ impl Coordinator {
             }
             None => Err(ErrorCode::IllegalGeneration),
         }
+    }
+
+    /// Each record repeats the group id, so a commit that is far too large for a batch must fail before its records are encoded.
+    fn check_size(&self, request: &CommitRequest, written: &[Written]) -> Result<(), ErrorCode> {
+        let key_bytes: usize = written.iter().map(|it| request.group.as_str().len() + it.at.topic.len()).sum();
+        if key_bytes > self.fx.settings.batch_bytes_max { Err(ErrorCode::InvalidCommitOffsetSize) } else { Ok(()) }
     }
 
     /// The answer if all goes well, and what has to be written for it.

@@ -194,6 +194,9 @@ impl Group {
                 }
             }
         }
+        // Each tombstone repeats the group id.
+        removed.sort_unstable();
+        removed.dedup();
         (OffsetDeleteReply { error: ErrorCode::None, topics }, removed)
     }
 

@@ -3,7 +3,7 @@
 //! Behaviour: all topics for an empty list in version 0 and for null from 1 on; none for an empty list from 1 on. By name, or
 //! from version 12 on by id. Topics that are not there are made when client and broker allow it
 //! (`allow_auto_topic_creation`, `auto.create.topics.enable`); the answer waits for them. A name that Kafka refuses is
-//! INVALID_TOPIC_EXCEPTION, an unknown one UNKNOWN_TOPIC_OR_PARTITION, an unknown id UNKNOWN_TOPIC_ID.
+//! INVALID_TOPIC_EXCEPTION, an unknown one UNKNOWN_TOPIC_OR_PARTITION, an unknown id UNKNOWN_TOPIC_ID. A repeated name or id is answered once.
 //! The endpoint is that of the listener which the client reached.
 //!
 //! KIPs: 4, 204, 430 (authorized operations), 516 (topic ids), 700 (cluster operations left to DescribeCluster from 11 on),
@@ -14,6 +14,7 @@
 //! With `core.endpoints` each core is a broker, and
 //! shown as leader and replica of what it owns ([`cores`](crate::cores)).
 
+use super::repeats::distinct_by;
 use crate::access::{Access, NOT_ASKED};
 use crate::controller::names;
 use crate::cores::Endpoint;
@@ -105,11 +106,12 @@ fn response<'a>(
             .map(|topic| found(image, topic))
             .collect()
     } else {
-        body.topics
-            .iter()
-            .flatten()
-            .map(|asked| one(image, access, asked, version, makes_topics(image, body)))
-            .collect()
+        // A name beside an id is ignored, so it must not tell two entries apart.
+        distinct_by(body.topics.iter().flatten(), |&it| {
+            (it.topic_id, it.name.as_deref().filter(|_| it.topic_id.is_zero()))
+        })
+        .map(|asked| one(image, access, asked, version, makes_topics(image, body)))
+        .collect()
     };
     let is_told = |topic: &MetadataResponseTopic<'_>| {
         topic.name.is_some() && topic.error_code != ErrorCode::TopicAuthorizationFailed.code()

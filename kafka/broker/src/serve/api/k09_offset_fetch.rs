@@ -6,8 +6,10 @@
 //! several shards.
 //!
 //! KIPs: 320 (leader epoch), 447 (require_stable: UNSTABLE_OFFSET_COMMIT while a transaction has one), 709 (several groups),
-//! 848 (member epoch, of groups of the new protocol), 516 (topic ids from version 10 on). Deviations: none known.
+//! 848 (member epoch, of groups of the new protocol), 516 (topic ids from version 10 on). Deviations: a group or partition that
+//! is named twice is answered once, for its first entry.
 
+use super::repeats::distinct_by;
 use crate::access::Access;
 use crate::group::ask::{GroupAnswer, GroupQuestion, OffsetsAnswer, OffsetsQuestion, OffsetsTopic};
 use crate::group::offsets::{Committed, TopicPartition};
@@ -20,6 +22,7 @@ use protocol::messages::offset_fetch::{
     OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use protocol::{ErrorCode, Uuid};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 /// First version with several groups.
@@ -36,7 +39,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(OffsetFetchRequest::decode)?;
     let version = request.header.version;
     let asks: Vec<_> = if version >= GROUPS_SINCE {
-        body.groups.iter().map(|group| ask_group(broker, request.origin, group, version, body.require_stable)).collect()
+        let groups = distinct_by(&body.groups, |&group| &group.group_id);
+        groups.map(|group| ask_group(broker, request.origin, group, version, body.require_stable)).collect()
     } else {
         let topics = body.topics.as_ref().map(|topics| {
             let topic = topics.iter().map(|t| OffsetsTopic {
@@ -44,7 +48,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                 id: [0; 16],
                 partitions: t.partition_indexes.clone(),
             });
-            topic.collect()
+            without_repeats(topic.collect())
         });
         vec![OffsetsQuestion {
             origin: request.origin,
@@ -75,10 +79,20 @@ fn ask_group<S: Store>(
             id: t.topic_id.0,
             partitions: t.partition_indexes.clone(),
         });
-        topic.collect()
+        without_repeats(topic.collect())
     });
     let reader = group.member_id.as_deref().map(|member| (member.into(), group.member_epoch));
     OffsetsQuestion { origin, group: (&*group.group_id).into(), reader, topics, require_stable }
+}
+
+/// Each offset may carry kilobytes of metadata.
+fn without_repeats(mut topics: Vec<OffsetsTopic>) -> Vec<OffsetsTopic> {
+    let mut seen: HashMap<_, HashSet<i32>> = HashMap::new();
+    for topic in &mut topics {
+        let seen = seen.entry((Arc::clone(&topic.name), topic.id)).or_default();
+        topic.partitions.retain(|index| seen.insert(*index));
+    }
+    topics
 }
 
 /// Answers once every group was looked up.

@@ -4,8 +4,10 @@
 //! is rebalanced. A group that
 //! is not there, or is of the new protocol, is Dead, from version 6 on with GROUP_ID_NOT_FOUND.
 //!
-//! KIPs: 345 (instances, version 4), 430 (authorized operations, version 3), 1043 (version 6). Deviations: none known.
+//! KIPs: 345 (instances, version 4), 430 (authorized operations, version 3), 1043 (version 6). Deviations: a group that is named twice is
+//! described once.
 
+use super::repeats::distinct;
 use crate::group::ask::{GroupAnswer, GroupQuestion};
 use crate::group::describe::{CLASSIC, DescribedGroup as Group, DescribedMember, Undescribed};
 use crate::group::ids::GroupId;
@@ -25,7 +27,7 @@ const NOT_FOUND_SINCE: i16 = 6;
 /// Describes the groups of one request.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DescribeGroupsRequest::decode)?;
-    let asks = Vec::from_iter(body.groups.iter().map(|group| {
+    let asks = Vec::from_iter(distinct(&body.groups).map(|group| {
         let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
         GroupQuestion::Describe { group: GroupId::from(&**group), operations }
     }));

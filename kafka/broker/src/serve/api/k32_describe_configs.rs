@@ -8,11 +8,13 @@
 //! KIPs: 133, 226 (sources, synonyms), 569 (types and documentation from version 3 on), 412, 714, 848. Deviations: the synonyms
 //! of a topic's key name every broker key that somebody set, also one of another unit (`log.retention.hours`), and the source is
 //! that key's; Kafka shows the value and calls it a default. Our own keys and defaults are listed too, and [`region`] adds a private resource type.
+//! A resource that is repeated with the same keys is described once.
 
 use super::alteration::own_number;
 use super::answer::invalid;
 use super::description::{Describe, Entry, is_wanted};
 use super::region;
+use super::repeats::distinct_by;
 use crate::access::Access;
 use crate::config::layers::Source;
 use crate::config::resource::ResourceType;
@@ -51,7 +53,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let describe =
         Describe { image: &image, synonyms: body.include_synonyms, documentation: body.include_documentation };
     let loggers = &broker.controller_host.loggers;
-    let others = body.resources[results.len()..].iter();
+    let others = distinct_by(&body.resources[results.len()..], |&it| {
+        (it.resource_type, &it.resource_name, &it.configuration_keys)
+    });
     results.extend(others.map(|resource| result(&describe, broker.access(request), loggers, resource)));
     if request.header.version < SOURCES_SINCE {
         tell_defaults(&mut results);
@@ -77,18 +81,19 @@ fn result<'a>(
     resource: &DescribeConfigsResource<'a>,
 ) -> DescribeConfigsResult<'a> {
     let may = access.configs(resource.resource_type, &resource.resource_name).map_err(Rejection::from);
-    let (configs, rejection) = match may.and_then(|()| entries(describe, loggers, resource)) {
+    let (mut configs, rejection) = match may.and_then(|()| entries(describe, loggers, resource)) {
         Ok(configs) => (configs, None),
         Err(rejection) => (Vec::new(), Some(rejection)),
     };
-    let wanted = |entry: &Entry| is_wanted(entry, resource.configuration_keys.as_deref());
+    configs.retain(|entry| is_wanted(entry, resource.configuration_keys.as_deref()));
+    configs.shrink_to_fit();
     DescribeConfigsResult {
         error_code: rejection.as_ref().map_or(ErrorCode::None, |rejection| rejection.code).code(),
         // Kafka sends an empty text, not none, where all is well.
         error_message: Some(rejection.map_or_else(Str::default, |rejection| rejection.message.into())),
         resource_type: resource.resource_type,
         resource_name: resource.resource_name.clone(),
-        configs: configs.into_iter().filter(wanted).collect(),
+        configs,
     }
 }
 

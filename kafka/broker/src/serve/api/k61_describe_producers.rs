@@ -4,7 +4,7 @@
 //! coordinator that wrote its last marker, and where its open transaction begins. A producer without one that was
 //! silent for `producer.id.expiration.ms` is forgotten and not listed.
 //!
-//! KIPs: 664. Deviations: none known.
+//! KIPs: 664. Deviations: a partition that is named twice is described once.
 
 use crate::partition::ask::{Ask, Tell};
 use crate::partition::producers::Active;
@@ -15,19 +15,21 @@ use protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
 };
 use protocol::{ErrorCode, Uuid};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Asks the owners of the partitions.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DescribeProducersRequest::decode)?;
-    let mut parts = Parts::new();
+    let (mut parts, mut seen) = (Parts::new(), HashSet::new());
     for asked in &body.topics {
         parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
         let topic = broker.access(request).topic_ref(&asked.name);
         for &index in &asked.partition_indexes {
             match topic.and_then(|topic| broker.locate(topic, index)) {
                 Err(code) => parts.told(index, Tell::Producers(Err(code))),
-                Ok((owner, key)) => parts.ask(owner, key, Ask::Producers),
+                Ok((owner, key)) if seen.insert(key) => parts.ask(owner, key, Ask::Producers),
+                Ok(_) => {}
             }
         }
     }

@@ -3,8 +3,10 @@
 //! Behaviour: each group of the new protocol with its epochs, and its members with what they have and what they are to have; a
 //! group that is not there, or is a classic one, is GROUP_ID_NOT_FOUND; the empty name is INVALID_GROUP_ID. Partitions of topics that are gone are left out.
 //!
-//! KIPs: 848, 1099 (type of a member, version 1). Deviations: members are sorted by id; Kafka's are in hash order.
+//! KIPs: 848, 1099 (type of a member, version 1). Deviations: members are sorted by id; Kafka's are in hash order. A group that is
+//! named twice is described once.
 
+use super::repeats::distinct;
 use crate::access::Access;
 use crate::group::ask::{GroupAnswer, GroupQuestion};
 use crate::group::consumer::describe::{DescribedConsumerGroup, TYPE};
@@ -35,7 +37,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         return Ok(());
     }
 
-    let asks = Vec::from_iter(body.group_ids.iter().map(|group| {
+    let asks = Vec::from_iter(distinct(&body.group_ids).map(|group| {
         let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
         GroupQuestion::DescribeConsumer { group: GroupId::from(&**group), operations }
     }));

@@ -5,6 +5,7 @@
 //!
 //! KIPs: 932. Deviations: members are sorted by id; a group that is named twice is described once.
 
+use super::repeats::distinct;
 use crate::access::Access;
 use crate::group::ask::{GroupAnswer, GroupQuestion};
 use crate::group::describe::Undescribed;
@@ -20,7 +21,6 @@ use protocol::messages::share_group_describe::{
     Assignment, DescribedGroup, Member, ShareGroupDescribeRequest, ShareGroupDescribeResponse, TopicPartitions,
 };
 use security::acl::Resource;
-use std::collections::HashSet;
 
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ShareGroupDescribeRequest::decode)?;
@@ -33,9 +33,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         return Ok(());
     }
 
-    // Otherwise a few bytes of request could repeat a large group any number of times.
-    let mut seen = HashSet::new();
-    let queries = Vec::from_iter(body.group_ids.iter().filter(|group| seen.insert(*group)).map(|group| {
+    let queries = Vec::from_iter(distinct(&body.group_ids).map(|group| {
         let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
         GroupQuestion::DescribeShare { group: (&**group).into(), operations }
     }));

@@ -6,6 +6,7 @@
 //! KIPs: 1071, 1331 (version 1; a topology description is never stored, as in Kafka without a plugin). Deviations: members are
 //! sorted by id; a group that is named twice is described once.
 
+use super::repeats::distinct;
 use crate::access::Access;
 use crate::group::ask::{GroupAnswer, GroupQuestion};
 use crate::group::describe::Undescribed;
@@ -24,7 +25,7 @@ use protocol::messages::streams_group_describe_v1::{
     self as wire, DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };
 use security::acl::Resource;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const DESCRIPTION_NOT_REQUESTED: i8 = 0;
@@ -39,14 +40,10 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         return Ok(());
     }
 
-    // Otherwise a few bytes of request could repeat a megabyte of topology any number of times.
-    let mut seen = HashSet::new();
-    let queries = Vec::from_iter(body.group_ids.iter().filter(|group| seen.insert(*group)).map(|group| {
-        GroupQuestion::DescribeStreams {
-            group: GroupId::from(&**group),
-            operations: broker.access(request).operations(body.include_authorized_operations, Resource::Group, group),
-            wants_description: body.include_topology_description,
-        }
+    let queries = Vec::from_iter(distinct(&body.group_ids).map(|group| GroupQuestion::DescribeStreams {
+        group: GroupId::from(&**group),
+        operations: broker.access(request).operations(body.include_authorized_operations, Resource::Group, group),
+        wants_description: body.include_topology_description,
     }));
     broker.gather_groups(request, queries);
     Ok(())

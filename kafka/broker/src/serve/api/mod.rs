@@ -92,6 +92,7 @@ mod in_force;
 mod mutations;
 mod observer_fetch;
 pub(crate) mod region;
+mod repeats;
 mod share_request;
 pub mod telemetry;
 mod tokens;

@@ -3,6 +3,7 @@
 
 use broker::config::CleanerSettings;
 use broker::config::broker::dynamic::per_ip_default;
+use broker::memory::MemoryLimit;
 use engine::io::DiskThreads;
 use engine::log::{CompactionPace, LogLimits};
 use std::path::PathBuf;
@@ -76,6 +77,21 @@ impl ShardBudget {
             ..LogLimits::default()
         }
     }
+}
+
+/// The default of each limit is the memory divided by its number. The tables then fit beside full buffers.
+const CLIENT_MEMORY_DIVISORS: [(MemoryLimit, u64); 6] = [
+    (MemoryLimit::Members, 16),
+    (MemoryLimit::Offsets, 16),
+    (MemoryLimit::Transactions, 16),
+    (MemoryLimit::Producers, 16),
+    (MemoryLimit::FetchSessions, 32),
+    (MemoryLimit::Responses, 8),
+];
+
+/// The static settings that give the limits on what clients can claim their defaults.
+pub(crate) fn client_memory_defaults(memory_bytes: u64) -> [(String, String); 6] {
+    CLIENT_MEMORY_DIVISORS.map(|(limit, divisor)| limit.host_default(memory_bytes / divisor))
 }
 
 /// Threads besides those of shards and disks: the main thread, signals, logging, metrics and the console's connections.

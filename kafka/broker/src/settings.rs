@@ -15,6 +15,7 @@ use crate::config::cordon;
 use crate::config::value::boolean;
 use crate::log_dirs::LogDir;
 use crate::loggers::Loggers;
+use crate::memory::MemoryLimit;
 use std::net::{IpAddr, SocketAddr};
 
 /// One listener that clients can reach.
@@ -137,7 +138,7 @@ impl BrokerSettings {
             group_max_session_timeout_ms: at.number("group.max.session.timeout.ms"),
             group_initial_rebalance_delay_ms: at.number("group.initial.rebalance.delay.ms"),
             group_max_size: at.number("group.max.size"),
-            group_members_bytes_max: at.number("group.members.bytes.max"),
+            group_members_bytes_max: MemoryLimit::Members.of_node(&statics).unwrap_or(256 << 20),
             fetch_max_bytes: at.number("fetch.max.bytes"),
             fetch_session_slots: at.number("max.incremental.fetch.session.cache.slots"),
             max_request_partition_size_limit: at.number("max.request.partition.size.limit"),

@@ -5,12 +5,14 @@ use super::coordinator::Coordinator;
 use super::effects::{Effects, Reply, Then, append_error};
 use super::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use super::limits::RECORD_TEXT_BYTES_MAX;
-use super::offsets::{Committed, TopicPartition};
+use super::offsets::{Committed, Offsets, TopicPartition};
 use super::records;
 use super::state::{Group, GroupKind};
 use super::transactional::InTransaction;
 use crate::Now;
+use crate::memory::{Charge, MemoryLimit};
 use crate::metadata::MetadataImage;
+use crate::metadata::shadow::BASELINE_GROUP;
 use protocol::ErrorCode;
 use std::sync::Arc;
 
@@ -103,14 +105,15 @@ impl Coordinator {
     /// Handles OffsetCommit. Its answer waits for the disk.
     pub(crate) fn commit(&mut self, now: Now, to: RequestTicket, request: &CommitRequest) {
         self.fx.now = now;
-        let (mut reply, written) = self.split(request);
+        let (mut reply, mut written) = self.split(request);
         if written.is_empty() {
             return self.fx.reply(to, Reply::Commit(reply));
         }
-        match self.check_commit(request).and_then(|()| self.check_size(request, &written)) {
-            Ok(()) => {
+        let checked = self.check_commit(request).and_then(|()| self.check_size(request, &written));
+        match checked.and_then(|()| self.reserve_offsets(request, &mut reply, &mut written)) {
+            Ok(reserved) => {
                 let mut group = self.take_or_new(&request.group);
-                group.commit(&mut self.fx, to, request, reply, written);
+                group.commit(&mut self.fx, to, request, reply, written, reserved);
                 self.groups.insert(group.id.clone(), group);
             }
             Err(error) => {
@@ -139,6 +142,46 @@ impl Coordinator {
     fn check_size(&self, request: &CommitRequest, written: &[Written]) -> Result<(), ErrorCode> {
         let key_bytes: usize = written.iter().map(|it| request.group.as_str().len() + it.at.topic.len()).sum();
         if key_bytes > self.fx.settings.batch_bytes_max { Err(ErrorCode::InvalidCommitOffsetSize) } else { Ok(()) }
+    }
+
+    /// Reserves the memory that a commit adds, so that the commits in flight cannot exceed the limit together.
+    /// Without room, the offsets that add nothing are still written, except in a transaction.
+    fn reserve_offsets(
+        &mut self,
+        request: &CommitRequest,
+        reply: &mut CommitReply,
+        written: &mut Vec<Written>,
+    ) -> Result<Charge, ErrorCode> {
+        const REFUSAL: ErrorCode = ErrorCode::InvalidCommitOffsetSize;
+        let producer_id = request.transaction.as_ref().map(|transaction| transaction.producer_id);
+        let growth = |offsets: &Offsets| offsets.growth(written.iter().map(|it| (&it.at, &it.committed)), producer_id);
+        let group = self.groups.get(&request.group);
+        let bytes = match group {
+            Some(group) => growth(&group.offsets),
+            None => {
+                let offsets = Offsets::new(&request.group);
+                offsets.bytes() + growth(&offsets)
+            }
+        };
+
+        // A region cannot fail over without its baseline.
+        let memory = &mut self.fx.offset_memory;
+        let has_room = if group.is_some() { memory.has_reserve(bytes) } else { memory.has_room(bytes) };
+        if has_room || request.group.as_str() == BASELINE_GROUP {
+            return Ok(memory.charge(bytes));
+        }
+        memory.warn(self.fx.now.mono_ms, MemoryLimit::Offsets, "a commit of new offsets was refused");
+
+        let group = group.filter(|_| producer_id.is_none()).ok_or(REFUSAL)?;
+        let grows = |it: &Written| group.offsets.growth(std::iter::once((&it.at, &it.committed)), None) > 0;
+        let outcomes = reply.topics.iter_mut().flat_map(|topic| &mut topic.partitions).map(|(_, error)| error);
+        for (error, offset) in outcomes.filter(|error| **error == ErrorCode::None).zip(written.iter()) {
+            if grows(offset) {
+                *error = REFUSAL;
+            }
+        }
+        written.retain(|it| !grows(it));
+        if written.is_empty() { Err(REFUSAL) } else { Ok(Charge::default()) }
     }
 
     /// The answer if all goes well, and what has to be written for it.
@@ -208,6 +251,7 @@ impl Group {
         request: &CommitRequest,
         reply: CommitReply,
         written: Vec<Written>,
+        reserved: Charge,
     ) {
         if let GroupKind::Classic(classic) = &self.kind {
             classic.restart_session(fx, &request.member);
@@ -219,7 +263,7 @@ impl Group {
         }
         let producer_id = request.transaction.as_ref().map(|transaction| transaction.producer_id);
         written.iter().for_each(|w| self.offsets.begin(&w.at, producer_id));
-        let pending = self.pending(Then::Commit { ticket, written, reply, producer_id });
+        let pending = self.pending(Then::Commit { ticket, written, reply, producer_id, _reserved: reserved });
         fx.append_in(request.transaction.clone(), self.partition, records, pending);
     }
 

@@ -5,13 +5,15 @@ use super::commit;
 use super::effects::{Effects, GroupOutput, Pending, Reply, Then};
 use super::hold::Holds;
 use super::ids::{AppendToken, GroupId, Incarnation};
-use super::offsets::TopicPartition;
+use super::modern::Refused;
+use super::offsets::{Offsets, TopicPartition};
 use super::settings::GroupSettings;
 use super::share::change::Changes;
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
 use crate::Now;
 use crate::coordinator::Load;
+use crate::memory::MemoryLimit;
 use crate::metadata::MetadataImage;
 use crate::metadata::OFFSETS_TOPIC;
 use crate::metadata::hash;
@@ -169,7 +171,7 @@ impl Coordinator {
                 }
                 self.on_removed(ticket, result);
             }
-            Then::Commit { ticket, written, reply, producer_id } => {
+            Then::Commit { ticket, written, reply, producer_id, .. } => {
                 if let (Some(producer_id), Some(partition), Ok(())) = (producer_id, self.partition_of(&id), result) {
                     written.iter().for_each(|it| self.note_staged(partition, producer_id, &id, &it.at));
                 }
@@ -191,7 +193,7 @@ impl Coordinator {
                 }
                 held.into_iter().for_each(|held| held.settle(&mut self.fx, result));
             }
-            Then::Assign { generation, assignment } => {
+            Then::Assign { generation, assignment, .. } => {
                 self.holds.stir(&id);
                 let group = self.groups.get_mut(&id).filter(|group| group.incarnation == incarnation);
                 if let Some(group) = group.and_then(Group::classic_mut) {
@@ -220,7 +222,17 @@ impl Coordinator {
     #[expect(clippy::expect_used, reason = "an active group has a partition")]
     pub(super) fn new_group(&mut self, id: GroupId) -> Group {
         let partition = self.partition_of(&id).expect("checked to be active");
-        Group::new(id, self.next_incarnation(), partition, &self.fx.long_ids)
+        Group::new(id, self.next_incarnation(), partition, &self.fx.long_ids).charged_to(&self.fx.offset_memory)
+    }
+
+    /// Whether there is memory for a member to create the group. It outlives its members until the next check for expired offsets.
+    pub(super) fn check_room_for_group(&mut self, id: &GroupId) -> Result<(), Refused> {
+        if self.groups.contains_key(id) || self.fx.offset_memory.has_room(Offsets::new(id).bytes()) {
+            return Ok(());
+        }
+        self.fx.offset_memory.warn(self.fx.now.mono_ms, MemoryLimit::Offsets, "a new group was refused");
+        let message = "groups and their offsets exceed group.offsets.bytes.max; delete unused groups, or raise it";
+        Err(Refused::new(ErrorCode::GroupMaxSizeReached, message))
     }
 
     /// Takes a group out of the map, or a new one; put it back.

@@ -18,6 +18,7 @@ use super::timers::{Timer, Timers};
 use super::transactional::InTransaction;
 use crate::Now;
 use crate::config;
+use crate::memory::Pool;
 use crate::metadata::MetadataImage;
 use protocol::ErrorCode;
 use protocol::batch::HEADER_LEN;
@@ -87,6 +88,8 @@ pub(crate) enum Then {
         generation: i32,
         /// By member.
         assignment: HashMap<MemberId, Arc<[u8]>>,
+        /// The memory that it will add.
+        _reserved: Charge,
     },
     /// A static member that came back under a new id learns it; on failure its old self is restored.
     Replace(Box<Replaced>),
@@ -100,6 +103,8 @@ pub(crate) enum Then {
         reply: CommitReply,
         /// Whose transaction they are in.
         producer_id: Option<i64>,
+        /// The memory that they will add.
+        _reserved: Charge,
     },
     /// The group, already out of sight, is gone for good.
     Forget {
@@ -148,6 +153,8 @@ pub(crate) struct Effects {
     pub(crate) memory: MemberMemory,
     /// What share groups cost without their members.
     pub(crate) share_memory: MemberMemory,
+    /// What groups and their offsets cost.
+    pub(crate) offset_memory: Pool,
     /// What groups cost for their ids and protocol types.
     pub(crate) long_ids: LongIds,
     /// Topics, and configurations of groups.
@@ -167,6 +174,7 @@ impl Effects {
         Self {
             memory: MemberMemory::new(settings.member_bytes_max),
             share_memory: MemberMemory::new(settings.member_bytes_max / super::limits::SHARE_MEMORY_DIVISOR),
+            offset_memory: Pool::new(settings.offset_bytes_max),
             long_ids: LongIds::default(),
             settings,
             now: Now::default(),
@@ -193,12 +201,12 @@ impl Effects {
 
     /// What a member is told for which there is no memory. Whoever runs the broker is told which bound that is.
     pub(crate) fn refuse_for_memory(&mut self, group: &GroupId) -> ErrorCode {
-        if self.memory.is_to_warn(self.now.mono_ms) {
+        if self.memory.pool.is_to_warn(self.now.mono_ms) {
             let used = self.memory.used();
             let max = self.settings.member_bytes_max;
             tracing::warn!(
                 %group, used, max,
-                "a member was refused: member metadata has used up this core's share of group.members.bytes.max"
+                "a member or an assignment was refused: this core's share of group.members.bytes.max is used up"
             );
         }
         ErrorCode::GroupMaxSizeReached
@@ -211,11 +219,14 @@ impl Effects {
         bytes: usize,
         instead: Option<&Charge>,
     ) -> Result<(), Refused> {
-        if self.memory.has_room_for(bytes, instead) {
-            return Ok(());
-        }
-        let message = "member metadata exceeds group.members.bytes.max, the memory limit for all groups together";
-        Err(Refused::new(self.refuse_for_memory(group), message))
+        if self.memory.has_room_for(bytes, instead) { Ok(()) } else { Err(self.out_of_member_memory(group)) }
+    }
+
+    /// The refusal of a member of a modern group for which there is no memory.
+    pub(crate) fn out_of_member_memory(&mut self, group: &GroupId) -> Refused {
+        let message =
+            "members and assignments exceed group.members.bytes.max, the memory limit for all groups together";
+        Refused::new(self.refuse_for_memory(group), message)
     }
 
     /// Appends records of a group and remembers what follows. Records that no batch can hold fail at once.

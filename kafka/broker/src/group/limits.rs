@@ -22,6 +22,30 @@ pub(crate) const LONG_IDS_BYTES_MAX: usize = 32 << 20;
 /// Bytes of all ids of a held heartbeat, whose copies are not charged. A heartbeat with more is answered at once.
 pub(crate) const HOLD_IDS_BYTES_MAX: usize = 1 << 10;
 
+/// Estimated bytes in memory of a group without members and offsets, besides its id.
+pub(crate) const GROUP_BYTES: usize = 1_536;
+
+/// Estimated bytes in memory of a topic in a group's offsets: the first node of its map.
+pub(crate) const OFFSET_TOPIC_BYTES: usize = 1 << 10;
+
+/// Estimated bytes in memory of a committed or staged offset.
+pub(crate) const OFFSET_BYTES: usize = 256;
+
+/// Bytes of metadata that this includes, so that a consumer whose metadata varies a little can still commit at the limit.
+pub(crate) const OFFSET_METADATA_BYTES: usize = 64;
+
+/// Estimated bytes in memory of a consumer group that has members: the first nodes of its maps.
+pub(crate) const CONSUMER_GROUP_BYTES: usize = 4 << 10;
+
+/// Estimated bytes in memory of a consumer group's partition: in a target, in a current assignment and in the index of owners.
+pub(crate) const ASSIGNED_PARTITION_BYTES: usize = 128;
+
+/// The same of a topic in one member's target and current assignment, without its partitions.
+pub(crate) const ASSIGNED_TOPIC_BYTES: usize = 256;
+
+/// The same of a topic that a regular expression matches.
+pub(crate) const MATCHED_TOPIC_BYTES: usize = 32;
+
 /// Member ids handed out by MEMBER_ID_REQUIRED that have not joined yet, a group. Each lives one session timeout.
 pub(crate) const PENDING_MEMBERS_MAX: usize = 10_000;
 
@@ -58,8 +82,8 @@ pub(crate) const SHARE_MEMORY_DIVISOR: usize = 4;
 /// Estimated bytes in memory of a topic with state in a share group, with the longest name.
 pub(crate) const SHARE_TOPIC_BYTES: usize = 1 << 10;
 
-/// Estimated bytes in memory of each of its partitions.
-pub(crate) const SHARE_PARTITION_BYTES: usize = 16;
+/// Estimated bytes in memory of each of its partitions, with its place in a member's target and current assignment.
+pub(crate) const SHARE_PARTITION_BYTES: usize = 32;
 
 /// Milliseconds between a failed initialization of share state and the next attempt.
 pub(crate) const SHARE_INITIALIZE_BACKOFF_MS: u64 = 5_000;

@@ -55,7 +55,8 @@ impl Coordinator {
 
     pub(super) fn replayed_group(&mut self, id: &GroupId, partition: i32) -> &mut Group {
         let incarnation = self.next_incarnation();
-        let new = || Group::new(id.clone(), incarnation, partition, &self.fx.long_ids);
+        let new =
+            || Group::new(id.clone(), incarnation, partition, &self.fx.long_ids).charged_to(&self.fx.offset_memory);
         self.groups.entry(id.clone()).or_insert_with(new)
     }
 

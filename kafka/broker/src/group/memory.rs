@@ -2,51 +2,36 @@
 //! members, and neither `group.max.size` nor the bound of one member holds the sum.
 
 use super::limits::{LONG_IDS_BYTES_MAX, MEMBER_OVERHEAD_BYTES, SHORT_ID_BYTES_MAX};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
-/// Milliseconds between two warnings that there is no room.
-const WARNING_MS: u64 = 60_000;
+pub(crate) use crate::memory::Charge;
+use crate::memory::Pool;
 
 /// What members have taken, and the bound.
 #[derive(Debug)]
 pub(crate) struct MemberMemory {
-    used: Arc<AtomicUsize>,
-    max: usize,
-    warned_ms: Option<u64>,
+    pub(crate) pool: Pool,
 }
 
 impl MemberMemory {
     /// At most `max` bytes.
     pub(crate) fn new(max: usize) -> Self {
-        MemberMemory { used: Arc::default(), max, warned_ms: None }
+        MemberMemory { pool: Pool::new(max) }
     }
 
     /// Bytes taken.
     pub(crate) fn used(&self) -> usize {
-        self.used.load(Ordering::Relaxed)
+        self.pool.used()
     }
 
     /// Whether a member may say so many bytes instead of what it is charged with; `None` for a new one. One that says less than
     /// before may always, and so may the only one.
     pub(crate) fn has_room_for(&self, bytes: usize, instead: Option<&Charge>) -> bool {
-        let before = instead.map_or(0, |charge| charge.bytes);
-        let more = (bytes + MEMBER_OVERHEAD_BYTES).saturating_sub(before);
-        more == 0 || self.used() <= before || self.used() + more <= self.max
+        let before = instead.map_or(0, Charge::bytes);
+        self.used() <= before || self.pool.has_room((bytes + MEMBER_OVERHEAD_BYTES).saturating_sub(before))
     }
 
     /// Charges a member with so many bytes until what is returned is dropped. Whoever is in memory is charged, room or not.
     pub(crate) fn charge(&self, bytes: usize) -> Charge {
-        Charge::of(&self.used, bytes + MEMBER_OVERHEAD_BYTES)
-    }
-
-    /// Somebody was refused: true once a minute, when it is worth a warning.
-    pub(crate) fn is_to_warn(&mut self, now_ms: u64) -> bool {
-        let is_due = self.warned_ms.is_none_or(|warned| now_ms >= warned + WARNING_MS);
-        if is_due {
-            self.warned_ms = Some(now_ms);
-        }
-        is_due
+        self.pool.charge(bytes + MEMBER_OVERHEAD_BYTES)
     }
 }
 
@@ -71,41 +56,6 @@ impl LongIds {
         if id.len() <= SHORT_ID_BYTES_MAX { Charge::default() } else { self.0.charge(id.len()) }
     }
 }
-
-/// A member's share; given back when it is dropped. A copy of a member is charged, too.
-#[derive(Debug, Default)]
-pub(crate) struct Charge {
-    used: Option<Arc<AtomicUsize>>,
-    bytes: usize,
-}
-
-impl Charge {
-    fn of(used: &Arc<AtomicUsize>, bytes: usize) -> Self {
-        used.fetch_add(bytes, Ordering::Relaxed);
-        Charge { used: Some(Arc::clone(used)), bytes }
-    }
-}
-
-impl Clone for Charge {
-    fn clone(&self) -> Self {
-        self.used.as_ref().map_or_else(Charge::default, |used| Charge::of(used, self.bytes))
-    }
-}
-
-impl Drop for Charge {
-    fn drop(&mut self) {
-        self.used.iter().for_each(|used| _ = used.fetch_sub(self.bytes, Ordering::Relaxed));
-    }
-}
-
-/// What a member costs is no part of what it is.
-impl PartialEq for Charge {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl Eq for Charge {}
 
 #[cfg(test)]
 mod tests {
@@ -138,6 +88,6 @@ mod tests {
     #[test]
     fn one_warning_a_minute() {
         let mut memory = MemberMemory::new(0);
-        assert_eq!([5, 6, 60_004, 60_005].map(|now| memory.is_to_warn(now)), [true, false, false, true]);
+        assert_eq!([5, 6, 60_004, 60_005].map(|now| memory.pool.is_to_warn(now)), [true, false, false, true]);
     }
 }

@@ -2,6 +2,9 @@
 //! covers them too. One that is committed in a transaction is staged until its marker comes. Of several commits the one whose record
 //! is the newest counts, however late the marker of another comes.
 
+use super::ids::GroupId;
+use super::limits::{GROUP_BYTES, OFFSET_BYTES, OFFSET_METADATA_BYTES, OFFSET_TOPIC_BYTES, SHORT_ID_BYTES_MAX};
+use crate::memory::{Charge, Pool};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -36,6 +39,13 @@ pub(crate) struct Committed {
     pub(crate) expires_ms: Option<i64>,
 }
 
+impl Committed {
+    /// What its metadata adds to [`OFFSET_BYTES`].
+    fn extra_bytes(&self) -> usize {
+        self.metadata.len().saturating_sub(OFFSET_METADATA_BYTES)
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 struct Slot {
     durable: Option<Committed>,
@@ -51,16 +61,81 @@ impl Slot {
     fn is_empty(&self) -> bool {
         self.writing == 0 && self.durable.is_none() && self.staged.is_empty()
     }
+
+    fn replace(&mut self, committed: Committed) {
+        self.durable = Some(committed);
+        if !marks::planted!("coordinator: let a staged offset win by its marker") {
+            self.staged.clear();
+        }
+    }
+
+    fn stage(&mut self, producer_id: i64, committed: Committed) {
+        self.staged.retain(|(of, _)| *of != producer_id);
+        self.staged.push((producer_id, committed));
+    }
+
+    fn bytes(&self, offset_bytes: usize) -> usize {
+        let staged = self.staged.iter().map(|(_, committed)| OFFSET_BYTES + committed.extra_bytes());
+        offset_bytes + self.durable.as_ref().map_or(0, Committed::extra_bytes) + staged.sum::<usize>()
+    }
 }
 
 /// Offsets by topic and partition.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Offsets {
     /// Invariant: no inner map and no slot is empty.
     topics: BTreeMap<Arc<str>, BTreeMap<i32, Slot>>,
+    /// What each slot costs at least.
+    offset_bytes: usize,
+    /// For the group and all that is here.
+    charge: Charge,
 }
 
 impl Offsets {
+    /// None yet.
+    pub(crate) fn new(group: &GroupId) -> Self {
+        // The tombstones of a group are encoded at once, and each repeats its id.
+        let id_bytes = group.as_str().len();
+        let offset_bytes = OFFSET_BYTES + if id_bytes > SHORT_ID_BYTES_MAX { id_bytes } else { 0 };
+        let mut charge = Charge::default();
+        charge.resize(GROUP_BYTES + id_bytes);
+        Offsets { topics: BTreeMap::new(), offset_bytes, charge }
+    }
+
+    pub(crate) fn charge_to(&mut self, memory: &Pool) {
+        self.charge = memory.charge(self.bytes());
+    }
+
+    /// Estimated bytes in memory, with the group itself.
+    pub(crate) fn bytes(&self) -> usize {
+        self.charge.bytes()
+    }
+
+    /// The bytes that a commit would add for good. One that replaces offsets adds nothing unless their metadata grows, also in a
+    /// transaction, as long as no other has them staged.
+    pub(crate) fn growth<'a>(
+        &self,
+        commit: impl Iterator<Item = (&'a TopicPartition, &'a Committed)>,
+        producer_id: Option<i64>,
+    ) -> usize {
+        let (mut bytes, mut last_topic) = (0, None);
+        for (at, committed) in commit {
+            let slots = self.topics.get(&at.topic);
+            if last_topic.replace(&at.topic) != Some(&at.topic) && slots.is_none() {
+                bytes += OFFSET_TOPIC_BYTES;
+            }
+
+            let is_contested = |slot: &Slot| producer_id.is_some_and(|id| slot.staged.iter().any(|(of, _)| *of != id));
+            bytes += match slots.and_then(|slots| slots.get(&at.partition)).filter(|slot| !is_contested(slot)) {
+                Some(slot) => {
+                    committed.extra_bytes().saturating_sub(slot.durable.as_ref().map_or(0, Committed::extra_bytes))
+                }
+                None => self.offset_bytes + committed.extra_bytes(),
+            };
+        }
+        bytes
+    }
+
     /// Whether there is none, not even one being written.
     pub(crate) fn is_empty(&self) -> bool {
         self.topics.is_empty()
@@ -115,91 +190,88 @@ impl Offsets {
 
     /// A commit is being written, in the transaction of a producer or in none.
     pub(crate) fn begin(&mut self, at: &TopicPartition, producer_id: Option<i64>) {
-        let slot = self.slot_or_new(at.clone());
-        slot.writing += 1;
-        slot.staging += u32::from(producer_id.is_some());
+        self.update(at, |slot| {
+            slot.writing += 1;
+            slot.staging += u32::from(producer_id.is_some());
+        });
     }
 
     /// That commit is durable, or was refused.
     pub(crate) fn settle(&mut self, at: TopicPartition, producer_id: Option<i64>, committed: Option<Committed>) {
-        let Some(slot) = self.slot(&at) else { return };
-        slot.writing = slot.writing.saturating_sub(1);
-        slot.staging = slot.staging.saturating_sub(producer_id.is_some().into());
-        match (committed, producer_id) {
-            (Some(committed), Some(producer_id)) => self.stage(at, producer_id, committed),
-            (Some(committed), None) => self.restore(at, committed),
-            (None, _) => self.remove_if_empty(&at),
+        if !self.holds(&at.topic, at.partition) {
+            return;
         }
+        self.update(&at, |slot| {
+            slot.writing = slot.writing.saturating_sub(1);
+            slot.staging = slot.staging.saturating_sub(producer_id.is_some().into());
+            match (committed, producer_id) {
+                (Some(committed), Some(producer_id)) => slot.stage(producer_id, committed),
+                (Some(committed), None) => slot.replace(committed),
+                (None, _) => {}
+            }
+        });
     }
 
     /// Puts an offset that is known to be durable.
     pub(crate) fn restore(&mut self, at: TopicPartition, committed: Committed) {
-        let slot = self.slot_or_new(at);
-        slot.durable = Some(committed);
-        if !marks::planted!("coordinator: let a staged offset win by its marker") {
-            slot.staged.clear();
-        }
+        self.update(&at, |slot| slot.replace(committed));
     }
 
     /// The same, of one in a transaction.
     pub(crate) fn stage(&mut self, at: TopicPartition, producer_id: i64, committed: Committed) {
-        let slot = self.slot_or_new(at);
-        slot.staged.retain(|(of, _)| *of != producer_id);
-        slot.staged.push((producer_id, committed));
+        self.update(&at, |slot| slot.stage(producer_id, committed));
     }
 
     /// A marker of the producer is durable.
     pub(crate) fn end_transaction(&mut self, at: &TopicPartition, producer_id: i64, is_commit: bool) {
-        let Some(slot) = self.slot(at) else { return };
-        let Some(place) = slot.staged.iter().position(|(of, _)| *of == producer_id) else { return };
-        let (_, committed) = slot.staged.remove(place);
-        if is_commit || marks::planted!("coordinator: count the offsets of an aborted transaction") {
-            slot.durable = Some(committed);
-            slot.staged.drain(..place);
-        }
-        self.remove_if_empty(at);
+        self.update(at, |slot| {
+            let Some(place) = slot.staged.iter().position(|(of, _)| *of == producer_id) else { return };
+            let (_, committed) = slot.staged.remove(place);
+            if is_commit || marks::planted!("coordinator: count the offsets of an aborted transaction") {
+                slot.durable = Some(committed);
+                slot.staged.drain(..place);
+            }
+        });
     }
 
     /// A tombstone is durable. Commits written behind it stay counted.
     pub(crate) fn bury(&mut self, at: &TopicPartition) {
-        let Some(slot) = self.slot(at) else { return };
-        (slot.durable, slot.staged) = (None, Vec::new());
-        self.remove_if_empty(at);
+        self.update(at, |slot| (slot.durable, slot.staged) = (None, Vec::new()));
     }
 
     /// Takes over offsets of a namesake whose deletion failed; its own newer ones stay.
     pub(crate) fn absorb(&mut self, other: Self) {
         for (topic, slots) in other.topics {
-            let own = self.topics.entry(topic).or_default();
-            for (partition, slot) in
-                slots.into_iter().filter(|(_, slot)| slot.durable.is_some() || !slot.staged.is_empty())
-            {
-                let target = own.entry(partition).or_default();
-                if target.durable.is_none() {
-                    target.durable = slot.durable;
-                    target.staged.splice(..0, slot.staged);
-                }
+            for (partition, slot) in slots {
+                self.update(&TopicPartition { topic: Arc::clone(&topic), partition }, |own| {
+                    if own.durable.is_none() {
+                        own.durable = slot.durable;
+                        own.staged.splice(..0, slot.staged);
+                    }
+                });
             }
         }
-        self.topics.retain(|_, slots| !slots.is_empty());
     }
 
-    fn slot(&mut self, at: &TopicPartition) -> Option<&mut Slot> {
-        self.topics.get_mut(&at.topic)?.get_mut(&at.partition)
-    }
+    /// Changes a slot, which is empty if it is new. Every change goes through here, to keep the invariant and the charge.
+    fn update(&mut self, at: &TopicPartition, change: impl FnOnce(&mut Slot)) {
+        let offset_bytes = self.offset_bytes;
+        let bytes_of = |slot: &Slot| if slot.is_empty() { 0 } else { slot.bytes(offset_bytes) };
+        let mut bytes = self.charge.bytes() - self.topics.len() * OFFSET_TOPIC_BYTES;
 
-    fn slot_or_new(&mut self, at: TopicPartition) -> &mut Slot {
-        self.topics.entry(at.topic).or_default().entry(at.partition).or_default()
-    }
+        let slots = self.topics.entry(Arc::clone(&at.topic)).or_default();
+        let slot = slots.entry(at.partition).or_default();
+        bytes -= bytes_of(slot);
+        change(slot);
+        slot.staged.shrink_to_fit();
+        bytes += bytes_of(slot);
 
-    fn remove_if_empty(&mut self, at: &TopicPartition) {
-        if let Some(slots) =
-            self.topics.get_mut(&at.topic).filter(|slots| slots.get(&at.partition).is_some_and(Slot::is_empty))
-        {
+        if slot.is_empty() {
             slots.remove(&at.partition);
-            if slots.is_empty() {
-                self.topics.remove(&at.topic);
-            }
         }
+        if slots.is_empty() {
+            self.topics.remove(&at.topic);
+        }
+        self.charge.resize(bytes + self.topics.len() * OFFSET_TOPIC_BYTES);
     }
 }

@@ -1,6 +1,7 @@
 //! What an operator can set about groups, under Kafka's names and defaults.
 
 use super::consumer::settings::ConsumerSettings;
+use crate::memory::MemoryLimit;
 use crate::settings::BrokerSettings;
 
 /// Settings of the coordinator.
@@ -24,6 +25,8 @@ pub(crate) struct GroupSettings {
     pub(crate) batch_bytes_max: usize,
     /// The shard's share of `group.members.bytes.max`.
     pub(crate) member_bytes_max: usize,
+    /// The shard's share of `group.offsets.bytes.max`.
+    pub(crate) offset_bytes_max: usize,
     /// `group.consumer.*`.
     pub(crate) consumer: ConsumerSettings,
 }
@@ -44,6 +47,7 @@ impl GroupSettings {
                 .max(1),
             batch_bytes_max: 1_048_588,
             member_bytes_max: settings.group_members_bytes_max / usize::from(shards.max(1)),
+            offset_bytes_max: MemoryLimit::Offsets.of_shard(&settings.statics, shards),
             consumer: ConsumerSettings::from(settings),
         }
     }

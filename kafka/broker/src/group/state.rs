@@ -9,6 +9,7 @@ use super::ids::{GroupId, Incarnation, InstanceId, MemberId};
 use super::memory::{Charge, LongIds, MemberMemory};
 use super::modern::ModernGroup;
 use super::offsets::Offsets;
+use crate::memory::Pool;
 use std::sync::Arc;
 
 /// Protocol type of consumers; their metadata is readable to the coordinator.
@@ -46,12 +47,18 @@ impl Group {
     pub(crate) fn new(id: GroupId, incarnation: Incarnation, partition: i32, long_ids: &LongIds) -> Self {
         Self {
             _id_charge: long_ids.charge(id.as_str()),
+            offsets: Offsets::new(&id),
             id,
             incarnation,
             partition,
-            offsets: Offsets::default(),
             kind: GroupKind::OffsetsOnly,
         }
+    }
+
+    /// From now on the group and its offsets count against `memory`.
+    pub(crate) fn charged_to(mut self, memory: &Pool) -> Self {
+        self.offsets.charge_to(memory);
+        self
     }
 
     /// Its part of the classic protocol, if that is its own.

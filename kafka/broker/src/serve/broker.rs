@@ -122,7 +122,7 @@ impl<S: Store> Broker<S> {
             coordinators: Coordinators {
                 groups: Groups::new(&settings, me, shards),
                 transactions: Transactions::new(&settings),
-                share_state: ShareCoordinator::new(&settings),
+                share_state: ShareCoordinator::new(&settings, shards),
             },
             group_queries: Queries::new(),
             persister: Persister::new(me),

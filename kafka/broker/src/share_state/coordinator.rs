@@ -1,12 +1,13 @@
 //! The share coordinator of one shard: which partitions of `__share_group_state` it serves, which results wait for a commit, and when
 //! a log is pruned. What an operation means is in `log`.
 
-use super::limits::ENTRIES_BYTES_MAX;
+use super::limits::ENTRIES_MEMORY_DIVISOR;
 use super::log::StateLog;
 use super::persister::Job;
 use super::{Operation, StateResult, has_exact_epochs};
 use crate::coordinator::{Append, Coordinator, Load};
 use crate::io::{Now, ReadFault, Timer};
+use crate::memory::MemoryLimit;
 use crate::metadata::region::RegionRole;
 use crate::metadata::{MetadataImage, SHARE_STATE_TOPIC};
 use crate::partition::append_then::CallBack;
@@ -81,17 +82,20 @@ pub(crate) struct ShareCoordinator {
     write_timeout_ms: u64,
     prune_interval_ms: u64,
     updates_per_snapshot: u32,
+    /// Beyond it no share partition is initialized.
+    entries_bytes_max: usize,
     pub(crate) completed: Vec<(Job, StateResult)>,
 }
 
 impl ShareCoordinator {
-    pub(crate) fn new(settings: &Arc<BrokerSettings>) -> Self {
+    pub(crate) fn new(settings: &Arc<BrokerSettings>, shards: u16) -> Self {
         let image = Arc::new(MetadataImage::new(Arc::clone(settings)));
         let setting = |key| image.layers().broker_parsed::<u32>(key).unwrap_or(u32::MAX);
         ShareCoordinator {
             write_timeout_ms: setting("share.coordinator.write.timeout.ms").into(),
             prune_interval_ms: setting("share.coordinator.state.topic.prune.interval.ms").into(),
             updates_per_snapshot: setting("share.coordinator.snapshot.update.records.per.snapshot"),
+            entries_bytes_max: MemoryLimit::Offsets.of_shard(&settings.statics, shards) / ENTRIES_MEMORY_DIVISOR,
             image,
             is_yielding: false,
             has_exact_epochs: false,
@@ -138,7 +142,8 @@ impl ShareCoordinator {
         }
 
         let is_new = matches!(operation, Operation::Initialize { .. }) && !partition.log.contains(key);
-        if is_new && self.partitions.values().map(|it| it.log.entries_bytes()).sum::<usize>() >= ENTRIES_BYTES_MAX {
+        if is_new && self.partitions.values().map(|it| it.log.entries_bytes()).sum::<usize>() >= self.entries_bytes_max
+        {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
         Ok(())

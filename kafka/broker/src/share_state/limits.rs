@@ -1,7 +1,7 @@
 //! Bounds of the share coordinator and its client.
 
-/// Memory for the share partitions of one shard, without their batches. Beyond it none is initialized.
-pub(super) const ENTRIES_BYTES_MAX: usize = 128 << 20;
+/// Share partitions, without their batches, may take `group.offsets.bytes.max` divided by this, on top of it.
+pub(super) const ENTRIES_MEMORY_DIVISOR: usize = 2;
 
 /// What a share partition is charged besides its group id.
 pub(super) const ENTRY_BYTES: usize = 256;

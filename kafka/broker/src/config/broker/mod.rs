@@ -15,7 +15,8 @@ mod tests;
 use super::value::{InvalidValue, Kind, Rule, check};
 use std::str::FromStr;
 
-/// Followed by a key, among the static settings: its default, where that depends on the host. Only DescribeConfigs reads these.
+/// Followed by a key, among the static settings: its default, where that depends on the host. DescribeConfigs and the
+/// [memory limits](crate::memory) read these.
 pub const HOST_DEFAULT_PREFIX: &str = "internal.host.default.";
 
 /// Whether and for whom a key can be changed at run time, as Kafka has it.

@@ -140,6 +140,9 @@ impl Coordinator {
         if !is_unnamed {
             return self.fx.refuse_join(to, request.member.as_str(), ErrorCode::UnknownMemberId);
         }
+        if let Err(refused) = self.check_room_for_group(&request.group) {
+            return self.fx.refuse_join(to, "", refused.error);
+        }
         let mut group = self.new_group(request.group.clone());
         let mut classic = ClassicGroup::new(&group, Some(now.wall_ms));
         if !classic.accepts(&request.protocol_type, &request.protocols) {

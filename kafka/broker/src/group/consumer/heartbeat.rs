@@ -230,6 +230,7 @@ impl Coordinator {
     }
 
     fn consumer_join(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
+        self.check_room_for_group(&request.group)?;
         let members_max = self.fx.settings.consumer.members_max;
         let check = |state: &ConsumerGroup| state.check_join(request, members_max);
         let group = self.groups.get(&request.group);

@@ -75,6 +75,9 @@ impl Coordinator {
     ) -> Result<Creatable, Refused> {
         let (id, epoch) = (&request.group, request.body.member_epoch);
         self.check_active(id)?;
+        if epoch == JOINS {
+            self.check_room_for_group(id)?;
+        }
 
         let not_found = |message| Err(Refused::new(ErrorCode::GroupIdNotFound, message));
         let group = self.groups.get(id);

@@ -29,9 +29,6 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("group.max.session.timeout.ms", Some("1800000"), Any, Fixed)
         .used("Maximum session timeout that a group member may request."),
     int("group.max.size", Some("2147483647"), Min(1), Fixed).used("Maximum number of members of a group."),
-    long("group.members.bytes.max", Some("268435456"), Min(1_048_576), Fixed).used(
-        "Ringlog only: memory limit for the member metadata of all groups, in bytes; further members are rejected.",
-    ),
     int("group.min.session.timeout.ms", Some("6000"), Any, Fixed)
         .used("Minimum session timeout that a group member may request."),
     int("offset.metadata.max.bytes", Some("4096"), Any, Fixed)

@@ -9,6 +9,7 @@ mod cleaner;
 mod consumer_groups;
 mod groups;
 mod log;
+mod memory;
 mod metadata;
 mod metrics;
 mod network;
@@ -30,6 +31,7 @@ use crate::config::value::{Kind, Rule};
 pub(super) const FAMILIES: &[&[BrokerKey]] = &[
     node::KEYS,
     network::KEYS,
+    memory::KEYS,
     replication::KEYS,
     balancing::KEYS,
     quorum::KEYS,

@@ -168,6 +168,10 @@ impl ClassicGroup {
         if self.leader.as_ref() == Some(id) {
             self.leader = self.members.keys().next().cloned();
         }
+        // Empty maps keep their capacity, and the group's offsets may keep it for days.
+        if self.members.is_empty() {
+            (self.members, self.statics) = Default::default();
+        }
         Some(member)
     }
 

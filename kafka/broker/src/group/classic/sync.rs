@@ -7,6 +7,7 @@ use crate::Now;
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply, Then, append_error};
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
+use crate::group::limits::MEMBER_OVERHEAD_BYTES;
 use crate::group::records;
 use crate::group::state::GroupKind;
 use crate::group::timers::Timer;
@@ -130,8 +131,27 @@ impl ClassicGroup {
         }
         let assignment: HashMap<MemberId, Arc<[u8]>> =
             request.assignments.into_iter().filter(|(id, _)| self.members.contains_key(id)).collect();
+        let before: usize = self.members.values().map(|member| member.assignment.len()).sum();
+        let more = assignment.values().map(|it| it.len()).sum::<usize>().saturating_sub(before);
+
+        // An ordinary assignment at most doubles its members' overhead, and their group can rebalance however full the memory is.
+        let is_small = before + more <= self.members.len() * MEMBER_OVERHEAD_BYTES;
+        if !is_small && !fx.memory.pool.has_reserve(more) {
+            let error = fx.refuse_for_memory(&self.id);
+
+            // Clients raise this error to the application, so only the leader gets it. The others rejoin.
+            if let Some(leader) = self.members.get_mut(&request.member)
+                && let Awaiting::Sync(ticket) = leader.awaiting
+            {
+                leader.awaiting = Awaiting::Nothing;
+                fx.reply(ticket, Reply::Sync(SyncReply::error(error)));
+                self.restart_session(fx, &request.member);
+            }
+            return self.prepare_rebalance(fx, "the assignment exceeds group.members.bytes.max");
+        }
+
         let record = records::group_metadata(self, &assignment);
-        let then = Then::Assign { generation: self.generation, assignment };
+        let then = Then::Assign { generation: self.generation, assignment, _reserved: fx.memory.pool.charge(more) };
         fx.append(self.partition, vec![record], self.pending(then));
     }
 

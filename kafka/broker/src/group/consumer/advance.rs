@@ -9,10 +9,9 @@ use super::records;
 use super::state::ConsumerGroup;
 use crate::group::effects::timeout_ms;
 use crate::group::ids::{InstanceId, MemberId};
-use crate::group::modern::{Progress, Turn, partition_count};
+use crate::group::modern::{Progress, Turn};
 use crate::group::timers::Timer;
 use protocol::Uuid;
-use protocol::btree::CollectBTree;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +25,7 @@ impl ConsumerGroup {
         subscription_changed: bool,
         owned: Option<&PartitionSet>,
     ) -> bool {
-        if self.look_at_topics(turn, subscription_changed) || subscription_changed {
+        if self.look_at_topics(turn, subscription_changed) || subscription_changed || self.has_found_room(turn.fx) {
             self.bump_epoch(turn);
         }
         self.assign_if_due(turn);
@@ -53,6 +52,7 @@ impl ConsumerGroup {
     }
 
     fn assign(&mut self, turn: &mut Turn<'_>) {
+        self.reserve(turn.fx);
         let assignor = self.assignor(turn.fx.settings.consumer.default_assignor());
         let targets = assignor.assign(&self.spec(turn));
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
@@ -84,8 +84,7 @@ impl ConsumerGroup {
 
     fn spec(&self, turn: &Turn<'_>) -> Spec {
         let image = &turn.fx.image;
-        let topics = self.topic_names().into_iter().filter_map(|name| image.topic(name));
-        let topics = topics.map(|topic| (topic.id, partition_count(topic))).collect_map();
+        let topics = self.reservation.topics.clone();
         let nothing = Arc::new(PartitionSet::new());
         let of = |((id, member), topics): ((&MemberId, &ConsumerMember), _)| SpecMember {
             name: member.facts.instance.as_ref().map_or(id.as_str(), InstanceId::as_str).into(),
@@ -134,6 +133,7 @@ impl ConsumerGroup {
             member.progress = next.progress;
         }
         self.hold(id, next.assigned, next.revoking);
+        self.recharge(&turn.fx.memory);
         turn.records.extend(records::current(turn.group, id, self));
         // Members of the classic protocol have their time to join and to sync instead.
         let timer = Timer::Rebalance(turn.group.clone(), id.clone());

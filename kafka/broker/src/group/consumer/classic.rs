@@ -4,6 +4,7 @@
 
 use super::member::{Classic, ConsumerMember, Facts, sorted_names};
 use super::membership::Place;
+use super::memory;
 use super::migrate;
 use super::partitions::PartitionSet;
 use super::records;
@@ -96,6 +97,7 @@ impl ConsumerGroup {
         check_id_lengths(facts.names.iter().map(|name| &**name))
             .and_then(|()| check_member_record(fx, &records::member(&request.group, &id, &facts)))
             .and_then(|()| fx.check_memory(&request.group, facts.bytes(&id), charge))
+            .and_then(|()| memory::check_subscription(fx, &request.group, Some(self), &facts, None))
             .map_err(|refused| refused.error)?;
         Ok((id, place))
     }

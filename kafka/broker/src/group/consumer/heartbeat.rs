@@ -4,6 +4,7 @@
 use super::describe::TYPE;
 use super::member::{Facts, sorted_names};
 use super::membership::Place;
+use super::memory;
 use super::partitions::PartitionSet;
 use super::pattern::Pattern;
 use super::records::{self, assignment_epoch, group_epoch};
@@ -191,11 +192,12 @@ impl Coordinator {
         }
     }
 
-    /// Whether there is memory for the member's metadata after this heartbeat.
+    /// Whether there is memory for the member's metadata and partitions after this heartbeat.
     fn check_member_memory(&mut self, request: &ConsumerHeartbeat) -> Result<(), Refused> {
         let (id, instance) = (&request.member, request.instance.as_ref());
         let group = self.groups.get(&request.group);
-        let before = group.and_then(Group::consumer).and_then(|state| state.member_for(id, instance));
+        let state = group.and_then(Group::consumer);
+        let before = state.and_then(|state| state.member_for(id, instance));
 
         // A member that leaves needs no memory, and an unknown one must get the error that makes it rejoin.
         let may_grow = || before.is_some_and(|member| request.may_grow(&member.facts));
@@ -204,7 +206,8 @@ impl Coordinator {
         }
         let facts = request.facts(before.map(|member| &member.facts));
         modern::check_member_record(&self.fx, &records::member(&request.group, id, &facts))?;
-        self.fx.check_memory(&request.group, facts.bytes(id), group.and_then(|group| group.charge_of(id, instance)))
+        self.fx.check_memory(&request.group, facts.bytes(id), group.and_then(|group| group.charge_of(id, instance)))?;
+        memory::check_subscription(&mut self.fx, &request.group, state, &facts, request.viewer.as_deref())
     }
 
     fn consumer_beat(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), Refused> {
@@ -243,7 +246,7 @@ impl Coordinator {
             let state = ConsumerGroup::initial();
             (check(&state)?, self.convert(&request.group, Box::new(state)))
         } else if let Some(classic) = group.and_then(Group::classic) {
-            let state = classic.upgraded(&self.fx)?;
+            let state = classic.upgraded(&mut self.fx)?;
             (check(&state)?, self.upgrade(&request.group, state))
         } else {
             return Err(Refused::other_type(&request.group, TYPE));

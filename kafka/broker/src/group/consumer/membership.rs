@@ -93,6 +93,7 @@ impl ConsumerGroup {
         self.put_facts(id, facts);
         self.members.get_mut(id).into_iter().for_each(|member| member.charge_to(id, &turn.fx.memory));
         self.follow_patterns(turn, gone, come.clone());
+        self.recharge(&turn.fx.memory);
 
         // A new member without any topic changes no assignment, so it joins in the current epoch.
         let resolved = come.and_then(|pattern| self.patterns.get(&pattern));
@@ -106,6 +107,7 @@ impl ConsumerGroup {
         turn.records.extend(records::TYPES.member_tombstones(turn.group, id));
         self.follow_patterns(turn, member.facts.pattern().cloned(), None);
         self.look_at_topics(turn, true);
+        self.recharge(&turn.fx.memory);
         self.bump_epoch(turn);
     }
 

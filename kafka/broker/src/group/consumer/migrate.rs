@@ -14,6 +14,7 @@ use crate::group::classic::state::{ClassicGroup, Formed, State};
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
 use crate::group::ids::GroupId;
+use crate::group::limits::ASSIGNED_PARTITION_BYTES;
 use crate::group::modern::{Held, ModernGroup, Refused, cancel_timers};
 use crate::group::records::{GroupRecord, group_metadata};
 use crate::group::state::{CONSUMER, Group, GroupKind};
@@ -51,7 +52,7 @@ impl Coordinator {
 
 impl ClassicGroup {
     /// What a classic group with members would be in the new protocol.
-    pub(super) fn upgraded(&self, fx: &Effects) -> Result<ConsumerGroup, Refused> {
+    pub(super) fn upgraded(&self, fx: &mut Effects) -> Result<ConsumerGroup, Refused> {
         let settings = &fx.settings.consumer;
         if !settings.migration.upgrades {
             return Err(self.cannot_upgrade("online upgrade is disabled"));
@@ -66,6 +67,10 @@ impl ClassicGroup {
         for (id, member) in &self.members {
             let (facts, assigned) = self.upgraded_member(member, &fx.image)?;
             let assigned = partitions::collect(partitions::iter(&assigned).filter(|at| !state.owners.contains_key(at)));
+            let count = state.owners.len() + partitions::iter(&assigned).count();
+            if !fx.memory.pool.has_reserve(count * ASSIGNED_PARTITION_BYTES) {
+                return Err(fx.out_of_member_memory(&self.id));
+            }
             state.put_facts(id, facts);
             if let Some(member) = state.members.get_mut(id) {
                 member.epoch = epoch;

@@ -15,6 +15,7 @@ pub(crate) mod describe;
 pub(crate) mod heartbeat;
 pub(crate) mod member;
 pub(crate) mod membership;
+mod memory;
 pub(crate) mod migrate;
 pub(crate) mod offsets;
 pub(crate) mod partitions;

@@ -3,6 +3,7 @@
 
 use super::describe::TYPE;
 use super::member::{ConsumerMember, Facts};
+use super::memory::Reservation;
 use super::partitions::PartitionSet;
 use super::records;
 use super::subscriptions::Resolved;
@@ -53,6 +54,7 @@ pub(crate) struct ConsumerGroup {
     /// When the patterns were last matched, in monotonic milliseconds.
     pub(crate) matched_ms: u64,
     pub(crate) journal: Journal,
+    pub(super) reservation: Reservation,
 }
 
 impl ConsumerGroup {
@@ -103,6 +105,9 @@ impl ConsumerGroup {
         self.targets.remove(id);
         for at in member.held() {
             self.owners.remove(&at);
+        }
+        if self.members.is_empty() {
+            self.shrink();
         }
         Some(member)
     }
@@ -176,6 +181,7 @@ impl ModernGroup for ConsumerGroup {
 
     fn charge_all_to(&mut self, memory: &MemberMemory) {
         self.members.iter_mut().for_each(|(id, member)| member.charge_to(id, memory));
+        self.reserve_assigned(memory);
     }
 
     fn fence(&mut self, turn: &mut Turn<'_>, id: &MemberId) {

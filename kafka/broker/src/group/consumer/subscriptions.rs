@@ -5,9 +5,11 @@ use super::member::{ConsumerMember, Facts};
 use super::pattern::Pattern;
 use super::records;
 use super::state::ConsumerGroup;
+use crate::Client;
 use crate::access::Access;
-use crate::group::limits::PATTERN_REFRESH_MS_MIN;
+use crate::group::limits::{MATCHED_TOPIC_BYTES, PATTERN_REFRESH_MS_MIN};
 use crate::group::modern::{Turn, hash_topics};
+use crate::memory::MemoryLimit;
 use crate::metadata::MetadataImage;
 use protocol::btree::CollectBTree;
 use protocol::{ApiKey, Uuid};
@@ -24,6 +26,21 @@ pub(crate) struct Resolved {
     pub(crate) version: i64,
     /// When, in milliseconds of the wall clock.
     pub(crate) matched_wall_ms: i64,
+}
+
+/// The topics that match and that `viewer` may describe. `None` while an authorizer needs a viewer and there is none.
+pub(super) fn matching_topics(
+    image: &MetadataImage,
+    pattern: &Pattern,
+    viewer: Option<&Client>,
+) -> Option<BTreeSet<Arc<str>>> {
+    let access = viewer.map(|client| Access::new(image, client, ApiKey::ConsumerGroupHeartbeat));
+    if access.is_none() && image.settings().security.authorizer.is_some() {
+        return None;
+    }
+    let is_wanted = |name: &&Arc<str>| pattern.matches(name) && access.is_none_or(|it| it.topic_name(name).is_ok());
+    let names = image.topics().filter(|topic| !topic.is_shadow()).map(|topic| &topic.name);
+    Some(names.filter(is_wanted).cloned().collect_set())
 }
 
 impl ConsumerGroup {
@@ -62,25 +79,20 @@ impl ConsumerGroup {
             tracing::warn!(group = %turn.group, pattern = &**text, "the pattern cannot be matched; it keeps its topics");
             return;
         };
-        let image = &turn.fx.image;
-        let access = self.viewer.as_ref().map(|client| Access::new(image, client, ApiKey::ConsumerGroupHeartbeat));
-        if access.is_none() && image.settings().security.authorizer.is_some() {
-            return;
+        let Some(topics) = matching_topics(&turn.fx.image, &pattern, self.viewer.as_deref()) else { return };
+        let more = topics.len().saturating_sub(self.patterns.get(text).map_or(0, |known| known.topics.len()));
+        if !turn.fx.memory.pool.has_reserve(more * MATCHED_TOPIC_BYTES) {
+            let consequence = "a consumer group's regular expression misses new topics until it is refreshed";
+            return turn.fx.memory.pool.warn(turn.fx.now.mono_ms, MemoryLimit::Members, consequence);
         }
-        let is_wanted = |name: &&Arc<str>| pattern.matches(name) && access.is_none_or(|it| it.topic_name(name).is_ok());
-        let topics: BTreeSet<Arc<str>> = image
-            .topics()
-            .filter(|topic| !topic.is_shadow())
-            .map(|topic| &topic.name)
-            .filter(is_wanted)
-            .cloned()
-            .collect_set();
-        let resolved =
-            Resolved { topics: Arc::new(topics), version: image.version(), matched_wall_ms: turn.fx.now.wall_ms };
+
+        let (version, matched_wall_ms) = (turn.fx.image.version(), turn.fx.now.wall_ms);
+        let resolved = Resolved { topics: Arc::new(topics), version, matched_wall_ms };
         let known = self.patterns.get(text).filter(|known| known.matched_wall_ms > 0);
         if known.is_none_or(|known| known.topics != resolved.topics) {
             turn.records.push(records::pattern(turn.group, text, &resolved));
             self.patterns.insert(text.clone(), resolved);
+            self.recharge(&turn.fx.memory);
         }
     }
 
@@ -114,7 +126,7 @@ impl ConsumerGroup {
         self.names.keys().chain(matched).map(|name| &**name).collect_set()
     }
 
-    /// The ids of what each member subscribes to; equal subscriptions share them.
+    /// The ids of the reserved topics that each member subscribes to; equal subscriptions share them.
     pub(super) fn topics_by_member(&self, image: &MetadataImage) -> Vec<Rc<[Uuid]>> {
         type Key<'a> = (&'a [Arc<str>], Option<&'a Arc<str>>);
         let mut known: BTreeMap<Key<'_>, Rc<[Uuid]>> = BTreeMap::new();
@@ -122,7 +134,7 @@ impl ConsumerGroup {
             let matched = key.1.and_then(|text| self.patterns.get(text)).into_iter().flat_map(|r| r.topics.iter());
             let all: BTreeSet<Uuid> =
                 key.0.iter().chain(matched).filter_map(|name| Some(image.topic(name)?.id)).collect_set();
-            all.into_iter().collect()
+            all.into_iter().filter(|id| self.reservation.topics.contains_key(id)).collect()
         };
         let mut topics = Vec::with_capacity(self.members.len());
         for facts in self.members.values().map(|member| &member.facts) {

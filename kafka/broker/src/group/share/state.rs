@@ -4,6 +4,7 @@ use super::records;
 use crate::group::consumer::partitions::PartitionSet;
 use crate::group::effects::Effects;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
+use crate::group::limits::ASSIGNED_TOPIC_BYTES;
 use crate::group::memory::{Charge, MemberMemory};
 use crate::group::modern::{INITIAL_EPOCH, Journal, ModernGroup, NO_TOPICS_HASH, OffsetRules, Turn};
 use crate::group::records::GroupRecord;
@@ -81,9 +82,16 @@ pub(crate) struct ShareGroup {
     pub(super) journal: Journal,
     /// For its id and `topics`.
     pub(super) charge: Charge,
+    /// For the topics in the members' assignments.
+    pub(super) assignments_charge: Charge,
 }
 
 impl ShareGroup {
+    pub(super) fn charge_assignments(&mut self, memory: &MemberMemory) {
+        let topics: usize = self.members.values().map(|member| member.target.len()).sum();
+        self.assignments_charge = memory.pool.charge(topics * ASSIGNED_TOPIC_BYTES);
+    }
+
     pub(crate) fn initial() -> Self {
         ShareGroup {
             epoch: INITIAL_EPOCH,
@@ -117,6 +125,7 @@ impl ModernGroup for ShareGroup {
 
     fn charge_all_to(&mut self, memory: &MemberMemory) {
         self.members.values_mut().for_each(|member| member.charge = memory.charge(member.metadata.bytes()));
+        self.charge_assignments(memory);
     }
 
     fn reads(&self, topic: &str) -> bool {
@@ -126,6 +135,10 @@ impl ModernGroup for ShareGroup {
     fn fence(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
         turn.fx.timers.cancel(Timer::Session(turn.group.clone(), id.clone()));
         self.members.remove(id);
+        if self.members.is_empty() {
+            // An empty map keeps its first node.
+            (self.members, self.assignments_charge) = Default::default();
+        }
         self.journal.note_removed(id);
         turn.records.extend(records::TYPES.member_tombstones(turn.group, id));
         self.bump_epoch(turn);

@@ -137,6 +137,7 @@ impl StreamsGroup {
         // An empty group is no longer charged for its tasks.
         if self.members.is_empty() {
             self.holders.shrink_to_fit();
+            self.members = BTreeMap::new();
         }
         Some(member)
     }

@@ -1,0 +1,141 @@
+//! The memory of a consumer group's assignment, which counts against `group.members.bytes.max`.
+//!
+//! A member is refused if the topics that it adds to the group do not fit. But topics also appear and grow without a request, so
+//! each assignment reserves its memory too. If that fails, the group keeps assigning the partitions that it has, and the new ones
+//! wait for room.
+
+use super::member::Facts;
+use super::partitions;
+use super::pattern::Pattern;
+use super::state::ConsumerGroup;
+use super::subscriptions::matching_topics;
+use crate::Client;
+use crate::group::effects::Effects;
+use crate::group::ids::GroupId;
+use crate::group::limits::{ASSIGNED_PARTITION_BYTES, ASSIGNED_TOPIC_BYTES, CONSUMER_GROUP_BYTES, MATCHED_TOPIC_BYTES};
+use crate::group::memory::{Charge, MemberMemory};
+use crate::group::modern::{ModernGroup, Refused, partition_count};
+use crate::memory::MemoryLimit;
+use protocol::Uuid;
+use protocol::btree::CollectBTree;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The partitions that a group may assign, and its charge.
+#[derive(Debug, Default)]
+pub(super) struct Reservation {
+    /// The number of partitions by topic.
+    pub(super) topics: BTreeMap<Uuid, i32>,
+    /// What they cost once they are assigned.
+    bytes: usize,
+    /// Some subscribed partitions may be missing.
+    is_short: bool,
+    charge: Charge,
+}
+
+/// Refuses a subscription if the topics that it adds to the group do not fit. `state` is `None` for a new group.
+pub(super) fn check_subscription(
+    fx: &mut Effects,
+    group: &GroupId,
+    state: Option<&ConsumerGroup>,
+    facts: &Facts,
+    viewer: Option<&Client>,
+) -> Result<(), Refused> {
+    let new_pattern = facts.pattern().filter(|text| state.is_none_or(|state| !state.patterns.contains_key(*text)));
+    let matched = new_pattern.and_then(|text| matching_topics(&fx.image, &Pattern::new(text).ok()?, viewer));
+    let matched = matched.unwrap_or_default();
+
+    let names = facts.names.iter().filter(|name| !matched.contains(*name)).chain(&matched);
+    let added = names.filter(|name| state.is_none_or(|state| !state.reads(name)));
+    let counts = added.filter_map(|name| fx.image.topic(name)).map(|topic| partition_count(topic));
+    let members = state.map_or(0, |state| state.members.len()) + 1;
+    let bytes = assignment_bytes(counts, members) + matched.len() * MATCHED_TOPIC_BYTES;
+    if fx.memory.pool.has_room(bytes) { Ok(()) } else { Err(fx.out_of_member_memory(group)) }
+}
+
+fn assignment_bytes(partition_counts: impl Iterator<Item = i32>, members: usize) -> usize {
+    let counts = partition_counts.map(|count| count.unsigned_abs() as usize);
+    counts.map(|count| count * ASSIGNED_PARTITION_BYTES + count.min(members) * ASSIGNED_TOPIC_BYTES).sum()
+}
+
+impl ConsumerGroup {
+    /// Reserves the subscribed partitions for the next assignment, or else keeps those of them that are reserved.
+    pub(super) fn reserve(&mut self, fx: &mut Effects) {
+        let wanted = self.subscribed_partitions(fx);
+        if self.has_room_for(fx, &wanted) {
+            (self.reservation.topics, self.reservation.is_short) = (wanted, false);
+        } else {
+            let reserved = |(id, count): (&Uuid, &i32)| Some((*id, *self.reservation.topics.get(id)?.min(count)));
+            self.reservation.topics = wanted.iter().filter_map(reserved).collect_map();
+            self.reservation.is_short = self.reservation.topics != wanted;
+        }
+        if self.reservation.is_short {
+            let consequence = "new partitions of a consumer group stay unassigned";
+            fx.memory.pool.warn(fx.now.mono_ms, MemoryLimit::Members, consequence);
+        }
+
+        self.reservation.bytes = assignment_bytes(self.reservation.topics.values().copied(), self.members.len());
+        self.recharge(&fx.memory);
+    }
+
+    /// Whether partitions that were left out can be assigned now.
+    pub(super) fn has_found_room(&mut self, fx: &Effects) -> bool {
+        if !self.reservation.is_short || self.epoch != self.assignment_epoch {
+            return false;
+        }
+        let wanted = self.subscribed_partitions(fx);
+        self.reservation.is_short =
+            wanted.iter().any(|(id, count)| self.reservation.topics.get(id).is_none_or(|reserved| reserved < count));
+        self.reservation.is_short && self.has_room_for(fx, &wanted)
+    }
+
+    /// After a load or a conversion: reserves what is assigned, even beyond the limit.
+    pub(super) fn reserve_assigned(&mut self, memory: &MemberMemory) {
+        let mut topics = BTreeMap::<Uuid, i32>::new();
+        let targets = self.targets.values().flat_map(|target| partitions::iter(target));
+        for (topic, index) in targets.chain(self.owners.keys().copied()) {
+            let count = topics.entry(topic).or_default();
+            *count = index.saturating_add(1).max(*count);
+        }
+
+        // A classic leader may have assigned any index.
+        let count: usize = self.targets.values().flat_map(|target| target.values()).map(BTreeSet::len).sum();
+        let bytes_max = count * (ASSIGNED_PARTITION_BYTES + ASSIGNED_TOPIC_BYTES);
+        let bytes = assignment_bytes(topics.values().copied(), self.members.len()).min(bytes_max);
+        self.reservation = Reservation { topics, bytes, is_short: true, charge: Charge::default() };
+        self.recharge(memory);
+    }
+
+    /// Updates the charge. Partitions that are no longer reserved count until their owners have revoked them.
+    pub(super) fn recharge(&mut self, memory: &MemberMemory) {
+        if self.members.is_empty() {
+            self.reservation = Reservation::default();
+            return;
+        }
+        if self.owners.len() < self.owners.capacity() / 4 {
+            self.owners.shrink_to_fit();
+        }
+
+        let matched: usize = self.patterns.values().map(|resolved| resolved.topics.len()).sum();
+        let assignment = self.reservation.bytes.max(self.owners.len() * ASSIGNED_PARTITION_BYTES);
+        self.reservation.charge = memory.pool.charge(CONSUMER_GROUP_BYTES + assignment + matched * MATCHED_TOPIC_BYTES);
+    }
+
+    /// The last member has left. Its offsets may keep the group for days, so its tables must not keep their capacity.
+    pub(super) fn shrink(&mut self) {
+        (self.members, self.viewer) = (BTreeMap::new(), None);
+        self.statics.shrink_to_fit();
+        self.targets.shrink_to_fit();
+        self.owners.shrink_to_fit();
+        self.names.shrink_to_fit();
+    }
+
+    fn subscribed_partitions(&self, fx: &Effects) -> BTreeMap<Uuid, i32> {
+        let topics = self.topic_names().into_iter().filter_map(|name| fx.image.topic(name));
+        topics.map(|topic| (topic.id, partition_count(topic))).collect_map()
+    }
+
+    fn has_room_for(&self, fx: &Effects, topics: &BTreeMap<Uuid, i32>) -> bool {
+        let bytes = assignment_bytes(topics.values().copied(), self.members.len());
+        fx.memory.pool.has_reserve(bytes.saturating_sub(self.reservation.bytes))
+    }
+}

@@ -121,7 +121,7 @@ impl<S: Store> Broker<S> {
             outbox: BTreeMap::new(),
             coordinators: Coordinators {
                 groups: Groups::new(&settings, me, shards),
-                transactions: Transactions::new(&settings),
+                transactions: Transactions::new(&settings, shards),
                 share_state: ShareCoordinator::new(&settings, shards),
             },
             group_queries: Queries::new(),

@@ -6,7 +6,10 @@
 use super::ask::{Filter, Told, TxnAnswer, TxnQuestion, TxnRequest};
 use super::decide::{Decision, Means, decide};
 use super::ending::Marking;
-use super::limits::{DEFER_MS, HELD_MAX, HOLD_MS, ID_BYTES_MAX, IDS_MAX, WRITE_WAIT_MS};
+use super::limits::{
+    DEFER_MS, HELD_MAX, HOLD_MS, ID_BYTES, ID_BYTES_MAX, OPEN_MEMORY_DIVISOR, PARTITION_BYTES, PARTITION_COPY_BYTES,
+    WRITE_WAIT_MS,
+};
 use super::record;
 use super::settings::TxnSettings;
 use super::state::{State, Transaction, TxnId, assert_transition};
@@ -16,6 +19,7 @@ use crate::coordinator::Load;
 use crate::group::effects::append_error;
 use crate::group::memory::{Charge, LongIds};
 use crate::group::offsets::TopicPartition;
+use crate::memory::{MemoryLimit, Pool};
 use crate::metadata::hash;
 use crate::partition::ask::PartTicket;
 use protocol::ErrorCode;
@@ -80,12 +84,28 @@ pub(super) struct Entry {
     /// While the durable state is a prepared one.
     pub(super) marking: Option<Box<Marking>>,
     _id_charge: Charge,
+    charge: Charge,
+    /// The partitions' part of `charge`.
+    open_charge: Charge,
 }
 
 impl Entry {
-    fn new(partition: i32, durable: Option<Transaction>, id_charge: Charge) -> Box<Self> {
-        let writes = VecDeque::new();
-        Box::new(Entry { partition, durable, writes, abort_ms: 0, marking: None, _id_charge: id_charge })
+    fn new(id: &str, partition: i32, durable: Option<Transaction>, pools: [&Pool; 2], long_ids: &LongIds) -> Box<Self> {
+        let (writes, _id_charge) = (VecDeque::new(), long_ids.charge(id));
+        let [charge, open_charge] = pools.map(|pool| pool.charge(0));
+        let mut entry =
+            Box::new(Entry { partition, durable, writes, abort_ms: 0, marking: None, _id_charge, charge, open_charge });
+        entry.recharge(id);
+        entry
+    }
+
+    /// Call it after every change of `durable` or `writes`.
+    fn recharge(&mut self, id: &str) {
+        let states = self.durable.iter().chain(self.writes.iter().filter_map(|write| write.state.as_ref()));
+        let (most, all) =
+            states.map(|it| it.partitions.len()).fold((0, 0), |(most, all), len| (len.max(most), all + len));
+        self.open_charge.resize(most * PARTITION_BYTES + (all - most) * PARTITION_COPY_BYTES);
+        self.charge.resize(ID_BYTES + id.len() + self.open_charge.bytes());
     }
 
     pub(super) fn newest(&self) -> Option<&Transaction> {
@@ -121,6 +141,10 @@ pub(crate) struct TxnCoordinator {
     /// Its order is random, so iterate with [`TxnCoordinator::ids_where`].
     pub(super) entries: HashMap<TxnId, Box<Entry>>,
     long_ids: LongIds,
+    /// The shard's share of `transaction.state.bytes.max`.
+    pub(crate) memory: Pool,
+    /// Counts the partitions' part of `memory`.
+    open_memory: Pool,
     pub(super) held: BTreeMap<TxnId, VecDeque<Held>>,
     /// The deadline of each held request, in monotonic milliseconds.
     pub(super) hold_timers: BTreeSet<(u64, TxnId)>,
@@ -140,7 +164,6 @@ pub(crate) struct TxnCoordinator {
     pub(super) awaited: BTreeMap<u64, u64>,
     /// The last number given to an append or to a round of markers.
     pub(super) serial: u64,
-    has_warned: bool,
     pub(super) outputs: VecDeque<TxnOutput>,
 }
 
@@ -167,7 +190,8 @@ impl TxnCoordinator {
                 match record::decode(found.key.unwrap_or_default(), found.value)? {
                     Some((id, None)) => drop(self.entries.remove(&id)),
                     Some((id, durable)) => {
-                        let entry = Entry::new(partition, durable, self.long_ids.charge(&id));
+                        let entry =
+                            Entry::new(&id, partition, durable, [&self.memory, &self.open_memory], &self.long_ids);
                         self.entries.insert(id, entry);
                     }
                     None => {}
@@ -265,14 +289,19 @@ impl TxnCoordinator {
         Ok(Told::Transactions(listed.collect()))
     }
 
+    /// Loaded ids may exceed the limit for days, so partitions always have their part of it.
+    fn has_room_for_partitions(&self, count: usize) -> bool {
+        let bytes = count * PARTITION_BYTES;
+        self.memory.has_room(bytes) || self.open_memory.used() + bytes <= self.memory.max() / OPEN_MEMORY_DIVISOR
+    }
+
     fn serve(&mut self, id: &TxnId, asked: Held) {
-        let is_full = self.entries.len() >= IDS_MAX || !self.long_ids.has_room_for(id);
         let entry = self.entries.get(id);
-        let is_one_too_many = is_full && entry.is_none();
-        if is_one_too_many && !std::mem::replace(&mut self.has_warned, true) {
-            tracing::warn!(
-                "this core has {IDS_MAX} transactional ids, or too many long ones, and accepts no more; lower transactional.id.expiration.ms, or reuse ids"
-            );
+        let id_bytes = ID_BYTES + id.len() + self.memory.max() / OPEN_MEMORY_DIVISOR;
+        let is_one_too_many = entry.is_none() && !(self.memory.has_room(id_bytes) && self.long_ids.has_room_for(id));
+        if is_one_too_many {
+            let consequence = "a new transactional id was refused; reuse ids, keep them short, or lower transactional.id.expiration.ms";
+            self.memory.warn(self.now.mono_ms, MemoryLimit::Transactions, consequence);
         }
         let oldest = entry.and_then(|entry| entry.writes.front()?.token);
         let is_late = oldest.is_some_and(|token| !self.awaited.contains_key(&token));
@@ -300,6 +329,13 @@ impl TxnCoordinator {
                 answer
             }
             Decision::Write(next, told) => {
+                let added = next.partitions.len().saturating_sub(known.map_or(0, |known| known.partitions.len()));
+                if !self.has_room_for_partitions(added) {
+                    let consequence = "a transaction waits to add partitions";
+                    self.memory.warn(self.now.mono_ms, MemoryLimit::Transactions, consequence);
+                    let refusal = Err(ErrorCode::CoordinatorNotAvailable);
+                    return self.outputs.push_back(TxnOutput::Answer(asked.ticket, refusal));
+                }
                 self.write(id, Some(next));
                 Ok(told)
             }
@@ -384,8 +420,10 @@ impl TxnCoordinator {
 
     fn stage(&mut self, id: &TxnId, state: Option<Transaction>, due_ms: u64) {
         let Ok(partition) = self.home_of(id) else { return };
-        let entry =
-            self.entries.entry(id.clone()).or_insert_with(|| Entry::new(partition, None, self.long_ids.charge(id)));
+        let entry = self
+            .entries
+            .entry(id.clone())
+            .or_insert_with(|| Entry::new(id, partition, None, [&self.memory, &self.open_memory], &self.long_ids));
         assert_transition(entry.newest(), state.as_ref());
         let is_open = |state: &&Transaction| state.state == State::Ongoing;
         if let Some(begun) = state.as_ref().filter(is_open).filter(|_| entry.newest().filter(is_open).is_none()) {
@@ -395,6 +433,7 @@ impl TxnCoordinator {
             Some(write @ Write { token: None, .. }) => (write.state, write.due_ms) = (state, due_ms),
             _ => entry.writes.push_back(Write { token: None, due_ms, state, answers: Vec::new() }),
         }
+        entry.recharge(id);
     }
 
     /// False if [`Self::poll`] is sure to return `None`.
@@ -448,6 +487,7 @@ impl TxnCoordinator {
         if result.is_ok() {
             (entry.durable, entry.marking) = (state, None);
         }
+        entry.recharge(&id);
         if entry.writes.is_empty() {
             entry.writes.shrink_to_fit();
             if entry.durable.is_none() {

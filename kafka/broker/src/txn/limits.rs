@@ -1,7 +1,16 @@
 //! The coordinator's bounds and times, each beside its reason.
 
-/// Transactional ids of one shard, about 150 MB; further ones are told that there is no coordinator.
-pub(crate) const IDS_MAX: usize = 500_000;
+/// Estimated bytes in memory of a transactional id without partitions, besides its text.
+pub(crate) const ID_BYTES: usize = 320;
+
+/// Estimated bytes in memory of a transaction's partition: its entry, and its marker once the transaction ends.
+pub(crate) const PARTITION_BYTES: usize = 256;
+
+/// The same of a further copy of the entry, in a record that is being written.
+pub(crate) const PARTITION_COPY_BYTES: usize = 64;
+
+/// New ids leave the memory limit divided by this free. Ids last for days, and must not take the room of known ids' transactions.
+pub(crate) const OPEN_MEMORY_DIVISOR: usize = 4;
 
 /// A record's key has a length of 16 bits for the id.
 pub(crate) const ID_BYTES_MAX: usize = i16::MAX as usize;

@@ -9,6 +9,7 @@ use crate::BrokerSettings;
 use crate::coordinator::Coordinator;
 use crate::group::offsets::TopicPartition;
 use crate::io::{Now, ReadFault};
+use crate::memory::{MemoryLimit, Pool};
 use crate::metadata::{Coordinated, MetadataImage, TRANSACTIONS_TOPIC, features};
 use crate::partition::ask::{PartTicket, Question};
 use protocol::ErrorCode;
@@ -38,8 +39,9 @@ pub(crate) struct Transactions {
 }
 
 impl Transactions {
-    pub(crate) fn new(settings: &BrokerSettings) -> Self {
-        let coordinator = TxnCoordinator::new(TxnSettings::of(settings));
+    pub(crate) fn new(settings: &BrokerSettings, shards: u16) -> Self {
+        let mut coordinator = TxnCoordinator::new(TxnSettings::of(settings));
+        coordinator.memory = Pool::new(MemoryLimit::Transactions.of_shard(&settings.statics, shards));
         Transactions { coordinator, questions: Vec::new(), marking: FxHashMap::default(), contested: HashMap::new() }
     }
 

@@ -82,6 +82,12 @@ pub const SESSION_EVICTION_MS: u64 = 120_000;
 /// Unknown or unauthorized partitions in a consumer's fetch session. With more, it fetches without a session. Kafka has no such limit.
 pub(crate) const SESSION_ABSENT_PARTITIONS_MAX: usize = 500;
 
+/// Estimated bytes in memory of a fetch session's partition, with the watch that it has while it is idle.
+pub(crate) const SESSION_PARTITION_BYTES: usize = 768;
+
+/// The same of a session without its partitions: the first nodes of its maps.
+pub(crate) const SESSION_BYTES: usize = 4 << 10;
+
 /// Consecutive fetches without news after which a session skips a partition. An idle watch costs about as much as that many reads.
 pub(crate) const QUIET_FETCHES_MAX: u8 = 3;
 

@@ -4,7 +4,7 @@
 //! Each shard has its own sessions: one that a client continues on a connection of another shard is not found there, and the client
 //! starts anew; one whose connection moves to another shard goes with it. Their ids differ from shard to shard, so that no session is mistaken for another. Cache and eviction follow
 //! Kafka's `FetchSessionCacheShard`. Unlike there, followers do not evict consumers but have slots of their own: they open a session
-//! for each shard and fetcher, which on a large machine would leave none for consumers.
+//! for each shard and fetcher, which on a large machine would leave none for consumers. Consumers' sessions also have a memory limit.
 
 mod fair;
 mod idle;
@@ -16,7 +16,8 @@ use super::client::Identity;
 use crate::access::Access;
 use crate::connections::sender::Sender;
 use crate::io::ShardId;
-use crate::limits::SESSION_EVICTION_MS;
+use crate::limits::{SESSION_BYTES, SESSION_EVICTION_MS, SESSION_PARTITION_BYTES};
+use crate::memory::{Charge, MemoryLimit, Pool};
 use crate::metadata::TopicImage;
 use crate::partition::PartitionKey;
 pub(crate) use crate::partition::ask::Told;
@@ -102,6 +103,10 @@ pub(crate) struct Sessions {
     by_id: BTreeMap<i32, Session>,
     consumer_slots: usize,
     privileged_slots: usize,
+    /// The shard's share of `fetch.sessions.bytes.max`, for consumers.
+    pub(crate) memory: Pool,
+    /// As much again for share sessions, which are not optional and so must not compete with these.
+    pub(crate) share_memory: Pool,
     ids: IdSource,
     pub(crate) outbox: Outbox,
 }
@@ -130,13 +135,19 @@ fn next_epoch(epoch: i32) -> i32 {
     }
 }
 
+fn session_bytes(partitions: usize) -> usize {
+    SESSION_BYTES + partitions * SESSION_PARTITION_BYTES
+}
+
 impl Sessions {
-    /// `slots` consumer sessions at most on all shards together; `seed` differs from run to run.
-    pub(crate) fn new(slots: usize, seed: u64, me: ShardId, shards: u16) -> Self {
+    /// `slots` consumer sessions at most on all shards together, and `bytes_max` on this one; `seed` differs from run to run.
+    pub(crate) fn new(slots: usize, bytes_max: usize, seed: u64, me: ShardId, shards: u16) -> Self {
         Sessions {
             by_id: BTreeMap::new(),
             consumer_slots: slots.div_ceil(usize::from(shards)),
             privileged_slots: slots,
+            memory: Pool::new(bytes_max),
+            share_memory: Pool::new(bytes_max),
             ids: IdSource { random: Random::new(seed), me, shards },
             outbox: Outbox::default(),
         }
@@ -163,7 +174,7 @@ impl Sessions {
         let mut session = self.by_id.remove(&id)?;
         // Watches and gathers are addressed by shard.
         session.activate_all(&mut self.outbox);
-        session.gather = None;
+        (session.gather, session.charge) = (None, Charge::default());
         Some(session)
     }
 
@@ -171,7 +182,7 @@ impl Sessions {
     pub(crate) fn put(&mut self, id: i32, session: Session, now_ms: u64) -> bool {
         let has_room = self.make_room(&session, session.len(), now_ms);
         if has_room {
-            self.by_id.insert(id, session);
+            self.insert(id, session);
         }
         has_room
     }
@@ -221,6 +232,14 @@ impl Sessions {
             return Ok(None);
         }
 
+        // As after an eviction, the client continues with full fetches.
+        let bytes = session_bytes(session.len());
+        if !self.memory.has_room(bytes.saturating_sub(session.charge.bytes())) && !session.is_privileged {
+            self.remove(id);
+            return Err(ErrorCode::FetchSessionIdNotFound);
+        }
+        session.charge.resize(bytes);
+
         // It follows the commands above, so it does not count for partitions whose position has changed.
         if let Sender::Replica { .. } = requester.sender {
             session.idle.heartbeat(now_ms, &mut self.outbox);
@@ -251,7 +270,7 @@ impl Sessions {
         }
         // A request that names a partition repeatedly does not make it quiet.
         session.quiet.clear();
-        self.by_id.insert(id, session);
+        self.insert(id, session);
         id
     }
 
@@ -284,8 +303,35 @@ impl Sessions {
         Some((session.gather?, place, want, told))
     }
 
-    /// Whether there is room for a session of `size` partitions, after evicting an unused one, or an old one that is smaller.
+    fn insert(&mut self, id: i32, mut session: Session) {
+        if !session.is_privileged {
+            session.charge = self.memory.charge(session_bytes(session.len()));
+        }
+        self.by_id.insert(id, session);
+    }
+
+    /// Whether there is room for a session of `size` partitions, after evictions.
     fn make_room(&mut self, new: &Session, size: usize, now_ms: u64) -> bool {
+        (new.is_privileged || self.free_memory(session_bytes(size), now_ms)) && self.free_slot(new, size, now_ms)
+    }
+
+    /// Evicts unused sessions of consumers until so many bytes fit. Returns whether they do.
+    fn free_memory(&mut self, bytes: usize, now_ms: u64) -> bool {
+        while !self.memory.has_room(bytes) {
+            let consumers = self.by_id.iter().filter(|(_, it)| !it.is_privileged);
+            let oldest = consumers.min_by_key(|(_, it)| it.used_ms);
+            let Some((&victim, _)) = oldest.filter(|(_, it)| now_ms.saturating_sub(it.used_ms) > SESSION_EVICTION_MS)
+            else {
+                self.memory.warn(now_ms, MemoryLimit::FetchSessions, "a consumer fetches without a session");
+                return false;
+            };
+            self.remove(victim);
+        }
+        true
+    }
+
+    /// Whether there is a slot for it, after evicting an unused session, or an old one that is smaller.
+    fn free_slot(&mut self, new: &Session, size: usize, now_ms: u64) -> bool {
         let rivals = || self.by_id.iter().filter(|(_, it)| it.is_privileged == new.is_privileged);
         let is_old = |ms: u64| now_ms.saturating_sub(ms) > SESSION_EVICTION_MS;
         let has_room = rivals().count() < if new.is_privileged { self.privileged_slots } else { self.consumer_slots };
@@ -355,7 +401,7 @@ mod tests {
     }
 
     fn sessions(slots: usize) -> Sessions {
-        Sessions::new(3 * slots, 1, ShardId(1), 3)
+        Sessions::new(3 * slots, Pool::UNLIMITED, 1, ShardId(1), 3)
     }
 
     fn open(sessions: &mut Sessions, parts: i32, now_ms: u64) -> i32 {

@@ -11,6 +11,7 @@ use crate::counters::{Counters, ReplicationCounters};
 use crate::group::ask::GroupAnswer;
 use crate::group::service::Groups;
 use crate::io::{ConnId, Now, Origin, PartitionKey, ShardId};
+use crate::memory::MemoryLimit;
 use crate::metadata::{Coordinated, MetadataImage};
 use crate::partition::Partitions;
 use crate::partition::ask::TellPart;
@@ -99,6 +100,7 @@ impl<S: Store> Broker<S> {
     pub fn new(store: S, me: ShardId, shards: u16, settings: Arc<BrokerSettings>) -> Self {
         assert!(me.0 < shards, "shard {} of {shards}", me.0);
         let slots = settings.fetch_session_slots;
+        let share = |limit: MemoryLimit| limit.of_shard(&settings.statics, shards);
         Broker {
             now: Now::default(),
             me,
@@ -116,7 +118,7 @@ impl<S: Store> Broker<S> {
             produces: PendingProduces::default(),
             gathers: Gathers::new(),
             shares: None,
-            sessions: Sessions::new(slots, settings.incarnation, me, shards),
+            sessions: Sessions::new(slots, share(MemoryLimit::FetchSessions), settings.incarnation, me, shards),
             partitions: Partitions::new(store, Arc::clone(&settings)),
             outbox: BTreeMap::new(),
             coordinators: Coordinators {

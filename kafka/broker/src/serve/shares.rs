@@ -86,7 +86,8 @@ impl<S: Store> Broker<S> {
                 // The authorizer borrows the broker.
                 let (mut shares, client) = (self.shares.take().unwrap_or_default(), request.client.clone());
                 let (now_ms, image, outbox) = (self.now.mono_ms, &self.image, &mut shares.outbox);
-                let cx = &mut requests::Context { now_ms, me: self.me, shards: self.shards, image, outbox };
+                let (me, shards, session_memory) = (self.me, self.shards, &self.sessions.share_memory);
+                let cx = &mut requests::Context { now_ms, me, shards, image, outbox, session_memory };
                 shares.requests.handle_request(cx, &self.access_of(&client, request.header.key), request);
                 self.shares = Some(shares);
             }
@@ -161,8 +162,11 @@ impl<S: Store> Broker<S> {
         act: impl FnOnce(&mut requests::Requests<S::Chunk>, &mut requests::Context<'_, S::Chunk>),
     ) {
         let Shares { requests, outbox, .. } = &mut **self.shares.get_or_insert_default();
-        let (now_ms, image) = (self.now.mono_ms, &self.image);
-        act(requests, &mut requests::Context { now_ms, me: self.me, shards: self.shards, image, outbox });
+        let (now_ms, image, session_memory) = (self.now.mono_ms, &self.image, &self.sessions.share_memory);
+        act(
+            requests,
+            &mut requests::Context { now_ms, me: self.me, shards: self.shards, image, outbox, session_memory },
+        );
     }
 
     pub(super) fn with_share_leader(

@@ -12,6 +12,12 @@ pub(super) const OVERSHOOT_MAX: i64 = 20_000;
 /// Partitions in one request. Each takes 6 bytes on the wire, and hundreds until the response is encoded.
 pub(crate) const REQUEST_PARTITIONS_MAX: usize = 100_000;
 
+/// Estimated bytes in memory of a session without its group id and partitions.
+pub(super) const SESSION_BYTES: usize = 2 << 10;
+
+/// The same of each of its partitions, with its part in a fetch that waits.
+pub(super) const SESSION_PARTITION_BYTES: usize = 256;
+
 /// Acknowledged ranges in one request. A range can be one byte on the wire, and is 24 in memory.
 pub(super) const ACK_RANGES_MAX: usize = 1 << 18;
 

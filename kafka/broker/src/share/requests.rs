@@ -10,6 +10,7 @@ use super::message::{Failure, Outbox, PartitionResult, ShareMessage, ShareReques
 use super::sessions::{FINAL_EPOCH, Session, SessionKey, Sessions};
 use crate::access::Access;
 use crate::limits::SESSION_ABSENT_PARTITIONS_MAX;
+use crate::memory::Pool;
 use crate::metadata::MetadataImage;
 use crate::partition::ask::PartTicket;
 use crate::share_state::ShareKey;
@@ -25,6 +26,7 @@ pub(crate) struct Context<'a, C> {
     pub(crate) shards: u16,
     pub(crate) image: &'a MetadataImage,
     pub(crate) outbox: &'a mut Outbox<C>,
+    pub(crate) session_memory: &'a Pool,
 }
 
 impl<C> Context<'_, C> {
@@ -90,7 +92,7 @@ impl<C: Chunk> Requests<C> {
         let (id, mut ends_session) = (self.next_id, request.body.epoch == FINAL_EPOCH);
         let mut pending = Pending::new(request, cx.now_ms);
 
-        match self.sessions.update(cx.image, &pending.request) {
+        match self.sessions.update(cx.image, cx.session_memory, &pending.request) {
             Ok(session) => {
                 pending.lock_ms = session.config.lock_ms;
                 let mut previous = None;

@@ -1,7 +1,9 @@
 //! Share sessions: the partitions that a member fetches from this broker, and the epoch of its next request.
 
 use super::config::ShareConfig;
+use super::limits::{SESSION_BYTES, SESSION_PARTITION_BYTES};
 use super::message::{Failure, ShareRequest};
+use crate::memory::{Charge, Pool};
 use crate::metadata::MetadataImage;
 use crate::quota::SessionSlot;
 use crate::{Origin, PartitionKey, ShardId};
@@ -19,6 +21,11 @@ pub(crate) struct SessionKey {
 }
 
 impl SessionKey {
+    /// Estimated bytes in memory of the session with so many partitions.
+    fn session_bytes(&self, partitions: usize) -> usize {
+        SESSION_BYTES + self.group.len() + partitions * SESSION_PARTITION_BYTES
+    }
+
     /// The shard that has the session. It cannot be the connection's, because a client may use several for one session.
     pub(crate) fn shard(&self, shards: u16) -> ShardId {
         let hash = self.member.bytes().fold(0_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x9e37_79b1));
@@ -41,6 +48,7 @@ pub(super) struct Session {
     /// Its latest fetch.
     pub(super) fetch: Option<u64>,
     _slot: SessionSlot,
+    charge: Charge,
 }
 
 #[derive(Debug, Default)]
@@ -48,10 +56,15 @@ pub(super) struct Sessions(pub(super) BTreeMap<SessionKey, Session>);
 
 impl Sessions {
     /// Opens or continues the session of a request. The caller ends it after the final epoch.
-    pub(super) fn update(&mut self, image: &MetadataImage, request: &ShareRequest) -> Result<&mut Session, Failure> {
+    pub(super) fn update(
+        &mut self,
+        image: &MetadataImage,
+        memory: &Pool,
+        request: &ShareRequest,
+    ) -> Result<&mut Session, Failure> {
         let (key, body) = (&request.session, &request.body);
         if body.epoch == INITIAL_EPOCH {
-            self.open(image, request)?;
+            self.open(image, memory, request)?;
         }
         let session = self.0.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?;
         session.config.refresh(image, &key.group);
@@ -59,6 +72,11 @@ impl Sessions {
             return Ok(session);
         } else if body.epoch != session.next_epoch {
             return Err(ErrorCode::InvalidShareSessionEpoch.into());
+        }
+
+        if body.budget.is_some() && body.epoch != INITIAL_EPOCH {
+            let added = body.partitions.iter().filter(|(key, _)| !session.partitions.contains_key(key)).count();
+            check_room(memory, added * SESSION_PARTITION_BYTES)?;
         }
 
         session.next_epoch = body.epoch.checked_add(1).unwrap_or(1);
@@ -72,6 +90,7 @@ impl Sessions {
                 session.partitions.remove(key);
                 session.added.remove(key);
             }
+            session.charge.resize(key.session_bytes(session.partitions.len()));
         }
         Ok(session)
     }
@@ -80,7 +99,7 @@ impl Sessions {
         self.0.iter().filter(|(_, session)| session.connection == connection).map(|(key, _)| key.clone()).collect()
     }
 
-    fn open(&mut self, image: &MetadataImage, request: &ShareRequest) -> Result<(), Failure> {
+    fn open(&mut self, image: &MetadataImage, memory: &Pool, request: &ShareRequest) -> Result<(), Failure> {
         if request.body.budget.is_none() {
             return Err(ErrorCode::InvalidShareSessionEpoch.into());
         } else if request.body.has_acknowledgements() {
@@ -89,6 +108,9 @@ impl Sessions {
                 "A request that opens a share session cannot acknowledge.",
             ));
         }
+
+        let bytes = request.session.session_bytes(request.body.partitions.len());
+        check_room(memory, bytes.saturating_sub(self.0.get(&request.session).map_or(0, |old| old.charge.bytes())))?;
 
         // As in Kafka, a member that replaces its session keeps its locks.
         let (slot, fetch) = match self.0.remove(&request.session) {
@@ -111,8 +133,14 @@ impl Sessions {
             turn: 0,
             fetch,
             _slot: slot,
+            charge: memory.charge(bytes),
         };
         self.0.insert(request.session.clone(), session);
         Ok(())
     }
+}
+
+fn check_room(memory: &Pool, bytes: usize) -> Result<(), Failure> {
+    let message = "Share sessions have reached fetch.sessions.bytes.max.";
+    if memory.has_room(bytes) { Ok(()) } else { Err(Failure::new(ErrorCode::ShareSessionLimitReached, message)) }
 }

@@ -6,6 +6,7 @@ use super::{INITIAL_EPOCH, News, Place, Requester, Told, TopicRef, Want, next_ep
 use crate::connections::sender::Sender;
 use crate::io::ShardId;
 use crate::limits::QUIET_FETCHES_MAX;
+use crate::memory::Charge;
 use crate::partition::PartitionKey;
 use crate::partition::idle::{IdleFetch, WatchId};
 use std::collections::BTreeMap;
@@ -48,6 +49,8 @@ pub(crate) struct Session {
     /// Active partitions that may become idle after the current response.
     pub(super) quiet: Vec<(Place, Want, Told)>,
     next_turn: u64,
+    /// A privileged session's belongs to no pool.
+    pub(super) charge: Charge,
 }
 
 impl Session {
@@ -66,6 +69,7 @@ impl Session {
             idle: IdlePartitions::new(id),
             quiet: Vec::new(),
             next_turn: 0,
+            charge: Charge::default(),
         }
     }
 

@@ -10,6 +10,19 @@ pub const PRODUCER_BATCHES_MAX: usize = 5;
 /// Producers remembered per partition; beyond it the one that was silent longest is forgotten. About 25 MB at worst.
 pub const PRODUCERS_PER_PARTITION_MAX: usize = 100_000;
 
+/// Estimated bytes in memory of a producer in one partition.
+pub(crate) const PRODUCER_BYTES: usize = 384;
+
+/// The same of a note about a producer whose batch was not appended.
+pub(crate) const PRODUCER_NOTE_BYTES: usize = 96;
+
+/// A producer that has been idle for so many milliseconds may be evicted for its memory. No retry is in flight any more, since
+/// it is the longest default delivery timeout of Kafka's clients.
+pub(crate) const PRODUCER_IDLE_MS: i64 = 300_000;
+
+/// Milliseconds between two searches for such producers while memory is short.
+pub(crate) const PRODUCER_EVICTION_MS: u64 = 1_000;
+
 /// Bytes appended to a partition with idempotent producers between two producer snapshots: what recovery reads at most.
 pub const SNAPSHOT_INTERVAL_BYTES: u64 = 16 << 20;
 

@@ -494,8 +494,8 @@ fn begin_again<S: Store>(
     first_offset: i64,
 ) -> Result<(), Setback> {
     store.empty_at(partition.log, start)?;
-    (partition.is_truncating, partition.producers, partition.snapshots) =
-        (true, Producers::default(), Default::default());
+    partition.producers.replace(Producers::default());
+    (partition.is_truncating, partition.snapshots) = (true, Default::default());
     (partition.high_watermark, partition.missing_start) = (partition.high_watermark.min(start), None);
     partition.copy_mut().into_iter().for_each(|copy| *copy = Follower { first_offset, ..Follower::default() });
     Ok(())

@@ -187,6 +187,7 @@ impl<S: Store> Partitions<S> {
             partition.health = Health::Fenced;
         }
 
+        partition.producers.charge_to(&self.producer_memory.pool);
         partition.producers.transactions.settle(partition.high_watermark);
         partition.producers.transactions.trim(partition.intended_start(), self.store.first_dirty(log));
         self.by_log.insert(log, key);

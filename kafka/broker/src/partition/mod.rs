@@ -35,6 +35,7 @@ mod mirror;
 mod missing_start;
 mod observe;
 mod peer_compaction;
+pub(crate) mod producer_memory;
 pub mod producers;
 mod read;
 pub(crate) mod repair;
@@ -133,6 +134,7 @@ pub(crate) struct Partitions<S: Store> {
     acknowledged: VecDeque<(PartTicket, Produced)>,
     pub(crate) appended_ever: Appended,
     producers_checked_ms: u64,
+    pub(crate) producer_memory: producer_memory::ProducerMemory,
     /// Of partitions that were not open here, and of topics that this shard's connections named before it knew them.
     pub(crate) early_batches: EarlyBatches,
     /// How often a coordinator was asked.
@@ -199,6 +201,7 @@ impl<S: Store> Partitions<S> {
             acknowledged: VecDeque::new(),
             appended_ever: Appended::default(),
             producers_checked_ms: 0,
+            producer_memory: Default::default(),
             early_batches: EarlyBatches::default(),
             questions: 0,
             now_ms: 0,
@@ -302,6 +305,7 @@ impl<S: Store> Partitions<S> {
             return now.mono_ms;
         }
         let producers = self.producers_checked_ms + self.settings.producer_id_expiration_check_interval_ms;
+        let producers = producers.min(self.producer_memory.next_deadline().max(now.mono_ms));
         let due_ms = self.replays.values().filter_map(|replay| replay.retry_at_ms).fold(producers, u64::min);
         if self.parked.is_empty() { due_ms } else { due_ms.min(now.mono_ms + PARKED_RETRY_MS) }
     }

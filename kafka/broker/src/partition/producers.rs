@@ -1,10 +1,13 @@
 //! What a partition remembers of its idempotent producers: the epoch, and the last five batches with their offsets.
 //!
 //! Here: telling a new batch from a repeated, an old and a misplaced one. Sequences count records and wrap from 2^31 - 1 to 0.
-//! The bytes of a snapshot are in `snapshot`.
+//! The bytes of a snapshot are in `snapshot`, and the limit for all partitions is in `producer_memory`.
 
 use super::transactions::Transactions;
-use crate::limits::{OVERTAKING_BATCHES_MAX, PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
+use crate::limits::{
+    OVERTAKING_BATCHES_MAX, PRODUCER_BATCHES_MAX, PRODUCER_BYTES, PRODUCER_NOTE_BYTES, PRODUCERS_PER_PARTITION_MAX,
+};
+use crate::memory::{Charge, Pool};
 use protocol::batch::{BatchHeader, Marker, NO_PRODUCER_ID, ProducerBatch};
 use protocol::btree::CollectBTree;
 use protocol::region::revoked_from;
@@ -127,6 +130,13 @@ pub(super) struct LastMarker {
     pub(super) coordinator_epoch: i32,
 }
 
+impl LastMarker {
+    /// The first offset that it revokes, if a region failover wrote it.
+    fn revoked_from(self) -> Option<i64> {
+        revoked_from(Marker { is_commit: false, coordinator_epoch: self.coordinator_epoch }, self.offset)
+    }
+}
+
 /// A first batch is waited for at least this long, however often producers are checked for expiry. It exceeds clients' delivery timeouts.
 const FIRST_BATCH_WAIT_MS: i64 = 300_000;
 
@@ -157,11 +167,13 @@ pub struct Producers {
     retrying: BTreeMap<i64, usize>,
     /// What they have begun and ended.
     pub transactions: Transactions,
+    /// Follows the sizes of the maps. A known producer's batch does not touch it.
+    charge: Charge,
 }
 
 impl PartialEq for Producers {
     fn eq(&self, other: &Self) -> bool {
-        let Producers { by_id, by_age: _, retrying: _, dropped, first_batches, transactions } = self;
+        let Producers { by_id, by_age: _, retrying: _, charge: _, dropped, first_batches, transactions } = self;
         (by_id, dropped, first_batches, transactions)
             == (&other.by_id, &other.dropped, &other.first_batches, &other.transactions)
     }
@@ -250,6 +262,7 @@ impl Producers {
         } else {
             *first = arrived;
         }
+        self.recharge();
     }
 
     /// `batch` is invalid and will not be retried, so later ones must not wait for it.
@@ -257,6 +270,7 @@ impl Producers {
         let first = self.first_batches.get(&batch.producer_id);
         if first.is_some_and(|first| (first.epoch, first.sequence) == (batch.epoch, batch.first)) {
             self.first_batches.remove(&batch.producer_id);
+            self.recharge();
         }
     }
 
@@ -266,6 +280,7 @@ impl Producers {
         if batch.first == 0 && !self.has_batches(batch.producer_id) && self.dropped.len() < PRODUCERS_PER_PARTITION_MAX
         {
             self.dropped.insert(batch.producer_id, (now_ms, batch.epoch, 0));
+            self.recharge();
         }
     }
 
@@ -275,6 +290,7 @@ impl Producers {
             self.retrying.clear();
         }
         self.retrying.insert(producer_id, PRODUCER_BATCHES_MAX);
+        self.recharge();
     }
 
     /// Whether that explains a gap before `batch`. Each call counts, so a real gap is reported after a few retries.
@@ -321,12 +337,7 @@ impl Producers {
 
     /// The first offset that a region failover has revoked of a known producer.
     pub(super) fn first_revoked(&self) -> Option<i64> {
-        let markers = self.by_id.values().filter_map(|producer| producer.marker);
-        markers
-            .filter_map(|it| {
-                revoked_from(Marker { is_commit: false, coordinator_epoch: it.coordinator_epoch }, it.offset)
-            })
-            .min()
+        self.by_id.values().filter_map(|producer| producer.marker?.revoked_from()).min()
     }
 
     fn check_dropped(&self, batch: &Sequenced) -> Result<(), SequenceError> {
@@ -386,7 +397,8 @@ impl Producers {
             return self.put(id, new);
         };
 
-        if known.batches.is_empty() {
+        let had_no_batches = known.batches.is_empty();
+        if had_no_batches {
             self.dropped.remove(&id);
             self.first_batches.remove(&id);
         } else if known.epoch != epoch {
@@ -400,6 +412,9 @@ impl Producers {
         }
         (known.epoch, known.seen_ms) = (epoch, seen_ms);
         change(known);
+        if had_no_batches {
+            self.recharge();
+        }
     }
 
     /// Forgets the batches from offset `from` on: storage dropped them before they were acknowledged.
@@ -414,6 +429,7 @@ impl Producers {
         }
         self.by_id.retain(|_, producer| !producer.batches.is_empty() || producer.marker.is_some());
         self.by_age = None;
+        self.recharge();
     }
 
     /// Forgets producers whose last append was `expiration_ms` ago or earlier, unless they have a transaction open.
@@ -422,10 +438,62 @@ impl Producers {
             now_ms.saturating_sub(it.seen_ms) < expiration_ms || self.transactions.open_of(*id).is_some()
         });
         self.by_age = None;
+        self.expire_notes(now_ms, expiration_ms);
+    }
+
+    /// Whether anything is remembered of batches that were not appended.
+    pub(super) fn has_notes(&self) -> bool {
+        self.note_count() > 0
+    }
+
+    /// Forgets what is remembered of such batches after its time.
+    pub(super) fn expire_notes(&mut self, now_ms: i64, expiration_ms: i64) {
         self.first_batches
             .retain(|_, first| now_ms.saturating_sub(*first.checked_ms.get_or_insert(now_ms)) < FIRST_BATCH_WAIT_MS);
         self.retrying.retain(|id, _| self.by_id.contains_key(id));
         self.dropped.retain(|_, (seen_ms, ..)| now_ms.saturating_sub(*seen_ms) < expiration_ms);
+        self.recharge();
+    }
+
+    /// Whether a batch of the producer has arrived here before.
+    pub(super) fn knows(&self, producer_id: i64) -> bool {
+        self.by_id.contains_key(&producer_id) || self.first_batches.contains_key(&producer_id)
+    }
+
+    /// The time of the last append and the id of each producer that has no open transaction. A region failover depends on the
+    /// partition's newest marker and on revocations, so their producers are left out too.
+    pub(super) fn evictable(&self) -> impl Iterator<Item = (i64, i64)> + '_ {
+        let newest = self.by_id.values().filter_map(|it| Some(it.marker?.offset)).max();
+        let is_needed = move |it: LastMarker| Some(it.offset) == newest || it.revoked_from().is_some();
+        self.iter()
+            .filter(move |(id, it)| self.transactions.open_of(*id).is_none() && !it.marker.is_some_and(is_needed))
+            .map(|(id, it)| (it.seen_ms, id))
+    }
+
+    pub(super) fn evict(&mut self, producer_id: i64) {
+        self.take(producer_id);
+        self.recharge();
+    }
+
+    /// From now on these producers count against `memory`.
+    pub(super) fn charge_to(&mut self, memory: &Pool) {
+        self.charge = memory.charge(0);
+        self.recharge();
+    }
+
+    /// Takes the state of `other`, and stays charged to the same pool.
+    pub(super) fn replace(&mut self, other: Producers) {
+        let charge = std::mem::take(&mut self.charge);
+        *self = Producers { charge, ..other };
+        self.recharge();
+    }
+
+    fn recharge(&mut self) {
+        self.charge.resize(self.by_id.len() * PRODUCER_BYTES + self.note_count() * PRODUCER_NOTE_BYTES);
+    }
+
+    fn note_count(&self) -> usize {
+        self.first_batches.len() + self.dropped.len() + self.retrying.len()
     }
 
     /// Wall clock of a producer's last append, in milliseconds.
@@ -481,6 +549,7 @@ impl Producers {
             by_age.insert((producer.seen_ms, id));
         }
         self.by_id.insert(id, producer);
+        self.recharge();
     }
 
     /// The producer that has been idle longest, if possible one without an open transaction.

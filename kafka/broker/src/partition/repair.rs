@@ -243,7 +243,8 @@ impl<S: Store> Partitions<S> {
         let Ok(producers) = recover_producers(&found, self.store.first_dirty(log), now.wall_ms) else { return };
 
         let offsets = self.store.offsets(log);
-        (partition.offsets, partition.inherited_end, partition.producers) = (offsets, offsets.end, producers);
+        (partition.offsets, partition.inherited_end) = (offsets, offsets.end);
+        partition.producers.replace(producers);
         partition.snapshots.kept = found.snapshot.map(|(upto, _)| upto);
         partition.snapshots.taken = None;
         partition.high_watermark = partition.high_watermark.clamp(offsets.start, offsets.durable);

@@ -15,6 +15,7 @@ use crate::memory::MemoryLimit;
 use crate::metadata::{Coordinated, MetadataImage};
 use crate::partition::Partitions;
 use crate::partition::ask::TellPart;
+use crate::partition::producer_memory::ProducerMemory;
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::cluster::Cluster;
 use crate::serve::connections::connection_context;
@@ -101,6 +102,8 @@ impl<S: Store> Broker<S> {
         assert!(me.0 < shards, "shard {} of {shards}", me.0);
         let slots = settings.fetch_session_slots;
         let share = |limit: MemoryLimit| limit.of_shard(&settings.statics, shards);
+        let mut partitions = Partitions::new(store, Arc::clone(&settings));
+        partitions.producer_memory = ProducerMemory::new(share(MemoryLimit::Producers));
         Broker {
             now: Now::default(),
             me,
@@ -119,7 +122,7 @@ impl<S: Store> Broker<S> {
             gathers: Gathers::new(),
             shares: None,
             sessions: Sessions::new(slots, share(MemoryLimit::FetchSessions), settings.incarnation, me, shards),
-            partitions: Partitions::new(store, Arc::clone(&settings)),
+            partitions,
             outbox: BTreeMap::new(),
             coordinators: Coordinators {
                 groups: Groups::new(&settings, me, shards),
@@ -287,6 +290,7 @@ impl<S: Store> Broker<S> {
         }
         self.connections.on_time(connection_context!(self));
         self.audit.on_time(self.now.mono_ms);
+        self.partitions.evict_producers(self.now);
         self.retry_parked();
         self.partitions.expire_producers(self.now, || self.image.layers().broker_parsed("producer.id.expiration.ms"));
         self.shares_on_time();

@@ -30,7 +30,8 @@
 //! flight behind one that this broker rejected with a retriable error gets NOT_LEADER_OR_FOLLOWER, where Kafka appends it or returns
 //! OUT_OF_ORDER_SEQUENCE_NUMBER (`partition::producers`, `partition::early_batches`). The first thousand bad records are listed, Kafka
 //! lists all. Producers expire by the time of their last append, in Kafka by their last record's timestamp. A `timeout_ms` below five
-//! seconds counts as five. `protocol::batch::validate_produce` rejects two kinds of malformed batches that Kafka accepts.
+//! seconds counts as five. `protocol::batch::validate_produce` rejects two kinds of malformed batches that Kafka accepts. Producer state has a
+//! memory limit (`partition::producer_memory`).
 
 mod response;
 

@@ -101,6 +101,8 @@ pub struct Shard {
     /// Where operators look.
     probes: Option<Receiver<crate::metrics::Probe>>,
     pub(crate) supplement: crate::metrics::SupplementSlot,
+    /// The memory budget of each transport.
+    pub(crate) transport_budget_bytes: usize,
     pushes: Option<SyncSender<Box<broker::api::telemetry::Pushed>>>,
 }
 
@@ -148,6 +150,7 @@ impl Shard {
             start_trouble: None,
             probes: None,
             supplement: Arc::default(),
+            transport_budget_bytes: usize::MAX,
             pushes: None,
         };
         let now = shard.clock(shard.io.now());
@@ -283,6 +286,8 @@ impl Shard {
             return Turn::Again;
         }
         self.broker.time_requests(now.0 / 1_000);
+        let overdrafts = self.transports.iter().map(|it| it.spent_bytes().saturating_sub(self.transport_budget_bytes));
+        self.broker.note_network_overdraft(|| overdrafts.sum());
         self.answer_probes();
         self.inputs(now);
         self.settle(now);

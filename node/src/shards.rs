@@ -495,6 +495,7 @@ impl Member {
         // Main is gone only when the process is.
         shard.tell_outside(move |change| drop(outside.send(Report::Outside(change))));
         shard.supplement = supplement;
+        shard.transport_budget_bytes = settings.limits.budget_bytes;
         shard.observe(probed, settings.pushes.clone());
         if settings.share_connections {
             shard.share_connections();

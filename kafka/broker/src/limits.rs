@@ -16,8 +16,8 @@ pub(crate) const PRODUCER_BYTES: usize = 384;
 /// The same of a note about a producer whose batch was not appended.
 pub(crate) const PRODUCER_NOTE_BYTES: usize = 96;
 
-/// A producer that has been idle for so many milliseconds may be evicted for its memory. No retry is in flight any more, since
-/// it is the longest default delivery timeout of Kafka's clients.
+/// A producer that has been idle for so many milliseconds may be evicted for its memory. It is the longest default delivery timeout
+/// of Kafka's clients, so only a producer with a longer one can still have a retry in flight.
 pub(crate) const PRODUCER_IDLE_MS: i64 = 300_000;
 
 /// Milliseconds between two searches for such producers while memory is short.
@@ -78,6 +78,15 @@ pub(crate) const SPARE_PRODUCE_BYTES_MAX: usize = 2 << 10;
 
 /// Memory that a shard's response buffer keeps between turns: enough for thousands of Produce responses.
 pub(crate) const SPARE_RESPONSE_BYTES_MAX: usize = 256 << 10;
+
+/// A response counts against `responses.bytes.max` if it has more encoded bytes than this, without its records.
+pub(crate) const SMALL_RESPONSE_BYTES_MAX: usize = 64 << 10;
+
+/// A fetch that waits counts against it if it has more partitions than this.
+pub(crate) const SMALL_FETCH_PARTITIONS_MAX: usize = 64;
+
+/// Estimated bytes in memory of a partition in a fetch that waits.
+pub(crate) const WAITING_PARTITION_BYTES: usize = 640;
 
 /// The largest request header that a connection caches.
 pub(crate) const CACHED_HEADER_BYTES_MAX: usize = 256;

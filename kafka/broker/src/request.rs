@@ -8,6 +8,7 @@ use crate::client::Client;
 use crate::io::Origin;
 use crate::store::Chunk;
 use protocol::header::RequestHeader;
+use protocol::limits::REQUEST_ITEMS_MAX;
 use protocol::messages::keys::ApiKey;
 use protocol::{DecodeError, EncodeError, Reader};
 use std::sync::Arc;
@@ -73,7 +74,7 @@ pub enum Disconnect {
     /// The answer could not be encoded: a mistake of ours, and the client must not wait for it.
     #[error("the response cannot be encoded: {0}")]
     Answer(EncodeError),
-    /// A request without an answer failed (acks=0).
+    /// A request without an answer failed (acks=0), or the answer would take too much memory.
     #[error("{0}")]
     Unanswerable(String),
 }
@@ -109,8 +110,24 @@ impl<C: Chunk> Request<C> {
         &'a self,
         decode: impl FnOnce(&mut Reader<'a>, i16) -> Result<T, DecodeError>,
     ) -> Result<T, Disconnect> {
-        let mut reader = Reader::new(&self.frame[self.body..]);
-        let undecodable = |error| Disconnect::Decode { what: self.header.key.name(), error };
-        decode(&mut reader, self.header.version).map_err(undecodable)
+        let mut reader = self.reader();
+        decode(&mut reader, self.header.version).map_err(|error| self.undecodable(&reader, error))
+    }
+
+    /// The requests of nodes have no limit on their items, because a node would retry a refused one forever.
+    fn reader(&self) -> Reader<'_> {
+        let is_of_node = self.client.is_at_controller || self.header.key == ApiKey::WriteTxnMarkers;
+        let body = &self.frame[self.body..];
+        if is_of_node { Reader::new(body) } else { Reader::of_request(body) }
+    }
+
+    #[cold]
+    fn undecodable(&self, reader: &Reader<'_>, error: DecodeError) -> Disconnect {
+        let what = self.header.key.name();
+        if reader.has_too_many_items() {
+            let reason = format!("{what} lists more than {REQUEST_ITEMS_MAX} items; split the request");
+            return Disconnect::Unanswerable(reason);
+        }
+        Disconnect::Decode { what, error }
     }
 }

@@ -82,7 +82,7 @@ impl FlatProduce {
         self.topics.clear();
         self.partitions.clear();
 
-        let (r, flexible) = (&mut Reader::new(body), ApiKey::Produce.is_flexible(version));
+        let (r, flexible) = (&mut Reader::of_request(body), ApiKey::Produce.is_flexible(version));
         let transactional_id = if version >= 3 { r.str_opt(flexible)? } else { None };
         let options = ProduceOptions { transactional_id, acks: r.i16()?, timeout_ms: r.i32()? };
 

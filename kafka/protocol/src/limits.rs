@@ -11,6 +11,10 @@ pub const BUDGET_PER_BYTE: usize = 16;
 /// Memory that any frame may use, however short it is, so that small requests with large structs always decode.
 pub const BUDGET_FLOOR: usize = 64 * 1024;
 
+/// Items in all lists of a client's request. Serving a topic or partition takes hundreds of bytes, whatever it took on the wire.
+/// Lists of single bytes do not count.
+pub const REQUEST_ITEMS_MAX: usize = 250_000;
+
 /// Longest encoding of an unsigned 32-bit varint: five groups of seven bits.
 pub const VARINT_BYTES_MAX: usize = 5;
 

@@ -21,6 +21,8 @@ pub struct Reader<'a> {
     position: usize,
     /// Bytes of memory that may still be allocated.
     budget: usize,
+    /// List items that may still be read; negative once a list has exceeded that.
+    items_left: isize,
 }
 
 impl<'a> Reader<'a> {
@@ -28,7 +30,20 @@ impl<'a> Reader<'a> {
     #[must_use]
     #[inline]
     pub fn new(frame: &'a [u8]) -> Self {
-        Self { frame, position: 0, budget: limits::budget(frame.len()) }
+        Self { frame, position: 0, budget: limits::budget(frame.len()), items_left: isize::MAX }
+    }
+
+    /// A reader of a client's request, whose lists may have [`limits::REQUEST_ITEMS_MAX`] items in all.
+    #[must_use]
+    #[inline]
+    pub fn of_request(frame: &'a [u8]) -> Self {
+        Self { items_left: limits::REQUEST_ITEMS_MAX.cast_signed(), ..Self::new(frame) }
+    }
+
+    /// Whether decoding has failed for that limit.
+    #[must_use]
+    pub fn has_too_many_items(&self) -> bool {
+        self.items_left < 0
     }
 
     /// Bytes not yet read.
@@ -269,6 +284,12 @@ impl<'a> Reader<'a> {
         let left = self.remaining();
         if count > left / item_bytes {
             return Err(DecodeError::Count { at, count, item_bytes, left });
+        }
+        if item_size > 1 {
+            self.items_left -= count.cast_signed();
+            if self.items_left < 0 {
+                return Err(DecodeError::Length { at, got: count as i64 });
+            }
         }
         let wanted = count.saturating_mul(item_size);
         match self.budget.checked_sub(wanted) {

@@ -32,7 +32,7 @@ use crate::serve::producer_ids::ProducerIds;
 use crate::serve::queries::Queries;
 use crate::serve::response_buffer::ResponseBuffer;
 use crate::serve::transactions::Asker;
-use crate::serve::{group_answers, users};
+use crate::serve::{group_answers, response_memory, users};
 use crate::settings::BrokerSettings;
 use crate::share::Shares;
 use crate::share::message::ShareMessage;
@@ -94,6 +94,7 @@ pub struct Broker<S: Store> {
     pub(crate) cluster: Cluster<S::Chunk>,
     pub(crate) effects: VecDeque<Effect<S::Chunk>>,
     pub(super) responses: ResponseBuffer,
+    pub(crate) response_memory: response_memory::ResponseMemory,
 }
 
 impl<S: Store> Broker<S> {
@@ -119,6 +120,7 @@ impl<S: Store> Broker<S> {
             clock_us: 0,
             patterns: Default::default(),
             produces: PendingProduces::default(),
+            response_memory: response_memory::ResponseMemory::new(share(MemoryLimit::Responses)),
             gathers: Gathers::new(),
             shares: None,
             sessions: Sessions::new(slots, share(MemoryLimit::FetchSessions), settings.incarnation, me, shards),
@@ -262,6 +264,8 @@ impl<S: Store> Broker<S> {
         let effect = self.responses.pop(&mut self.effects);
         if let Some(Effect::Reply { conn, seq, .. } | Effect::NoReply { conn, seq }) = effect {
             self.record_latencies(conn, seq..seq + 1);
+        } else if effect.is_none() {
+            self.response_memory.note_taken();
         }
         effect
     }

@@ -36,6 +36,7 @@ mod queries;
 mod readings;
 mod respond;
 pub(crate) mod response_buffer;
+mod response_memory;
 mod share_state;
 pub mod shares;
 mod stores;

@@ -65,7 +65,10 @@ impl<S: Store> Broker<S> {
 
     /// Hands a framed answer to the shard that holds the connection.
     pub(crate) fn answer(&mut self, origin: Origin, parts: Vec<ReplyPart<S::Chunk>>) {
-        if origin.shard != self.me {
+        if !self.admit_response(origin, &parts) {
+            let reason = "too many large responses at once for this core's share of responses.bytes.max";
+            self.close(origin, &Disconnect::Unanswerable(reason.to_owned()));
+        } else if origin.shard != self.me {
             self.effects.push_back(Effect::Send { to: origin.shard, msg: Message::Answer { origin, parts } });
         } else if let Some(header) = self.controller_host.envelopes.remove(&origin) {
             k58_envelope::answer(self, origin, &header, Ok(&unframed(&parts)));

@@ -140,7 +140,7 @@ impl Connections {
     }
 
     /// Reads nothing of a connection for so long; the same as an answer says it.
-    fn mute(&mut self, cx: &mut Context<'_, impl Chunk>, conn: ConnId, delay_ms: u64) -> i32 {
+    pub(super) fn mute(&mut self, cx: &mut Context<'_, impl Chunk>, conn: ConnId, delay_ms: u64) -> i32 {
         let Some(known) = (delay_ms > 0).then(|| self.by_id.get_mut(&conn)).flatten() else { return 0 };
         let delay_ms = delay_ms.min(crate::limits::THROTTLE_MS_MAX) as i32;
         let (muted, until_ms) =

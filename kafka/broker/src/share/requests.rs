@@ -335,7 +335,7 @@ impl<C: Chunk> Pending<C> {
         let mut absent = 0;
         for (&key, &reported) in all.clone().skip(first).chain(all.take(first)) {
             match cx.route(access, key) {
-                // A session is in no memory budget, so it holds little beyond partitions that exist.
+                // A session holds little beyond partitions that exist.
                 Err(_) if absent == SESSION_ABSENT_PARTITIONS_MAX => {
                     self.stops.clear();
                     self.wait_until_ms = cx.now_ms + self.request.body.wait_ms;

@@ -27,7 +27,7 @@
 //!
 //! Deviations: Batches are never cut at a limit, they are left out. The shards divide the limit by their partitions, so a
 //! response may be smaller than it although there are more records. A consumer beyond its quota gets its records and then waits; Kafka answers without them.
-//! An unknown partition beside known ones does not end the wait.
+//! An unknown partition beside known ones does not end the wait. A large fetch does not wait while `responses.bytes.max` is used up.
 
 use super::observer_fetch;
 use crate::connections::sender::Sender;
@@ -35,6 +35,7 @@ use crate::connections::sessions::{FINAL_EPOCH, INITIAL_EPOCH, News, Place, Requ
 use crate::controller::limits::TOPIC_NAME_BYTES_MAX;
 use crate::io::ShardId;
 use crate::limits::{QUIET_READ_BYTES_MAX, SESSION_ABSENT_PARTITIONS_MAX};
+use crate::memory::Charge;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::ask::{Ask, FetchAsk, Fetched, Tell, is_trouble};
 use crate::partition::convert::{DownConverted, FETCH_BATCHES_SINCE, FETCH_WHOLE_FIRST_SINCE, down_convert};
@@ -75,7 +76,13 @@ pub(crate) struct FetchWait {
     skips_left: u8,
     /// A follower asks, or an observer in another region.
     pub(crate) is_replica: bool,
+    _charge: Option<Charge>,
+    /// How long the connection is muted after an empty response, because there was no memory to wait.
+    pause_ms: u8,
 }
+
+/// Clients fetch again at once after an empty response, so one that may not wait would spin without this pause.
+const UNWAITED_PAUSE_MS: u8 = 100;
 
 /// How often one fetch of an old client reads on: beyond so many limits full of control batches it is answered with nothing.
 const SKIPS_MAX: u8 = 16;
@@ -123,6 +130,10 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     }
     let waits =
         body.max_wait_ms > 0 && follower.is_none_or(|it| it.follower_wait.allows(request.origin.seq, body.continues));
+    let counted = if waits && !is_replica { places.len() } else { 0 };
+    let charge = broker.response_memory.charge_wait(counted, broker.now.mono_ms);
+    let waits = waits && charge.is_some();
+    let pause_ms = if charge.is_some() { 0 } else { body.max_wait_ms.min(UNWAITED_PAUSE_MS.into()) as u8 };
     let bytes_min = if waits { (body.min_bytes.max(0).unsigned_abs() as usize).min(bytes_max) } else { 0 };
     let mut wait = FetchWait {
         bytes_min,
@@ -137,6 +148,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         expired: !waits,
         skips_left: SKIPS_MAX,
         is_replica,
+        _charge: charge,
+        pause_ms,
     };
     let parts = ask(broker, &request.client, &mut wait);
     if !wait.fits_session() {
@@ -339,7 +352,7 @@ impl FetchWait {
         })
     }
 
-    /// A session outlives its connection and is in no memory budget, so it holds little beyond partitions that exist. Absent ones are
+    /// A session outlives its connection, so it holds little beyond partitions that exist. Absent ones are
     /// never idle, so every fetch has all of them.
     fn fits_session(&self) -> bool {
         let is_too_long = |topic: &TopicRef| matches!(topic, TopicRef::Name(name) if name.len() > TOPIC_NAME_BYTES_MAX);
@@ -452,6 +465,9 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
     } else {
         broker.connections.throttle_fetch(connection_context!(broker), gather.origin.conn, bytes)
     };
+    if wait.pause_ms > 0 && records.iter().all(Vec::is_empty) {
+        broker.connections.mute(connection_context!(broker), gather.origin.conn, wait.pause_ms.into());
+    }
     let response = FetchResponse { throttle_time_ms, session_id, responses, ..FetchResponse::default() };
     let version = gather.header.version;
     broker.respond_with(gather.origin, &gather.header, &records, |writer| response.encode(writer, version));
@@ -507,6 +523,8 @@ fn down_convert_all<S: Store>(
         expired,
         skips_left: wait.skips_left - 1,
         is_replica: false,
+        _charge: None,
+        pause_ms: wait.pause_ms,
     }))
 }
 

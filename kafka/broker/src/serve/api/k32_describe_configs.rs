@@ -8,7 +8,7 @@
 //! KIPs: 133, 226 (sources, synonyms), 569 (types and documentation from version 3 on), 412, 714, 848. Deviations: the synonyms
 //! of a topic's key name every broker key that somebody set, also one of another unit (`log.retention.hours`), and the source is
 //! that key's; Kafka shows the value and calls it a default. Our own keys and defaults are listed too, and [`region`] adds a private resource type.
-//! A resource that is repeated with the same keys is described once.
+//! A resource that is repeated with the same keys is described once. Those that do not fit `responses.bytes.max` are INVALID_REQUEST.
 
 use super::alteration::own_number;
 use super::answer::invalid;
@@ -24,7 +24,8 @@ use crate::loggers::Loggers;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
 use protocol::messages::describe_configs::{
-    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse,
+    DescribeConfigsResult,
 };
 use protocol::{ErrorCode, Str};
 
@@ -56,7 +57,15 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let others = distinct_by(&body.resources[results.len()..], |&it| {
         (it.resource_type, &it.resource_name, &it.configuration_keys)
     });
-    results.extend(others.map(|resource| result(&describe, broker.access(request), loggers, resource)));
+
+    // Any name is a group with all its settings, so the metadata does not bound the response.
+    let mut room = broker.response_memory.bytes_max();
+    results.extend(others.map(|resource| {
+        let result =
+            if room > 0 { result(&describe, broker.access(request), loggers, resource) } else { refused(resource) };
+        room = room.saturating_sub(result.configs.iter().map(bytes_of).sum());
+        result
+    }));
     if request.header.version < SOURCES_SINCE {
         tell_defaults(&mut results);
     }
@@ -71,6 +80,23 @@ const SOURCES_SINCE: i16 = 1;
 fn tell_defaults(results: &mut [DescribeConfigsResult<'_>]) {
     for entry in results.iter_mut().flat_map(|result| &mut result.configs) {
         entry.is_default = entry.config_source == Source::Default as i8;
+    }
+}
+
+/// Estimated bytes in memory of an entry, before and after it is encoded.
+fn bytes_of(entry: &DescribeConfigsResourceResult<'_>) -> usize {
+    let texts = [Some(&entry.name), entry.value.as_ref(), entry.documentation.as_ref()];
+    let text_bytes: usize = texts.into_iter().flatten().map(|text| text.len()).sum();
+    (size_of::<Entry>() + 2 * text_bytes) * (1 + entry.synonyms.len())
+}
+
+fn refused<'a>(resource: &DescribeConfigsResource<'a>) -> DescribeConfigsResult<'a> {
+    DescribeConfigsResult {
+        error_code: ErrorCode::InvalidRequest.code(),
+        error_message: Some("The response exceeds responses.bytes.max. Describe fewer resources at once.".into()),
+        resource_type: resource.resource_type,
+        resource_name: resource.resource_name.clone(),
+        configs: Vec::new(),
     }
 }
 

@@ -1,0 +1,83 @@
+//! Keeps responses within `responses.bytes.max`.
+//!
+//! The transport stops reading while its unsent bytes exceed its budget, but it must take the responses to the requests that
+//! it has read. So large responses beyond that budget have a limit of their own, at which their connections are closed.
+
+use crate::io::{Origin, ReplyPart};
+use crate::limits::{SMALL_FETCH_PARTITIONS_MAX, SMALL_RESPONSE_BYTES_MAX, WAITING_PARTITION_BYTES};
+use crate::memory::{Charge, MemoryLimit, Pool};
+use crate::{Broker, Store};
+
+#[derive(Debug)]
+pub(crate) struct ResponseMemory {
+    /// The bytes of the large responses that the host has not taken yet.
+    queued_bytes: usize,
+    /// Those that it has taken since [`Broker::note_network_overdraft`].
+    taken_bytes: usize,
+    /// Those that it took earlier, as far as its transports exceed their budgets.
+    overdrawn_bytes: usize,
+    /// For the large fetches that wait. The responses have the same limit again.
+    pub(super) waiting: Pool,
+}
+
+impl ResponseMemory {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        ResponseMemory { queued_bytes: 0, taken_bytes: 0, overdrawn_bytes: 0, waiting: Pool::new(bytes_max) }
+    }
+
+    /// The host has taken all responses.
+    #[inline]
+    pub(super) fn note_taken(&mut self) {
+        self.taken_bytes = self.taken_bytes.saturating_add(std::mem::take(&mut self.queued_bytes));
+    }
+
+    /// The limit for one response.
+    pub(crate) fn bytes_max(&self) -> usize {
+        self.waiting.max()
+    }
+
+    /// Charges a consumer's fetch for its wait. `None` if there is no room, so that it must be answered at once.
+    #[inline]
+    pub(crate) fn charge_wait(&mut self, partitions: usize, now_ms: u64) -> Option<Charge> {
+        let bytes = partitions * WAITING_PARTITION_BYTES;
+        if partitions <= SMALL_FETCH_PARTITIONS_MAX {
+            Some(Charge::default())
+        } else if self.waiting.used() == 0 || self.waiting.has_room(bytes) {
+            Some(self.waiting.charge(bytes))
+        } else {
+            self.waiting.warn(now_ms, MemoryLimit::Responses, "a large fetch is answered without waiting for records");
+            None
+        }
+    }
+}
+
+impl<S: Store> Broker<S> {
+    /// Tells by how many bytes the transports exceed their budgets, once a turn. Without it, only the responses that are queued
+    /// here count against `responses.bytes.max`.
+    #[inline]
+    pub fn note_network_overdraft(&mut self, overdraft_bytes: impl FnOnce() -> usize) {
+        let memory = &mut self.response_memory;
+        let bytes = memory.overdrawn_bytes.saturating_add(std::mem::take(&mut memory.taken_bytes));
+        if bytes > 0 {
+            memory.overdrawn_bytes = bytes.min(overdraft_bytes());
+        }
+    }
+
+    /// Counts a response, and returns whether it may be queued. Those for other nodes always may, unless another shard has the connection.
+    pub(super) fn admit_response(&mut self, origin: Origin, parts: &[ReplyPart<S::Chunk>]) -> bool {
+        let encoded = parts.iter().map(|part| if let ReplyPart::Bytes(bytes) = part { bytes.capacity() } else { 0 });
+        let bytes: usize = encoded.sum();
+        if bytes <= SMALL_RESPONSE_BYTES_MAX {
+            return true;
+        }
+
+        let conn = self.connections.by_id.get(&origin.conn);
+        let is_for_node = origin.shard == self.me && conn.is_none_or(|it| it.is_follower || it.client.is_at_controller);
+        let memory = &mut self.response_memory;
+        let has_room = is_for_node || memory.queued_bytes + memory.overdrawn_bytes < memory.bytes_max();
+        if has_room {
+            memory.queued_bytes += bytes;
+        }
+        has_room
+    }
+}

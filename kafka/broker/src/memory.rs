@@ -63,6 +63,18 @@ impl MemoryLimit {
     }
 }
 
+/// What one shard holds of a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemoryUsage {
+    /// Which limit.
+    pub limit: MemoryLimit,
+    /// An estimate.
+    pub used_bytes: usize,
+    /// The shard's share.
+    pub max_bytes: usize,
+}
+
 /// One shard's share of a [`MemoryLimit`], and how much of it is taken.
 #[derive(Debug)]
 pub(crate) struct Pool {

@@ -1,6 +1,7 @@
 //! This process as the `console` crate shows it. Shards count in plain numbers of their own; who asks sends each a [`Probe`], and adds up.
 //! `families` writes the sums for Prometheus, `summary` for people; `ways` is how the console comes to the brokers.
 
+mod client_memory;
 mod families;
 mod probe;
 mod regions;
@@ -256,6 +257,7 @@ impl Node for Observed {
             families::ours(&readings, running, &self.certificates(), out);
             regions::families(&readings, out);
             shares::families(&readings, out);
+            client_memory::families(&readings, out);
         }
         if jmx {
             families::of_jmx(&readings, out);

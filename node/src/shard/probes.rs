@@ -47,6 +47,7 @@ impl Shard {
             region_skipped_records: self.broker.region_skipped_records(),
             replication: self.broker.replication_counters(),
             shares: self.broker.share_counters(),
+            client_memory: self.broker.memory_usage(),
             commits: self.broker.store().logs.commit_stats(),
             turn_times: self.turn_times,
             messages: self.links.sent(),

@@ -13,7 +13,7 @@ use super::state::{Group, GroupKind};
 use super::timers::Timer;
 use crate::Now;
 use crate::coordinator::Load;
-use crate::memory::MemoryLimit;
+use crate::memory::{MemoryLimit, Pool};
 use crate::metadata::MetadataImage;
 use crate::metadata::OFFSETS_TOPIC;
 use crate::metadata::hash;
@@ -75,6 +75,11 @@ impl Coordinator {
     /// Partition of `__consumer_offsets` that a group belongs to; `None` without that topic.
     pub(crate) fn partition_of(&self, group: &GroupId) -> Option<i32> {
         (self.partition_count > 0).then(|| hash::partition_of(group.as_str(), self.partition_count))
+    }
+
+    /// The memory of members, and that of offsets.
+    pub(crate) fn pools(&self) -> [&Pool; 2] {
+        [&self.fx.memory.pool, &self.fx.offset_memory]
     }
 
     /// Topics and configurations are these from now on.

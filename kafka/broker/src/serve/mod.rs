@@ -28,6 +28,7 @@ pub mod idle_fetches;
 mod local_configs;
 pub(crate) mod log_dirs;
 mod login;
+mod memory_usage;
 pub mod message;
 mod partitions;
 pub(crate) mod pending_produces;

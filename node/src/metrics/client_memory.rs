@@ -1,0 +1,26 @@
+//! The series of the memory that clients can claim.
+
+use super::probe::Readings;
+use broker::memory::MemoryUsage;
+use console::exposition::Exposition;
+use console::exposition::Kind::Gauge;
+
+type Family = (&'static str, &'static str, fn(&MemoryUsage) -> usize);
+
+const FAMILIES: [Family; 2] = [
+    ("ringlog_client_memory_bytes", "Estimated memory that clients hold, by the setting that limits it.", |it| {
+        it.used_bytes
+    }),
+    ("ringlog_client_memory_limit_bytes", "The shard's share of that setting.", |it| it.max_bytes),
+];
+
+pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {
+    for (name, help, value) in FAMILIES {
+        out.family(name, Gauge, help);
+        for (shard, supplement) in readings.supplements.iter().enumerate() {
+            for usage in &supplement.client_memory {
+                out.series(&[("shard", &shard), ("setting", &usage.limit.key())], value(usage));
+            }
+        }
+    }
+}

@@ -130,3 +130,18 @@ fn fetched_bytes_count_against_the_consumer_quota() {
         assert!(q.rig.world.controls.contains(&(a.conn, Control::Mute(true))));
     });
 }
+
+#[test]
+fn sessions_have_a_memory_limit() {
+    each_queue_with(&[("fetch.sessions.bytes.max", "1048576")], |q| {
+        let open = |q: &mut Queue<'_>| {
+            let [mut member] = q.members();
+            let more = (2..400).map(|partition_index| FetchPartition { partition_index, ..Default::default() });
+            let sent = q.send_fetch(&mut member, |it| it.topics[0].partitions.extend(more));
+            q.rig.world.advance(WAIT_MS);
+            told(q.response::<Fetch>(sent).unwrap().error_code)
+        };
+        assert_eq!(open(q), Ok(()));
+        assert_eq!((0..20).find_map(|_| open(q).err()), Some(ErrorCode::ShareSessionLimitReached));
+    });
+}

@@ -1,8 +1,10 @@
 //! The memory that clients can make a broker hold: its limits, and how it is counted.
 //!
-//! Each limit is a setting for the node, which the shards share equally. Whatever holds memory owns a [`Charge`] on its shard's
-//! [`Pool`]. A pool never refuses a charge: callers check for room before they admit a request, and state that is loaded from a
-//! log or replicated is charged without a check. What each entry costs is an estimate in the `limits` of its table.
+//! Each limit is a setting for the node. The shards divide it equally, except that they count members and offsets together, because
+//! a group lives on one shard however large it is. Whatever holds memory owns a [`Charge`] on its shard's [`Pool`].
+//!
+//! A pool never refuses a charge: callers check for room before they admit a request, and state that is loaded from a log or
+//! replicated is charged without a check. What each entry costs is an estimate in the `limits` of its table.
 
 use crate::config::Values;
 use crate::config::broker::HOST_DEFAULT_PREFIX;
@@ -71,7 +73,7 @@ pub struct MemoryUsage {
     pub limit: MemoryLimit,
     /// An estimate.
     pub used_bytes: usize,
-    /// The shard's share.
+    /// The shard's share, or the node's limit if the shards count together.
     pub max_bytes: usize,
 }
 
@@ -95,6 +97,11 @@ impl Pool {
 
     pub(crate) fn new(max: usize) -> Self {
         Pool { used: Arc::default(), max: max.min(Pool::UNLIMITED), warned_ms: None }
+    }
+
+    /// Counts together with every pool that is given the same counter. Call it before the first charge.
+    pub(crate) fn share(&mut self, used: &Arc<AtomicUsize>) {
+        self.used = Arc::clone(used);
     }
 
     #[inline]
@@ -127,7 +134,7 @@ impl Pool {
     pub(crate) fn warn(&mut self, now_ms: u64, limit: MemoryLimit, consequence: &str) {
         if self.is_to_warn(now_ms) {
             let (used, max) = (self.used(), self.max);
-            tracing::warn!(used, max, "{consequence}: this core's share of {} is used up", limit.key());
+            tracing::warn!(used, max, "{consequence}: the memory of {} is used up", limit.key());
         }
     }
 

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Whom a quota is for: names by type, where `None` is the default.
@@ -76,6 +76,10 @@ pub(crate) struct Meters {
     mutation_window: (i64, i64),
     /// Each share session holds a reference.
     share_sessions: Arc<()>,
+    /// What all shards hold of `group.members.bytes.max`.
+    pub(crate) member_bytes: Arc<AtomicUsize>,
+    /// The same of `group.offsets.bytes.max`.
+    pub(crate) offset_bytes: Arc<AtomicUsize>,
 }
 
 /// Counts against `group.share.max.share.sessions` until it is dropped.
@@ -92,7 +96,14 @@ pub(crate) struct Allowance {
 
 impl Meters {
     pub(crate) fn new(window: (i64, i64), mutation_window: (i64, i64)) -> Meters {
-        Meters { all: Mutex::default(), window, mutation_window, share_sessions: Arc::new(()) }
+        Meters {
+            all: Mutex::default(),
+            window,
+            mutation_window,
+            share_sessions: Arc::new(()),
+            member_bytes: Arc::default(),
+            offset_bytes: Arc::default(),
+        }
     }
 
     /// `None` if the shards together have `max` share sessions.

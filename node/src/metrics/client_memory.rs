@@ -11,7 +11,11 @@ const FAMILIES: [Family; 2] = [
     ("ringlog_client_memory_bytes", "Estimated memory that clients hold, by the setting that limits it.", |it| {
         it.used_bytes
     }),
-    ("ringlog_client_memory_limit_bytes", "The shard's share of that setting.", |it| it.max_bytes),
+    (
+        "ringlog_client_memory_limit_bytes",
+        "The shard's share of that setting. Shard 0 reports the group.* settings for the whole node.",
+        |it| it.max_bytes,
+    ),
 ];
 
 pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {

@@ -77,6 +77,13 @@ impl Coordinator {
         (self.partition_count > 0).then(|| hash::partition_of(group.as_str(), self.partition_count))
     }
 
+    /// Makes a new coordinator count the memory of members and offsets together with the node's other shards.
+    pub(crate) fn sharing_memory(mut self, meters: &crate::quota::Meters) -> Self {
+        self.fx.memory.pool.share(&meters.member_bytes);
+        self.fx.offset_memory.share(&meters.offset_bytes);
+        self
+    }
+
     /// The memory of members, and that of offsets.
     pub(crate) fn pools(&self) -> [&Pool; 2] {
         [&self.fx.memory.pool, &self.fx.offset_memory]

@@ -173,7 +173,9 @@ impl Effects {
     pub(crate) fn new(settings: GroupSettings, seed: u128) -> Self {
         Self {
             memory: MemberMemory::new(settings.member_bytes_max),
-            share_memory: MemberMemory::new(settings.member_bytes_max / super::limits::SHARE_MEMORY_DIVISOR),
+            share_memory: MemberMemory::new(
+                settings.member_bytes_max / settings.shards / super::limits::SHARE_MEMORY_DIVISOR,
+            ),
             offset_memory: Pool::new(settings.offset_bytes_max),
             long_ids: LongIds::default(),
             settings,
@@ -206,7 +208,7 @@ impl Effects {
             let max = self.settings.member_bytes_max;
             tracing::warn!(
                 %group, used, max,
-                "a member or an assignment was refused: this core's share of group.members.bytes.max is used up"
+                "a member or an assignment was refused: the memory of group.members.bytes.max is used up"
             );
         }
         ErrorCode::GroupMaxSizeReached

@@ -63,7 +63,8 @@ impl Groups {
     pub(crate) fn new(settings: &BrokerSettings, me: ShardId, shards: u16) -> Self {
         let seed = u128::from(settings.incarnation) << 64 | u128::from(me.0);
         Self {
-            coordinator: GroupCoordinator::new(GroupSettings::of_shard(settings, shards), seed, Now::default()),
+            coordinator: GroupCoordinator::new(GroupSettings::of_shard(settings, shards), seed, Now::default())
+                .sharing_memory(&settings.security.meters),
             waiting: HashMap::new(),
             held: HashMap::new(),
             commits: BTreeMap::new(),

@@ -1,7 +1,7 @@
 //! What an operator can set about groups, under Kafka's names and defaults.
 
 use super::consumer::settings::ConsumerSettings;
-use crate::memory::MemoryLimit;
+use crate::memory::{MemoryLimit, Pool};
 use crate::settings::BrokerSettings;
 
 /// Settings of the coordinator.
@@ -23,10 +23,12 @@ pub(crate) struct GroupSettings {
     pub(crate) retention_check_interval_ms: u64,
     /// Largest batch that `__consumer_offsets` takes (`max.message.bytes` of the topic, once there is one).
     pub(crate) batch_bytes_max: usize,
-    /// The shard's share of `group.members.bytes.max`.
+    /// `group.members.bytes.max`, for all shards together.
     pub(crate) member_bytes_max: usize,
-    /// The shard's share of `group.offsets.bytes.max`.
+    /// `group.offsets.bytes.max`, likewise.
     pub(crate) offset_bytes_max: usize,
+    /// The number of the node's shards.
+    pub(crate) shards: usize,
     /// `group.consumer.*`.
     pub(crate) consumer: ConsumerSettings,
 }
@@ -46,8 +48,9 @@ impl GroupSettings {
                 .unwrap_or(0)
                 .max(1),
             batch_bytes_max: 1_048_588,
-            member_bytes_max: settings.group_members_bytes_max / usize::from(shards.max(1)),
-            offset_bytes_max: MemoryLimit::Offsets.of_shard(&settings.statics, shards),
+            member_bytes_max: settings.group_members_bytes_max,
+            offset_bytes_max: MemoryLimit::Offsets.of_node(&settings.statics).unwrap_or(Pool::UNLIMITED),
+            shards: shards.max(1).into(),
             consumer: ConsumerSettings::from(settings),
         }
     }

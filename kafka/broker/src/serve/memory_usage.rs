@@ -4,7 +4,7 @@ use crate::memory::{MemoryLimit, MemoryUsage};
 use crate::{Broker, Store};
 
 impl<S: Store> Broker<S> {
-    /// What this shard holds of each memory limit.
+    /// What this shard holds of each memory limit. The first shard reports the members and offsets of the whole node.
     pub fn memory_usage(&self) -> Vec<MemoryUsage> {
         let [members, offsets] = self.coordinators.groups.coordinator.pools();
         let sessions = &self.sessions;
@@ -20,6 +20,9 @@ impl<S: Store> Broker<S> {
             ),
             (MemoryLimit::Responses, &self.response_memory.waiting),
         ];
-        pools.map(|(limit, pool)| MemoryUsage { limit, used_bytes: pool.used(), max_bytes: pool.max() }).into()
+        let own = pools
+            .into_iter()
+            .filter(|(limit, _)| self.me.0 == 0 || !matches!(limit, MemoryLimit::Members | MemoryLimit::Offsets));
+        own.map(|(limit, pool)| MemoryUsage { limit, used_bytes: pool.used(), max_bytes: pool.max() }).collect()
     }
 }

@@ -4,10 +4,10 @@
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
 use crate::calls::{Calls, code, consumer_join, encoded};
-use broker::ConnId;
 use broker::config::resource::ResourceType;
 use broker::memory::MemoryLimit;
 use broker::testing::{Outcome, World, produce, settings_with};
+use broker::{ConnId, Control};
 use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 use protocol::client::Api;
@@ -28,20 +28,29 @@ impl Node {
     fn with(limit: MemoryLimit) -> Node {
         let statics = [
             (limit.key(), "1048576"),
+            ("transaction.state.log.num.partitions", "1"),
+            ("offsets.topic.num.partitions", "1"),
             ("group.initial.rebalance.delay.ms", "0"),
             ("group.consumer.assignment.interval.ms", "0"),
         ];
-        let mut world = World::with(1, 1, settings_with(&statics));
-        for (name, partitions) in [("__consumer_offsets", 1), ("__transaction_state", 1), ("t", PARTITIONS)] {
-            world.topic(name, partitions, &[]);
+        let mut world = World::with(1, 1, settings_with(&statics)).started();
+        let mut node = Node { conn: world.connect(0), world, limit };
+        node.create("t", PARTITIONS);
+        for key_type in 0..2 {
+            node.call(3, &FindCoordinatorRequest { key: "any".into(), key_type, ..Default::default() });
         }
-        let mut world = world.started();
-        Node { conn: world.connect(0), world, limit }
+        node
     }
 
-    fn restart(&mut self) {
-        self.world.restart(1);
+    fn create(&mut self, name: &str, partitions: i32) {
+        assert_eq!(self.call(7, &requests::create_topic(name, partitions, 1, &[])).topics[0].error_code, 0);
+    }
+
+    fn restart(&mut self, shards: u16) {
+        self.world.advance(20);
+        self.world.restart_from_metadata(shards);
         self.conn = self.world.connect(0);
+        self.world.advance(1);
     }
 
     fn call<Q: Api>(&mut self, version: i16, request: &Q) -> Q::Response<'static> {
@@ -115,10 +124,19 @@ fn new_offsets_are_refused_and_existing_ones_are_committed() {
     assert_eq!(node.commit("old", 0, 0), ErrorCode::None);
     let (count, error) = node.fill(|node, number| node.commit(&format!("g{number}"), 0, 4_096));
     assert_eq!((count < 256, error), (true, ErrorCode::InvalidCommitOffsetSize));
-    node.fill(|node, number| node.commit("g0", number, 0));
+    assert_eq!(node.commit("g0", 1, 4_096), ErrorCode::None, "an existing group has a reserve");
+    node.fill(|node, number| node.commit("g0", number, 4_096));
+    node.fill(|node, number| node.commit("g1", number, 0));
 
+    let mut mixed = requests::offset_commit("old", "t", 1, 7);
+    mixed.topics[0].partitions.extend(requests::offset_commit("old", "t", 0, 7).topics.remove(0).partitions);
+    let errors = Vec::from_iter(node.call(8, &mixed).topics[0].partitions.iter().map(|it| code(it.error_code)));
+    assert_eq!(errors, [ErrorCode::InvalidCommitOffsetSize, ErrorCode::None]);
+
+    // The limit is not divided among the shards.
     let full = node.used();
-    node.restart();
+    node.restart(3);
+    assert_eq!(node.call(7, &requests::offset_fetch("old", "t", 0)).topics[0].partitions[0].committed_offset, 7);
     assert_eq!(node.used(), full);
     assert_eq!(node.commit("old", 0, 64), ErrorCode::None);
     assert_eq!(node.commit("old", 0, 4_096), ErrorCode::InvalidCommitOffsetSize);
@@ -137,7 +155,7 @@ fn consumer_groups_are_charged_for_their_partitions() {
     assert_eq!((count < 50, error), (true, ErrorCode::GroupMaxSizeReached));
 
     let full = node.used();
-    node.restart();
+    node.restart(1);
     assert_eq!(node.used(), full);
     assert_eq!(node.join("g0"), ErrorCode::None, "a member may rejoin");
     (0..count).for_each(|number| node.leave(&format!("g{number}")));
@@ -150,9 +168,9 @@ fn a_topic_that_appears_waits_for_room_and_the_group_keeps_the_others() {
     assert_eq!(node.assigned_with_late("waits"), 200);
     let (count, _) = node.fill(|node, number| node.join(&format!("g{number}")));
 
-    node.world.topic("late", 2_000, &[]);
+    node.create("late", 2_000);
     assert_eq!(node.assigned_with_late("waits"), 200);
-    node.restart();
+    node.restart(1);
     assert_eq!(node.assigned_with_late("waits"), 200);
     (0..count).for_each(|number| node.leave(&format!("g{number}")));
     assert_eq!(node.assigned_with_late("waits"), 2_200);
@@ -196,12 +214,24 @@ fn new_transactional_ids_leave_room_for_transactions() {
     let (count, error) = node.fill(|node, number| node.add_all(open[number as usize]));
     assert_eq!((count > 0, error), (true, ErrorCode::CoordinatorNotAvailable));
     let full = node.used();
-    node.restart();
+    node.restart(1);
     assert_eq!(node.used(), full);
 
     assert_eq!(node.call(3, &open[0].end(true)).error_code, 0);
     node.world.advance(1_000);
     assert_eq!(node.add_all(open[count as usize]), ErrorCode::None);
+}
+
+#[test]
+fn known_ids_run_transactions_while_loaded_ids_exceed_the_limit() {
+    let mut node = Node::with(MemoryLimit::Transactions);
+    let known = Transactional("known", node.init("known").unwrap());
+    node.fill(|node, number| node.init(&format!("{number:0400}")).err().unwrap_or(ErrorCode::None));
+
+    // The shard that loads them has a third of the limit.
+    node.restart(3);
+    assert_eq!(node.add_all(known), ErrorCode::None);
+    assert_eq!(node.call(3, &known.end(true)).error_code, 0);
 }
 
 #[test]
@@ -263,6 +293,7 @@ fn large_fetches_do_not_wait_beyond_the_limit() {
         node.world.outcome(conn, seq).is_none()
     };
     node.fill(|node, _| if waits(node, PARTITIONS) { ErrorCode::None } else { ErrorCode::RequestTimedOut });
+    assert!(node.world.controls.iter().any(|(_, it)| *it == Control::Mute(true)), "its client must not spin");
     assert!(waits(&mut node, 64));
     node.world.advance(500);
     assert_eq!(node.used(), 0);

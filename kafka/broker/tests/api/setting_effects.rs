@@ -78,9 +78,9 @@ const EFFECTS: &[Effect] = &[
         node.call(8, &request).topics[0].partitions[0].error_code == ErrorCode::OffsetMetadataTooLarge.code()
     }),
     ("group.members.bytes.max", "1048576", |node| {
-        // A shard's only member may exceed the limit, which leaves no room for the next.
+        // A node's only member may exceed the limit, which leaves no room for the next.
         let first = node.log_in("secret");
-        node.world.submit(first, encoded(3, &join_request("connect", "p", 600_000)));
+        node.world.submit(first, encoded(3, &join_request("connect", "p", 1_100_000)));
         node.join("a") == ErrorCode::GroupMaxSizeReached
     }),
     ("group.consumer.assignors", "range", |node| node.join("a") == ErrorCode::UnsupportedAssignor),

@@ -137,9 +137,7 @@ fn sessions_have_a_memory_limit() {
         let open = |q: &mut Queue<'_>| {
             let [mut member] = q.members();
             let more = (2..400).map(|partition_index| FetchPartition { partition_index, ..Default::default() });
-            let sent = q.send_fetch(&mut member, |it| it.topics[0].partitions.extend(more));
-            q.rig.world.advance(WAIT_MS);
-            told(q.response::<Fetch>(sent).unwrap().error_code)
+            told(q.fetch_with(&mut member, |it| it.topics[0].partitions.extend(more)).error_code)
         };
         assert_eq!(open(q), Ok(()));
         assert_eq!((0..20).find_map(|_| open(q).err()), Some(ErrorCode::ShareSessionLimitReached));

@@ -2,6 +2,7 @@
 
 use crate::commands::cluster::ClusterCommand;
 use crate::commands::gateway::GatewayArgs;
+use crate::commands::rescue::RescueCommand;
 use crate::scripts::{self, Script};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use std::ffi::{OsStr, OsString};
@@ -12,6 +13,7 @@ use std::path::{Path, PathBuf};
 /// Without arguments it serves 127.0.0.1:9092 from ./ringlog-data; there is no format step.
 #[derive(Debug, Parser)]
 #[command(name = "ringlog", version = crate::version::text(), args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
+#[command(subcommands = RescueCommand::definitions())]
 pub struct Cli {
     /// The command; starts a broker if omitted.
     #[command(subcommand)]
@@ -229,7 +231,7 @@ impl Cli {
         cli::usage::command_for(word).or_else(|| cli::suggest::nearest(word, names)).map(str::to_owned)
     }
 
-    /// What a whole command line, with the program's name in front, asks for.
+    /// What a whole command line, with the program's name in front, asks for. A [`RescueCommand`] is an error here.
     pub fn command_of(line: Vec<OsString>) -> Result<Command, clap::Error> {
         if let Some(script) = scripts::called(&line) {
             return script.map(Command::Script);
@@ -240,6 +242,9 @@ impl Cli {
         let program = crate::help::grouped(Cli::command());
         let line = cli::applet::normal(&program, line);
         let matches = program.try_get_matches_from(line)?;
+        if matches.subcommand_name().is_some_and(RescueCommand::has_subcommand) {
+            return Err(clap::Error::new(clap::error::ErrorKind::InvalidSubcommand));
+        }
         Cli::from_arg_matches(&matches).map(Cli::into_command).map_err(|error| error.format(&mut Cli::command()))
     }
 

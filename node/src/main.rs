@@ -3,6 +3,7 @@
 use clap::CommandFactory;
 use node::args::{Cli, Command, StartArgs};
 use node::commands::gateway;
+use node::commands::rescue::RescueCommand;
 use node::scripts::Todo;
 use node::{boot, dump, hand_back, logging, output, verify};
 use std::ffi::OsString;
@@ -21,6 +22,9 @@ fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
     if let Some(ended) = cli::applet::run_as_called(&args).or_else(|| cli::elsewhere::answer(&args)) {
         return ended;
+    }
+    if let Some(parsed) = RescueCommand::of_line(&args) {
+        return parsed.unwrap_or_else(|error| cli::usage::explain(error, &args).exit()).run();
     }
     let parsed = Cli::command_of(args.clone());
     // A misspelled command parses as a properties file, or not at all. The search builds all definitions a second time.

@@ -16,6 +16,7 @@ mod peers;
 mod probes;
 mod reads;
 mod stop;
+mod strays;
 
 pub use crate::transports::ControllerQuic;
 
@@ -91,6 +92,7 @@ pub struct Shard {
     turn_times: LatencyHistogram,
     /// `log.journal.dirs` waits for its feature level, which was logged.
     external_journals: disks::ExternalJournals,
+    stray_result: strays::StrayResult,
     dones: Vec<Done>,
     /// Empty between turns; kept for its capacity.
     events: VecDeque<Event>,
@@ -144,6 +146,7 @@ impl Shard {
             counts_told,
             turn_times: LatencyHistogram::default(),
             external_journals: disks::ExternalJournals::default(),
+            stray_result: Rc::default(),
             dones,
             events: VecDeque::new(),
             outside: Box::new(drop),
@@ -290,6 +293,7 @@ impl Shard {
         self.broker.note_network_overdraft(|| overdrafts.sum());
         self.answer_probes();
         self.inputs(now);
+        self.drive_strays();
         self.settle(now);
         self.begin_reads();
         for transport in self.transports.iter_mut() {

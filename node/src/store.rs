@@ -502,6 +502,10 @@ impl Store for EngineStore {
         self.logs.keep_truncated(engine_id(log)).map(|stray| stray.display().to_string())
     }
 
+    fn label_strays(&mut self, log: LogId, label: protocol::strays::Label) {
+        self.logs.label_strays(engine_id(log), label.to_bytes());
+    }
+
     fn read_back(&mut self, log: LogId) {
         self.logs.read_back(engine_id(log));
     }

@@ -570,7 +570,7 @@ def test_backup_and_restore(network, page):
     assert host.topic("old") == {}
 
 
-@follows(RECOVERY, "Corrupt or missing segments", "Read records from a stray directory")
+@follows(RECOVERY, "Corrupt or missing segments", "Stray directories", "Read records from a stray directory")
 def test_a_missing_segment_and_a_stray_directory(network, page):
     host = with_orders(network)
     host.terminate()
@@ -581,10 +581,12 @@ def test_a_missing_segment_and_a_stray_directory(network, page):
     host.serve("ringlog server.properties")
     assert host.run("ringlog consume orders --exit") == ""
 
-    host.run(page.take("mkdir"))
-    host.run(page.take("cp "))
-    host.serve(page.take("--data-dir rescue"))
-    host.run(page.take("consume"))
+    assert stray.name in host.run(page.take("strays list"))
+    assert "Would keep" in host.run(page.take("--dry-run"))
+    assert "Kept" in host.run(page.take("strays delete"), code=1)
+    host.run(page.take("strays read"))
     host.run(page.take("produce"))
+    host.run(page.take("--force"))
+    assert not stray.exists()
     record = json.loads(host.run("ringlog consume orders --exit -o json"))
     assert (record["offset"], record["value"]) == (1, "book")

@@ -74,6 +74,7 @@ mod hand_back;
 mod lost_journal;
 
 mod dump;
+mod strays;
 mod verify;
 
 #[cfg(feature = "testing")]
@@ -108,6 +109,7 @@ pub use set::{
 };
 pub use shortage::Shortage;
 pub use stats::CommitStats;
+pub use strays::{StrayLabel, list_strays, remove_stray};
 #[cfg(feature = "embedded")]
 pub(crate) use tasks::free_bytes;
 pub use tasks::{make_folder, read_through, read_whole, replace, unlink};

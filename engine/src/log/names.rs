@@ -50,7 +50,7 @@ pub(super) const ADOPTED: &str = "ringlog.adopted";
 /// A file in a log folder: the copy of a move to another data folder that has not ended.
 pub(super) const MOVED: &str = "ringlog.moved";
 /// What ends the name of a folder that was in the way of another topic's, as Kafka calls it.
-const STRAY_FOLDER: &str = "-stray";
+pub(super) const STRAY_FOLDER: &str = "-stray";
 /// Bytes of a file's name at most, on every file system that logs lie on.
 const NAME_BYTES_MAX: usize = 255;
 /// What ends the name of the folder of such a copy while it is being filled, as Kafka calls it.

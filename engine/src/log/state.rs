@@ -87,6 +87,8 @@ pub(super) struct Log {
     pub(super) repair: Option<Box<RepairPass>>,
     /// The truncation in progress keeps what it removes in this directory.
     pub(super) aside: Option<PathBuf>,
+    /// For the names of its next `-stray` directories.
+    pub(super) stray_label: Option<super::StrayLabel>,
     /// Recovery could not read it: nothing that is known of it here is worth writing down.
     pub(super) unreadable: bool,
     /// Its folder is a symbolic link: no file can be renamed between it and the data folder.

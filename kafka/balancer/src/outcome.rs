@@ -106,8 +106,8 @@ impl fmt::Display for Obstacle {
             ),
             Obstacle::Underfilled { broker, percent } => write!(
                 f,
-                "no room: its share of the replicas would fill the disk of broker {broker} beyond {percent} %. Free space, or \
-                 raise balancer.disk.low.percent"
+                "no room: its share of the replicas would fill the disk of broker {broker} beyond {percent} %. Free space \
+                 (see `ringlog strays list`), or raise balancer.disk.low.percent"
             ),
         }
     }

@@ -54,6 +54,7 @@ pub use serve::bundle::ProduceBundle;
 pub use serve::effects::{Control, Effect, Input};
 pub use serve::message::Message;
 pub use serve::response_buffer::Responses;
+pub use serve::strays::StrayTask;
 pub use settings::BrokerSettings;
 pub use store::{Chunk, LogId, Store};
 

@@ -5,6 +5,7 @@ use crate::config::CleanerSettings;
 pub use crate::config::log::{Durability, LogSettings};
 use crate::log_dirs::DirId;
 use protocol::batch::{AbortedTransaction, BatchView, ProducerBatch};
+use protocol::strays::Label;
 use std::ops::{Deref, Range};
 
 /// A shared, immutable run of bytes: a frame as received, or a piece of a log. Cloning is a reference count.
@@ -414,6 +415,8 @@ pub trait Store {
     fn keep_truncated(&mut self, _log: LogId) -> Option<String> {
         None
     }
+    /// Labels the stray directories that are made of the log from now on.
+    fn label_strays(&mut self, _log: LogId, _label: Label) {}
     /// Verifies the log's files in the background. What that finds makes [`Store::needs_repair`] true.
     fn read_back(&mut self, _log: LogId) {}
     /// Whether [`Store::read_back`] has finished; `None` if it has to be called again.

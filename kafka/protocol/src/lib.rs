@@ -30,6 +30,7 @@ pub mod reader;
 pub mod region;
 pub mod shape;
 pub mod sickness;
+pub mod strays;
 pub mod types;
 pub mod uuid;
 pub mod version;

@@ -9,7 +9,7 @@ use crate::log::event::LogEvent;
 use crate::log::limits::{RENAME_BACKOFF_MS, SHORT_RETRY_MS};
 use crate::log::state::{Health, Leaves, Log};
 use crate::log::writer::Writer;
-use crate::log::{names, place, tasks};
+use crate::log::{StrayLabel, names, place, strays, tasks};
 use crate::shard::Io;
 use std::collections::BTreeSet;
 use std::io;
@@ -46,6 +46,13 @@ impl LogSet {
     /// Takes the log out of the set and its folder out of the way of another topic's: it gets Kafka's `-stray` name and stays.
     pub fn put_aside(&mut self, id: LogId) {
         self.leave(id, Leaves::Aside);
+    }
+
+    /// Puts `label` into the names of the `-stray` directories that are made of the log from now on.
+    pub fn label_strays(&mut self, id: LogId, label: StrayLabel) {
+        if let Some(log) = self.log_mut(id) {
+            log.stray_label = Some(label);
+        }
     }
 
     /// Says that a log which was just made has the topic id and partition of an earlier one. Checkpoints and the journal know logs by
@@ -93,7 +100,7 @@ impl LogSet {
         let (uid, partition) = (log.uid, log.partition);
         let to = match log.leaves {
             Leaves::Deleted => names::deleted_folder(&from, &uid),
-            Leaves::Aside => names::stray_folder(&from, &place::random_id(&io)),
+            Leaves::Aside => strays::new_path(&io, &from, log.stray_label),
         };
         let vacating = self.devices.vacate_name();
         self.start_on(id, log, async move {

@@ -22,7 +22,7 @@ use crate::log::repair::salvage::Salvage;
 use crate::log::repair::survey::{Expected, Survey};
 use crate::log::repair::{RepairError, RepairEvent, RepairPolicy};
 use crate::log::state::{Health, Log, Segment, SegmentIndexState};
-use crate::log::{names, place};
+use crate::log::{names, strays};
 use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
@@ -188,7 +188,7 @@ impl LogSet {
         pass.current = Some(Current { target, base, alive: Rc::clone(&log.segments[at].alive) });
         let salvage = pass.salvage.clone().filter(|_| target == Target::Recovered).map(|known| Salvage {
             dir: log.name.dir.clone(),
-            stray: names::stray_folder(&log.name.dir, &place::random_id(&io)),
+            stray: strays::new_path(&io, &log.name.dir, log.stray_label),
             bases: log.segments.iter().map(|segment| segment.base).collect(),
             at,
             snapshots: log.snapshots.clone(),

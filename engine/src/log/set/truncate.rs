@@ -15,7 +15,7 @@ use crate::log::shortage::Shortage;
 use crate::log::state::{Cut, Health, Log, Segment};
 use crate::log::tasks::CheckpointJob;
 use crate::log::writer::{Mark as End, Writer};
-use crate::log::{aside, names, place, tasks};
+use crate::log::{aside, names, strays, tasks};
 use crate::shard::Io;
 use std::io;
 use std::path::PathBuf;
@@ -70,11 +70,11 @@ impl LogSet {
     /// Makes the truncation or [reset](LogSet::empty_at) that was just requested keep the batches that it removes. Returns the new
     /// `-stray` directory that they go to, or `None` if nothing is being removed.
     pub fn keep_truncated(&mut self, id: LogId) -> Option<PathBuf> {
-        let unique = place::random_id(&self.io);
+        let io = self.io.clone();
         let log = self
             .log_mut(id)
             .filter(|log| matches!(log.health, Health::Cutting { why: Cut::Asked, started: false, .. }))?;
-        log.aside = Some(names::stray_folder(&log.name.dir, &unique));
+        log.aside = Some(strays::new_path(&io, &log.name.dir, log.stray_label));
         log.aside.clone()
     }
 

@@ -9,6 +9,7 @@ mod balancing;
 mod brokers;
 mod clients;
 mod diff;
+mod history;
 mod id;
 mod members;
 mod records;
@@ -33,6 +34,7 @@ pub use brokers::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, directory_of};
 pub use clients::{Clients, Token, acl_record, credential_record, quota_record};
 pub(crate) use diff::diff_of_shard;
 pub use diff::{Change, PartitionChange, diff};
+pub(crate) use history::Absence;
 pub use id::{cluster_id, random_uuid};
 pub use members::Members;
 pub use shards::ShardMap;
@@ -114,6 +116,7 @@ pub struct MetadataImage {
     ids: Arc<FxHashMap<Uuid, Arc<str>>>,
     /// Topics that were deleted, as long as a folder of theirs may be left somewhere.
     deleted: Arc<BTreeSet<Uuid>>,
+    history: history::History,
     /// By kind and name; none without a value. A topic that exists has its own.
     configs: BTreeMap<ResourceType, Arc<BTreeMap<String, Arc<Values>>>>,
     /// This broker's name among them.
@@ -153,6 +156,7 @@ impl MetadataImage {
             topics: Arc::default(),
             ids: Arc::default(),
             deleted: Arc::default(),
+            history: history::History::default(),
             configs: BTreeMap::new(),
             features: Arc::default(),
             is_group_version_disabled: false,

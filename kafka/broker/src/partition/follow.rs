@@ -16,6 +16,7 @@ use protocol::ErrorCode;
 use protocol::batch::message_set::upgrade_fetched;
 use protocol::batch::{BatchView, ProducerBatch, iter_batches};
 use protocol::messages::fetch::{FetchPartition, PartitionData};
+use protocol::strays::{Cause, Label};
 
 /// A follower's state in one leader epoch.
 #[derive(Clone, Copy, Debug, Default)]
@@ -232,6 +233,7 @@ impl<S: Store> Partitions<S> {
                     key.index,
                     upto - 1
                 );
+                partition.lost = Some(Label { cause: Cause::Lost, offset: from });
                 self.records_set_aside += upto.abs_diff(from);
                 self.worsen(key, Health::Outdated);
             }
@@ -371,6 +373,7 @@ fn take<S: Store>(
              whatever it has of them, in a directory that ends in -stray",
             partition.name
         );
+        partition.lost = Some(Label { cause: Cause::Salvaged, offset: 0 });
         return Err(Setback::Outdated);
     }
     partition.agreed_epoch = partition.leader_epoch;
@@ -477,6 +480,8 @@ fn may_miss_removals<S: Store>(
 /// Makes the truncation that was just requested keep the records from offset `from` on. Returns their number.
 fn set_aside<S: Store>(store: &mut S, partition: &Partition<S::Chunk>, index: i32, from: i64) -> u64 {
     let (from, end) = (from.max(partition.offsets.start), partition.offsets.end);
+    let cause = if from < partition.high_watermark { Cause::Lost } else { Cause::Uncommitted };
+    store.label_strays(partition.log, partition.stray_label(store, cause, from));
     let Some(directory) = (from < end).then(|| store.keep_truncated(partition.log)).flatten() else { return 0 };
     tracing::warn!(
         "{}-{index}: the leader lacks the records {from} to {}, which may have been acknowledged. They are set aside in {directory}",

@@ -11,6 +11,7 @@ use crate::replication::report::Condition;
 use crate::store::{CompactionTerms, Durability, Home, LogId, LogSettings, LogSpec, Store, StoreEvent};
 use protocol::Uuid;
 use protocol::batch::ProducerBatch;
+use protocol::strays::Cause;
 use std::sync::Arc;
 
 /// A log that recovery found, for [`Broker::adopt`](crate::Broker::adopt).
@@ -231,16 +232,19 @@ impl<S: Store> Partitions<S> {
             "was reassigned before its log was compared with the leader's"
         };
         tracing::warn!("{}-{} {cause}; the directory is kept, and ends in -stray", partition.name, key.index);
-        self.close(key).inspect(|log| self.store.put_aside(*log))
+        let label = partition.stray_label(&self.store, Cause::Reassigned, 0);
+        self.close(key).inspect(|log| self.keep_as_stray(*log, label))
     }
 
     /// As [`Partitions::remove`], but the files stay, under another name. The partition is to be opened with a new log.
     pub(crate) fn put_aside(&mut self, key: PartitionKey) -> Option<LogId> {
-        let is_outdated = self.by_key.get(&key)?.health == Health::Outdated;
+        let partition = self.by_key.get(&key)?;
+        let (is_outdated, label) =
+            (partition.health == Health::Outdated, partition.stray_label(&self.store, Cause::Replaced, 0));
         if is_outdated { &mut self.renewing } else { &mut self.replaced }.insert(key);
         self.checkpointed.mark_partial_copy(key);
         self.wants_checkpoint = true;
-        self.close(key).inspect(|log| self.store.put_aside(*log))
+        self.close(key).inspect(|log| self.keep_as_stray(*log, label))
     }
 
     fn close(&mut self, key: PartitionKey) -> Option<LogId> {

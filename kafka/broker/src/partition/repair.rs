@@ -18,6 +18,7 @@ use crate::store::{RepairError, RepairEvent, RepairPolicy, Store};
 use protocol::ErrorCode;
 use protocol::batch::{ProducerBatch, iter_batches};
 use protocol::messages::fetch::PartitionData;
+use protocol::strays::{Cause, Label};
 
 /// The partition is offline until its salvage has succeeded.
 const SALVAGE_RETRY_MS_MAX: u64 = 10_000;
@@ -103,7 +104,10 @@ impl<S: Store> Partitions<S> {
                 let may_copy = isr_can_spare(state, me) && !self.replaced.contains(&key);
                 let is_last_resort = repair.status == Status::Failed && !may_copy;
                 match salvage {
-                    Some(known) => self.store.salvage(*log, known),
+                    Some(known) => {
+                        self.store.label_strays(*log, Label { cause: Cause::Salvaged, offset: 0 });
+                        self.store.salvage(*log, known);
+                    }
                     None if is_last_resort => self.store.repair(*log, RepairPolicy::AnyCompaction),
                     None => self.store.repair(*log, RepairPolicy::Identical),
                 }

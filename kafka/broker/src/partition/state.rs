@@ -15,6 +15,7 @@ use crate::replication::repair::Repair;
 use crate::replication::report::Condition;
 use crate::store::{LogId, LogOffsets, Store};
 use protocol::ErrorCode;
+use protocol::strays::Label;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -124,6 +125,10 @@ pub(crate) struct Partition<C> {
     /// The same in the last checkpoint that became durable during a repair.
     pub(crate) stored_salvage_epoch: Option<i32>,
     pub(crate) failed_salvages: u8,
+    /// The leader epoch of the last unclean election; -1 if none is known.
+    pub(super) unclean_epoch: i32,
+    /// Its leader lacks committed records of this log, which is about to be set aside.
+    pub(super) lost: Option<Label>,
     /// See [`missing_start`](super::missing_start).
     pub(crate) missing_start: Option<i64>,
     /// A reassignment waits for this replica to be [intact](super::intact).
@@ -212,6 +217,8 @@ impl<C> Partition<C> {
             salvage_epoch: None,
             stored_salvage_epoch: None,
             failed_salvages: 0,
+            unclean_epoch: -1,
+            lost: None,
             missing_start: None,
             is_awaited: false,
             is_being_added: false,

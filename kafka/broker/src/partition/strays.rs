@@ -1,14 +1,19 @@
-//! Logs that recovery found and that the metadata does not assign to this broker.
+//! Which logs become [stray directories](protocol::strays), and with which label.
 //!
-//! A deletion is durable before any directory is touched, so a crash may leave the directories. The image remembers the ids of deleted
-//! topics for that, until the second snapshot after the deletion.
+//! At startup these are the logs that recovery found and that the metadata does not assign to this broker. A deletion is durable before
+//! any directory is touched, so a crash may leave the directories. The image remembers the ids of deleted topics for that, until the
+//! second snapshot after the deletion.
 
+use super::state::Partition;
 use super::{PartitionKey, Partitions};
 use crate::metadata::MetadataImage;
-use crate::store::Store;
+use crate::metadata::image::Absence;
+use crate::store::{LogId, Store};
+use protocol::strays::{Cause, Label};
 
 impl<S: Store> Partitions<S> {
-    /// Removes the logs of deleted topics. Others are set aside, as in Kafka: one may be the only copy of its records.
+    /// Removes the logs of deleted topics, and those that a reassignment has safely replaced. Others are set aside, as in Kafka: one may
+    /// be the only copy of its records.
     pub(crate) fn settle_strays(&mut self, image: &MetadataImage) {
         let is_listed =
             |key: &PartitionKey| image.topic_by_id(key.topic).is_some_and(|topic| self.is_assigned(topic, key.index));
@@ -31,15 +36,67 @@ impl<S: Store> Partitions<S> {
                 continue;
             }
 
-            let why = match namesake {
-                Some(topic) if topic.id == id => " was reassigned while this broker was down".to_owned(),
-                Some(topic) => {
-                    format!(" of the topic id {id} conflicts with the topic that has this name now ({})", topic.id)
+            let (state, absence) = (image.partition(key), image.absence(key, self.settings.node_id));
+            let last_epoch = self.store.end_of_epoch(log, i32::MAX).map(|(epoch, _)| epoch);
+            // The metadata is older than the log, as after a recovery of the quorum.
+            let is_ahead = last_epoch > state.map(|state| state.leader_epoch);
+            let has_copies = state.is_some_and(|state| state.leader >= 0 && state.isr.len() > 1);
+            if absence == Some(Absence::Released) && has_copies && !is_ahead {
+                tracing::info!("{name}-{index} was reassigned while this broker was down, and is removed");
+                self.store.delete(log);
+                continue;
+            }
+
+            let (why, cause) = match namesake {
+                Some(topic) if topic.id == id => {
+                    let cause = match absence {
+                        _ if is_ahead => Cause::Lost,
+                        Some(_) => Cause::Reassigned,
+                        None if image.unclean_epoch(key) > last_epoch => Cause::Lost,
+                        None => Cause::Unknown,
+                    };
+                    (" was reassigned while this broker was down".to_owned(), cause)
                 }
-                None => format!(": the cluster has no topic of the id {id}"),
+                Some(topic) => (
+                    format!(" of the topic id {id} conflicts with the topic that has this name now ({})", topic.id),
+                    Cause::UnknownTopic,
+                ),
+                None => (format!(": the cluster has no topic of the id {id}"), Cause::UnknownTopic),
             };
             tracing::warn!("{name}-{index}{why}; the directory is kept, and ends in -stray");
-            self.store.put_aside(log);
+            self.keep_as_stray(log, Label { cause, offset: 0 });
         }
+    }
+
+    /// Tells an open partition what is known of its elections.
+    pub(crate) fn note_elections(&mut self, image: &MetadataImage, key: PartitionKey) {
+        if self.has_peers
+            && let Some(partition) = self.by_key.get_mut(&key)
+        {
+            partition.unclean_epoch = image.unclean_epoch(key).unwrap_or(-1);
+            partition.history_epoch = image.history_epoch(key).unwrap_or(i32::MAX);
+        }
+    }
+
+    /// Takes a log out of service and keeps its directory.
+    pub(super) fn keep_as_stray(&mut self, log: LogId, label: Label) {
+        self.store.label_strays(log, label);
+        self.store.put_aside(log);
+    }
+}
+
+impl<C> Partition<C> {
+    /// The label for setting its records aside from `offset` on. `cause` applies only if all elections since its log was current are
+    /// known to have been clean.
+    pub(super) fn stray_label(&self, store: &impl Store, cause: Cause, offset: i64) -> Label {
+        let epoch = self.last_epoch(store).max(self.agreed_epoch);
+        let cause = if cause.hides_records() || self.unclean_epoch > epoch || epoch > self.leader_epoch {
+            Cause::Lost
+        } else if self.history_epoch > epoch {
+            Cause::Unknown
+        } else {
+            cause
+        };
+        self.lost.unwrap_or(Label { cause, offset })
     }
 }

@@ -31,6 +31,7 @@ use crate::serve::pending_produces::PendingProduces;
 use crate::serve::producer_ids::ProducerIds;
 use crate::serve::queries::Queries;
 use crate::serve::response_buffer::ResponseBuffer;
+use crate::serve::strays::StrayRequests;
 use crate::serve::transactions::Asker;
 use crate::serve::{group_answers, response_memory, users};
 use crate::settings::BrokerSettings;
@@ -89,6 +90,7 @@ pub struct Broker<S: Store> {
     pub(super) producer_ids: ProducerIds,
     /// What is known and asked of log directories.
     pub(crate) dirs: LogDirs,
+    pub(super) strays: StrayRequests,
     /// Administration.
     pub(crate) controller_host: ControllerHost<S::Chunk>,
     pub(crate) cluster: Cluster<S::Chunk>,
@@ -139,6 +141,7 @@ impl<S: Store> Broker<S> {
             hanging: Hanging::default(),
             producer_ids: ProducerIds::default(),
             dirs: LogDirs::default(),
+            strays: StrayRequests::default(),
             controller_host: ControllerHost::new(settings.loggers.clone()),
             cluster: Cluster::new(&settings),
             effects: VecDeque::new(),

@@ -69,6 +69,7 @@ impl<S: Store> Broker<S> {
                 self.replication_counters.count_isr_change(before, state);
             }
             let is_wanted = what != Change::Removed && self.partitions.is_assigned(&topic, partition);
+            self.partitions.note_elections(&self.image, key);
             let led = topic.internal && self.partitions.leads(&key);
             match (is_wanted, self.partitions.has(&key)) {
                 (true, false) => self.create_partition(key, &topic, template),
@@ -160,6 +161,7 @@ impl<S: Store> Broker<S> {
         let epoch = topic.partition(key.index).map_or(0, |partition| partition.leader_epoch);
         self.partitions.open(key, Arc::clone(&topic.name), spec, template.rules, epoch);
         self.partitions.follow_topic(key, topic, template.compressed);
+        self.partitions.note_elections(&self.image, key);
         self.hanging.suspect(&self.partitions, topic, key);
         // The review's passes would each load it from memory again. With peers, they have to see it once.
         if self.has_image && !self.partitions.has_peers {
@@ -172,8 +174,8 @@ impl<S: Store> Broker<S> {
         let Some(topic) = self.image.topic_by_id(key.topic).cloned() else { return };
         marks::reached!("follower: a damaged replica was copied anew");
         tracing::warn!(
-            "{}-{} is re-replicated from its leader. The old directory ends in -stray; remove it once the replica is in sync, \
-             unless you need records from it that an unclean election has lost",
+            "{}-{} is re-replicated from its leader. The old directory ends in -stray; remove it with `ringlog strays delete` once the \
+             replica is in sync, unless you need records from it that an unclean election has lost",
             topic.name,
             key.index
         );

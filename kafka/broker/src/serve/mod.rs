@@ -41,6 +41,7 @@ mod response_memory;
 mod share_state;
 pub mod shares;
 mod stores;
+pub(crate) mod strays;
 pub(crate) mod throttle;
 mod transactions;
 mod users;

@@ -13,6 +13,7 @@ pub mod quotas;
 pub mod reassignments;
 pub mod records;
 pub mod region;
+pub mod strays;
 pub mod topics;
 pub mod transactions;
 pub mod users;

@@ -1,6 +1,6 @@
 //! `ringlog log-dirs`: what each folder of each broker holds.
 
-use crate::client::Topics;
+use crate::client::{Client, Cluster, Program, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
@@ -8,6 +8,7 @@ use crate::progress;
 use crate::table::{Table, or_dash};
 use clap::Args;
 use client::admin::log_dirs::{self, LogDir};
+use client::admin::strays;
 use client::text::joined;
 use serde_json::{Value, json};
 use std::io::IsTerminal;
@@ -51,11 +52,29 @@ pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
         // A script that reads the columns gets bytes.
         Output::Table => by_folder(&dirs, std::io::stdout().is_terminal()).print(io.out)?,
     }
+    if args.topics.is_empty() {
+        mention_strays(&mut client, &cluster, &brokers, io);
+    }
     let broken = dirs.iter().filter_map(|dir| {
         let words = |code| format!("broker {}: {} is offline ({code})", dir.broker, dir.path);
         dir.error.map(|code| Failure::failed(words(code)))
     });
     crate::failure::all(broken.collect())
+}
+
+/// They take disk space that belongs to no replica.
+fn mention_strays(client: &mut Client, cluster: &Cluster, brokers: &[i32], io: &mut Io<'_>) {
+    for broker in cluster.brokers.iter().filter(|broker| brokers.contains(&broker.id)) {
+        if !client.hello(&broker.address).is_ok_and(|hello| hello.program == Program::Ringlog) {
+            continue;
+        }
+        let timeout = client.settings().request_timeout;
+        let bytes: u64 = strays::list(client, broker.id, timeout).unwrap_or_default().iter().map(|it| it.bytes).sum();
+        if bytes > 0 {
+            let (id, bytes) = (broker.id, progress::bytes(bytes));
+            io.notice(format!("broker {id} also has {bytes} in stray directories: see `ringlog strays list`"));
+        }
+    }
 }
 
 /// With `units` as people read them, else in bytes.

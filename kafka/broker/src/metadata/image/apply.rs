@@ -3,6 +3,7 @@
 use super::{INTERNAL_TOPICS, MetadataImage, PartitionImage, TopicImage};
 use crate::config::resource::ResourceType;
 use crate::config::{TopicSettings, Values};
+use crate::io::PartitionKey;
 use crate::metadata::features::{GROUP_VERSION, KRAFT_VERSION};
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
@@ -152,6 +153,7 @@ impl MetadataImage {
     fn remove_topic(&mut self, id: Uuid) -> Result<(), ApplyError> {
         let name = Arc::make_mut(&mut self.ids).remove(&id).ok_or(ApplyError::NoSuchTopic(id))?;
         Arc::make_mut(&mut self.topics).remove(&name);
+        self.history.forget_topic(id);
         if !id.is_zero() && !marks::planted!("broker: forget which topics were deleted") {
             Arc::make_mut(&mut self.deleted).insert(id);
         }
@@ -166,6 +168,7 @@ impl MetadataImage {
 
     /// Applies a partition record without copying it.
     pub(crate) fn put_partition(&mut self, mut image: PartitionImage) -> Result<(), ApplyError> {
+        self.history.forget_partition(PartitionKey { topic: image.topic_id, index: image.partition_id });
         let topic = self.topic_mut(image.topic_id)?;
         drop_empty_lists(&mut image);
         let have = topic.partitions.len();
@@ -182,6 +185,7 @@ impl MetadataImage {
     }
 
     fn change_partition(&mut self, change: &PartitionChangeRecord) -> Result<(), ApplyError> {
+        self.note_history(change);
         let topic = self.topic_mut(change.topic_id)?;
         let (have, got) = (topic.partitions.len(), change.partition_id);
         let Some(partition) = usize::try_from(got).ok().and_then(|index| topic.partitions.get_mut(index)) else {

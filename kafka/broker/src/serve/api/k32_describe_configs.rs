@@ -46,6 +46,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         }
         return Ok(());
     }
+    if region::serve_local(broker, request, &body) {
+        return Ok(());
+    }
 
     // A private resource counts only in first place, which bounds the cost of a request.
     let private = body.resources.first().filter(|it| it.resource_type == protocol::region::RESOURCE_TYPE);

@@ -5,8 +5,9 @@
 
 use super::description::Entry;
 use crate::controller::plan::Rejection;
+use crate::io::Origin;
 use crate::region::catalog;
-use crate::request::{Disconnect, Request};
+use crate::request::{Disconnect, Header, Request};
 use crate::{Broker, Store};
 use balancer::status::RESOURCE_NAME as BALANCER;
 use protocol::ErrorCode;
@@ -18,6 +19,38 @@ use security::acl::Operation;
 
 pub(super) fn is_for_controller(body: &DescribeConfigsRequest<'_>) -> bool {
     matches!(&body.resources[..], [it] if it.resource_type == RESOURCE_TYPE && [REPORT, STATUS, BALANCER].contains(&&*it.resource_name))
+}
+
+/// Serves a request that names only a resource for this broker's own files. Returns false for any other request.
+pub(super) fn serve_local<S: Store>(
+    broker: &mut Broker<S>,
+    request: &Request<S::Chunk>,
+    body: &DescribeConfigsRequest<'_>,
+) -> bool {
+    let [resource] = &body.resources[..] else { return false };
+    if resource.resource_type != RESOURCE_TYPE || request.client.is_at_controller {
+        return false;
+    }
+    let line = resource.configuration_keys.as_deref().and_then(<[_]>::first).map(|line| &**line);
+    match &*resource.resource_name {
+        protocol::strays::RESOURCE_NAME => broker.serve_strays(request, line),
+        _ => return false,
+    }
+    true
+}
+
+/// Responds to such a request, for the resource `name`.
+pub(crate) fn respond_private<S: Store>(
+    broker: &mut Broker<S>,
+    origin: Origin,
+    header: &Header,
+    name: &str,
+    lines: Result<Vec<String>, &Rejection>,
+) {
+    let resource =
+        DescribeConfigsResource { resource_type: RESOURCE_TYPE, resource_name: name.into(), ..Default::default() };
+    let response = DescribeConfigsResponse { throttle_time_ms: 0, results: vec![result(&resource, lines)] };
+    broker.respond(origin, header, |writer, version| response.encode(writer, version));
 }
 
 pub(super) fn describe<'a, S: Store>(

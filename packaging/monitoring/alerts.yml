@@ -77,6 +77,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has replicas that are corrupt or not writable."
           action: "Its log names the file. Stop the broker and run `ringlog verify`; docs/data-folders.md has each case."
+      - alert: RinglogRecordsSetAside
+        expr: ringlog_set_aside_directories > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has set aside records that the cluster may have lost."
+          action: "`ringlog strays list` shows them. Save them with `ringlog strays read`, then delete them; see docs/recovery.md."
       - alert: RinglogFolderOffline
         expr: ringlog_disk_online == 0
         labels: {severity: critical}

@@ -477,6 +477,8 @@ def test_an_unclean_election_and_a_replaced_disk(network, page):
     first.await_records("orders", ["book"])
 
     second.serve("ringlog server.properties")
+    wait_for(lambda: "node 2 has set aside records of orders-0" in first.poll(status).stdout)
+    first.run("ringlog strays delete --all --force")
     first.await_healthy(status)
     third.terminate()
     shutil.rmtree(third.log_dir())

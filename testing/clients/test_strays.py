@@ -3,10 +3,12 @@ import json
 import shutil
 
 import pytest
+import raw
 from clusters import LONG_SESSIONS, Cluster, Node
 from confluent_kafka import Producer
 from ours import ours, wait_for
 from test_cluster_faults import elect
+from watched import Watched, http, series
 
 pytestmark = pytest.mark.ours
 
@@ -60,6 +62,9 @@ def test_records_that_an_unclean_election_lost_are_kept_until_forced(cluster, au
     assert values_in(stray["path"]) == ["lost"]
     assert "broker 1 also has" in ours("log-dirs", "-b", cluster[3].address).err
 
+    assert b"node 1 has set aside records of t-0" in ours("cluster", "status", "-b", cluster[3].address, code=1).out
+    assert series(cluster[1].get("/metrics").text, "ringlog_set_aside_directories") == [1]
+
     assert "Kept" in delete(cluster[3], "--all", code=1)
     assert "from offset 1 on that the leader may lack" in delete(cluster[3], "--all", "--force", "--dry-run")
     delete(cluster[3], "t-0", "--force", code=5)
@@ -97,8 +102,46 @@ def test_ordinary_operations_leave_the_cluster_healthy(cluster):
 
     [stray] = strays(cluster[3])
     assert (stray["cause"], values_in(stray["path"])) == ("uncommitted", ["uncommitted"])
+    assert series(cluster[1].get("/metrics").text, "ringlog_set_aside_directories") == [0]
     assert "never committed" in delete(cluster[3], "--all")
     assert strays(cluster[3]) == []
+
+
+def test_a_standalone_broker_reports_the_log_of_an_unknown_topic(tmp_path):
+    with Watched(data=tmp_path / "other") as other:
+        ours("produce", "t", "-b", other.address, stdin=b"displaced\n")
+    with Watched(data=tmp_path / "own") as broker:
+        ours("topics", "create", "t", "-b", broker.address)
+        broker.terminate()
+        shutil.rmtree(broker.folder / "t-0", ignore_errors=True)
+        shutil.copytree(other.folder / "t-0", broker.folder / "t-0")
+        broker.start()
+
+        [stray] = wait_for(lambda: strays(broker))
+        assert (stray["cause"], values_in(stray["path"])) == ("unknown-topic", ["displaced"])
+        assert b"has set aside records of t-0" in ours("cluster", "status", "-b", broker.address, code=1).out
+        assert series(broker.scrape(), "ringlog_set_aside_directories") == [1]
+        assert "the cluster may have lost" in http(f"{broker.console}/api/overview", Authorization=f"Bearer {broker.token()}").text
+
+        delete(broker, stray["path"].rpartition("/")[2], "--force")
+        ours("cluster", "status", "-b", broker.address)
+
+
+def test_a_broker_deletes_only_its_own_strays_and_only_with_permission(tmp_path):
+    settings = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true"}
+    with Watched(settings, data=tmp_path / "data") as broker:
+        name = f"t-0.{'0' * 32}-stray"
+        kept = [broker.folder / name, tmp_path / name, broker.folder / "plain-0"]
+        for directory in kept:
+            directory.mkdir()
+        for path in (*kept[1:], broker.folder / ".." / name, kept[0] / ".."):
+            assert raw.describe(broker.address, [(70, "strays", [str(path)])])[0][2] == 57, "LOG_DIR_NOT_FOUND"
+
+        # Any ACL on a resource denies what it does not allow.
+        for resource in (["--topic", "t"], ["--cluster"]):
+            ours("kafka-acls", "--bootstrap-server", broker.address, "--add", "--allow-principal", "User:*", "--operation", "Describe", *resource)
+            delete(broker, "--all", code=4)
+        assert len(strays(broker)) == 1 and all(directory.exists() for directory in kept)
 
 
 def test_reading_passes_over_corrupt_batches_and_aborted_transactions(tmp_path):
@@ -119,3 +162,8 @@ def test_reading_passes_over_corrupt_batches_and_aborted_transactions(tmp_path):
     assert values_in(stray, "--committed", "--offset", 1) == ["last"]
     assert "skipped corrupt data at offset 4" in ours("strays", "read", node.data / "t-0").err
     ours("strays", "read", tmp_path / "absent", code=5)
+
+    # No checksum covers a base offset.
+    segment = stray / node.segment().name
+    segment.write_bytes((1 << 20).to_bytes(8) + segment.read_bytes()[8:])
+    assert values_in(stray) == ["first", "last", "open"]

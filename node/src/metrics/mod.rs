@@ -3,6 +3,7 @@
 
 mod client_memory;
 mod families;
+mod hidden;
 mod probe;
 mod regions;
 mod requests;
@@ -255,6 +256,7 @@ impl Node for Observed {
         let Some((running, readings)) = read else { return };
         if ours {
             families::ours(&readings, running, &self.certificates(), out);
+            hidden::families(&readings, out);
             regions::families(&readings, out);
             shares::families(&readings, out);
             client_memory::families(&readings, out);

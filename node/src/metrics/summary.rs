@@ -83,6 +83,7 @@ fn node_problems(
         let text = format!("replicas on this node that are corrupt or not writable: {unhealthy}; see Log");
         problems.push(((true, text), Subject::Log));
     }
+    problems.extend(super::hidden::problems(readings).into_iter().map(|text| ((false, text), Subject::Log)));
 
     for folder in folders {
         let percent = folder.free_bytes * 100 / folder.total_bytes.max(1);

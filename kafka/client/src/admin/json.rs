@@ -38,6 +38,7 @@ pub fn health(picture: &Picture) -> Value {
 /// As [`health`], with each node's `version` and `commit`, which are null if it reports none.
 pub fn status(status: &Status) -> Value {
     let mut document = health(&status.picture);
+    document["problems"] = json!(status.problems());
     for (index, id) in status.picture.nodes.keys().enumerate() {
         let (node, build) = (&mut document["nodes"][index], status.builds.get(id));
         node["version"] = json!(build.map(|build| &build.version));

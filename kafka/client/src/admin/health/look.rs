@@ -26,15 +26,28 @@ pub struct Status {
     pub picture: Picture,
     /// By node id. Missing for nodes that this client cannot reach, for Kafka, and for Ringlog before 0.4.
     pub builds: BTreeMap<i32, Build>,
+    hidden: Vec<String>,
+}
+
+impl Status {
+    /// [`Picture::problems`], followed by those that the metadata does not show, such as records that were set aside.
+    pub fn problems(&self) -> Vec<String> {
+        self.picture.problems().into_iter().chain(self.hidden.iter().cloned()).collect()
+    }
 }
 
 /// Collects the state of nodes, quorum and topics.
 pub fn describe(client: &mut Client) -> Result<Picture, Error> {
-    status(client).map(|status| status.picture)
+    look_with_retry(client).map(|status| status.picture)
 }
 
-/// As [`describe`], with the version of each node.
+/// As [`describe`], with the version of each node and with [further problems](Status::problems).
 pub fn status(client: &mut Client) -> Result<Status, Error> {
+    let status = look_with_retry(client)?;
+    Ok(Status { hidden: super::hidden::problems(client, &status), ..status })
+}
+
+fn look_with_retry(client: &mut Client) -> Result<Status, Error> {
     match look(client) {
         // A topic was deleted between two requests.
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => look(client),
@@ -80,7 +93,11 @@ fn look(client: &mut Client) -> Result<Status, Error> {
             builds.extend(probe(client, nodes.iter_mut().filter(|(_, node)| !node.is_broker)));
         }
     }
-    Ok(Status { picture: Picture { cluster_id: registered.cluster_id, quorum, nodes, topics }, builds })
+    Ok(Status {
+        picture: Picture { cluster_id: registered.cluster_id, quorum, nodes, topics },
+        builds,
+        hidden: Vec::new(),
+    })
 }
 
 /// Adds what each node reports, or why it does not respond.

@@ -1,5 +1,6 @@
 //! Cluster health: [`describe`] collects the state, and its [`Picture`] finds the problems in it.
 
+mod hidden;
 mod judge;
 mod look;
 mod stop;

@@ -45,7 +45,7 @@ pub fn run(args: &StatusArgs, io: &mut Io<'_>) -> Outcome {
         let status = health::status(&mut client)?;
         let picture = &status.picture;
         let findings = picture.findings();
-        is_well = findings.is_empty() && picture.problems().is_empty();
+        is_well = findings.is_empty() && status.problems().is_empty();
         match args.output {
             Output::Json => print_json(io, &json::status(&status)),
             Output::Table => {
@@ -88,7 +88,7 @@ fn print_nodes(status: &Status, io: &mut Io<'_>) -> Outcome {
     }
     table.print(io.out)?;
     writeln!(io.out)?;
-    Ok(picture.problems().iter().try_for_each(|problem| writeln!(io.out, "{problem}"))?)
+    Ok(status.problems().iter().try_for_each(|problem| writeln!(io.out, "{problem}"))?)
 }
 
 /// What explains a node without leaderships or replicas. None of it makes the cluster unhealthy.

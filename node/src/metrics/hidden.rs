@@ -1,0 +1,48 @@
+//! What needs an operator although every partition may be online, for Prometheus and for the console.
+
+use super::probe::Readings;
+use console::exposition::Exposition;
+use console::exposition::Kind::Gauge;
+use protocol::strays::Stray;
+use std::fs::{self, DirEntry};
+use std::path::Path;
+
+pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {
+    let strays = strays(readings);
+    let hiding = strays.iter().filter(|stray| stray.hides_records()).count();
+    out.family("ringlog_stray_bytes", Gauge, "Size of the segments in stray directories.")
+        .series(&[], strays.iter().map(|stray| stray.bytes).sum::<u64>());
+    out.family(
+        "ringlog_set_aside_directories",
+        Gauge,
+        "Stray directories with records that the cluster may have lost.",
+    )
+    .series(&[], hiding);
+}
+
+pub(super) fn problems(readings: &Readings) -> Vec<String> {
+    let hiding = strays(readings).iter().filter(|stray| stray.hides_records()).count();
+    let set_aside = (hiding > 0).then(|| {
+        format!("stray directories on this node with records that the cluster may have lost: {hiding}; run ringlog strays list")
+    });
+    Vec::from_iter(set_aside)
+}
+
+/// Reads the log directories; blocks.
+fn strays(readings: &Readings) -> Vec<Stray> {
+    let size = |dir: &Path| {
+        let segments = entries(dir).filter(|file| file.path().extension().is_some_and(|extension| extension == "log"));
+        segments.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
+    };
+    let dirs = readings.shards[0].folders.iter().filter(|dir| dir.is_online);
+    let found = dirs.flat_map(|dir| entries(&dir.path)).filter_map(|entry| {
+        let mut stray = Stray::new(entry.file_name().to_str()?, 0)?;
+        stray.bytes = size(&entry.path());
+        Some(stray)
+    });
+    found.collect()
+}
+
+fn entries(dir: &Path) -> impl Iterator<Item = DirEntry> + use<> {
+    fs::read_dir(dir).into_iter().flatten().flatten()
+}

@@ -69,7 +69,8 @@ pub enum Command {
     /// Accept the loss of missing segments, so that their partitions become writable again.
     ///
     /// Run it on a stopped broker, for partitions reported by `verify` or at startup. The missing offsets are not reused, and consumers
-    /// skip them; the remaining records are kept. Exits with 0 on success, 2 on failure.
+    /// skip them; the remaining records are kept. The only replica of a partition also gives up its corrupt batches.
+    /// Exits with 0 on success, 2 on failure.
     AcceptLoss {
         /// Partition directories, as in LOG-DIR/TOPIC-PARTITION; or a lost or corrupt journal, as in LOG-DIR/.ringlog/journal-0.rjnl.
         #[arg(required = true, value_name = "DIR")]

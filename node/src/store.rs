@@ -538,6 +538,14 @@ impl Store for EngineStore {
         self.logs.salvage(engine_id(log), repair::transactions(known));
     }
 
+    fn damaged_offsets(&self, log: LogId) -> Option<Vec<std::ops::Range<i64>>> {
+        self.logs.damaged_offsets(engine_id(log))
+    }
+
+    fn skip_damage(&mut self, log: LogId, known: KnownTransactions, accepted: &[std::ops::Range<i64>]) {
+        self.logs.skip_damage(engine_id(log), repair::transactions(known), accepted);
+    }
+
     fn supply_nothing(&mut self, log: LogId) {
         self.logs.supply_nothing(engine_id(log));
     }

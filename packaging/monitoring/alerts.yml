@@ -76,7 +76,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has replicas that are corrupt or not writable."
-          action: "Its log names the file. Stop the broker and run `ringlog verify`; docs/data-folders.md has each case."
+          action: "`ringlog cluster status` names the partitions, and `ringlog skip-corrupt` gives up what no replica has; see docs/recovery.md."
       - alert: RinglogRecordsSetAside
         expr: ringlog_set_aside_directories > 0
         labels: {severity: critical}

@@ -572,6 +572,19 @@ def test_backup_and_restore(network, page):
     assert host.topic("old") == {}
 
 
+@follows(RECOVERY, "Corrupt batch with no intact replica")
+def test_a_corrupt_batch_is_skipped(network, page):
+    host = with_orders(network)
+    host.run("echo lamp | ringlog produce orders")
+    host.terminate()
+    segment = host.log_dir() / "orders-0" / f"{0:020}.log"
+    segment.write_bytes(segment.read_bytes().replace(b"book", b"boot"))
+    host.serve("ringlog server.properties")
+    assert "would lose 1 offset (0 to 0)" in host.run(page.take("--dry-run"))
+    host.run(page.take("skip-corrupt"))
+    assert host.run("ringlog consume orders --exit") == "lamp\n"
+
+
 @follows(RECOVERY, "Corrupt or missing segments", "Stray directories", "Read records from a stray directory")
 def test_a_missing_segment_and_a_stray_directory(network, page):
     host = with_orders(network)

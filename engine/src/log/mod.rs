@@ -69,6 +69,7 @@ mod set;
 mod recovery;
 
 mod accept;
+mod accept_corruption;
 mod at_rest;
 mod hand_back;
 mod lost_journal;
@@ -81,6 +82,7 @@ mod verify;
 pub mod testing;
 
 pub use accept::accept_loss;
+pub use accept_corruption::accept_corruption;
 pub use at_rest::read_snapshot;
 pub use checkpoint::{CheckpointEntry, CheckpointFile};
 pub use config::{Durability, LogConfig, LogId, LogLimits, LogName};

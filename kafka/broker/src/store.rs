@@ -445,6 +445,12 @@ pub trait Store {
     }
     /// As [`Store::repair`], but a log that was fenced since startup gives up the batches that are not supplied.
     fn salvage(&mut self, _log: LogId, _known: KnownTransactions) {}
+    /// The offsets that cannot be read; `None` until a repair pass has found the bounds of all known damage.
+    fn damaged_offsets(&self, _log: LogId) -> Option<Vec<Range<i64>>> {
+        None
+    }
+    /// As [`Store::salvage`], also for a log in service, but it gives up no offsets other than `accepted`.
+    fn skip_damage(&mut self, _log: LogId, _known: KnownTransactions, _accepted: &[Range<i64>]) {}
     /// Whether [`Store::poll_repair`] has an event.
     fn has_repair_event(&self) -> bool {
         false

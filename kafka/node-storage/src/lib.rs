@@ -4,6 +4,7 @@
 //! Log filters match by prefix, so the `node` logger covers this crate.
 
 pub mod checkpoints;
+pub mod corruption;
 pub mod data_dir;
 mod error;
 pub mod identity;

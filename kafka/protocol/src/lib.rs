@@ -15,6 +15,7 @@
 pub mod build;
 pub mod client;
 pub mod cluster_probe;
+pub mod damage;
 pub mod decision_times;
 pub mod error;
 pub mod error_code;

@@ -11,6 +11,11 @@ use std::process::ExitCode;
 pub enum RescueCommand {
     /// List, read and delete stray directories, in which brokers keep what they have set aside.
     Strays(cli::strays::StraysArgs),
+    /// Give up a partition's corrupt batches that no replica has intact, while its brokers run.
+    ///
+    /// Consumers and new replicas then get past them. All other records keep their offsets, and the damaged segments are kept in stray
+    /// directories. It reads all of each replica, and all must be running. Use --dry-run first.
+    SkipCorrupt(cli::skip_corrupt::SkipCorruptArgs),
 }
 
 impl RescueCommand {
@@ -29,6 +34,7 @@ impl RescueCommand {
     pub fn run(&self) -> ExitCode {
         cli::io::on_process(|io| match self {
             RescueCommand::Strays(args) => cli::strays::run(args, io),
+            RescueCommand::SkipCorrupt(args) => cli::skip_corrupt::run(args, io),
         })
     }
 }

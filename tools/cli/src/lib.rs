@@ -33,6 +33,7 @@ pub mod options;
 pub mod process;
 pub mod records;
 pub mod region;
+pub mod skip_corrupt;
 pub mod strays;
 pub mod table;
 pub mod topics;

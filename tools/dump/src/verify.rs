@@ -150,8 +150,15 @@ fn accept_one(folder: &Path) -> Result<(), String> {
     let sealed = ["ringlog.origin", "ringlog.adopted"].iter().find_map(|name| std::fs::read(folder.join(name)).ok());
     let sealed = sealed.and_then(|file| TopicSeal::from_file(&file).ok().flatten()).map(|seal| seal.topic_id());
     let uid = sealed.map_or_else(|| topic_id_of_only_replica(data, topic, partition), Ok)?;
-    let path = folder.clone();
-    let given_up = stopped::run(async move |io| accept_loss(io, &path, uid, partition).await);
+    let (path, is_only_replica) = (folder.clone(), topic_id_of_only_replica(data, topic, partition) == Ok(uid));
+    let given_up = stopped::run(async move |io| {
+        let mut given_up = Vec::new();
+        if is_only_replica {
+            given_up = Box::pin(node_storage::corruption::accept(io, &path, uid, partition)).await?;
+        }
+        given_up.extend(accept_loss(io, &path, uid, partition).await?);
+        Ok(given_up)
+    });
     let given_up = given_up.map_err(|error| error.to_string())?;
     if given_up.is_empty() {
         // A reader that has seen enough is no failure.

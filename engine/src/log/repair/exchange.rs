@@ -13,7 +13,8 @@ pub(in crate::log) type Events = Rc<RefCell<VecDeque<(LogId, RepairEvent)>>>;
 
 /// Shared by a log and its repair task.
 pub(in crate::log) struct Exchange {
-    id: LogId,
+    /// `None` if there is no other replica to ask.
+    id: Option<LogId>,
     events: Events,
     want: RefCell<Option<Want>>,
     accepted: Cell<Option<Accepted>>,
@@ -26,15 +27,20 @@ pub(in crate::log) struct Exchange {
 
 impl Exchange {
     pub(in crate::log) fn new(io: &Io, id: LogId, events: Events) -> Exchange {
-        let (want, accepted, permit, is_cancelled) = Default::default();
-        Exchange { id, events, want, accepted, gate: Class::new(io, 1), permit, is_cancelled }
+        Exchange { id: Some(id), events, ..Exchange::without_peers(io) }
+    }
+
+    /// One that supplies nothing, and needs no owner.
+    pub(in crate::log) fn without_peers(io: &Io) -> Exchange {
+        let (events, want, accepted, permit, is_cancelled) = Default::default();
+        Exchange { id: None, events, want, accepted, gate: Class::new(io, 1), permit, is_cancelled }
     }
 
     pub(super) async fn fetch(&self, want: &Want) -> Result<Accepted, RepairError> {
-        if !self.is_cancelled.get() {
+        if let Some(id) = self.id.filter(|_| !self.is_cancelled.get()) {
             self.permit.set(Some(self.gate.acquire().await));
             let (offsets, next_epoch) = (want.from..want.hole.offsets.end, want.hole.epoch_after.unwrap_or(-1));
-            self.events.borrow_mut().push_back((self.id, RepairEvent::Wanted { offsets, next_epoch }));
+            self.events.borrow_mut().push_back((id, RepairEvent::Wanted { offsets, next_epoch }));
             self.want.replace(Some(want.clone()));
             drop(self.gate.acquire().await);
         }

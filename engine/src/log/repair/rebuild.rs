@@ -223,6 +223,9 @@ impl Rebuild<'_> {
     async fn fetch_or_give_up(&mut self, salvage: &Salvage, want: &Want) -> Result<Accepted, RepairError> {
         let (lost, accepted) = salvage::fetch_next(&self.files.job.exchange, want).await?;
         if !lost.is_empty() {
+            if !salvage.may_give_up(&lost) {
+                return Err(RepairError::NoCopy(lost.start));
+            }
             self.copy_until(want.hole.positions.start).await?;
             let filler = salvage.filler(&mut self.window, &self.open, (want, &lost), &accepted.batches).await?;
             self.put_all(&filler).await?;

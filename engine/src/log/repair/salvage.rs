@@ -31,9 +31,15 @@ pub(in crate::log) struct Salvage {
     /// The offsets of the owner's snapshots.
     pub(in crate::log) snapshots: Vec<i64>,
     pub(in crate::log) known: Rc<KnownTransactions>,
+    /// The only offsets that may be given up, if they are limited.
+    pub(in crate::log) accepted: Option<Rc<[Range<i64>]>>,
 }
 
 impl Salvage {
+    pub(super) fn may_give_up(&self, lost: &Range<i64>) -> bool {
+        self.accepted.as_ref().is_none_or(|ranges| ranges.iter().any(|it| it.start <= lost.start && lost.end <= it.end))
+    }
+
     /// The transactions that are open where the damaged segment begins. Finding them means reading the log up to there: the owner
     /// knows nothing of a committed transaction whose producer has expired.
     pub(super) async fn open_before(&self, window: &mut Window) -> Result<OpenTransactions, RepairError> {

@@ -25,6 +25,7 @@ use crate::log::state::{Health, Log, Segment, SegmentIndexState};
 use crate::log::{names, strays};
 use std::cell::Cell;
 use std::io;
+use std::ops::Range;
 use std::rc::Rc;
 
 /// One pass over a log's damaged segments.
@@ -32,6 +33,8 @@ pub(in crate::log) struct RepairPass {
     policy: RepairPolicy,
     /// The pass is a salvage.
     salvage: Option<Rc<KnownTransactions>>,
+    /// It gives up only these offsets, but also of a log in service.
+    accepted: Option<Rc<[Range<i64>]>>,
     exchange: Rc<Exchange>,
     /// Segments below this offset have had their turn.
     cursor: i64,
@@ -90,8 +93,15 @@ impl LogSet {
     pub fn repair(&mut self, id: LogId, policy: RepairPolicy) {
         let exchange = Rc::new(Exchange::new(&self.io, id, Rc::clone(&self.repair_events)));
         let Some(log) = self.log_mut(id).filter(|log| log.repair.is_none()) else { return };
-        log.repair =
-            Some(Box::new(RepairPass { policy, salvage: None, exchange, cursor: 0, current: None, error: None }));
+        log.repair = Some(Box::new(RepairPass {
+            policy,
+            salvage: None,
+            accepted: None,
+            exchange,
+            cursor: 0,
+            current: None,
+            error: None,
+        }));
         log.stop_compaction();
         self.mark_dirty(id);
     }
@@ -113,6 +123,29 @@ impl LogSet {
         self.repair(id, RepairPolicy::AnyCompaction);
         if let Some(pass) = self.pass(id) {
             pass.salvage = Some(Rc::new(known));
+        }
+    }
+
+    /// The offsets that cannot be read, in ascending order. `None` until a repair pass has found the bounds of all known damage.
+    pub fn damaged_offsets(&self, id: LogId) -> Option<Vec<Range<i64>>> {
+        let (log, mut ranges) = (self.log(id)?, Vec::new());
+        for segment in log.segments.iter().filter(|segment| segment.base < segment.end) {
+            let holes = segment.damage.borrow();
+            if !segment.is_surveyed && (!holes.is_empty() || self.suspects.contains(id, segment.base)) {
+                return None;
+            }
+            ranges.extend(
+                holes.iter().map(|it| it.base_offset.max(log.start)..it.end_offset).filter(|it| !it.is_empty()),
+            );
+        }
+        Some(ranges)
+    }
+
+    /// As [`LogSet::salvage`], also for a log in service. A segment that would lose offsets outside of `accepted` is left as it is.
+    pub fn skip_damage(&mut self, id: LogId, known: KnownTransactions, accepted: &[Range<i64>]) {
+        self.salvage(id, known);
+        if let Some(pass) = self.pass(id) {
+            pass.accepted = Some(accepted.into());
         }
     }
 
@@ -186,13 +219,15 @@ impl LogSet {
         let base = expected.offsets.start;
         pass.cursor = expected.offsets.end;
         pass.current = Some(Current { target, base, alive: Rc::clone(&log.segments[at].alive) });
-        let salvage = pass.salvage.clone().filter(|_| target == Target::Recovered).map(|known| Salvage {
+        let may_salvage = target == Target::Recovered || (target == Target::Sealed && pass.accepted.is_some());
+        let salvage = pass.salvage.clone().filter(|_| may_salvage).map(|known| Salvage {
             dir: log.name.dir.clone(),
             stray: strays::new_path(&io, &log.name.dir, log.stray_label),
             bases: log.segments.iter().map(|segment| segment.base).collect(),
             at,
             snapshots: log.snapshots.clone(),
             known,
+            accepted: pass.accepted.clone(),
         });
         let job = Job {
             target,

@@ -55,7 +55,7 @@ impl fmt::Display for Advice {
         f.write_str(match self {
             Advice::RestoreSegment => {
                 "these records are not served and nothing is appended to a log whose end is bad; put the file back from a \
-                 replica or a backup, or move consumers past them"
+                 replica or a backup, or start the broker and give them up with `ringlog skip-corrupt`"
             }
             Advice::RestoreMissing => {
                 "nothing is appended to the partition; put its missing files back from a replica or a backup, or give their records up \

@@ -7,6 +7,7 @@
 //! clients that cannot have them as they are. In a cluster [`role`] says what a replica is, [`lead`] commits and [`follow`] copies;
 //! [`step_aside`] and [`missing_start`] keep a sick or incomplete replica from harming the others, and [`repair`] restores it.
 //! [`intact`] verifies a replica before a reassignment deletes the others, and [`salvage`] lets a damaged last copy lead.
+//! [`rescue`] skips corrupt batches for an operator, and [`strays`] decides what is set aside.
 //! [`source_check`] and [`peer_compaction`] keep the records that a repair may need.
 //! [`transactions`] are known of the log; [`verify`] lets one begin, and [`mark`] ends it.
 //! `table` tracks which partitions change, so that fetches skip the `idle` ones and reviews the `settled` ones.
@@ -41,6 +42,7 @@ mod read;
 pub(crate) mod repair;
 pub mod replay;
 mod replicas;
+mod rescue;
 pub(crate) mod restore;
 pub(crate) mod role;
 mod salvage;
@@ -243,14 +245,16 @@ impl<S: Store> Partitions<S> {
 
     /// See [`Broker::replicas`](crate::Broker::replicas).
     pub(crate) fn readings(&self, after: Option<PartitionKey>, count: usize) -> Vec<ReplicaReading> {
-        let all = self.by_key.iter_after(after).take(count);
+        let (all, suspects) = (self.by_key.iter_after(after).take(count), self.store.suspect_logs());
         Vec::from_iter(all.map(|(key, partition)| ReplicaReading {
             key: *key,
             size_bytes: self.store.size_bytes(partition.log),
             start: partition.offsets.start,
             end: partition.offsets.end,
             appended: partition.appended,
-            is_ailing: partition.is_offline || partition.health != state::Health::Good,
+            is_ailing: partition.is_offline
+                || partition.health != state::Health::Good
+                || suspects.contains(&partition.log),
         }))
     }
 

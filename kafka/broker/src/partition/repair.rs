@@ -51,9 +51,16 @@ impl<S: Store> Partitions<S> {
         }
     }
 
-    /// Schedules a repair, if storage knows of anything to repair.
+    /// Schedules a repair, if there may be a peer to repair from.
     pub(super) fn note_damage(&mut self, key: PartitionKey) {
-        let Some(partition) = self.by_key.get_mut(&key).filter(|_| self.has_peers) else { return };
+        if self.has_peers {
+            self.schedule_repair(key);
+        }
+    }
+
+    /// Does nothing unless storage knows of anything to repair.
+    pub(super) fn schedule_repair(&mut self, key: PartitionKey) {
+        let Some(partition) = self.by_key.get_mut(&key) else { return };
         if partition.repair.is_none() && partition.health <= Health::Fenced && self.store.needs_repair(partition.log) {
             (partition.repair, self.wants_review) = (Some(Box::new(Repair::new())), true);
             self.repairing.insert(key);
@@ -74,7 +81,8 @@ impl<S: Store> Partitions<S> {
                 RepairEvent::Reopened { snapshot, batches } => self.reopened(now, key, snapshot, batches),
                 RepairEvent::GaveUp(count) => self.records_set_aside += count,
                 RepairEvent::Ended(result) => {
-                    self.repair_ended(key, image.partition(key).map(|state| state.leader), &result)
+                    self.repair_ended(key, image.partition(key).map(|state| state.leader), &result);
+                    self.rescue_pass_ended(key, &result);
                 }
             }
         }
@@ -90,6 +98,7 @@ impl<S: Store> Partitions<S> {
             let is_next =
                 |it: &&Partition<_>| it.gives_up_batches() && it.repair.as_ref().is_some_and(|it| it.due_ms.is_some());
             let salvage = self.by_key.get(&key).filter(is_next).map(Partition::known_transactions);
+            let skip = self.by_key.get(&key).and_then(Partition::due_skip);
             let Some(Partition { repair: Some(repair), log, .. }) = self.by_key.get_mut(&key) else { continue };
 
             let alive = state.replicas.iter().filter(|id| image.is_alive(**id));
@@ -103,13 +112,17 @@ impl<S: Store> Partitions<S> {
                 // Logs that Kafka or an older release has compacted may not be safe to mix, so a new copy comes first.
                 let may_copy = isr_can_spare(state, me) && !self.replaced.contains(&key);
                 let is_last_resort = repair.status == Status::Failed && !may_copy;
-                match salvage {
-                    Some(known) => {
+                match (salvage, skip) {
+                    (Some(known), _) => {
                         self.store.label_strays(*log, Label { cause: Cause::Salvaged, offset: 0 });
                         self.store.salvage(*log, known);
                     }
-                    None if is_last_resort => self.store.repair(*log, RepairPolicy::AnyCompaction),
-                    None => self.store.repair(*log, RepairPolicy::Identical),
+                    (None, Some((known, accepted))) => {
+                        self.store.label_strays(*log, Label { cause: Cause::Skipped, offset: 0 });
+                        self.store.skip_damage(*log, known, &accepted);
+                    }
+                    (None, None) if is_last_resort => self.store.repair(*log, RepairPolicy::AnyCompaction),
+                    (None, None) => self.store.repair(*log, RepairPolicy::Identical),
                 }
                 repair.begin();
                 running += 1;
@@ -207,7 +220,7 @@ impl<S: Store> Partitions<S> {
             let advice = if repair.status == Status::Blocked {
                 "If the disk is full, free the space of two segments"
             } else {
-                "Start any of its replicas that are down. Otherwise see \"Corrupt batch with no intact replica\" in the manual; \
+                "Start any of its replicas that are down. Otherwise `ringlog skip-corrupt` gives up only the corrupt batches; \
                  kafka-delete-records would delete all earlier records too"
             };
             tracing::error!(

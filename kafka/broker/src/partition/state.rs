@@ -116,6 +116,7 @@ pub(crate) struct Partition<C> {
     pub(crate) has_reports: bool,
     pub(crate) health: Health,
     pub(crate) repair: Option<Box<Repair>>,
+    pub(super) rescue: Option<Box<super::rescue::Rescue>>,
     pub(crate) source_check: Option<Box<super::source_check::SourceCheck>>,
     pub(crate) condition: Condition,
     /// Its log replaces one that was set aside, and it has not been in sync since.
@@ -127,6 +128,8 @@ pub(crate) struct Partition<C> {
     pub(crate) failed_salvages: u8,
     /// The leader epoch of the last unclean election; -1 if none is known.
     pub(super) unclean_epoch: i32,
+    /// All elections after this leader epoch are known.
+    pub(super) history_epoch: i32,
     /// Its leader lacks committed records of this log, which is about to be set aside.
     pub(super) lost: Option<Label>,
     /// See [`missing_start`](super::missing_start).
@@ -211,6 +214,7 @@ impl<C> Partition<C> {
             has_reports: false,
             health: Health::Good,
             repair: None,
+            rescue: None,
             source_check: None,
             condition: Condition::Recovered,
             is_partial_copy: false,
@@ -218,6 +222,7 @@ impl<C> Partition<C> {
             stored_salvage_epoch: None,
             failed_salvages: 0,
             unclean_epoch: -1,
+            history_epoch: i32::MAX,
             lost: None,
             missing_start: None,
             is_awaited: false,

@@ -16,6 +16,7 @@ pub(crate) mod cluster;
 mod connections;
 pub(crate) mod controller_host;
 mod coordinators;
+mod damage;
 mod deadlines;
 pub mod effects;
 mod follow_image;

@@ -4,6 +4,7 @@ pub mod acls;
 pub mod balancing;
 pub mod cluster;
 pub mod configs;
+pub mod damage;
 pub mod groups;
 pub mod health;
 pub mod json;

@@ -34,6 +34,7 @@ pub(super) fn serve_local<S: Store>(
     let line = resource.configuration_keys.as_deref().and_then(<[_]>::first).map(|line| &**line);
     match &*resource.resource_name {
         protocol::strays::RESOURCE_NAME => broker.serve_strays(request, line),
+        protocol::damage::RESOURCE_NAME => broker.serve_damage(request, line),
         _ => return false,
     }
     true

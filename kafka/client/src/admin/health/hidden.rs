@@ -2,7 +2,7 @@
 
 use super::look::Status;
 use crate::Client;
-use crate::admin::strays;
+use crate::admin::{damage, strays};
 use crate::text::joined;
 use protocol::sickness::Sickness;
 use std::collections::BTreeSet;
@@ -23,7 +23,14 @@ pub(super) fn problems(client: &mut Client, status: &Status) -> Vec<String> {
     });
 
     let mut problems = Vec::new();
-    for (&id, _) in brokers {
+    for (&id, node) in brokers {
+        if node.sickness.contains(&Sickness::ReplicaDamaged)
+            && let Some(names) =
+                named(damage::list(client, id, TIMEOUT).unwrap_or_default().iter().map(ToString::to_string))
+        {
+            problems.push(format!("node {id} has corrupt batches in {names}: see `ringlog skip-corrupt --help`"));
+        }
+
         let strays = strays::list(client, id, TIMEOUT).unwrap_or_default();
         let hiding = strays.iter().filter(|stray| stray.hides_records());
         if let Some(names) = named(hiding.map(|stray| format!("{}-{}", stray.topic, stray.partition))) {

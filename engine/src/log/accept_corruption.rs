@@ -1,0 +1,106 @@
+//! Gives up the corrupt batches of a log that is not open and has no other replica, as a [salvage](super::LogSet::salvage) does.
+
+use super::compact::mark::{self, Mark};
+use super::compact::throttle::Throttle;
+use super::files::{OpenFile, read_mode};
+use super::index::SegmentIndex;
+use super::names::{self, FileKind};
+use super::repair::exchange::Exchange;
+use super::repair::rebuild::{Job, Rebuilt, Target};
+use super::repair::salvage::Salvage;
+use super::repair::survey::Expected;
+use super::scan::{ScanLimits, Stop, scan_segment};
+use super::scheduler::DiskScheduler;
+use super::verify::Promises;
+use super::{KnownTransactions, LogConfig, RepairPolicy, StrayLabel, strays, tasks};
+use crate::shard::{Class, Io};
+use std::cell::Cell;
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+use std::rc::Rc;
+
+/// Rewrites the damaged segments of the log `uid` in `dir`, and returns the offsets that were given up. The originals are kept in
+/// `-stray` directories with `label`. Nothing else may use the log directory. A log with records in the journal is left as it is.
+pub async fn accept_corruption(
+    io: &Io,
+    dir: &Path,
+    (uid, partition): ([u8; 16], i32),
+    known: KnownTransactions,
+    label: StrayLabel,
+) -> io::Result<Vec<Range<i64>>> {
+    let promises = Promises::load(io, names::parent(dir)).await?;
+    if promises.is_in_journal(uid, partition) {
+        return Ok(Vec::new());
+    }
+    let (hints, known) = (promises.of(uid, partition), Rc::new(known));
+    let entries = tasks::if_exists(tasks::list(io, dir).await)?.unwrap_or_default();
+    let (bases, snapshots) =
+        (names::offsets(&entries, FileKind::Segment), names::offsets(&entries, FileKind::Snapshot));
+
+    let (mut given_up, mut epoch_before) = (Vec::new(), None);
+    for (at, &base) in bases.iter().enumerate() {
+        let offsets = base..bases.get(at + 1).copied().or(hints.recovery_point).unwrap_or(base);
+        if let Some(index) = index_if_intact(io, dir, &offsets).await? {
+            epoch_before = index.epochs.last().map(|&(epoch, _)| epoch).or(epoch_before);
+            continue;
+        }
+
+        let salvage = Salvage {
+            dir: dir.to_owned(),
+            stray: strays::new_path(io, dir, Some(label)),
+            bases: bases.clone(),
+            at,
+            snapshots: snapshots.clone(),
+            known: Rc::clone(&known),
+            accepted: None,
+        };
+        let is_open_ended = at + 1 == bases.len();
+        let job = Job {
+            target: Target::Recovered,
+            dir: dir.to_owned(),
+            expected: Expected { offsets, is_open_ended, may_have_gaps: true, epoch_before, ..Expected::default() },
+            log_start: hints.start.unwrap_or(0),
+            is_compacted: false,
+            config: LogConfig::default(),
+            policy: RepairPolicy::AnyCompaction,
+            salvage: Some(salvage),
+            serial: at as u64,
+            exchange: Rc::new(Exchange::without_peers(io)),
+        };
+        let rebuilt = Box::pin(job.run(io.clone(), unthrottled(io), drop)).await.map_err(io::Error::other)?;
+        if let Some(mut rebuilt) = rebuilt {
+            place(io, &mut rebuilt).await?;
+            let last = rebuilt.indexes.last().and_then(|index| index.epochs.last());
+            epoch_before = last.map(|&(epoch, _)| epoch).or(epoch_before);
+            given_up.append(&mut rebuilt.given_up);
+        }
+    }
+    Ok(given_up)
+}
+
+/// `offsets` are those that the segment had when it was durable. Missing files and torn writes are no corruption.
+async fn index_if_intact(io: &Io, dir: &Path, offsets: &Range<i64>) -> io::Result<Option<SegmentIndex>> {
+    let file = OpenFile::open(io, &names::segment(dir, offsets.start), read_mode(io)).await?;
+    let limits = ScanLimits { recovery_point: offsets.end, may_jump_recovery_point: true, ..ScanLimits::default() };
+    let scanned = scan_segment(io, &file, SegmentIndex::new(offsets.start), &limits, |_, _| {}).await?;
+    let is_complete =
+        scanned.index.end_offset >= offsets.end || matches!(scanned.stop, Stop::EndOfFile | Stop::OldFormat { .. });
+    Ok((is_complete && scanned.damage.is_empty()).then_some(scanned.index))
+}
+
+/// Recovery must expect gaps before it can find the new files.
+async fn place(io: &Io, rebuilt: &mut Rebuilt) -> io::Result<()> {
+    let known = mark::load(io, &rebuilt.dir).await?.and_then(Result::ok).map_or_else(Mark::default, |found| found.mark);
+    let mark = rebuilt.indexes.iter().fold(known, |mark, index| Mark {
+        gaps_below: mark.gaps_below.max(index.end_offset),
+        first_dirty: mark.first_dirty.min(index.base_offset),
+    });
+    mark.write(io, &rebuilt.dir).await?;
+    rebuilt.place().await
+}
+
+fn unthrottled(io: &Io) -> Throttle {
+    let bytes_per_s = Rc::new(Cell::new(u64::MAX));
+    Throttle::new(io, Class::new(io, 4), DiskScheduler::default(), bytes_per_s, Rc::default(), Rc::default())
+}

@@ -1,0 +1,95 @@
+//! Serves the private resource for [corrupt batches](protocol::damage), on the shard that owns the replica.
+//!
+//! Listing needs DESCRIBE on the cluster, and the rest ALTER. A skip also needs DELETE on the topic, and is logged.
+
+use super::admin_log::Requester;
+use super::api::region::respond_private;
+use crate::controller::plan::Rejection;
+use crate::io::{PartitionKey, ShardId};
+use crate::metadata::Coordinated;
+use crate::request::Request;
+use crate::{Broker, Store};
+use protocol::ErrorCode;
+use protocol::damage::{self, Listing, RESOURCE_NAME, Step};
+use security::acl::{Operation, Resource};
+
+impl<S: Store> Broker<S> {
+    /// `line` is the request's first key.
+    pub(super) fn serve_damage(&mut self, request: &Request<S::Chunk>, line: Option<&str>) {
+        let result = match line.and_then(damage::Request::decode) {
+            Some(damage::Request::List(shard)) if shard < self.shards && ShardId(shard) != self.me => {
+                return self.forward(ShardId(shard), request);
+            }
+            Some(damage::Request::List(_)) => self.list_damaged(request),
+            Some(damage::Request::Replica { topic, partition, step }) => {
+                match self.locate_for_rescue(request, &topic, partition, &step) {
+                    Ok((owner, _)) if owner != self.me => return self.forward(owner, request),
+                    Ok((_, key)) => self.step_rescue(request, &topic, key, step),
+                    Err(code) => Err(code),
+                }
+            }
+            _ => Err(ErrorCode::InvalidRequest),
+        };
+        let (origin, header) = (request.origin, &request.header);
+        match result {
+            Ok(lines) => respond_private(self, origin, header, RESOURCE_NAME, Ok(lines)),
+            Err(code) => respond_private(self, origin, header, RESOURCE_NAME, Err(&Rejection::from(code))),
+        }
+    }
+
+    fn list_damaged(&self, request: &Request<S::Chunk>) -> Result<Vec<String>, ErrorCode> {
+        if !self.access(request).may_on_cluster(Operation::Describe) {
+            return Err(ErrorCode::ClusterAuthorizationFailed);
+        }
+        let mut listing = Listing::default();
+        listing.shards = self.shards;
+        listing.replicas =
+            self.partitions.damaged().iter().map(|key| (self.image.topic_name(key.topic), key.index)).collect();
+        Ok(listing.encode())
+    }
+
+    fn locate_for_rescue(
+        &self,
+        request: &Request<S::Chunk>,
+        topic: &str,
+        partition: i32,
+        step: &Step,
+    ) -> Result<(ShardId, PartitionKey), ErrorCode> {
+        let access = self.access(request);
+        if !access.may_on_cluster(Operation::Alter) {
+            return Err(ErrorCode::ClusterAuthorizationFailed);
+        }
+        if matches!(step, Step::Skip(_)) && !access.may(Operation::Delete, Resource::Topic, topic) {
+            return Err(ErrorCode::TopicAuthorizationFailed);
+        }
+        self.locate(self.image.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?, partition)
+    }
+
+    fn step_rescue(
+        &mut self,
+        request: &Request<S::Chunk>,
+        topic: &str,
+        key: PartitionKey,
+        step: Step,
+    ) -> Result<Vec<String>, ErrorCode> {
+        match step {
+            Step::Inspect => self.partitions.inspect(key),
+            Step::Skip(accepted) if self.partitions.has(&key) => {
+                let change = format!("Skipping the corrupt offsets {accepted:?} of {topic}-{}", key.index);
+                Requester::new(&request.client, &request.header).log(change);
+                self.partitions.skip(key, accepted);
+            }
+            _ => {}
+        }
+
+        let damage = self.partitions.poll_rescue(key).ok_or(ErrorCode::ReplicaNotAvailable)?;
+        if let Some(kind) = Coordinated::KINDS.iter().copied().find(|kind| kind.topic() == topic)
+            && self.partitions.needs_reload(key)
+        {
+            self.coordinators.of(kind).unload(self.now, key.index);
+            self.coordinate(topic, key);
+            self.drain_partitions();
+        }
+        Ok(damage.encode())
+    }
+}

@@ -1,0 +1,119 @@
+//! `ringlog skip-corrupt`: gives up the batches of a partition that no replica can read, so that consumers and followers get past them.
+
+use crate::client::{Client, Partition, TopicPartition, Topics};
+use crate::failure::{Failure, Outcome};
+use crate::io::Io;
+use crate::options::{ClusterArgs, signs};
+use crate::progress::{Progress, counted};
+use clap::Args;
+use client::admin::damage::{self, Damage, Step};
+use client::text::joined;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// `ringlog skip-corrupt`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = crate::exit::EXIT_CODES)]
+pub struct SkipCorruptArgs {
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    /// The partition, as `cluster status` names it.
+    #[arg(value_name = "TOPIC-PARTITION", value_parser = partition)]
+    partition: TopicPartition,
+    /// Print the offsets that would be lost; give up nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+fn partition(text: &str) -> Result<TopicPartition, &'static str> {
+    let parsed = text.rsplit_once(['-', ':']).and_then(|(topic, index)| Some((topic, index.parse().ok()?)));
+    parsed.map(|(topic, index)| TopicPartition::new(topic, index)).ok_or("expected TOPIC-PARTITION, such as orders-0")
+}
+
+/// Inspects all replicas, and skips what none of them has.
+pub fn run(args: &SkipCorruptArgs, io: &mut Io<'_>) -> Outcome {
+    let (mut client, name) = (args.cluster.connect(io)?, &args.partition);
+    let state = describe(&mut client, name)?;
+    let running = client.metadata(Topics::None)?.brokers;
+    if let Some(id) = state.replicas.iter().find(|id| running.iter().all(|broker| broker.id != **id)) {
+        return Err(Failure::failed(format!("broker {id} is down, and may have the corrupt batches of {name} intact"))
+            .hint("start it, or reassign the partition away from it if it will not return"));
+    }
+
+    let progress = Progress::begin(signs(io), format!("reading every replica of {name}"));
+    let replicas = take_step(&mut client, name, &state.replicas, &Step::Inspect)?;
+    drop(progress);
+    if replicas.iter().all(|replica| !replica.is_damaged) {
+        return Ok(writeln!(io.out, "{name} has no corrupt batch.")?);
+    }
+
+    let lost = damage::lost_offsets(&replicas);
+    let needs_skip = |it: &Damage| it.overlaps(&lost) || (it.is_damaged && it.unreadable.is_empty());
+    let brokers = state.replicas.iter().zip(&replicas).filter(|(_, replica)| needs_skip(replica));
+    let brokers = Vec::from_iter(brokers.map(|(id, _)| *id));
+    if brokers.is_empty() {
+        return Ok(writeln!(
+            io.out,
+            "{name} loses nothing: each corrupt batch is intact on another replica, which repairs it."
+        )?);
+    }
+
+    if args.dry_run {
+        return Ok(writeln!(io.out, "{name} would lose {}.", offsets(&lost))?);
+    }
+    let progress = Progress::begin(signs(io), format!("rewriting the damaged segments of {name}"));
+    take_step(&mut client, name, &brokers, &Step::Skip(lost.clone()))?;
+    drop(progress);
+    writeln!(io.out, "{name} has lost {}, which consumers skip.", offsets(&lost))?;
+    if !lost.is_empty() {
+        io.notice("the damaged segments are kept: see `ringlog strays list`");
+    }
+    await_leader(&mut client, name)
+}
+
+fn describe(client: &mut Client, name: &TopicPartition) -> Result<Partition, Failure> {
+    let cluster = client.metadata(Topics::Named(&[&name.topic]))?;
+    let found = cluster.require(&name.topic)?.partitions.iter().find(|it| it.index == name.partition);
+    found.cloned().ok_or_else(|| Failure::not_found(format!("there is no partition {name}")))
+}
+
+/// Has these brokers take a step together, and waits until all have finished.
+fn take_step(client: &mut Client, name: &TopicPartition, brokers: &[i32], step: &Step) -> Result<Vec<Damage>, Failure> {
+    let mut step = step.clone();
+    loop {
+        let replicas = brokers.iter().map(|id| damage::step(client, *id, name, step.clone()));
+        let replicas = replicas.collect::<Result<Vec<_>, _>>()?;
+        if replicas.iter().all(|replica| !replica.is_busy) {
+            let errors = brokers.iter().zip(&replicas).filter_map(|(id, replica)| Some((id, replica.error.as_ref()?)));
+            let failures = errors.map(|(id, error)| Failure::failed(format!("{name} on broker {id}: {error}")));
+            return crate::failure::all(failures.collect()).map(|()| replicas);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+        step = Step::Poll;
+    }
+}
+
+/// A partition whose replicas were all found damaged at startup is offline, until the controller has compared the rewritten logs.
+fn await_leader(client: &mut Client, name: &TopicPartition) -> Outcome {
+    let deadline = Instant::now() + client.settings().request_timeout;
+    while describe(client, name)?.leader.is_none() {
+        if Instant::now() >= deadline {
+            return Err(
+                Failure::failed(format!("{name} still has no leader")).hint("`ringlog cluster status` says why")
+            );
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+fn offsets(ranges: &[Range<i64>]) -> String {
+    if ranges.is_empty() {
+        return "no record, only corrupt bytes between batches".to_owned();
+    }
+    let count = ranges.iter().map(|range| range.end.abs_diff(range.start)).sum();
+    let each = ranges.iter().map(|range| format!("{} to {}", range.start, range.end - 1));
+    format!("{} ({})", counted(count, "offset"), joined(each, ", "))
+}

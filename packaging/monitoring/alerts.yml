@@ -83,6 +83,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has set aside records that the cluster may have lost."
           action: "`ringlog strays list` shows them. Save them with `ringlog strays read`, then delete them; see docs/recovery.md."
+      - alert: RinglogJobStalled
+        expr: ringlog_job_stalled == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A rebalance, decommission or change of replication factor makes no progress."
+          action: "`ringlog cluster status` names the obstacle. Remove it, or cancel the job."
       - alert: RinglogFolderOffline
         expr: ringlog_disk_online == 0
         labels: {severity: critical}

@@ -7,6 +7,8 @@ use crate::{State, Watermarks};
 
 /// The name of the resource.
 pub const RESOURCE_NAME: &str = "balancer";
+/// Begins a line beside those of a [`Status`], with a sentence about a job that makes no progress.
+pub const STALLED_PREFIX: &str = "stalled ";
 
 const STATES: [(State, &str); 5] = [
     (State::Active, "active"),

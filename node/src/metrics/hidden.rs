@@ -1,6 +1,8 @@
 //! What needs an operator although every partition may be online, for Prometheus and for the console.
 
 use super::probe::Readings;
+use broker::cluster::health::DirHealth;
+use broker::log_dirs::DirId;
 use console::exposition::Exposition;
 use console::exposition::Kind::Gauge;
 use protocol::strays::Stray;
@@ -18,6 +20,8 @@ pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {
         "Stray directories with records that the cluster may have lost.",
     )
     .series(&[], hiding);
+    out.family("ringlog_job_stalled", Gauge, "1 on the active controller while its job makes no progress.")
+        .series(&[], u8::from(job_stall(readings).is_some()));
 }
 
 pub(super) fn problems(readings: &Readings) -> Vec<String> {
@@ -25,16 +29,22 @@ pub(super) fn problems(readings: &Readings) -> Vec<String> {
     let set_aside = (hiding > 0).then(|| {
         format!("stray directories on this node with records that the cluster may have lost: {hiding}; run ringlog strays list")
     });
-    Vec::from_iter(set_aside)
+    set_aside.into_iter().chain(job_stall(readings).cloned()).collect()
 }
 
-/// Reads the log directories; blocks.
+fn job_stall(readings: &Readings) -> Option<&String> {
+    readings.supplements.iter().find_map(|shard| shard.job_stall.as_ref())
+}
+
+/// Reads the log directories, except those that hang; blocks.
 fn strays(readings: &Readings) -> Vec<Stray> {
     let size = |dir: &Path| {
         let segments = entries(dir).filter(|file| file.path().extension().is_some_and(|extension| extension == "log"));
         segments.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
     };
-    let dirs = readings.shards[0].folders.iter().filter(|dir| dir.is_online);
+    let responds = |id| matches!(readings.image().health().of(DirId(id)), DirHealth::Healthy | DirHealth::Full);
+    let dirs =
+        (0..).zip(&readings.shards[0].folders).filter(|(id, dir)| dir.is_online && responds(*id)).map(|(_, dir)| dir);
     let found = dirs.flat_map(|dir| entries(&dir.path)).filter_map(|entry| {
         let mut stray = Stray::new(entry.file_name().to_str()?, 0)?;
         stray.bytes = size(&entry.path());

@@ -58,6 +58,7 @@ pub(crate) struct Supplement {
     pub(crate) is_stranded: bool,
     pub(crate) records_set_aside: u64,
     pub(crate) repairs_completed: u64,
+    pub(crate) job_stall: Option<String>,
     pub(crate) regions: Vec<protocol::region::Report>,
     pub(crate) region_skipped_records: u64,
     pub(crate) replication: ReplicationCounters,

@@ -43,6 +43,7 @@ impl Shard {
             is_stranded: self.broker.is_stranded(),
             records_set_aside: self.broker.records_set_aside(),
             repairs_completed: self.broker.repairs_completed(),
+            job_stall: self.broker.job_stall(),
             regions: self.broker.region_reports(),
             region_skipped_records: self.broker.region_skipped_records(),
             replication: self.broker.replication_counters(),

@@ -83,6 +83,11 @@ impl<S: Store> Broker<S> {
         self.cluster.region.reports(self.now)
     }
 
+    /// On the active controller: why the balancer's job makes no progress, if that has lasted.
+    pub fn job_stall(&self) -> Option<String> {
+        self.controller_host.controller.as_ref()?.job_stall(self.now.mono_ms)
+    }
+
     /// How often this shard has repaired a replica, or verified it after a failed read.
     pub fn repairs_completed(&self) -> u64 {
         self.partitions.repairs_completed

@@ -8,6 +8,7 @@
 //! Only the goal is durable. A new controller plans again from where the replicas are, as this one does whenever a broker changes state.
 
 mod mover;
+mod stall;
 mod survey;
 
 use super::Controller;
@@ -50,6 +51,7 @@ pub(crate) struct Balancer {
     stage: Stage,
     mover: Mover,
     obstacle: Option<String>,
+    stall: stall::Stall,
 }
 
 /// A plan is void once these change.
@@ -100,6 +102,7 @@ impl Controller {
         }
         self.balancer.follow(inputs);
         self.balancer.advance(&mut plan, retire_voter, timer.now_ms);
+        self.balancer.note_obstacle(timer.now_ms);
         if self.stage(plan).is_some() {
             self.balancer.staged_version = self.newest.version();
         }
@@ -118,17 +121,22 @@ impl Controller {
         if let Stage::Measuring(survey) = &mut self.balancer.stage {
             survey.record(&self.newest, measurement, response);
         }
+        if let Some(response) = response.filter(|response| response.error_code == 0) {
+            self.balancer.stall.note_sizes(&self.newest, measurement, response);
+        }
     }
 
     /// The status, as of the committed metadata.
     pub(crate) fn balancer_status(&self, now_ms: u64) -> Status {
         let Inputs { job, settings, brokers } = self.balancer_inputs(&self.durable, now_ms);
         let current = Some(&self.balancer).filter(|balancer| balancer.inputs.job == job);
+        let stall = current.filter(|_| job.is_some()).and_then(|it| it.stall.cause(&self.durable, now_ms));
+        let obstacle = current.and_then(|it| it.obstacle.clone().or_else(|| job.as_ref().and(it.mover.stall.clone())));
         Status {
             is_enabled: settings.is_enabled,
             last_job: self.durable.last_job(),
             queued: current.filter(|_| job.is_some()).and_then(|it| it.mover.queued()),
-            obstacle: current.and_then(|it| it.obstacle.clone().or_else(|| job.as_ref().and(it.mover.stall.clone()))),
+            obstacle: obstacle.or(stall),
             brokers: Vec::from_iter(brokers),
             maintenance: self.durable.brokers_in_maintenance(),
             decommissioned: self.durable.decommissioned_brokers(),

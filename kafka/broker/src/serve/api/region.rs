@@ -5,11 +5,10 @@
 
 use super::description::Entry;
 use crate::controller::plan::Rejection;
-use crate::io::Origin;
 use crate::region::catalog;
-use crate::request::{Disconnect, Header, Request};
-use crate::{Broker, Store};
-use balancer::status::RESOURCE_NAME as BALANCER;
+use crate::request::{Disconnect, Request};
+use crate::{Broker, Header, Origin, Store};
+use balancer::status::{RESOURCE_NAME as BALANCER, STALLED_PREFIX};
 use protocol::ErrorCode;
 use protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
@@ -74,7 +73,10 @@ pub(super) fn describe<'a, S: Store>(
             Vec::new()
         }
         BALANCER if request.client.is_at_controller => match broker.controller_host.controller() {
-            Some(controller) => controller.balancer_status(broker.now.mono_ms).encode(),
+            Some(controller) => {
+                let stalled = controller.job_stall(broker.now.mono_ms).map(|text| format!("{STALLED_PREFIX}{text}"));
+                controller.balancer_status(broker.now.mono_ms).encode().into_iter().chain(stalled).collect()
+            }
             None => return result(resource, Err(&ErrorCode::NotController.into())),
         },
         _ => return result(resource, Err(&ErrorCode::InvalidRequest.into())),

@@ -1,9 +1,13 @@
-//! Problems that show in no metadata, and that only Ringlog's brokers can report. A broker that does not respond adds none.
+//! Problems that show in no metadata, and that only Ringlog's brokers can report. They need DESCRIBE on the cluster.
 
 use super::look::Status;
-use crate::Client;
+use crate::admin::configs::resource::BROKER_DEFAULTS;
 use crate::admin::{damage, strays};
 use crate::text::joined;
+use crate::{Client, Error};
+use balancer::job::JOB;
+use balancer::status::{RESOURCE_NAME as BALANCER, STALLED_PREFIX};
+use protocol::ErrorCode;
 use protocol::sickness::Sickness;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,6 +27,9 @@ pub(super) fn problems(client: &mut Client, status: &Status) -> Vec<String> {
     });
 
     let mut problems = Vec::new();
+    if let Some((&id, _)) = brokers.clone().next().filter(|_| status.picture.quorum.is_some()) {
+        problems.extend(stalled_job(client, id));
+    }
     for (&id, node) in brokers {
         if node.sickness.contains(&Sickness::ReplicaDamaged)
             && let Some(names) =
@@ -31,7 +38,13 @@ pub(super) fn problems(client: &mut Client, status: &Status) -> Vec<String> {
             problems.push(format!("node {id} has corrupt batches in {names}: see `ringlog skip-corrupt --help`"));
         }
 
-        let strays = strays::list(client, id, TIMEOUT).unwrap_or_default();
+        let strays = strays::list(client, id, TIMEOUT).unwrap_or_else(|error| {
+            let is_fault = error.code() == Some(ErrorCode::KafkaStorageError) || matches!(error, Error::Late { .. });
+            if is_fault && node.sickness.is_empty() {
+                problems.push(format!("node {id} cannot list its stray directories: {error}"));
+            }
+            Vec::new()
+        });
         let hiding = strays.iter().filter(|stray| stray.hides_records());
         if let Some(names) = named(hiding.map(|stray| format!("{}-{}", stray.topic, stray.partition))) {
             problems.push(format!(
@@ -40,6 +53,13 @@ pub(super) fn problems(client: &mut Client, status: &Status) -> Vec<String> {
         }
     }
     problems
+}
+
+/// The controller is asked only while there is a job, since it may be Kafka's.
+fn stalled_job(client: &mut Client, broker: i32) -> Option<String> {
+    BROKER_DEFAULTS.value_on(client, broker, JOB, TIMEOUT)?;
+    let lines = strays::ask_private(client, broker, BALANCER, None, TIMEOUT).ok()?;
+    lines.iter().find_map(|line| line.strip_prefix(STALLED_PREFIX)).map(str::to_owned)
 }
 
 /// `None` if there are none.

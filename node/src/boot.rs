@@ -167,6 +167,9 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     // Recovery shares a private log, and marks the log directory when that cannot fail any more.
     let is_shared = past != join::Past::Alone;
     let home = &dirs[0].path;
+    if home.join(metadata_log::rebuild::REBUILT).exists() {
+        return Err(ShardsError::Metadata("`ringlog rebuild-metadata` was interrupted. Run it again".to_owned()).into());
+    }
     if !is_shared {
         check_never_shared(home).map_err(ShardsError::Metadata)?;
     }
@@ -181,7 +184,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
         Ok(Arc::new(log))
     };
     let checked_log = needs_check.then(check).transpose().map_err(|error| {
-        // Without a backup, the operator goes on by removing `.ringlog`, which has the journals.
+        // A dry run of `rebuild-metadata` sees only partitions that have a directory.
         for error in dirs.iter().filter_map(|dir| crate::stopped::replay_journals(&dir.path).err()) {
             tracing::error!("a journal was not replayed, so keep its file: {error}");
         }

@@ -12,7 +12,10 @@ const GROUPS: &[(&str, &[&str])] = &[
         &["topics", "produce", "consume", "groups", "offsets", "delete-records", "transactions"],
     ),
     ("Security", &["acls", "principal"]),
-    ("Storage and recovery", &["log-dirs", "strays", "skip-corrupt", "verify", "dump-log", "accept-loss"]),
+    (
+        "Storage and recovery",
+        &["log-dirs", "strays", "skip-corrupt", "verify", "dump-log", "accept-loss", "rebuild-metadata"],
+    ),
     ("Replication and migration", &["region", "mirror", "migrate", "hand-back"]),
     (
         "Kafka-compatible tools",

@@ -24,7 +24,11 @@ fn main() -> ExitCode {
         return ended;
     }
     if let Some(parsed) = RescueCommand::of_line(&args) {
-        return parsed.unwrap_or_else(|error| cli::usage::explain(error, &args).exit()).run();
+        let command = parsed.unwrap_or_else(|error| cli::usage::explain(error, &args).exit());
+        logging::init();
+        let ended = command.run();
+        output::flush();
+        return ended;
     }
     let parsed = Cli::command_of(args.clone());
     // A misspelled command parses as a properties file, or not at all. The search builds all definitions a second time.

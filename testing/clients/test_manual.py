@@ -585,11 +585,22 @@ def test_a_corrupt_batch_is_skipped(network, page):
     assert host.run("ringlog consume orders --exit") == "lamp\n"
 
 
+@follows(RECOVERY, "Damaged metadata log")
+def test_the_metadata_of_a_single_node_is_rebuilt(network, page):
+    host = with_orders(network)
+    host.terminate()
+    shutil.rmtree(host.log_dir() / "__cluster_metadata-0")
+    assert "orders" in host.run(page.take("--dry-run"))
+    host.run(page.take("rebuild-metadata"))
+    host.serve("ringlog server.properties")
+    assert host.run("ringlog consume orders --exit") == "book\n"
+
+
 @follows(RECOVERY, "Corrupt or missing segments", "Stray directories", "Read records from a stray directory")
 def test_a_missing_segment_and_a_stray_directory(network, page):
     host = with_orders(network)
     host.terminate()
-    stray = host.log_dir() / f"orders-0.{'0' * 32}-stray"
+    stray = host.log_dir() / "orders-0.ID-stray"
     (host.log_dir() / "orders-0").rename(stray)
     assert "accept-loss" in host.run(page.take("verify"), code=1)
     host.run(page.take("accept-loss"))

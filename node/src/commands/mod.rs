@@ -4,6 +4,7 @@ pub mod cluster;
 pub mod gateway;
 pub mod migrate;
 pub mod principal;
+pub mod rebuild_metadata;
 pub mod rescue;
 
 use cli::failure::Failure;

@@ -16,6 +16,11 @@ pub enum RescueCommand {
     /// Consumers and new replicas then get past them. All other records keep their offsets, and the damaged segments are kept in stray
     /// directories. It reads all of each replica, and all must be running. Use --dry-run first.
     SkipCorrupt(cli::skip_corrupt::SkipCorruptArgs),
+    /// Rebuild the damaged metadata log of a stopped single node from its partition directories.
+    ///
+    /// All records are kept, and so are the settings, users and ACLs in the part of the log that is still readable. Do not use it if
+    /// another broker has ever joined the node, since that has a copy of the log. Use --dry-run first.
+    RebuildMetadata(super::rebuild_metadata::RebuildArgs),
 }
 
 impl RescueCommand {
@@ -35,6 +40,7 @@ impl RescueCommand {
         cli::io::on_process(|io| match self {
             RescueCommand::Strays(args) => cli::strays::run(args, io),
             RescueCommand::SkipCorrupt(args) => cli::skip_corrupt::run(args, io),
+            RescueCommand::RebuildMetadata(args) => args.run(io),
         })
     }
 }

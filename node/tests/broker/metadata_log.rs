@@ -413,7 +413,7 @@ fn without_its_metadata_a_folder_is_refused_and_loses_nothing() {
         fs::rename(aside.path().join("it"), data.path().join(name)).expect("one file system");
         assert_eq!(read_back(data.path(), &[], "t"), ["a"]);
     }
-    // The way on without a backup, as docs/data-folders.md has it.
+    // Without any file of Ringlog's metadata, the partitions are taken over like Kafka's.
     [FOLDER, ".ringlog"].iter().for_each(|name| fs::remove_dir_all(data.path().join(name)).expect("it is there"));
     fs::write(data.path().join(".kafka_cleanshutdown"), "").expect("writable");
     let broker = Broker::start(data.path(), &[]);

@@ -188,10 +188,8 @@ fn recovery_without_a_backup_keeps_journaled_records() {
     broker.kill();
 
     fs::remove_dir_all(node.data.join(FOLDER)).unwrap();
-    common::assert_contains(&common::refused(node.command("start")), &["docs/data-folders.md"]);
-    fs::remove_dir_all(node.data.join(".ringlog")).unwrap();
-    fs::write(node.data.join(".kafka_cleanshutdown"), "").unwrap();
-    node.start().stop();
+    common::assert_contains(&common::refused(node.command("start")), &["ringlog rebuild-metadata"]);
+    succeeds(&mut node.command("rebuild-metadata"));
 
     let broker = node.start();
     for index in 0..32 {

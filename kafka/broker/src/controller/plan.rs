@@ -13,6 +13,7 @@ mod internal;
 mod leaders;
 mod place;
 mod reassign;
+pub mod rebuild;
 mod region;
 mod reports;
 pub(crate) mod single_node;

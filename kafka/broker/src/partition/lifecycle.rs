@@ -102,7 +102,7 @@ impl<S: Store> Partitions<S> {
 
     /// The highest producer id in the logs that were adopted and not opened yet.
     pub(crate) fn highest_producer_id(&self) -> Option<i64> {
-        self.adopted.values().filter_map(|adopted| adopted.producers.iter().map(|(id, _)| id).max()).max()
+        self.adopted.values().filter_map(|adopted| adopted.producers.highest_id()).max()
     }
 
     /// From now on, logs keep what followers need, and damaged ones are repaired.

@@ -536,6 +536,11 @@ impl Producers {
         self.by_id.iter().map(|(id, producer)| (*id, producer))
     }
 
+    /// The highest of their ids.
+    pub fn highest_id(&self) -> Option<i64> {
+        self.iter().map(|(id, _)| id).max()
+    }
+
     pub(super) fn put(&mut self, id: i64, producer: Producer) {
         self.take(id);
         while self.by_id.len() >= PRODUCERS_PER_PARTITION_MAX

@@ -1,8 +1,9 @@
 //! The life of a private metadata log, that of a node without a controller listener. [`begin`] creates it in place of a format step,
-//! [`released`] reads the log of release f56da71, and [`share`] opens it to other nodes.
+//! [`released`] reads the log of release f56da71, [`share`] opens it to other nodes, and [`rebuild`] replaces a damaged one.
 //! [`quorum_log`](crate::quorum_log) reads and writes it; `kafka/broker/METADATA.md` has the layout.
 
 pub mod begin;
+pub mod rebuild;
 pub mod released;
 pub mod share;
 pub mod snapshots;

@@ -31,7 +31,7 @@ use std::sync::Arc;
 /// The shared log, until it is in place.
 pub(crate) const STAGING: &str = ".ringlog/sharing";
 /// The private log afterwards. It is never read again.
-const RETIRED: &str = ".ringlog/before-sharing";
+pub(super) const RETIRED: &str = ".ringlog/before-sharing";
 
 /// How far sharing has come in a log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,7 +174,7 @@ fn is_fenced(entries: &[DirEntry]) -> bool {
     find(entries, FENCE).is_some_and(|entry| !entry.is_dir)
 }
 
-async fn make_dir(io: &Io, data: &Path, name: &str) -> Result<(), MetadataLogError> {
+pub(super) async fn make_dir(io: &Io, data: &Path, name: &str) -> Result<(), MetadataLogError> {
     for op in [Op::MakeDir { path: data.join(name) }, Op::SyncDir { path: data.join(PRIVATE) }] {
         io.call(op).await.result.map_err(at(&data.join(name)))?;
     }
@@ -182,7 +182,7 @@ async fn make_dir(io: &Io, data: &Path, name: &str) -> Result<(), MetadataLogErr
 }
 
 /// Renames durably. A killed process may have renamed already, without the flush.
-async fn rename(io: &Io, from: &Path, to: &Path) -> Result<(), MetadataLogError> {
+pub(super) async fn rename(io: &Io, from: &Path, to: &Path) -> Result<(), MetadataLogError> {
     match io.call(Op::Rename { from: from.to_owned(), to: to.to_owned() }).await.result {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(at(from)(error)),
         _ => {}

@@ -7,7 +7,7 @@ use protocol::{Reader, Uuid};
 use raft::{OffsetAndEpoch, QuorumState, ReplicaKey};
 
 /// In the log directory.
-pub(super) const ACKNOWLEDGED: &str = ".ringlog/metadata-acknowledged";
+pub(crate) const ACKNOWLEDGED: &str = ".ringlog/metadata-acknowledged";
 
 /// Durable before the votes and acknowledgements that it describes are sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -24,13 +24,14 @@ mod scrub;
 mod segment;
 pub(crate) mod verify;
 
+pub(crate) use acknowledged::ACKNOWLEDGED;
 pub use acknowledged::Membership;
 pub use inspect::Inspected;
 pub use merge::Merged;
 pub use scrub::scrub;
 
 use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER, MetadataLogError, at, share};
-use acknowledged::{ACKNOWLEDGED, Acknowledged};
+use acknowledged::Acknowledged;
 use broker::cluster::FoundMetadata;
 use broker::controller::limits::SNAPSHOT_EVERY_BYTES;
 use broker::metadata::snapshot::SnapshotId;

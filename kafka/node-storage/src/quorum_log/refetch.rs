@@ -45,7 +45,7 @@ impl Inspected {
         Some(match self.acknowledged {
             None if self.private_from.is_some() => format!(
                 "{damage}. It has the topics and their settings: restore its files, or the whole log directory. Without a backup, \
-                 see docs/data-folders.md"
+                 `ringlog rebuild-metadata` keeps the records"
             ),
             None => format!(
                 "{damage}, and this controller has no record of what it acknowledged, so it must not vote. Nothing was changed. If \
@@ -53,7 +53,8 @@ impl Inspected {
             ),
             Some(acknowledged) if acknowledged.membership.is_only_voter => format!(
                 "{damage}, and this node is the only voter, so there is no quorum to fetch it from. Nothing was changed. Restore the \
-                 files of this directory; a broker that was up to date has a copy of them. For a single node, see docs/data-folders.md"
+                 files of this directory; a broker that was up to date has a copy of them. On a single node without a backup, \
+                 `ringlog rebuild-metadata` keeps the records"
             ),
             Some(_) => return None,
         })

@@ -534,12 +534,10 @@ fn durability_line(config: &Config) -> String {
         TopicSettings::default_durability(Layers { broker: &none, cluster: &none, statics: &config.statics });
     match durability {
         Durability::Fsync => "fsync: acknowledged once the disk has it; survives a power cut".to_owned(),
-        Durability::Interval { ms } if !config.statics.contains_key("durability") => format!(
-            "interval: acknowledged when written, flushed within {ms} ms because a flush interval is set; a power cut may \
-             take the last records. durability=fsync overrides the interval"
-        ),
-        Durability::Interval { .. } => {
-            "interval: acknowledged when written, flushed soon after; a power cut may take the last records".to_owned()
+        Durability::Interval { ms } => {
+            format!(
+                "interval: acknowledged when written, flushed within {ms} ms; a power cut may take the last records"
+            )
         }
         Durability::None => {
             "none: acknowledged when written; survives kill -9, a power cut may take records".to_owned()

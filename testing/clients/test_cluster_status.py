@@ -131,8 +131,8 @@ def test_a_controller_that_is_an_observer_on_purpose_is_healthy(tmp_path):
 
 
 def test_replicas_with_different_durability_are_named(tmp_path):
-    with Cluster([Node(tmp_path, 1)]) as cluster:
-        cluster.add(Node(tmp_path, 2, "broker"), {"log.flush.interval.ms": 1000})
+    with Cluster([Node(tmp_path, 1)], {"log.flush.interval.ms": 1000}) as cluster:
+        cluster.add(Node(tmp_path, 2, "broker"), {"durability": "interval"})
         cluster.start().create("t", 1, 2)
         cluster.settled("t")
 

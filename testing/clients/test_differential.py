@@ -21,7 +21,6 @@ DELIBERATE = [
     (r"config of the broker share\.coordinator\.state\.topic\.prune\.interval\.ms", "Kafka has it too, and does not list it"),
     (r"config of an unknown group errors\.deadletterqueue\..*", "settings of Kafka 4.4"),
     (r"versions of (GET_TELEMETRY_SUBSCRIPTIONS|PUSH_TELEMETRY)", "a subscription exists, and Kafka has no receiver without a plugin"),
-    (r"config of (topic|the broker) durability", "ours: the flush interval of SETTINGS weakens it"),
     (r"config of the broker (log\.remote\.copy\.lag|sasl\.oauthbearer\.allow\.unverified|errors\.deadletterqueue)\..*", "settings of Kafka 4.4"),
     (r"config of (the broker group\.|an unknown group )streams\..*(recovery\.lag|assignor|warmup|rack\.aware|task\.offset|topology).*",
      "settings of Kafka 4.4"),

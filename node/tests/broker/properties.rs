@@ -115,21 +115,21 @@ fn the_banner_states_the_durability_in_force() {
         line.expect("the banner has this line")
     };
     let line = banner(&["--override", "log.flush.interval.ms=60000"]);
-    assert!(line.contains("interval: ") && line.contains("60000 ms"), "{line}");
-    let line = banner(&["--override", "log.flush.interval.ms=60000", "--override", "durability=fsync"]);
     assert!(line.contains("fsync: "), "{line}");
+    let line = banner(&["--override", "log.flush.interval.ms=60000", "--override", "durability=interval"]);
+    assert!(line.contains("interval: ") && line.contains("60000 ms"), "{line}");
 }
 
 #[test]
 fn a_dynamic_flush_interval_corrects_the_banner() {
     let data = folder();
-    let broker = Broker::start(data.path(), &[]);
+    let broker = Broker::start(data.path(), &["--override", "durability=none"]);
     assert_eq!(broker.client().set_broker_configs("", &[("log.flush.interval.ms", "50")]), 0);
-    broker.logged("the default durability is interval, not fsync");
+    broker.logged("the default durability is interval, not none");
     broker.stop();
 
-    let broker = Broker::start(data.path(), &[]);
-    broker.logged("the default durability is interval, not fsync");
+    let broker = Broker::start(data.path(), &["--override", "durability=none"]);
+    broker.logged("the default durability is interval, not none");
     broker.stop();
 }
 

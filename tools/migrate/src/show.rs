@@ -116,10 +116,7 @@ fn tables(survey: &Survey, io: &mut Io<'_>) -> Outcome {
     writeln!(io.out)?;
     worth.print(io.out)?;
     if let Some(topics) = judge::lazy(survey) {
-        writeln!(
-            io.out,
-            "By their flush.ms or durability, a Ringlog too acknowledges these from its page cache: {topics}"
-        )?;
+        writeln!(io.out, "By their durability, a Ringlog too acknowledges these from its page cache: {topics}")?;
     }
     Ok(())
 }

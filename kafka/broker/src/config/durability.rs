@@ -45,7 +45,7 @@ impl DurabilityClass {
 pub struct Wishes {
     /// Internal topics are always flushed.
     pub internal: bool,
-    /// The topic's own `durability`, or else the broker's if that is an explicit `fsync`.
+    /// The topic's own `durability`.
     pub topic: Option<DurabilityClass>,
     /// `flush.messages`, if set.
     pub explicit_flush_messages: Option<i64>,
@@ -58,8 +58,9 @@ pub struct Wishes {
 /// The flush interval where `interval` was asked for without a `flush.ms`, in milliseconds.
 pub const DEFAULT_INTERVAL_MS: u64 = 1_000;
 
-/// Decides: internal topics, then topic `durability`, then an explicit `flush.messages` or `flush.ms`, then the broker. Whoever wants a
-/// flush every so many records gets one before every acknowledgement: that is never later.
+/// Decides: internal topics, then the topic's `durability`, then the broker's, which flush settings can only strengthen.
+///
+/// An fsync before every acknowledgement satisfies any `flush.messages` and any `flush.ms`.
 pub fn choose(wishes: Wishes) -> Durability {
     let messages = wishes.explicit_flush_messages.filter(|messages| *messages != i64::MAX);
     let ms = wishes.explicit_flush_ms.filter(|ms| *ms != i64::MAX).map(i64::unsigned_abs);
@@ -67,7 +68,7 @@ pub fn choose(wishes: Wishes) -> Durability {
         Wishes { internal: true, .. } => DurabilityClass::Fsync,
         Wishes { topic: Some(class), .. } => class,
         Wishes { .. } if messages.is_some() => DurabilityClass::Fsync,
-        Wishes { .. } if ms.is_some() => DurabilityClass::Interval,
+        Wishes { broker: DurabilityClass::None, .. } if ms.is_some() => DurabilityClass::Interval,
         Wishes { broker, .. } => broker,
     };
     match class {
@@ -95,8 +96,9 @@ mod tests {
             (nothing, Durability::Fsync),
             (Wishes { broker: Class::None, ..nothing }, Durability::None),
             (Wishes { broker: Class::Interval, ..nothing }, Durability::Interval { ms: DEFAULT_INTERVAL_MS }),
-            (Wishes { explicit_flush_ms: Some(50), ..nothing }, Durability::Interval { ms: 50 }),
-            (Wishes { explicit_flush_ms: Some(i64::MAX), ..nothing }, Durability::Fsync),
+            (Wishes { explicit_flush_ms: Some(50), ..nothing }, Durability::Fsync),
+            (Wishes { explicit_flush_ms: Some(50), broker: Class::None, ..nothing }, Durability::Interval { ms: 50 }),
+            (Wishes { explicit_flush_ms: Some(i64::MAX), broker: Class::None, ..nothing }, Durability::None),
             (Wishes { explicit_flush_ms: Some(50), explicit_flush_messages: Some(1), ..nothing }, Durability::Fsync),
             (Wishes { explicit_flush_messages: Some(10_000), broker: Class::None, ..nothing }, Durability::Fsync),
             (Wishes { explicit_flush_messages: Some(i64::MAX), broker: Class::None, ..nothing }, Durability::None),

@@ -203,8 +203,8 @@ pub const KEYS: &[TopicKey] = &[
     key("flush.ms", Kind::Long, Rule::Min(0), NEVER)
         .inherits(&[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")])
         .about(
-            "Maximum time that an acknowledged write may wait for its flush. Setting it selects interval durability, \
-             unless durability=fsync is set.",
+            "Maximum time that an acknowledged write may wait for its flush. It never turns fsync off: only \
+             durability does.",
         ),
     key("follower.replication.throttled.replicas", Kind::List, Rule::Replicas, "")
         .about("Replicas that are throttled on the follower side: partition:broker pairs, or * for all."),

@@ -226,8 +226,7 @@ impl Look<'_> {
         let broker = broker.and_then(|(_, word, _)| DurabilityClass::parse(word.trim()));
         Wishes {
             internal,
-            // fsync satisfies every flush interval, so an interval must not weaken an explicit request for it.
-            topic: own.or(broker.filter(|class| *class == DurabilityClass::Fsync)),
+            topic: own,
             explicit_flush_messages: number("flush.messages"),
             explicit_flush_ms: number("flush.ms"),
             broker: broker.unwrap_or(DurabilityClass::Fsync),
@@ -307,8 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn an_explicit_flush_setting_speaks_where_durability_does_not() {
-        assert_eq!(resolve(&[("flush.ms", "20")], &[], &[]).durability, Durability::Interval { ms: 20 });
+    fn durability_comes_from_the_topic_or_else_the_broker() {
         assert_eq!(resolve(&[], &[], &[("durability", "none")]).durability, Durability::None);
         assert_eq!(resolve(&[("durability", "fsync")], &[], &[("durability", "none")]).durability, Durability::Fsync);
         let flushed = resolve(&[], &[], &[("durability", "none"), ("log.flush.interval.messages", "1")]);
@@ -316,14 +314,15 @@ mod tests {
     }
 
     #[test]
-    fn an_explicit_fsync_on_the_broker_overrides_flush_intervals() {
-        let (fsync, interval) = (("durability", "fsync"), ("log.flush.interval.ms", "20"));
+    fn a_flush_interval_never_weakens_durability() {
+        let (none, interval) = (("durability", "none"), ("log.flush.interval.ms", "20"));
         for (overrides, dynamic, statics, expect) in [
-            (&[][..], &[][..], &[fsync, interval][..], Durability::Fsync),
-            (&[], &[], &[fsync, ("log.flush.scheduler.interval.ms", "20")], Durability::Fsync),
-            (&[], &[interval], &[fsync], Durability::Fsync),
-            (&[("flush.ms", "20")], &[], &[fsync], Durability::Fsync),
-            (&[("durability", "interval")], &[], &[fsync, interval], Durability::Interval { ms: 20 }),
+            (&[][..], &[][..], &[interval][..], Durability::Fsync),
+            (&[], &[], &[("log.flush.scheduler.interval.ms", "20")], Durability::Fsync),
+            (&[], &[interval], &[], Durability::Fsync),
+            (&[("flush.ms", "20")], &[], &[], Durability::Fsync),
+            (&[("flush.ms", "20")], &[], &[none], Durability::Interval { ms: 20 }),
+            (&[("durability", "interval")], &[], &[interval], Durability::Interval { ms: 20 }),
         ] {
             assert_eq!(
                 resolve(overrides, dynamic, statics).durability,

@@ -640,8 +640,7 @@ fn a_broker_default_that_topics_cannot_take_is_not_described_as_in_force() {
 fn the_durability_in_force_is_described() {
     let interval = ("log.flush.interval.ms", "50");
     for (statics, expect) in [
-        (&[interval][..], ("interval", 5)),
-        (&[interval, ("durability", "none")], ("interval", 4)),
+        (&[interval, ("durability", "none")][..], ("interval", 4)),
         (&[interval, ("durability", "fsync")], ("fsync", 4)),
         (&[("log.flush.interval.messages", "1"), ("durability", "none")], ("fsync", 4)),
     ] {
@@ -651,7 +650,7 @@ fn the_durability_in_force_is_described() {
         }
     }
 
-    let mut cluster = Cluster::with_topic(1, &[]);
+    let mut cluster = Cluster::with_topic(1, &[("durability", "none")]);
     assert_eq!(cluster.alter(TOPIC, "t", &[("flush.ms", SET, Some("50"))]), expect(OK));
     assert_eq!(cluster.value(TOPIC, "t", "durability").0, "interval");
     assert_eq!(cluster.overrides("t"), pairs([("flush.ms", "50")]), "tools must not copy it as an override");

@@ -226,12 +226,8 @@ impl Surveyor {
     }
 }
 
-/// By the precedence of settings that brokers have.
+/// Brokers describe the `durability` in force, and Kafka has none.
 fn is_lazy(topic: &read::Described) -> bool {
-    let made = |name: &str| topic.overrides().find(|it| it.name == name && it.value != Some(i64::MAX.to_string()));
-    let is_weak = |it: &Entry| it.value.as_deref() != Some("fsync");
-    let by_flushes =
-        || made("flush.messages").is_none() && (made("flush.ms").is_some() || made("durability").is_some_and(is_weak));
-    !topic.topic.is_internal
-        && made("durability").filter(|it| it.source == Source::TOPIC).map_or_else(by_flushes, is_weak)
+    let is_weak = |it: &Entry| it.name == "durability" && it.value.as_deref() != Some("fsync");
+    !topic.topic.is_internal && topic.overrides().any(is_weak)
 }

@@ -1,7 +1,7 @@
 //! The entries of a described configuration, by kind of resource: value, source, synonyms, type, documentation.
 //!
-//! `durability` has the value in force on this broker, which flush settings can change; other brokers' files are unknown here. It is
-//! shown only where it is set, is not `fsync` or is requested by name, because tools copy every key they are told to Kafka clusters.
+//! `durability` has the value in force on this broker, which flush settings can strengthen; other brokers' files are unknown here. It is
+//! shown only where it is set or is requested by name, because tools copy every key they are told to Kafka clusters.
 
 use super::in_force;
 use crate::config::broker::{self, BrokerKey, HOST_DEFAULT_PREFIX, Scope};
@@ -28,18 +28,14 @@ pub(crate) type Entry = DescribeConfigsResourceResult<'static>;
 
 type Synonym = DescribeConfigsSynonym<'static>;
 
-/// The source of a `durability` that results from `flush.ms` stays that of the key itself. Tools would take the source "topic" for
-/// an override, and copy it to clusters that do not know the key.
+/// A `durability` that `flush.ms` has strengthened keeps the source of the key itself. Tools would take the source "topic" for an
+/// override, and copy it to clusters that do not know the key.
 fn topic_value(image: &MetadataImage, topic: &TopicImage, key: &TopicKey) -> (String, Source) {
     let (value, source) = image.layers().topic_value(key, &topic.overrides);
     match key.name {
         DURABILITY => (DurabilityClass::word_of(topic.settings.durability).to_owned(), source),
         _ => (shown(key.kind, &value), source),
     }
-}
-
-fn is_weakened(name: &str, value: &str) -> bool {
-    name == DURABILITY && value != "fsync"
 }
 
 /// Describes what an image says.
@@ -281,9 +277,7 @@ pub(crate) fn is_wanted(entry: &Entry, keys: Option<&[Str<'_>]>) -> bool {
 /// Some keys are shown only where somebody set them.
 fn is_shown(entry: &Entry) -> bool {
     let quiet = crate::config::topic::OWN.contains(&&*entry.name) || !broker::is_listed(&entry.name);
-    !quiet
-        || entry.config_source != Source::Default as i8
-        || is_weakened(&entry.name, entry.value.as_deref().unwrap_or_default())
+    !quiet || entry.config_source != Source::Default as i8
 }
 
 fn synonym(name: &str, value: &str, source: Source) -> Synonym {

@@ -202,6 +202,7 @@ impl Plan {
         internal::check(&self.image, &new.name, &configs)?;
         let assignments = self.assign(&new.layout)?;
         self.check_leaders(&assignments)?;
+        self.check_not_leaving(assignments.iter().flatten())?;
         self.check_size(assignments.len())?;
         let id = self.fresh_id(random);
         self.push(record::topic(&new.name, id));
@@ -250,7 +251,7 @@ impl Plan {
             }
         };
         self.check_size(more)?;
-        let factor = topic.partitions.first().map_or(1, |partition| partition.replicas.len());
+        let factor = topic.replication_factor();
         let assignments = match manual {
             None => self.placer.place(&self.image, factor, have..have + more)?,
             Some(manual) if manual.len() == more => self.check_manual(manual, Some(factor))?,
@@ -263,6 +264,7 @@ impl Plan {
             }
         };
         self.check_leaders(&assignments)?;
+        self.check_not_leaving(assignments.iter().flatten())?;
         self.push_partitions(topic.id, have, assignments);
         Ok(())
     }

@@ -92,6 +92,11 @@ impl TopicImage {
         self.min_isr(partition).min(partition.replicas.len().saturating_sub(partition.adding_replicas.len())).max(1)
     }
 
+    /// The replica count of the first partition, once a reassignment in progress has completed.
+    pub(crate) fn replication_factor(&self) -> usize {
+        self.partitions.first().map_or(1, |it| it.replicas.len().saturating_sub(it.removing_replicas.len()).max(1))
+    }
+
     /// What the leader requires. Eligible leader replicas must miss no commit, and the controller may name them by Kafka's rule.
     pub(crate) fn min_isr_to_commit(&self, partition: &PartitionImage) -> usize {
         let has_eligible = partition.eligible_leader_replicas.as_ref().is_some_and(|ids| !ids.is_empty());

@@ -27,6 +27,19 @@ impl Plan {
         }
     }
 
+    /// Refuses new replicas on a broker that is decommissioned or being drained, since the operator will stop it.
+    pub(super) fn check_not_leaving<'a>(&self, mut brokers: impl Iterator<Item = &'a i32>) -> Result<(), Rejection> {
+        let leaving = self.image.leaving_brokers();
+        let Some(id) = brokers.find(|id| leaving.contains(id)) else { return Ok(()) };
+        let state = if self.image.decommissioned_brokers().contains(id) {
+            format!("is decommissioned. Choose another broker, or run `ringlog cluster recommission {id}`")
+        } else {
+            "is being decommissioned. Choose another broker, or cancel that job".to_owned()
+        };
+        let message = format!("The manual partition assignment includes broker {id}, which {state}.");
+        Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message))
+    }
+
     pub(in crate::controller) fn begin_job(&mut self, job: &Job) {
         self.set_balancer_state(JOB, &job.to_string());
     }

@@ -10,6 +10,7 @@ impl Plan {
     /// Begins to move a partition to `target`, in place of a move that is under way.
     pub fn reassign(&mut self, old: &PartitionImage, target: &[i32]) -> Result<(), Rejection> {
         let target = self.check_manual(vec![target.to_vec()], None)?.concat();
+        self.check_not_leaving(target.iter().filter(|id| !old.replicas.contains(id)))?;
         let is_new = |id: &i32| !old.replicas.contains(id) || old.adding_replicas.contains(id);
         let dropped = self.abandoned_replicas(old, &target);
         let kept = |ids: &[i32]| ids.iter().copied().filter(|id| !dropped.contains(id)).collect::<Vec<_>>();

@@ -72,7 +72,7 @@ impl Plan {
         let mut assignments = Vec::new();
         if have < there.partitions {
             let usual = there.replication_factor.clamp(1, self.image.brokers().len().max(1));
-            let factor = here.as_ref().and_then(|it| it.partitions.first()).map_or(usual, |first| first.replicas.len());
+            let factor = here.as_ref().filter(|_| have > 0).map_or(usual, |it| it.replication_factor());
             self.check_size(there.partitions - have)?;
             assignments = self.placer.place(&self.image, factor, have..there.partitions)?;
             self.check_leaders(&assignments)?;

@@ -105,7 +105,8 @@ impl Plan {
         if !brokers.iter().all(|id| before.is_ringlog(*id)) {
             return;
         }
-        brokers.retain(|id| before.is_active(*id) && !before.is_fully_cordoned(*id));
+        let leaving = before.leaving_brokers();
+        brokers.retain(|id| before.is_active(*id) && !before.is_fully_cordoned(*id) && !leaving.contains(id));
 
         for topic in INTERNAL_TOPICS.iter().filter_map(|name| before.topic(name)) {
             let Layout::Count { replication_factor: Some(factor @ 2..), .. } = auto_topic(&before, &topic.name).layout

@@ -53,3 +53,21 @@ def test_new_replicas_avoid_a_decommissioned_broker_and_keep_the_replication_fac
         run(cluster, "cluster recommission 3")
         cluster[1].reassign("t", [3])
         wait_for(lambda: replicas(cluster, "t")[0] == [3])
+
+
+@pytest.mark.full
+def test_cancelling_a_job_spares_a_manual_reassignment(tmp_path):
+    with three_brokers(tmp_path) as cluster:
+        create(cluster.start(), "mine", [[1]])
+        create(cluster, "theirs", [[2]])
+        run(cluster, "topics set-replication-factor mine 2 --throttle 1 --no-wait")
+        cluster[1].reassign("theirs", [3], "--additional", "--throttle", 1)
+        wait_for(lambda: moving(cluster) == ["mine", "theirs"])
+
+        cluster[1].kill()
+        cluster[1].start().ready()
+        assert "theirs-0" in run(cluster, "topics set-replication-factor mine 2 --cancel").err
+        assert moving(cluster) == ["theirs"]
+
+        run(cluster, "cluster moves --cancel")
+        wait_for(lambda: (replicas(cluster, "mine"), replicas(cluster, "theirs")) == ([[1]], [[2]]))

@@ -14,6 +14,8 @@ use std::str::FromStr;
 pub const JOB: &str = "balancer.job";
 /// The config with the last job that ended.
 pub const LAST_JOB: &str = "balancer.last.job";
+/// The config that lists the reassignments in progress which are not the job's, as `TOPIC-PARTITION`. A cancellation spares them.
+pub const MANUAL_MOVES: &str = "balancer.manual.moves";
 /// The config that lists the decommissioned nodes.
 pub const DECOMMISSIONED: &str = "decommissioned.brokers";
 /// The config that lists the brokers in maintenance.
@@ -43,7 +45,7 @@ pub enum Task {
     Decommission(Vec<i32>),
     /// Gives a topic this replication factor.
     ReplicationFactor(String, usize),
-    /// Reverts the reassignments in progress. It replaces any other job.
+    /// Reverts the reassignments in progress, except [`MANUAL_MOVES`]. It replaces any other job.
     Cancel,
 }
 

@@ -13,10 +13,10 @@ mod survey;
 
 use super::Controller;
 use super::limits::{BALANCER_RETRY_MS, BALANCER_SLICE_MS, BALANCER_TICK_MS, UNREGISTER_AFTER_MS};
-use super::plan::Plan;
+use super::plan::{Plan, is_moving};
 use crate::config::balancer::BalancerSettings;
 use crate::io::Timer;
-use crate::metadata::{MetadataImage, PartitionImage};
+use crate::metadata::MetadataImage;
 use balancer::job::{Job, Task};
 use balancer::slices::Sliced;
 use balancer::status::Status;
@@ -218,7 +218,7 @@ impl Balancer {
         match &job {
             None if !settings.is_enabled => return,
             Some(job) if job.task == Task::Cancel => {
-                if self.mover.revert_all(plan) {
+                if self.mover.revert_job(plan) {
                     end(plan, job);
                 }
                 return;
@@ -353,10 +353,6 @@ fn end(plan: &mut Plan, job: &Job) {
 
 fn is_voter(image: &MetadataImage, id: i32) -> bool {
     image.quorum().voters().iter().any(|(voter, _)| *voter == id)
-}
-
-fn is_moving(partition: &PartitionImage) -> bool {
-    !partition.adding_replicas.is_empty() || !partition.removing_replicas.is_empty()
 }
 
 #[cfg(test)]

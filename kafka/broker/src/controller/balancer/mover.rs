@@ -5,7 +5,7 @@
 use super::is_moving;
 use crate::controller::elect::Election;
 use crate::controller::limits::{MOVES_PER_TICK_MAX, RELEASE_MS};
-use crate::controller::plan::Plan;
+use crate::controller::plan::{ManualMoves, Plan};
 use crate::metadata::PartitionImage;
 use balancer::{Move, State};
 use protocol::Uuid;
@@ -145,6 +145,7 @@ impl Mover {
                 if old.replicas != step.from || is_moving(&old) || old.leader < 0 {
                     continue;
                 }
+                plan.remove_manual_move(&old);
                 match plan.reassign(&old, &step.to).and_then(|()| Ok(plan.partition(old.topic_id, step.index)?)) {
                     Ok(new) => {
                         let running = Running::new(&new, step.size_bytes);
@@ -157,14 +158,15 @@ impl Mover {
         }
     }
 
-    /// Reverts some of the cluster's reassignments; true once none is left.
-    pub(super) fn revert_all(&mut self, plan: &mut Plan) -> bool {
+    /// Reverts some of the job's reassignments; true once none is left.
+    pub(super) fn revert_job(&mut self, plan: &mut Plan) -> bool {
         self.adopt(Queue::default(), Vec::new());
         let image = plan.image().clone();
-        let reverted =
-            image.partitions().filter(|it| is_moving(it) && revert(plan, it)).take(MOVES_PER_TICK_MAX).count();
+        let manual = ManualMoves::of(&image);
+        let is_own = |it: &PartitionImage| is_moving(it) && !manual.contains(&image, it);
+        let reverted = image.partitions().filter(|it| is_own(it) && revert(plan, it)).take(MOVES_PER_TICK_MAX).count();
 
-        let is_done = !plan.image().partitions().any(is_moving);
+        let is_done = !plan.image().partitions().any(is_own);
         self.stall = (reverted == 0 && !is_done)
             .then(|| "reverting the remaining reassignments would go below min.insync.replicas".to_owned());
         is_done

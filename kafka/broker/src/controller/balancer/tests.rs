@@ -8,7 +8,7 @@ use crate::controller::random::Random;
 use crate::controller::sessions::Sessions;
 use crate::controller::tests::settle;
 use crate::io::{ConnId, Now};
-use crate::metadata::features;
+use crate::metadata::{PartitionImage, features};
 use crate::testing::cluster_image;
 use balancer::job::{JOB, MAINTENANCE};
 use protocol::Uuid;
@@ -215,6 +215,33 @@ fn a_cancellation_keeps_a_new_replica_that_min_isr_needs() {
     rig.change(|plan| register(plan, 2, 'a'));
     rig.run(2);
     assert_eq!((rig.replicas(), rig.status().job), (vec![1, 1, 0, 0], None));
+}
+
+#[test]
+fn a_cancellation_spares_manual_moves_across_a_failover() {
+    let mut rig = Rig::new("aaaa", vec![vec![1, 2]]);
+    rig.slow = vec![3, 4];
+    let move_by_hand = |rig: &mut Rig, topic: &str| {
+        rig.create(topic, Layout::Manual(vec![vec![1, 2]]));
+        rig.change(|plan| {
+            let old = plan.partition_by_name(topic, 0).unwrap();
+            plan.reassign(&old, &[1, 4]).unwrap();
+            plan.add_manual_moves(&[old]);
+        });
+    };
+    move_by_hand(&mut rig, "earlier");
+    rig.set(JOB, "replication-factor t 3").unwrap();
+    rig.run(2);
+    move_by_hand(&mut rig, "later");
+    assert_eq!(rig.replicas(), [3, 3, 1, 2]);
+
+    rig.controller = Controller::new(rig.controller.newest().clone(), 1, 2);
+    // The second is a client's retry.
+    for _ in 0..2 {
+        rig.set(JOB, "cancel").unwrap();
+        rig.run(2);
+        assert_eq!((rig.replicas(), rig.status().job), (vec![3, 3, 0, 2], None));
+    }
 }
 
 #[test]

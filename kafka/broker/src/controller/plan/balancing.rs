@@ -41,7 +41,16 @@ impl Plan {
     }
 
     pub(in crate::controller) fn begin_job(&mut self, job: &Job) {
+        let before = self.image.job();
         self.set_balancer_state(JOB, &job.to_string());
+        self.follow_submission(before.as_ref());
+    }
+
+    /// A job takes over the moves of the one that it replaces, and no others. A cancellation has no moves of its own to tell apart.
+    pub(super) fn follow_submission(&mut self, replaced: Option<&Job>) {
+        if replaced.is_none() && self.image.job().is_some_and(|job| job.task != Task::Cancel) {
+            self.reset_manual_moves();
+        }
     }
 
     /// Ends the job, and with it its throttle.
@@ -51,6 +60,8 @@ impl Plan {
         leaving.dedup();
         self.set_balancer_state(DECOMMISSIONED, &format_ids(&leaving));
         self.set_balancer_state(JOB, "");
+        // A cancellation may be on its way, or be retried.
+        self.reset_manual_moves();
         if job.task != Task::Automatic {
             self.set_balancer_state(LAST_JOB, &job.to_string());
         }
@@ -94,7 +105,7 @@ impl Plan {
     }
 
     /// An empty value deletes the key.
-    fn set_balancer_state(&mut self, key: &str, value: &str) {
+    pub(super) fn set_balancer_state(&mut self, key: &str, value: &str) {
         let value = Some(value).filter(|value| !value.is_empty());
         if self.image.layers().cluster.get(key).map(String::as_str) != value {
             self.push(record::config(ResourceType::Broker, "", key, value));

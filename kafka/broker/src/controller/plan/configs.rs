@@ -15,6 +15,7 @@ use crate::config::{InvalidValue, TopicSettings, Values, broker, cordon, group, 
 use crate::controller::elect::Election;
 use crate::metadata::record::{self, config_changes};
 use crate::metadata::{MetadataImage, region};
+use balancer::job::MANUAL_MOVES;
 use protocol::ErrorCode;
 
 /// Whose configuration is to be altered.
@@ -79,7 +80,9 @@ impl Plan {
             let message = format!("The topic '{name}' does not exist.");
             return Err(Rejection::new(ErrorCode::UnknownTopicOrPartition, message));
         }
+        let job = self.image.job();
         self.push_configs(kind, &name, &before, &after);
+        self.follow_submission(job.as_ref());
         let is_about_elections = |key: &str| key == MIN_ISR || key == "unclean.leader.election.enable";
         if config_changes(&before, &after).any(|(key, _)| is_about_elections(key)) {
             self.elect_all(Election::AsNeeded, |partition| {
@@ -168,7 +171,9 @@ impl Plan {
 
 /// Whether a cluster-wide key holds the cluster's own state. A tool that replaces all configs does not mean to delete those.
 fn is_cluster_state(key: &str) -> bool {
-    STATE_KEYS.contains(&key) || ["ringlog.upgrade.", "zookeeper.mode."].iter().any(|prefix| key.starts_with(prefix))
+    STATE_KEYS.contains(&key)
+        || key == MANUAL_MOVES
+        || ["ringlog.upgrade.", "zookeeper.mode."].iter().any(|prefix| key.starts_with(prefix))
 }
 
 fn check_name(target: &Target) -> Result<(), Rejection> {

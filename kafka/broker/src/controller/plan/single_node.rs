@@ -108,6 +108,7 @@ impl Plan {
         let leaving = before.leaving_brokers();
         brokers.retain(|id| before.is_active(*id) && !before.is_fully_cordoned(*id) && !leaving.contains(id));
 
+        let mut started = Vec::new();
         for topic in INTERNAL_TOPICS.iter().filter_map(|name| before.topic(name)) {
             let Layout::Count { replication_factor: Some(factor @ 2..), .. } = auto_topic(&before, &topic.name).layout
             else {
@@ -130,11 +131,13 @@ impl Plan {
                 let mut target: Vec<i32> = [&first].into_iter().chain(others).copied().collect();
                 // Preferred leader elections then spread the coordinators.
                 target.rotate_left(index % factor);
-                if let Err(why) = self.reassign(partition, &target) {
-                    self.warn(format!("{}-{index} keeps one replica: {why}", topic.name));
+                match self.reassign(partition, &target) {
+                    Ok(()) => started.push(partition.clone()),
+                    Err(why) => self.warn(format!("{}-{index} keeps one replica: {why}", topic.name)),
                 }
             }
         }
+        self.add_manual_moves(&started);
     }
 }
 

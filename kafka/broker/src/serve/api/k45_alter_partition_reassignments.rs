@@ -21,6 +21,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     let body = request.body(AlterPartitionReassignmentsRequest::decode)?;
     let (mut plan, allow_replication_factor_change) =
         (planning.controller.plan(), body.allow_replication_factor_change);
+    let mut started = Vec::new();
     let mut alter = |topic: &str, asked: &ReassignablePartition| {
         let old = plan.partition_by_name(topic, asked.partition_index)?;
         let factor = old.replicas.len().saturating_sub(old.removing_replicas.len());
@@ -30,7 +31,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
                 let message = format!("The replication factor is changed from {factor} to {}", target.len());
                 Err(Rejection::new(ErrorCode::InvalidReplicationFactor, message))
             }
-            Some(target) => plan.reassign(&old, target),
+            Some(target) => plan.reassign(&old, target).map(|()| started.push(old)),
         }
     };
     let mut response = AlterPartitionReassignmentsResponse {
@@ -47,5 +48,6 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             .responses
             .push(ReassignableTopicResponse { name: topic.name.to_string().into(), partitions: partitions.collect() });
     }
+    plan.add_manual_moves(&started);
     Ok(Change::of(plan, response))
 }

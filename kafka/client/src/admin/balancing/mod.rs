@@ -13,7 +13,7 @@ pub use progress::{Reassignment, reassignments};
 
 use crate::admin::configs::resource::{BROKER_DEFAULTS, describe_request};
 use crate::{Client, Error};
-use balancer::job::{DECOMMISSIONED, JOB, LAST_JOB, MAINTENANCE, parse_ids};
+use balancer::job::{DECOMMISSIONED, JOB, LAST_JOB, MAINTENANCE, MANUAL_MOVES, parse_ids};
 use protocol::ErrorCode;
 use protocol::messages::incremental_alter_configs::AlterableConfig;
 
@@ -61,6 +61,11 @@ pub fn submit(client: &mut Client, job: &Job) -> Result<(), Error> {
         alter(client, LAST_JOB, DELETE, "")?;
     }
     alter(client, JOB, SET, &job.to_string())
+}
+
+/// Has the next [`Task::Cancel`] also revert the reassignments that no job started.
+pub fn forget_manual_moves(client: &mut Client) -> Result<(), Error> {
+    alter(client, MANUAL_MOVES, DELETE, "")
 }
 
 /// Has the controller move a broker's leaderships away, and keep them away.

@@ -34,7 +34,7 @@ pub struct JobArgs {
     /// Return once the controller has the job; `ringlog cluster moves` shows its progress.
     #[arg(long, conflicts_with = "dry_run")]
     no_wait: bool,
-    /// Stop this job and revert the reassignments in progress. Finished ones stay.
+    /// Stop this job and revert its reassignments in progress. Finished ones stay.
     #[arg(long, conflicts_with_all = ["dry_run", "throttle", "no_wait"])]
     cancel: bool,
     /// Output format.

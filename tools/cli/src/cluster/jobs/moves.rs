@@ -26,7 +26,7 @@ pub struct MovesArgs {
     /// Wait until no job runs and no partition moves.
     #[arg(long)]
     wait: bool,
-    /// Stop the running job and revert all reassignments in progress.
+    /// Stop the running job and revert all reassignments in progress, including manual ones.
     #[arg(long, conflicts_with = "wait")]
     cancel: bool,
     /// Output format.
@@ -48,6 +48,7 @@ impl MovesArgs {
         let client = &mut self.cluster.connect(io)?;
         let mut tracker = Tracker::new(client)?;
         if self.cancel && !tracker.is_idle() {
+            balancing::forget_manual_moves(client)?;
             cancel(client, &tracker.status, io)?;
             tracker.sample(client)?;
         } else if self.wait {
@@ -77,7 +78,17 @@ pub(super) fn cancel(client: &mut Client, status: &Status, io: &mut Io<'_>) -> O
             "the balancer may begin new moves; to stop it: ringlog configs set broker default balancer.enable=false",
         );
     }
-    follow(client, &Task::Cancel, io).map(drop)
+    follow(client, &Task::Cancel, io)?;
+
+    let spared = patiently(client, balancing::reassignments)?;
+    if let Some(Reassignment { change, .. }) = spared.first() {
+        let count = counted(spared.len() as u64, "reassignment");
+        io.notice(format!(
+            "still in progress: {count}, such as {}-{}; `ringlog cluster moves --cancel` also reverts manual ones",
+            change.topic, change.index
+        ));
+    }
+    Ok(())
 }
 
 impl Tracker {

@@ -3,7 +3,7 @@
 use super::{BrokerKey, boolean, int, list, long, string};
 use crate::config::broker::Scope::Cluster;
 use crate::config::value::Rule::{Any, Min, Range};
-use balancer::job::{DECOMMISSIONED, JOB, LAST_JOB, MAINTENANCE};
+use balancer::job::{DECOMMISSIONED, JOB, LAST_JOB, MAINTENANCE, MANUAL_MOVES};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     long("balancer.dead.broker.timeout.ms", Some("900000"), Min(1), Cluster)
@@ -19,6 +19,8 @@ pub(super) const KEYS: &[BrokerKey] = &[
     string(JOB, None, Any, Cluster)
         .used("Ringlog only: the running rebalance, decommission or replication factor change. Set by those commands."),
     string(LAST_JOB, None, Any, Cluster).used("Ringlog only: the last rebalance, decommission or replication factor change that ended. Set by the controller."),
+    list(MANUAL_MOVES, None, Any, Cluster)
+        .used("Ringlog only: the reassignments that were started by hand during a job, which cancelling the job does not revert. Set by the controller."),
     int("balancer.max.moves.per.broker", Some("4"), Range(1, 100), Cluster)
         .used("Ringlog only: how many replicas a job copies to one broker at a time."),
     long("balancer.throttled.rate", Some("10000000"), Min(1), Cluster)

@@ -99,7 +99,7 @@ def network_namespace() -> list[str]:
 def file_system(directory: pathlib.Path, size: str, *options: str) -> Iterator[None]:
     """Mounts a new ext4 file system without reserved blocks at a new directory. `options` go to mkfs."""
     root("mount a loop device")
-    image = directory.with_name("image")
+    image = directory.with_name(f"{directory.name}.image")
     directory.mkdir()
     subprocess.run([program("mkfs.ext4"), "-q", "-m", "0", *options, image, size], check=True, capture_output=True)
     if subprocess.run(["mount", "-o", "loop", image, directory], check=False).returncode:

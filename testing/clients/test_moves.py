@@ -1,4 +1,8 @@
 """Jobs of the balancer beside an operator's own assignments, and on brokers with several disks."""
+import contextlib
+import shutil
+
+import needs
 import pytest
 from clusters import Cluster, Node
 from confluent_kafka import KafkaException
@@ -71,3 +75,44 @@ def test_cancelling_a_job_spares_a_manual_reassignment(tmp_path):
 
         run(cluster, "cluster moves --cancel")
         wait_for(lambda: (replicas(cluster, "mine"), replicas(cluster, "theirs")) == ([[1]], [[2]]))
+
+
+@contextlib.contextmanager
+def jbod(folder, ballast_mib):
+    """Broker 2 has two disks of about 110 MiB, with files of these sizes that are not logs."""
+    disks = [folder / "a", folder / "b"]
+    with contextlib.ExitStack() as stack:
+        for disk, mib in zip(disks, ballast_mib, strict=True):
+            stack.enter_context(needs.file_system(disk, "128M", "-b", "4096"))
+            (disk / "ballast").write_bytes(bytes(mib << 20))
+        settings = {**ONE_REPLICA, "log.segment.bytes": 2 << 20, "replica.fetch.max.bytes": 1 << 20}
+        cluster = stack.enter_context(Cluster([Node(folder, 1, "controller"), Node(folder, 3, "broker")], settings))
+        node = Node(folder, 2, "broker")
+        cluster.add(node, {"log.dirs": ",".join(str(disk / "data") for disk in disks), "metadata.log.dir": node.data})
+        yield cluster.start(), disks
+
+
+def fill(cluster, topic, partitions, mib):
+    cluster.create(topic, partitions, -1, replica_assignment=[[3]] * partitions)
+    for partition in range(partitions):
+        assert cluster.write(topic, [bytes(1 << 16)] * (16 * mib), partition) == []
+
+
+def counts(disks, topic):
+    return [len(list(disk.glob(f"data/{topic}-*"))) for disk in disks]
+
+
+@pytest.mark.full
+def test_a_job_plans_with_the_free_bytes_of_each_disk(tmp_path):
+    with jbod(tmp_path, [45, 1]) as (cluster, disks):
+        # It fits on the two disks together, and on neither alone.
+        fill(cluster, "huge", 1, 120)
+        assert "no room: huge-0" in run(cluster, "cluster decommission 3", 1).err
+        run(cluster, "topics delete huge")
+
+        # By count, the first disk would get two of them and overflow.
+        wait_for(lambda: not cluster[2].knows("huge"))
+        fill(cluster, "t", 4, 22)
+        run(cluster, "cluster decommission 3 --throttle none")
+        assert counts(disks, "t") == [1, 3]
+        assert all(shutil.disk_usage(disk).free > 10 << 20 for disk in disks)

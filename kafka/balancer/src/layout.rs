@@ -1,5 +1,6 @@
 //! The assignment while it is being planned, and the rules for changing it. Brokers and partitions are indexes here, not ids.
 
+use crate::dirs::{Dirs, LogDir};
 use crate::slices::Budget;
 use crate::{Broker, Cluster, Condition, Move, Obstacle, State};
 use std::collections::HashMap;
@@ -10,6 +11,13 @@ pub(crate) enum Unit {
     Replica,
     /// The first place in the replica list.
     Leader,
+}
+
+/// One of the [`Watermarks`](crate::Watermarks).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mark {
+    Low,
+    High,
 }
 
 pub(crate) struct Node {
@@ -35,6 +43,7 @@ pub(crate) struct Layout<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) nodes: Vec<Node>,
     pub(crate) rows: Vec<Row>,
+    dirs: Dirs,
 }
 
 impl Unit {
@@ -70,13 +79,13 @@ impl Row {
         unit.holders(&self.replicas)
     }
 
-    fn bytes_to_copy(&self, node: usize) -> u128 {
-        if self.original.contains(&node) { 0 } else { self.size_bytes.into() }
+    fn bytes_to_copy(&self, node: usize) -> u64 {
+        if self.original.contains(&node) { 0 } else { self.size_bytes }
     }
 }
 
 impl<'a> Layout<'a> {
-    pub(crate) async fn new(cluster: &'a Cluster, budget: &mut Budget) -> Layout<'a> {
+    pub(crate) async fn new(cluster: &'a Cluster, dirs: &[LogDir], budget: &mut Budget) -> Layout<'a> {
         let (mut nodes, mut indexes, mut racks) = (Vec::new(), HashMap::new(), HashMap::new());
         for broker in &cluster.brokers {
             indexes.entry(broker.id).or_insert_with(|| {
@@ -105,7 +114,8 @@ impl<'a> Layout<'a> {
             rows.push(Row { original: replicas.clone(), replicas, size_bytes: partition.size_bytes, is_pinned });
             budget.spend(10).await;
         }
-        Layout { cluster, nodes, rows }
+        let dirs = Dirs::new(dirs, nodes.iter().map(|node| node.id));
+        Layout { cluster, nodes, rows, dirs }
     }
 
     pub(crate) fn active(&self) -> impl Iterator<Item = usize> {
@@ -128,9 +138,20 @@ impl<'a> Layout<'a> {
         racks.clone().enumerate().filter(|(at, rack)| !racks.clone().take(*at).any(|other| other == *rack)).count()
     }
 
-    /// The disk use of `node` if it gets a replica of the partition.
-    pub(crate) fn used_with(&self, partition: usize, node: usize) -> u128 {
-        self.nodes[node].used_bytes + self.rows[partition].bytes_to_copy(node)
+    /// Whether `node` stays within a watermark if it gets a replica of the partition: as a whole, and in the replica's directory.
+    pub(crate) fn has_room(&self, partition: usize, node: usize, mark: Mark) -> bool {
+        let (marks, size_bytes) = (self.cluster.watermarks, self.rows[partition].bytes_to_copy(node));
+        let (limit_bytes, percent) = match mark {
+            Mark::Low => (self.nodes[node].low_bytes, marks.low_percent.min(marks.high_percent)),
+            Mark::High => (self.nodes[node].high_bytes, marks.high_percent),
+        };
+        self.nodes[node].used_bytes + u128::from(size_bytes) <= limit_bytes
+            && self.dirs.has_room(node, size_bytes, percent)
+    }
+
+    /// The directories that are chosen for the partition's new replicas.
+    pub(crate) fn dirs_of(&self, partition: usize) -> Vec<usize> {
+        self.rows[partition].replicas.iter().filter_map(|node| self.dirs.chosen(partition, *node)).collect()
     }
 
     /// How many moves (−1, 0 or 1) the plan gains by a [`Layout::shift`]; `None` if racks or disks forbid it.
@@ -143,10 +164,7 @@ impl<'a> Layout<'a> {
         let original = unit.holders(&row.original);
         let is_allowed = match unit {
             Unit::Leader => row.replicas.contains(&to),
-            Unit::Replica => {
-                let has_room = self.used_with(partition, to) <= self.nodes[to].low_bytes;
-                has_room && self.keeps_spread(partition, from, to)
-            }
+            Unit::Replica => self.has_room(partition, to, Mark::Low) && self.keeps_spread(partition, from, to),
         };
         is_allowed.then(|| i32::from(original.contains(&from)) - i32::from(original.contains(&to)))
     }
@@ -176,7 +194,8 @@ impl<'a> Layout<'a> {
         assert!(!row.replicas.contains(&node), "a broker has one replica of a partition");
         row.replicas.push(node);
         self.nodes[node].replica_count += 1;
-        self.nodes[node].used_bytes += row.bytes_to_copy(node);
+        self.nodes[node].used_bytes += u128::from(row.bytes_to_copy(node));
+        self.dirs.add(partition, node, row.bytes_to_copy(node));
     }
 
     pub(crate) fn remove(&mut self, partition: usize, node: usize) {
@@ -184,7 +203,8 @@ impl<'a> Layout<'a> {
         assert!(row.replicas.contains(&node), "only a replica can be removed");
         row.replicas.retain(|other| *other != node);
         self.nodes[node].replica_count -= 1;
-        self.nodes[node].used_bytes -= row.bytes_to_copy(node);
+        self.nodes[node].used_bytes -= u128::from(row.bytes_to_copy(node));
+        self.dirs.remove(partition, node, row.bytes_to_copy(node));
     }
 
     /// Takes back all changes of a partition.

@@ -14,6 +14,7 @@
 //! assert_eq!(plan(&cluster, &Goal::rebalance()).moves.len(), 2);
 //! ```
 
+mod dirs;
 mod even;
 pub mod job;
 mod layout;
@@ -24,6 +25,7 @@ mod repair;
 pub mod slices;
 pub mod status;
 
+pub use dirs::{LogDir, PlacedPlan};
 pub use model::{Broker, Cluster, Condition, Disk, Goal, Partition, State, Watermarks};
 pub use outcome::{Move, Obstacle, Plan};
 
@@ -38,7 +40,12 @@ pub fn plan(cluster: &Cluster, goal: &Goal) -> Plan {
 
 /// The same as [`plan`], for a thread that must not stall: see [`slices`].
 pub async fn plan_in_slices(cluster: &Cluster, goal: &Goal, budget: &mut Budget) -> Plan {
-    let mut layout = Layout::new(cluster, budget).await;
+    plan_on_dirs(cluster, &[], goal, budget).await.plan
+}
+
+/// The same as [`plan_in_slices`], and the watermarks also hold for each of `dirs`.
+pub async fn plan_on_dirs(cluster: &Cluster, dirs: &[LogDir], goal: &Goal, budget: &mut Budget) -> PlacedPlan {
+    let mut layout = Layout::new(cluster, dirs, budget).await;
     let mut plan = Plan::default();
 
     // Balancing around a broker that will return would only be undone.
@@ -71,9 +78,13 @@ pub async fn plan_in_slices(cluster: &Cluster, goal: &Goal, budget: &mut Budget)
     leaders.level(0, budget).await;
     leaders.level(1, budget).await;
 
+    let mut placed = PlacedPlan { plan, dirs: Vec::new() };
     for partition in 0..cluster.partitions.len() {
-        plan.moves.extend(layout.to_move(partition));
+        if let Some(step) = layout.to_move(partition) {
+            placed.plan.moves.push(step);
+            placed.dirs.push(layout.dirs_of(partition));
+        }
         budget.spend(10).await;
     }
-    plan
+    placed
 }

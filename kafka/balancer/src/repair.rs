@@ -1,7 +1,7 @@
 //! The moves that a rule demands: replication factors, leaving brokers, racks and full disks. Destinations are chosen greedily here, and
 //! [`even`](crate::even) improves them.
 
-use crate::layout::{Layout, Unit};
+use crate::layout::{Layout, Mark, Unit};
 use crate::slices::Budget;
 use crate::{Condition, Goal, Obstacle, Plan, State};
 
@@ -120,10 +120,9 @@ fn resize(layout: &mut Layout<'_>, partition: usize, factor: usize) -> Result<()
 
     let available = layout.rows[partition].replicas.len() + layout.vacant(partition).count();
     while layout.rows[partition].replicas.len() < factor.min(available) {
-        let fitting =
-            layout.vacant(partition).filter(|it| layout.used_with(partition, *it) <= layout.nodes[*it].high_bytes);
+        let fitting = layout.vacant(partition).filter(|it| layout.has_room(partition, *it, Mark::High));
         let best = fitting.min_by_key(|&node| {
-            let is_tight = layout.used_with(partition, node) > layout.nodes[node].low_bytes;
+            let is_tight = !layout.has_room(partition, node, Mark::Low);
             (layout.in_rack(partition, node), is_tight, layout.nodes[node].replica_count)
         });
         layout.add(partition, best.ok_or_else(|| no_room(layout, partition))?);

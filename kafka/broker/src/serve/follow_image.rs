@@ -2,7 +2,9 @@
 
 use crate::controller::CONTROLLER;
 use crate::controller::elect::is_dispensable;
-use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, diff_of_shard};
+use crate::log_dirs::DirId;
+use crate::metadata::health::DirHealth;
+use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, diff_of_shard, directory_of};
 use crate::metadata::shadow::is_shadow_name;
 use crate::metadata::{Change, MetadataImage, PartitionChange, ShardMap, TopicImage};
 use crate::partition::PartitionKey;
@@ -191,7 +193,17 @@ impl<S: Store> Broker<S> {
         if (may_be_hidden || is_blocked) && !self.partitions.is_adopted(&key) {
             return Home::Offline;
         }
-        let wish = self.dirs.take_wish(topic, key.index);
+        let wish = self.dirs.take_wish(topic, key.index).or_else(|| self.planned_dir(key));
         wish.filter(|dir| !self.partitions.is_cordoned(&self.image, *dir)).map_or(Home::Any, Home::Dir)
+    }
+
+    /// The directory that the balancer has chosen for a replica that it adds. At startup, a crash may have left one elsewhere.
+    fn planned_dir(&self, key: PartitionKey) -> Option<DirId> {
+        let me = self.settings.node_id;
+        let state = self.image.partition(key).filter(|it| self.has_image && it.adding_replicas.contains(&me))?;
+        let planned = directory_of(state, me);
+        let at = self.settings.cluster().directory_ids.iter().position(|id| *id == planned && !id.is_zero())?;
+        let dir = DirId(at.try_into().ok()?);
+        (self.image.broker(me)?.log_dirs.len() > 1 && self.image.health().of(dir) == DirHealth::Healthy).then_some(dir)
     }
 }

@@ -26,9 +26,12 @@ pub(super) struct Mover {
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     /// By the first broker that they keep busy.
-    by_broker: BTreeMap<i32, VecDeque<Move>>,
+    by_broker: BTreeMap<i32, VecDeque<(Move, Dirs)>>,
     bytes: u64,
 }
+
+/// Brokers that get a new replica, each with the id of the log directory that the plan has chosen.
+type Dirs = Vec<(i32, Uuid)>;
 
 /// A reassignment in progress.
 #[derive(Debug)]
@@ -48,10 +51,10 @@ struct Released {
 }
 
 impl Queue {
-    pub(super) fn push(&mut self, step: Move) {
+    pub(super) fn push(&mut self, step: Move, dirs: Dirs) {
         self.bytes = self.bytes.saturating_add(step.copy_bytes());
         let broker = step.added().next().or(step.to.first().copied()).unwrap_or_default();
-        self.by_broker.entry(broker).or_default().push_back(step);
+        self.by_broker.entry(broker).or_default().push_back((step, dirs));
     }
 }
 
@@ -134,8 +137,8 @@ impl Mover {
         let mut budget = MOVES_PER_TICK_MAX;
         for (broker, moves) in &mut queue.by_broker {
             while budget > 0
-                && let Some(step) =
-                    moves.pop_front_if(|it| it.added().chain([*broker]).all(|id| loads.get(&id) < Some(&per_broker)))
+                && let Some((step, dirs)) = moves
+                    .pop_front_if(|(it, _)| it.added().chain([*broker]).all(|id| loads.get(&id) < Some(&per_broker)))
             {
                 budget -= 1;
                 queue.bytes = queue.bytes.saturating_sub(step.copy_bytes());
@@ -148,6 +151,7 @@ impl Mover {
                 plan.remove_manual_move(&old);
                 match plan.reassign(&old, &step.to).and_then(|()| Ok(plan.partition(old.topic_id, step.index)?)) {
                     Ok(new) => {
+                        assign_dirs(plan, &new, dirs);
                         let running = Running::new(&new, step.size_bytes);
                         running.busy.iter().for_each(|id| *loads.entry(*id).or_default() += 1);
                         self.running.push(running);
@@ -170,6 +174,15 @@ impl Mover {
         self.stall = (reverted == 0 && !is_done)
             .then(|| "reverting the remaining reassignments would go below min.insync.replicas".to_owned());
         is_done
+    }
+}
+
+/// The brokers create the new replicas in these directories. One that has failed since the survey is left to its broker to replace.
+fn assign_dirs(plan: &mut Plan, state: &PartitionImage, dirs: Dirs) {
+    for (broker, dir) in dirs {
+        if plan.image().broker(broker).is_some_and(|it| it.log_dirs.contains(&dir)) {
+            _ = plan.assign_directory(broker, state.topic_id, state.partition_id, dir);
+        }
     }
 }
 

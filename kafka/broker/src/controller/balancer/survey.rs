@@ -3,8 +3,9 @@
 use super::mover::{Mover, Queue, Running};
 use super::{Inputs, Measurement, is_moving};
 use crate::metadata::MetadataImage;
+use crate::metadata::image::directory_of;
 use balancer::slices::{Budget, Sliced};
-use balancer::{Broker, Cluster, Condition, Disk, Goal, Obstacle, Partition, State};
+use balancer::{Broker, Cluster, Condition, Disk, Goal, LogDir, Obstacle, Partition, PlacedPlan, State};
 use protocol::Uuid;
 use protocol::messages::DescribeLogDirsResponse;
 use rustc_hash::FxHashMap;
@@ -16,6 +17,8 @@ pub(super) struct Survey {
     awaited: Vec<i32>,
     /// Of the brokers that responded.
     disks: FxHashMap<i32, Option<Disk>>,
+    /// The open log directories of the brokers that have several, each with its id if that is known.
+    dirs: Vec<(LogDir, Option<Uuid>)>,
     /// The largest replica, by topic and partition.
     sizes: FxHashMap<Uuid, Vec<u64>>,
 }
@@ -66,6 +69,7 @@ impl Survey {
         };
 
         self.disks.insert(of.broker, Disk::of(response.results.iter().map(|dir| (dir.total_bytes, dir.usable_bytes))));
+        self.record_dirs(image, of.broker, response);
         for reported in response.results.iter().flat_map(|dir| &dir.topics) {
             let Some(topic) = image.topic(&reported.name) else { continue };
             let sizes = self.sizes.entry(topic.id).or_default();
@@ -78,9 +82,25 @@ impl Survey {
         }
     }
 
+    fn record_dirs(&mut self, image: &MetadataImage, broker: i32, response: &DescribeLogDirsResponse<'_>) {
+        let online = Vec::from_iter(response.results.iter().filter(|dir| dir.error_code == 0));
+        if online.len() < 2 {
+            return;
+        }
+
+        // The response has paths and the registration has ids. Ringlog lists both in the order of `log.dirs`; Kafka does not.
+        let ids = image.broker(broker).map(|it| &it.log_dirs);
+        let ids = ids.filter(|ids| image.is_ringlog(broker) && ids.len() == online.len());
+        for (at, dir) in online.iter().enumerate().filter(|(_, dir)| !dir.is_cordoned) {
+            if let Some(disk) = Disk::of([(dir.total_bytes, dir.usable_bytes)]) {
+                self.dirs.push((LogDir { broker, disk }, ids.map(|ids| ids[at])));
+            }
+        }
+    }
+
     /// Everything that grows with the partition count happens in the slices.
     pub(super) fn plan(
-        self,
+        mut self,
         image: MetadataImage,
         inputs: &Inputs,
         mover: &Mover,
@@ -100,18 +120,25 @@ impl Survey {
         Sliced::new(async move {
             let budget = &mut Budget::default();
             let running = self.add_partitions(&image, &mut cluster, budget).await;
-            let plan = balancer::plan_in_slices(&cluster, &goal, budget).await;
+            let dirs = Vec::from_iter(self.dirs.iter().map(|(dir, _)| *dir));
+            let PlacedPlan { plan, dirs: chosen, .. } = balancer::plan_on_dirs(&cluster, &dirs, &goal, budget).await;
 
             let mut queue = Queue::default();
-            for step in plan.moves {
-                queue.push(step);
+            for (step, chosen) in plan.moves.into_iter().zip(chosen) {
+                let ids = chosen.into_iter().filter_map(|at| Some((dirs[at].broker, self.dirs[at].1?)));
+                queue.push(step, ids.collect());
                 budget.spend(5).await;
             }
             Planned { queue, running, refusal: plan.refusal, shortfall: plan.shortfall }
         })
     }
 
-    async fn add_partitions(&self, image: &MetadataImage, cluster: &mut Cluster, budget: &mut Budget) -> Vec<Running> {
+    async fn add_partitions(
+        &mut self,
+        image: &MetadataImage,
+        cluster: &mut Cluster,
+        budget: &mut Budget,
+    ) -> Vec<Running> {
         let mut running = Vec::new();
         for topic in image.topics() {
             let sizes = self.sizes.get(&topic.id).map_or(&[][..], Vec::as_slice);
@@ -123,6 +150,12 @@ impl Survey {
                     running.push(Running::new(state, size_bytes));
                     for broker in cluster.brokers.iter_mut().filter(|it| state.removing_replicas.contains(&it.id)) {
                         broker.releasing_bytes = broker.releasing_bytes.saturating_add(size_bytes);
+                    }
+                    for (dir, id) in self.dirs.iter_mut().filter(|(dir, _)| state.adding_replicas.contains(&dir.broker))
+                    {
+                        if *id == Some(directory_of(state, dir.broker)) {
+                            dir.disk.used_bytes = dir.disk.used_bytes.saturating_add(size_bytes);
+                        }
                     }
                 }
 

@@ -6,6 +6,7 @@ use crate::admin::log_dirs::{self, LogDir};
 use crate::admin::topics::read;
 use crate::{Client, Error};
 use balancer::job::{JOB, Job};
+use balancer::slices::{Budget, Sliced};
 use balancer::status::Status;
 use balancer::{Broker, Cluster, Condition, Disk, Partition, Plan, State};
 use protocol::ErrorCode;
@@ -39,7 +40,11 @@ pub fn preview(client: &mut Client, picture: &mut Picture, status: &Status, job:
     });
     let cluster =
         Cluster { brokers: brokers.collect(), partitions: partitions(picture, &dirs), watermarks: status.watermarks };
-    Ok(balancer::plan(&cluster, &job.goal()))
+    let disks = Vec::from_iter(dirs.iter().filter_map(|dir| {
+        Some(balancer::LogDir { broker: dir.broker, disk: Disk::of(dir.total_bytes.zip(dir.usable_bytes))? })
+    }));
+    let (goal, budget) = (job.goal(), &mut Budget::default());
+    Ok(Sliced::new(balancer::plan_on_dirs(&cluster, &disks, &goal, budget)).finish().plan)
 }
 
 fn partitions(picture: &Picture, dirs: &[LogDir]) -> Vec<Partition> {

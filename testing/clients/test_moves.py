@@ -1,5 +1,6 @@
 """Jobs of the balancer beside an operator's own assignments, and on brokers with several disks."""
 import contextlib
+import itertools
 import shutil
 
 import needs
@@ -116,3 +117,20 @@ def test_a_job_plans_with_the_free_bytes_of_each_disk(tmp_path):
         run(cluster, "cluster decommission 3 --throttle none")
         assert counts(disks, "t") == [1, 3]
         assert all(shutil.disk_usage(disk).free > 10 << 20 for disk in disks)
+
+
+@pytest.mark.full
+def test_new_partitions_avoid_a_disk_that_is_much_fuller(tmp_path):
+    with jbod(tmp_path, [80, 1]) as (cluster, disks):
+        names = (f"t{index}" for index in itertools.count())
+
+        def placed():
+            cluster.create(topic := next(names), 4, -1, replica_assignment=[[2]] * 4)
+            # A partition gets its directory with its first record.
+            assert [cluster.write(topic, [b"x"], partition) for partition in range(4)] == [[]] * 4
+            return wait_for(lambda: sum(found := counts(disks, topic)) == 4 and found)
+
+        # The broker measures its disks once a second.
+        wait_for(lambda: placed() == [0, 4], every=1)
+        (disks[0] / "ballast").unlink()
+        wait_for(lambda: placed()[0] > 0, every=1)

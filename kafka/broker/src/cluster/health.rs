@@ -5,6 +5,7 @@
 
 use crate::io::Timer;
 use crate::log_dirs::{DirId, LogDir, Volume};
+use crate::metadata::health::FREE_STEP_PERCENT;
 pub use crate::metadata::health::{DirHealth, NodeHealth};
 
 const PROBE_INTERVAL_MS: u64 = 1_000;
@@ -67,6 +68,8 @@ struct Watched {
     warn_ms: u64,
     /// The free bytes at the last probe, and its time.
     last_free: (u64, u64),
+    /// See [`NodeHealth::free_percents`].
+    free_percent: Option<u8>,
     /// When the current run of failed probes began.
     failing_since_ms: Option<u64>,
 }
@@ -90,7 +93,8 @@ impl Watchdog {
     /// The health of a node as far as its disks decide it.
     pub(crate) fn health(&self) -> NodeHealth {
         let is_slow = self.dirs.iter().any(|dir| dir.latency_ms >= SLOW_MS);
-        NodeHealth { dirs: self.dirs().collect(), is_slow, ..NodeHealth::default() }
+        let free_percents = self.dirs.iter().filter(|_| self.dirs.len() > 1).map(|dir| dir.free_percent).collect();
+        NodeHealth { dirs: self.dirs().collect(), free_percents, is_slow, ..NodeHealth::default() }
     }
 
     /// How long a flush takes in the slowest directory. A probe in flight counts with its age.
@@ -140,6 +144,8 @@ impl Watchdog {
         let is_full = match result {
             Probed::Written(volume) => {
                 let reserve = volume.reserve_bytes();
+                let percent = (u128::from(volume.usable_bytes) * 100).checked_div(volume.total_bytes.into());
+                dir.free_percent = percent.map(|it| it.min(100) as u8 / FREE_STEP_PERCENT * FREE_STEP_PERCENT);
 
                 // The next probe comes before half of the free space is gone, so that fast producers do not overrun the reserve.
                 let (free_before, then_ms) = std::mem::replace(&mut dir.last_free, (volume.usable_bytes, now_ms));

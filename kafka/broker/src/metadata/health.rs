@@ -3,6 +3,9 @@
 use crate::log_dirs::DirId;
 use protocol::sickness::Sickness;
 
+/// Every change of the health is published to all shards, so free space is given in coarse steps.
+pub(crate) const FREE_STEP_PERCENT: u8 = 5;
+
 /// The state of one log directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -24,6 +27,8 @@ pub enum DirHealth {
 pub struct NodeHealth {
     /// By position in `log.dirs`.
     pub dirs: Vec<DirHealth>,
+    /// The free space of each directory's volume, rounded down to [`FREE_STEP_PERCENT`]. Empty with a single directory.
+    pub(crate) free_percents: Vec<Option<u8>>,
     /// No controller has responded to its heartbeats for longer than its session lasts.
     pub has_lost_controller: bool,
     /// Recent flushes were slow in some directory.
@@ -40,6 +45,14 @@ impl NodeHealth {
     /// The state of one directory.
     pub fn of(&self, dir: DirId) -> DirHealth {
         self.dirs.get(usize::from(dir.0)).copied().unwrap_or_default()
+    }
+
+    /// Those of the `open` directories that have less than half the emptiest one's share of free space.
+    pub(crate) fn crowded(&self, open: &[DirId]) -> Vec<DirId> {
+        let free = |dir: &DirId| self.free_percents.get(usize::from(dir.0)).copied().flatten();
+        let most = open.iter().filter_map(free).max().unwrap_or(0);
+        // Two directories on one volume can differ by a step, since they are not probed at the same time.
+        open.iter().copied().filter(|dir| free(dir).is_some_and(|it| 2 * it + FREE_STEP_PERCENT < most)).collect()
     }
 
     /// Whether this cause holds.

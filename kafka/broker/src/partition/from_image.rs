@@ -50,8 +50,11 @@ impl<S: Store> Partitions<S> {
         self.store.set_move_rate(rate.and_then(|rate| rate.parse().ok()));
 
         let (dirs, health) = ((0..).map(DirId).take(self.settings.log_dirs.len()), image.health());
-        let cordoned: Vec<DirId> =
+        let mut cordoned: Vec<DirId> =
             dirs.clone().filter(|dir| self.is_cordoned(image, *dir) || health.of(*dir) != DirHealth::Healthy).collect();
+        let open = dirs.clone().filter(|dir| self.settings.is_for_partitions(dir.0.into()) && !cordoned.contains(dir));
+        let open = Vec::from_iter(open);
+        cordoned.extend(health.crowded(&open));
         for dir in dirs.filter(|dir| health.of(*dir) == DirHealth::Failed) {
             self.store.take_offline(dir);
         }

@@ -313,6 +313,9 @@ impl<S: Store> Broker<S> {
         if self.image.health() != old.health() || self.image.controller_address() != old.controller_address() {
             self.partitions.wants_review = true;
         }
+        if self.image.health().free_percents != old.health().free_percents {
+            self.partitions.configure_log_dirs(&self.image);
+        }
         if self.image.health().dirs != old.health().dirs {
             self.partitions.configure_log_dirs(&self.image);
             if old.health().dirs.iter().chain(&self.image.health().dirs).any(|dir| *dir != DirHealth::Healthy) {

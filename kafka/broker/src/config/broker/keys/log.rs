@@ -32,7 +32,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
         RECOVERY,
         "How long a broker that cannot report a failed log directory to the controller waits before it stops.",
     ),
-    list("log.dirs", None, Any, Fixed).used("Log directories; new partitions go to the emptiest."),
+    list("log.dirs", None, Any, Fixed).used("Log directories; new partitions are spread over those that are not much fuller than the emptiest."),
     long("log.flush.interval.messages", Some("9223372036854775807"), Min(1), Cluster).used(
         "Maximum number of records between flushes, for topics without a flush.messages. Any value enables fsync \
          before each acknowledgement.",

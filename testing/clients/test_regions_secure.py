@@ -70,3 +70,31 @@ def test_a_link_with_its_own_user_and_the_least_permissions(tmp_path):
         west.run("produce", "t", stdin=b"2\n")
         assert west.run("consume", "t", "--group", "g", "--exit").out == b"2\n"
         wait_for(lambda: sorted(east.run("consume", "t", "--exit").out.split()) == [b"1", b"2"])
+
+
+def test_a_replicated_user_logs_in_after_a_switchover(tmp_path):
+    east, west = SecureRegion(tmp_path / "east"), SecureRegion(tmp_path / "west")
+    with east.running(), west.running():
+        (tmp_path / "both.pem").write_text("".join((it.folder / "ca.pem").read_text() for it in (east, west)))
+    settings = [f"listener.name.sasl_ssl.ssl.truststore.location={tmp_path / 'both.pem'}", f"region.sasl.jaas.config={LOGIN}",
+                "region.replicate=acls,users,quotas"]
+    options = [word for setting in settings for word in ("--override", setting)]
+
+    with east.running(*options), west.running(*options):
+        for region in (east, west):
+            region.add_user()
+            region.allow("--cluster --operation ClusterAction --operation DescribeConfigs --operation AlterConfigs --operation Describe")
+            region.allow("--topic * --operation Describe --operation DescribeConfigs")
+            region.allow("--group * --transactional-id * --operation Describe")
+        east.run("produce", "t", stdin=b"1\n")
+        west.run("region", "add", "--from", east.address, "--from-config", east.admin)
+        east.run("kafka-configs", "--alter", "--user", "app", "--add-config", "SCRAM-SHA-512=[password=app-secret]")
+        east.run("acls", "allow", "app", "read", "--topic", "t")
+        wait_for(lambda: b"User:app" in west.run("kafka-acls", "--list").out)
+
+        # Each region's administrator still has its own password.
+        west.run("region", "switchover", "--from-config", east.admin)
+        app = west.folder / "app.properties"
+        login = LOGIN.replace('"link"', '"app"').replace('"secret"', '"app-secret"')
+        app.write_text(f"{west.admin.read_text()}\nsasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config={login}\n")
+        assert ours("consume", "t", "--exit", "-b", west.address, "--command-config", app).out == b"1\n"

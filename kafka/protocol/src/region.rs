@@ -9,6 +9,8 @@ use crate::batch::Marker;
 pub const RESOURCE_TYPE: i8 = 70;
 /// The resource that lists changed topics to a follower region.
 pub const CATALOG: &str = "catalog";
+/// The resource that gives a follower region the primary's group settings, ACLs, users and quotas.
+pub const CLIENTS: &str = "clients";
 /// The resource by which a follower's controller sends its [`Report`] to the primary's.
 pub const REPORT: &str = "report";
 /// The resource that returns the active controller's reports: its own in a follower, its followers' in a primary.

@@ -16,6 +16,7 @@ mod place;
 mod reassign;
 pub mod rebuild;
 mod region;
+mod region_clients;
 mod reports;
 pub(crate) mod single_node;
 mod summary;
@@ -28,6 +29,7 @@ pub(crate) use inherited::passed_over;
 pub(crate) use internal::defaults as internal_defaults;
 pub(super) use manual_moves::{ManualMoves, is_moving};
 pub(crate) use region::PeerTopic;
+pub(crate) use region_clients::{PeerClients, Scope};
 pub use single_node::{min_isr_batch, shared_image};
 pub use takeover::{FoundTopic, TakeOver, first_image, listed};
 

@@ -16,7 +16,9 @@ use protocol::{Str, Uuid};
 use security::acl::{Operation, Resource};
 use std::collections::{BTreeMap, BTreeSet};
 
-const BUCKETS: usize = 64;
+pub(super) const BUCKETS: usize = 64;
+/// The seed of a [`hash`] that continues no other.
+pub(super) const FNV_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
 /// The digest of a topic for which the follower lacks a permission.
 pub(super) const DENIED: u64 = 0;
 
@@ -24,7 +26,7 @@ pub(super) const DENIED: u64 = 0;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Catalog {
     pub(super) cluster_id: String,
-    version: i64,
+    pub(super) version: i64,
     /// The follower lacks DESCRIBE both on the cluster and on all groups, so ListGroups silently omits groups.
     pub(super) is_undescribed: bool,
     /// The primary's [round](super::rounds), or 0.
@@ -108,7 +110,7 @@ pub(crate) fn respond(image: &MetadataImage, access: Access<'_>, request: &[Str<
 /// A digest of the replicated settings that topics inherit from the broker.
 pub(super) fn defaults_digest(image: &MetadataImage) -> u64 {
     let (keys, none) = (RETENTION_KEYS.into_iter().filter_map(crate::config::topic::find), Default::default());
-    keys.fold(0xcbf2_9ce4_8422_2325, |digest, key| hash(digest, image.layers().topic_value(key, &none).0.as_bytes()))
+    keys.fold(FNV_BASIS, |digest, key| hash(digest, image.layers().topic_value(key, &none).0.as_bytes()))
 }
 
 fn changed_buckets(topics: &[(Uuid, u64, &str)], request: &[Str<'_>]) -> Vec<String> {
@@ -133,7 +135,7 @@ fn bucket_digests(topics: impl Iterator<Item = (Uuid, u64)>) -> [u64; BUCKETS] {
 }
 
 /// FNV-1a, with a terminator that UTF-8 never contains.
-fn hash(seed: u64, bytes: &[u8]) -> u64 {
+pub(super) fn hash(seed: u64, bytes: &[u8]) -> u64 {
     bytes.iter().chain(&[0xff]).fold(seed, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
 

@@ -162,6 +162,7 @@ impl Region {
                     self.duties.lead.due_ms = cx.now.mono_ms + POLL_AGAIN_MS;
                 }
                 self.create_shadows(cx, peers_role);
+                self.copy_clients(cx);
                 let refused = self.duties.topics.problems().next();
                 let yields = "the other region is read-only, and waits for this one's promotion. `ringlog region switchover` here \
                               ends that; there, it takes records again";

@@ -1,10 +1,11 @@
 //! A cluster as one of two regions. Each shard of a follower asks where its peer's partitions are led, and [fetchers](crate::fetcher)
-//! copy them. The active controller does the rest: roles ([`lead`], [`promotion`]), [`topics`], group [`offsets`], the status [`report`],
-//! and a failover's consistent [`cut`].
+//! copy them. The active controller does the rest: roles ([`lead`], [`promotion`]), [`topics`], group [`offsets`], the settings of
+//! [`clients`], the status [`report`], and a failover's consistent [`cut`].
 
 mod baseline;
 pub(crate) mod catalog;
 mod checkpoint;
+pub(crate) mod clients;
 pub(crate) mod context;
 mod cut;
 mod lead;
@@ -74,6 +75,8 @@ pub(crate) enum RegionEvent {
 pub(crate) enum Duty {
     /// The peer's own settings and those of these topics, by the cluster id that it had.
     Settings(String, BTreeMap<String, Uuid>),
+    /// With the primary's metadata version that prompted it.
+    Clients(i64),
     Promotion,
     Depose,
     Sample(sample::Asked),
@@ -95,6 +98,7 @@ struct Duties {
     lead: lead::Lead,
     promotion: Option<promotion::Promotion>,
     topics: topics::TopicSync,
+    clients: clients::ClientSync,
     sampler: sample::Sampler,
     sample: Option<sample::Sample>,
     offsets: offsets::OffsetCopy,
@@ -334,6 +338,7 @@ impl Region {
             RegionCall::Look(at) => self.looked(cx, &at, outcome),
             RegionCall::Duty(run, _) if run != duties.run || duties.is_outdated => {}
             RegionCall::Duty(_, Duty::Settings(id, topics)) => self.settings_answered(cx, &id, &topics, outcome),
+            RegionCall::Duty(_, Duty::Clients(version)) => self.clients_answered(cx, version, outcome),
             RegionCall::Duty(_, Duty::Promotion) => self.peer_quorum_answered(cx, outcome),
             RegionCall::Duty(_, Duty::Depose) => self.depose_answered(cx, outcome),
             RegionCall::Duty(_, Duty::Sample(asked)) => self.sample_answered(cx, asked, outcome),

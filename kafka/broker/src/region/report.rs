@@ -74,11 +74,13 @@ impl Duties {
         report.offsets_lag_ms = age(self.offsets.applied_ms);
         report.round = image.baselines().map(|_| self.offsets.round);
         report.notes.clone_from(&self.offsets.notes);
+        report.notes.extend(self.clients.note());
 
         let trouble = image.region_value(TROUBLE).filter(|text| !text.is_empty());
         let of_groups = self.sample.iter().flat_map(|sample| &sample.problems).chain(&self.offsets.problems).cloned();
         report.problems.extend(trouble.map(str::to_owned));
-        for text in self.topics.problems().chain(of_groups).chain(self.shadow_problem.clone()) {
+        let of_clients = self.clients.problems.iter().cloned();
+        for text in self.topics.problems().chain(of_groups).chain(of_clients).chain(self.shadow_problem.clone()) {
             if report.problems.len() == PROBLEMS_MAX {
                 break;
             }

@@ -93,6 +93,14 @@ impl Credentials {
         }
     }
 
+    /// The user name of PLAIN or SCRAM.
+    pub fn user(&self) -> Option<&str> {
+        match &self.0 {
+            Proof::Plain { user, .. } | Proof::Scram { user, .. } => Some(user),
+            Proof::Bearer(_) => None,
+        }
+    }
+
     /// The user of SCRAM that it is, as a server would keep it; slow.
     pub fn as_user(&self) -> Option<(String, Salted)> {
         let Proof::Scram { hash, user, password, is_token: false, .. } = &self.0 else { return None };

@@ -91,6 +91,7 @@ impl Plan {
             let message = format!("Its names have more than {CLIENT_RECORD_BYTES_MAX} bytes together");
             return Err(Rejection::new(ErrorCode::InvalidRequest, message));
         }
+        self.check_region_clients(&records)?;
         records.into_iter().for_each(|record| self.push(record));
         Ok(())
     }

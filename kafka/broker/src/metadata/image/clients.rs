@@ -45,7 +45,7 @@ impl Clients {
     }
 
     /// Takes a record; those of other kinds change nothing.
-    pub(super) fn apply(&mut self, record: &MetadataRecord<'_>) {
+    pub(crate) fn apply(&mut self, record: &MetadataRecord<'_>) {
         match record {
             MetadataRecord::ClientQuota(quota) => {
                 let parts = quota

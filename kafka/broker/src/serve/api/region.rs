@@ -5,7 +5,7 @@
 
 use super::description::Entry;
 use crate::controller::plan::Rejection;
-use crate::region::catalog;
+use crate::region::{catalog, clients};
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Header, Origin, Store};
 use balancer::status::{RESOURCE_NAME as BALANCER, STALLED_PREFIX};
@@ -13,7 +13,7 @@ use protocol::ErrorCode;
 use protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
 };
-use protocol::region::{CATALOG, REPORT, RESOURCE_TYPE, STATUS};
+use protocol::region::{CATALOG, CLIENTS, REPORT, RESOURCE_TYPE, STATUS};
 use security::acl::Operation;
 
 pub(super) fn is_for_controller(body: &DescribeConfigsRequest<'_>) -> bool {
@@ -67,6 +67,7 @@ pub(super) fn describe<'a, S: Store>(
     let lines = resource.configuration_keys.as_deref().unwrap_or_default();
     let lines = match name {
         CATALOG => catalog::respond(&broker.image, access, lines),
+        CLIENTS => clients::respond(&broker.image, lines),
         STATUS => broker.region_reports().iter().flat_map(|report| report.encode(usize::MAX)).collect(),
         REPORT if request.client.is_at_controller => {
             broker.cluster.region.receive_report(&broker.image, broker.now, lines);

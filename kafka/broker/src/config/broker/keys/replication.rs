@@ -1,10 +1,13 @@
 //! Keys about what brokers of a cluster do for each other.
 
-use super::{BrokerKey, boolean, int, long, password, string};
+use super::{BrokerKey, boolean, int, list, long, password, string};
 use crate::config::broker::Scope::{Cluster, Fixed};
 use crate::config::broker::why::{CONTROLLED, PEERS};
-use crate::config::region::{CUT, GENERATION, PEER, PEER_BROKERS, PEER_ID, ROLE, RegionRole, TROUBLE};
-use crate::config::value::Rule::{Any, Min, OneOf};
+use crate::config::region::{
+    CUT, GENERATION, LOCAL_PRINCIPALS, PEER, PEER_BROKERS, PEER_ID, REPLICATE, REPLICATED_KINDS, ROLE, RegionRole,
+    TROUBLE,
+};
+use crate::config::value::Rule::{Any, AnyOf, Min, OneOf};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     boolean("auto.leader.rebalance.enable", Some("true"), Any, Fixed)
@@ -24,12 +27,16 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Ringlog only: the progress or outcome of a region failover's consistent cut. The controller and `ringlog region` set it."),
     int(GENERATION, Some("0"), Min(0), Cluster)
         .used("Ringlog only: incremented when a region starts to follow another. The controller sets it for all brokers."),
+    string(LOCAL_PRINCIPALS, Some(""), Any, Fixed)
+        .used("Ringlog only: principals, separated by semicolons, whose users, ACLs and quotas each region keeps to itself. Super users and those with CLUSTER_ACTION are always local."),
     string(PEER, None, Any, Cluster)
         .used("Ringlog only: brokers of the other region. `ringlog region` sets it for all brokers."),
     string(PEER_BROKERS, None, Any, Cluster)
         .used("Ringlog only: the other region's brokers, as discovered through region.peer. The controller sets it."),
     string(PEER_ID, None, Any, Cluster)
         .used("Ringlog only: the cluster id of the other region. `ringlog region` sets it for all brokers."),
+    list(REPLICATE, Some(""), AnyOf(&REPLICATED_KINDS), Fixed)
+        .used("Ringlog only: which of acls, users and quotas a follower region copies from its primary. Set it on all nodes of both regions."),
     string(ROLE, None, OneOf(&RegionRole::WORDS), Cluster)
         .used("Ringlog only: this cluster's role in cross-region replication. `ringlog region` sets it for all brokers."),
     password("region.sasl.jaas.config", None, Any, Fixed)

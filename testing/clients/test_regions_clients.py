@@ -1,0 +1,70 @@
+"""Group settings follow to a second region, and ACLs, users and quotas can. A switchover names what still differs."""
+import pytest
+from ours import ours, wait_for
+from test_regions import Region, regions
+
+pytestmark = pytest.mark.ours
+#: The tests and the nodes are all anonymous.
+AUTHORIZED = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
+
+
+def run(region, text, code=0):
+    return ours(*text.split(), "--bootstrap-server", region.all, code=code)
+
+
+def alter(region, entity, change, code=0):
+    return run(region, f"kafka-configs --alter {entity} {change}", code)
+
+
+def described(region, entity):
+    return run(region, f"kafka-configs --describe {entity}", None).out.decode()
+
+
+def group(name):
+    return f"--entity-type groups --entity-name {name}"
+
+
+def test_group_settings_follow_and_the_followers_own_groups_keep_theirs(tmp_path):
+    with regions(tmp_path, 1, 1, **{"group.consumer.max.session.timeout.ms": 900_000}) as (first, second):
+        alter(first, group("workers"), "--add-config share.isolation.level=read_committed")
+        alter(second, group("local"), "--add-config share.auto.offset.reset=earliest")
+        second.region("add", "--from", first.all)
+        wait_for(lambda: "read_committed" in described(second, group("workers")))
+
+        alter(first, group("workers"), "--delete-config share.isolation.level")
+        alter(first, group("slow"), "--add-config consumer.session.timeout.ms=800000")
+        wait_for(lambda: b'the settings of group "slow" do not follow' in second.region("status", code=None).out)
+        wait_for(lambda: "read_committed" not in described(second, group("workers")))
+        assert "earliest" in described(second, group("local"))
+
+
+def test_acls_users_and_quotas_follow_if_both_regions_agree(tmp_path):
+    everything = {**AUTHORIZED, "region.replicate": "acls,users,quotas", "region.local.principals": "User:ops"}
+    with Region(tmp_path, "first", 1, **AUTHORIZED) as first, Region(tmp_path, "second", 1, **everything) as second:
+        alter(first.start(), "--user alice", "--add-config SCRAM-SHA-512=[password=secret]")
+        alter(first, "--user alice", "--add-config producer_byte_rate=12345")
+        run(first, "acls allow alice read --topic orders")
+        for user in ("stale", "ops", "link"):
+            alter(second.start(), f"--user {user}", "--add-config SCRAM-SHA-256=[password=secret]")
+            run(second, f"acls allow {user} {'cluster-action' if user == 'link' else 'describe'} --cluster")
+
+        def state():
+            return described(second, "--entity-type users") + run(second, "kafka-acls --list").out.decode()
+
+        second.region("add", "--from", first.all)
+        wait_for(lambda: b"users do not follow: both regions must" in second.region("status", code=None).out)
+        assert "alice" not in state() and "stale" in state()
+
+        first[1].stop()
+        first[1].configure({**first.settings, **everything})
+        first.start()
+        wait_for(lambda: all(text in state() for text in ("SCRAM-SHA-512", "12345", "User:alice")) and "stale" not in state())
+        assert all(f"User:{user}" in state() and f"'{user}'" in state() for user in ("ops", "link"))
+        assert "make the change there" in run(second, "acls allow bob read --topic orders", 1).err
+        run(second, "acls allow ops read --topic orders")
+
+        run(first, "kafka-acls --remove --force --allow-principal User:alice --operation Read --topic orders")
+        alter(first, "--user alice", "--delete-config SCRAM-SHA-512")
+        alter(first, "--user alice", "--delete-config producer_byte_rate")
+        wait_for(lambda: "alice" not in state())
+        wait_for(lambda: second.region("status", code=None).code == 0)

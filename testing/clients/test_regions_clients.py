@@ -68,3 +68,26 @@ def test_acls_users_and_quotas_follow_if_both_regions_agree(tmp_path):
         alter(first, "--user alice", "--delete-config producer_byte_rate")
         wait_for(lambda: "alice" not in state())
         wait_for(lambda: second.region("status", code=None).code == 0)
+
+
+@pytest.mark.full
+def test_a_switchover_names_what_still_differs(tmp_path):
+    with Region(tmp_path, "first", 1, **AUTHORIZED) as first, Region(tmp_path, "second", 1) as second:
+        alter(first.start(), "--user alice", "--add-config SCRAM-SHA-512=[password=secret]")
+        run(first, "acls allow alice read --topic orders")
+        run(first, "configs set broker default message.max.bytes=2000000")
+        for region, rate in ((first, 1000), (second.start(), 2000)):
+            alter(region, "--user alice", f"--add-config producer_byte_rate={rate}")
+        alter(second, group("local"), "--add-config share.auto.offset.reset=earliest")
+        alter(first, group("workers"), "--add-config share.isolation.level=read_committed")
+        second.region("add", "--from", first.all)
+        wait_for(lambda: "read_committed" in described(second, group("workers")))
+
+        notices = second.region("switchover").err
+        for text in ['only this region has group "local": setting share.auto.offset.reset=earliest',
+                     "only the other region has ACL ALLOW User:alice READ on LITERAL TOPIC orders from *",
+                     "only the other region has user alice with SCRAM-SHA-512",
+                     "user alice: quota producer_byte_rate is 2000 here and 1000 there",
+                     "only the other region has broker default message.max.bytes=2000000"]:
+            assert text in notices
+        assert "workers" not in notices and "could not be compared" not in notices

@@ -1,6 +1,7 @@
 //! `ringlog region`: a cluster that follows another one. The commands set the cluster's `region.*` keys, and watch what its controller
 //! and its partitions' leaders make of them.
 
+mod client_settings;
 mod cut;
 mod failover;
 mod primary;

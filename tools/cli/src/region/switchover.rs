@@ -3,7 +3,7 @@
 use super::failover::FORCE;
 use super::state::{self, PEER, PEER_ID, ROLE, State};
 use super::verify::{self, Differences, Tolerance};
-use super::{PATIENCE, PAUSE, watch};
+use super::{PATIENCE, PAUSE, client_settings, watch};
 use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 const CONFIRM: Duration = Duration::from_secs(1);
 /// The follower may report an obstacle for this long after the operator has removed it.
 const STALE: Duration = Duration::from_secs(2);
+/// How long a recent change of group settings, ACLs, users or quotas gets to follow.
+const FOLLOW: Duration = Duration::from_secs(2);
 /// Differences that are printed.
 const SHOWN_MAX: usize = 10;
 
@@ -23,6 +25,7 @@ pub(super) fn run(client: &mut Client, primary: &mut Client, tolerance: Toleranc
         // An interrupted run has left both regions read-only.
         if before.yields() { give_back(primary, &failure) } else { refusal(&failure).hint("nothing was changed") }
     })?;
+    let differences = compare_client_settings(client, primary);
 
     let own: Vec<String> = here.brokers.iter().map(|broker| broker.address.to_string()).collect();
     let values = [(ROLE, "yielding"), (PEER, &own.join(",")), (PEER_ID, here.id.as_deref().unwrap_or_default())];
@@ -36,7 +39,7 @@ pub(super) fn run(client: &mut Client, primary: &mut Client, tolerance: Toleranc
     let after = State::of(primary);
     after.iter().try_for_each(|after| check_no_third(after, here.id.as_deref()))?;
     let equal = equal.and_then(|equal| after.map(|_| equal)).map_err(|failure| give_back(primary, &failure))?;
-    equal.notices.iter().for_each(|notice| io.notice(notice));
+    equal.notices.iter().chain(&differences).for_each(|notice| io.notice(notice));
 
     state::set(client, &[(ROLE, "promoted")])
         .map_err(|failure| failure.hint("both regions may be read-only; run this command again"))?;
@@ -88,6 +91,18 @@ fn preflight(client: &mut Client, primary: &mut Client, tolerance: Tolerance) ->
             return [client, primary].into_iter().try_for_each(verify::check_settings_readable);
         } else if begun.elapsed() > STALE {
             return Err(listed(&obstacles));
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
+/// Runs while the primary still takes records. Differences may be permanent, so it waits only briefly for them to go.
+fn compare_client_settings(client: &mut Client, primary: &mut Client) -> Vec<String> {
+    let begun = Instant::now();
+    loop {
+        let differences = client_settings::compare_replicable(client, primary);
+        if differences.is_empty() || begun.elapsed() > FOLLOW {
+            return [differences, client_settings::compare_local(client, primary)].concat();
         }
         std::thread::sleep(PAUSE);
     }

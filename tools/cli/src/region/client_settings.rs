@@ -1,0 +1,143 @@
+//! Compares what clients depend on besides topics: group settings, ACLs, users, quotas, broker defaults and feature levels.
+//!
+//! A difference may be intended, so it does not stop a switchover. No API reveals whether two users have the same password.
+
+use crate::client::{Client, Error};
+use client::admin::configs::resource::Kind;
+use client::admin::{acls, region, users};
+use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
+use protocol::messages::describe_configs::DescribeConfigsResource;
+use protocol::messages::{DescribeClientQuotasRequest, DescribeConfigsRequest, ListConfigResourcesRequest};
+use security::printable;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Differences of each kind that are named.
+const SHOWN_MAX: usize = 20;
+/// Groups per request.
+const BATCH: usize = 200;
+/// Kafka's number for the source of a group's own setting.
+const GROUP_SOURCE: i8 = 8;
+/// Broker defaults that hold one cluster's own state.
+const STATE_PREFIXES: [&str; 6] = ["region.", "balancer.", "ringlog.", "zookeeper.", "maintenance.", "decommissioned."];
+/// The features that decide which APIs clients can use.
+const FEATURES: [&str; 4] = ["group.version", "share.version", "streams.version", "transaction.version"];
+
+/// Values by a name that says what they are. An ACL has an empty value.
+type Items = BTreeMap<String, String>;
+type Read = fn(&mut Client) -> Result<Items, Error>;
+
+/// The differences among the kinds that can be replicated.
+pub(super) fn compare_replicable(follower: &mut Client, primary: &mut Client) -> Vec<String> {
+    let kinds: [(&str, Read); 4] =
+        [("group settings", read_groups), ("ACLs", read_acls), ("users", read_users), ("quotas", read_quotas)];
+    kinds.into_iter().flat_map(|(kind, read)| compare(kind, read, follower, primary)).collect()
+}
+
+/// The differences among those that never are.
+pub(super) fn compare_local(follower: &mut Client, primary: &mut Client) -> Vec<String> {
+    let kinds: [(&str, Read); 2] = [("broker defaults", read_defaults), ("features", read_features)];
+    kinds.into_iter().flat_map(|(kind, read)| compare(kind, read, follower, primary)).collect()
+}
+
+fn compare(kind: &str, read: Read, follower: &mut Client, primary: &mut Client) -> Vec<String> {
+    let (own, theirs) = match (read(follower), read(primary)) {
+        (Ok(own), Ok(theirs)) => (own, theirs),
+        (Err(error), _) | (_, Err(error)) => return vec![format!("the {kind} could not be compared: {error}")],
+    };
+
+    let names: BTreeSet<&String> = own.keys().chain(theirs.keys()).collect_set();
+    let mut lines = Vec::from_iter(names.into_iter().filter_map(|name| {
+        let with = |value: &str| if value.is_empty() { name.clone() } else { format!("{name}={value}") };
+        Some(printable(&match (own.get(name), theirs.get(name)) {
+            (Some(own), None) => format!("only this region has {}", with(own)),
+            (None, Some(theirs)) => format!("only the other region has {}", with(theirs)),
+            (Some(own), Some(theirs)) if own != theirs => format!("{name} is {own} here and {theirs} there"),
+            _ => return None,
+        }))
+    }));
+    if lines.len() > SHOWN_MAX {
+        let more = lines.split_off(SHOWN_MAX).len();
+        lines.push(format!("and {more} more {kind} differ"));
+    }
+    lines
+}
+
+fn read_groups(client: &mut Client) -> Result<Items, Error> {
+    let resource_type = Kind::Groups.code();
+    let answer = client.any(&ListConfigResourcesRequest { resource_types: vec![resource_type] })?;
+    let listed = answer.read();
+    Error::check(listed.error_code, None, || "the list of groups".to_owned())?;
+
+    let mut items = Items::new();
+    for groups in listed.config_resources.chunks(BATCH) {
+        let resources = groups.iter().map(|it| DescribeConfigsResource {
+            resource_type,
+            resource_name: it.resource_name.clone(),
+            configuration_keys: None,
+        });
+        let answer = client.any(&DescribeConfigsRequest { resources: resources.collect(), ..Default::default() })?;
+        for result in answer.read().results {
+            let group = format!("group {:?}", &*result.resource_name);
+            Error::check(result.error_code, result.error_message.as_deref(), || group.clone())?;
+            for it in result.configs.iter().filter(|it| it.config_source == GROUP_SOURCE) {
+                items.insert(
+                    format!("{group}: setting {}", it.name),
+                    it.value.as_deref().unwrap_or_default().to_owned(),
+                );
+            }
+        }
+    }
+    Ok(items)
+}
+
+fn read_acls(client: &mut Client) -> Result<Items, Error> {
+    let all = match acls::list(client, acls::ALL) {
+        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Vec::new(),
+        other => other?,
+    };
+    let names = all.iter().map(|it| {
+        let (permission, operation, pattern, resource) = (it.permission, it.operation, it.pattern, it.resource);
+        format!("ACL {permission} {} {operation} on {pattern} {resource} {} from {}", it.principal, it.name, it.host)
+    });
+    Ok(names.map(|name| (name, String::new())).collect_map())
+}
+
+fn read_users(client: &mut Client) -> Result<Items, Error> {
+    let mut items = Items::new();
+    for user in users::list(client, None)? {
+        let names = user.credentials.iter().map(|(mechanism, _)| format!("user {} with {mechanism}", user.name));
+        items.extend(names.map(|name| (name, String::new())));
+    }
+    Ok(items)
+}
+
+fn read_quotas(client: &mut Client) -> Result<Items, Error> {
+    let answer = client.any(&DescribeClientQuotasRequest { components: Vec::new(), strict: false })?;
+    let response = answer.read();
+    Error::check(response.error_code, response.error_message.as_deref(), String::new)?;
+
+    let mut items = Items::new();
+    for entry in response.entries.unwrap_or_default() {
+        let parts = entry
+            .entity
+            .iter()
+            .map(|it| format!("{} {}", it.entity_type, it.entity_name.as_deref().unwrap_or("<default>")));
+        let entity = Vec::from_iter(parts.collect_set()).join(" and ");
+        items.extend(entry.values.iter().map(|it| (format!("{entity}: quota {}", it.key), it.value.to_string())));
+    }
+    Ok(items)
+}
+
+fn read_defaults(client: &mut Client) -> Result<Items, Error> {
+    let mut values = region::values(client)?;
+    values.retain(|key, _| !STATE_PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
+    Ok(values.into_iter().map(|(key, value)| (format!("broker default {key}"), value)).collect_map())
+}
+
+fn read_features(client: &mut Client) -> Result<Items, Error> {
+    let address = client.home()?.address().clone();
+    let levels = client.hello(&address)?.finalized.clone();
+    let item = |name: &&str| (format!("feature {name}"), levels.get(*name).copied().unwrap_or(0).to_string());
+    Ok(FEATURES.iter().map(item).collect_map())
+}
